@@ -1,5 +1,8 @@
-//! Figures of one region, each beside a ceiling that was measured in the same run on the same machine: absolute
-//! numbers of a machine that does other things mean little, ratios taken side by side mean something.
+//! Benchmarks of one region.
+//!
+//! Each result is compared with a *ceiling*: a baseline, such as a bare echo server, measured in the same run
+//! on the same machine. On a shared machine the ratios are meaningful even though the absolute numbers are
+//! not.
 
 pub mod audit;
 pub mod backup;

@@ -1,5 +1,7 @@
-//! A file system on a loop device, whose power can be cut: what had not reached the device is gone, exactly as the
-//! page cache is gone when the current fails. Needs root.
+//! A file system on a loop device, for simulating power cuts and full disks. Needs root.
+//!
+//! A simulated power cut loses everything that had not reached the device, just as a real one loses the page
+//! cache.
 
 use anyhow::Context;
 use std::fs::File;
@@ -10,7 +12,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-/// The size of a file system unless another is asked for, in MiB.
+/// The default file system size, in MiB.
 const SIZE_MIB: u64 = 512;
 
 /// An ext4 file system in a file, mounted on a folder. Unmounted when dropped.
@@ -40,18 +42,18 @@ pub fn available() -> bool {
 }
 
 impl BlockDevice {
-    /// Makes an empty file system in `image` and mounts it on `folder`.
+    /// Creates an empty file system in `image` and mounts it on `folder`.
     ///
     /// # Errors
-    /// When a tool is missing or refuses.
+    /// Fails if a required tool is missing or fails.
     pub fn make(image: PathBuf, folder: PathBuf) -> anyhow::Result<Self> {
         Self::make_of(SIZE_MIB, image, folder)
     }
 
-    /// As [`BlockDevice::make`], of a size in MiB.
+    /// Like [`BlockDevice::make`], with the given size in MiB.
     ///
     /// # Errors
-    /// When a tool is missing or refuses.
+    /// Fails if a required tool is missing or fails.
     pub fn make_of(size_mib: u64, image: PathBuf, folder: PathBuf) -> anyhow::Result<Self> {
         let size = format!("{size_mib}M");
         run("truncate", &["-s".as_ref(), size.as_ref(), image.as_os_str()])?;
@@ -95,10 +97,10 @@ impl BlockDevice {
         Ok(())
     }
 
-    /// Copies what the device holds at this moment. The writers must be frozen.
+    /// Copies the device's current contents and returns the copy's path. All writers must be frozen first.
     ///
     /// # Errors
-    /// When the copy fails.
+    /// Fails if the copy fails.
     pub fn freeze_copy(&self) -> anyhow::Result<PathBuf> {
         let copy = self.image.with_extension("cut");
         run(
@@ -112,11 +114,11 @@ impl BlockDevice {
         Ok(copy)
     }
 
-    /// The power comes back: the folder shows `copy`, recovered by the file system's own journal. Nothing may have
-    /// files open on the folder.
+    /// Simulates the return of power: mounts `copy` on the folder, so that ext4 recovers it from its journal.
+    /// No process may have files open in the folder.
     ///
     /// # Errors
-    /// When the file system cannot be unmounted, or the copy cannot be mounted.
+    /// Fails if the file system cannot be unmounted or the copy cannot be mounted.
     pub fn power_up(&mut self, copy: &Path) -> anyhow::Result<()> {
         self.unmount()?;
         std::fs::rename(copy, &self.image)?;
@@ -132,7 +134,7 @@ impl Drop for BlockDevice {
     }
 }
 
-/// Somebody else's file on a node's disk. It takes every block there is until it is dropped, which gives them all back.
+/// An unrelated file that keeps a node's disk full by taking every free block. Dropping it frees the space.
 #[derive(Debug)]
 pub struct Filler {
     path: PathBuf,
@@ -141,10 +143,10 @@ pub struct Filler {
 }
 
 impl Filler {
-    /// Begins to fill the disk of a folder.
+    /// Starts filling the disk that holds `folder`.
     ///
     /// # Errors
-    /// When no file can be made there.
+    /// Fails if the file cannot be created.
     pub fn start(folder: &Path) -> anyhow::Result<Self> {
         let path = folder.join("somebody-elses-file");
         let mut file = File::create(&path)?;

@@ -1,12 +1,17 @@
-//! A real cluster under load, hurt by plan, and judged by what it promised.
+//! The chaos test: injects faults into a real cluster under load, then checks the product's guarantees.
 //!
-//! The parts know little of each other, so that a mistake in one cannot hide one in another: `traffic` calls the
-//! cluster and writes down what it was answered in the `history`; `faults` carries out the `plan`; `watch` notes which
-//! region claims which primary role; `settle` heals everything and reads the end state; `validate` holds the history
-//! against what was seen and knows nothing of clusters; `report` says the verdict.
+//! The modules are loosely coupled, so that a bug in one cannot hide a bug in another:
 //!
-//! A call without a definite answer is *unknown*: it may have happened, may not have, and may yet happen for as long
-//! as [`history::LATE_EFFECT_MAX`]. It is never a finding, and never an acknowledgement.
+//! - `traffic` sends requests and records their outcomes in the `history`.
+//! - `faults` injects the faults that the `plan` lists.
+//! - `watch` records which region claims each key's primary role.
+//! - `settle` restarts everything, waits for convergence and reads the end state.
+//! - `validate` (the oracle) checks the history against the end state, without access to the cluster.
+//! - `report` prints the verdict.
+//!
+//! A request without a definite response has an *unknown* outcome. It may or may not have taken effect, and
+//! may still do so within [`history::LATE_EFFECT_MAX`]. It counts neither as a violation nor as an
+//! acknowledgement.
 
 pub mod faults;
 pub mod history;

@@ -1,9 +1,9 @@
-//! A link that can be hurt: a TCP proxy on loopback that holds, delays, slows or breaks what passes through it.
+//! A TCP proxy on loopback that injects network faults: it can cut, delay, throttle or reset its connections.
 //!
-//! A cut link is silent, like a network that loses every packet: nobody hears that the other end is gone, what was on its
-//! way arrives once the link is mended, and a connection that was begun meanwhile comes to nothing. The one thing that a
-//! proxy cannot do is leave a caller's first packet without an answer: to a caller, connecting over a cut link succeeds,
-//! and what follows is not answered.
+//! A cut link behaves like a network that drops every packet. Neither side learns that the other has closed,
+//! data in flight arrives after the link is repaired, and a connection opened during the cut never reaches
+//! the target. Unlike a real network, the proxy cannot drop the SYN: connecting over a cut link succeeds, but
+//! nothing sent on that connection gets a response.
 
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
@@ -16,21 +16,21 @@ use tokio::sync::{mpsc, watch};
 use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::{Instant, sleep, sleep_until};
 
-/// The most that is read at once, in bytes.
+/// The maximum size of one read, in bytes.
 const CHUNK_BYTES: usize = 16 << 10;
 
-/// Chunks of one connection that are on their way in one direction. With [`CHUNK_BYTES`] the most that a link holds.
+/// The maximum number of chunks buffered per connection and direction. Each is at most [`CHUNK_BYTES`] long.
 const CHUNKS_IN_FLIGHT_MAX: usize = 64;
 
-/// How long accepting rests when the operating system has no socket to give.
+/// The pause after a failed `accept`, for example when the process has run out of sockets.
 const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(50);
 
 /// A direction of a link.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Way {
-    /// From who calls to who is called.
+    /// From the client to the target.
     There = 0,
-    /// The answers.
+    /// From the target to the client.
     Back = 1,
 }
 
@@ -43,7 +43,7 @@ impl Way {
     }
 }
 
-/// What happens to all that passes in one direction.
+/// The faults that apply to one direction of a link.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 struct Impairment {
     cut: bool,
@@ -51,11 +51,11 @@ struct Impairment {
     bytes_per_second: Option<u64>,
 }
 
-/// What both directions are like.
+/// The faults that currently apply to a link.
 #[derive(Debug, Clone, Copy, Default)]
 struct LinkState {
     ways: [Impairment; 2],
-    /// Counts the times that all connections were broken.
+    /// How many times all connections have been reset.
     breaks: u64,
 }
 
@@ -65,20 +65,20 @@ impl LinkState {
     }
 }
 
-/// What all connections of a link have in common.
+/// State shared by all connections of a link.
 #[derive(Debug)]
 struct Shared {
     target: SocketAddr,
     condition: watch::Sender<LinkState>,
     open: AtomicUsize,
     passed_bytes: [AtomicU64; 2],
-    /// When the next byte may pass over a slow link.
+    /// Per direction, when a throttled link can send its next byte.
     free_at: Mutex<[Option<Instant>; 2]>,
-    /// After how many bytes more the connection that carries them breaks.
+    /// Per direction, how many more bytes may pass before the connection that carries them is reset.
     breaks_after: Mutex<[Option<usize>; 2]>,
 }
 
-/// A link to one address. Ends, with its connections, when it is dropped.
+/// A proxied link to one address. Dropping it closes the listener and all connections.
 #[derive(Debug)]
 pub struct FaultProxy {
     address: SocketAddr,
@@ -87,10 +87,10 @@ pub struct FaultProxy {
 }
 
 impl FaultProxy {
-    /// Opens a link on a free loopback port to `target`, which need not listen yet.
+    /// Opens a link from a free loopback port to `target`, which need not be listening yet.
     ///
     /// # Errors
-    /// When there is no port to be had.
+    /// Fails if no port is available.
     pub async fn open(target: SocketAddr) -> anyhow::Result<Self> {
         let listener = TcpListener::bind("127.0.0.1:0").await?;
         let address = listener.local_addr()?;
@@ -110,49 +110,49 @@ impl FaultProxy {
         })
     }
 
-    /// Where to call instead of the target.
+    /// The address that clients connect to instead of the target.
     pub fn address(&self) -> SocketAddr {
         self.address
     }
 
-    /// Nothing passes any more, in either direction.
+    /// Blocks all traffic in both directions.
     pub fn cut(&self) {
         self.cut_one_way(Way::There);
         self.cut_one_way(Way::Back);
     }
 
-    /// Nothing passes any more in this direction.
+    /// Blocks all traffic in one direction.
     pub fn cut_one_way(&self, way: Way) {
         self.change(way, |impairment| impairment.cut = true);
     }
 
-    /// Everything takes this much longer in each direction.
+    /// Adds `delay` to all traffic in each direction.
     pub fn delay(&self, delay: Duration) {
         self.change(Way::There, |impairment| impairment.delay = delay);
         self.change(Way::Back, |impairment| impairment.delay = delay);
     }
 
-    /// No more than this passes in each direction, all connections together.
+    /// Limits the bandwidth in each direction. All connections share the limit.
     pub fn limit(&self, bytes_per_second: u64) {
         let limit = Some(bytes_per_second.max(1));
         self.change(Way::There, |impairment| impairment.bytes_per_second = limit);
         self.change(Way::Back, |impairment| impairment.bytes_per_second = limit);
     }
 
-    /// Resets every connection, and lets new ones come.
+    /// Resets all open connections. New connections are still accepted.
     pub fn break_connections(&self) {
         self.shared
             .condition
             .send_modify(|condition| condition.breaks += 1);
     }
 
-    /// Lets `bytes` more pass in this direction, and then resets the connection that carries them, in the middle of a
-    /// message if there are more to come. Happens once.
+    /// Forwards `bytes` more bytes in this direction, then resets the connection that carries them, possibly
+    /// in the middle of a message. Triggers once.
     pub fn break_after(&self, way: Way, bytes: usize) {
         lock(&self.shared.breaks_after)[way as usize] = Some(bytes);
     }
 
-    /// Ends every fault. What was held is let go.
+    /// Removes all faults and delivers any data that a cut held back.
     pub fn mend(&self) {
         *lock(&self.shared.breaks_after) = [None; 2];
         *lock(&self.shared.free_at) = [None; 2];
@@ -161,12 +161,12 @@ impl FaultProxy {
             .send_modify(|condition| condition.ways = [Impairment::default(); 2]);
     }
 
-    /// Connections that are open at the side of who calls.
+    /// The number of open client connections.
     pub fn connections(&self) -> usize {
         self.shared.open.load(Ordering::Relaxed)
     }
 
-    /// Bytes that have passed in this direction since the link was opened.
+    /// The number of bytes forwarded in this direction since the link was opened.
     pub fn passed_bytes(&self, way: Way) -> u64 {
         self.shared.passed_bytes[way as usize].load(Ordering::Relaxed)
     }
@@ -183,12 +183,12 @@ impl Drop for FaultProxy {
     }
 }
 
-/// Every critical section only assigns, so a poisoned lock holds nothing half done.
+/// Locks `mutex`, ignoring poisoning. Critical sections only assign, so they cannot leave a partial update.
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Owns the connections, so that they end with it.
+/// Accepts connections and owns their tasks, so that aborting this task closes them all.
 async fn accept_all(listener: TcpListener, shared: Arc<Shared>) {
     let mut connections = JoinSet::new();
     loop {
@@ -204,7 +204,7 @@ async fn accept_all(listener: TcpListener, shared: Arc<Shared>) {
     }
 }
 
-/// Counts a connection for as long as it is open.
+/// Keeps a connection counted in `Shared::open` until it is dropped.
 struct ConnectionGuard(Arc<Shared>);
 
 impl ConnectionGuard {
@@ -220,13 +220,13 @@ impl Drop for ConnectionGuard {
     }
 }
 
-/// One connection, from its first byte to its last.
+/// Proxies one connection until it closes or is reset.
 async fn serve(mut caller: TcpStream, shared: Arc<Shared>) {
     let _open = ConnectionGuard::new(&shared);
     let mut condition = shared.condition.subscribe();
     let breaks = condition.borrow_and_update().breaks;
     if condition.borrow().is_cut() {
-        // Its first packet is lost, and nobody sends it again.
+        // Simulate a SYN that is lost and never retransmitted.
         let _ = condition.wait_for(|c| c.breaks != breaks || !c.is_cut()).await;
         return reset(&caller);
     }
@@ -254,15 +254,15 @@ async fn serve(mut caller: TcpStream, shared: Arc<Shared>) {
     }
 }
 
-/// Makes closing a socket a reset, which is what a broken connection looks like.
+/// Sets a zero linger time, so that closing the socket sends a TCP reset.
 fn reset(socket: &TcpStream) {
     let _ = socket.set_zero_linger();
 }
 
-/// The connection broke: the other direction ends with this one.
+/// One direction of a connection failed, so the other direction must end too.
 struct Broken;
 
-/// Bytes on their way, and when they arrive. None at all are the end of the stream.
+/// Buffered bytes and the time at which to deliver them. An empty chunk marks the end of the stream.
 struct Chunk {
     arrives: Instant,
     bytes: Vec<u8>,
@@ -309,7 +309,7 @@ async fn deliver(
         sleep_until(chunk.arrives).await;
         wait_while_cut(way, shared).await;
         if chunk.bytes.is_empty() {
-            // Who is gone already needs not be told.
+            // An error only means that the receiver has already closed.
             let _ = to.shutdown().await;
             return Ok(());
         }
@@ -317,7 +317,7 @@ async fn deliver(
         let passing = breaking_point(way, chunk.bytes.len(), shared);
         let bytes = &chunk.bytes[..passing.unwrap_or(chunk.bytes.len())];
         if to.write_all(bytes).await.is_err() {
-            // That the receiver is gone is heard the other way.
+            // The sender learns of the failure through the opposite direction, so wait while that is cut.
             wait_while_cut(way.opposite(), shared).await;
             return Err(Broken);
         }
@@ -342,7 +342,7 @@ async fn wait_while_cut(way: Way, shared: &Shared) {
         .await;
 }
 
-/// Waits for this chunk's turn on a slow link.
+/// Waits until the bandwidth limit, if any, allows `length` more bytes.
 async fn pace(way: Way, length: usize, shared: &Shared) {
     let Some(bytes_per_second) = impairment(way, shared).bytes_per_second else {
         return;
@@ -356,7 +356,7 @@ async fn pace(way: Way, length: usize, shared: &Shared) {
     sleep_until(through).await;
 }
 
-/// How much of a chunk may pass before its connection breaks, if it breaks within it.
+/// Returns how many bytes of a chunk to forward before the reset, or `None` if no reset is due in this chunk.
 fn breaking_point(way: Way, length: usize, shared: &Shared) -> Option<usize> {
     let left = &mut lock(&shared.breaks_after)[way as usize];
     let bytes = (*left)?;
@@ -378,10 +378,10 @@ mod tests {
     use tokio::time::{Instant, timeout};
 
     const SOON: Duration = Duration::from_secs(10);
-    /// Long enough for a byte on loopback, and not for a test.
+    /// How long to wait before concluding that nothing will arrive. Ample for loopback, yet short for a test.
     const SILENCE: Duration = Duration::from_millis(200);
 
-    /// A link to a server that sends back what it gets.
+    /// Opens a link to an echo server.
     async fn echo() -> FaultProxy {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
@@ -500,7 +500,7 @@ mod tests {
         link.break_after(Way::There, 4);
         first.write_all(b"whole message").await.unwrap();
         let mut received = Vec::new();
-        // How much of the answer still comes is not certain: a reset overtakes it.
+        // The reset can overtake the echoed bytes, so any number of them may arrive.
         let ended = timeout(SOON, first.read_to_end(&mut received)).await;
         assert!(
             ended.expect("the connection should be reset in time").is_err(),
@@ -508,8 +508,8 @@ mod tests {
         );
         assert!(received.len() <= 4, "{received:?}");
         assert_eq!(link.passed_bytes(Way::There), 4);
-        second.write_all(b"the others go on").await.unwrap();
-        expect_bytes(&mut second, b"the others go on").await;
+        second.write_all(b"still connected").await.unwrap();
+        expect_bytes(&mut second, b"still connected").await;
         link.break_connections();
         let ended = timeout(SOON, second.read(&mut [0])).await;
         assert!(

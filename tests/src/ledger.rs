@@ -1,8 +1,8 @@
-//! Writers that remember what was acknowledged to them, and the check that nothing of it is missing.
+//! Background writers that record every acknowledged write, and a check that none of those writes was lost.
 //!
-//! Each writer owns one key and counts upwards in its description: at any time the description must be at least the
-//! last acknowledged number and at most the last attempted one, because an attempt without an answer is unknown, not
-//! undone. Beside that it makes keys and ciphertexts, and remembers those it was given.
+//! Each writer owns one key and stores an increasing counter in its description. A request without a response
+//! may still have taken effect, so the description must lie between the last acknowledged and the last
+//! attempted value. Writers also create keys and encrypt messages, and record the results.
 
 pub use crate::client::within;
 use crate::client::{Kms, exception};
@@ -20,22 +20,22 @@ use tokio::task::JoinSet;
 const CALL_WITHIN: Duration = Duration::from_secs(2);
 const PAUSE_AFTER_FAILURE: Duration = Duration::from_millis(20);
 
-/// What one writer was promised.
+/// The ledger of one writer: everything that the cluster acknowledged to it.
 #[derive(Debug, Clone, Default)]
 pub struct Promise {
-    /// The writer's own key.
+    /// The id of the writer's own key.
     pub key_id: String,
-    /// Last number in its description that was acknowledged.
+    /// The last counter value that was acknowledged.
     pub acknowledged: u64,
-    /// Last number that was attempted.
+    /// The last counter value that was sent.
     pub attempted: u64,
-    /// Other keys whose creation was acknowledged.
+    /// The ids of other keys whose creation was acknowledged.
     pub created: Vec<String>,
-    /// Ciphertexts that were answered, and what they must open to.
+    /// Each ciphertext that Encrypt returned, with its plaintext.
     pub ciphertexts: Vec<(Vec<u8>, Vec<u8>)>,
 }
 
-/// Writers under way.
+/// A set of running writers.
 #[derive(Debug)]
 pub struct Writers {
     stop: Arc<AtomicBool>,
@@ -43,10 +43,11 @@ pub struct Writers {
 }
 
 impl Writers {
-    /// Starts `count` writers against a region; each begins at another node and moves on when one fails.
+    /// Starts `count` writers, spread over the region's nodes. A writer moves to the next node after a
+    /// failure.
     ///
     /// # Errors
-    /// When the first keys cannot be made.
+    /// Fails if a writer's own key cannot be created.
     pub async fn start(cluster: &Cluster, region: &str, count: usize) -> anyhow::Result<Self> {
         let stop = Arc::new(AtomicBool::new(false));
         let mut tasks = JoinSet::new();
@@ -67,10 +68,10 @@ impl Writers {
         Ok(Self { stop, tasks })
     }
 
-    /// Stops the writers and gives what each was promised.
+    /// Stops the writers and returns their ledgers.
     ///
     /// # Errors
-    /// When a writer met an answer that must not be.
+    /// Fails if a writer received an exception other than a timeout or an internal error.
     pub async fn stop(mut self) -> anyhow::Result<Vec<Promise>> {
         self.stop.store(true, Ordering::Relaxed);
         let mut ledgers = Vec::new();
@@ -147,10 +148,10 @@ async fn one_round(kms: &mut Kms, ledger: &mut Promise) -> Result<(), tonic::Sta
     Ok(())
 }
 
-/// Checks every promise on one node.
+/// Checks that `node` has every write in the ledgers.
 ///
 /// # Errors
-/// At the first promise that is broken.
+/// Fails at the first write that is missing or wrong.
 pub async fn verify(cluster: &Cluster, node: &NodeName, ledgers: &[Promise]) -> anyhow::Result<()> {
     let mut kms = cluster.kms(node)?;
     for ledger in ledgers {
@@ -180,10 +181,10 @@ pub async fn verify(cluster: &Cluster, node: &NodeName, ledgers: &[Promise]) -> 
     Ok(())
 }
 
-/// Opens a ciphertext.
+/// Decrypts a ciphertext.
 ///
 /// # Errors
-/// What the node answers.
+/// Returns the node's error.
 pub async fn decrypt(kms: &mut Kms, ciphertext: &[u8]) -> anyhow::Result<Vec<u8>> {
     let request = DecryptRequest {
         ciphertext_blob: Some(ciphertext.to_vec()),
@@ -208,7 +209,7 @@ async fn description(kms: &mut Kms, key_id: &str) -> anyhow::Result<String> {
         .description)
 }
 
-/// Promises in all: acknowledged changes, keys and ciphertexts.
+/// Counts the acknowledged updates, keys and ciphertexts in the ledgers.
 pub fn count(ledgers: &[Promise]) -> u64 {
     let of = |p: &Promise| p.acknowledged + p.created.len() as u64 + p.ciphertexts.len() as u64;
     ledgers.iter().map(of).sum()

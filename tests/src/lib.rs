@@ -1,5 +1,7 @@
-//! What real-cluster tests, chaos, soak and bench share: ways to load a cluster, to hurt it and to judge it. How one is made
-//! and run is in `kms_local_cluster`.
+//! The harness shared by the cluster tests, chaos, soak and bench: load generators, fault injection and
+//! checks.
+//!
+//! `kms_local_cluster` creates and runs the clusters.
 
 pub mod bench;
 pub mod block_device;

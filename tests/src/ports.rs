@@ -1,17 +1,20 @@
-//! Blocks of loopback ports below the ephemeral range, so that no outgoing connection ever takes a node's port
-//! while the node is down. A lock file keeps parallel test processes apart.
+//! Allocates blocks of loopback ports to test clusters.
+//!
+//! The blocks lie below the ephemeral range, so that an outgoing connection cannot take a node's port while
+//! the node is down. Lock files stop parallel test processes from using the same block.
 
 use anyhow::Context;
 use nix::fcntl::{Flock, FlockArg};
 use std::fs::File;
 use std::net::TcpListener;
 
-/// Ports in one block: three regions of up to nine nodes with ten ports each, and room.
+/// The number of ports in a block: enough for three regions of nine nodes with ten ports each, plus spares.
 pub const BLOCK_PORTS: u16 = 400;
 const FIRST: u16 = 10_000;
 const LAST: u16 = 32_000;
 
-/// Where the clusters listened whose stores are in `tests/releases`. Their regions call each other there.
+/// The first port of the clusters stored in `tests/releases`. It is fixed, because their state contains the
+/// addresses of their peer regions.
 const RELEASES: u16 = 25_000;
 
 /// A block of ports that no other test process uses while this value lives.
@@ -22,10 +25,10 @@ pub struct PortBlock {
 }
 
 impl PortBlock {
-    /// Takes a free block.
+    /// Reserves a free block.
     ///
     /// # Errors
-    /// When every block is taken.
+    /// Fails if every block is in use.
     pub fn take() -> anyhow::Result<Self> {
         let start = FIRST + (std::process::id() % 50) as u16 * BLOCK_PORTS;
         let bases = (start..LAST)
@@ -39,10 +42,10 @@ impl PortBlock {
         anyhow::bail!("no free block of {BLOCK_PORTS} loopback ports between {FIRST} and {LAST}")
     }
 
-    /// Takes the block in which the stores of releases have their nodes.
+    /// Reserves the block that the clusters in `tests/releases` need.
     ///
     /// # Errors
-    /// When it is taken.
+    /// Fails if the block is in use.
     pub fn take_release_block() -> anyhow::Result<Self> {
         Self::take_at(RELEASES)?
             .with_context(|| format!("the block of loopback ports at {RELEASES} is in use"))
@@ -55,7 +58,7 @@ impl PortBlock {
         let Ok(lock) = Flock::lock(file, FlockArg::LockExclusiveNonblock) else {
             return Ok(None);
         };
-        // A block in which some other program listens is passed over.
+        // Skip the block if another program listens on one of its first ports.
         let is_free = (base..base + 40).all(|port| TcpListener::bind(("127.0.0.1", port)).is_ok());
         Ok(is_free.then_some(Self { base, _lock: lock }))
     }

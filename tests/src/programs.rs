@@ -1,5 +1,5 @@
-//! Programs that are clients of a cluster: nothing of the environment's own AWS settings reaches them, and none outlives
-//! its test.
+//! Runs external client programs against a cluster. They do not inherit the environment's AWS settings, and
+//! are killed when their test ends.
 
 use crate::cluster::Cluster;
 use anyhow::Context;
@@ -8,18 +8,18 @@ use std::process::Stdio;
 use std::time::{Duration, Instant};
 use tokio::process::Command;
 
-/// What a program that succeeded wrote, and how long it ran.
+/// The output and duration of a program that succeeded.
 #[derive(Debug)]
 pub struct Done {
-    /// To its standard output.
+    /// Standard output.
     pub output: String,
-    /// To its standard error.
+    /// Standard error.
     pub errors: String,
-    /// From its start to its end.
+    /// How long the program ran.
     pub took: Duration,
 }
 
-/// A command for a program, without input.
+/// Builds a command with no standard input and no inherited `AWS_*` variables.
 pub fn command(program: impl AsRef<OsStr>) -> Command {
     let mut command = Command::new(program);
     for (name, _) in std::env::vars_os() {
@@ -32,17 +32,17 @@ pub fn command(program: impl AsRef<OsStr>) -> Command {
     command
 }
 
-/// Names the cluster's profiles to a command.
+/// Points a command at the cluster's AWS configuration and credentials files.
 pub fn with_profiles(command: &mut Command, cluster: &Cluster) {
     command
         .env("AWS_CONFIG_FILE", cluster.aws_config())
         .env("AWS_SHARED_CREDENTIALS_FILE", cluster.aws_credentials());
 }
 
-/// Runs a command to its end.
+/// Runs a command to completion. `what` names it in error messages.
 ///
 /// # Errors
-/// With what it wrote, when it fails; when it does not end in time.
+/// Fails if the command cannot start, times out, or exits with an error. The last case includes its output.
 pub async fn run(what: &str, command: &mut Command, within: Duration) -> anyhow::Result<Done> {
     let started = Instant::now();
     let done = tokio::time::timeout(within, command.output())

@@ -1,7 +1,8 @@
-//! Links between the regions of a cluster that can be hurt, each by itself.
+//! Routes traffic between regions through proxies, so that a test can inject faults into each link
+//! separately.
 //!
-//! A region calls another at the addresses that were pinned for it. So each region gets addresses of its own for each of
-//! the others: those of [`FaultProxy`]s, one for each node that is called.
+//! A region connects to a peer at the addresses stored when they were paired. This module replaces those
+//! addresses with [`FaultProxy`]s: one for each pair of calling region and target node.
 
 use crate::cluster::{Cluster, Endpoint};
 use crate::fault_proxy::FaultProxy;
@@ -14,19 +15,19 @@ use std::time::Duration;
 
 const CALL_WITHIN: Duration = Duration::from_secs(10);
 
-/// The links between all regions of a cluster. Without them its regions reach each other no more, so they must live as
-/// long as that is wanted.
+/// The proxied links between all regions of a cluster. Once this is dropped, the regions cannot reach each
+/// other.
 #[derive(Debug)]
 pub struct RegionLinks {
-    /// By who calls and who is called.
+    /// Keyed by calling region and target region.
     links: BTreeMap<(String, String), Vec<FaultProxy>>,
 }
 
 impl RegionLinks {
-    /// Puts links between the regions of a cluster that runs, and whose regions are paired.
+    /// Inserts proxies between the regions of a running cluster. The regions must already be paired.
     ///
     /// # Errors
-    /// When a region refuses its new addresses.
+    /// Fails if a region rejects the new addresses.
     pub async fn between(cluster: &Cluster) -> anyhow::Result<Self> {
         let mut links = BTreeMap::new();
         for from in cluster.regions() {
@@ -39,10 +40,10 @@ impl RegionLinks {
         Ok(Self { links })
     }
 
-    /// The links by which one region calls another: one for each node of that region.
+    /// Returns the links that `from` uses to call `to`, one for each node of `to`.
     ///
     /// # Errors
-    /// When there are no such regions.
+    /// Fails if either region is unknown.
     pub fn from_to(&self, from: &str, to: &str) -> anyhow::Result<&[FaultProxy]> {
         let link = self.links.get(&(from.to_owned(), to.to_owned()));
         link.map(Vec::as_slice)
@@ -54,12 +55,12 @@ impl RegionLinks {
         self.of(region).for_each(FaultProxy::cut);
     }
 
-    /// Mends all links between a region and all others.
+    /// Repairs all links between a region and all others.
     pub fn mend(&self, region: &str) {
         self.of(region).for_each(FaultProxy::mend);
     }
 
-    /// All links that begin or end in a region.
+    /// Returns all links to or from a region.
     pub fn of(&self, region: &str) -> impl Iterator<Item = &FaultProxy> {
         let links = self.links.iter();
         let touching = links.filter(move |((from, to), _)| from == region || to == region);
@@ -67,7 +68,7 @@ impl RegionLinks {
     }
 }
 
-/// Makes a link, and tells the calling region that the other is reached by it.
+/// Opens a proxy to each node of `to`, and pairs `from` again with the proxies' addresses.
 async fn link(cluster: &Cluster, from: &str, to: &str) -> anyhow::Result<Vec<FaultProxy>> {
     let mut link = Vec::new();
     for node in cluster.nodes_of(to) {

@@ -1,4 +1,5 @@
-//! Replacing nodes, as OPERATIONS says: an id is removed for good, and a node with a new id takes its place.
+//! Replaces nodes as docs/runbooks/lost-node.md describes: the old id is removed permanently, and a node with
+//! a new id joins.
 
 use crate::cluster::{Cluster, Endpoint};
 use crate::names::NodeName;
@@ -9,18 +10,18 @@ use std::time::Duration;
 const SETTLED_WITHIN: Duration = Duration::from_secs(60);
 const SNAPSHOT_WITHIN: Duration = Duration::from_secs(30);
 
-/// The member of a region that leads, once its running nodes agree on one.
+/// Waits until the region's running nodes agree on a leader, and returns it.
 ///
 /// # Errors
-/// When there is none in time.
+/// Fails on timeout.
 pub async fn wait_for_leader(cluster: &Cluster, region: &str) -> anyhow::Result<NodeName> {
     until("a leader", SETTLED_WITHIN, || cluster.leader(region)).await
 }
 
-/// Some member of the region other than `node` that leads.
+/// Waits until a node other than `node` leads its region, and returns it.
 ///
 /// # Errors
-/// When there is none in time.
+/// Fails on timeout.
 pub async fn leader_other_than(cluster: &Cluster, node: &NodeName) -> anyhow::Result<NodeName> {
     until("another leader", SETTLED_WITHIN, || async {
         let leader = cluster.leader(&node.region).await?;
@@ -30,10 +31,10 @@ pub async fn leader_other_than(cluster: &Cluster, node: &NodeName) -> anyhow::Re
     .await
 }
 
-/// Makes and starts a node with a new id, which is no member yet.
+/// Creates and starts a node with a new id, without adding it to the Raft group.
 ///
 /// # Errors
-/// When it does not answer operators in time.
+/// Fails if the node does not serve the admin API in time.
 pub async fn start_newcomer(cluster: &mut Cluster, region: &str) -> anyhow::Result<NodeName> {
     let newcomer = cluster.plan_node(region)?;
     cluster.start(&newcomer)?;
@@ -46,41 +47,41 @@ pub async fn start_newcomer(cluster: &mut Cluster, region: &str) -> anyhow::Resu
     Ok(newcomer)
 }
 
-/// Has an operator add a node, and gives what he is told.
+/// Runs `kmsctl region add-node` once and returns its output.
 ///
 /// # Errors
-/// What `kmsctl` says.
+/// Returns the error of `kmsctl`.
 pub fn add_once(cluster: &Cluster, node: &NodeName) -> anyhow::Result<String> {
     let address = format!("{}=127.0.0.1:{}", node.id, cluster.port(node, Endpoint::Raft));
     cluster.kmsctl(&["--context", &node.region, "region", "add-node", &address])
 }
 
-/// The same for removing one.
+/// Runs `kmsctl region remove-node` once and returns its output.
 ///
 /// # Errors
-/// What `kmsctl` says.
+/// Returns the error of `kmsctl`.
 pub fn remove_once(cluster: &Cluster, node: &NodeName) -> anyhow::Result<String> {
     let id = node.id.to_string();
     cluster.kmsctl(&["--context", &node.region, "region", "remove-node", &id, "--yes"])
 }
 
-/// Adds a node, as often as it takes while other nodes die.
+/// Adds a node, retrying on failure because other nodes may be crashing.
 ///
 /// # Errors
-/// When it is not added in time.
+/// Fails on timeout.
 pub async fn add_node(cluster: &Cluster, node: &NodeName) -> anyhow::Result<()> {
     let adding = || async { add_once(cluster, node).map(drop) };
     until(&format!("{node} to be added"), SETTLED_WITHIN, adding).await
 }
 
-/// Removes a node, as often as it takes while other nodes die.
+/// Removes a node, retrying on failure because other nodes may be crashing.
 ///
 /// # Errors
-/// When it is a member still after some time.
+/// Fails on timeout.
 pub async fn remove_node(cluster: &Cluster, node: &NodeName) -> anyhow::Result<()> {
     until(&format!("{node} to be removed"), SETTLED_WITHIN, || async {
         match remove_once(cluster, node) {
-            // An earlier try may have gone further than its answer.
+            // An earlier attempt may have succeeded even though it reported an error.
             Err(error) if error.to_string().contains("is not a member any more") => Ok(()),
             result => result.map(drop),
         }
@@ -88,11 +89,11 @@ pub async fn remove_node(cluster: &Cluster, node: &NodeName) -> anyhow::Result<(
     .await
 }
 
-/// Kills a node, empties its disk, removes its id, and brings up a node with a new id in its place, which can catch up
-/// by a snapshot only. Gives the newcomer's name once it votes.
+/// Kills a node, deletes its data, removes its id, and adds a new node that must catch up from a snapshot.
+/// Returns the new node's name once it is a voter.
 ///
 /// # Errors
-/// When a step fails.
+/// Fails if any step fails.
 pub async fn wipe_and_replace(cluster: &mut Cluster, victim: &NodeName) -> anyhow::Result<NodeName> {
     let region = victim.region.clone();
     cluster.kill(victim)?;
@@ -114,10 +115,11 @@ pub async fn wipe_and_replace(cluster: &mut Cluster, victim: &NodeName) -> anyho
     Ok(newcomer)
 }
 
-/// Purged logs leave a newcomer nothing but a snapshot: those of all running nodes, for any of them may come to feed it.
+/// Purges the logs of all running nodes, so that a new node needs a snapshot whichever of them becomes
+/// leader.
 ///
 /// # Errors
-/// When a node keeps its log.
+/// Fails if a node does not purge its log in time.
 pub async fn purge_logs(cluster: &Cluster, region: &str) -> anyhow::Result<()> {
     let nodes = cluster.nodes_of(region).into_iter();
     for node in nodes.filter(|node| cluster.node(node).running().is_some()) {

@@ -1,9 +1,11 @@
-//! A test's folder: removed when the test passes, kept and named when it fails.
+//! Temporary folders that are removed when a test passes and kept when it fails.
 
 use std::path::{Path, PathBuf};
 
-/// A folder of one test. Unless the test says that it has [passed](Scratch::passed), the folder stays and its path is
-/// printed: a test fails by a panic, by an error, or by being broken off, and its logs are wanted after each.
+/// The temporary folder of one test.
+///
+/// Unless the test calls [`Scratch::passed`], the folder is kept and its path is printed. This preserves the
+/// logs whether the test panics, returns an error or is interrupted.
 #[derive(Debug)]
 pub struct Scratch {
     path: PathBuf,
@@ -11,10 +13,10 @@ pub struct Scratch {
 }
 
 impl Scratch {
-    /// A new folder below `CONCORD_TEST_DIR`, or below the system's temporary folder.
+    /// Creates a folder in `CONCORD_TEST_DIR`, or in the system's temporary folder if that is not set.
     ///
     /// # Errors
-    /// What the file system says.
+    /// Returns any I/O error.
     pub fn new(test: &str) -> anyhow::Result<Self> {
         let below = std::env::var_os("CONCORD_TEST_DIR").map_or_else(std::env::temp_dir, PathBuf::from);
         let path = below.join(format!(
@@ -26,12 +28,12 @@ impl Scratch {
         Ok(Self { path, passed: false })
     }
 
-    /// The folder is not needed any more.
+    /// Marks the test as passed, so that the folder is removed on drop.
     pub fn passed(&mut self) {
         self.passed = true;
     }
 
-    /// The folder.
+    /// The folder's path.
     pub fn path(&self) -> &Path {
         &self.path
     }

@@ -1,8 +1,9 @@
-//! Load that comes in bursts, for a long time: what a node takes for a burst, memory and disk, it must give back after it.
+//! The soak test: applies bursts of load for a long time, and checks that nodes release memory and disk
+//! space.
 //!
-//! Each burst opens many connections, makes keys, uses them and schedules their deletion, and changes keys that two
-//! regions share while the link between them is cut and mended. Then the nodes' clocks are moved past the waiting period,
-//! so that the keys are deleted, and the nodes rest.
+//! Each burst opens many connections, and creates, uses and schedules the deletion of keys. It also changes
+//! multi-Region keys while the link between the two regions is cut and repaired. The test then advances the
+//! nodes' clocks past the waiting period, so that the keys are deleted, and leaves the nodes idle.
 
 mod load;
 
@@ -17,46 +18,46 @@ use std::collections::BTreeMap;
 use std::io::Write;
 use std::time::{Duration, Instant};
 
-/// The regions of a soak. The first has the load.
+/// The regions of the test cluster. Only the first receives requests.
 pub const REGIONS: [&str; 2] = ["us-east-1", "eu-west-1"];
 
-/// How much more memory than at its start a node may hold after a burst, in percent.
+/// How far a node's memory may exceed its baseline after a burst, in percent.
 pub const MEMORY_GROWTH_PERCENT_MAX: u64 = 20;
 
-/// The most that a node's data folder may take at any time, in bytes: the room that it keeps aside, which is the half of
-/// it, the log between two snapshots, the snapshots, and the image while it is written anew.
+/// The maximum size of a node's data folder at any time, in bytes. Half of it is reserved space. The rest
+/// covers the log between two snapshots, the snapshots, and the image while it is rewritten.
 pub const DISK_BYTES_MAX: u64 = 128 << 20;
 
-/// Entries between two snapshots: few enough that every burst makes some.
+/// The number of log entries between snapshots. Low enough that every burst causes snapshots.
 pub const SNAPSHOT_EVERY_ENTRIES: u64 = 5_000;
 
-/// Past the shortest waiting period of a deletion.
+/// How far the clocks advance in one step: more than the shortest waiting period for a deletion.
 const CLOCK_STEP_MS: i64 = 8 * 86_400_000;
 
-/// How often the clocks may have to be moved for the keys of one burst.
+/// The maximum number of clock steps needed to delete the keys of one burst.
 const CLOCK_STEPS_MAX: usize = 3;
 
-/// How long the keys of a burst may take to be deleted then: 100 go with each Pulse, once a second.
+/// How long deletion may take after a clock step. A region deletes 100 keys per Pulse, once a second.
 const DELETED_WITHIN: Duration = Duration::from_secs(60);
 
-/// How often memory and disk are looked at.
+/// How often memory and disk use are sampled.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
-/// What a soak does.
+/// The parameters of a soak test.
 #[derive(Debug, Clone, Copy)]
 pub struct Plan {
-    /// When no further burst begins.
+    /// The time after which no new burst starts.
     pub lasts: Duration,
-    /// One burst.
+    /// The duration of one burst.
     pub burst: Duration,
-    /// Keys that each caller makes in a burst. A region deletes no more than 100 a second.
+    /// The number of keys that each caller creates in a burst. A region deletes at most 100 keys a second.
     pub keys: u64,
-    /// The longest rest after a burst, within which memory must have returned.
+    /// The longest idle time after a burst. Memory must return to its limit within this time.
     pub rest: Duration,
 }
 
 impl Plan {
-    /// About a minute.
+    /// A plan that runs for about a minute.
     pub fn short() -> Self {
         Self {
             lasts: Duration::from_secs(40),
@@ -66,7 +67,7 @@ impl Plan {
         }
     }
 
-    /// For as long as is asked for.
+    /// A plan with longer bursts that runs for `lasts`.
     pub fn long(lasts: Duration) -> Self {
         Self {
             lasts,
@@ -86,10 +87,10 @@ struct Size {
 
 type Sizes = BTreeMap<NodeName, Size>;
 
-/// Runs a soak on a cluster of [`REGIONS`] that is up, and gives what went over its bounds: nothing, if all is well.
+/// Runs the soak test on a running cluster of [`REGIONS`]. Returns a description of each exceeded limit.
 ///
 /// # Errors
-/// When the cluster cannot be used or looked at.
+/// Fails if the cluster cannot be used or measured.
 pub async fn run(cluster: &Cluster, plan: Plan, out: &mut impl Write) -> anyhow::Result<Vec<String>> {
     let links = RegionLinks::between(cluster).await?;
     let load = Load::new(cluster).await?;
@@ -99,7 +100,8 @@ pub async fn run(cluster: &Cluster, plan: Plan, out: &mut impl Write) -> anyhow:
         "idle, before the first request: {}",
         format_sizes(&sizes(cluster)?)
     )?;
-    // Caches and threads that serve every load are no growth: the start is after one like the others.
+    // Take the baseline after a warm-up burst, so that caches and threads that any load needs do not count as
+    // growth.
     let mut soak = Soak {
         cluster,
         links,
@@ -132,7 +134,7 @@ pub async fn run(cluster: &Cluster, plan: Plan, out: &mut impl Write) -> anyhow:
     Ok(findings)
 }
 
-/// What went over its bounds: memory after a rest, and disk at any time.
+/// Describes each exceeded limit. Memory is checked after the idle period, and disk use at its peak.
 fn violations(start: &Sizes, after: &Sizes, most: &Sizes) -> impl Iterator<Item = String> {
     let grown = after.iter().filter_map(|(node, size)| {
         let (started, now) = (start.get(node)?.memory, size.memory);
@@ -143,19 +145,19 @@ fn violations(start: &Sizes, after: &Sizes, most: &Sizes) -> impl Iterator<Item 
     grown.chain(full.map(|(node, size)| format!("{node} used {} MiB of disk", mebibytes(size.disk))))
 }
 
-/// A soak under way.
+/// The state of a running soak test.
 struct Soak<'a> {
     cluster: &'a Cluster,
     links: RegionLinks,
     load: Load,
-    /// How far the clocks were moved.
+    /// How far the clocks have been advanced.
     clock_offset_ms: i64,
-    /// The most that each node took since this was last cleared.
+    /// Each node's peak usage since this field was last cleared.
     most: Sizes,
 }
 
 impl Soak<'_> {
-    /// One burst, until its keys are deleted.
+    /// Runs one burst and waits until its keys are deleted.
     async fn burst(&mut self, lasts: Duration, keys_each: u64) -> anyhow::Result<BurstStats> {
         let keys = self.keys().await?;
         let mut running = self.load.start(self.cluster, lasts, keys_each);
@@ -174,13 +176,15 @@ impl Soak<'_> {
             }
         };
         self.links.mend(REGIONS[1]);
-        // Of a call that failed nobody knows whether it left a key.
+        // Each failed request may have left a key behind.
         self.delete_down_to(keys + done.failed).await?;
         Ok(done)
     }
 
-    /// Moves the clocks past the waiting period, until no more than so many keys are left. Again if need be: a period
-    /// starts at a Pulse, and one Pulse takes 100 keys, so that some may start only after the clocks were moved.
+    /// Advances the clocks past the waiting period until at most `most` keys remain.
+    ///
+    /// Several steps may be needed. A waiting period starts at a Pulse, and one Pulse handles 100 keys, so
+    /// some periods may start only after the clocks have moved.
     async fn delete_down_to(&mut self, most: u64) -> anyhow::Result<()> {
         let mut deleted = Ok(());
         for _ in 0..CLOCK_STEPS_MAX {
@@ -202,7 +206,8 @@ impl Soak<'_> {
         deleted
     }
 
-    /// Waits until memory has returned, or the rest is over.
+    /// Waits until memory is back within its limit or `longest` has passed. Returns the sizes and the time
+    /// waited.
     async fn rest(&mut self, start: &Sizes, longest: Duration) -> anyhow::Result<(Sizes, Duration)> {
         let began = Instant::now();
         loop {
@@ -238,7 +243,7 @@ const fn mebibytes(bytes: u64) -> u64 {
     bytes >> 20
 }
 
-/// Memory and disk of every node now.
+/// Measures the current memory and disk use of every node.
 fn sizes(cluster: &Cluster) -> anyhow::Result<Sizes> {
     let nodes = cluster.nodes().into_iter();
     nodes

@@ -1,20 +1,22 @@
-//! What a run has measured and what it could not show, in words that stay visible when the test passes: on standard
-//! error, and in the file that `CONCORD_SUMMARY` names, which `scripts/test` prints at its end.
+//! Reports measurements and skipped checks so that they stay visible when a test passes.
+//!
+//! Each line goes to standard error and to the file in `CONCORD_SUMMARY`, which `scripts/test` prints at the
+//! end.
 
 use std::fs::OpenOptions;
 use std::io::Write;
 
-/// Notes a figure of a promise, such as the slowest fail-over.
+/// Reports a measurement for a guarantee, such as the slowest failover.
 pub fn figure(guarantee: &str, text: &str) {
     record(&format!("{guarantee}: {text}"));
 }
 
-/// Notes that a promise was not shown on this machine, and why.
+/// Reports that a guarantee could not be tested on this machine, and why.
 pub fn skipped(guarantee: &str, why: &str) {
     record(&format!("!!! SKIPPED: {guarantee}: {why}"));
 }
 
-/// A summary that cannot be written fails the test: a figure that nobody sees is none.
+/// Writes one line. Panics if the summary file cannot be written, so that no result or skip goes unnoticed.
 #[expect(clippy::print_stderr, reason = "shown at once with --nocapture")]
 fn record(line: &str) {
     eprintln!("{line}");

@@ -1,4 +1,7 @@
-//! A cluster that lives as long as one test. Small ones run side by side, a large one alone: nine nodes share two cores.
+//! A cluster that lives as long as one test.
+//!
+//! Small clusters run concurrently. A large one runs alone, because its nine nodes may have to share two
+//! cores.
 
 pub use crate::cluster::THREE_REGIONS;
 use crate::cluster::{Binaries, Cluster, Plan};
@@ -12,15 +15,16 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 use tokio::sync::{Semaphore, SemaphorePermit};
 
-/// How long another process may keep the ports of released clusters.
+/// How long to wait for another process to free the ports of the clusters in `tests/releases`.
 const RELEASES_WITHIN: Duration = Duration::from_secs(300);
 
-/// Nodes of the clusters that run side by side in one process.
+/// The maximum total number of nodes in the clusters that run concurrently in one process.
 const NODES_AT_ONCE: u32 = 6;
 
 static NODES: Semaphore = Semaphore::const_new(NODES_AT_ONCE as usize);
 
-/// Waits for room. The long forms tell figures, and have the machine to themselves.
+/// Waits until a cluster with `nodes` nodes may run. In the long tier every cluster runs alone, because those
+/// tests report measurements.
 async fn acquire_turn(nodes: u64) -> anyhow::Result<SemaphorePermit<'static>> {
     let nodes = if long() {
         NODES_AT_ONCE
@@ -30,30 +34,30 @@ async fn acquire_turn(nodes: u64) -> anyhow::Result<SemaphorePermit<'static>> {
     Ok(NODES.acquire_many(nodes).await?)
 }
 
-/// A cluster of one test. Its processes are killed when it is dropped; its folder stays unless the test
-/// [passed](TestCluster::passed).
+/// The cluster of one test. Dropping it kills its processes. Its folder is kept unless the test calls
+/// [`TestCluster::passed`].
 #[derive(Debug)]
 pub struct TestCluster {
     cluster: Cluster,
-    // Dropped in this order: the folder before the ports are given back.
+    // Field order matters: the folder is removed before the ports are released.
     scratch: Scratch,
     _ports: PortBlock,
     turn: Option<SemaphorePermit<'static>>,
 }
 
 impl TestCluster {
-    /// Makes and starts a cluster, and waits until every node answers.
+    /// Creates and starts a cluster, and waits until every node serves requests.
     ///
     /// # Errors
-    /// When it does not come up.
+    /// Fails if the cluster does not start.
     pub async fn start(test: &str, regions: &[&str], nodes: u64) -> anyhow::Result<Self> {
         Self::start_with(test, regions, nodes, |_| ()).await
     }
 
-    /// As [`TestCluster::start`], with a plan that `change` has changed.
+    /// Like [`TestCluster::start`], but lets `change` adjust the plan first.
     ///
     /// # Errors
-    /// When it does not come up.
+    /// Fails if the cluster does not start.
     pub async fn start_with(
         test: &str,
         regions: &[&str],
@@ -65,10 +69,10 @@ impl TestCluster {
         Ok(created)
     }
 
-    /// Makes the files of a cluster and starts nothing.
+    /// Writes the files of a cluster without starting it.
     ///
     /// # Errors
-    /// When files cannot be written.
+    /// Fails if the files cannot be written.
     pub async fn make(
         test: &str,
         regions: &[&str],
@@ -83,10 +87,11 @@ impl TestCluster {
         Self::open_or_make(plan, scratch, ports, turn)
     }
 
-    /// Makes a cluster around a store in `tests/releases`: what is not stored is made anew. Starts nothing.
+    /// Creates a cluster from a stored one in `tests/releases` and generates any missing files. Does not
+    /// start it.
     ///
     /// # Errors
-    /// When the ports of that cluster stay taken, or files cannot be read or written.
+    /// Fails if the cluster's ports stay in use, or if files cannot be read or written.
     pub async fn of_release(store: &Path, regions: &[&str]) -> anyhow::Result<Self> {
         let turn = acquire_turn(regions.len() as u64).await?;
         let ports = until(
@@ -118,22 +123,23 @@ impl TestCluster {
 }
 
 impl TestCluster {
-    /// Lets other tests have their clusters from now on: for a test that lasts for minutes, and mostly waits.
+    /// Stops counting this cluster against the node limit, so that other tests can start. Use it in a test
+    /// that runs for minutes and mostly waits.
     pub fn beside_others(&mut self) {
         self.turn = None;
     }
 
-    /// Waits until other tests have ended, and keeps them waiting: for a test of what has to happen in time.
+    /// Waits for the other tests' clusters to finish and blocks new ones. Use it in a timing-sensitive test.
     ///
     /// # Errors
-    /// Never, as nothing closes the queue.
+    /// Never fails, because the semaphore is never closed.
     pub async fn alone(mut self) -> anyhow::Result<Self> {
         self.turn = None;
         self.turn = Some(NODES.acquire_many(NODES_AT_ONCE).await?);
         Ok(self)
     }
 
-    /// The last word of a test: ends the processes and removes the files.
+    /// Kills the processes and removes the files. Call it at the end of a successful test.
     pub fn passed(mut self) {
         self.scratch.passed();
     }
@@ -162,7 +168,7 @@ impl Drop for TestCluster {
     }
 }
 
-/// Copies a checkout's files, whose modes are anything, to where only their owner may read them.
+/// Copies a folder with owner-only permissions, because files in a checkout can have any mode.
 fn copy_folder(from: &Path, to: &Path) -> anyhow::Result<()> {
     private_folder(to)?;
     for entry in std::fs::read_dir(from).with_context(|| format!("{}", from.display()))? {
@@ -177,10 +183,11 @@ fn copy_folder(from: &Path, to: &Path) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// The programs under test: in `CONCORD_BINARIES`, or beside the test's own folder in the target folder.
+/// Locates the binaries under test: in `CONCORD_BINARIES`, or else in the nearest folder above the test
+/// executable that contains `kmsd`.
 ///
 /// # Errors
-/// When they have not been built.
+/// Fails if they have not been built.
 pub fn binaries() -> anyhow::Result<Binaries> {
     let folder = match std::env::var_os("CONCORD_BINARIES") {
         Some(folder) => PathBuf::from(folder),
@@ -209,12 +216,12 @@ pub fn binaries() -> anyhow::Result<Binaries> {
     Ok(binaries)
 }
 
-/// Whether the long forms are asked for (`scripts/test --long`).
+/// Returns whether the long tier is running (`scripts/test --long`).
 pub fn long() -> bool {
     std::env::var("CONCORD_LONG").is_ok_and(|value| value == "yes")
 }
 
-/// `short` rounds, or `long` ones when the long forms are asked for.
+/// Returns `long_rounds` in the long tier and `short` otherwise.
 pub fn rounds(short: usize, long_rounds: usize) -> usize {
     if long() { long_rounds } else { short }
 }

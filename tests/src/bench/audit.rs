@@ -1,4 +1,4 @@
-//! What the audit trail costs a call, and how long it takes to look something up in a long one.
+//! Measures the cost of auditing a request, and the time to search a long audit trail.
 
 use crate::bench::ceilings::raw_appends;
 use crate::bench::load::closed_loop;
@@ -18,22 +18,24 @@ use std::time::{Duration, Instant, SystemTime};
 use tonic::metadata::MetadataValue;
 use uuid::Uuid;
 
-/// With this variable a node that is built for it writes no record of calls with this request id.
+/// An environment variable and its value. A node built with the `unrecorded` feature writes no audit record
+/// for requests with this request id.
 pub const UNRECORDED: (&str, &str) = ("CONCORD_UNRECORDED_REQUEST_ID", "unrecorded");
 
-/// So many that the processors have work while the disk syncs.
+/// Enough callers to keep the processors busy while the disk syncs.
 const SATURATING_CALLERS: usize = 256;
 
-/// Who made the calls of a long trail, and with which keys; they take turns, so that each is in every part of it.
+/// The numbers of users and keys in the generated trail. Records cycle through both, so that each user and
+/// key appears in every part of the trail.
 const USERS: u64 = 100;
 const KEYS: u64 = 101;
 
 const MONTH_MS: u64 = 30 * 86_400_000;
 
-/// Encrypt with and without records, in turns on one node.
+/// Measures Encrypt on one node, alternately with and without audit records.
 ///
 /// # Errors
-/// When a call fails, or the node cannot leave records out.
+/// Fails if a request fails or the node was built without the `unrecorded` feature.
 pub async fn cost(cluster: &Cluster, node: &NodeName, settings: &Settings) -> anyhow::Result<Vec<Figure>> {
     let connections = Connections::open(cluster, &cluster.address(node, Endpoint::Client))?;
     let fixture = Arc::new(Fixture::make(&mut cluster.kms(node)?).await?);
@@ -94,10 +96,10 @@ fn search(cluster: &Cluster, node: &NodeName, wanted: &[&str]) -> anyhow::Result
     tokio::task::block_in_place(|| cluster.kmsctl(&command))
 }
 
-/// Gives a node a month of records, and has `kmsctl` look into them.
+/// Adds a month of audit records to a node and times searches with `kmsctl`.
 ///
 /// # Errors
-/// When not all are found.
+/// Fails if a search does not find the expected records.
 pub async fn long_trail(cluster: &Cluster, node: &NodeName, records: u64) -> anyhow::Result<Vec<Figure>> {
     Fixture::make(&mut cluster.kms(node)?).await?;
     let model = search(cluster, node, &["--event", "Encrypt", "--limit", "1"])?;
@@ -150,7 +152,7 @@ fn key_id(record: u64) -> String {
         .to_string()
 }
 
-/// Appends records like a real one to the trail of a node that is stopped, by the code that the node writes it with.
+/// Appends variations of `event` to the audit trail of a stopped node, using the node's own trail writer.
 async fn write_month(
     cluster: &Cluster,
     node: &NodeName,

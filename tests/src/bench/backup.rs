@@ -1,4 +1,4 @@
-//! What a backup takes, and what callers notice of it.
+//! Measures the cost of a backup and its effect on request latency.
 
 use crate::bench::load::LoadResult;
 use crate::bench::operations::{CALLERS, Connections, Fixture, Operation};
@@ -11,23 +11,23 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-/// How often it is looked whether a backup is there, and at the node's memory.
+/// How often to check whether the backup has finished and to sample the node's memory.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-/// Callers go on by so much until the backup is there.
+/// The load runs in slices of this length until the backup has finished.
 const SLICE: Duration = Duration::from_millis(500);
 
-/// Turns of callers alone and beside a backup.
+/// The number of rounds. Each measures Encrypt with and without a concurrent backup.
 const TURNS: usize = 7;
 
 struct Backup {
     took: Duration,
     bytes: u64,
-    /// The most that the node had meanwhile.
+    /// The node's peak resident memory during the backup.
     resident_bytes: u64,
 }
 
-/// Has the node make a backup, into a file on the same disk.
+/// Runs `kmsctl backup create`, writing to the same disk that the node uses.
 async fn back_up(cluster: &Cluster, node: &NodeName) -> anyhow::Result<Backup> {
     let file = cluster
         .folder()
@@ -58,10 +58,11 @@ async fn back_up(cluster: &Cluster, node: &NodeName) -> anyhow::Result<Backup> {
     })
 }
 
-/// A region of many keys is backed up while nobody calls, and while callers encrypt at half of what the leader can do.
+/// Backs up a region with many keys, first while it is idle and then while callers send Encrypt at half the
+/// leader's maximum rate.
 ///
 /// # Errors
-/// When a backup is not made.
+/// Fails if a backup fails.
 #[expect(
     clippy::cast_precision_loss,
     reason = "sizes and times are shown with few digits"

@@ -1,4 +1,4 @@
-//! What the disk allows: appends that are durable one by one or in groups, raw and through redb.
+//! Disk baselines: the rate of durable appends, singly or in groups, to a plain file and through redb.
 
 use anyhow::Context;
 use hdrhistogram::Histogram;
@@ -7,18 +7,18 @@ use std::io::Write;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-/// Bytes of a record, about those of a log entry that makes a key.
+/// The size of a record: about that of a CreateKey log entry.
 pub const RECORD_BYTES: usize = 512;
 
-/// Records of a group.
+/// The number of records in a group commit.
 pub const GROUP: u64 = 64;
 
 const TABLE: TableDefinition<'_, u64, &[u8]> = TableDefinition::new("log");
 
-/// What appending measured.
+/// The result of an append benchmark.
 #[derive(Debug, Clone)]
 pub struct Appends {
-    /// Records made durable a second.
+    /// Records made durable per second.
     pub records_per_second: f64,
     /// Time of one sync or commit, in microseconds.
     pub sync_us: Histogram<u64>,
@@ -44,10 +44,10 @@ fn measure(
     })
 }
 
-/// Appends `group` records to a file and syncs its data, again and again.
+/// Repeatedly appends `group` records to a file and calls `fdatasync`.
 ///
 /// # Errors
-/// What the file system says.
+/// Returns any I/O error.
 pub fn raw_appends(folder: &Path, group: u64, duration: Duration) -> anyhow::Result<Appends> {
     let path = folder.join(format!("appends-{group}"));
     let mut file = std::fs::File::create(&path).with_context(|| format!("{}", path.display()))?;
@@ -62,10 +62,10 @@ pub fn raw_appends(folder: &Path, group: u64, duration: Duration) -> anyhow::Res
     measured
 }
 
-/// Inserts `group` records into a redb table and commits durably, again and again.
+/// Repeatedly inserts `group` records into a redb table and commits durably.
 ///
 /// # Errors
-/// What redb says.
+/// Returns any redb error.
 pub fn redb_appends(folder: &Path, group: u64, duration: Duration) -> anyhow::Result<Appends> {
     let path = folder.join(format!("appends-{group}.redb"));
     let database = Database::create(&path)?;

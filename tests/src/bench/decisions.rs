@@ -1,5 +1,7 @@
-//! What policies, grants and users cost a call, as processor time of the region's nodes; and whether the time of a refusal tells a
-//! stranger that a key is there.
+//! Measures the processor time that policies, grants and users add to a request, summed over the region's
+//! nodes.
+//!
+//! Also checks whether the latency of AccessDenied reveals to another account that a key exists.
 
 use crate::aws_profiles::AwsCredentials;
 use crate::bench::http::callers::{Call, Callers, Signing, Target};
@@ -30,10 +32,10 @@ struct DecisionBench<'a> {
     iam: IamClient<Channel>,
 }
 
-/// Measures through a region's leader.
+/// Runs the authorization benchmarks against `node`, the region's leader.
 ///
 /// # Errors
-/// When a call is not answered as its policies say.
+/// Fails if a request is not allowed or denied as its policies require.
 pub async fn decisions(
     cluster: &Cluster,
     node: &NodeName,
@@ -128,13 +130,13 @@ pub async fn decisions(
     Ok(figures)
 }
 
-/// As many pairs as there is room for beside a long one.
+/// Builds the worst-case encryption context: one long pair, and as many short pairs as fit beside it.
 fn largest_context() -> Value {
     let short = (0..400).map(|at| (format!("Ä{at}"), "v".to_owned()));
     short.chain([("long".to_owned(), "a".repeat(2_000))]).collect()
 }
 
-/// What keeps a decision about that context busy, and does not hold.
+/// Returns conditions that are expensive to evaluate against `largest_context` and do not match it.
 fn costly_conditions() -> [(&'static str, Value); 4] {
     let (long, names) = ("kms:EncryptionContext:long", "kms:EncryptionContextKeys");
     [
@@ -172,7 +174,8 @@ fn cost_figure(name: String, costs: &[f64], ratios: &[f64], ratio_max: f64) -> F
         .ratio_must_be(Threshold::Below(ratio_max))
 }
 
-/// The account decides; beside that, statements about Encrypt for other accounts and denials, none of which applies.
+/// Builds a 4 KB key policy that delegates to the account. It is padded with Allow and Deny statements that
+/// mention Encrypt but do not apply to the measured requests.
 fn key_policy() -> String {
     let mut statements =
         vec![json!({"Effect": "Allow", "Principal": {"AWS": ACCOUNT}, "Action": "kms:*", "Resource": "*"})];
@@ -227,7 +230,7 @@ impl DecisionBench<'_> {
         })
     }
 
-    /// Ten policies about Encrypt, of which one is about this key.
+    /// Attaches ten policies that allow Encrypt. Only one of them names `key`.
     async fn attach_policies(&self, user: &str, key: &str) -> anyhow::Result<()> {
         for number in 0..10 {
             let resource = if number == 0 {
@@ -272,7 +275,7 @@ impl DecisionBench<'_> {
         processor_seconds(self.cluster, &self.cluster.nodes_of(&self.node.region))
     }
 
-    /// Makes a grant for each of so many volumes; gives what one has cost.
+    /// Creates `count` grants, one per volume number from `first`. Returns the processor seconds per grant.
     async fn grant(&self, key: &str, first: u64, count: u64) -> anyhow::Result<f64> {
         if !self.settings.smoke {
             wait_until_idle(self.cluster, &self.node.region).await?;
@@ -338,7 +341,7 @@ impl DecisionBench<'_> {
         Ok(cost_figure(name, &costs, &ratios, ratio_max))
     }
 
-    /// In seconds.
+    /// Sends a request that must be denied, and returns its latency in seconds.
     async fn time_denial(&self, call: &Call) -> anyhow::Result<f64> {
         let (signed, began) = (call.sign()?, Instant::now());
         let (_, response) = self.callers.call(0, &signed).await?;
@@ -350,7 +353,8 @@ impl DecisionBench<'_> {
         Ok(took)
     }
 
-    /// How much longer a call takes than the same about a key without policy and grants.
+    /// Measures how much longer `call` takes than `quick`, the same request on a key without policy or
+    /// grants.
     async fn slow(&self, name: String, call: &Call, quick: &Call) -> anyhow::Result<Figure> {
         let mut times = Vec::new();
         for _ in 0..10 * self.settings.repetitions {
@@ -359,7 +363,8 @@ impl DecisionBench<'_> {
         Ok(Figure::plain(name, median(&times) * 1e3, "ms").must_be(Threshold::Below(5.0)))
     }
 
-    /// A stranger asks for the key, and for one that is not there, in random order.
+    /// Compares the latency of denials for an existing and a nonexistent key, requested in random order by
+    /// another account.
     async fn refusals(&self, outsider: &AwsCredentials, key: &str, rounds: u64) -> anyhow::Result<Figure> {
         let missing = format!("{}000000000000", &key[..key.len() - 12]);
         let requests = [self.encrypt(outsider, key), self.encrypt(outsider, &missing)];

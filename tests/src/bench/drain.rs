@@ -1,4 +1,5 @@
-//! Many keys change while their replicas' regions are down: how fast they catch up, and what that takes of the sender.
+//! Measures how fast replica regions catch up on keys that changed while they were down, and the sender's
+//! resource use meanwhile.
 
 use crate::bench::load::each_of;
 use crate::bench::operations::Connections;
@@ -15,10 +16,10 @@ use std::time::{Duration, Instant};
 const DRAINED_WITHIN: Duration = Duration::from_secs(1_200);
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
-/// On a cluster of three regions of one node each, which is up.
+/// Runs the benchmark with `count` keys on a running cluster of three regions with one node each.
 ///
 /// # Errors
-/// When a call fails, or something stays untold.
+/// Fails if a request fails or the outbox does not drain in time.
 pub async fn drain(cluster: &Cluster, count: u64, rest: Duration) -> anyhow::Result<Vec<Figure>> {
     let nodes = cluster.nodes();
     let (sender, receivers) = nodes.split_first().context("the cluster has no nodes")?;
@@ -104,7 +105,7 @@ async fn outbox_depth(cluster: &Cluster, sender: &NodeName) -> anyhow::Result<u6
     Ok(shown.peers.iter().map(|peer| peer.outbox_depth).sum())
 }
 
-/// Waits until nothing is left to tell; gives the most memory that the sender had.
+/// Waits until the sender's outbox is empty. Returns the sender's peak resident memory in bytes.
 async fn wait_until_drained(cluster: &Cluster, sender: &NodeName) -> anyhow::Result<u64> {
     let (began, mut most) = (Instant::now(), 0);
     loop {

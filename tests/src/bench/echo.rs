@@ -1,5 +1,7 @@
-//! The ceiling of every call: a tonic server in a process of its own that answers Encrypt with its plaintext and does
-//! nothing else, over the same TLS, the same connections and the same client code.
+//! The baseline for gRPC requests: a tonic server in its own process that responds to Encrypt with the
+//! plaintext.
+//!
+//! It is measured with the same TLS settings, connections and client code as a real node.
 
 use crate::certificates::CertificateFiles;
 use crate::cluster::{Cluster, Endpoint};
@@ -23,7 +25,7 @@ use tonic_prost::ProstCodec;
 
 const READY_WITHIN: Duration = Duration::from_secs(20);
 
-/// Named as the real service, so that the same client code calls it.
+/// The echo service. It has the real service's name, so that the same client code can call it.
 #[derive(Debug, Clone)]
 struct Echo;
 
@@ -65,10 +67,10 @@ impl Service<http::Request<Body>> for Echo {
     }
 }
 
-/// Serves until the process ends. Callers need a certificate, as with the real server.
+/// Serves until the process exits. Like the real server, it requires client certificates.
 ///
 /// # Errors
-/// When files cannot be read or the address is taken.
+/// Fails if a file cannot be read or the address is in use.
 pub async fn serve(address: SocketAddr, certificate: &Path, key: &Path, ca: &Path) -> anyhow::Result<()> {
     let tls = ServerTlsConfig::new()
         .identity(Identity::from_pem(
@@ -85,12 +87,12 @@ pub async fn serve(address: SocketAddr, certificate: &Path, key: &Path, ca: &Pat
     Ok(())
 }
 
-/// What an echo speaks.
+/// The protocol of an echo server.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 pub enum Protocol {
-    /// gRPC, by tonic.
+    /// gRPC, served by tonic.
     Grpc,
-    /// JSON over HTTP/1.1, by axum.
+    /// JSON over HTTP/1.1, served by axum.
     Http1,
 }
 
@@ -103,7 +105,7 @@ impl Protocol {
     }
 }
 
-/// An echo server in a process of its own; it ends with this value.
+/// An echo server process. Dropping this kills it.
 #[derive(Debug)]
 pub struct EchoProcess {
     child: Child,
@@ -111,12 +113,12 @@ pub struct EchoProcess {
 }
 
 impl EchoProcess {
-    /// Starts this program again as an echo server, with the certificates of a node's client listener.
+    /// Runs the current executable as an echo server, with the certificates of the client listener of `like`.
     ///
     /// # Errors
-    /// When it does not listen in time.
+    /// Fails if the server does not listen in time.
     pub async fn start(cluster: &Cluster, like: &NodeName, protocol: Protocol) -> anyhow::Result<Self> {
-        // Ports of the node that nothing listens on.
+        // Use spare ports in the node's range.
         let port = cluster.port(like, Endpoint::Http) + 1 + protocol as u16;
         let CertificateFiles { certificate, key } = cluster.listener_files(like, "client");
         let child = Command::new(std::env::current_exe()?)
@@ -143,12 +145,12 @@ impl EchoProcess {
         Ok(started)
     }
 
-    /// Its port.
+    /// The server's port.
     pub const fn port(&self) -> u16 {
         self.port
     }
 
-    /// Where it listens.
+    /// The server's URL.
     pub fn address(&self) -> String {
         format!("https://localhost:{}", self.port)
     }
@@ -156,7 +158,7 @@ impl EchoProcess {
 
 impl Drop for EchoProcess {
     fn drop(&mut self) {
-        // It may have ended by itself; then there is nothing to end.
+        // The process may already have exited.
         drop(self.child.kill());
         drop(self.child.wait());
     }

@@ -1,4 +1,5 @@
-//! What AWS clients see: signed AWS JSON over HTTP/1.1 and TLS beside a bare axum echo, alone and while others misbehave.
+//! Benchmarks of the HTTP API: signed AWS JSON over HTTP/1.1 and TLS, compared with a bare axum echo server,
+//! with and without hostile clients.
 
 pub mod callers;
 pub mod echo;

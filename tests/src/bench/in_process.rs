@@ -1,5 +1,5 @@
-//! What the cryptography costs without a server: signing on all processors, and finding and opening a ciphertext under
-//! a key of one material and of many.
+//! Measures cryptography without a server: signing on all processors, and decrypting under a key with one key
+//! material or with many.
 
 use crate::bench::operations::{Operation, PLAINTEXT_BYTES};
 use crate::bench::report::{Figure, Threshold, median};
@@ -7,7 +7,7 @@ use anyhow::Context;
 use kms_crypto::material::{KeyMaterial, MaterialName};
 use kms_crypto::wrap::{MaterialContext, WrappingKey};
 use kms_crypto::{signing, symmetric};
-use kms_domain::key::{KeyName, Material, WrappedMaterial};
+use kms_domain::model::key::{KeyName, Material, WrappedMaterial};
 use kms_domain::vocabulary::{
     EncryptionContext, KeyId, KeyOrigin, KeySpec, MaterialId, MessageType, RegionName, SigningAlgorithm,
 };
@@ -17,23 +17,23 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// Materials of the key that has many.
+/// The number of key materials in the large key.
 const MATERIALS_MANY: u32 = 10_000;
 
-/// Ciphertexts of each key that are opened in turn.
+/// The number of ciphertexts per key. They are decrypted in rotation.
 const CIPHERTEXTS: usize = 512;
 
-/// Signing without a server, by spec.
+/// In-process signers, one per key spec.
 pub struct Signers {
     p256: Signer,
     rsa_2048: Signer,
 }
 
 impl Signers {
-    /// Makes the keys.
+    /// Generates the signing keys.
     ///
     /// # Errors
-    /// When a key cannot be made.
+    /// Fails if key generation fails.
     pub fn new() -> anyhow::Result<Self> {
         Ok(Self {
             p256: Signer::new(KeySpec::EccNistP256, SigningAlgorithm::EcdsaSha256)?,
@@ -41,11 +41,14 @@ impl Signers {
         })
     }
 
-    /// What a server that costs no more than an echo could reach now, given what the echo reaches: 1/(1/echo +
-    /// 1/signatures a second on all processors), or the echo where nothing is signed.
+    /// Returns the rate that an ideal server could reach for `operation`, given the echo server's rate
+    /// `echo`.
+    ///
+    /// For Sign this measures the in-process signing rate on all processors and returns `1 / (1/echo +
+    /// 1/signatures)`. For other operations it returns `echo`.
     ///
     /// # Errors
-    /// When the key does not sign.
+    /// Fails if signing fails.
     pub fn ceiling(&mut self, operation: Operation, echo: f64, duration: Duration) -> anyhow::Result<f64> {
         let signer = match operation {
             Operation::SignP256 => &mut self.p256,
@@ -57,7 +60,7 @@ impl Signers {
         Ok(1.0 / (1.0 / echo + 1.0 / signatures))
     }
 
-    /// Medians of the turns that there were.
+    /// Returns the median signing rate of each key spec that was measured.
     pub fn figures(&self) -> Vec<Figure> {
         let named = [
             ("in process: Sign, P-256, all processors", &self.p256),
@@ -73,7 +76,7 @@ impl Signers {
 struct Signer {
     key: KeyMaterial,
     algorithm: SigningAlgorithm,
-    /// Signatures a second of each turn.
+    /// The signatures per second measured in each round.
     turns: Vec<f64>,
 }
 
@@ -86,7 +89,7 @@ impl Signer {
         })
     }
 
-    /// Signs 1 KiB as fast as all processors can.
+    /// Measures how many 1 KiB messages per second all processors together can sign.
     fn per_second(&self, duration: Duration) -> anyhow::Result<f64> {
         let message = [0x5a; PLAINTEXT_BYTES];
         let deadline = Instant::now() + duration;
@@ -113,11 +116,11 @@ impl Signer {
     }
 }
 
-/// Time to find a ciphertext's material among those of its key, to unwrap it and to decrypt, for a key of one material
-/// and for one of many.
+/// Measures the time to look up a ciphertext's key material, unwrap it and decrypt. Compares a key with one
+/// material against a key with many.
 ///
 /// # Errors
-/// When something does not open.
+/// Fails if decryption fails.
 pub fn decrypt_by_materials(duration: Duration) -> anyhow::Result<Vec<Figure>> {
     let one = DecryptingKey::make(1)?.microseconds_each(duration)?;
     let many = DecryptingKey::make(MATERIALS_MANY)?.microseconds_each(duration)?;
@@ -133,7 +136,7 @@ pub fn decrypt_by_materials(duration: Duration) -> anyhow::Result<Vec<Figure>> {
     ])
 }
 
-/// A key with its materials in a state, and ciphertexts under materials chosen at random.
+/// A state that holds one key's materials, and ciphertexts encrypted under randomly chosen materials.
 struct DecryptingKey {
     state: State,
     wrapping_key: WrappingKey,

@@ -1,6 +1,8 @@
-//! Two ways to load a server. A closed loop has a fixed number of callers that wait for their answers: it tells what
-//! a server can do. An open loop sends at a fixed rate whatever happens, and counts latency from when a request was
-//! to be sent: a server that stalls cannot hide it by keeping the next request from being sent.
+//! Closed-loop and open-loop load generators.
+//!
+//! A closed loop has a fixed number of callers that each wait for a response, and measures maximum
+//! throughput. An open loop sends at a fixed rate and measures latency from each request's scheduled time, so
+//! that a stalled server cannot hide the stall by delaying later requests (coordinated omission).
 
 use anyhow::Context;
 use hdrhistogram::Histogram;
@@ -14,19 +16,19 @@ use tokio::time::{Instant, sleep_until};
 /// Latencies above a minute are counted as a minute.
 const LATENCY_US_MAX: u64 = 60_000_000;
 const SIGNIFICANT_DIGITS: u8 = 3;
-/// Requests under way at a time in an open loop; more are sent late, and their lateness is counted.
+/// The maximum number of requests in flight in an open loop. Further requests wait, which counts as latency.
 const IN_FLIGHT_MAX: usize = 20_000;
-/// Calls under way at a time where things are made.
+/// The maximum number of concurrent calls in [`each_of`].
 const CONCURRENT_CALLS_MAX: usize = 128;
 
-/// What one load measured.
+/// The result of one load run.
 #[derive(Debug, Clone)]
 pub struct LoadResult {
     /// Successful calls.
     pub succeeded: u64,
     /// Failed calls.
     pub failed: u64,
-    /// What the first failure said.
+    /// The error message of the first failure.
     pub first_failure: Option<String>,
     /// How long the load lasted.
     pub took: Duration,
@@ -59,10 +61,10 @@ impl LoadResult {
         }
     }
 
-    /// Adds another measurement's calls, latencies and time to this one.
+    /// Adds another result's calls, latencies and duration to this one.
     ///
     /// # Errors
-    /// None with histograms made here.
+    /// Never fails for results from this module, whose histograms all have the same range.
     pub fn add(&mut self, other: &Self) -> anyhow::Result<()> {
         self.succeeded += other.succeeded;
         self.failed += other.failed;
@@ -72,10 +74,10 @@ impl LoadResult {
         Ok(())
     }
 
-    /// The same, if every call succeeded.
+    /// Returns `self` if every call succeeded.
     ///
     /// # Errors
-    /// The first failure.
+    /// Fails with the first error otherwise.
     pub fn without_failures(self) -> anyhow::Result<Self> {
         match &self.first_failure {
             Some(failure) => anyhow::bail!("failed requests: {}; first error: {failure}", self.failed),
@@ -83,12 +85,12 @@ impl LoadResult {
         }
     }
 
-    /// The median latency.
+    /// The median latency, in microseconds.
     pub fn median_us(&self) -> f64 {
         self.latency_us.value_at_quantile(0.5) as f64
     }
 
-    /// Successful calls a second.
+    /// Successful calls per second.
     #[expect(clippy::cast_precision_loss, reason = "a rate is not exact")]
     pub fn per_second(&self) -> f64 {
         let seconds = self.took.as_secs_f64();
@@ -99,11 +101,11 @@ impl LoadResult {
     }
 }
 
-/// `callers` callers, each of which calls again when it is answered, for `duration`. `call` is given the caller's
-/// number and how many calls that caller made before.
+/// Runs `callers` concurrent callers for `duration`. Each sends its next request as soon as it has a
+/// response. `call` receives the caller's index and the number of calls that it has already made.
 ///
 /// # Errors
-/// When a caller panicked.
+/// Fails if a caller panics.
 pub async fn closed_loop<F, C>(callers: usize, duration: Duration, call: C) -> anyhow::Result<LoadResult>
 where
     F: Future<Output = Result<(), String>> + Send,
@@ -134,10 +136,10 @@ where
     Ok(all)
 }
 
-/// Makes so many calls, several at a time, and gives their answers in any order.
+/// Runs `count` calls with bounded concurrency and returns their results in completion order.
 ///
 /// # Errors
-/// The first that fails.
+/// Returns the first error.
 pub async fn each_of<T, F>(count: u64, call: impl Fn(usize) -> F) -> anyhow::Result<Vec<T>>
 where
     T: Send + 'static,
@@ -155,11 +157,11 @@ where
     Ok(responses)
 }
 
-/// `per_second` calls a second for `duration`, latency counted from when each was to be sent. `call` is given the
-/// number of the request.
+/// Sends `per_second` requests per second for `duration`, measuring latency from each request's scheduled
+/// time. `call` receives the request's index.
 ///
 /// # Errors
-/// When a call panicked.
+/// Fails if the rate is not positive or a call panics.
 pub async fn open_loop<F, C>(per_second: f64, duration: Duration, call: C) -> anyhow::Result<LoadResult>
 where
     F: Future<Output = Result<(), String>> + Send + 'static,
@@ -205,7 +207,7 @@ mod tests {
     async fn open_loop_counts_a_stall_as_latency() -> anyhow::Result<()> {
         let began = Instant::now();
         let measured = open_loop(500.0, Duration::from_millis(400), move |_| async move {
-            // Nobody is answered in the first 200 ms.
+            // The server stalls for the first 200 ms.
             sleep_until(began + Duration::from_millis(200)).await;
             Ok(())
         })

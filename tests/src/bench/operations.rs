@@ -1,4 +1,4 @@
-//! The measured calls, and the connections they go over.
+//! The gRPC operations under test, and the connections that carry them.
 
 use crate::bench::load::{LoadResult, closed_loop, open_loop};
 use crate::client::{Credentials, Kms, exception};
@@ -13,27 +13,27 @@ use std::sync::Arc;
 use std::time::Duration;
 use tonic::Status;
 
-/// Connections that the callers share.
+/// The number of connections that the callers share.
 pub const CONNECTIONS: usize = 4;
 
-/// Callers of the closed loops.
+/// The number of callers in a closed loop.
 pub const CALLERS: usize = 64;
 
-/// Bytes of the plaintext.
+/// The plaintext size.
 pub const PLAINTEXT_BYTES: usize = 1_024;
 
-/// A measured call.
+/// An operation to measure.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, clap::ValueEnum)]
 pub enum Operation {
-    /// Encrypt of 1 KiB.
+    /// Encrypt with a 1 KiB plaintext.
     Encrypt,
-    /// Decrypt to 1 KiB.
+    /// Decrypt with a 1 KiB plaintext.
     Decrypt,
     /// GenerateDataKey, AES_256.
     GenerateDataKey,
-    /// Sign of 1 KiB, ECDSA_SHA_256 under ECC_NIST_P256.
+    /// Sign a 1 KiB message with ECDSA_SHA_256 and an ECC_NIST_P256 key.
     SignP256,
-    /// Sign of 1 KiB, RSASSA_PSS_SHA_256 under RSA_2048.
+    /// Sign a 1 KiB message with RSASSA_PSS_SHA_256 and an RSA_2048 key.
     SignRsa2048,
     /// CreateKey, SYMMETRIC_DEFAULT.
     CreateKey,
@@ -52,26 +52,26 @@ impl fmt::Display for Operation {
     }
 }
 
-/// Keys and a ciphertext to work with.
+/// The keys and data that the measured operations use.
 #[derive(Debug)]
 pub struct Fixture {
-    /// The encrypting key's id.
+    /// The id of the symmetric key.
     pub key_id: String,
-    /// The id of a key that signs by ECDSA on P-256.
+    /// The id of the ECDSA P-256 signing key.
     pub p256_key_id: String,
-    /// The id of a key that signs by RSA, 2,048 bits.
+    /// The id of the RSA-2048 signing key.
     pub rsa_2048_key_id: String,
-    /// What is encrypted.
+    /// The input for Encrypt and Sign.
     pub plaintext: Vec<u8>,
-    /// What is decrypted.
+    /// The input for Decrypt.
     pub ciphertext: Vec<u8>,
 }
 
 impl Fixture {
-    /// Makes keys and a ciphertext.
+    /// Creates the keys and the ciphertext.
     ///
     /// # Errors
-    /// What the node answers.
+    /// Returns the node's error.
     pub async fn make(kms: &mut Kms) -> anyhow::Result<Self> {
         let key_id = create_key(kms, CreateKeyRequest::default()).await?;
         let plaintext = vec![0x5a; PLAINTEXT_BYTES];
@@ -114,10 +114,10 @@ pub struct Connections {
 }
 
 impl Connections {
-    /// Connections to an address, as the account's administrator. Each is opened by its first call.
+    /// Prepares connections to `address` as the account's administrator. Each connects on first use.
     ///
     /// # Errors
-    /// When certificates cannot be read.
+    /// Fails if the certificates cannot be read.
     pub fn open(cluster: &Cluster, address: &str) -> anyhow::Result<Self> {
         let files = cluster.caller_files();
         let credentials = Credentials {
@@ -133,15 +133,15 @@ impl Connections {
         })
     }
 
-    /// The connection of a caller.
+    /// Returns the connection assigned to the caller with this index.
     pub fn client(&self, caller: usize) -> Kms {
         self.clients[caller % self.clients.len()].clone()
     }
 
-    /// A closed loop of `callers`.
+    /// Runs `operation` in a closed loop with `callers` callers.
     ///
     /// # Errors
-    /// When a caller panicked.
+    /// Fails if a caller panics.
     pub async fn closed(
         &self,
         operation: Operation,
@@ -156,10 +156,10 @@ impl Connections {
         .await
     }
 
-    /// An open loop of `per_second` calls.
+    /// Runs `operation` in an open loop at `per_second` requests per second.
     ///
     /// # Errors
-    /// When a call panicked.
+    /// Fails if a call panics.
     pub async fn open_at(
         &self,
         operation: Operation,

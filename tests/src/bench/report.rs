@@ -1,22 +1,23 @@
-//! The figures, each with its ratio to its ceiling and, in the full form, whether its threshold is met.
+//! The benchmark report: each measurement, its ratio to a baseline and, in a full run, whether it met its
+//! threshold.
 
 use crate::bench::ceilings::Appends;
 use crate::bench::load::LoadResult;
 use serde::Serialize;
 use std::fmt::Write;
 
-/// A threshold, and which side of it is good.
+/// A lower or upper limit for a measurement.
 #[derive(Debug, Clone, Copy, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Threshold {
-    /// The figure must be at least this.
+    /// The value must be at least this.
     AtLeast(f64),
-    /// The figure must be below this.
+    /// The value must be below this.
     Below(f64),
 }
 
 impl Threshold {
-    /// Whether a figure meets it.
+    /// Returns whether `figure` is within the limit.
     pub fn met_by(self, figure: f64) -> bool {
         match self {
             Self::AtLeast(least) => figure >= least,
@@ -28,18 +29,18 @@ impl Threshold {
 /// Latencies in microseconds.
 #[derive(Debug, Clone, Copy, Serialize)]
 pub struct Latency {
-    /// Half of the calls were faster.
+    /// The median.
     pub p50_us: u64,
-    /// 99 of 100 calls were faster.
+    /// The 99th percentile.
     pub p99_us: u64,
-    /// 999 of 1,000 calls were faster.
+    /// The 99.9th percentile.
     pub p999_us: u64,
-    /// The slowest.
+    /// The maximum.
     pub max_us: u64,
 }
 
 impl Latency {
-    /// Of a histogram in microseconds.
+    /// Summarizes a histogram of microseconds.
     pub fn of(histogram: &hdrhistogram::Histogram<u64>) -> Self {
         Self {
             p50_us: histogram.value_at_quantile(0.5),
@@ -50,33 +51,33 @@ impl Latency {
     }
 }
 
-/// One figure.
+/// One measurement in the report.
 #[derive(Debug, Clone, Serialize)]
 pub struct Figure {
-    /// What was measured.
+    /// The name of the measurement.
     pub name: String,
-    /// The figure.
+    /// The measured value.
     pub value: f64,
-    /// Its unit.
+    /// The unit of the value.
     pub unit: &'static str,
-    /// Latencies, where it is a rate.
+    /// The latency distribution, if one was recorded.
     pub latency: Option<Latency>,
-    /// The ceiling it is held against.
+    /// The name of the baseline that the value is compared with.
     pub ceiling: Option<String>,
-    /// The figure by its ceiling; the median over the repetitions where there are several.
+    /// The value divided by the baseline. With several rounds, the median of their ratios.
     pub ratio: Option<f64>,
-    /// The threshold, and whether it holds for the ratio or, without one, for the figure itself.
+    /// The limit for either the ratio or the value.
     pub threshold: Option<Threshold>,
-    /// Whether the threshold is met; absent where there is none or where none is shown.
+    /// Whether the threshold was met. `None` if there is no threshold, and in a smoke run.
     pub met: Option<bool>,
-    /// Calls that failed.
+    /// The number of failed calls.
     pub failed: u64,
-    /// What the first failure said.
+    /// The error message of the first failure.
     pub first_failure: Option<String>,
 }
 
 impl Figure {
-    /// A figure without a ceiling.
+    /// Creates a measurement without a baseline.
     pub fn plain(name: impl Into<String>, value: f64, unit: &'static str) -> Self {
         Self {
             name: name.into(),
@@ -92,7 +93,7 @@ impl Figure {
         }
     }
 
-    /// The rate of a load.
+    /// Creates a measurement from the throughput and latency of a load run.
     pub fn rate(name: impl Into<String>, measured: &LoadResult) -> Self {
         Self {
             latency: Some(Latency::of(&measured.latency_us)),
@@ -102,7 +103,7 @@ impl Figure {
         }
     }
 
-    /// The rate of durable appends; the latency is that of one sync.
+    /// Creates a measurement from the rate of durable appends. The latency is that of one sync.
     pub fn appends(name: impl Into<String>, appends: &Appends) -> Self {
         Self {
             latency: Some(Latency::of(&appends.sync_us)),
@@ -110,7 +111,7 @@ impl Figure {
         }
     }
 
-    /// Held against a ceiling.
+    /// Sets the baseline's name and the ratio to it.
     #[must_use]
     pub fn by(mut self, ceiling: &str, ratio: f64) -> Self {
         self.ceiling = Some(ceiling.to_owned());
@@ -118,7 +119,7 @@ impl Figure {
         self
     }
 
-    /// With a threshold for its ratio.
+    /// Sets a threshold for the ratio.
     #[must_use]
     pub fn ratio_must_be(mut self, threshold: Threshold) -> Self {
         self.threshold = Some(threshold);
@@ -126,7 +127,7 @@ impl Figure {
         self
     }
 
-    /// With a threshold for itself.
+    /// Sets a threshold for the value.
     #[must_use]
     pub fn must_be(mut self, threshold: Threshold) -> Self {
         self.threshold = Some(threshold);
@@ -135,28 +136,28 @@ impl Figure {
     }
 }
 
-/// All figures of a run.
+/// All measurements of a run.
 #[derive(Debug, Clone, Serialize)]
 pub struct Report {
     /// `full` or `smoke`.
     pub form: &'static str,
-    /// Processors that the run could use.
+    /// The number of processors available to the run.
     pub processors: usize,
-    /// The figures.
+    /// The measurements.
     pub figures: Vec<Figure>,
 }
 
 impl Report {
-    /// Whether an operation did not work at all.
+    /// Returns the measurements in which no call succeeded.
     pub fn broken(&self) -> Vec<&Figure> {
         let silent = |figure: &&Figure| figure.latency.is_some() && figure.value <= 0.0;
         self.figures.iter().filter(silent).collect()
     }
 
-    /// The report as text.
+    /// Formats the report as a table.
     ///
     /// # Errors
-    /// None that a string could give.
+    /// Never fails, because it writes to a `String`.
     pub fn text(&self) -> Result<String, std::fmt::Error> {
         let mut text = String::new();
         writeln!(
@@ -204,7 +205,7 @@ impl Report {
     }
 }
 
-/// The middle of several; 0 of none.
+/// Returns the median, or 0 for an empty slice.
 pub fn median(of: &[f64]) -> f64 {
     let mut sorted = of.to_vec();
     sorted.sort_by(f64::total_cmp);

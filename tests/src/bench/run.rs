@@ -1,4 +1,5 @@
-//! The order of a run. Loads take turns with the echo, so that what the machine does beside it hits both alike.
+//! Runs the main benchmark. Each load alternates with the echo server, so that other activity on the machine
+//! affects both equally.
 
 use crate::bench::backup::measure_backup;
 use crate::bench::ceilings::{Appends, GROUP, raw_appends, redb_appends};
@@ -23,35 +24,35 @@ use std::time::Duration;
 
 const LEADER_WITHIN: Duration = Duration::from_secs(30);
 
-/// How often memory and disk are looked at.
+/// How often memory and disk use are sampled.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
-/// How long and how often.
+/// What a benchmark run measures, and for how long.
 #[derive(Debug, Clone)]
 pub struct Settings {
-    /// Only whether everything works: short, no thresholds.
+    /// Run briefly and ignore thresholds, only to check that everything works.
     pub smoke: bool,
-    /// Only this operation and the echo.
+    /// Measure only this operation and the echo server.
     pub only: Option<Operation>,
-    /// Only what AWS clients see.
+    /// Measure only the HTTP API.
     pub aws_clients_only: bool,
-    /// Only what a node with that many keys takes, and its backups.
+    /// Measure only memory, disk use, restart time and backups with `keys` keys.
     pub sizes_only: bool,
-    /// One load.
+    /// The duration of one load run.
     pub load: Duration,
-    /// Turns of all loads.
+    /// How many times each load is run.
     pub repetitions: usize,
-    /// Keys before the restart.
+    /// The number of keys to create before timing a restart.
     pub keys: u64,
-    /// Changes whose way to the peer region is timed.
+    /// The number of changes used to measure replication latency.
     pub changes: usize,
-    /// Rest before memory is read.
+    /// How long to leave the nodes idle before reading their memory, and after a heavy load.
     pub rest: Duration,
 }
 
 impl Settings {
-    /// The full form: many short turns, of which the median counts, because what the host of this machine takes away
-    /// comes and goes within seconds.
+    /// The settings of a full run. It takes the median of many short rounds, because the processor time
+    /// available on a shared host changes within seconds.
     pub fn full(keys: u64) -> Self {
         Self {
             smoke: false,
@@ -66,7 +67,7 @@ impl Settings {
         }
     }
 
-    /// About twenty seconds.
+    /// The settings of a smoke run, which takes about twenty seconds.
     pub fn smoke() -> Self {
         Self {
             smoke: true,
@@ -82,7 +83,7 @@ impl Settings {
     }
 }
 
-/// A load: what, and through the leader or through a follower.
+/// An operation, and whether it is sent to the leader (`true`) or to a follower.
 type Turn = (Operation, bool);
 
 const TURNS: [Turn; 10] = [
@@ -107,10 +108,10 @@ impl Settings {
     }
 }
 
-/// Runs everything on a cluster of two regions, of which only the first has been brought up.
+/// Runs the main benchmark on a cluster of two regions, of which only the first must be running.
 ///
 /// # Errors
-/// When a step does not work.
+/// Fails if any step fails.
 pub async fn run(
     cluster: &Cluster,
     settings: &Settings,
@@ -167,10 +168,10 @@ pub async fn run(
     report(settings, figures)
 }
 
-/// The figures of a run.
+/// Builds the report of a run.
 ///
 /// # Errors
-/// When the processors cannot be counted.
+/// Fails if the number of processors cannot be determined.
 pub fn report(settings: &Settings, mut figures: Vec<Figure>) -> anyhow::Result<Report> {
     if settings.smoke {
         figures.iter_mut().for_each(|figure| figure.met = None);
@@ -233,7 +234,7 @@ struct Bench<'a> {
     signers: Signers,
     loads: BTreeMap<Turn, (LoadResult, Vec<f64>)>,
     echoes: Option<LoadResult>,
-    // Ends with the bench.
+    // Keeps the echo server running until the benchmark ends.
     _echo: EchoProcess,
     cluster: &'a Cluster,
     leader_name: NodeName,
@@ -263,10 +264,10 @@ impl<'a> Bench<'a> {
         })
     }
 
-    /// Echo, load, echo, load, ..., echo: each load is held against the mean of the echoes around it, and what signs also
-    /// against the time that signing takes without a server, measured in the same turn.
+    /// Runs each load between two runs of the echo server, and compares it with their mean. For Sign, the
+    /// baseline also includes the in-process signing time measured in the same round.
     async fn turns(&mut self, settings: &Settings, out: &mut (impl Write + Send)) -> anyhow::Result<()> {
-        // Connections are opened by their first calls, and caches filled: no part of what is measured.
+        // Warm up, so that opening connections and filling caches is not measured.
         for connections in [&self.echo, &self.leader, &self.follower] {
             connections
                 .closed(Operation::Encrypt, &self.fixture, CALLERS, settings.load / 3)
@@ -281,7 +282,7 @@ impl<'a> Bench<'a> {
                     .closed(operation, &self.fixture, CALLERS, settings.load)
                     .await?;
                 if operation == Operation::CreateKey {
-                    // Nodes go on writing images and snapshots of the new keys for a while.
+                    // Nodes keep writing images and snapshots of the new keys for a while.
                     tokio::time::sleep(settings.rest).await;
                 }
                 let after = self.echo_turn(settings).await?;
@@ -382,7 +383,8 @@ impl<'a> Bench<'a> {
         .await
     }
 
-    /// Encrypt at half of what the leader can do: what callers of a region that is not overloaded see.
+    /// Measures Encrypt at half the leader's maximum rate, which shows the latency of a region that is not
+    /// overloaded.
     async fn open_loop(&self, settings: &Settings) -> anyhow::Result<Figure> {
         let (measured, _) = self
             .loads
@@ -398,7 +400,7 @@ impl<'a> Bench<'a> {
         Ok(Figure::rate(name, &measured).by("target rate", ratio))
     }
 
-    /// One caller of the echo: what a round trip costs here.
+    /// Measures the round-trip time with a single caller of the echo server.
     async fn round_trip(&self, settings: &Settings) -> anyhow::Result<Latency> {
         let measured = self
             .echo
@@ -408,7 +410,8 @@ impl<'a> Bench<'a> {
     }
 }
 
-/// What a node takes while it gets so many keys, what it keeps, and how long it takes to start with them.
+/// Measures peak memory and disk use while creating `keys` keys, then restart time, backups and final disk
+/// use.
 async fn sizes(cluster: &Cluster, bench: &Bench<'_>, keys: u64) -> anyhow::Result<Vec<Figure>> {
     let nodes = cluster.nodes_of(&bench.leader_name.region);
     let (mut most_memory, mut most_disk) = (0, 0);
@@ -473,7 +476,7 @@ async fn restarted(cluster: &Cluster, leader: &NodeName, keys: u64) -> anyhow::R
     ])
 }
 
-/// Brings the second region up and times changes on their way there.
+/// Starts the second region and measures how long changes take to reach it.
 async fn peer(
     cluster: &Cluster,
     here: &str,

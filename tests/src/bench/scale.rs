@@ -1,4 +1,5 @@
-//! Figures that are no rate: memory at rest, restart with many keys, and how soon a peer region sees a change.
+//! Measurements other than throughput: memory and disk use, restart time with many keys, and replication
+//! latency.
 
 use crate::bench::operations::{CALLERS, Connections, Fixture, Operation};
 use crate::client::Kms;
@@ -19,7 +20,7 @@ use std::time::{Duration, Instant};
 const RESTART_WITHIN: Duration = Duration::from_secs(120);
 const VISIBLE_WITHIN: Duration = Duration::from_secs(30);
 const KEYS_AT_ONCE: Duration = Duration::from_secs(2);
-/// Periods of automatic rotation to choose from, in days.
+/// Rotation periods, in days. Each change uses the next one.
 const PERIODS: std::ops::Range<i32> = 90..2_560;
 
 /// Memory of a process, in bytes.
@@ -27,14 +28,14 @@ const PERIODS: std::ops::Range<i32> = 90..2_560;
 pub struct Memory {
     /// Resident (VmRSS).
     pub resident_bytes: u64,
-    /// Address space that is locked as soon as it is touched (VmLck); 0 if mlockall was not allowed.
+    /// Address space whose pages are locked on first use (VmLck). 0 if `mlockall` was not permitted.
     pub locked_bytes: u64,
 }
 
-/// The memory of a running node.
+/// Reads the memory use of a running node.
 ///
 /// # Errors
-/// When it does not run, or /proc does not say.
+/// Fails if the node is not running or `/proc` cannot be read.
 pub fn memory(cluster: &Cluster, node: &NodeName) -> anyhow::Result<Memory> {
     let pid = cluster
         .node(node)
@@ -55,16 +56,16 @@ pub fn memory(cluster: &Cluster, node: &NodeName) -> anyhow::Result<Memory> {
     })
 }
 
-/// Bytes as MiB.
+/// Converts bytes to MiB.
 #[expect(clippy::cast_precision_loss, reason = "MiB are shown with one digit")]
 pub fn mib(bytes: u64) -> f64 {
     bytes as f64 / 1_048_576.0
 }
 
-/// The processor time that running nodes have had since their start.
+/// Returns the total processor time that `nodes` have used since they started.
 ///
 /// # Errors
-/// When one does not run, or /proc does not say.
+/// Fails if a node is not running or `/proc` cannot be read.
 pub fn processor_seconds(cluster: &Cluster, nodes: &[NodeName]) -> anyhow::Result<f64> {
     let mut hundredths = 0.0;
     for node in nodes {
@@ -84,10 +85,10 @@ pub fn processor_seconds(cluster: &Cluster, nodes: &[NodeName]) -> anyhow::Resul
     Ok(hundredths / 100.0)
 }
 
-/// What the files below a folder take. Files come and go while it is looked at.
+/// Returns the disk space allocated to all files under `folder`. Files deleted during the scan are ignored.
 ///
 /// # Errors
-/// When a file cannot be looked at.
+/// Returns any other I/O error.
 pub fn folder_bytes(folder: &Path) -> std::io::Result<u64> {
     let mut bytes = 0;
     for entry in std::fs::read_dir(folder)? {
@@ -106,10 +107,10 @@ pub fn folder_bytes(folder: &Path) -> std::io::Result<u64> {
     Ok(bytes)
 }
 
-/// Makes keys until the region has `count` of them.
+/// Creates keys until the region has at least `count`, and returns the actual number.
 ///
 /// # Errors
-/// When no more keys can be made.
+/// Fails if no more keys can be created.
 pub async fn fill(
     cluster: &Cluster,
     leader: &NodeName,
@@ -133,10 +134,10 @@ pub async fn fill(
     }
 }
 
-/// Stops a node in good order and gives the time from its start until it answers callers.
+/// Stops a node gracefully, starts it, and returns the time from the start until it serves requests.
 ///
 /// # Errors
-/// When it does not stop or does not answer in time.
+/// Fails if the node does not stop or serve in time.
 pub async fn restart(cluster: &Cluster, node: &NodeName) -> anyhow::Result<Duration> {
     tokio::task::block_in_place(|| cluster.stop(node))?;
     let began = Instant::now();
@@ -148,10 +149,10 @@ pub async fn restart(cluster: &Cluster, node: &NodeName) -> anyhow::Result<Durat
     Ok(began.elapsed())
 }
 
-/// A multi-Region key with an Enabled replica.
+/// Creates a multi-Region key, replicates it to `region`, and returns its id once the replica is Enabled.
 ///
 /// # Errors
-/// When it cannot be made in time.
+/// Fails if a request fails or the replica is not Enabled in time.
 pub async fn replicated_key(here: &mut Kms, there: &Kms, region: &str) -> anyhow::Result<String> {
     let request = CreateKeyRequest {
         multi_region: Some(true),
@@ -185,10 +186,11 @@ pub async fn replicated_key(here: &mut Kms, there: &Kms, region: &str) -> anyhow
     Ok(key_id)
 }
 
-/// Changes the rotation period at the primary again and again; times from each call's start until the peer shows it.
+/// Repeatedly changes the rotation period on the primary. Measures the time from the start of each request
+/// until the replica shows the change.
 ///
 /// # Errors
-/// When the change is refused or does not become visible in time.
+/// Fails if a change is rejected or does not become visible in time.
 pub async fn visible_in_peer(
     here: &mut Kms,
     there: &mut Kms,
@@ -222,7 +224,8 @@ pub async fn visible_in_peer(
     Ok(latency_us)
 }
 
-/// Nodes go on writing images and snapshots of new keys for a while.
+/// Waits until the region's nodes are idle. They keep writing images and snapshots for a while after many
+/// writes.
 pub(super) async fn wait_until_idle(cluster: &Cluster, region: &str) -> anyhow::Result<()> {
     let nodes = cluster.nodes_of(region);
     until("the nodes to become idle", Duration::from_secs(600), || async {

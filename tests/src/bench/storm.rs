@@ -1,4 +1,4 @@
-//! Whether Encrypt on a node feels that RSA-4096 keys are made there as fast as the node makes them.
+//! Measures how much Encrypt slows down while the same node generates RSA-4096 keys at its maximum rate.
 
 use crate::bench::load::LoadResult;
 use crate::bench::operations::{CALLERS, Connections, Fixture, Operation};
@@ -9,24 +9,25 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 use tokio::task::JoinSet;
 
-/// Callers that make keys: as many as a node works for and lets wait. More would be refused at once.
+/// The number of callers that create keys: enough to fill the node's workers and queue. More would be
+/// throttled.
 const GENERATORS: usize = 18;
 
-/// How long and how often.
+/// The number and length of the measurement rounds.
 #[derive(Debug, Clone, Copy)]
 pub struct Turns {
-    /// Loads with a storm, each after one without.
+    /// The number of rounds. Each runs a load without key generation and then one with it.
     pub count: usize,
-    /// One load.
+    /// The duration of one load run.
     pub load: Duration,
-    /// Time for a node to finish the keys it had begun.
+    /// The pause after a round, in which the node finishes the keys that it has started.
     pub rest: Duration,
 }
 
-/// Encrypt beside the storm, held against Encrypt without it just before.
+/// Measures Encrypt during key generation, relative to the undisturbed rate just before.
 ///
 /// # Errors
-/// When a caller panicked.
+/// Fails if a caller panics.
 pub async fn encrypt_beside_generation(
     leader: &Connections,
     fixture: &Arc<Fixture>,
@@ -59,7 +60,7 @@ pub async fn encrypt_beside_generation(
     Ok(figure.into_iter().chain([created]).collect())
 }
 
-/// Makes keys until it is dropped, and counts them.
+/// Creates keys and counts them until the returned tasks are dropped.
 fn storm(leader: &Connections, created: &Arc<AtomicU32>) -> JoinSet<()> {
     let mut callers = JoinSet::new();
     for caller in 0..GENERATORS {
@@ -74,7 +75,7 @@ fn storm(leader: &Connections, created: &Arc<AtomicU32>) -> JoinSet<()> {
                 if kms.create_key(request).await.is_ok() {
                     created.fetch_add(1, Ordering::Relaxed);
                 }
-                // A refusal comes at once; without this the callers and not the keys would be the load.
+                // A throttled request returns at once. Without a pause, the retries would become the load.
                 tokio::time::sleep(Duration::from_millis(20)).await;
             }
         });

@@ -1,7 +1,10 @@
-//! Whether the time to refuse a ciphertext tells which check refused it: Welch's t-test between kinds of damage, taken in
-//! random order (the method of dudect, Reparaz et al. 2017). Each kind damages many messages, since two messages differ by
-//! some nanoseconds whatever is damaged, and one kind comes twice: what the test finds between the two is noise. Run by
-//! hand: a shared machine makes noise that no test can promise to be quiet.
+//! Tests whether the time to reject a corrupted ciphertext or MAC reveals which check failed.
+//!
+//! It applies Welch's t-test to kinds of corruption that are sampled in random order (the dudect method,
+//! Reparaz et al. 2017). Each kind is applied to many messages, because any two messages differ by a few
+//! nanoseconds. One kind appears twice as a control: any difference between those two is noise.
+//!
+//! Run it manually. A shared machine is too noisy for an automated test.
 
 use anyhow::Context;
 use kms_crypto::material::{KeyMaterial, MaterialName};
@@ -15,25 +18,25 @@ use std::fmt::Write;
 use std::hint::black_box;
 use std::time::Instant;
 
-/// dudect calls a difference found above this.
+/// The value of |t| above which dudect considers a difference significant.
 const T_SIGNIFICANT: f64 = 4.5;
 
-/// Times above this quantile are interrupts and the scheduler, not the code.
+/// Samples above this quantile are discarded as noise from interrupts and the scheduler.
 const KEPT_QUANTILE: f64 = 0.9;
 
-/// Messages that each kind of damage is done to.
+/// The number of messages for each kind of corruption.
 const MESSAGES: usize = 64;
 
-/// One kind of damage, done to many messages.
+/// One kind of corruption, applied to many messages.
 struct Corruption {
     name: &'static str,
     inputs: Vec<Vec<u8>>,
 }
 
-/// Compares the kinds of damage of each subject, `rounds` refusals of each, and gives a table.
+/// Times about `rounds` rejections of each kind of corruption, and returns a table of pairwise comparisons.
 ///
 /// # Errors
-/// When a key cannot be made, or something damaged opens.
+/// Fails if a key cannot be generated or a corrupted input is accepted.
 pub fn compare(rounds: u32) -> anyhow::Result<String> {
     let mut table = format!(
         "{:<22} {:<22} {:<22} {:>10} {:>10} {:>7}  (significant above {T_SIGNIFICANT})\n",
@@ -111,7 +114,7 @@ impl Corruption {
         })
     }
 
-    /// One bit of the byte at `at`.
+    /// Builds inputs in which one bit of the byte at offset `at` is flipped.
     fn to<E>(name: &'static str, at: usize, make: impl Fn() -> Result<Vec<u8>, E>) -> anyhow::Result<Self>
     where
         anyhow::Error: From<E>,
@@ -150,7 +153,7 @@ fn report(
     Ok(())
 }
 
-/// Nanoseconds of each refusal, by kind of damage; the kinds come in random order.
+/// Returns the duration of each rejection in nanoseconds, grouped by kind. Kinds are sampled in random order.
 fn time(
     corruptions: &[Corruption],
     rounds: u32,
@@ -163,7 +166,7 @@ fn time(
         let kind = *kinds
             .choose(&mut rand::rng())
             .context("no corruption is defined")?;
-        // A copy of its own, so that no kind's bytes are warmer than another's.
+        // Copy the input, so that all kinds are equally warm in the processor's cache.
         let input = corruptions[kind].inputs.choose(&mut rand::rng()).cloned();
         let input = input.context("the corruption has no inputs")?;
         let began = Instant::now();

@@ -1,4 +1,4 @@
-//! `scripts/bench`: measures one region of three nodes against ceilings measured in the same run.
+//! `scripts/bench`: benchmarks a three-node region against baselines measured in the same run.
 
 use anyhow::Context;
 use clap::{Parser, Subcommand};
@@ -21,28 +21,32 @@ use std::process::ExitCode;
 /// The measured region and its peer.
 const REGIONS: [&str; 2] = ["us-east-1", "eu-west-1"];
 
-/// Measures Encrypt, Decrypt, GenerateDataKey and CreateKey over TLS on a region of three nodes, beside a bare tonic
-/// echo and durable appends in the same run; memory at rest, restart with many keys, and how soon a peer region sees a
-/// change.
+/// Benchmark a three-node region.
+///
+/// Measures Encrypt, Decrypt, GenerateDataKey, Sign and CreateKey over TLS, and compares them with a bare
+/// echo server and with durable disk appends in the same run. Also measures idle memory, restart time with
+/// many keys, and replication latency to a peer region.
+///
+/// Exits with status 1 if an operation fails, and 2 if a threshold is missed.
 #[derive(Parser)]
 #[command(name = "bench", version)]
 struct Arguments {
-    /// About twenty seconds, no thresholds: only whether every operation works.
+    /// Only check that every operation works, without thresholds (about 20 seconds).
     #[arg(long)]
     smoke: bool,
-    /// Keys of the node that is restarted.
+    /// Number of keys for the restart, size and drain benchmarks.
     #[arg(long, default_value_t = 100_000)]
     keys: u64,
-    /// Only this operation, beside the echo: no disk, fill, restart or peer region.
+    /// Measure only this operation and the echo server; skip the restart and replication benchmarks.
     #[arg(long)]
     only: Option<Operation>,
-    /// Only what AWS clients see: Encrypt over HTTP/1.1 beside an axum echo, and beside clients that mean harm.
+    /// Measure only Encrypt over HTTP/1.1, against an axum echo server and with hostile clients.
     #[arg(long, conflicts_with = "only")]
     aws_clients_only: bool,
-    /// Only what a node with `--keys` takes: memory, disk, time to start, and a backup.
+    /// Measure only memory, disk use, restart time and backups with `--keys` keys.
     #[arg(long, conflicts_with_all = ["only", "aws_clients_only"])]
     sizes_only: bool,
-    /// Where the figures go as JSON.
+    /// File to write the results to, as JSON.
     #[arg(long, default_value = ".state/bench-results.json")]
     json: PathBuf,
     #[command(subcommand)]
@@ -51,25 +55,25 @@ struct Arguments {
 
 #[derive(Subcommand)]
 enum Part {
-    /// What its record in the audit trail costs Encrypt.
+    /// Measure the cost of the audit record for Encrypt.
     Audit,
-    /// Looking things up in a long audit trail. Ten million records take 3 GiB of the disk.
+    /// Measure searches in a long audit trail. Ten million records need 3 GiB of disk.
     Search {
-        /// Records of one node, over a month.
+        /// Number of records to generate on one node, spread over a month.
         #[arg(long, default_value_t = 10_000_000)]
         records: u64,
     },
-    /// What policies, grants and users cost a call, and whether the time of a refusal tells a stranger anything.
+    /// Measure the cost of policies, grants and users, and whether denial latency reveals that a key exists.
     Decisions,
-    /// `--keys` multi-Region keys change while two regions are down, which then catch up.
+    /// Measure how fast two regions catch up on `--keys` multi-Region keys that changed while they were down.
     Drain,
-    /// Whether the time to refuse a ciphertext or MAC tells which check refused it: Welch's t between kinds of damage.
+    /// Test whether the time to reject a ciphertext or MAC reveals which check failed (Welch's t-test).
     Timing {
-        /// Refusals of each kind; a twentieth of them for RSA.
+        /// Number of samples for each kind of corruption. RSA uses a twentieth of this.
         #[arg(long, default_value_t = 200_000)]
         rounds: u32,
     },
-    /// The ceiling's server; started by the bench itself.
+    /// Run the baseline echo server. The benchmark starts this itself.
     #[command(hide = true)]
     EchoServer {
         #[arg(long)]
@@ -189,8 +193,8 @@ async fn bench(arguments: &Arguments) -> anyhow::Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
-/// What is promised is promised of nodes with locked memory, and the cluster's mode lets them go on without. A part of the bench
-/// says so, and goes on.
+/// Checks that the nodes have locked their memory. The thresholds assume this, but the test cluster's mode
+/// does not require it. A full run fails without it, while a smoke or partial run only reports a skip.
 fn must_be_locked(cluster: &Cluster, settings: &Settings) -> anyhow::Result<()> {
     for node in cluster.nodes_of(REGIONS[0]) {
         if memory(cluster, &node)?.locked_bytes > 0 {

@@ -1,4 +1,5 @@
-//! `scripts/chaos`: hurts a real cluster of three regions under load and judges what it promised.
+//! `scripts/chaos`: injects faults into a three-region cluster under load and checks the product's
+//! guarantees.
 
 use anyhow::Context;
 use clap::Parser;
@@ -14,29 +15,31 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Instant;
 
-/// Fewer entries than a run makes, so that snapshots and purges happen under load.
+/// Low enough that snapshots and log purges happen under load during a run.
 const SNAPSHOT_EVERY_ENTRIES: u64 = 1_000;
 
-/// Hurts nodes, disks, clocks and links of a cluster under load, and checks that nothing acknowledged is lost.
+/// Inject node, disk, clock and network faults into a cluster under load, and check that nothing acknowledged
+/// is lost.
 ///
-/// Ends with 0 when every promise was kept, with 1 when one was broken, and with 3 when too little happened to prove
-/// anything.
+/// Exits with status 0 if every guarantee held, 1 if one was violated, and 3 if too few operations or faults
+/// completed for a conclusive result.
 #[derive(Parser)]
 #[command(name = "chaos", version)]
 struct Arguments {
-    /// About half an hour instead of a minute or two.
+    /// Run for about half an hour instead of a minute or two.
     #[arg(long)]
     long: bool,
-    /// Where all choices come from; a new one each time if absent. Processes and clocks are not repeated by it.
+    /// Seed for all random choices (default: random). It does not reproduce process scheduling or timing.
     #[arg(long)]
     seed: Option<u64>,
-    /// Keep the cluster's files and logs also when it passed.
+    /// Keep the cluster's files and logs even if the run passes.
     #[arg(long)]
     keep: bool,
-    /// Only faults of these kinds.
+    /// Inject only these kinds of fault.
     #[arg(long, value_delimiter = ',')]
     only: Vec<FaultKind>,
-    /// Another build of kmsd, with the feature `faults`, for changes of the version; otherwise this one plays a later one.
+    /// Another kmsd binary, built with the `faults` feature, for rolling upgrades. By default the current
+    /// binary simulates a newer version.
     #[arg(long)]
     other_program: Option<PathBuf>,
 }

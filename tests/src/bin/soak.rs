@@ -1,4 +1,4 @@
-//! `scripts/soak`: load in bursts for a long time, after each of which memory and disk must be as before.
+//! `scripts/soak`: applies bursts of load for a long time and checks that memory and disk use stay bounded.
 
 use anyhow::Context;
 use clap::Parser;
@@ -11,19 +11,19 @@ use std::io::Write;
 use std::process::ExitCode;
 use std::time::Duration;
 
-/// Nodes of each region: one of them may be slow without anybody waiting for it.
+/// The number of nodes per region. With three, one slow node does not delay requests.
 const NODES: u64 = 3;
 
-/// Hurts a cluster of two regions by bursts of load, and checks that it returns to its size after each.
+/// Apply bursts of load to a two-region cluster, and check that it releases memory and disk space after each.
 ///
-/// Ends with 0 when memory and disk kept their bounds, and with 1 when they did not.
+/// Exits with status 0 if memory and disk use stayed within their limits, and 1 otherwise.
 #[derive(Parser)]
 #[command(name = "soak", version)]
 struct Arguments {
-    /// How long, in minutes; about one if absent.
+    /// Duration in minutes (default: about one minute).
     #[arg(long)]
     minutes: Option<u64>,
-    /// Keep the cluster's files and logs also when it passed.
+    /// Keep the cluster's files and logs even if the run passes.
     #[arg(long)]
     keep: bool,
 }

@@ -1,4 +1,4 @@
-//! Carries out the plan on the cluster, and measures how long callers notice.
+//! Injects the planned faults and measures how long the cluster takes to recover.
 
 mod between;
 mod machines;
@@ -26,27 +26,27 @@ use tokio::task::JoinSet;
 
 const LEADER_WITHIN: Duration = Duration::from_secs(30);
 const WORKING_WITHIN: Duration = Duration::from_secs(30);
-/// Nodes of which one may die without notice.
+/// The smallest region that keeps its quorum when one node fails.
 const NODES_TO_LOSE_ONE: usize = 3;
 const STOP_WITHIN: Duration = Duration::from_secs(15);
-/// A probe that a dying leader took with it must not hide that the next one would succeed.
+/// The probe timeout. It is short, so that a probe stuck on a dead leader does not inflate the failover time.
 const PROBE_WITHIN: Duration = Duration::from_millis(500);
 const REGION_HELD_AT_LEAST: Duration = Duration::from_secs(4);
 
-/// A fault that was carried out.
+/// The result of one injected fault.
 #[derive(Debug, Clone)]
 pub struct FaultResult {
     /// The fault.
     pub fault: Fault,
-    /// Which nodes, and what followed.
+    /// A description of the affected nodes and of what happened.
     pub detail: String,
-    /// From the kill of a leader until a write and a read succeeded through every survivor.
+    /// The time from killing a leader until a write and a read succeeded through every surviving node.
     pub failover: Option<Duration>,
-    /// What did not come back, in words.
+    /// A description of anything that did not recover.
     pub not_recovered: Option<String>,
 }
 
-/// Hurts and mends a cluster.
+/// Injects faults into a cluster and repairs them.
 #[derive(Debug)]
 pub struct FaultInjector<'a> {
     cluster: &'a mut Cluster,
@@ -58,10 +58,10 @@ pub struct FaultInjector<'a> {
 }
 
 impl<'a> FaultInjector<'a> {
-    /// Puts links between the regions, and makes a key in each region to probe it with.
+    /// Inserts proxies between the regions, and creates a probe key in each region.
     ///
     /// # Errors
-    /// When a region does not answer.
+    /// Fails if a region does not respond.
     pub async fn new(cluster: &'a mut Cluster, publisher: Publisher, plan: &Plan) -> anyhow::Result<Self> {
         let mut probes = BTreeMap::new();
         for region in cluster.regions() {
@@ -95,15 +95,15 @@ impl<'a> FaultInjector<'a> {
         self.cluster
     }
 
-    /// Waits out the quiet time and carries out one fault, until all is mended.
+    /// Waits for the step's quiet period, injects its fault, repairs it and waits for recovery.
     ///
     /// # Errors
-    /// When the fault could not be carried out. That it was not recovered from is no error but a result.
+    /// Fails if the fault could not be injected. A failure to recover is reported in the result instead.
     pub async fn inject(&mut self, step: &Step) -> anyhow::Result<FaultResult> {
         tokio::time::sleep(step.quiet).await;
         let region = &step.fault.region;
         let nodes = self.cluster.nodes_of(region);
-        // Hurting one of two nodes left by an earlier trouble proves nothing more.
+        // If an earlier failure left the region with two nodes, another fault would prove nothing.
         anyhow::ensure!(
             nodes.len() >= NODES_TO_LOSE_ONE,
             "{region} has only {nodes:?} left"
@@ -150,7 +150,7 @@ impl<'a> FaultInjector<'a> {
         Ok(done(step, detail, None, &problems))
     }
 
-    /// Tells callers and other regions which nodes there are now.
+    /// Passes the current list of nodes to the callers and to the other regions.
     async fn publish_members(&mut self) -> anyhow::Result<()> {
         self.publisher.publish(self.cluster)?;
         self.links = until("new links", WORKING_WITHIN, || RegionLinks::between(self.cluster)).await?;
@@ -208,7 +208,8 @@ impl<'a> FaultInjector<'a> {
         ))
     }
 
-    /// After a replacement that broke off: nodes that do not belong to the region would only confuse what follows.
+    /// Kills and forgets nodes that a failed replacement left outside the Raft group, so that they do not
+    /// disturb later steps.
     async fn leave_members_only(&mut self, region: &str) -> anyhow::Result<()> {
         let leader = until("a leader", LEADER_WITHIN, || self.cluster.leader(region)).await?;
         let members = self.cluster.status(&leader).await?.members;
@@ -265,7 +266,8 @@ impl<'a> FaultInjector<'a> {
         ))
     }
 
-    /// Waits until every node of these regions answers, and says which did not.
+    /// Waits until every node of these regions serves requests. Returns an error message for each region that
+    /// does not.
     async fn ready(&self, regions: &[String]) -> Vec<String> {
         let mut problems = Vec::new();
         for region in regions {
@@ -276,7 +278,7 @@ impl<'a> FaultInjector<'a> {
         problems
     }
 
-    /// Time since `began` until a write and a read have succeeded through each of these nodes.
+    /// Returns the time from `began` until a write and a read have succeeded through each of `nodes`.
     async fn working(&self, nodes: &[NodeName], began: Instant) -> anyhow::Result<Duration> {
         let mut probes = JoinSet::new();
         for node in nodes {

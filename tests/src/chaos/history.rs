@@ -1,4 +1,5 @@
-//! What was asked, what was answered, and what was seen meanwhile. Written by traffic and watch, read by validate.
+//! The record of a run's requests, outcomes and observations. `traffic` and `watch` write it; `validate`
+//! reads it.
 
 use crate::client::{exception, is_unknown};
 use std::collections::{BTreeMap, BTreeSet};
@@ -7,16 +8,17 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 use tonic::Status;
 
-/// A region or key, shared by the many events that name it.
+/// A region name or key id, shared by the many events that refer to it.
 pub type Name = Arc<str>;
 
 /// Microseconds since the run began.
 pub type Moment = u64;
 
-/// How long after its start an unknown call may still take effect: twice what a server waits at most.
+/// How long after its start a request with an unknown outcome may still take effect. This is twice the
+/// server's longest timeout.
 pub const LATE_EFFECT_MAX: Duration = Duration::from_secs(10);
 
-/// A call that the oracle judges.
+/// An operation that the oracle checks.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Operation {
     /// CreateKey.
@@ -40,9 +42,9 @@ pub enum Operation {
     DisableKey,
     /// RotateKeyOnDemand.
     RotateKeyOnDemand,
-    /// UpdateKeyDescription to a number.
+    /// UpdateKeyDescription, with a counter as the description.
     UpdateKeyDescription {
-        /// The number.
+        /// The counter value.
         number: u64,
     },
     /// Encrypt.
@@ -130,16 +132,16 @@ impl Operation {
 /// How a call ended.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Outcome {
-    /// Success was answered.
+    /// The call succeeded.
     Acknowledged,
-    /// It was refused for good, with this exception: it had no effect and will have none.
+    /// The call was definitely rejected with this exception. It had no effect and never will.
     Refused(String),
-    /// No definite answer.
+    /// There was no definite response, so the call may or may not take effect.
     Unknown,
 }
 
 impl Outcome {
-    /// What a failed call's status means.
+    /// Classifies the status of a failed call.
     pub fn of(status: &Status) -> Self {
         if is_unknown(status) {
             return Self::Unknown;
@@ -153,30 +155,30 @@ impl Outcome {
     }
 }
 
-/// One call, from its start to its end.
+/// One call and its outcome.
 #[derive(Debug, Clone)]
 pub struct Event {
-    /// The region that was asked.
+    /// The region that received the request.
     pub region: Name,
     /// The key's id; empty for a CreateKey that was not acknowledged.
     pub key: Name,
-    /// What was asked.
+    /// The operation.
     pub operation: Operation,
-    /// Before the request left.
+    /// The time just before the request was sent.
     pub began: Moment,
-    /// After the answer came, or was given up.
+    /// The time just after the response arrived or the call timed out.
     pub ended: Moment,
-    /// How it ended.
+    /// The outcome.
     pub outcome: Outcome,
 }
 
 impl Event {
-    /// Whether success was answered.
+    /// Returns whether the call succeeded.
     pub fn acknowledged(&self) -> bool {
         self.outcome == Outcome::Acknowledged
     }
 
-    /// The last moment at which the call can have taken effect; none if it had no effect.
+    /// Returns the latest time at which the call can have taken effect, or `None` if it was rejected.
     pub fn effect_until(&self) -> Option<Moment> {
         match self.outcome {
             Outcome::Acknowledged => Some(self.ended),
@@ -186,39 +188,38 @@ impl Event {
     }
 }
 
-/// A duration in [`Moment`]'s unit.
+/// Converts a duration to microseconds, the unit of [`Moment`].
 pub fn micros(duration: Duration) -> Moment {
     u64::try_from(duration.as_micros()).unwrap_or(u64::MAX)
 }
 
-/// A ciphertext that was answered, and what it must open to.
+/// A ciphertext that Encrypt returned, with its plaintext.
 #[derive(Debug, Clone)]
 pub struct Ciphertext {
-    /// Its key.
+    /// The key's id.
     pub key: Name,
-    /// Where it was made.
+    /// The region that encrypted it.
     pub region: Name,
     /// The ciphertext.
     pub blob: Vec<u8>,
-    /// What it must open to.
+    /// The plaintext that Decrypt must return.
     pub plaintext: Vec<u8>,
 }
 
-/// An acknowledged rotation, and the materials that linearizable reads showed before it began and after it was
-/// answered.
+/// An acknowledged rotation, with the key materials that linearizable reads listed before and after it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Rotated {
     /// The key.
     pub key: Name,
-    /// The region that was asked.
+    /// The region that received the request.
     pub region: Name,
     /// Ids of all materials before the call.
     pub before: BTreeSet<String>,
-    /// Ids of all materials after its answer.
+    /// Ids of all materials after the response.
     pub after: BTreeSet<String>,
 }
 
-/// A region that says it holds the primary role of a key.
+/// An observation that a region reported itself as a key's primary.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Claim {
     /// The key.
@@ -227,23 +228,23 @@ pub struct Claim {
     pub counter: u64,
     /// The primary region that the epoch names.
     pub epoch_region: String,
-    /// Its incarnation.
+    /// The incarnation of that region.
     pub incarnation: String,
     /// The region that claims the role.
     pub claimant: Name,
 }
 
-/// A promise that was broken.
+/// A violation of a guarantee.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Finding {
-    /// Which promise.
+    /// The guarantee that was violated.
     pub guarantee: &'static str,
-    /// What happened.
+    /// A description of the violation.
     pub what: String,
 }
 
 impl Finding {
-    /// A broken promise.
+    /// Creates a finding.
     pub fn new(guarantee: &'static str, what: impl Into<String>) -> Self {
         Self {
             guarantee,
@@ -259,11 +260,12 @@ struct Records {
     rotated: Vec<Rotated>,
     claims: BTreeMap<Claim, Moment>,
     findings: Vec<Finding>,
-    /// Until when regions may lack material that others encrypt with.
+    /// For each region, the time until which it may lack key material that other regions already encrypt
+    /// with.
     behind: BTreeMap<String, Moment>,
 }
 
-/// Everything that was written down in one run.
+/// Everything recorded during one run.
 #[derive(Debug)]
 pub struct History {
     began: Instant,
@@ -280,23 +282,23 @@ impl Default for History {
 }
 
 impl History {
-    /// Now.
+    /// Returns the current time.
     pub fn now(&self) -> Moment {
         micros(self.began.elapsed())
     }
 
-    /// Writes down a call.
+    /// Records a call.
     pub fn event(&self, event: Event) {
         self.records().events.push(event);
     }
 
-    /// Writes down that keys may rotate without a region, which has so long to catch up.
+    /// Records that keys may rotate without `region`, which has `time` from now to catch up.
     pub fn left_behind(&self, region: &str, time: Duration) {
         let until = self.now().saturating_add(micros(time));
         self.records().behind.insert(region.to_owned(), until);
     }
 
-    /// Whether it may not have caught up yet.
+    /// Returns whether `region` is still allowed to be catching up.
     pub fn is_behind(&self, region: &str) -> bool {
         self.records()
             .behind
@@ -304,12 +306,12 @@ impl History {
             .is_some_and(|until| self.now() < *until)
     }
 
-    /// Writes down a ciphertext.
+    /// Records a ciphertext.
     pub fn ciphertext(&self, ciphertext: Ciphertext) {
         self.records().ciphertexts.push(Arc::new(ciphertext));
     }
 
-    /// Writes down an acknowledged rotation.
+    /// Records an acknowledged rotation.
     pub fn rotated(&self, rotated: Rotated) {
         self.records().rotated.push(rotated);
     }
@@ -319,7 +321,7 @@ impl History {
         self.records().rotated.clone()
     }
 
-    /// Writes down who claims to be primary.
+    /// Records primary role claims, keeping the time at which each was first seen.
     pub fn claims(&self, claims: impl IntoIterator<Item = Claim>) {
         let now = self.now();
         let mut records = self.records();
@@ -328,7 +330,7 @@ impl History {
         }
     }
 
-    /// Writes down a promise that was seen broken while running.
+    /// Records a violation detected during the run.
     pub fn finding(&self, finding: Finding) {
         self.records().findings.push(finding);
     }
@@ -343,7 +345,7 @@ impl History {
         self.records().ciphertexts.clone()
     }
 
-    /// One of the ciphertexts, chosen by a number.
+    /// Returns the ciphertext at index `number`, modulo their count.
     pub fn some_ciphertext(&self, number: u64) -> Option<Arc<Ciphertext>> {
         let records = self.records();
         let count = u64::try_from(records.ciphertexts.len()).unwrap_or(u64::MAX);
@@ -351,18 +353,18 @@ impl History {
         records.ciphertexts.get(index).cloned()
     }
 
-    /// All claims, and when each was seen first.
+    /// All claims, with the time at which each was first seen.
     pub fn all_claims(&self) -> BTreeMap<Claim, Moment> {
         self.records().claims.clone()
     }
 
-    /// What was found while running.
+    /// All violations detected during the run.
     pub fn findings(&self) -> Vec<Finding> {
         self.records().findings.clone()
     }
 
     fn records(&self) -> MutexGuard<'_, Records> {
-        // A writer that panicked left whole records behind: each is pushed in one step.
+        // Poisoning is harmless, because each record is added in one step.
         self.records
             .lock()
             .unwrap_or_else(std::sync::PoisonError::into_inner)

@@ -1,4 +1,4 @@
-//! What a run will do, all of it from one seed, and how much of it must have happened for the run to count.
+//! The plan of a run: its faults, derived from one seed, and the minimum activity needed for a valid result.
 
 use crate::chaos::history::Kind;
 use clap::ValueEnum;
@@ -10,62 +10,62 @@ use std::ops::Range;
 use std::path::PathBuf;
 use std::time::Duration;
 
-/// Something that is done to the cluster.
+/// A fault to inject.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Fault {
-    /// What.
+    /// The kind of fault.
     pub kind: FaultKind,
-    /// Where, unless it is everywhere.
+    /// The affected region. Ignored for faults that affect all regions.
     pub region: String,
 }
 
-/// What can be done.
+/// A kind of fault.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
 pub enum FaultKind {
-    /// kill -9 of a region's leader; started again later.
+    /// Kill a region's leader with SIGKILL, and restart it later.
     KillLeader,
-    /// kill -9 of a node that does not lead; started again later.
+    /// Kill a follower with SIGKILL, and restart it later.
     KillFollower,
-    /// kill -9, the disk emptied, the node replaced under a new id.
+    /// Kill a node, delete its data, and replace it with a node that has a new id.
     WipeAndReplace,
-    /// All nodes of a region stopped in good order, and started again later.
+    /// Stop all nodes of a region gracefully, and restart them later.
     StopRegion,
-    /// kill -9 of every node of every region at once, and all started again.
+    /// Kill all nodes of all regions at once with SIGKILL, and restart them.
     KillAll,
-    /// Nothing passes between a region and the others.
+    /// Partition a region from the others.
     CutLinks,
-    /// Calls do not pass, or their answers do not.
+    /// Block either the requests or the responses between a region and the others.
     CutLinksOneWay,
-    /// Everything takes up to 400 ms longer each way.
+    /// Add up to 400 ms of latency in each direction between a region and the others.
     DelayLinks,
-    /// A few kilobytes pass in a second.
+    /// Limit a region's links to a few kilobytes per second.
     LimitLinks,
-    /// Connections are reset in the middle of messages.
+    /// Reset a region's connections to other regions in the middle of messages.
     BreakLinks,
-    /// SIGSTOP of any node, and SIGCONT.
+    /// Pause a node with SIGSTOP, and resume it later.
     FreezeNode,
-    /// The same of all nodes of a region.
+    /// Pause all nodes of a region with SIGSTOP, and resume them later.
     FreezeRegion,
-    /// Somebody else takes every block of a node's disk. Needs root.
+    /// Fill a node's disk with an unrelated file. Needs root.
     FillDisk,
-    /// A node's syncs fail.
+    /// Make a node's disk syncs fail.
     FailSync,
-    /// One bit of a node's log, image or snapshot.
+    /// Flip one bit in a node's log, image or snapshot.
     FlipBit,
-    /// A node's clock jumps, and back.
+    /// Move a node's clock forward or back, and restore it later.
     JumpClock,
-    /// Node after node becomes another version.
+    /// Upgrade or roll back a region's nodes one at a time.
     RestartRolling,
-    /// A node joins, and another one leaves.
+    /// Add a node and remove another.
     Churn,
-    /// A region that lives is named lost.
+    /// Fail over from a region that is healthy and reachable.
     PromoteNeedlessly,
-    /// A region is cut off, named lost, and goes on serving its callers until the links are mended.
+    /// Partition a region and fail over from it while it keeps serving its own callers.
     PromoteCutOff,
 }
 
 impl FaultKind {
-    /// All there are.
+    /// All kinds.
     pub fn all() -> impl Iterator<Item = Self> {
         Self::value_variants().iter().copied()
     }
@@ -110,37 +110,37 @@ impl fmt::Display for Fault {
 /// One fault and its timing.
 #[derive(Debug, Clone)]
 pub struct Step {
-    /// Load without a fault before it.
+    /// How long the load runs undisturbed before the fault.
     pub quiet: Duration,
     /// The fault.
     pub fault: Fault,
-    /// How long the damage lasts after the rest has recovered, before it is mended.
+    /// How long the fault stays in place after the rest of the cluster has recovered.
     pub held: Duration,
 }
 
-/// A run.
+/// The plan of one run.
 #[derive(Debug, Clone)]
 pub struct Plan {
-    /// Where all choices come from.
+    /// The seed for all random choices.
     pub seed: u64,
     /// Faults in order.
     pub steps: Vec<Step>,
-    /// Another build of the server, to which nodes change.
+    /// Another `kmsd` binary to use for rolling upgrades.
     pub other_program: Option<PathBuf>,
-    /// Load after the last fault.
+    /// How long the load continues after the last fault.
     pub quiet_at_the_end: Duration,
-    /// Callers in each region.
+    /// The number of callers in each region.
     pub callers_per_region: u64,
-    /// Keys of one kind that a region makes at most.
+    /// The maximum number of single-Region keys, and of multi-Region keys, that each region creates.
     pub keys_per_region_max: usize,
-    /// Acknowledged calls of each kind without which the run proves nothing.
+    /// The minimum number of acknowledged calls of each kind for a valid run.
     pub least: Vec<(Kind, u64)>,
-    /// Encrypts on surely disabled keys without which the run proves nothing.
+    /// The minimum number of Encrypt calls on definitely disabled keys for a valid run.
     pub least_tested_encrypts: u64,
 }
 
 impl Plan {
-    /// The short form: each fault, in about a minute.
+    /// Builds a plan that injects every kind of fault in about a minute.
     pub fn short(seed: u64, regions: &[String]) -> Self {
         let count = |kind| match kind {
             FaultKind::KillLeader => 3,
@@ -150,7 +150,7 @@ impl Plan {
         Self::new(seed, regions, count, 1, 300..1_500)
     }
 
-    /// The long form: about half an hour of faults.
+    /// Builds a plan with about half an hour of faults.
     pub fn long(seed: u64, regions: &[String]) -> Self {
         let count = |kind| match kind {
             FaultKind::KillFollower | FaultKind::WipeAndReplace => 6,
@@ -162,7 +162,7 @@ impl Plan {
         Self::new(seed, regions, count, 5, 300..3_000)
     }
 
-    /// How often each kind of fault is planned.
+    /// Returns how many faults of this kind are planned.
     pub fn planned(&self, kind: FaultKind) -> usize {
         self.steps.iter().filter(|step| step.fault.kind == kind).count()
     }
@@ -225,7 +225,7 @@ const fn least(kind: Kind) -> u64 {
     }
 }
 
-/// One of `from`, chosen by `random`.
+/// Picks a random element of `from`.
 pub fn one_of<'a, T>(from: &'a [T], random: &mut SmallRng) -> Option<&'a T> {
     from.choose(random)
 }

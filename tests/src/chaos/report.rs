@@ -1,4 +1,4 @@
-//! The verdict, and the table it stands on.
+//! The verdict of a run, and the counts that support it.
 
 use crate::chaos::faults::FaultResult;
 use crate::chaos::history::{Event, Finding, Kind, Outcome};
@@ -7,25 +7,25 @@ use std::collections::BTreeMap;
 use std::fmt::Write;
 use std::time::Duration;
 
-/// Findings shown of one promise; the number of the others is said.
+/// The maximum number of findings printed per guarantee. The rest are only counted.
 const SHOWN_PER_GUARANTEE: usize = 8;
 
-/// The longest fail-over that the product promises.
+/// The longest leader failover that the product guarantees.
 pub const FAILOVER_MAX: Duration = Duration::from_secs(2);
 
-/// What the run proves.
+/// The overall result of a run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Verdict {
     /// All that was planned happened, and every guarantee held.
     Passed,
-    /// A promise was broken.
+    /// A guarantee was violated.
     Failed,
-    /// Too little happened to prove anything.
+    /// Too few operations or faults completed for a conclusive result.
     Invalid,
 }
 
 impl Verdict {
-    /// The exit code: 0, 1 and 3.
+    /// Returns the process exit status for this verdict.
     pub const fn exit_code(self) -> u8 {
         match self {
             Self::Passed => 0,
@@ -35,37 +35,37 @@ impl Verdict {
     }
 }
 
-/// Checks that were made.
+/// Counts of the checks performed.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Checks {
-    /// Ciphertexts opened at the end, each region counted.
+    /// Ciphertexts decrypted at the end, counted once per region.
     pub ciphertexts: u64,
-    /// Acknowledged changes held against the end state.
+    /// Acknowledged changes checked against the end state.
     pub changes: u64,
-    /// Encrypts that were answered while their key was surely disabled.
+    /// Encrypt calls that got a definite response while their key was definitely disabled.
     pub disabled_encrypts: u64,
-    /// Different claims of a primary role.
+    /// Distinct primary role claims.
     pub claims: u64,
-    /// Answers of DescribeReplication while running.
+    /// DescribeReplication responses received during the run.
     pub watched: u64,
 }
 
 /// A finished run.
 #[derive(Debug)]
 pub struct Report {
-    /// What was planned.
+    /// The plan of the run.
     pub plan: Plan,
     /// All calls.
     pub events: Vec<Event>,
-    /// Faults carried out.
+    /// The faults that were injected.
     pub done: Vec<FaultResult>,
-    /// Faults that could not be carried out, and why.
+    /// The faults that could not be injected, with the reasons.
     pub not_done: Vec<String>,
-    /// Broken promises.
+    /// The violations.
     pub findings: Vec<Finding>,
-    /// Checks made.
+    /// Counts of the checks performed.
     pub checks: Checks,
-    /// From the first process to the last check.
+    /// The time from cluster startup to the last check.
     pub took: Duration,
 }
 
@@ -77,7 +77,7 @@ struct Count {
 }
 
 impl Report {
-    /// What the run proves. A broken promise counts whatever else is missing.
+    /// Returns the verdict. A violation fails the run even if the run is also incomplete.
     pub fn verdict(&self) -> Verdict {
         if !self.findings.is_empty() {
             Verdict::Failed
@@ -88,7 +88,7 @@ impl Report {
         }
     }
 
-    /// What was planned and did not happen, or not often enough.
+    /// Lists the planned faults and required operations that did not happen often enough.
     pub fn missing(&self) -> Vec<String> {
         let mut missing = self.not_done.clone();
         let counts = self.counts();
@@ -137,10 +137,10 @@ impl Report {
         self.done.iter().filter(|done| done.fault.kind == kind).count()
     }
 
-    /// The report as text.
+    /// Formats the report as text.
     ///
     /// # Errors
-    /// None that a string could give.
+    /// Never fails, because it writes to a `String`.
     pub fn text(&self) -> Result<String, std::fmt::Error> {
         let mut text = String::new();
         writeln!(

@@ -1,4 +1,5 @@
-//! Whom traffic and watch can call now. The one who replaces nodes publishes a new list; nobody else changes it.
+//! The current list of nodes for `traffic` and `watch`. Only the fault injector updates it, when it replaces
+//! a node.
 
 use crate::chaos::history::Name;
 use crate::client::{Admin, Kms};
@@ -8,14 +9,14 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use tokio::sync::watch;
 
-/// One node's clients.
+/// The gRPC clients for one node.
 #[derive(Debug, Clone)]
 pub struct Node {
-    /// Its name.
+    /// The node's name.
     pub name: NodeName,
     /// Public API.
     pub kms: Kms,
-    /// Operators' API.
+    /// Admin API.
     pub admin: Admin,
 }
 
@@ -27,26 +28,26 @@ pub struct Publisher {
     sender: watch::Sender<Lists>,
 }
 
-/// Reads what was published last.
+/// Reads the most recently published list.
 #[derive(Debug, Clone)]
 pub struct Roster {
     receiver: watch::Receiver<Lists>,
 }
 
-/// A roster of a cluster's nodes, running or not.
+/// Creates a roster of all the cluster's nodes, whether or not they are running.
 ///
 /// # Errors
-/// When certificates cannot be read.
+/// Fails if the certificates cannot be read.
 pub fn roster(cluster: &Cluster) -> anyhow::Result<(Publisher, Roster)> {
     let (sender, receiver) = watch::channel(lists(cluster)?);
     Ok((Publisher { sender }, Roster { receiver }))
 }
 
 impl Publisher {
-    /// Publishes the nodes that the cluster has now.
+    /// Publishes the cluster's current nodes.
     ///
     /// # Errors
-    /// When certificates cannot be read.
+    /// Fails if the certificates cannot be read.
     pub fn publish(&self, cluster: &Cluster) -> anyhow::Result<()> {
         self.sender.send_replace(lists(cluster)?);
         Ok(())

@@ -1,4 +1,4 @@
-//! One run from the first process to the verdict.
+//! Drives one chaos run, from starting the load to building the report.
 
 use crate::chaos::faults::FaultInjector;
 use crate::chaos::history::{Finding, History};
@@ -15,19 +15,19 @@ use std::io::Write;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// Twice the promised time, because nine nodes and their callers share one machine. The report counts the
-/// failovers that exceed the promise, and the `failover` cluster test enforces it with three nodes.
+/// Twice the guaranteed failover time, because nine nodes and their callers share one machine. The report
+/// counts the failovers that exceed the guarantee, and a cluster test with three nodes enforces it.
 const FAILOVER_WITHIN: Duration = Duration::from_secs(4);
 
 const CONVERGED_WITHIN: Duration = Duration::from_secs(90);
 
-/// After its return a region that was named lost opens all that others have encrypted.
+/// How soon after its return a region that was declared lost must decrypt everything that others encrypted.
 const CAUGHT_UP_WITHIN: Duration = Duration::from_secs(30);
 
-/// Runs a plan on a cluster that is up.
+/// Executes a plan on a running cluster.
 ///
 /// # Errors
-/// When the run could not be held at all; what the cluster did wrong is in the report.
+/// Fails only if the harness itself fails. Violations by the cluster are listed in the report.
 pub async fn run(
     cluster: &mut Cluster,
     plan: Plan,
@@ -114,7 +114,7 @@ pub async fn run(
     })
 }
 
-/// Heals, and holds what is there against what was promised.
+/// Waits for the cluster to converge, then checks its end state against the history.
 async fn check_end_state(
     cluster: &Cluster,
     roster: &Roster,

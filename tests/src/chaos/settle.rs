@@ -1,4 +1,4 @@
-//! Heals everything, waits until the regions agree, and reads what they show.
+//! Ends a run: restarts stopped nodes, waits until the regions converge, and reads their state.
 
 use crate::chaos::history::{Ciphertext, Finding, History, Name, Outcome};
 use crate::chaos::roster::{Node, Roster};
@@ -23,10 +23,10 @@ const CALLS_AT_ONCE: usize = 24;
 const ATTEMPTS: usize = 3;
 const PAGE: i32 = 1_000;
 
-/// Starts what does not run, and waits until the regions agree and have nothing left to ship.
+/// Starts any stopped nodes, and waits until replication has finished and the regions agree.
 ///
 /// # Errors
-/// When they do not in time, with what is missing.
+/// Fails on timeout, with a description of what is outstanding.
 pub async fn heal(cluster: &Cluster, roster: &Roster, converged_within: Duration) -> anyhow::Result<()> {
     cluster.start_all()?;
     for region in cluster.regions() {
@@ -81,10 +81,10 @@ async fn nothing_to_ship(roster: &Roster) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Reads every key in every region, each through one of the region's nodes in turn.
+/// Reads every key in every region, spreading the reads over the region's nodes.
 ///
 /// # Errors
-/// When a node does not answer.
+/// Fails if a node does not respond.
 pub async fn observe(roster: &Roster) -> anyhow::Result<Observed> {
     let mut observed = Observed::new();
     for region in roster.regions() {
@@ -158,7 +158,8 @@ async fn read_key(
         .await?
         .into_inner()
         .rotations;
-    // What a lost primary had prepared, and nobody has used, stands where it came in. Of the rest the order counts.
+    // Material that a lost primary prepared but never used is listed in order of arrival, which differs
+    // between regions. Sort it by id, and keep the order of the rest.
     let later = rotations.get_mut(1..).unwrap_or_default();
     later.sort_by_key(|entry| {
         entry
@@ -199,10 +200,10 @@ async fn read_key(
     Ok((Name::from(id), observed))
 }
 
-/// Enables every key that was left disabled, so that all ciphertexts can be opened.
+/// Enables every key that was left disabled, so that all ciphertexts can be decrypted.
 ///
 /// # Errors
-/// When a region refuses.
+/// Fails if a region rejects the request.
 pub async fn enable_all(roster: &Roster, observed: &Observed) -> anyhow::Result<()> {
     for ((region, id), _) in observed.iter().filter(|(_, key)| !key.enabled) {
         let node = roster
@@ -222,9 +223,10 @@ pub async fn enable_all(roster: &Roster, observed: &Observed) -> anyhow::Result<
     Ok(())
 }
 
-/// Decrypts every ciphertext in every region that holds its key. Gives how many were opened, and what was found.
+/// Decrypts every ciphertext in every region that holds its key. Returns the number of successes and the
+/// findings.
 pub async fn decrypt_all(roster: &Roster, history: &History, observed: &Observed) -> (u64, Vec<Finding>) {
-    // A history of their own: these calls are a check, not traffic.
+    // Use a separate history, so that these checks do not count as traffic.
     let checks = Arc::new(History::default());
     let mut tasks = JoinSet::new();
     let mut decrypted = 0;

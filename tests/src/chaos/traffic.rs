@@ -1,4 +1,4 @@
-//! The load: callers in every region that do a little of everything and write down what they were answered.
+//! The load: callers in every region that send a mix of operations and record the outcomes.
 
 pub mod callers;
 pub mod calls;

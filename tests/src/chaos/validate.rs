@@ -1,4 +1,5 @@
-//! Holds a history against what the product promises. Pure: no cluster, no clock, one promise a file.
+//! The oracle: checks a history against the product's guarantees, with one module per guarantee. It uses
+//! neither the cluster nor a clock.
 
 pub mod ciphertexts;
 pub mod convergence;

@@ -1,4 +1,5 @@
-//! Asks every region, all the time, which keys it claims to be primary of, and tells the callers where keys are.
+//! Polls every region for the keys of which it claims to be primary, and updates the callers' view of the
+//! keys.
 
 use crate::chaos::history::{Claim, Finding, History, Name};
 use crate::chaos::plan::one_of;
@@ -20,7 +21,7 @@ const EVERY: Duration = Duration::from_millis(400);
 const CALL_WITHIN: Duration = Duration::from_secs(2);
 const KEYS_PER_PAGE: i32 = 1_000;
 
-/// The watch under way.
+/// The running polling tasks.
 #[derive(Debug)]
 pub struct Watch {
     stop: Arc<AtomicBool>,
@@ -28,7 +29,7 @@ pub struct Watch {
 }
 
 impl Watch {
-    /// Watches every region.
+    /// Starts polling every region.
     pub fn start(seed: u64, history: &Arc<History>, keys: &Arc<Keys>, roster: &Roster) -> Self {
         let stop = Arc::new(AtomicBool::new(false));
         let mut tasks = JoinSet::new();
@@ -45,7 +46,7 @@ impl Watch {
         Self { stop, tasks }
     }
 
-    /// Ends the watch and gives how often a region was asked and answered.
+    /// Stops polling and returns the number of successful polls.
     pub async fn stop(mut self) -> u64 {
         self.stop.store(true, Ordering::Relaxed);
         let mut responses = 0;
@@ -65,7 +66,8 @@ async fn watch_region(
     stop: Arc<AtomicBool>,
 ) -> u64 {
     let mut responses = 0;
-    // Per node and key: a node's own view of a key's epoch never goes back, whatever dies meanwhile.
+    // The highest epoch seen per node and key. A node's epoch for a key must never decrease, even across
+    // crashes.
     let mut highest: BTreeMap<(u64, String), (u64, u64)> = BTreeMap::new();
     while !stop.load(Ordering::Relaxed) {
         let nodes = roster.nodes(&region);
@@ -97,7 +99,7 @@ fn epoch_counter(key: &KeyReplication) -> u64 {
     key.epoch.as_ref().map_or(0, |epoch| epoch.counter)
 }
 
-/// The claim that a region makes by showing a key as its primary.
+/// Returns the region's claim if it reports itself as the key's primary.
 pub fn claim(region: &Name, key: &KeyReplication) -> Option<Claim> {
     let epoch = key.epoch.as_ref().filter(|_| key.role == "PRIMARY")?;
     Some(Claim {
@@ -121,10 +123,10 @@ fn update_known_key(keys: &Keys, region: &Name, shown: &KeyReplication) {
     }
 }
 
-/// All pages of DescribeReplication.
+/// Fetches all pages of DescribeReplication.
 ///
 /// # Errors
-/// What the node answers.
+/// Returns the node's error.
 pub async fn replication(admin: &mut Admin) -> Result<(Vec<KeyReplication>, Vec<PeerReplication>), Status> {
     let mut keys = Vec::new();
     let mut marker = None;

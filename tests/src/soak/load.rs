@@ -1,4 +1,4 @@
-//! What callers do in a burst.
+//! The requests that callers send during a burst.
 
 use super::REGIONS;
 use crate::bench::scale::replicated_key;
@@ -15,27 +15,28 @@ use std::time::Duration;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
-/// Callers of each node, at once.
+/// The number of concurrent callers per node.
 const CALLERS_PER_NODE: usize = 40;
 
-/// Keys that both regions have, and that bursts use and change.
+/// The number of multi-Region keys that all bursts use and change.
 const SHARED_KEYS: usize = 8;
 
 /// How often a caller encrypts and decrypts before it opens another connection.
 const USES_PER_CONNECTION: usize = 10;
 
-/// The longest plaintext, so that messages are as large as they get.
+/// The maximum plaintext size, so that requests are as large as possible.
 const PLAINTEXT_BYTES: usize = 4_096;
 
 const CALL_WITHIN: Duration = Duration::from_secs(10);
 
-/// What a burst did.
+/// Counts of what one burst did.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct BurstStats {
     keys: u64,
     connections: u64,
     uses: u64,
-    /// Under this load some calls come too late, which is no finding here. What they did nobody knows.
+    /// The number of failed operations, whose effect is unknown. Timeouts are expected under this load and do
+    /// not fail the test.
     pub(super) failed: u64,
 }
 
@@ -60,13 +61,13 @@ impl fmt::Display for BurstStats {
     }
 }
 
-/// What all bursts have in common.
+/// State shared by all bursts.
 pub(super) struct Load {
     shared_keys: Vec<String>,
 }
 
 impl Load {
-    /// Makes the keys that both regions have.
+    /// Creates the multi-Region keys and replicates them to the second region.
     pub(super) async fn new(cluster: &Cluster) -> anyhow::Result<Self> {
         let mut here = cluster.kms(&NodeName::new(REGIONS[0], 1))?;
         let there = cluster.kms(&NodeName::new(REGIONS[1], 1))?;
@@ -77,7 +78,7 @@ impl Load {
         Ok(Self { shared_keys })
     }
 
-    /// Starts the callers of one burst, who make `keys` keys each.
+    /// Starts the callers of one burst. Each creates up to `keys` keys.
     pub(super) fn start(&self, cluster: &Cluster, lasts: Duration, keys: u64) -> RunningBurst {
         let ends = Instant::now() + lasts;
         let mut callers = JoinSet::new();
@@ -94,14 +95,14 @@ impl Load {
     }
 }
 
-/// A burst.
+/// The callers of a running burst.
 pub(super) struct RunningBurst {
     callers: JoinSet<anyhow::Result<BurstStats>>,
     done: BurstStats,
 }
 
 impl RunningBurst {
-    /// Waits for its end. Nothing is lost when this is broken off and called again.
+    /// Waits for all callers to finish. This is cancellation safe.
     pub(super) async fn join(&mut self) -> anyhow::Result<BurstStats> {
         while let Some(caller) = self.callers.join_next().await {
             let done = caller??;
@@ -114,7 +115,7 @@ impl RunningBurst {
     }
 }
 
-/// One caller, with one connection after the other.
+/// Runs one caller, which opens one connection after another until `ends`.
 async fn call(
     cluster: &Cluster,
     node: &NodeName,

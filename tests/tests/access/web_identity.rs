@@ -1,4 +1,5 @@
-//! Jobs that have no stored secret: a provider vouches for them, and a role lets them in.
+//! Web identity federation: a job without a stored secret exchanges an OIDC provider's token for a role
+//! session.
 
 mod kubernetes;
 mod sts;
@@ -19,7 +20,8 @@ const REGIONS: [&str; 2] = ["us-east-1", "eu-west-1"];
 const GUARANTEE: &str = "web identities";
 const DONE_WITHIN: Duration = Duration::from_secs(120);
 
-/// Lets every node fetch keys from these hosts, whose certificates are issued by `ca.pem` in `folder`.
+/// Allows every node to fetch signing keys from `hosts`, whose certificates are issued by `ca.pem` in
+/// `folder`.
 fn allow_issuer(cluster: &TestCluster, folder: &Path, hosts: &[String]) -> anyhow::Result<()> {
     let ca = folder.join("ca.pem");
     append_to_configs(
@@ -74,7 +76,8 @@ async fn web_identity_survives_provider_and_home_region_outages() -> anyhow::Res
     passed += run("a-day-later", &[home]).await?;
     cluster.kill_all(&cluster.nodes_of(home))?;
     passed += run("home-away", &[other]).await?;
-    // Nobody can change the role now, and nobody waits for that.
+    // The role cannot be changed while its home region is down, but the other region can block it
+    // immediately.
     let role = format!("arn:aws:iam::{ACCOUNT}:role/orders");
     let blocks = |rest: &[&str]| cluster.kmsctl(&[&["--context", other, "blocks"], rest].concat());
     blocks(&["add", &role, "--reason", "INC-4211"])?;

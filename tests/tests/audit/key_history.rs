@@ -1,4 +1,4 @@
-//! A key's whole life is found by its ARN, in records that have CloudTrail's form.
+//! Searching the audit trail by a key's ARN finds its whole history, as records in CloudTrail's format.
 
 use super::{PROMISE, REGION, findings, search};
 use crate::region::clocks::move_clock;
@@ -47,7 +47,7 @@ async fn automatic_events_are_shown_once_and_outlive_the_leader() -> anyhow::Res
         history(&cluster, REGION, &key, &["CreateKey", "ScheduleKeyDeletion"]).await?;
         keys.push(key);
     }
-    // The waiting periods start at the next Pulse, so the clocks move on until the keys are gone.
+    // A waiting period starts at the next Pulse, so keep advancing the clocks until the keys are deleted.
     let days = std::cell::Cell::new(0);
     until("the keys to be deleted", SETTLED, || async {
         days.set((days.get() + 1).min(60));
@@ -67,7 +67,7 @@ async fn automatic_events_are_shown_once_and_outlive_the_leader() -> anyhow::Res
     assert_eq!(deleted["userIdentity"]["invokedBy"], "AWS Internal");
     cluster.same_state_hash(REGION, SETTLED).await?;
 
-    // Page boundaries separate the copies of an event.
+    // Each event must appear once, even if a page boundary falls between the copies held by different nodes.
     let leader = cluster.leader(REGION).await?;
     for limit in 1..=4 {
         let mut request = SearchAuditTrailRequest {
@@ -111,7 +111,7 @@ async fn automatic_events_are_shown_once_and_outlive_the_leader() -> anyhow::Res
         REGION,
         &["--id", deleted["eventID"].as_str().unwrap()]
     )?));
-    // Calls from before a jump of the clocks look overdue until they are signed.
+    // Records written before the clock jump are reported as overdue until they have been signed.
     until("the trails to verify", SETTLED, || async {
         let found = findings(&cluster)?;
         anyhow::ensure!(found.is_empty(), "{found}");

@@ -1,5 +1,5 @@
-//! The measured call as an AWS client makes it: a signed POST of JSON over TLS and HTTP/1.1 or, where that is offered, HTTP/2,
-//! on a connection of its caller's own that is kept.
+//! HTTP callers that behave like AWS clients. Each sends signed JSON POST requests on its own persistent TLS
+//! connection, over HTTP/1.1 or, if negotiated, HTTP/2.
 
 use crate::aws_profiles::AwsCredentials;
 use crate::bench::load::{LoadResult, closed_loop};
@@ -29,19 +29,20 @@ use tokio_rustls::client::TlsStream;
 
 const SERVER_NAME: &str = "localhost";
 
-/// A server of HTTP over TLS on this machine.
+/// An HTTPS server on this machine.
 #[derive(Clone)]
 pub struct Target {
-    /// Its port.
+    /// The server's port.
     pub port: u16,
     tls: TlsConnector,
 }
 
 impl Target {
-    /// A server on a port, with a certificate of `ca`. Only `alpn` is offered.
+    /// Describes the server on `port`, whose certificate is issued by `ca`. Clients offer only the protocol
+    /// `alpn`.
     ///
     /// # Errors
-    /// When the CA cannot be read.
+    /// Fails if the CA file cannot be read.
     pub fn new(port: u16, ca: &Path, alpn: &[u8]) -> anyhow::Result<Self> {
         let mut roots = RootCertStore::empty();
         for certificate in CertificateDer::pem_file_iter(ca)? {
@@ -59,10 +60,10 @@ impl Target {
         })
     }
 
-    /// A new connection.
+    /// Opens a TLS connection.
     ///
     /// # Errors
-    /// When the server does not take it.
+    /// Fails if the connection or the handshake fails.
     pub async fn connect(&self) -> anyhow::Result<TlsStream<TcpStream>> {
         let socket = TcpStream::connect(("127.0.0.1", self.port)).await?;
         socket.set_nodelay(true)?;
@@ -71,7 +72,7 @@ impl Target {
     }
 }
 
-/// A call of AWS JSON, as one account's caller.
+/// An unsigned AWS JSON request and the credentials to sign it with.
 #[derive(Clone)]
 pub struct Call {
     host: String,
@@ -84,9 +85,9 @@ pub struct Call {
 /// How often a caller signs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Signing {
-    /// Each call, as every AWS client does.
+    /// Sign every request, as AWS clients do.
     EachCall,
-    /// Once for a whole load: the same request is sent over and over.
+    /// Sign once per load run and resend the same request.
     Once,
 }
 
@@ -107,7 +108,7 @@ pub struct Signed {
 }
 
 impl Call {
-    /// A call of a KMS operation.
+    /// Creates a request for a KMS operation.
     pub fn new(
         target: &Target,
         region: &str,
@@ -128,10 +129,10 @@ impl Call {
         }
     }
 
-    /// Signs it now.
+    /// Signs the request with the current time.
     ///
     /// # Errors
-    /// When the signer refuses it.
+    /// Fails if the request cannot be built or signed.
     pub fn sign(&self) -> anyhow::Result<Signed> {
         let uri = format!("https://{}/", self.host);
         let mut request = Request::post(&uri)
@@ -160,7 +161,7 @@ impl Call {
 }
 
 impl Signed {
-    /// A form without a signature.
+    /// Creates a form-encoded request without a signature.
     pub fn unsigned_form(form: String) -> Self {
         let headers = [
             (HOST, SERVER_NAME),
@@ -175,7 +176,7 @@ impl Signed {
         }
     }
 
-    /// Its headers.
+    /// The request's headers.
     pub fn headers(&self) -> &HeaderMap {
         &self.headers
     }
@@ -186,7 +187,7 @@ impl Signed {
         Ok(request)
     }
 
-    /// HTTP/2 names the host in the request's URI.
+    /// Builds the request for HTTP/2, which carries the host in the URI instead of a header.
     fn request_http2(&self) -> anyhow::Result<Request<Full<Bytes>>> {
         let mut request = self.request()?;
         let host = request
@@ -230,7 +231,8 @@ pub struct Callers {
 }
 
 impl Callers {
-    /// `count` callers; each connects with its first call, and again when its connection has ended.
+    /// Creates `count` callers. Each connects on its first request and reconnects if its connection has
+    /// closed.
     pub fn new(target: &Target, count: usize) -> Self {
         Self {
             target: target.clone(),
@@ -238,15 +240,15 @@ impl Callers {
         }
     }
 
-    /// Whom they call.
+    /// The server that the callers connect to.
     pub fn target(&self) -> &Target {
         &self.target
     }
 
-    /// All callers call, each again when it is answered. Latencies contain the signing of each call.
+    /// Runs `call` in a closed loop on all callers. With [`Signing::EachCall`], latencies include signing.
     ///
     /// # Errors
-    /// When a caller panicked or nothing can be signed.
+    /// Fails if a caller panics or the request cannot be signed.
     pub async fn closed(
         &self,
         call: &Call,
@@ -279,10 +281,10 @@ impl Callers {
         .await
     }
 
-    /// One call.
+    /// Sends one request on the connection of `caller`.
     ///
     /// # Errors
-    /// When the connection fails.
+    /// Fails if the connection fails.
     pub async fn call(&self, caller: usize, request: &Signed) -> anyhow::Result<(StatusCode, Bytes)> {
         let place = self.connections.get(caller).context("there is no such caller")?;
         let mut place = place.lock().await;
@@ -293,7 +295,7 @@ impl Callers {
         let response = connection.send(request).await?;
         let status = response.status();
         let body = response.into_body().collect().await?.to_bytes();
-        // Only what was answered whole can be used again.
+        // Reuse the connection only after a complete response.
         *place = Some(connection);
         Ok((status, body))
     }
@@ -302,7 +304,8 @@ impl Callers {
         let stream = self.target.connect().await?;
         let is_http2 = stream.get_ref().1.alpn_protocol() == Some(b"h2");
         let stream = TokioIo::new(stream);
-        // Connections end when their sender is dropped; why else they end the sender is told.
+        // The connection task ends when its sender is dropped. Any other error is reported through the
+        // sender.
         if is_http2 {
             let (sender, connection) = http2::handshake(TokioExecutor::new(), stream).await?;
             tokio::spawn(connection);

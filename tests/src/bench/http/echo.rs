@@ -1,4 +1,4 @@
-//! The ceiling of AWS clients' calls: a bare axum server that answers JSON with JSON, in a process of its own.
+//! The baseline for HTTP requests: a bare axum server in its own process that echoes JSON.
 
 use axum::routing::post;
 use axum::{Json, Router};
@@ -15,7 +15,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
 
-/// What Encrypt is asked.
+/// The body of an Encrypt request.
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
 struct EchoRequest {
@@ -23,7 +23,7 @@ struct EchoRequest {
     plaintext: String,
 }
 
-/// What Encrypt answers.
+/// The body of an Encrypt response.
 #[derive(Serialize)]
 #[serde(rename_all = "PascalCase")]
 struct EchoResponse {
@@ -31,7 +31,7 @@ struct EchoResponse {
     key_id: String,
 }
 
-/// Not by axum's extractor, which does not take the media type of AWS JSON for JSON.
+/// Parses the body directly, because axum's `Json` extractor rejects the AWS JSON media type.
 async fn echo(body: Bytes) -> Result<Json<EchoResponse>, StatusCode> {
     let request: EchoRequest = serde_json::from_slice(&body).map_err(|_| StatusCode::BAD_REQUEST)?;
     Ok(Json(EchoResponse {
@@ -40,10 +40,10 @@ async fn echo(body: Bytes) -> Result<Json<EchoResponse>, StatusCode> {
     }))
 }
 
-/// Serves until the process ends.
+/// Serves until the process exits.
 ///
 /// # Errors
-/// When files cannot be read or the address is taken.
+/// Fails if a file cannot be read or the address is in use.
 pub async fn serve(address: SocketAddr, certificate: &Path, key: &Path) -> anyhow::Result<()> {
     let chain: Result<Vec<_>, _> = CertificateDer::pem_file_iter(certificate)?.collect();
     let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
@@ -72,7 +72,8 @@ impl axum::serve::Listener for TlsListener {
 
     async fn accept(&mut self) -> (Self::Io, Self::Addr) {
         loop {
-            // The bench's own callers: whoever does not manage a handshake fails there, and is seen.
+            // Errors can be ignored here: only the benchmark connects, and it reports failed connections
+            // itself.
             let Ok((socket, address)) = self.tcp.accept().await else {
                 continue;
             };

@@ -1,4 +1,4 @@
-//! Clients that mean harm, beside those that are measured.
+//! Hostile clients that run against the benchmark's node while normal callers are measured.
 
 use crate::aws_profiles::AwsCredentials;
 use crate::bench::http::callers::{Call, Callers, Signed, Target};
@@ -12,54 +12,55 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 
-/// Connections that send nothing.
+/// The number of connections that send nothing.
 const IDLE: u64 = 10_000;
-/// Connections that send a byte at a time.
+/// The number of connections that send one byte at a time.
 const SLOW: u64 = 1_000;
-/// Connections that send as fast as they can.
+/// The number of connections that send as fast as they can.
 const FAST: u64 = 4;
-/// Connections that send bad tokens, and how often each does.
+/// The number of connections that send invalid tokens. Each sends one per `TOKEN_EVERY`.
 const FLOODING: u64 = 50;
 const TOKEN_EVERY: Duration = Duration::from_millis(10);
-/// Between the bytes of those that send slowly.
+/// The pause between the bytes of a slow connection.
 const BYTE_EVERY: Duration = Duration::from_secs(1);
-/// Before a connection that was ended is made again.
+/// The pause before a closed connection is reopened.
 const AGAIN_AFTER: Duration = Duration::from_millis(50);
-/// The same for those that are many.
+/// The pause before an idle connection is reopened. It is longer because there are so many.
 const MANY_AGAIN_AFTER: Duration = Duration::from_secs(10);
-/// Streams that are reset on one connection, if the node lets it live, and of them at once.
+/// The number of streams to reset on one connection, unless the node closes it first. They are sent in
+/// batches of `STREAMS_AT_ONCE`.
 const STREAMS_PER_CONNECTION: u32 = 10_000;
 const STREAMS_AT_ONCE: u32 = 100;
 const FLUSHED_AFTER: Duration = Duration::from_millis(1);
-/// What a body is announced to be, or becomes.
+/// The size of an oversized body.
 const LARGE_BYTES: u64 = 1 << 30;
-/// The most that a node accepts, so that it is not refused for what it announces.
+/// The largest body that a node accepts, so that a request is not rejected for its length alone.
 const ACCEPTED_BYTES: usize = 256 << 10;
 const CHUNK_BYTES: usize = 64 << 10;
 
-/// What they do.
+/// A kind of hostile behaviour.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Abuse {
-    /// Bodies of 1 GiB, without a length.
+    /// Chunked bodies of 1 GiB, without a Content-Length.
     LargeBodies,
-    /// 1,000 connections whose headers come a byte a second.
+    /// 1,000 connections that send headers at one byte per second.
     SlowHeaders,
-    /// 1,000 connections whose bodies come a byte a second.
+    /// 1,000 connections that send bodies at one byte per second.
     SlowBodies,
     /// 10,000 connections that send nothing.
     IdleConnections,
     /// HTTP/2 streams that are reset as soon as they are open.
     RapidResets,
-    /// Signed JSON, nested as deep as a body has room.
+    /// Signed JSON, nested as deeply as the body size limit allows.
     DeepJson,
     /// Signed bodies that are not UTF-8.
     InvalidUtf8,
-    /// 5,000 web identity tokens a second that nobody has issued.
+    /// 5,000 invalid web identity tokens per second.
     BadTokens,
 }
 
 impl Abuse {
-    /// All there are.
+    /// All kinds.
     pub const ALL: [Self; 8] = [
         Self::LargeBodies,
         Self::SlowHeaders,
@@ -71,7 +72,7 @@ impl Abuse {
         Self::BadTokens,
     ];
 
-    /// How often it must have been done before it counts as being done.
+    /// The number of concurrent clients. Measurement starts once the behaviour has occurred this many times.
     pub const fn concurrency(self) -> u64 {
         match self {
             Self::IdleConnections => IDLE,
@@ -97,37 +98,37 @@ impl fmt::Display for Abuse {
     }
 }
 
-/// Where harm is done, and as whom.
+/// The target and credentials of the hostile clients.
 #[derive(Clone)]
 pub struct HostileClients {
     /// The node, over HTTP/1.1.
     pub target: Target,
     /// The node, over HTTP/2.
     pub http2: Target,
-    /// Its region.
+    /// The node's region.
     pub region: String,
-    /// They may be callers like others.
+    /// Valid credentials, because a hostile client may be authenticated.
     pub credentials: AwsCredentials,
 }
 
-/// Harm under way, until it is dropped.
+/// Running hostile clients. Dropping this stops them.
 pub struct RunningAbuse {
     _tasks: JoinSet<()>,
     done: Arc<AtomicU64>,
 }
 
 impl RunningAbuse {
-    /// How often it was done.
+    /// How many times the behaviour has occurred so far.
     pub fn times(&self) -> u64 {
         self.done.load(Ordering::Relaxed)
     }
 }
 
 impl HostileClients {
-    /// Begins to do harm.
+    /// Starts hostile clients of one kind.
     ///
     /// # Errors
-    /// When a request cannot be signed.
+    /// Fails if a request cannot be signed.
     pub fn begin(&self, abuse: Abuse) -> anyhow::Result<RunningAbuse> {
         let (mut tasks, done) = (JoinSet::new(), Arc::new(AtomicU64::new(0)));
         let signed = self.signed(abuse)?;
@@ -135,7 +136,7 @@ impl HostileClients {
             let (hostile, done, signed) = (self.clone(), Arc::clone(&done), signed.clone());
             tasks.spawn(async move {
                 loop {
-                    // Whatever the node does about it is right, as long as others are served.
+                    // Any reaction of the node is acceptable, as long as it keeps serving other clients.
                     drop(hostile.once(abuse, &signed, &done).await);
                     let many = abuse == Abuse::IdleConnections;
                     tokio::time::sleep(if many { MANY_AGAIN_AFTER } else { AGAIN_AFTER }).await;
@@ -206,7 +207,7 @@ impl HostileClients {
     async fn idle(&self, done: &AtomicU64) -> anyhow::Result<()> {
         let mut socket = TcpStream::connect(("127.0.0.1", self.target.port)).await?;
         done.fetch_add(1, Ordering::Relaxed);
-        // Until the node ends it.
+        // Wait until the node closes the connection.
         socket.read_u8().await?;
         Ok(())
     }
@@ -223,7 +224,7 @@ impl HostileClients {
             done.fetch_add(1, Ordering::Relaxed);
             client = client.ready().await?;
             if number % STREAMS_AT_ONCE == 0 {
-                // What is not written yet is kept by the client, without a bound.
+                // Pause so that frames are flushed. The client buffers unwritten frames without limit.
                 tokio::time::sleep(FLUSHED_AFTER).await;
             }
         }
@@ -247,7 +248,7 @@ impl HostileClients {
     }
 }
 
-/// The first line and headers of a signed request as bytes, ready for another body.
+/// Serializes the request line and headers of a signed request, plus the headers in `more`, without a body.
 fn head(signed: &Signed, more: &str) -> Bytes {
     let mut text = b"POST / HTTP/1.1\r\n".to_vec();
     for (name, value) in signed.headers() {

@@ -1,4 +1,4 @@
-//! The order of the part that AWS clients see. Loads take turns with the echo, as everywhere in the bench.
+//! Runs the HTTP benchmarks. As in the gRPC benchmarks, each load alternates with the echo server.
 
 use crate::bench::echo::{EchoProcess, Protocol};
 use crate::bench::http::callers::{Call, Callers, Signing, Target};
@@ -16,13 +16,14 @@ use bytes::Bytes;
 use std::io::Write;
 use std::time::Duration;
 
-/// How long harm may take until it is under way.
+/// How long the hostile clients may take to start.
 const BEGUN_WITHIN: Duration = Duration::from_secs(60);
 
-/// Measures Encrypt of `key_id` through the HTTP listener of a node, beside an echo, and then beside each kind of harm.
+/// Measures Encrypt with `key_id` through a node's HTTP listener: first against an echo server, then during
+/// each kind of hostile behaviour.
 ///
 /// # Errors
-/// When a step does not work.
+/// Fails if any step fails.
 pub async fn aws_clients(
     cluster: &Cluster,
     node: &NodeName,
@@ -44,7 +45,7 @@ struct HttpBench {
     echo: Callers,
     body: Bytes,
     hostile: HostileClients,
-    // Ends with the part.
+    // Keeps the echo server running until the benchmark ends.
     _echo: EchoProcess,
 }
 
@@ -74,7 +75,7 @@ impl HttpBench {
         })
     }
 
-    /// A load of Encrypt, signed within it: signatures do not last for the whole part.
+    /// Runs one Encrypt load. The request is signed again for each load, because signatures expire.
     async fn load(
         &self,
         callers: &Callers,
@@ -97,7 +98,7 @@ impl HttpBench {
     ) -> anyhow::Result<Vec<Figure>> {
         let echo = || self.load(&self.echo, signing, settings);
         let encrypt = || self.load(&self.node, signing, settings);
-        // Opens the connections.
+        // Open the connections before measuring.
         drop((echo().await?, encrypt().await?));
         let (mut all, mut echoes, mut ratios) = (None, None, Vec::new());
         for repetition in 1..=settings.repetitions {
@@ -124,7 +125,7 @@ impl HttpBench {
             let figure = Figure::rate(name, &all).by("axum echo", median(&ratios));
             match signing {
                 Signing::EachCall => figure.ratio_must_be(Threshold::AtLeast(0.4)),
-                // A request sent over and over costs its caller next to nothing: what is left is the node's own cost.
+                // Resending one request costs the client almost nothing, so this shows the node's own cost.
                 Signing::Once => figure,
             }
         });

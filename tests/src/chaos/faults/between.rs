@@ -1,4 +1,4 @@
-//! What happens between regions: links fail, and operators name a region lost that is not.
+//! Faults between regions: link failures, and failovers from a region that is still running.
 
 use super::{FaultInjector, WORKING_WITHIN};
 use crate::chaos::plan::Step;
@@ -9,14 +9,15 @@ use rand::RngExt;
 use serde_json::Value;
 use std::time::Duration;
 
-/// Regions greet each other every second: so long a fault lasts at least, to be noticed.
+/// The minimum duration of a link fault. Region heartbeats are sent every second, so a shorter one could go
+/// unnoticed.
 const NOTICED_AFTER: Duration = Duration::from_millis(1_200);
 
-/// How often connections break while that lasts.
+/// How many times connections are reset during one fault.
 const BREAKS: u32 = 10;
 
 impl FaultInjector<'_> {
-    /// Does something to all links of the region for a while.
+    /// Applies `impair` to all of the region's links, and repairs them after a while.
     pub(super) async fn impair_links(
         &self,
         step: &Step,
@@ -51,7 +52,7 @@ impl FaultInjector<'_> {
         }
     }
 
-    /// A fault of a link that nobody uses is none.
+    /// Waits until the region's links carry traffic. A fault on an unused link would test nothing.
     async fn links_in_use(&self, step: &Step) -> anyhow::Result<()> {
         let passed = || -> u64 {
             self.links
@@ -67,14 +68,15 @@ impl FaultInjector<'_> {
         .await
     }
 
-    /// Names the region lost while its callers go on, and waits until it has found its place again.
+    /// Declares the region lost while it keeps serving, and waits until it has rejoined.
     pub(super) async fn promote_needlessly(&self, step: &Step) -> anyhow::Result<String> {
         let promoted = self.promote(&step.fault.region).await?;
         self.await_return(&step.fault.region).await?;
         Ok(promoted)
     }
 
-    /// The same where it cannot hear of that: callers on both sides of the cut change the same keys for a while.
+    /// Partitions the region and declares it lost, so that callers on both sides change the same keys for a
+    /// while. Then repairs the links and waits until the region has rejoined.
     pub(super) async fn promote_cut_off(&self, step: &Step) -> anyhow::Result<String> {
         let lost = &step.fault.region;
         self.links_in_use(step).await?;
@@ -97,7 +99,8 @@ impl FaultInjector<'_> {
             "--although-it-answers",
             "--yes",
         ];
-        // Refused while the third region has not been heard since the fault before.
+        // Retry, because the command is rejected until the third region has responded since the previous
+        // fault.
         let promoted = until("the promotion", WORKING_WITHIN, || async {
             self.disaster(lost, &promote)
         })
@@ -125,7 +128,7 @@ impl FaultInjector<'_> {
         Ok(successor.context("the cluster has no other region")?)
     }
 
-    /// Runs `kmsctl disaster` in the region that takes over.
+    /// Runs `kmsctl disaster` in the successor region.
     fn disaster(&self, lost: &str, arguments: &[&str]) -> anyhow::Result<Value> {
         let command = [
             &[

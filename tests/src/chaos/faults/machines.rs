@@ -1,4 +1,4 @@
-//! What happens to the machine under a node: it stands still, its clock jumps, its disk fills, fails or flips a bit.
+//! Faults of a node's machine: pauses, clock jumps, a full disk, failed syncs and flipped bits.
 
 use super::{FaultInjector, STOP_WITHIN, WORKING_WITHIN};
 use crate::bench::scale::folder_bytes;
@@ -16,10 +16,10 @@ use std::path::Path;
 use std::time::Duration;
 use tokio::task::block_in_place;
 
-/// Longer than an election takes.
+/// The minimum duration of a pause or a full disk: longer than a Raft election takes.
 const STALL_MIN: Duration = Duration::from_millis(1_500);
 
-/// By how much a clock jumps: a minute, an hour, a year.
+/// The possible clock jumps: a minute, an hour or a year, in either direction.
 const JUMPS_MS: [i64; 6] = [
     60_000,
     -60_000,
@@ -29,7 +29,7 @@ const JUMPS_MS: [i64; 6] = [
     -31_536_000_000,
 ];
 
-/// What a disk has beyond the node's files, and a quarter of them for the file system.
+/// Free space on the temporary disk, beyond the node's files and 25 % for file system overhead.
 const SPARE_MIB: u64 = 96;
 
 impl FaultInjector<'_> {
@@ -55,7 +55,7 @@ impl FaultInjector<'_> {
         Ok(format!("{victim} by {by} ms, and back"))
     }
 
-    /// A node whose sync fails has to end by itself.
+    /// Makes the node's syncs fail, checks that the node exits, and restarts it.
     pub(super) async fn fail_sync(&self, victim: &NodeName) -> anyhow::Result<String> {
         let files = self.cluster.node(victim);
         let fault = files.data().join("fault-sync");
@@ -100,7 +100,7 @@ impl FaultInjector<'_> {
             .await?;
             tokio::time::sleep(step.held + STALL_MIN).await;
             drop(filler);
-            // A node whose log cannot be written ends rather than go on without it.
+            // A node that cannot write its Raft log must exit instead of continuing without it.
             if self
                 .log_since(victim, before)?
                 .contains("the log cannot be written")
@@ -121,7 +121,8 @@ impl FaultInjector<'_> {
         filled
     }
 
-    /// The node serves as before, or names the file and ends: then it gets the file as it was.
+    /// Flips one bit in a data file. The node must either serve as before, or log the file's name and exit.
+    /// If it exits, the original file is restored.
     pub(super) async fn flip_bit(&mut self, victim: &NodeName) -> anyhow::Result<String> {
         let files = self.cluster.node(victim);
         block_in_place(|| self.cluster.stop(victim))?;
@@ -175,7 +176,8 @@ impl FaultInjector<'_> {
     }
 }
 
-/// Copies a data folder without holes, as its node has written it. Room is kept aside anew.
+/// Copies a data folder without creating sparse files, because the node wrote none. Deletes the
+/// reserved-space files first; the node recreates them.
 async fn copy(from: &Path, to: &Path) -> anyhow::Result<()> {
     for reserve in ["reserve", "audit/reserve"].map(|name| from.join(name)) {
         if reserve.exists() {

@@ -1,4 +1,4 @@
-//! What operators do to a region that serves: another program, other members.
+//! Maintenance on a serving region: rolling upgrades and membership changes.
 
 use super::FaultInjector;
 use crate::chaos::plan::Step;
@@ -8,7 +8,8 @@ use std::fs;
 use tokio::task::block_in_place;
 
 impl FaultInjector<'_> {
-    /// Restarts node after node: as a version that knows a later feature level, by the other program if there is one; or back again.
+    /// Restarts the region's nodes one at a time. Each is upgraded to report a newer feature level, using the
+    /// other binary if there is one. A node that was already upgraded is rolled back instead.
     pub(super) async fn restart_rolling(&self, step: &Step) -> anyhow::Result<String> {
         let region = &step.fault.region;
         let mut forward = 0;
@@ -31,7 +32,7 @@ impl FaultInjector<'_> {
         Ok(format!("nodes upgraded: {forward}; any others were rolled back"))
     }
 
-    /// A fourth node joins, and the oldest leaves, whether it leads or not.
+    /// Adds a fourth node and removes the oldest, even if that is the leader.
     pub(super) async fn churn(&mut self, step: &Step) -> anyhow::Result<String> {
         let region = &step.fault.region;
         let oldest = self.cluster.nodes_of(region).into_iter().next();

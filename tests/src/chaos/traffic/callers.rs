@@ -1,4 +1,4 @@
-//! Callers: each chooses its next call from its own seed, by the weights below.
+//! The callers. Each has its own seed and picks its next action at random according to `WEIGHTS`.
 
 use crate::chaos::history::{History, Name, Outcome};
 use crate::chaos::plan::{Plan, one_of};
@@ -16,11 +16,11 @@ use tokio::task::JoinSet;
 
 /// Pause between two calls of one caller, so that nine nodes on two cores keep up.
 const PAUSE_MS: std::ops::Range<u64> = 5..35;
-/// Pause after a call without an answer.
+/// Pause after a call with an unknown outcome.
 const PAUSE_UNKNOWN_MS: std::ops::Range<u64> = 30..120;
-/// Encrypts tried on a key between DisableKey and EnableKey.
+/// The number of Encrypt calls sent between DisableKey and EnableKey.
 const ENCRYPTS_WHILE_DISABLED: usize = 4;
-/// EnableKey is tried so often before the key is left as it is.
+/// How many times EnableKey is tried before the key is left as it is.
 const ENABLE_ATTEMPTS: usize = 5;
 
 #[derive(Debug, Clone, Copy)]
@@ -48,7 +48,7 @@ const WEIGHTS: [(Action, u32); 9] = [
     (Action::Decrypt, 33),
 ];
 
-/// The load under way.
+/// The running callers.
 #[derive(Debug)]
 pub struct Load {
     stop: Arc<AtomicBool>,
@@ -80,10 +80,10 @@ impl Load {
         Self { stop, callers }
     }
 
-    /// Ends the load when each caller has had its last answer.
+    /// Stops the callers and waits for their current calls to finish.
     ///
     /// # Errors
-    /// When a caller panicked.
+    /// Fails if a caller panicked.
     pub async fn stop(mut self) -> anyhow::Result<()> {
         self.stop.store(true, Ordering::Relaxed);
         while let Some(ended) = self.callers.join_next().await {
@@ -144,7 +144,7 @@ impl Caller {
         }
     }
 
-    /// Calls to any node of the caller's region, running or not.
+    /// Returns a client for a random node of `region`. The node may be down.
     fn calls<'h>(&mut self, history: &'h History, region: &'h Name) -> Option<Calls<'h>> {
         let nodes = self.roster.nodes(region);
         let node = one_of(&nodes, &mut self.random)?;
@@ -159,7 +159,8 @@ impl Caller {
         one_of(&self.keys.select(wanted), &mut self.random).cloned()
     }
 
-    /// A key whose description and switch in this region are this caller's alone, so that its changes have an order.
+    /// Picks a key whose description and enabled state only this caller changes in this region, so that those
+    /// changes are ordered.
     fn pick_own(&mut self) -> Option<Arc<KnownKey>> {
         let (region, number, callers) = (self.region.clone(), self.number, self.callers);
         self.pick(move |key| key.held_in(&region) && share(&key.id) % callers == number)
@@ -248,7 +249,8 @@ impl Caller {
         calls.describe_as(&key.id, key.next_number(&region)).await
     }
 
-    /// DisableKey, some Encrypts through other nodes that must be refused, and EnableKey.
+    /// Disables a key, sends Encrypt calls through random nodes that must reject them, and enables the key
+    /// again.
     async fn switch_off_and_on(&mut self) -> Result<(), Outcome> {
         let (history, region) = (Arc::clone(&self.history), self.region.clone());
         let Some(key) = self.pick_own() else { return Ok(()) };
@@ -261,7 +263,7 @@ impl Caller {
                 let Some(mut calls) = self.calls(&history, &region) else {
                     break;
                 };
-                // Refused if all is well: what matters is in the history.
+                // The result can be ignored, because the oracle checks it in the history.
                 drop(calls.encrypt(&key.id, self.message(&key.id)).await);
             }
         }
@@ -291,7 +293,7 @@ impl Caller {
         calls.encrypt(&key.id, message).await
     }
 
-    /// Decrypts here what was encrypted here or elsewhere.
+    /// Decrypts a random ciphertext from any region, if this region holds its key.
     async fn decrypt(&mut self) -> Result<(), Outcome> {
         let (history, region) = (Arc::clone(&self.history), self.region.clone());
         let Some(ciphertext) = history.some_ciphertext(self.random.random()) else {
@@ -310,14 +312,14 @@ impl Caller {
         calls.decrypt(&ciphertext, When::Running).await
     }
 
-    /// Different in every call, so that an answer to another call cannot pass for the right one.
+    /// Returns a unique plaintext, so that a response to a different request cannot pass as correct.
     fn message(&mut self, key: &str) -> Vec<u8> {
         self.messages += 1;
         format!("{key}/{}/{}/{}", self.region, self.number, self.messages).into_bytes()
     }
 }
 
-/// A number from a key's id that spreads keys over callers.
+/// Hashes a key id, to assign keys to callers.
 fn share(id: &str) -> u64 {
     id.bytes().fold(17, |sum: u64, byte| {
         sum.wrapping_mul(31).wrapping_add(u64::from(byte))

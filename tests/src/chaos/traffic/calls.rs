@@ -1,4 +1,4 @@
-//! One call each, written down from start to end.
+//! Sends individual requests and records each in the history.
 
 use crate::chaos::history::{Ciphertext, Event, History, Name, Operation, Outcome, Rotated};
 use crate::chaos::validate::ciphertexts::{When, check_decrypt};
@@ -14,27 +14,27 @@ use std::future::Future;
 use std::time::Duration;
 use tonic::{Response, Status};
 
-/// How long a caller waits.
+/// The deadline sent with each request.
 pub const CALL_WITHIN: Duration = Duration::from_secs(2);
 
-/// More than a key can have: 25 rotations on demand.
+/// A page size that covers all materials of a key, which has at most 25 on-demand rotations.
 const MATERIALS_MAX: i32 = 1_000;
 
-/// A transport that swallows a call must not hold a caller for ever.
+/// The client-side timeout, in case the transport never completes a call.
 const CLIENT_TIMEOUT: Duration = Duration::from_secs(4);
 
-/// Calls to one node of one region.
+/// A recording client for one node.
 #[derive(Debug)]
 pub struct Calls<'a> {
-    /// Where the answers go.
+    /// The history in which calls are recorded.
     pub history: &'a History,
     /// The node's region.
     pub region: &'a Name,
-    /// The node.
+    /// The node's client.
     pub kms: Kms,
 }
 
-/// Waits for an answer, but not for ever, and says what it means.
+/// Waits for a response, with a timeout, and classifies a failure as rejected or unknown.
 pub async fn await_outcome<T>(call: impl Future<Output = Result<Response<T>, Status>>) -> Result<T, Outcome> {
     match tokio::time::timeout(CLIENT_TIMEOUT, call).await {
         Err(_) => Err(Outcome::Unknown),
@@ -67,7 +67,7 @@ impl Calls<'_> {
         response
     }
 
-    /// CreateKey; gives the key's id.
+    /// Calls CreateKey and returns the key's id.
     pub async fn create_key(&mut self, multi_region: bool) -> Result<Name, Outcome> {
         let request = CreateKeyRequest {
             multi_region: Some(multi_region),
@@ -91,7 +91,7 @@ impl Calls<'_> {
         created
     }
 
-    /// ReplicateKey.
+    /// Calls ReplicateKey.
     pub async fn replicate_key(&mut self, key: &Name, to: &Name) -> Result<(), Outcome> {
         let request = ReplicateKeyRequest {
             key_id: key.to_string(),
@@ -107,7 +107,7 @@ impl Calls<'_> {
         .map(drop)
     }
 
-    /// UpdatePrimaryRegion.
+    /// Calls UpdatePrimaryRegion.
     pub async fn update_primary_region(&mut self, key: &Name, to: &Name) -> Result<(), Outcome> {
         let request = UpdatePrimaryRegionRequest {
             key_id: key.to_string(),
@@ -122,7 +122,7 @@ impl Calls<'_> {
         .map(drop)
     }
 
-    /// EnableKey or DisableKey.
+    /// Calls EnableKey if `on` is true, and DisableKey otherwise.
     pub async fn switch(&mut self, key: &Name, on: bool) -> Result<(), Outcome> {
         let mut kms = self.kms.clone();
         let key_id = key.to_string();
@@ -141,7 +141,7 @@ impl Calls<'_> {
         }
     }
 
-    /// RotateKeyOnDemand. The materials before and after an acknowledged one go into the history.
+    /// Calls RotateKeyOnDemand. On success, records the key's materials before and after the rotation.
     pub async fn rotate(&mut self, key: &Name) -> Result<(), Outcome> {
         let before = self.materials(key).await;
         self.rotate_only(key).await?;
@@ -156,7 +156,7 @@ impl Calls<'_> {
         Ok(())
     }
 
-    /// Ids of all materials of a key, the first and a pending one among them.
+    /// Lists the ids of all materials of a key, including the first and any pending one.
     async fn materials(&mut self, key: &Name) -> Result<BTreeSet<String>, Outcome> {
         let request = ListKeyRotationsRequest {
             key_id: key.to_string(),
@@ -184,7 +184,7 @@ impl Calls<'_> {
             .map(drop)
     }
 
-    /// UpdateKeyDescription to a number.
+    /// Calls UpdateKeyDescription with `number` as the description.
     pub async fn describe_as(&mut self, key: &Name, number: u64) -> Result<(), Outcome> {
         let request = UpdateKeyDescriptionRequest {
             key_id: key.to_string(),
@@ -197,7 +197,7 @@ impl Calls<'_> {
             .map(drop)
     }
 
-    /// Encrypt; the ciphertext goes into the history.
+    /// Calls Encrypt and records the ciphertext.
     pub async fn encrypt(&mut self, key: &Name, plaintext: Vec<u8>) -> Result<(), Outcome> {
         let request = EncryptRequest {
             key_id: key.to_string(),
@@ -216,7 +216,7 @@ impl Calls<'_> {
         Ok(())
     }
 
-    /// Decrypt; what comes out is judged at once.
+    /// Calls Decrypt and checks the result immediately.
     pub async fn decrypt(&mut self, ciphertext: &Ciphertext, when: When) -> Result<(), Outcome> {
         let request = DecryptRequest {
             ciphertext_blob: Some(ciphertext.blob.clone()),

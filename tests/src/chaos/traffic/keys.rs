@@ -1,5 +1,6 @@
-//! What the callers believe of the keys, to choose what to do next. The oracle does not look here: a wrong belief
-//! costs a refused call, never a wrong verdict.
+//! The callers' best-effort view of the keys, used to choose their next action.
+//!
+//! The oracle does not use it, so a stale entry can cause a rejected request but never a wrong verdict.
 
 use crate::chaos::history::Name;
 use std::collections::{BTreeMap, BTreeSet};
@@ -8,9 +9,9 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 /// A key, as the callers know it.
 #[derive(Debug)]
 pub struct KnownKey {
-    /// Its id.
+    /// The key's id.
     pub id: Name,
-    /// The region that made it.
+    /// The region that created the key.
     pub created_in: Name,
     /// Whether it is a multi-Region key.
     pub multi_region: bool,
@@ -27,17 +28,17 @@ struct Beliefs {
 }
 
 impl KnownKey {
-    /// Whether a region holds it and has left Creating.
+    /// Returns whether `region` holds a copy of the key that is past the Creating state.
     pub fn held_in(&self, region: &str) -> bool {
         self.beliefs().holders.contains(region)
     }
 
-    /// Regions that hold it.
+    /// Returns the regions that hold a copy of the key.
     pub fn holders(&self) -> Vec<Name> {
         self.beliefs().holders.iter().cloned().collect()
     }
 
-    /// Regions among `all` to which it has not been replicated yet.
+    /// Returns the regions in `all` that have neither a copy nor a requested replica.
     pub fn absent_from(&self, all: &[Name]) -> Vec<Name> {
         let beliefs = self.beliefs();
         let there =
@@ -45,22 +46,23 @@ impl KnownKey {
         all.iter().filter(there).cloned().collect()
     }
 
-    /// The region of its primary.
+    /// Returns the primary's region.
     pub fn primary(&self) -> Name {
         self.beliefs().primary.clone()
     }
 
-    /// Notes a replica that is being made.
+    /// Records that a replica was requested in `region`.
     pub fn replica_requested(&self, region: &Name) {
         self.beliefs().requested.insert(region.clone());
     }
 
-    /// Notes that a region holds it.
+    /// Records that `region` holds a copy.
     pub fn seen_in(&self, region: &Name) {
         self.beliefs().holders.insert(region.clone());
     }
 
-    /// Notes which region says that it is primary in which epoch.
+    /// Records that `region` claims the primary role in epoch `counter`, unless a later epoch is already
+    /// known.
     pub fn primary_seen(&self, region: &Name, counter: u64) {
         let mut beliefs = self.beliefs();
         if counter >= beliefs.primary_counter {
@@ -69,7 +71,7 @@ impl KnownKey {
         }
     }
 
-    /// The next number for its description in a region.
+    /// Returns the next counter value for the key's description in `region`.
     pub fn next_number(&self, region: &Name) -> u64 {
         let mut beliefs = self.beliefs();
         let number = beliefs.last_number.entry(region.clone()).or_insert(0);
@@ -82,14 +84,14 @@ impl KnownKey {
     }
 }
 
-/// All keys that were made.
+/// All keys that the callers have created.
 #[derive(Debug, Default)]
 pub struct Keys {
     keys: Mutex<BTreeMap<Name, Arc<KnownKey>>>,
 }
 
 impl Keys {
-    /// Notes a key that was made.
+    /// Records a newly created key.
     pub fn add(&self, id: Name, created_in: &Name, multi_region: bool) {
         let beliefs = Beliefs {
             holders: BTreeSet::from([created_in.clone()]),
@@ -107,7 +109,7 @@ impl Keys {
         self.keys().insert(id, key);
     }
 
-    /// A key by its id.
+    /// Looks up a key by its id.
     pub fn get(&self, id: &str) -> Option<Arc<KnownKey>> {
         self.keys().get(id).cloned()
     }

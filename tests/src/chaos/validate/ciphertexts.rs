@@ -1,21 +1,23 @@
-//! Promise: every ciphertext ever answered decrypts, to what was encrypted, in every region that holds the key.
+//! Guarantee: every ciphertext that Encrypt returned decrypts to its plaintext in every region that holds the
+//! key.
 
 use crate::chaos::history::{Ciphertext, Finding, Outcome};
 
 const GUARANTEE: &str = "every returned ciphertext decrypts";
 
-/// How a Decrypt is judged.
+/// The phase in which a Decrypt was sent, which determines the errors that are acceptable.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum When {
-    /// While keys are switched off and nodes die: a disabled key or a missing answer is no finding.
+    /// During the run. Keys get disabled and nodes fail, so the resulting errors are acceptable.
     Running,
-    /// The same in a region that was named lost, and has not caught up: it may ask its caller to try again.
+    /// During the run, in a region that was declared lost and has not caught up. KeyUnavailableException is
+    /// also acceptable.
     Behind,
-    /// At the end, with every node up and every key enabled: nothing but the plaintext will do.
+    /// After the run, with every node up and every key enabled. Only the correct plaintext is acceptable.
     AtTheEnd,
 }
 
-/// Judges one Decrypt of a ciphertext in a region that holds its key.
+/// Checks the result of one Decrypt in a region that holds the ciphertext's key.
 pub fn check_decrypt(
     ciphertext: &Ciphertext,
     region: &str,
@@ -43,7 +45,7 @@ pub fn check_decrypt(
     }
 }
 
-/// Refusals that faults and switched-off keys explain.
+/// Returns whether an injected fault or a disabled key explains the exception.
 fn excused(exception: &str) -> bool {
     [
         "DisabledException",

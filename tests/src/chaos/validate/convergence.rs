@@ -1,4 +1,4 @@
-//! Promise: when everything is healed, the regions agree and nothing is left half done.
+//! Guarantee: once all faults are repaired, the regions agree and no operation is left unfinished.
 
 use crate::chaos::history::{Finding, Name};
 use crate::chaos::validate::observed::{Observed, ObservedKey};
@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 const GUARANTEE: &str = "regions converge after recovery";
 
-/// Keys that are stuck, or that regions show differently in what they share.
+/// Finds keys that are stuck in a transitional state, or whose shared state differs between regions.
 pub fn disagreements(observed: &Observed) -> Vec<Finding> {
     let mut findings = Vec::new();
     let mut keys: BTreeMap<&Name, Vec<(&Name, &ObservedKey)>> = BTreeMap::new();
@@ -63,7 +63,7 @@ fn of_one_key(id: &Name, copies: &[(&Name, &ObservedKey)]) -> Vec<Finding> {
     findings
 }
 
-/// What all copies of a multi-Region key must have in common.
+/// Returns the fields that must be equal in all copies of a multi-Region key.
 fn shared(key: &ObservedKey) -> impl PartialEq + std::fmt::Debug + '_ {
     (
         &key.primary,

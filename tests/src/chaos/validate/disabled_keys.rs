@@ -1,5 +1,5 @@
-//! Promise: after an acknowledged DisableKey no Encrypt that was started later in that region succeeds, until an
-//! EnableKey was at least started.
+//! Guarantee: after DisableKey is acknowledged, no later Encrypt in that region succeeds until an EnableKey
+//! has started.
 
 use crate::chaos::history::{Event, Finding, Name, Operation, Outcome};
 use std::collections::BTreeMap;
@@ -13,7 +13,8 @@ struct OfOneKey<'a> {
     encrypts: Vec<&'a Event>,
 }
 
-/// Encrypts that must have been refused. Also counts those that were tested: started while the key was surely disabled.
+/// Finds Encrypt calls that succeeded on a definitely disabled key. Also returns how many Encrypt calls on
+/// such keys got a definite response.
 pub fn late_encrypts(events: &[Event]) -> (Vec<Finding>, u64) {
     let mut keys: BTreeMap<(&Name, &Name), OfOneKey<'_>> = BTreeMap::new();
     for event in events {
@@ -49,8 +50,10 @@ pub fn late_encrypts(events: &[Event]) -> (Vec<Finding>, u64) {
     (findings, tested)
 }
 
-/// The DisableKey that is in force during the whole of `encrypt`: acknowledged before it started, and with no
-/// EnableKey that can have taken effect after it and was started before the Encrypt ended.
+/// Returns a DisableKey that was in force for the whole of `encrypt`, if there is one.
+///
+/// It must have been acknowledged before `encrypt` started. No EnableKey that started before `encrypt` ended
+/// may have been able to take effect after it.
 fn surely_disabled_by<'a>(of_key: &OfOneKey<'a>, encrypt: &Event) -> Option<&'a Event> {
     of_key
         .disables

@@ -1,4 +1,5 @@
-//! Fabricated histories: each broken promise must be found, and what is merely unknown must not be.
+//! Tests the oracle with fabricated histories. It must find every violation, and must not report an unknown
+//! outcome.
 
 use crate::chaos::history::{
     Ciphertext, Claim, Event, LATE_EFFECT_MAX, Moment, Name, Operation, Outcome, Rotated, micros,
@@ -150,7 +151,7 @@ fn a_lost_rotation_and_a_lost_move_are_found() {
             20,
         ),
     ];
-    // A key is created in epoch 1, as `kms_domain` has it: one acknowledged move leads to epoch 2 at least.
+    // `kms_domain` creates a key in epoch 1, so one acknowledged primary change leads to at least epoch 2.
     let at = |counter| ObservedKey {
         shared_at: Some((counter, HERE.to_owned(), String::new(), 1)),
         ..key("", true)
@@ -190,7 +191,7 @@ fn unknown_rotation_does_not_mask_a_lost_rotation() {
     let good = rotated(&["m1"], &["m1", "m2"]);
     assert_eq!(found(good.clone(), holding(&["m1", "m2"])), 0);
     assert_eq!(found(good.clone(), holding(&["m1", "m2", "m3"])), 0);
-    // As many materials as were acknowledged, but the acknowledged one is not among them.
+    // The number of materials is right, but the acknowledged one is missing.
     assert_eq!(found(good, holding(&["m1", "m3"])), 1);
     assert_eq!(found(rotated(&["m1"], &["m1"]), holding(&["m1", "m3"])), 1);
 }

@@ -1,4 +1,5 @@
-//! Promise: no acknowledged change is lost. What each key must look like at the end follows from the history alone.
+//! Guarantee: no acknowledged change is lost. The allowed end states of each key are derived from the history
+//! alone.
 
 use crate::chaos::history::{Event, Finding, Name, Operation, Rotated};
 use crate::chaos::validate::observed::{Observed, ObservedKey};
@@ -6,10 +7,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 const GUARANTEE: &str = "no acknowledged change is lost";
 
-/// Epochs of a key begin at this counter: it is created in it, before any move.
+/// The epoch counter of a newly created key.
 const FIRST_EPOCH: u64 = 1;
 
-/// Checks each key that was acknowledged, and gives how many changes were checked.
+/// Checks the end state against all acknowledged changes. Returns the findings and the number of changes
+/// checked.
 pub fn check(events: &[Event], rotated: &[Rotated], observed: &Observed) -> (Vec<Finding>, u64) {
     let mut findings = Vec::new();
     let mut checked = 0;
@@ -49,12 +51,14 @@ fn by_place(events: &[Event]) -> BTreeMap<Place, Vec<&Event>> {
     places
 }
 
-/// A key that anything was acknowledged of in a region exists there, for no run deletes keys.
+/// Returns whether the key must exist in this region. Any acknowledged call implies that it does, because a
+/// run never deletes keys.
 fn exists_here(of_place: &[&Event]) -> bool {
     of_place.iter().any(|event| event.acknowledged())
 }
 
-/// The events of `among` that may have been the last to take effect: those after which no acknowledged one began.
+/// Returns the events that may have been the last to take effect, because no acknowledged event began after
+/// them.
 fn possibly_last<'a>(among: &[&'a Event]) -> Vec<&'a Event> {
     let acknowledged: Vec<_> = among.iter().filter(|event| event.acknowledged()).collect();
     among
@@ -136,8 +140,8 @@ fn acknowledged_per_key(events: &[Event], wanted: impl Fn(&Operation) -> bool) -
     count
 }
 
-/// Each acknowledged rotation made a material of its own, and every region that holds the key has it at the end: a
-/// rotation whose answer was lost cannot stand in for it, because the id is another.
+/// Checks that each acknowledged rotation added a key material, and that every region with the key has it.
+/// Comparing ids stops a rotation with an unknown outcome from masking a lost one.
 fn materials(rotated: &[Rotated], observed: &Observed) -> Vec<Finding> {
     let mut findings = Vec::new();
     for rotation in rotated {
@@ -159,7 +163,7 @@ fn materials(rotated: &[Rotated], observed: &Observed) -> Vec<Finding> {
     findings
 }
 
-/// Each acknowledged rotation leaves one more material, in every region.
+/// Checks that every copy of a key has at least one additional material per acknowledged rotation.
 fn rotations(events: &[Event], observed: &Observed) -> Vec<Finding> {
     let rotated = acknowledged_per_key(events, |o| *o == Operation::RotateKeyOnDemand);
     let of_key = |place: &Place| rotated.get(&place.1).copied().unwrap_or(0);
@@ -178,7 +182,8 @@ fn rotations(events: &[Event], observed: &Observed) -> Vec<Finding> {
         .collect()
 }
 
-/// Each acknowledged move raises the epoch's counter, from the first one, at least once: whether the target took the role or refused it.
+/// Checks that each acknowledged UpdatePrimaryRegion raised the epoch counter at least once. The counter
+/// rises whether the target accepted or declined the role.
 fn moves(events: &[Event], observed: &Observed) -> Vec<Finding> {
     let moved = acknowledged_per_key(events, |o| matches!(o, Operation::UpdatePrimaryRegion { .. }));
     observed

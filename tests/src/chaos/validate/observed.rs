@@ -1,9 +1,9 @@
-//! What every region showed at the end.
+//! The state that each region reported at the end of a run.
 
 use crate::chaos::history::Name;
 use std::collections::BTreeMap;
 
-/// One key as one region shows it.
+/// One key as one region reports it.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ObservedKey {
     /// KeyState.
@@ -14,13 +14,14 @@ pub struct ObservedKey {
     pub description: String,
     /// The primary's region; absent for single-Region keys.
     pub primary: Option<String>,
-    /// Whether this region says that it is the primary.
+    /// Whether this region reports itself as the primary.
     pub is_primary: bool,
-    /// The material that encrypts now.
+    /// The id of the current key material.
     pub current_material: Option<String>,
-    /// Materials by ListKeyRotations, with the first and pending ones, oldest first: id and state.
+    /// The id and state of each material from ListKeyRotations, oldest first, including the first and pending
+    /// ones.
     pub materials: Vec<(String, String)>,
-    /// Counter, region and incarnation of the epoch, and the shared revision in it; multi-Region keys only.
+    /// The epoch's counter, region and incarnation, and the shared revision. `None` for single-Region keys.
     pub shared_at: Option<(u64, String, String, u64)>,
 }
 

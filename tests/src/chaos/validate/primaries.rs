@@ -1,12 +1,12 @@
-//! Promise: never two primaries of a key in one epoch.
+//! Guarantee: a key never has two primaries in one epoch.
 
 use crate::chaos::history::{Claim, Finding, Moment, Name};
 use std::collections::BTreeMap;
 
 const GUARANTEE: &str = "at most one primary per epoch";
 
-/// Claims that contradict each other, or their own epoch. Planned moves raise the counter each time, so here two
-/// regions may not even share a counter.
+/// Finds claims that contradict each other or their own epoch. Every planned move raises the epoch counter,
+/// so two regions must not even share a counter.
 pub fn contradictions(claims: &BTreeMap<Claim, Moment>) -> Vec<Finding> {
     let mut holders: BTreeMap<(&Name, u64), &Claim> = BTreeMap::new();
     let mut findings = Vec::new();

@@ -47,7 +47,7 @@ async fn a_service_account_of_a_real_api_server_uses_a_key() -> anyhow::Result<(
         start(&binaries, "etcd", &etcd_flags, &folder)?,
         start(&binaries, "kube-apiserver", &api_flags, &folder)?,
     ];
-    // The key set's URL has the advertised address, not the issuer's host.
+    // The JWKS URL uses the advertised address instead of the issuer's host, so allow both.
     allow_issuer(
         &cluster,
         &folder,
