@@ -1,4 +1,4 @@
-# Takes back what site.yml has made.
+# Removes what site.yml created.
 - hosts: localhost
   gather_facts: false
   module_defaults:

@@ -1,4 +1,4 @@
-# An application, a job, and their key. Run a second time it changes nothing.
+# Creates an application, a job and their key. A second run must change nothing.
 - hosts: localhost
   gather_facts: false
   module_defaults:
@@ -51,7 +51,7 @@
     - amazon.aws.iam_user_info: {name: ansible-app}
     - amazon.aws.iam_role_info: {name: ansible-job}
     - amazon.aws.kms_key_info: {alias: ansible-key}
-    # Without an id the module makes a new access key each time.
+    # Without an id, the module creates a new access key on every run.
     - amazon.aws.iam_access_key_info: {user_name: ansible-app}
       register: made
     - amazon.aws.iam_access_key:

@@ -1,4 +1,4 @@
-# Users, groups, roles and policies, and a key that says who may use it.
+# Users, groups, roles and policies, and a key with a key policy.
 variable "actions" {
   type    = list(string)
   default = ["kms:Encrypt", "kms:Decrypt", "kms:DescribeKey"]

@@ -1,4 +1,4 @@
-# Every resource and data source for KMS that this service can hold true. `one` and `two`: HTTP endpoints of two regions.
+# Every KMS resource and data source that this service supports. `one` and `two` are two regions' HTTP endpoints.
 terraform {
   required_providers {
     aws = { source = "hashicorp/aws" }
