@@ -1,6 +1,12 @@
 //! Checks of the repository itself. These tests start no cluster.
 
-pub(crate) mod documents;
-pub(crate) mod layers;
-pub(crate) mod operations;
-pub(crate) mod skips;
+mod configuration;
+mod documents;
+mod files;
+mod kmsd_commands;
+mod layers;
+mod links;
+mod markdown;
+mod metrics;
+mod operations;
+mod skips;

@@ -1,70 +1,58 @@
-//! What documents say of the code is there.
+//! Checks that documents and scripts refer to tests, examples and binaries that exist.
 
+use super::{files, markdown};
 use std::collections::BTreeSet;
-use std::path::Path;
 
-/// The shortest name of a test that says what it shows.
+/// The minimum length of a code span that is treated as a test name. Shorter ones are other identifiers.
 const NAME_BYTES_MIN: usize = 24;
 
-/// All Rust sources below a folder, as one text.
-fn sources(folder: &Path, text: &mut String) -> anyhow::Result<()> {
-    for entry in std::fs::read_dir(folder)? {
-        let path = entry?.path();
-        if path.is_dir() {
-            sources(&path, text)?;
-        } else if path.extension().is_some_and(|extension| extension == "rs") {
-            text.push_str(&std::fs::read_to_string(&path)?);
-        }
-    }
-    Ok(())
-}
-
 #[test]
-fn every_test_that_the_page_on_attacks_names_exists() -> anyhow::Result<()> {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
-    let page = std::fs::read_to_string(root.join("docs/internals/threats.md"))?;
-    let quoted = page.split('`').skip(1).step_by(2);
+fn tests_cited_by_the_threats_page_exist() -> anyhow::Result<()> {
+    let page = files::read("docs/internals/threats.md")?;
     let is_name = |text: &&str| text.len() >= NAME_BYTES_MIN && !text.contains([' ', '/', '.']);
-    let named: BTreeSet<&str> = quoted.filter(is_name).collect();
-    assert!(named.len() > 30, "only {} tests are named", named.len());
-    let mut text = String::new();
-    for folder in ["crates", "tests"] {
-        sources(&root.join(folder), &mut text)?;
-    }
-    let missing: Vec<_> = named
+    let cited: BTreeSet<&str> = markdown::code_spans(&page).filter(is_name).collect();
+    assert!(cited.len() > 30, "the page cites only {} tests", cited.len());
+    let sources = files::rust_sources("crates")? + files::rust_sources("tests")?.as_str();
+    let missing: Vec<_> = cited
         .iter()
-        .filter(|name| !text.contains(&format!("fn {name}(")))
+        .filter(|name| !sources.contains(&format!("fn {name}(")))
         .collect();
-    assert!(missing.is_empty(), "no tests of these names: {missing:?}");
+    assert!(missing.is_empty(), "these tests do not exist: {missing:?}");
+    Ok(())
+}
+
+/// `getting_started_examples_run_as_printed` runs the blocks of that page, so the README must copy them.
+#[test]
+fn readme_example_equals_the_tested_one() -> anyhow::Result<()> {
+    let (readme, page) = (files::read("README.md")?, files::read("docs/getting-started.md")?);
+    let mut tested = markdown::shell_blocks(&page);
+    // The README tells the reader to paste the variables from the server's output.
+    tested.retain(|block| !block.starts_with("export "));
+    let mut shown = markdown::shell_blocks(&readme);
+    shown.retain(|block| !block.starts_with("scripts/"));
+    assert!(shown.iter().any(|block| block.contains("aws kms encrypt")));
+    assert_eq!(shown, tested);
     Ok(())
 }
 
 #[test]
-fn every_script_builds_the_program_that_it_runs() -> anyhow::Result<()> {
-    let scripts = Path::new(env!("CARGO_MANIFEST_DIR")).join("../scripts");
-    let mut programs = BTreeSet::new();
-    for entry in std::fs::read_dir(scripts)? {
-        let path = entry?.path();
-        let Some(script) = path
-            .is_file()
-            .then(|| std::fs::read_to_string(&path))
-            .transpose()?
-        else {
+fn scripts_build_the_binaries_that_they_run() -> anyhow::Result<()> {
+    let mut binaries = BTreeSet::new();
+    for path in files::list("scripts")? {
+        let script = files::read(&path)?;
+        let Some((_, command)) = script.split_once("exec \"$target/") else {
             continue;
         };
-        let Some((_, run)) = script.split_once("exec \"$target/") else {
-            continue;
-        };
-        // PROFILE/PROGRAM"
-        let program = run.split(['/', '"']).nth(1).unwrap_or_default().to_owned();
-        let built = script.split_whitespace().collect::<Vec<_>>();
-        let is_built = built.windows(2).any(|words| words == ["--bin", program.as_str()]);
-        assert!(is_built, "{} does not build {program}", path.display());
-        programs.insert(program);
+        // The command continues with `PROFILE/BINARY"`.
+        let binary = command.split(['/', '"']).nth(1).unwrap_or_default().to_owned();
+        let words: Vec<_> = script.split_whitespace().collect();
+        let is_built = words.windows(2).any(|pair| pair == ["--bin", binary.as_str()]);
+        assert!(is_built, "{} does not build {binary}", path.display());
+        binaries.insert(binary);
     }
     assert!(
-        programs.contains("local-cluster") && programs.contains("soak"),
-        "{programs:?}"
+        binaries.contains("local-cluster") && binaries.contains("soak"),
+        "{binaries:?}"
     );
     Ok(())
 }

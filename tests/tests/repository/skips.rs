@@ -1,4 +1,4 @@
-//! `scripts/check-skips` keeps a missing tool from passing unnoticed in CI.
+//! Tests `scripts/check-skips`, which fails a CI run if a test was skipped unexpectedly.
 
 use kms_tests::scratch::Scratch;
 use std::path::Path;
