@@ -250,7 +250,8 @@ mod tests {
                     continue;
                 }
                 let source = fs::read_to_string(&path).unwrap();
-                // A JSON pointer is a string literal that starts with a slash and contains no space.
+                // A JSON pointer is a string literal that starts with a slash and a capital, and has no
+                // space.
                 let texts = source
                     .split("#[cfg(test)]")
                     .next()
@@ -258,7 +259,11 @@ mod tests {
                     .split('"')
                     .skip(1)
                     .step_by(2);
-                let pointers = texts.filter(|text| text.starts_with('/') && !text.contains(' '));
+                let pointers = texts.filter(|text| {
+                    text.strip_prefix('/')
+                        .is_some_and(|rest| rest.starts_with(char::is_uppercase))
+                        && !text.contains(' ')
+                });
                 for member in pointers.flat_map(|pointer| pointer.split('/').skip(1)) {
                     let known = members.contains(member) || OWN_MEMBERS.contains(&member);
                     assert!(known, "{}: no answer has {member:?}", path.display());

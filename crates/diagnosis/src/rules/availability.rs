@@ -285,8 +285,8 @@ fn suggest_failover(
         links.iter().all(|link| link.state == LinkState::Silent)
     };
     if !down.iter().all(is_silent) {
-        let advice =
-            "The peers have only just lost contact, so it may be restarting. Check again in a few seconds.";
+        let advice = "A peer received a response from a missing region only seconds ago, so it may be \
+                      restarting. Check again shortly before you fail over.";
         return problem.advice(advice).run("see the heartbeats", show_peers);
     }
 

@@ -96,7 +96,8 @@ fn split_brain(topology: &Topology<'_>, region: &Region<'_>) -> Option<Problem> 
     let problem = Problem::failing(ProblemKind::SplitBrain, region, summary).effect(effect);
     let settle = topology.command(region, &["disaster", "settle", "--keep", kept_name]);
     let advice = format!(
-        "Settling rolls back the changes that only {name} has. The two regions must be able to reach each other."
+        "Settling rolls back the changes that only {name} has. The two regions must be able to reach \
+         each other."
     );
     let purpose = format!("keep the decisions of {kept_name}");
     if loss_resolution(region) < loss_resolution(kept) {

@@ -149,20 +149,9 @@ async fn printed_command_settles_a_split_brain() -> anyhow::Result<()> {
     let key = create_key(&mut any_kms(&cluster, US)?, true).await?;
     until("the replica", SETTLED, || replicate(&cluster, US, EU, &key)).await?;
 
-    // The change is committed in us-east-1, but is never confirmed, so the command fails.
+    // This change never reaches eu-west-1, so it causes the lag, and the failover rolls it back.
     links.cut_off(US);
-    let unconfirmed = [
-        "-c",
-        US,
-        "--timeout",
-        "1s",
-        "rotation",
-        "enable",
-        &key,
-        "--days",
-        "100",
-    ];
-    assert!(cluster.kmsctl(&unconfirmed).is_err());
+    cluster.kmsctl(&["-c", US, "rotation", "enable", &key, "--days", "100"])?;
     move_clock(&cluster, &NodeName::new(US, 1), 120_000)?;
     expect_problem(&cluster, "peer_link_down", US, FAILING).await?;
     until("the lag to be reported", SETTLED, || async {

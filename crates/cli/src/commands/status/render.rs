@@ -128,22 +128,30 @@ fn short_duration(seconds: u64) -> String {
     }
 }
 
-/// One paragraph for each problem. A suggestion that ends with `running`, the command whose output the
-/// operator is reading, is left out.
+/// One paragraph for each problem, shared by regions that need the same advice and no command. A suggestion
+/// that ends with `running`, the command whose output the operator is reading, is left out.
 pub(super) fn problems<'a>(problems: impl IntoIterator<Item = &'a Problem>, running: Option<&str>) -> String {
-    let paragraphs = problems.into_iter().map(|problem| {
+    let problems: Vec<&Problem> = problems.into_iter().collect();
+    let groups = problems.chunk_by(|a, b| {
+        let is_alike =
+            (a.code, a.severity, &a.effect, &a.advice) == (b.code, b.severity, &b.effect, &b.advice);
+        is_alike && a.commands.is_empty() && b.commands.is_empty()
+    });
+    let paragraphs = groups.map(|group| {
+        let problem = group[0];
         let severity = match problem.severity {
             Severity::Failing => "FAILING",
             Severity::Ok | Severity::Warning => "WARNING",
         };
-        let mut lines = vec![one_line(&format!(
-            "{severity} {}: {}",
-            problem.region,
-            problem.code.code()
-        ))];
-        for text in [&problem.summary, &problem.effect, &problem.advice] {
-            lines.extend(wrap(text));
-        }
+        let regions: Vec<&str> = group.iter().map(|problem| problem.region.as_str()).collect();
+        let heading = format!("{severity} {}: {}", regions.join(", "), problem.code.code());
+        let mut lines = vec![one_line(&heading)];
+        let summaries = group.iter().map(|problem| &problem.summary);
+        lines.extend(
+            summaries
+                .chain([&problem.effect, &problem.advice])
+                .flat_map(|text| wrap(text)),
+        );
         let is_running = |command: &String| running.is_some_and(|running| command.ends_with(running));
         if !problem.commands.iter().all(is_running) {
             lines.extend(wrap(&problem.commands_intro));
@@ -238,6 +246,20 @@ OK: no problems found.";
         let commands: Vec<&str> = text.lines().filter(|line| line.starts_with("    ")).collect();
         assert_eq!(commands, ["    kmsctl -c asia region status"]);
         assert!(text.ends_with("FAILING: 1 problem, and 0 warnings."), "{text}");
+    }
+
+    #[test]
+    fn regions_with_the_same_advice_share_a_paragraph() {
+        let mut first = diagnose_node(Some("it is starting")).problems.remove(0);
+        first.commands.clear();
+        let mut second = first.clone();
+        second.region = "eu-west-1".to_owned();
+        let text = problems([&first, &second], None);
+        assert!(
+            text.starts_with("FAILING ap-southeast-1, eu-west-1: node_not_serving\n"),
+            "{text}"
+        );
+        assert_eq!(text.matches(first.runbook).count(), 1, "{text}");
     }
 
     #[test]
