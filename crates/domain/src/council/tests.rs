@@ -203,7 +203,7 @@ impl World {
         let held = self.decided.entry(number).or_insert_with(|| resolution.clone());
         assert_eq!(
             held.motion, resolution.motion,
-            "two resolutions of number {number}"
+            "two different resolutions have the number {number}"
         );
     }
 
@@ -248,7 +248,7 @@ impl World {
                 return;
             }
         }
-        panic!("nothing can be decided any more");
+        panic!("no further resolution can be decided");
     }
 
     fn run(&mut self) {
@@ -295,7 +295,7 @@ fn one_resolution_is_decided_for_each_number_whoever_stands() {
         .sum();
     assert!(
         busy > SEEDS / 10,
-        "too little was decided to mean anything: {decided:?}"
+        "too few runs decided three resolutions: {decided:?}"
     );
 }
 
@@ -352,7 +352,7 @@ fn a_life_that_was_dismissed_while_it_was_lost_is_not_admitted_again() {
         incarnation: Incarnation([99; 16]),
         ..member(3)
     };
-    assert!(!region.state.is_over(&anew), "the region was made anew");
+    assert!(!region.state.is_over(&anew), "the region was re-created");
     rows.push(loss(false));
     region.state = crate::State::from_rows(rows);
     assert!(

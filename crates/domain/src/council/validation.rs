@@ -13,18 +13,22 @@ impl State {
         let own = &self.region()?.name;
         if resolution.motion.founds_anew() && self.is_council_member() {
             return Some(format!(
-                "resolution {} has founded the council anew without this life of {own}, which has to begin a new one (`kmsd restore \
-                 --from-survivor`) and to be readmitted",
+                "resolution {} re-formed the council without this incarnation of {own}: restore the region \
+                 (`kmsd restore --from-survivor`), then readmit it",
                 resolution.number
             ));
         }
         let took_part = resolution.votes.iter().any(|vote| vote.region == *own);
         // One that was admitted later takes the past as it is.
         (resolution.motion.is_unfenced() && !took_part && self.is_council_member()).then(|| {
-            let keeper = resolution.motion.order.first().map_or("", |region| region.as_str());
+            let keeper = resolution
+                .motion
+                .order
+                .first()
+                .map_or("", |region| region.as_str());
             format!(
-                "resolution {} was decided without a majority: an operator has to settle it in {own} (`kmsctl disaster settle --keep \
-                 {keeper}`)",
+                "resolution {} was decided without a majority: an operator must resolve the split brain in \
+                 {own} (`kmsctl disaster settle --keep {keeper}`)",
                 resolution.number
             )
         })
@@ -51,7 +55,8 @@ impl State {
 /// Why a region is not admitted with its old disks.
 pub fn ended(region: &RegionName) -> String {
     format!(
-        "{region} was dismissed while it was lost, which has ended that life of it: make the region anew, and pair it again"
+        "{region} was dismissed while it was lost, so that incarnation cannot rejoin: re-create the region \
+         and pair it again"
     )
 }
 
@@ -82,7 +87,9 @@ pub(crate) fn examine_motion(state: &State, motion: &Motion) -> Result<(), KmsEr
         .map(|member| &member.region)
         .eq(motion.consents.iter().map(|consent| &consent.region))
     {
-        return refuse("not everybody whom the motion admits has consented, and nobody else".into());
+        return refuse(
+            "the proposed resolution must carry the consent of exactly the regions that it admits".into(),
+        );
     }
     let over = motion.admitted(before).find(|member| state.is_over(member));
     if let Some(member) = over.filter(|_| state.has_level(ENDED_LIVES_LEVEL)) {
@@ -96,13 +103,13 @@ pub(crate) fn examine_motion(state: &State, motion: &Motion) -> Result<(), KmsEr
         .find(|member| !state.is_away(&member.region))
     {
         return refuse(format!(
-            "{} is not lost: only a majority dismisses it",
+            "{} is not lost, so only a majority can dismiss it",
             here.region
         ));
     }
     let previous = state.newest_resolution().map_or([0; 32], |newest| newest.digest);
     if motion.previous != previous {
-        return refuse("the motion follows another resolution than the newest here".into());
+        return refuse("the proposed resolution does not follow this region's newest resolution".into());
     }
     check_members_are_known(state, motion)
 }
@@ -118,14 +125,17 @@ pub fn examine_admission(state: &State, number: u64, motion: &Motion) -> Result<
         .member(&region.name)
         .is_some_and(|member| is_known_as(state, member));
     if !admits || number < 2 {
-        return refuse(format!("the motion does not admit {} as it is", region.name));
+        return refuse(format!(
+            "the proposed resolution does not admit the current incarnation of {}",
+            region.name
+        ));
     }
     // One that was dismissed has followed since. One that was restored follows with this resolution.
     if let Some(newest) = state.newest_resolution().filter(|_| !region.fenced)
         && (state.is_council_member() || number != newest.number + 1 || motion.previous != newest.digest)
     {
         return refuse(format!(
-            "{} holds resolution {} of a council: it belongs to another one, or has to catch up first",
+            "{} already has council resolution {}: it belongs to another council, or must catch up first",
             region.name, newest.number
         ));
     }
@@ -138,14 +148,16 @@ fn refuse(text: String) -> Result<(), KmsError> {
 
 fn check_form(motion: &Motion) -> Result<(), KmsError> {
     if !(1..=COUNCIL_MEMBERS_MAX).contains(&motion.members.len()) {
-        return refuse(format!("a council has 1 to {COUNCIL_MEMBERS_MAX} members"));
+        return refuse(format!("a council must have 1 to {COUNCIL_MEMBERS_MAX} members"));
     }
     if !motion.members.is_sorted_by(|a, b| a.region < b.region) {
-        return refuse("the members are not in order, each once".into());
+        return refuse("the members must be sorted by name, without duplicates".into());
     }
     if motion.reason.chars().count() > REASON_CHARS_MAX || motion.operator.chars().count() > REASON_CHARS_MAX
     {
-        return refuse(format!("a reason has at most {REASON_CHARS_MAX} characters"));
+        return refuse(format!(
+            "the reason and the operator's name may each have at most {REASON_CHARS_MAX} characters"
+        ));
     }
     Ok(())
 }
@@ -157,7 +169,7 @@ fn check_losses(before: &[CouncilMember], motion: &Motion, readmits: bool) -> Re
             motion.members.len() < before.len() && motion.members.iter().all(|m| before.contains(m));
         if (motion.lost.is_empty() && !dismisses) || *second == motion.operator || second.is_empty() {
             return refuse(
-                "without a majority regions are only named lost or dismissed, and by two operators".into(),
+                "break-glass needs two operators, and can only declare regions lost or dismiss them".into(),
             );
         }
     }
@@ -169,7 +181,7 @@ fn check_losses(before: &[CouncilMember], motion: &Motion, readmits: bool) -> Re
         before == after || (before.region == after.region && readmits && motion.lost.contains(&after.region))
     };
     if motion.members.len() != before.len() || !before.iter().zip(&motion.members).all(is_same) {
-        return refuse("a motion that names lost regions changes no members".into());
+        return refuse("a resolution that declares regions lost cannot also change the members".into());
     }
     let is_lost = |region: &RegionName| motion.lost.contains(region);
     let members = motion.members.iter().map(|member| &member.region);
@@ -177,18 +189,18 @@ fn check_losses(before: &[CouncilMember], motion: &Motion, readmits: bool) -> Re
     // What copies confirm to each other rests on it: more of them hold a change than can be lost.
     let left = members.len().saturating_sub(motion.lost.len());
     if motion.is_unfenced() && left != 1 {
-        return refuse("without a majority one region goes on alone, and all others are lost".into());
+        return refuse("break-glass must declare all regions but one lost".into());
     }
     if left * 2 <= members.len() && !motion.is_unfenced() {
-        return refuse("those that are not lost have to be a majority".into());
+        return refuse("the remaining regions must be a majority of the council".into());
     }
     if !lost_are_members || !motion.lost.is_sorted_by(|a, b| a < b) {
-        return refuse("the lost regions are some of the members, each once and in order".into());
+        return refuse("the lost regions must be members, sorted by name, without duplicates".into());
     }
     let mut ordered: Vec<&RegionName> = motion.order.iter().collect();
     ordered.sort();
     if !ordered.into_iter().eq(members) || !motion.order.is_sorted_by_key(is_lost) {
-        return refuse("the order of succession has all members, each once, and the lost ones last".into());
+        return refuse("the failover order must list each member once, with the lost regions last".into());
     }
     Ok(())
 }
@@ -199,11 +211,11 @@ fn check_first(state: &State, motion: &Motion) -> Result<(), KmsError> {
     if let Some(peer) = missing {
         let (region, peer) = (&current_region(state)?.name, &peer.name);
         return refuse(format!(
-            "{region} is paired with {peer}, which is to be a member, too"
+            "{region} is paired with {peer}, so the first council must include {peer}"
         ));
     }
     match motion.members.len() {
-        1 => refuse("a council begins with two regions at least".into()),
+        1 => refuse("the first council needs at least two regions".into()),
         _ => Ok(()),
     }
 }
@@ -213,7 +225,7 @@ fn check_members_are_known(state: &State, motion: &Motion) -> Result<(), KmsErro
     match motion.members.iter().find(|member| !known(member)) {
         None => Ok(()),
         Some(stranger) => refuse(format!(
-            "{} is not paired with {} in the life and with the key that the motion names",
+            "{} is not paired with {} under the proposed incarnation and signing key: pair them again",
             current_region(state)?.name,
             stranger.region
         )),
@@ -237,29 +249,28 @@ fn check_founding(state: &State, before: &[CouncilMember], motion: &Motion) -> R
     let own = &current_region(state)?.name;
     if !state.may_found_council() || !motion.founders.contains(own) {
         return refuse(format!(
-            "{own} founds no council anew: it was not restored, or has its place in one"
+            "{own} cannot re-form the council: it was not restored, or is already a member"
         ));
     }
     let second = motion.second_operator.as_ref();
     if second.is_none_or(|second| second.is_empty() || *second == motion.operator) {
-        return refuse("a council is founded anew by two operators".into());
+        return refuse("re-forming the council needs two operators".into());
     }
     let names = |members: &[CouncilMember]| -> Vec<RegionName> {
         members.iter().map(|member| member.region.clone()).collect()
     };
     let members = names(&motion.members);
     if members != motion.lost || !(before.is_empty() || members == names(before)) {
-        return refuse(
-            "a council that is founded anew has the members that it had, and all were lost".into(),
-        );
+        return refuse("a re-formed council must keep its members and declare all of them lost".into());
     }
     let renewed = motion.admitted(before).map(|member| &member.region);
     if !renewed.eq(&motion.founders) {
-        return refuse("the founders are those members that were restored, and no others".into());
+        return refuse("the founders must be exactly the members that were restored".into());
     }
     if motion.founders.len() * 2 < members.len() {
         return refuse(format!(
-            "{} of {} regions were restored, and the others could decide without them: restore more of them first",
+            "the restored regions are only {} of {}, so the others still form a majority: restore more of \
+             them first",
             motion.founders.len(),
             members.len()
         ));
@@ -268,7 +279,7 @@ fn check_founding(state: &State, before: &[CouncilMember], motion: &Motion) -> R
     ordered.sort();
     let leaves_out = |region: &RegionName| motion.leaves_out(region);
     if ordered != members || !motion.order.is_sorted_by_key(leaves_out) {
-        return refuse("the order of succession has all members, each once, and the founders first".into());
+        return refuse("the failover order must list each member once, with the founders first".into());
     }
     Ok(())
 }

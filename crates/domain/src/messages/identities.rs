@@ -95,7 +95,10 @@ pub fn receive_identity<R: Reseal>(
         return Err(refused("this region has not been bootstrapped"));
     };
     if shipment.from != peer.name {
-        return Err(refused(format!("{} speaks for {}", peer.name, shipment.from)));
+        return Err(refused(format!(
+            "{} sent a shipment in the name of {}",
+            peer.name, shipment.from
+        )));
     }
     examine_identity(state, region, shipment)?;
     let record = match &shipment.record {
@@ -123,7 +126,9 @@ fn wrapped_secret<R: Reseal>(
     reseal: &R,
 ) -> Result<Option<WrappedMaterial>, IdentityOutcome> {
     if record.secret.is_some() != (record.status != AccessKeyStatus::Deleted) {
-        return Err(refused("an access key has a secret until it is deleted"));
+        return Err(refused(
+            "an access key must have a secret if and only if it is not deleted",
+        ));
     }
     let held = state.access_key(&record.id).and_then(|row| row.secret.as_ref());
     let Some(sealed) = record.secret.as_ref().filter(|_| held.is_none()) else {

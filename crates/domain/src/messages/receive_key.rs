@@ -33,7 +33,10 @@ pub fn receive<R: Reseal>(
         return Err(refused("this region has not been bootstrapped"));
     };
     if shipment.from != peer.name {
-        return Err(refused(format!("{} speaks for {}", peer.name, shipment.from)));
+        return Err(refused(format!(
+            "{} sent a shipment in the name of {}",
+            peer.name, shipment.from
+        )));
     }
     check_addresses(state, region, shipment)?;
     let body = match &shipment.body {
@@ -52,7 +55,7 @@ pub fn receive<R: Reseal>(
         ShipmentBody::Abandoned(told) => {
             if !state.has_level(ABANDONMENT_LEVEL) {
                 return Err(refused(format!(
-                    "that needs feature level {ABANDONMENT_LEVEL} here"
+                    "an abandonment notice needs feature level {ABANDONMENT_LEVEL} here"
                 )));
             }
             let proofs = verified_suffix(state, region, &shipment.key, &told.proofs, reseal);
@@ -81,14 +84,15 @@ pub fn receive<R: Reseal>(
             creation,
             proofs,
         } => {
-            let mut view = record_view(shipment)?.ok_or_else(|| refused("not a record"))?;
+            let mut view =
+                record_view(shipment)?.ok_or_else(|| refused("the shipment contains no record"))?;
             let verified = verified_suffix(state, region, &shipment.key, proofs, reseal);
             view.proofs = verified;
             examine(state, &view)?;
             let begins_disabled = creation.as_ref().is_some_and(|creation| creation.disabled);
             if begins_disabled && !state.has_level(LOST_COPIES_LEVEL) {
                 return Err(refused(format!(
-                    "a replica that begins disabled needs feature level {LOST_COPIES_LEVEL} here"
+                    "creating a disabled replica needs feature level {LOST_COPIES_LEVEL} here"
                 )));
             }
             let mut record = record.clone();

@@ -12,10 +12,13 @@ pub(crate) fn address_problem(
     to: &RegionName,
 ) -> Option<String> {
     if *to != region.name {
-        return Some(format!("addressed to {to}, not to {}", region.name));
+        return Some(format!(
+            "the shipment is addressed to {to}, not to {}",
+            region.name
+        ));
     }
     let pinned = state
         .peer(from)
         .is_some_and(|peer| peer.incarnation == from_incarnation);
-    (!pinned).then(|| format!("region {from} is not pinned in its present life"))
+    (!pinned).then(|| format!("the current incarnation of {from} is not paired with this region"))
 }

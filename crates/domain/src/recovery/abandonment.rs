@@ -137,7 +137,7 @@ pub(crate) fn accept_abandonment(
     match rule {
         NoticeRule::Outdated(stamp) => return AcceptOutcome::Stale { stamp },
         NoticeRule::SenderNotPrimary => {
-            return refused(format!("{from} is not known here to decide for the key"));
+            return refused(format!("{from} is not known here as the key's primary region"));
         }
         NoticeRule::PrimaryHere => return refused("this copy is the primary"),
         NoticeRule::NoCopy => bury(state, key, notice, changes),

@@ -33,17 +33,20 @@ impl fmt::Display for Awaits {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::NewLife => {
-                f.write_str("it runs on old copies of its disks: put the newest ones back, or restore the region (`kmsd restore`)")
+                f.write_str("it is running on old copies of its disks: put the newest disks back, or restore the region \
+                 (`kmsd restore`)")
             }
             Self::Readmission => f.write_str(
-                "the other regions have not readmitted it: pair it with each of them, and run `kmsctl disaster readmit` in one; or `kmsctl \
-                 council refound` here, if all were restored",
+                "the other regions have not readmitted it: pair it with each of them and run `kmsctl disaster \
+                 readmit` in one of them, or run `kmsctl council refound` here if all regions were restored",
             ),
-            Self::Keys(count) => write!(f, "{count} copies of multi-Region keys wait for word from other regions"),
-            Self::Homes(count) => write!(f, "{count} accounts and access keys wait for word from other regions"),
+            Self::Keys(1) => f.write_str("other regions have not yet confirmed 1 multi-Region key"),
+Self::Keys(count) => write!(f, "other regions have not yet confirmed {count} multi-Region keys"),
+            Self::Homes(1) => f.write_str("1 identity has not yet arrived from its new home region"),
+Self::Homes(count) => write!(f, "{count} identities have not yet arrived from their new home region"),
             Self::Nobody => f.write_str(
-                "it knows of no other region that could tell what it has missed: pair it with those that there are, or run `kmsctl region \
-                 unfence` if it is alone",
+                "it has no paired region to catch up from: pair it with the other regions, or run `kmsctl \
+                 region unfence` if it is the only one",
             ),
         }
     }

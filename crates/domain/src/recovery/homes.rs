@@ -120,7 +120,10 @@ pub(crate) fn examine_report<M>(
     let record = &shipment.record;
     let newest = state.newest_loss();
     if newest.is_none_or(|newest| newest.motion.member(&shipment.from).is_none()) {
-        return Err(refused(format!("{} had no say about {lost_home}", shipment.from)));
+        return Err(refused(format!(
+            "{} was not a council member when {lost_home} was declared lost",
+            shipment.from
+        )));
     }
     let heir = match record {
         IdentityRecord::Account(record) => state.heir_of(&record.row(lost_home)),
@@ -129,13 +132,16 @@ pub(crate) fn examine_report<M>(
     };
     let held = state.home_row(record.id());
     if (held.is_none() && heir != Some(&region.name)) || !state.has_lost_home(lost_home, record.revision()) {
-        return Err(refused(format!("{} is not the heir of {lost_home}", region.name)));
+        return Err(refused(format!(
+            "{} is not the successor of {lost_home}",
+            region.name
+        )));
     }
     let is_lost = |row: &dyn Homed| state.has_lost_home(row.home(), row.revision());
     // What other regions have taken over before is to arrive first.
     if held.is_some_and(is_lost) {
         return Err(refused(format!(
-            "{} is about to take over what {lost_home} had",
+            "{} has not yet taken over the identities of {lost_home}",
             region.name
         )));
     }
@@ -145,7 +151,7 @@ pub(crate) fn examine_report<M>(
         is_here && state.was_heir(&region.name, row.revision(), lost_home, record.revision())
     };
     if let Some(held) = held.filter(|held| !came_from_there(*held)) {
-        return Err(refused(format!("its home is {}", held.home())));
+        return Err(refused(format!("its home region is {}", held.home())));
     }
     let account = match record {
         IdentityRecord::Account(_) => None,
@@ -158,7 +164,7 @@ pub(crate) fn examine_report<M>(
     let was_there = |row: &dyn Homed| came_from_there(row) || is_there(row);
     if let Some(account) = account_row.filter(|row| !was_there(*row)) {
         return Err(refused(format!(
-            "the account's home is {}, and was not {lost_home}",
+            "the account's home region is {}, and it did not fail over from {lost_home}",
             account.home()
         )));
     }

@@ -9,7 +9,8 @@ use crate::{KmsError, State};
 use std::sync::Arc;
 
 impl HomeRow for Account {
-    const LASTING: &'static str = "a deleted account stays deleted, and none changes its date";
+    const LASTING: &'static str =
+        "a deleted account stays deleted, and an account's creation date cannot change";
 
     fn held<'a>(&self, state: &'a State) -> Option<&'a Arc<Self>> {
         state.account(self.id)
@@ -51,7 +52,7 @@ impl HomeRow for Account {
     fn check_new(&self, state: &State) -> Result<(), IdentityOutcome> {
         let full = !self.is_deleted() && state.account_count() >= ACCOUNTS_MAX;
         if full || state.accounts().len() >= ACCOUNT_ROWS_MAX {
-            return Err(refused("this region has as many accounts as it may have"));
+            return Err(refused("this region has reached its limit of accounts"));
         }
         Ok(())
     }
@@ -59,7 +60,7 @@ impl HomeRow for Account {
 
 impl HomeRow for AccessKey {
     const LASTING: &'static str =
-        "a deleted access key stays deleted, and none changes its principal or date";
+        "a deleted access key stays deleted, and an access key's principal and creation date cannot change";
 
     fn held<'a>(&self, state: &'a State) -> Option<&'a Arc<Self>> {
         state.access_key(&self.id)
@@ -133,7 +134,7 @@ impl HomeRow for AccessKey {
         }
         let full = !self.is_deleted() && state.access_key_count() >= ACCESS_KEYS_MAX;
         if full || state.access_keys().len() >= ACCESS_KEY_ROWS_MAX {
-            return Err(refused("this region has as many access keys as it may have"));
+            return Err(refused("this region has reached its limit of access keys"));
         }
         Ok(())
     }

@@ -44,7 +44,7 @@ pub(crate) trait HomeRow: Homed + PartialEq + Sized {
 pub(crate) fn examine_row<T: HomeRow>(state: &State, offered: &T) -> Result<(), IdentityOutcome> {
     offered.check().map_err(|error| refused(error.to_string()))?;
     if state.has_lost_home(offered.home(), offered.revision()) {
-        return Err(refused(format!("{} was named lost", offered.home())));
+        return Err(refused(format!("{} was declared lost", offered.home())));
     }
     let Some(held) = offered.held(state) else {
         return offered.check_new(state);
@@ -98,7 +98,7 @@ pub(super) fn check_home(from: &RegionName, home: &RegionName) -> Result<(), Ide
     if from == home {
         return Ok(());
     }
-    Err(refused(format!("its home is {home}, not {from}")))
+    Err(refused(format!("its home region is {home}, not {from}")))
 }
 
 /// One revision stands for one record.
@@ -115,7 +115,9 @@ fn check_revision<T: HomeRow>(held: &T, offered: &T) -> Result<(), IdentityOutco
     }
     match offered.completes(held) {
         true => Ok(()),
-        false => Err(refused(format!("another record of revision {revision} is held"))),
+        false => Err(refused(format!(
+            "this region has a different record at revision {revision}"
+        ))),
     }
 }
 

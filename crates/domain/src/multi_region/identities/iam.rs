@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 impl HomeRow for IamResource {
     const LASTING: &'static str =
-        "a deleted user, group, role or policy stays deleted, and none changes its account or date";
+        "a deleted IAM resource stays deleted, and a resource's account and creation date cannot change";
 
     fn held<'a>(&self, state: &'a State) -> Option<&'a Arc<Self>> {
         state.iam_resource(&self.id)
@@ -59,7 +59,7 @@ impl HomeRow for IamResource {
         }
         match state.iam_row_count() >= IAM_ROWS_MAX {
             true => Err(refused(
-                "this region has as many users, groups, roles and policies as it may have",
+                "this region has reached its limit of users, groups, roles and policies",
             )),
             false => Ok(()),
         }

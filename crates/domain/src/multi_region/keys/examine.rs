@@ -38,7 +38,7 @@ pub(crate) fn examine<'a>(
     let rule = classify_record(state, view);
     rule.mark_reached();
     let (epoch, account) = (&view.record.stamp.epoch, view.key.account);
-    let over_quota = || replica_rejected("the account has as many keys here as it may have");
+    let over_quota = || replica_rejected("the account has reached its key quota in this region");
     Err(match rule {
         RecordRule::Follow(key) => return Ok(Acceptable::Continues(key)),
         RecordRule::HandoverOffered(key, offered) => return Ok(Acceptable::OffersRole(key, offered)),
@@ -57,31 +57,34 @@ pub(crate) fn examine<'a>(
         RecordRule::OfferOutdated(stamp) | RecordRule::OlderThanTombstone(stamp) => {
             AcceptOutcome::Stale { stamp: stamp.clone() }
         }
-        RecordRule::Fenced => refused("the region is fenced, and has not been readmitted"),
-        RecordRule::NotMultiRegion => refused("the key id is taken by a key that is not multi-Region"),
-        RecordRule::OtherIncarnation => refused("another life of the replica is here"),
+        RecordRule::Fenced => refused("the region is fenced and has not been readmitted"),
+        RecordRule::NotMultiRegion => refused("a single-Region key has the same id here"),
+        RecordRule::OtherIncarnation => refused("this region has another incarnation of the replica"),
         RecordRule::UnknownResolution(number) => refused(format!(
-            "resolution {number} of the council is not known here yet"
+            "council resolution {number} has not reached this region yet"
         )),
         RecordRule::NotFromPrimary => refused("only the primary's region may ship its record"),
         RecordRule::EpochEnded(number) => refused(format!(
-            "resolution {number} of the council has named the primary's region lost"
+            "council resolution {number} declared the primary's region lost"
         )),
         RecordRule::UnlinkedEpoch(known) => refused_as_unlinked(known, epoch),
-        RecordRule::EpochPromised => refused(format!("epoch {} is promised", epoch.counter)),
+        RecordRule::EpochPromised => refused(format!(
+            "this replica has promised not to accept epoch {}",
+            epoch.counter
+        )),
         RecordRule::PrimaryLacksMaterials => {
-            refused("this region has materials of the key that the primary is to get first")
+            refused("this region has key material that the primary must receive first")
         }
-        RecordRule::ImmutableFieldChanged => refused("spec, usage and origin of a key never change"),
+        RecordRule::ImmutableFieldChanged => refused("a key's spec, usage and origin cannot change"),
         RecordRule::CreationMissing => {
-            refused("the key is not known here and the record does not say how to make it")
+            refused("the key does not exist here, and the record has no parameters to create it")
         }
         RecordRule::CreationOutdated => refused(format!(
-            "the replica was asked for before resolution {} of the council, and has to be asked for anew",
+            "the replica was requested before council resolution {} and must be requested again",
             state.generation()
         )),
         RecordRule::ForeignAccount(caller) => {
-            refused(format!("{caller} may not make keys in account {account}"))
+            refused(format!("{caller} cannot create keys in account {account}"))
         }
         RecordRule::AccountInactive => refused(format!("account {account} is not active here")),
         RecordRule::QuotaReachedRetry => refused(over_quota()),

@@ -27,10 +27,10 @@ pub(crate) fn create_replica(
     changes: &mut Changes,
 ) -> AcceptOutcome {
     let Some(creation) = view.creation else {
-        return refused("the record does not say how to make the replica");
+        return refused("the record has no parameters to create the replica");
     };
     if let Some(missing) = missing_material(state, view, cargo) {
-        return refused(format!("material {missing} has not arrived"));
+        return refused(format!("key material {missing} has not arrived"));
     }
     let record = view.record;
     let mut key = Key {

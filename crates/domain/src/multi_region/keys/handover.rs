@@ -114,7 +114,7 @@ pub(crate) fn take_over(
     let rule = classify_handover(state, region, view, cargo, held, epoch);
     rule.mark_reached();
     let decline = match rule {
-        HandoverRule::Incomplete => return refused("the hand-over lacks its proof or a material"),
+        HandoverRule::Incomplete => return refused("the handover lacks its proof or some key material"),
         HandoverRule::MaterialMissing(missing) => {
             return await_material(state, changes, held, view, cargo, &missing);
         }

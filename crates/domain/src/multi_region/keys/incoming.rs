@@ -84,7 +84,9 @@ pub(crate) fn record_view<M>(shipment: &Shipment<M>) -> Result<Option<RecordView
         return Ok(None);
     };
     if materials.len() > MATERIALS_PER_SHIPMENT_MAX || proofs.len() > HANDOVER_PROOFS_MAX {
-        return Err(refused("the shipment is over its limits"));
+        return Err(refused(
+            "the shipment has too many key materials or handover proofs",
+        ));
     }
     let view = RecordView {
         from: &shipment.from,
@@ -103,14 +105,14 @@ pub(crate) fn record_view<M>(shipment: &Shipment<M>) -> Result<Option<RecordView
 fn check_form(view: &RecordView<'_>, to: &RegionName) -> Result<(), AcceptOutcome> {
     let record = view.record;
     if !view.key.key_id.is_multi_region() {
-        return Err(refused("the key id is not a multi-Region key's"));
+        return Err(refused("the key id is not that of a multi-Region key"));
     }
     let names_us = record.replicas.get(to) == Some(&view.replica_incarnation);
     if !names_us
         || record.replicas.contains_key(view.from) != view.is_reported()
         || record.replicas.len() > REPLICAS_PER_KEY_MAX
     {
-        return Err(refused("the record's set of replicas is not well formed"));
+        return Err(refused("the record's replica set is invalid"));
     }
     if let Some(next) = &record.handover {
         let step = HandoverProof {
@@ -119,7 +121,7 @@ fn check_form(view: &RecordView<'_>, to: &RegionName) -> Result<(), AcceptOutcom
             signature: Arc::from([]),
         };
         if !is_one_step(&step) || !record.replicas.contains_key(&next.region) {
-            return Err(refused("the hand-over does not name a replica at the next epoch"));
+            return Err(refused("the handover does not name a replica at the next epoch"));
         }
     }
     if record.taken.len() > TAKEN_MAX
@@ -129,14 +131,16 @@ fn check_form(view: &RecordView<'_>, to: &RegionName) -> Result<(), AcceptOutcom
             .iter()
             .all(|name| record.replicas.contains_key(name))
     {
-        return Err(refused("what the record says of losses is not well formed"));
+        return Err(refused(
+            "the record's failover history, lost replicas or exclusions are invalid",
+        ));
     }
     if record
         .linked
         .as_ref()
         .is_some_and(|linked| !linked.is_well_formed())
     {
-        return Err(refused("what the record links is not well formed"));
+        return Err(refused("the record's linked policy, tags or aliases are invalid"));
     }
     check_import_form(record)?;
     view.creation.map_or(Ok(()), check_creation)
@@ -147,12 +151,14 @@ fn check_import_form(record: &SharedRecord) -> Result<(), AcceptOutcome> {
     let imported = record.origin == KeyOrigin::External;
     let Some(import) = record.import.as_ref().filter(|_| imported) else {
         return match imported || record.import.is_some() {
-            true => Err(refused("origin and import of the record do not fit each other")),
+            true => Err(refused(
+                "the record's import data does not match the key's origin",
+            )),
             false => Ok(()),
         };
     };
     if import.materials.len() > IMPORTED_MATERIALS_PER_KEY_MAX {
-        return Err(refused("the record names more materials than a key may have"));
+        return Err(refused("the record lists more key materials than a key may have"));
     }
     let is_named = |id: &MaterialId| import.materials.contains(id);
     let named = import
@@ -162,7 +168,7 @@ fn check_import_form(record: &SharedRecord) -> Result<(), AcceptOutcome> {
         .all(is_named);
     let waits_beside_current = import.pending.is_none() || import.pending != record.current_material;
     if !named || !waits_beside_current || record.rotation_automatic || record.pending.is_some() {
-        return Err(refused("the record's imported materials are not well formed"));
+        return Err(refused("the record's list of imported key materials is invalid"));
     }
     Ok(())
 }
@@ -178,7 +184,7 @@ fn check_creation(creation: &ReplicaCreation) -> Result<(), AcceptOutcome> {
 /// The refusal of an epoch that does not follow from the one that is known.
 pub(crate) fn refused_as_unlinked(known: &Epoch, next: &Epoch) -> AcceptOutcome {
     refused(format!(
-        "nothing links epoch {} of {} to epoch {} of {}",
+        "no chain of handover proofs leads from epoch {} of {} to epoch {} of {}",
         known.counter, known.region, next.counter, next.region
     ))
 }

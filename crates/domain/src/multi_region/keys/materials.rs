@@ -185,7 +185,7 @@ pub(super) fn await_material(
             changes.put(Row::Key(Arc::new(key)));
         }
     }
-    refused(format!("material {missing} has not arrived"))
+    refused(format!("key material {missing} has not arrived"))
 }
 
 pub(crate) fn note_materials_held(state: &State, receipt: &Receipt, changes: &mut Changes) -> bool {

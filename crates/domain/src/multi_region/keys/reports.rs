@@ -92,13 +92,13 @@ pub(crate) fn note_imports(
     changes: &mut Changes,
 ) -> AcceptOutcome {
     if word.materials.len() > IMPORTED_MATERIALS_PER_KEY_MAX {
-        return refused("the shipment is over its limits");
+        return refused("the report lists more key materials than a key may have");
     }
     let held = state
         .key(&shipment.key)
         .filter(|key| key.origin == KeyOrigin::External);
     let Some((key, multi_region)) = held.and_then(|key| Some((key, key.multi_region.as_ref()?))) else {
-        return refused("no imported multi-Region key of that id is here");
+        return refused("this region has no imported multi-Region key with that id");
     };
     if state.is_orphan(multi_region) {
         return refused("the primary's region is lost");
@@ -111,7 +111,7 @@ pub(crate) fn note_imports(
         .get(&shipment.from)
         .filter(|replica| replica.incarnation == word.incarnation);
     let Some(replica) = replica else {
-        return refused("that life of the replica is not known here");
+        return refused("that incarnation of the replica is not known here");
     };
     let revision = word.revision;
     if revision >= replica.imports_revision {

@@ -31,7 +31,7 @@ impl Claim {
 
 fn wrong_resolution(state: &State, claim: &Claim) -> AcceptOutcome {
     refused(format!(
-        "resolution {} is the newest here that names lost regions, not {}",
+        "the newest failover here is resolution {}, but the claim is for resolution {}",
         state.generation(),
         claim.resolution
     ))
@@ -59,8 +59,8 @@ pub(crate) fn answer_claim(
         .and_then(|key| Some((key, key.multi_region.as_ref()?)));
     match (rule, held) {
         (ClaimRule::WrongResolution, _) => wrong_resolution(state, claim),
-        (ClaimRule::NotMember, _) => refused(format!("{from} is no member of the council")),
-        (ClaimRule::Fenced, _) => refused(format!("{own} is fenced, and has no say")),
+        (ClaimRule::NotMember, _) => refused(format!("{from} is not a member of the council")),
+        (ClaimRule::Fenced, _) => refused(format!("{own} is fenced and cannot respond to claims")),
         (ClaimRule::NoCopy, _) => yielded(Incarnation::UNKNOWN),
         (ClaimRule::KeyDeleted | ClaimRule::RestoredNotWanted | ClaimRule::CopyNotProven, _) => {
             AcceptOutcome::Gone {
@@ -68,9 +68,7 @@ pub(crate) fn answer_claim(
             }
         }
         // The classifier returns the rules below this one only if a copy exists.
-        (ClaimRule::NotMultiRegion, _) | (_, None) => {
-            refused("the key id is taken by a key that is not multi-Region")
-        }
+        (ClaimRule::NotMultiRegion, _) | (_, None) => refused("a single-Region key has the same id here"),
         (
             ClaimRule::RestoredNotPrimary
             | ClaimRule::RestoredClaimOutdated
@@ -96,22 +94,22 @@ pub(crate) fn answer_claim(
             AcceptOutcome::Stale { stamp: copy.stamp() }
         }
         (ClaimRule::NoPrimaryYet | ClaimRule::ResponderWillClaim, _) => {
-            refused("nobody has taken the primary role yet")
+            refused("no region has taken the primary role yet")
         }
-        (ClaimRule::NewerHere, _) => refused(format!("{own} has newer changes of the key")),
+        (ClaimRule::NewerHere, _) => refused(format!("{own} has newer changes to the key")),
         (ClaimRule::SendNewerRecord, Some((held, _))) => {
             mark_dirty(state, changes, from, (*name).into());
             write_succession(state, held, changes, |succession| {
                 succession.behind.insert(from.clone(), claim.incarnation);
             });
-            refused(format!("{own} has newer changes of the key, and sends them"))
+            refused(format!("{own} has newer changes to the key and is sending them"))
         }
         (ClaimRule::UnlinkedEpoch, Some((_, copy))) => refused_as_unlinked(&copy.epoch, &claim.stamp.epoch),
         (ClaimRule::PrimaryNotLost, _) => {
             let holder = &claim.stamp.epoch.region;
-            refused(format!("{holder} holds the primary role, and is not lost"))
+            refused(format!("{holder} holds the primary role and is not lost"))
         }
-        (ClaimRule::ResponderGoesFirst, _) => refused(format!("{own} goes before {from}")),
+        (ClaimRule::ResponderGoesFirst, _) => refused(format!("{own} precedes {from} in the failover order")),
         (ClaimRule::Yield, Some((held, copy))) => {
             if !is_planted(Fault::YieldsAreForgotten) {
                 write_succession(state, held, changes, |succession| {
