@@ -172,7 +172,7 @@ impl State {
 fn check_request(request: &RequestKey) -> Result<(), KmsError> {
     if !(1..=REQUEST_ID_BYTES_MAX).contains(&request.id.len()) {
         return Err(KmsError::Validation(format!(
-            "a request id is 1 to {REQUEST_ID_BYTES_MAX} bytes"
+            "a request id must be 1 to {REQUEST_ID_BYTES_MAX} bytes long"
         )));
     }
     if request.operation.len() > OPERATION_NAME_BYTES_MAX {

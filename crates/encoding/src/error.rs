@@ -6,10 +6,10 @@ use kms_domain::vocabulary::Malformed;
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum DecodeError {
     /// A log entry with a command that this version does not know: a node that meets one stops rather than guess.
-    #[error("the log entry holds a command that this version does not know")]
+    #[error("the log entry contains a command that this version does not support")]
     UnknownCommand,
     /// Longer than anything this version writes.
-    #[error("{bytes} bytes, more than {bytes_max}")]
+    #[error("the message is {bytes} bytes long, but the limit is {bytes_max}")]
     TooLong {
         /// Length found.
         bytes: usize,
@@ -20,13 +20,13 @@ pub enum DecodeError {
     #[error("not a protobuf message: {0}")]
     NotProtobuf(String),
     /// Other bytes than this version would write for the same value, an unknown field for instance.
-    #[error("an unknown field, or not the one encoding of its value")]
+    #[error("the message has an unknown field or is not canonically encoded")]
     NotCanonical,
     /// A field that is always there is absent.
-    #[error("{0} is absent")]
+    #[error("{0} is missing")]
     Missing(&'static str),
     /// An enum's number that is zero or unknown.
-    #[error("{field} holds the unknown number {number}")]
+    #[error("{field} has the unknown enum value {number}")]
     UnknownNumber {
         /// The field.
         field: &'static str,

@@ -110,8 +110,8 @@ pub enum KmsError {
     KeyUnavailable(KeyArn),
     /// The region went on from an older state and does not know yet what it has missed.
     #[error(
-        "{0} was restored from an older state, and is fenced until other regions have told it what it missed: `kmsctl region status` \
-         shows what it waits for"
+        "{0} was restored from an older state, and is fenced until it has caught up with the other regions. \
+         Use another region, or run `kmsctl status` to see what this one is waiting for"
     )]
     Fenced(RegionName),
     /// The caller may not do this, or may not know whether the thing exists.
@@ -125,7 +125,7 @@ pub enum KmsError {
     #[error("{0} does not exist")]
     IdentityNotFound(IdentityId),
     /// An account or access key that another region made; only that region changes it.
-    #[error("{0} has its home in region {1} and is changed there only")]
+    #[error("{0} can be changed only in its home region, {1}")]
     NotHomeRegion(IdentityId, RegionName),
     /// The state of an account, of an access key or of the region forbids the change.
     #[error("{0}")]
@@ -143,7 +143,7 @@ pub enum KmsError {
     #[error("{0}")]
     NotFound(String),
     /// The decision that led to this command rests on rows that have changed since; decide again.
-    #[error("the decision is stale")]
+    #[error("the state changed while the request was being processed; try again")]
     StaleGuard,
     /// The region has not been bootstrapped, or bootstrap was asked for twice.
     #[error("{0}")]
@@ -174,8 +174,8 @@ impl StateProblem {
                 "has imported key material that is pending rotation; rotate to it or delete it first."
             }
             Self::Destroyed => {
-                "was deleted after the backup from which its region was restored. That cannot be cancelled, unless an operator allows it: \
-                 `kmsctl disaster reprieve`."
+                "was deleted after the backup from which its region was restored. The deletion cannot be \
+                 cancelled until an operator runs `kmsctl disaster reprieve` for the key."
             }
         };
         format!("{key} {problem}")

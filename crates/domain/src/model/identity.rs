@@ -123,7 +123,7 @@ crate::every_home_row!(identity_id);
 
 impl Account {
     /// An account belongs to none.
-    #[allow(clippy::unused_self, reason = "what every row with a home answers")]
+    #[allow(clippy::unused_self, reason = "the `homed!` macro needs one signature")]
     pub(crate) const fn owner(&self) -> Option<AccountId> {
         None
     }
@@ -131,7 +131,7 @@ impl Account {
 
 impl IamResource {
     /// The account that it is in.
-    #[allow(clippy::unnecessary_wraps, reason = "what every row with a home answers")]
+    #[allow(clippy::unnecessary_wraps, reason = "the `homed!` macro needs one signature")]
     pub(crate) const fn owner(&self) -> Option<AccountId> {
         Some(self.account)
     }
@@ -139,7 +139,7 @@ impl IamResource {
 
 impl AccessKey {
     /// The account whose callers it proves.
-    #[allow(clippy::unnecessary_wraps, reason = "what every row with a home answers")]
+    #[allow(clippy::unnecessary_wraps, reason = "the `homed!` macro needs one signature")]
     pub(crate) fn owner(&self) -> Option<AccountId> {
         Some(self.principal.account())
     }

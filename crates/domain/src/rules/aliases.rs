@@ -17,7 +17,7 @@ pub(crate) fn check_not_reserved(
     refusal: impl FnOnce(String) -> KmsError,
 ) -> Result<(), KmsError> {
     if alias.is_reserved() {
-        let text = format!("{alias} is reserved: the prefix alias/aws/ belongs to services");
+        let text = format!("{alias} is reserved: only service keys can use the prefix alias/aws/");
         return Err(refusal(text));
     }
     Ok(())

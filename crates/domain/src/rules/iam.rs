@@ -63,7 +63,7 @@ pub fn check_name(kind: IamKind, name: &str) -> Result<(), KmsError> {
     }
     Err(KmsError::Validation(format!(
         "The specified value for {}Name is invalid. It must contain only alphanumeric characters and/or the following: \
-         +=,.@_- and be 1 to {chars_max} of them",
+         +=,.@_- and be 1 to {chars_max} characters long",
         kind.as_str()
     )))
 }
@@ -78,7 +78,8 @@ fn check_address(address: &str) -> Result<(), KmsError> {
     match begins && address.len() <= PROVIDER_ADDRESS_CHARS_MAX && address.bytes().all(allowed) {
         true => Ok(()),
         false => Err(KmsError::Validation(format!(
-            "Invalid Open ID Connect Provider URL: it is https://, a host, and a path of letters, digits and -._~/, {PROVIDER_ADDRESS_CHARS_MAX} characters at most"
+            "Invalid Open ID Connect Provider URL: it must be https:// followed by a host and an optional \
+             path, in at most {PROVIDER_ADDRESS_CHARS_MAX} letters, digits and -._~:/ characters"
         ))),
     }
 }
@@ -86,14 +87,14 @@ fn check_address(address: &str) -> Result<(), KmsError> {
 fn check_provider(provider: &Provider) -> Result<(), KmsError> {
     let is_id = |id: &String| (1..=CLIENT_ID_CHARS_MAX).contains(&id.chars().count());
     if !provider.client_ids.iter().all(is_id) {
-        let text = format!("A client id has 1 to {CLIENT_ID_CHARS_MAX} characters");
+        let text = format!("A client id must be 1 to {CLIENT_ID_CHARS_MAX} characters long");
         return Err(KmsError::Validation(text));
     }
     let is_thumbprint = |text: &String| text.len() == 40 && text.bytes().all(|byte| byte.is_ascii_hexdigit());
     match provider.thumbprints.iter().all(is_thumbprint) {
         true => Ok(()),
         false => Err(KmsError::Validation(
-            "A thumbprint has 40 hexadecimal digits".into(),
+            "A thumbprint must be 40 hexadecimal digits".into(),
         )),
     }
 }
@@ -140,7 +141,7 @@ fn check_fields(row: &IamResource) -> Result<(), KmsError> {
     match fits {
         true => Ok(()),
         false => Err(KmsError::Validation(format!(
-            "a {} does not have all that it is said to",
+            "the {} lacks a required field, or has a field of another kind of IAM resource",
             row.kind().as_str()
         ))),
     }

@@ -16,7 +16,9 @@ pub(crate) fn deciding_region(state: &State) -> Result<&Region, KmsError> {
     let region = current_region(state)?;
     if region.fenced {
         return Err(KmsError::IdentityConflict(
-            "the region is fenced: it was restored and its peers have not yet told it what it missed".into(),
+            "the region is fenced: it was restored and has not caught up with its peers yet. Run `kmsctl \
+             status` to see what it is waiting for"
+                .into(),
         ));
     }
     Ok(region)
@@ -66,7 +68,8 @@ fn check_home(state: &State, id: IdentityId, row: &dyn Homed, region: &Region) -
     let (home, heir) = (row.home(), state.heir_of(row));
     match state.has_lost_home(home, row.revision()) {
         true if heir == Some(&region.name) => Err(KmsError::IdentityConflict(format!(
-            "{home}, the home of {id}, was lost: this region is about to take it over, try again"
+            "the home region of {id}, {home}, was lost, and failover to this region is still in progress; \
+             try again"
         ))),
         true => Err(KmsError::NotHomeRegion(id, heir.unwrap_or(home).clone())),
         false if *home == region.name => Ok(()),

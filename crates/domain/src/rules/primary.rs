@@ -58,13 +58,13 @@ pub(crate) fn check_target(
     }
     if state.generation() > 0 && !state.is_member(target) {
         return Err(KmsError::Validation(format!(
-            "{target} is no member of the council, and does not know who decides after the loss of a region: an operator has to \
-             admit it (`kmsctl council admit {target}`)"
+            "cannot replicate to {target}: it is not a member of the council, so it cannot verify the primary \
+             after a failover. An operator must run `kmsctl council admit {target}` first"
         )));
     }
     if multi_region.replicas.len() >= REPLICAS_PER_KEY_MAX {
         return Err(KmsError::LimitExceeded(format!(
-            "{arn} has {REPLICAS_PER_KEY_MAX} replicas, as many as it may have"
+            "{arn} has reached its quota of {REPLICAS_PER_KEY_MAX} replicas"
         )));
     }
     Ok(())

@@ -17,7 +17,7 @@ use std::sync::Arc;
 pub(crate) fn check_decides(state: &State, key: &Key, arn: &KeyArn) -> Result<(), KmsError> {
     if key.is_replica() {
         return Err(KmsError::UnsupportedOperation(format!(
-            "{arn} is a multi-Region replica key; rotation is set on its primary key."
+            "{arn} is a multi-Region replica key; manage rotation on its primary key."
         )));
     }
     let moving = key.multi_region.as_ref().is_some_and(|m| m.handover.is_some());
@@ -38,7 +38,9 @@ pub(crate) fn check_decides(state: &State, key: &Key, arn: &KeyArn) -> Result<()
 pub(crate) fn check_new_material(state: &State, key: &Key, material: &NewMaterial) -> Result<(), KmsError> {
     check_wrapping_key(state, &material.wrapped)?;
     if state.material(&key.name, &material.material_id).is_some() {
-        return Err(KmsError::Internal("the key material id is taken".into()));
+        return Err(KmsError::Internal(
+            "the new key material id is already in use".into(),
+        ));
     }
     Ok(())
 }
@@ -47,7 +49,7 @@ pub(crate) fn check_new_material(state: &State, key: &Key, material: &NewMateria
 pub(crate) fn check_makes_material(key: &Key) -> Result<(), KmsError> {
     if key.origin == KeyOrigin::External {
         return Err(KmsError::Internal(
-            "key material was made for an imported key".into(),
+            "generated key material cannot be added to a key with origin EXTERNAL".into(),
         ));
     }
     Ok(())

@@ -37,7 +37,8 @@ pub fn check_material_description(description: &str) -> Result<(), KmsError> {
         return Ok(());
     }
     Err(KmsError::Validation(format!(
-        "KeyMaterialDescription is 1 to {MATERIAL_DESCRIPTION_CHARS_MAX} letters, digits, white space and : / _ . -"
+        "KeyMaterialDescription must be 1 to {MATERIAL_DESCRIPTION_CHARS_MAX} characters long and contain \
+         only letters, digits, white space and : / _ . -"
     )))
 }
 
@@ -52,7 +53,7 @@ pub fn check_account_name(name: &str) -> Result<(), KmsError> {
         return Ok(());
     }
     Err(KmsError::Validation(format!(
-        "an account's name is 1 to {ACCOUNT_NAME_CHARS_MAX} printable characters"
+        "an account name must be 1 to {ACCOUNT_NAME_CHARS_MAX} printable characters"
     )))
 }
 
@@ -71,7 +72,8 @@ pub fn check_user(principal: &Principal) -> Result<(), KmsError> {
         return Ok(());
     }
     Err(KmsError::Validation(format!(
-        "an access key's principal is arn:aws:iam::<account>:user/<name>, the name 1 to {USER_NAME_CHARS_MAX} letters, digits and _ + = , . @ -"
+        "an access key's principal must have the form arn:aws:iam::<account>:user/<name>, with a name of 1 \
+         to {USER_NAME_CHARS_MAX} letters, digits and _ + = , . @ -"
     )))
 }
 
@@ -82,7 +84,7 @@ pub fn check_user(principal: &Principal) -> Result<(), KmsError> {
 pub fn check_policy(policy: &str) -> Result<(), KmsError> {
     if policy.len() > POLICY_BYTES_MAX {
         return Err(KmsError::LimitExceeded(format!(
-            "A key policy document is at most {POLICY_BYTES_MAX} bytes"
+            "A key policy document must not exceed {POLICY_BYTES_MAX} bytes"
         )));
     }
     Ok(())
@@ -103,7 +105,8 @@ pub fn check_text_bytes(key: &Key) -> Result<(), KmsError> {
     let linked: usize = linked.map(|alias| alias.as_str().len()).sum();
     if own + linked + for_replicas > KEY_TEXT_BYTES_MAX {
         return Err(KmsError::LimitExceeded(format!(
-            "description, policy and tags of a key, with those of replicas being made, are at most {KEY_TEXT_BYTES_MAX} bytes"
+            "the description, policy and tags of a key, together with those of its replicas that are still \
+             being created, must not exceed {KEY_TEXT_BYTES_MAX} bytes"
         )));
     }
     Ok(())
@@ -162,7 +165,7 @@ fn check_tag(key: &str, value: &str) -> Result<(), KmsError> {
     check_tag_key(key)?;
     if value.chars().count() > TAG_VALUE_CHARS_MAX {
         return Err(KmsError::Tag(format!(
-            "A tag value is at most {TAG_VALUE_CHARS_MAX} characters"
+            "A tag value must not exceed {TAG_VALUE_CHARS_MAX} characters"
         )));
     }
     check_characters(value)
@@ -171,7 +174,7 @@ fn check_tag(key: &str, value: &str) -> Result<(), KmsError> {
 fn check_tag_key(key: &str) -> Result<(), KmsError> {
     if !(1..=TAG_KEY_CHARS_MAX).contains(&key.chars().count()) {
         return Err(KmsError::Tag(format!(
-            "A tag key is 1 to {TAG_KEY_CHARS_MAX} characters"
+            "A tag key must be 1 to {TAG_KEY_CHARS_MAX} characters long"
         )));
     }
     let reserved = key
@@ -198,6 +201,6 @@ fn check_characters(text: &str) -> Result<(), KmsError> {
         return Ok(());
     }
     Err(KmsError::Tag(
-        "A tag holds letters, digits, spaces and _ . : / = + - @ only".into(),
+        "A tag may contain only letters, digits, spaces and _ . : / = + - @".into(),
     ))
 }

@@ -51,7 +51,7 @@ impl FromStr for AccessKeyId {
 
     fn from_str(text: &str) -> Result<Self, Malformed> {
         const REASON: Malformed =
-            malformed("an access key id is AKIA or ASIA and 16 characters of A-Z and 2-7");
+            malformed("an access key id must be AKIA or ASIA followed by 16 characters from A-Z and 2-7");
         parsed(text, &[PREFIX, TEMPORARY_PREFIX]).map(Self).ok_or(REASON)
     }
 }

@@ -33,16 +33,16 @@ impl FromStr for AliasName {
     fn from_str(text: &str) -> Result<Self, Malformed> {
         let name = text
             .strip_prefix("alias/")
-            .ok_or(malformed("an alias begins with alias/"))?;
+            .ok_or(malformed("an alias must begin with alias/"))?;
         if name.is_empty() || text.len() > 256 {
-            return Err(malformed("an alias is 1 to 250 characters after alias/"));
+            return Err(malformed("an alias must have 1 to 250 characters after alias/"));
         }
         if !name
             .bytes()
             .all(|b| b.is_ascii_alphanumeric() || matches!(b, b'/' | b'_' | b'-'))
         {
             return Err(malformed(
-                "an alias holds letters, digits, slash, underscore and hyphen only",
+                "an alias may contain only letters, digits, slashes, underscores and hyphens",
             ));
         }
         Ok(Self(text.into()))

@@ -84,10 +84,14 @@ impl FromStr for KeyReference {
             return Ok(Self::KeyId(text.parse()?));
         }
         let mut parts = text.splitn(6, ':').skip(1);
-        let mut part = || parts.next().ok_or(malformed("an ARN has six parts"));
+        let mut part = || {
+            parts
+                .next()
+                .ok_or(malformed("an ARN must have six parts, separated by colons"))
+        };
         let (partition, service, region, account, resource) = (part()?, part()?, part()?, part()?, part()?);
         if partition != PARTITION || service != "kms" {
-            return Err(malformed("an ARN here begins with arn:aws:kms:"));
+            return Err(malformed("the ARN must begin with arn:aws:kms:"));
         }
         let region: RegionName = region.parse()?;
         let account: AccountId = account.parse()?;

@@ -18,7 +18,7 @@ impl EncryptionContext {
         }
         let context = Self(pairs);
         if context.encoded_len_bytes() > ENCRYPTION_CONTEXT_BYTES_MAX {
-            return Err(malformed("an encryption context is at most 8192 bytes"));
+            return Err(malformed("an encryption context must not exceed 8192 bytes"));
         }
         Ok(context)
     }

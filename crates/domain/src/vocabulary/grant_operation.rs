@@ -43,5 +43,5 @@ names! {
         /// DeriveSharedSecret.
         DeriveSharedSecret = "DeriveSharedSecret",
     }
-    "is no operation that a grant allows"
+    "is not an operation that a grant can allow"
 }

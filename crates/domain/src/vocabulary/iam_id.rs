@@ -114,8 +114,9 @@ impl FromStr for IamId {
     type Err = Malformed;
 
     fn from_str(text: &str) -> Result<Self, Malformed> {
-        const REASON: Malformed =
-            malformed("a unique id is AIDA, AGPA, AROA, ANPA or AOIP and 17 characters of A-Z and 2-7");
+        const REASON: Malformed = malformed(
+            "a unique id must be AIDA, AGPA, AROA, ANPA or AOIP followed by 17 characters from A-Z and 2-7",
+        );
         let prefixes: Vec<_> = IamKind::ALL.iter().map(|kind| kind.prefix()).collect();
         parsed(text, &prefixes).map(Self).ok_or(REASON)
     }

@@ -39,9 +39,9 @@ impl FromStr for AccountId {
         let digits: [u8; 12] = text
             .as_bytes()
             .try_into()
-            .map_err(|_| malformed("an account id is 12 decimal digits"))?;
+            .map_err(|_| malformed("an account id must be 12 decimal digits"))?;
         if !digits.iter().all(u8::is_ascii_digit) {
-            return Err(malformed("an account id is 12 decimal digits"));
+            return Err(malformed("an account id must be 12 decimal digits"));
         }
         Ok(Self(digits))
     }
@@ -107,7 +107,8 @@ impl FromStr for KeyId {
     type Err = Malformed;
 
     fn from_str(text: &str) -> Result<Self, Malformed> {
-        const REASON: Malformed = malformed("a key id is a UUID, or mrk- and 32 hexadecimal digits");
+        const REASON: Malformed =
+            malformed("a key id must be a UUID, or mrk- followed by 32 hexadecimal digits");
         if let Some(hex) = text.strip_prefix("mrk-") {
             return Ok(Self::multi_region(parse_hex::<16>(hex).ok_or(REASON)?));
         }
@@ -179,11 +180,11 @@ macro_rules! random_id {
 
 random_id!(
     /// The id of one key material, as AWS KMS shows it: 64 hexadecimal digits. Random, never derived from the bytes.
-    MaterialId, 32, "a key material id is 64 hexadecimal digits"
+    MaterialId, 32, "a key material id must be 64 hexadecimal digits"
 );
 random_id!(
     /// The id of a region's or a replica's present life; renewed by restore or re-creation.
-    Incarnation, 16, "an incarnation is 32 hexadecimal digits"
+    Incarnation, 16, "an incarnation must be 32 hexadecimal digits"
 );
 
 impl Incarnation {
@@ -195,15 +196,15 @@ impl Incarnation {
 }
 random_id!(
     /// The id of one import token and of the wrapping key pair that it belongs to.
-    ImportTokenId, 32, "an import token id is 64 hexadecimal digits"
+    ImportTokenId, 32, "an import token id must be 64 hexadecimal digits"
 );
 random_id!(
     /// The id of a grant.
-    GrantId, 32, "a grant id is 64 hexadecimal digits"
+    GrantId, 32, "a grant id must be 64 hexadecimal digits"
 );
 random_id!(
     /// The id of one formatted disk.
-    StoreId, 16, "a store id is 32 hexadecimal digits"
+    StoreId, 16, "a store id must be 32 hexadecimal digits"
 );
 
 /// Decodes exactly `N` bytes. Upper case is rejected, so that an id has one spelling in caches, policies

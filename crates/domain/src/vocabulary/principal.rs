@@ -29,7 +29,8 @@ impl FromStr for Principal {
     type Err = Malformed;
 
     fn from_str(text: &str) -> Result<Self, Malformed> {
-        const REASON: Malformed = malformed("a principal is arn:aws:iam::<account>:<user, role or root>");
+        const REASON: Malformed =
+            malformed("a principal must have the form arn:aws:iam::<account>:<user, role or root>");
         let session = || text.strip_prefix("arn:aws:sts::");
         let rest = text
             .strip_prefix("arn:aws:iam::")

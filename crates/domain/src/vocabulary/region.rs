@@ -26,7 +26,7 @@ impl FromStr for RegionName {
                 .all(|b| b.is_ascii_lowercase() || b.is_ascii_digit() || b == b'-');
         if !well_formed {
             return Err(malformed(
-                "a region name is 1 to 32 characters of a-z, 0-9 and hyphen",
+                "a region name must be 1 to 32 characters from a-z, 0-9 and hyphen",
             ));
         }
         Ok(Self(text.into()))

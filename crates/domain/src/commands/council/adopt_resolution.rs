@@ -17,15 +17,15 @@ pub(crate) fn handle(state: &State, resolution: &Resolution) -> Outcome {
     if let Some(held) = state.resolution(resolution.number) {
         return match held.digest == resolution.digest {
             true => Ok((Reply::Done, Changes::none())),
-            false => refuse("another resolution of this number is held"),
+            false => refuse("this region already has a different resolution with that number"),
         };
     }
     let newest = state.newest_resolution();
     if resolution.number != newest.map_or(0, |newest| newest.number) + 1 {
-        return refuse("the resolution before it is not held yet");
+        return refuse("this region does not have the preceding resolution yet");
     }
     if resolution.motion.previous != newest.map_or([0; 32], |newest| newest.digest) {
-        return refuse("it follows another resolution than the one that is held");
+        return refuse("its predecessor differs from this region's latest resolution");
     }
     let voters: Vec<&RegionName> = resolution.votes.iter().map(|vote| &vote.region).collect();
     let known = |voter: &&RegionName| {
@@ -33,14 +33,14 @@ pub(crate) fn handle(state: &State, resolution: &Resolution) -> Outcome {
         electorate.any(|member| member.region == **voter)
     };
     if !voters.is_sorted_by(|a, b| a < b) || !voters.iter().all(known) {
-        return refuse("its votes are not those of members, each once and in order");
+        return refuse("its votes must come from council members, without duplicates and sorted by region");
     }
     if !resolution.motion.is_decided_by(state.council(), &voters) {
         return refuse("it has too few votes");
     }
     let pledged = state.ballot(resolution.number).map(|row| &row.pledged);
     if resolution.motion.is_unfenced() && pledged.is_some_and(|pledged| *pledged > resolution.ballot) {
-        return refuse("this region has taken part in a later ballot since");
+        return refuse("this region has since promised a higher ballot");
     }
     if let Some(reason) = state.disbelieves(resolution) {
         return refuse(&reason);
@@ -73,5 +73,7 @@ pub(crate) fn handle(state: &State, resolution: &Resolution) -> Outcome {
 }
 
 fn refuse(text: &str) -> Outcome {
-    Err(KmsError::Validation(format!("a resolution is refused: {text}")))
+    Err(KmsError::Validation(format!(
+        "cannot adopt the resolution: {text}"
+    )))
 }

@@ -34,10 +34,12 @@ pub(crate) fn vote(state: &State, command: &VoteForMotion) -> Outcome {
         Err(answer) => return answered(answer, Changes::none()),
     };
     if voted.is_some_and(|voted| voted.ballot == command.ballot && !voted.motion.is_same(&command.motion)) {
-        return refuse("this region has voted for another motion in the same ballot");
+        return refuse("this region has already voted for a different proposal in this ballot");
     }
     if !command.motion.founds_anew() && state.may_found_council() && !state.council().is_empty() {
-        return refuse("the region was restored, and votes on founding the council anew alone");
+        return refuse(
+            "the region was restored and is not readmitted, so it can vote only to re-form the council",
+        );
     }
     examine_motion(state, &command.motion)?;
     let mut changes = Changes::none();
@@ -74,7 +76,7 @@ fn standing(
     // What is to be voted for is known only with the vote.
     let may_found = state.may_found_council();
     if !state.may_ask() && !is_first && !may_found {
-        return refuse("the region is fenced: it was restored and does not vote");
+        return refuse("the region is fenced: it was restored or rolled back, and cannot vote");
     }
     let newest = state.newest_resolution().map_or(0, |newest| newest.number);
     if number != newest + 1 {
@@ -86,7 +88,7 @@ fn standing(
         false => council.iter().any(|member| member.region == ballot.region),
     };
     if !may_stand || !(council.is_empty() || may_found || state.is_council_member()) {
-        return refuse("only members of the council stand and vote");
+        return refuse("only council members can propose resolutions and vote");
     }
     let row = state.ballot(number);
     let heard = row.map_or(0, |row| row.pledged.round);

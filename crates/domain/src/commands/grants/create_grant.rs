@@ -44,8 +44,8 @@ fn check(grant: &Grant) -> Result<(), KmsError> {
     match fits {
         true => Ok(()),
         false => Err(KmsError::Validation(format!(
-            "a grant has operations, a name of at most {GRANT_NAME_CHARS_MAX} characters, and a constraint of at most \
-             {GRANT_CONSTRAINT_PAIRS_MAX} pairs"
+            "a grant must have at least one operation, a name of at most {GRANT_NAME_CHARS_MAX} characters, \
+             and at most {GRANT_CONSTRAINT_PAIRS_MAX} pairs in its constraint"
         ))),
     }
 }

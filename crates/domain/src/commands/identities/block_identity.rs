@@ -19,7 +19,8 @@ pub(crate) fn block(state: &State, block: &Block) -> Outcome {
     };
     if !acts || block.reason.chars().count() > REASON_CHARS_MAX {
         let text = format!(
-            "accounts, access keys, users and roles are blocked, for a reason of at most {REASON_CHARS_MAX} characters"
+            "only accounts, access keys, users and roles can be blocked, and the reason must not exceed \
+             {REASON_CHARS_MAX} characters"
         );
         return Err(KmsError::Validation(text));
     }
@@ -28,7 +29,7 @@ pub(crate) fn block(state: &State, block: &Block) -> Outcome {
     }
     if state.blocks.len() >= BLOCKS_MAX && state.block(&block.of).is_none() {
         return Err(KmsError::LimitExceeded(format!(
-            "a region has at most {BLOCKS_MAX} blocks"
+            "this region's deny list has reached its limit of {BLOCKS_MAX} entries; remove one first"
         )));
     }
     let mut changes = Changes::none();

@@ -21,7 +21,7 @@ pub(crate) fn handle(state: &State, proposal: &Proposal, command: &CreateAccessK
     check_limits(state, command)?;
     if command.id.is_temporary() || state.access_key(&command.id).is_some() {
         return Err(KmsError::AlreadyExists(format!(
-            "access key {} exists already",
+            "access key {} already exists",
             command.id
         )));
     }
@@ -68,7 +68,7 @@ fn existing_user(state: &State, command: &CreateAccessKey, user: IamId) -> Resul
 
 fn too_many(command: &CreateAccessKey) -> KmsError {
     KmsError::LimitExceeded(format!(
-        "{} has {ACCESS_KEYS_PER_PRINCIPAL_MAX} access keys, as many as it may have",
+        "{} has reached its quota of {ACCESS_KEYS_PER_PRINCIPAL_MAX} access keys; delete one first",
         command.principal
     ))
 }
@@ -81,7 +81,8 @@ fn check_limits(state: &State, command: &CreateAccessKey) -> Result<(), KmsError
     }
     if state.access_key_count() >= ACCESS_KEYS_MAX || state.access_keys().len() >= ACCESS_KEY_ROWS_MAX {
         return Err(KmsError::LimitExceeded(format!(
-            "a region knows at most {ACCESS_KEYS_MAX} access keys, and {ACCESS_KEY_ROWS_MAX} with deleted ones"
+            "the region has reached its limit of {ACCESS_KEYS_MAX} access keys, or of {ACCESS_KEY_ROWS_MAX} \
+             including deleted ones"
         )));
     }
     Ok(())

@@ -16,17 +16,18 @@ pub(crate) fn handle(state: &State, proposal: &Proposal, command: &CreateAccount
     if let Some(held) = state.account(command.id) {
         return Err(KmsError::AlreadyExists(match held.status {
             AccountStatus::Deleted => {
-                format!("account {} was deleted, and its id is not used again", held.id)
+                format!("account {} was deleted, and its id cannot be reused", held.id)
             }
             _ => format!(
-                "account {} exists already, with its home in region {}",
+                "account {} already exists; its home region is {}",
                 held.id, held.home
             ),
         }));
     }
     if state.account_count() >= ACCOUNTS_MAX || state.accounts().len() >= ACCOUNT_ROWS_MAX {
         return Err(KmsError::LimitExceeded(format!(
-            "a region knows at most {ACCOUNTS_MAX} accounts, and {ACCOUNT_ROWS_MAX} with deleted ones"
+            "the region has reached its limit of {ACCOUNTS_MAX} accounts, or of {ACCOUNT_ROWS_MAX} including \
+             deleted ones"
         )));
     }
     let mut changes = Changes::none();

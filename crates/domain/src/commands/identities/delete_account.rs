@@ -19,7 +19,8 @@ pub(crate) fn handle(state: &State, id: &AccountId) -> Outcome {
     let access_keys = state.active_access_key_count_of(*id);
     if keys > 0 || access_keys > 0 {
         return Err(KmsError::IdentityConflict(format!(
-            "account {id} owns {keys} keys and {access_keys} active access keys in this region; delete or disable them first"
+            "cannot delete account {id}: it still has resources in this region (keys: {keys}, active access \
+             keys: {access_keys}). Delete its keys, and delete or disable its access keys"
         )));
     }
     let account = Account {

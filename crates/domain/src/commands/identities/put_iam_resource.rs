@@ -123,7 +123,8 @@ fn check_quota(state: &State, wanted: &IamResource) -> Result<(), KmsError> {
     }
     if state.iam_row_count() >= IAM_ROWS_MAX {
         return Err(KmsError::LimitExceeded(format!(
-            "a region knows at most {IAM_ROWS_MAX} users, groups, roles and policies, deleted ones included"
+            "the region has reached its limit of {IAM_ROWS_MAX} users, groups, roles and policies, including \
+             deleted ones"
         )));
     }
     Ok(())

@@ -87,7 +87,9 @@ fn import_again(
     command: &ImportKeyMaterial,
     changes: &mut Changes,
 ) -> Result<(), KmsError> {
-    let id = command.matched.ok_or_else(|| incorrect(arn, "is not"))?;
+    let id = command
+        .matched
+        .ok_or_else(|| incorrect(arn, "does not match any"))?;
     // It was there when the decision was made.
     let material = state.material(&held.name, &id).ok_or(KmsError::StaleGuard)?;
     let Some(imported) = &material.imported else {
@@ -161,7 +163,7 @@ fn import_new(
 fn check_may_have_more(state: &State, key: &Key, arn: &KeyArn) -> Result<(), KmsError> {
     if key.is_replica() {
         return Err(KmsError::UnsupportedOperation(format!(
-            "{arn} is a multi-Region replica key; new key material is imported into its primary key first."
+            "{arn} is a multi-Region replica key; new key material must be imported into its primary key first."
         )));
     }
     if key.multi_region.as_ref().is_some_and(|m| m.handover.is_some()) {
@@ -175,7 +177,7 @@ fn check_may_have_more(state: &State, key: &Key, arn: &KeyArn) -> Result<(), Kms
         return Err(KmsError::KeyUnavailable(arn.clone()));
     }
     if key.current_material.is_some() && key.spec != KeySpec::SymmetricDefault {
-        return Err(incorrect(arn, "is not the"));
+        return Err(incorrect(arn, "does not match the"));
     }
     if key.imported_pending().is_some() {
         return Err(KmsError::InvalidState(
@@ -192,7 +194,7 @@ fn check_id(command: &ImportKeyMaterial, matched: MaterialId) -> Result<(), KmsE
         return Ok(());
     }
     Err(KmsError::Internal(
-        "the key material is imported under another id than it has".into(),
+        "the reimported key material has a different id than the stored material".into(),
     ))
 }
 

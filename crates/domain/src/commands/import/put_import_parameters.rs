@@ -14,7 +14,7 @@ pub(crate) fn handle(state: &State, parameters: &ImportParameters) -> Outcome {
     let taken = state.import_parameters(&parameters.key, &parameters.id).is_some();
     if taken || parameters.used.is_some() {
         return Err(KmsError::Internal(
-            "the import token is taken or was used before it was made".into(),
+            "the new import token already exists or is marked as used".into(),
         ));
     }
     let mut changes = Changes::none();

@@ -65,7 +65,7 @@ fn check_shape(command: &CreateKey) -> Result<(), KmsError> {
     }
     if matches!(origin, KeyOrigin::AwsCloudHsm | KeyOrigin::ExternalKeyStore) {
         return Err(KmsError::UnsupportedOperation(format!(
-            "Origin {origin} needs a custom key store; this service has none."
+            "Origin {origin} requires a custom key store, which this service does not support."
         )));
     }
     let imported = *origin == KeyOrigin::External;
@@ -76,12 +76,13 @@ fn check_shape(command: &CreateKey) -> Result<(), KmsError> {
     }
     if command.name.key_id.is_multi_region() != command.multi_region.is_some() {
         return Err(KmsError::Internal(
-            "the key id's kind does not fit the key".into(),
+            "the format of the key id does not match the key's MultiRegion setting".into(),
         ));
     }
     if command.material.is_some() == imported {
         return Err(KmsError::Internal(
-            "key material was made for an imported key, or not made".into(),
+            "a new key must have generated key material unless its origin is EXTERNAL, and none otherwise"
+                .into(),
         ));
     }
     Ok(())
@@ -98,7 +99,7 @@ fn check_free(state: &State, name: &KeyName) -> Result<(), KmsError> {
     // A destroyed multi-Region key's id stays taken: old records of it may still be on their way.
     if state.key(name).is_some() || state.tombstone(name).is_some() {
         return Err(KmsError::AlreadyExists(format!(
-            "key id {} is taken",
+            "key id {} is already in use",
             name.key_id
         )));
     }

@@ -17,7 +17,7 @@ const PERIOD_DAYS: u32 = 365;
 pub(crate) fn handle(state: &State, proposal: &Proposal, command: &CreateServiceKey) -> Outcome {
     let (account, alias) = (command.key.name.account, &command.alias);
     if !alias.is_reserved() {
-        let text = format!("{alias} is no alias of a service");
+        let text = format!("{alias} is not a service alias: it must begin with alias/aws/");
         return Err(KmsError::InvalidAliasName(text));
     }
     if let Some(known) = state.alias(account, alias) {

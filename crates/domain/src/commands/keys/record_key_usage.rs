@@ -32,7 +32,7 @@ pub(crate) fn handle(state: &State, command: &NoteKeyUsage) -> Outcome {
 fn check(command: &NoteKeyUsage) -> Result<(), KmsError> {
     if command.usages.len() > KEY_USAGES_PER_COMMAND_MAX {
         return Err(KmsError::Validation(format!(
-            "a command notes at most {KEY_USAGES_PER_COMMAND_MAX} usages"
+            "a command can record at most {KEY_USAGES_PER_COMMAND_MAX} key usages"
         )));
     }
     let too_long = |usage: &KeyUsageRow| {
@@ -41,7 +41,7 @@ fn check(command: &NoteKeyUsage) -> Result<(), KmsError> {
     };
     if command.usages.iter().any(too_long) {
         return Err(KmsError::Validation(format!(
-            "a request id is at most {REQUEST_ID_BYTES_MAX} bytes"
+            "a request id must not exceed {REQUEST_ID_BYTES_MAX} bytes"
         )));
     }
     Ok(())

@@ -57,7 +57,7 @@ fn check_target(
     };
     if command.target == arn.region {
         return Err(KmsError::UnsupportedOperation(format!(
-            "{arn} is the primary key already."
+            "{arn} is already the primary key."
         )));
     }
     let Some(target) = multi_region.replicas.get(&command.target) else {
@@ -78,7 +78,8 @@ fn check_target(
     }
     if multi_region.proofs.len() >= HANDOVER_PROOFS_MAX {
         return Err(KmsError::LimitExceeded(format!(
-            "{arn} has moved {HANDOVER_PROOFS_MAX} times since every replica has acknowledged a record"
+            "the primary of {arn} has moved {HANDOVER_PROOFS_MAX} times since all replicas were last up to \
+             date; wait for them to catch up"
         )));
     }
     Ok(())

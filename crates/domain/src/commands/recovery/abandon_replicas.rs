@@ -16,7 +16,7 @@ pub(crate) fn handle(state: &State, proposal: &Proposal, command: &AbandonReplic
     let region = current_region(state)?;
     if command.keys.len() > KEYS_PER_SETTLEMENT_MAX {
         return Err(KmsError::Validation(format!(
-            "at most {KEYS_PER_SETTLEMENT_MAX} replicas are given up at once"
+            "at most {KEYS_PER_SETTLEMENT_MAX} replicas can be abandoned in one command"
         )));
     }
     let mut changes = Changes::none();
@@ -35,7 +35,9 @@ impl State {
     /// Why not.
     pub fn check_abandonment(&self, key: &Key, region: &RegionName) -> Result<(), String> {
         if !self.has_level(ABANDONMENT_LEVEL) {
-            return Err(format!("that needs feature level {ABANDONMENT_LEVEL}"));
+            return Err(format!(
+                "abandoning a replica needs feature level {ABANDONMENT_LEVEL}"
+            ));
         }
         let copy = key
             .multi_region
@@ -46,12 +48,12 @@ impl State {
             .map(|handover| &handover.target);
         if target == Some(region) {
             return Err(format!(
-                "the primary role is on its way to {region}, which may have taken it"
+                "a handover to {region} is in progress, and that region may already be the primary"
             ));
         }
         let is_orphan = copy.is_none_or(|copy| self.is_orphan(copy));
         if is_orphan || self.region().is_none_or(|own| own.fenced) {
-            return Err("this region does not decide for the key now".to_owned());
+            return Err("this region is not the key's active primary".to_owned());
         }
         match copy.is_some_and(|copy| copy.replicas.contains_key(region)) {
             true => Ok(()),

@@ -16,7 +16,7 @@ pub(crate) fn handle(state: &State, proposal: &Proposal, command: &ExcludeReplic
     current_region(state)?;
     if command.keys.len() > KEYS_PER_SETTLEMENT_MAX {
         return Err(KmsError::Validation(format!(
-            "at most {KEYS_PER_SETTLEMENT_MAX} replicas are excluded at once"
+            "at most {KEYS_PER_SETTLEMENT_MAX} replicas can be excluded in one command"
         )));
     }
     let mut changes = Changes::none();
@@ -46,15 +46,17 @@ impl State {
             .as_ref()
             .filter(|copy| copy.role == Role::Primary);
         let Some(copy) = copy.filter(|_| self.decides(key)) else {
-            return Err("this region does not decide for the key now".to_owned());
+            return Err("this region is not the key's active primary".to_owned());
         };
         match copy.replicas.get(region) {
             None => return Err(format!("{region} has no replica of the key")),
-            Some(replica) if replica.excluded => return Err(format!("{region} is excluded already")),
+            Some(replica) if replica.excluded => return Err(format!("{region} is already excluded")),
             Some(_) => {}
         }
         if key.origin == KeyOrigin::External {
-            return Err("its owner has to import the new material in every region".to_owned());
+            return Err(
+                "the key uses imported material, which its owner must import in every region".to_owned(),
+            );
         }
         match (copies_without(self, copy, region), copies_needed(self)) {
             (left, needed) if left >= needed => Ok(()),
@@ -62,7 +64,7 @@ impl State {
                 "{region} is the only other region that holds this key's material"
             )),
             (left, needed) => Err(format!(
-                "{left} other regions would hold this key's material, and {needed} are needed"
+                "{needed} other regions must hold this key's material, but only {left} would remain"
             )),
         }
     }

@@ -18,8 +18,9 @@ pub(crate) fn handle(state: &State, command: &JoinCouncil) -> Outcome {
     let own = &current_region(state)?.name;
     let Some((first, newest)) = command.resolutions.first().zip(command.resolutions.last()) else {
         return refuse(format!(
-            "the other region holds no resolution that {own} does not: there is nothing to settle, or two operators have to name {own} \
-             lost there first (`kmsctl disaster promote --lost {own} --although-it-answers --break-glass`)"
+            "there is nothing to settle: {own} already has all of the other region's resolutions. If there is \
+             a split brain, two operators must first declare {own} lost in the other region: `kmsctl \
+             disaster promote --lost {own} --although-it-answers --break-glass`"
         ));
     };
     let kept = |number: u64| state.resolution(number).filter(|kept| kept.number < first.number);
@@ -29,7 +30,10 @@ pub(crate) fn handle(state: &State, command: &JoinCouncil) -> Outcome {
             .map(|before| (before.number, before.digest))
             .unwrap_or_default();
         if resolution.number != number + 1 || resolution.motion.previous != digest {
-            return refuse(format!("resolution {} does not follow", resolution.number));
+            return refuse(format!(
+                "resolution {} does not continue the chain of resolutions",
+                resolution.number
+            ));
         }
         let members = before.map_or(&[][..], |before| &before.motion.members);
         let voters: Vec<&RegionName> = resolution.votes.iter().map(|vote| &vote.region).collect();
@@ -48,8 +52,9 @@ pub(crate) fn handle(state: &State, command: &JoinCouncil) -> Outcome {
             .first()
             .map_or("the other side", |vote| vote.region.as_str());
         return refuse(format!(
-            "{keeper} has not named {own} lost alone since {own} named others lost: two operators have to do so there first (`kmsctl \
-             disaster promote --lost {own} --although-it-answers --break-glass`)"
+            "{keeper} has not declared {own} lost by break-glass since the latest failover in {own}. Two \
+             operators must first run this in {keeper}: `kmsctl disaster promote --lost {own} \
+             --although-it-answers --break-glass`"
         ));
     };
     let mut changes = Changes::none();

@@ -18,7 +18,7 @@ pub(crate) fn handle(state: &State, command: &RemakeReplicas) -> Outcome {
     current_region(state)?;
     if command.keys.len() > KEYS_PER_SETTLEMENT_MAX {
         return Err(KmsError::Validation(format!(
-            "at most {KEYS_PER_SETTLEMENT_MAX} replicas are made again at once"
+            "at most {KEYS_PER_SETTLEMENT_MAX} replicas can be re-created in one command"
         )));
     }
     let mut changes = Changes::none();
@@ -74,7 +74,7 @@ impl State {
         let copy = deciding_primary(self, own, usable.key(), usable.arn())?;
         if !copy.lost_copies.contains(region) {
             return Err(KmsError::Validation(format!(
-                "{} has lost no replica in {region}",
+                "{} has no permanently lost replica in {region}",
                 usable.arn()
             )));
         }

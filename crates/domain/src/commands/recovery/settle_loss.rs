@@ -13,7 +13,7 @@ pub(crate) fn handle(state: &State, proposal: &Proposal, command: &SettleLoss) -
     let region = current_region(state)?;
     if command.keys.len() > KEYS_PER_SETTLEMENT_MAX {
         return Err(KmsError::Validation(format!(
-            "at most {KEYS_PER_SETTLEMENT_MAX} keys are settled at once"
+            "at most {KEYS_PER_SETTLEMENT_MAX} keys can fail over in one command"
         )));
     }
     let mut changes = Changes::none();

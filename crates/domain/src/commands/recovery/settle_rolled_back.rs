@@ -19,7 +19,7 @@ pub(crate) fn handle(state: &State, _: &Proposal, command: &SettleAside) -> Outc
     let region = current_region(state)?;
     let Some(kept) = state.asides.get(&name) else {
         return Err(KmsError::Validation(format!(
-            "nothing of key {} is kept aside",
+            "key {} has no rolled-back changes",
             name.key_id
         )));
     };
@@ -33,8 +33,8 @@ pub(crate) fn handle(state: &State, _: &Proposal, command: &SettleAside) -> Outc
         let copy = held.multi_region.as_ref();
         let primary = copy.map_or(&region.name, |copy| &copy.epoch.region);
         return Err(KmsError::UnsupportedOperation(format!(
-            "{primary} decides for {arn}: ask there, or have the role given back (`kmsctl disaster give-back`), and repeat this when it is \
-             here"
+            "only the active primary can reapply changes to {arn}, and the recorded primary is {primary}. \
+             Make the changes there, or fail back with `kmsctl disaster give-back` and try again"
         )));
     }
     let mut left = state.still_aside(kept).unwrap_or_else(|| kept.as_ref().clone());

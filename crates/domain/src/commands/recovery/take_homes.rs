@@ -15,7 +15,7 @@ pub(crate) fn handle(state: &State, command: &TakeHomes) -> Outcome {
     let region = current_region(state)?;
     if command.identities.len() > KEYS_PER_SETTLEMENT_MAX {
         return Err(KmsError::Validation(format!(
-            "at most {KEYS_PER_SETTLEMENT_MAX} rows are taken over at once"
+            "at most {KEYS_PER_SETTLEMENT_MAX} identities can fail over in one command"
         )));
     }
     let (mut changes, mut users) = (Changes::none(), LegacyUsers::new(state, &region.name));

@@ -11,11 +11,11 @@ use std::sync::Arc;
 /// believed before the first Pulse has heard a majority.
 pub(crate) fn handle(state: &State, command: &Bootstrap) -> Outcome {
     if state.region().is_some() {
-        return Err(KmsError::Bootstrap("the region is bootstrapped already".into()));
+        return Err(KmsError::Bootstrap("the region is already bootstrapped".into()));
     }
     if !is_cluster_name(&command.cluster) {
         return Err(KmsError::Validation(
-            "a cluster name is 1 to 64 characters of a-z, 0-9 and hyphen".into(),
+            "a cluster name must be 1 to 64 characters from a-z, 0-9 and hyphen".into(),
         ));
     }
     if command.wrapping_key.retired {

@@ -61,13 +61,14 @@ fn check(state: &State, peer: &PeerRegion) -> Result<(), KmsError> {
         });
     if !endpoints_fit {
         return Err(KmsError::Validation(format!(
-            "a region is paired by 1 to {ENDPOINTS_MAX} https:// endpoints of at most {ENDPOINT_CHARS_MAX} characters"
+            "pairing needs 1 to {ENDPOINTS_MAX} https:// endpoints, each of at most {ENDPOINT_CHARS_MAX} \
+             characters"
         )));
     }
     check_hpke_bytes(&peer.hpke_public)?;
     match state.peer(&peer.name) {
         None if state.peers().count() >= PEER_REGIONS_MAX => Err(KmsError::LimitExceeded(format!(
-            "at most {PEER_REGIONS_MAX} regions are paired"
+            "a region can be paired with at most {PEER_REGIONS_MAX} others"
         ))),
         Some(pinned) if pinned.incarnation == peer.incarnation => {
             check_hpke_key(pinned, peer.hpke_key, &peer.hpke_public)
@@ -82,7 +83,7 @@ pub(super) fn check_hpke_bytes(public: &[u8]) -> Result<(), KmsError> {
         return Ok(());
     }
     Err(KmsError::Validation(format!(
-        "an HPKE public key has {HPKE_PUBLIC_BYTES} bytes"
+        "an HPKE public key must be {HPKE_PUBLIC_BYTES} bytes long"
     )))
 }
 

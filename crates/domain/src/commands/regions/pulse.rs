@@ -58,7 +58,7 @@ pub(crate) fn advance(state: &State, readings: &[(NodeId, Timestamp)]) -> Result
 fn lower_median(readings: &[(NodeId, Timestamp)]) -> Result<Timestamp, KmsError> {
     if readings.is_empty() || readings.len() > READINGS_PER_PULSE_MAX {
         return Err(KmsError::Validation(format!(
-            "a Pulse carries 1 to {READINGS_PER_PULSE_MAX} readings"
+            "a Pulse must carry 1 to {READINGS_PER_PULSE_MAX} clock readings"
         )));
     }
     let mut by_node: BTreeMap<NodeId, Timestamp> = BTreeMap::new();

@@ -13,7 +13,12 @@ pub(crate) fn handle(state: &State, renewal: &RenewPeerHpkeKey) -> Outcome {
     let pinned = state
         .peer(&renewal.peer)
         .filter(|pinned| pinned.incarnation == renewal.incarnation)
-        .ok_or_else(|| KmsError::Validation(format!("region {} is not paired in that life", renewal.peer)))?;
+        .ok_or_else(|| {
+            KmsError::Validation(format!(
+                "this incarnation of region {} is not paired",
+                renewal.peer
+            ))
+        })?;
     check_hpke_bytes(&renewal.hpke_public)?;
     check_hpke_key(pinned, renewal.hpke_key, &renewal.hpke_public)?;
     let mut changes = Changes::none();

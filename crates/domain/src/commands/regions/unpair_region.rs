@@ -16,7 +16,7 @@ pub(crate) fn handle(state: &State, _proposal: &Proposal, peer: &RegionName) -> 
     }
     if let Some(key) = state.keys().find(|key| has_copy_in(key, peer)) {
         return Err(KmsError::Validation(format!(
-            "region {peer} holds a copy of key {}",
+            "cannot unpair {peer}: it holds a copy of key {}",
             key.name.key_id
         )));
     }
@@ -24,7 +24,7 @@ pub(crate) fn handle(state: &State, _proposal: &Proposal, peer: &RegionName) -> 
     let mut to_tell = state.tombstones_to_tell().filter(|_| !state.is_away(peer));
     if let Some(tombstone) = to_tell.find(|t| t.tell.as_ref() == Some(peer)) {
         return Err(KmsError::Validation(format!(
-            "region {peer} has not yet been told that the replica of key {} is gone",
+            "cannot unpair {peer}: it has not yet acknowledged the deletion of this region's replica of key {}",
             tombstone.key.key_id
         )));
     }
@@ -33,13 +33,13 @@ pub(crate) fn handle(state: &State, _proposal: &Proposal, peer: &RegionName) -> 
         .find(|row| row.home == *peer && row.status != AccountStatus::Deleted)
     {
         return Err(KmsError::Validation(format!(
-            "region {peer} is the home of account {}, which nobody else can disable",
+            "cannot unpair {peer}: it is the home region of account {}, which no other region can disable",
             account.id
         )));
     }
     if state.is_council_member() && state.is_member(peer) {
         return Err(KmsError::Validation(format!(
-            "region {peer} is a member of the council: dismiss it first (`kmsctl council dismiss {peer}`)"
+            "cannot unpair {peer}: it is a member of the council. Run `kmsctl council dismiss {peer}` first"
         )));
     }
     for row in state.outbox_of(peer, None) {

@@ -26,14 +26,14 @@ pub(crate) fn handle(state: &State, command: &UpdatePeerBlocks) -> Outcome {
     };
     if store.len().max(discard.len()) > BLOCKS_PER_COMMAND_MAX || !store.iter().all(is_valid) {
         return Err(KmsError::Validation(format!(
-            "an update has at most {BLOCKS_PER_COMMAND_MAX} blocks of the pinned incarnation of {region}, each \
-             with at most {PEER_BLOCK_TEXT_BYTES_MAX} bytes of text"
+            "an update may contain at most {BLOCKS_PER_COMMAND_MAX} blocks, all from the pinned incarnation \
+             of {region}, each with at most {PEER_BLOCK_TEXT_BYTES_MAX} bytes of text"
         )));
     }
     let stays = |copy: &&Arc<PeerBlock>| copy.incarnation == peer.incarnation && !discard.contains(&copy.tag);
     if state.peer_blocks(region).filter(stays).count() + store.len() > PEER_BLOCKS_MAX {
         return Err(KmsError::LimitExceeded(format!(
-            "at most {PEER_BLOCKS_MAX} blocks of {region} are stored"
+            "at most {PEER_BLOCKS_MAX} blocks of {region} can be stored"
         )));
     }
     let mut changes = Changes::none();
