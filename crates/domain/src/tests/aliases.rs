@@ -70,7 +70,7 @@ fn an_update_keeps_the_creation_date_and_moves_the_index() {
     region.now = region.now.plus_ms(5);
     region.run(update("alias/a", new)).expect("moved");
     let alias: AliasName = "alias/a".parse().expect("alias");
-    let row = region.state.alias(account(), &alias).expect("there");
+    let row = region.state.alias(account(), &alias).expect("a row");
     assert_eq!(
         (row.creation_date, row.last_updated_date),
         (made, made.plus_ms(5))
@@ -154,7 +154,7 @@ fn a_decision_through_an_alias_made_again_is_stale() {
     let name = region.create(1);
     region.alias("alias/a", name);
     let alias: AliasName = "alias/a".parse().expect("alias");
-    let read = region.state.alias(account(), &alias).expect("there").revision;
+    let read = region.state.alias(account(), &alias).expect("a row").revision;
     region.run(delete("alias/a")).expect("deleted");
     region.alias("alias/a", name);
     let mut proposal = region.proposal(Command::DisableKey(name));

@@ -53,12 +53,12 @@ fn the_period_starts_at_the_next_pulse_and_ends_with_every_row_of_the_key() {
     region.alias("alias/stays", other);
     region.run(schedule(name, 7)).expect("scheduled");
     assert_eq!(
-        region.key(name).deletion.expect("waits").deadline,
+        region.key(name).deletion.expect("scheduled").deadline,
         DeletionDeadline::StartsAtNextPulse
     );
     region.after_days(1);
     let deadline = DeletionDeadline::At(START.plus_days(8));
-    assert_eq!(region.key(name).deletion.expect("waits").deadline, deadline);
+    assert_eq!(region.key(name).deletion.expect("scheduled").deadline, deadline);
     region.after_days(6);
     assert!(region.state.key(&name).is_some());
     let applied = region.after_days(1);
@@ -107,7 +107,7 @@ fn a_destroyed_replica_leaves_a_tombstone_and_its_primary_is_told() {
     assert!(applied.effects.contains(&Effect::Ship {
         peer: primary.clone()
     }));
-    let tombstone = region.state.tombstone(&name).expect("left");
+    let tombstone = region.state.tombstone(&name).expect("a tombstone");
     assert_eq!(tombstone.tell, Some(primary));
     assert_eq!(
         (tombstone.incarnation, &tombstone.stamp),
@@ -123,7 +123,7 @@ fn a_destroyed_primary_leaves_a_tombstone_and_tells_nobody() {
     region.run(schedule(name, 7)).expect("scheduled");
     region.pulse();
     region.after_days(7);
-    assert_eq!(region.state.tombstone(&name).expect("left").tell, None);
+    assert_eq!(region.state.tombstone(&name).expect("a tombstone").tell, None);
     assert_eq!(region.state.tombstones_to_tell().count(), 0);
 }
 

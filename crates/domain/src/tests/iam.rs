@@ -22,7 +22,7 @@ fn region_at(level: u32) -> TestRegion {
     let id = account();
     region
         .run(Command::CreateAccount(CreateAccount { id, name }))
-        .expect("made");
+        .expect("created");
     region
 }
 
@@ -83,7 +83,7 @@ fn access_key(number: u8, name: &str) -> Command {
 #[test]
 fn one_name_has_one_meaning_whatever_its_case() {
     let mut region = region_at(IAM_LEVEL);
-    let alice = put(&mut region, &new(IamKind::User, 1, "Alice")).expect("made");
+    let alice = put(&mut region, &new(IamKind::User, 1, "Alice")).expect("created");
     let taken = put(&mut region, &new(IamKind::User, 2, "aLICE")).expect_err("refused");
     assert_eq!(
         taken,
@@ -107,13 +107,13 @@ fn one_name_has_one_meaning_whatever_its_case() {
         put(&mut region, &new(IamKind::User, 1, "Alice")),
         Err(KmsError::StaleGuard)
     );
-    put(&mut region, &new(IamKind::User, 3, "alice")).expect("made again");
+    put(&mut region, &new(IamKind::User, 3, "alice")).expect("recreated");
 }
 
 #[test]
 fn a_change_that_was_decided_on_an_older_row_is_not_made() {
     let mut region = region_at(IAM_LEVEL);
-    let read = put(&mut region, &new(IamKind::User, 1, "alice")).expect("made");
+    let read = put(&mut region, &new(IamKind::User, 1, "alice")).expect("created");
     let changed = IamResource {
         path: "/a/".into(),
         ..read.clone()
@@ -125,7 +125,7 @@ fn a_change_that_was_decided_on_an_older_row_is_not_made() {
 #[test]
 fn what_others_name_is_not_deleted_and_nobody_names_what_is_not_there() {
     let mut region = region_at(IAM_LEVEL);
-    let mut alice = put(&mut region, &new(IamKind::User, 1, "alice")).expect("made");
+    let mut alice = put(&mut region, &new(IamKind::User, 1, "alice")).expect("created");
     for kind in [IamKind::Group, IamKind::Policy] {
         let other = new(kind, 1, "other");
         let named = |alice: &IamResource, is_named: bool| {
@@ -143,15 +143,15 @@ fn what_others_name_is_not_deleted_and_nobody_names_what_is_not_there() {
         };
         let absent = put(&mut region, &named(&alice, true)).expect_err("refused");
         assert_eq!(absent.exception(), "NotFoundException");
-        let other = put(&mut region, &other).expect("made");
-        alice = put(&mut region, &named(&alice, true)).expect("named");
+        let other = put(&mut region, &other).expect("created");
+        alice = put(&mut region, &named(&alice, true)).expect("reference added");
         assert_eq!(region.state.iam_referring_to(other.id).count(), 1);
         let used = put(&mut region, &other.ended()).expect_err("refused");
         assert_eq!(used.exception(), "ConflictException");
-        alice = put(&mut region, &named(&alice, false)).expect("named no more");
+        alice = put(&mut region, &named(&alice, false)).expect("reference removed");
         put(&mut region, &other.ended()).expect("deleted");
     }
-    region.run(access_key(1, "alice")).expect("made");
+    region.run(access_key(1, "alice")).expect("created");
     assert_eq!(
         put(&mut region, &alice.ended()).expect_err("refused").exception(),
         "ConflictException"
@@ -166,7 +166,7 @@ fn what_others_name_is_not_deleted_and_nobody_names_what_is_not_there() {
 fn whoever_had_an_access_key_before_there_were_users_stays_an_administrator() {
     let mut region = region_at(1);
     for (number, name) in [(1, "app"), (2, "app"), (3, "App")] {
-        region.run(access_key(number, name)).expect("made");
+        region.run(access_key(number, name)).expect("created");
     }
     raise(&mut region, IAM_LEVEL);
     let user_of = |region: &TestRegion, number: u8| {
@@ -182,11 +182,11 @@ fn whoever_had_an_access_key_before_there_were_users_stays_an_administrator() {
         assert!(user.attached_policies.iter().eq(ADMINISTRATOR_ACCESS.id().iter()));
     }
     // So does whoever gets one from an operator later; a user who is there keeps what it may do.
-    region.run(access_key(4, "new")).expect("made");
+    region.run(access_key(4, "new")).expect("created");
     assert!(!user_of(&region, 4).attached_policies.is_empty());
-    let bob = put(&mut region, &new(IamKind::User, 9, "bob")).expect("made");
+    let bob = put(&mut region, &new(IamKind::User, 9, "bob")).expect("created");
     // Its id begins with a digit, which sorts before all letters.
-    region.run(access_key(0xff, "bob")).expect("made");
+    region.run(access_key(0xff, "bob")).expect("created");
     assert_eq!(user_of(&region, 0xff), bob);
     assert_eq!(region.state.access_keys_of_user(bob.id).count(), 1);
     for number in [6, 7] {
@@ -198,7 +198,7 @@ fn whoever_had_an_access_key_before_there_were_users_stays_an_administrator() {
 #[test]
 fn access_keys_in_a_backup_from_before_there_were_users_get_theirs() {
     let mut region = region_at(IAM_LEVEL - 1);
-    region.run(access_key(1, "app")).expect("made");
+    region.run(access_key(1, "app")).expect("created");
     super::restore::restore(&mut region);
     let user = region
         .state

@@ -66,7 +66,7 @@ fn home() -> TestRegion {
     for peer in [DUBLIN, SINGAPORE] {
         region.run(pairing(at(peer), 1, 1)).expect("paired");
     }
-    region.run(create_account()).expect("made");
+    region.run(create_account()).expect("created");
     region
 }
 
@@ -160,7 +160,7 @@ fn follower() -> TestRegion {
 #[test]
 fn a_change_is_due_to_every_pinned_region_and_counts_one() {
     let mut region = home();
-    region.run(create_access_key(1, "app")).expect("made");
+    region.run(create_access_key(1, "app")).expect("created");
     for peer in [DUBLIN, SINGAPORE] {
         assert!(outbox(&region, peer, IdentityId::Account(account())).is_some());
         assert!(outbox(&region, peer, IdentityId::AccessKey(access_key_id(1))).is_some());
@@ -169,7 +169,7 @@ fn a_change_is_due_to_every_pinned_region_and_counts_one() {
     let row = region.state.account(account()).expect("a row").clone();
     assert_eq!((row.status, row.revision), (AccountStatus::Disabled, 2));
     let before = region.state.clone();
-    region.run(set_account(false)).expect("it is so already");
+    region.run(set_account(false)).expect("already disabled");
     assert_eq!(region.state, before);
 }
 
@@ -190,7 +190,7 @@ fn an_account_id_is_made_once_and_never_again() {
 #[test]
 fn an_account_that_owns_keys_or_active_access_keys_is_not_deleted() {
     let mut region = home();
-    region.run(create_access_key(1, "app")).expect("made");
+    region.run(create_access_key(1, "app")).expect("created");
     let (exception, text) = region.refusal(Command::DeleteAccount(account()));
     assert_eq!(exception, "ConflictException");
     assert!(text.contains("0 keys and 1 active access keys"), "{text}");
@@ -207,7 +207,7 @@ fn an_access_key_needs_an_active_account_that_has_its_home_here() {
     let (exception, text) = region.refusal(create_access_key(1, "app"));
     assert_eq!(exception, "NotFoundException");
     assert_eq!(text, "account 111122223333 does not exist");
-    region.run(create_account()).expect("made");
+    region.run(create_account()).expect("created");
     region.run(set_account(false)).expect("disabled");
     let (exception, text) = region.refusal(create_access_key(1, "app"));
     assert_eq!(
@@ -225,16 +225,20 @@ fn an_access_key_needs_an_active_account_that_has_its_home_here() {
 fn a_principal_has_two_access_keys_that_are_not_deleted() {
     let mut region = home();
     for number in [1, 2] {
-        region.run(create_access_key(number, "app")).expect("made");
+        region.run(create_access_key(number, "app")).expect("created");
     }
     region.run(set_access_key(1, false)).expect("disabled");
     let (exception, _) = region.refusal(create_access_key(3, "app"));
     assert_eq!(exception, "LimitExceededException");
-    region.run(create_access_key(3, "other")).expect("another's");
+    region
+        .run(create_access_key(3, "other"))
+        .expect("a different user");
     region
         .run(Command::DeleteAccessKey(access_key_id(1)))
         .expect("deleted");
-    region.run(create_access_key(4, "app")).expect("one is gone");
+    region
+        .run(create_access_key(4, "app"))
+        .expect("a deleted key does not count");
     assert_eq!(region.state.access_key_count(), 3);
     assert_eq!(region.state.access_key_count_of(&user("app")), 2);
     assert_eq!(region.state.active_access_key_count_of(account()), 3);
@@ -258,7 +262,7 @@ fn only_users_without_a_path_have_access_keys() {
 #[test]
 fn a_deleted_access_key_leaves_a_row_without_a_secret() {
     let mut region = home();
-    region.run(create_access_key(1, "app")).expect("made");
+    region.run(create_access_key(1, "app")).expect("created");
     region
         .run(Command::DeleteAccessKey(access_key_id(1)))
         .expect("deleted");
@@ -304,7 +308,11 @@ fn another_region_changes_nothing_and_names_the_home() {
     let (exception, text) = region.refusal(create_account());
     assert_eq!(exception, "AlreadyExistsException");
     assert!(text.contains("eu-west-1"), "{text}");
-    assert_eq!(region.state.outbox_len(), 0, "a follower tells nobody");
+    assert_eq!(
+        region.state.outbox_len(),
+        0,
+        "only the home region ships identities"
+    );
 }
 
 #[test]
@@ -416,7 +424,7 @@ fn no_replica_is_made_for_an_account_that_is_not_active_here() {
     let mut region = follower();
     accept_from(&mut region, DUBLIN, account_record(AccountStatus::Disabled, 2));
     let AcceptOutcome::Refused { reason } = accept_replica(&mut region) else {
-        panic!("a disabled account makes no keys");
+        panic!("a replica was accepted for a disabled account");
     };
     assert_eq!(reason, "account 111122223333 is not active here");
     accept_from(&mut region, DUBLIN, account_record(AccountStatus::Active, 3));
@@ -435,7 +443,7 @@ fn an_access_key_waits_for_its_account() {
     );
     assert_eq!(refused(&early), "account 111122223333 is not known here");
     let mut home = home();
-    home.run(create_access_key(1, "app")).expect("made");
+    home.run(create_access_key(1, "app")).expect("created");
     let due_now = |home: &TestRegion| -> Vec<RecordId> {
         due(&home.state, &at(DUBLIN), home.state.log_time()).collect()
     };
@@ -447,7 +455,7 @@ fn an_access_key_waits_for_its_account() {
         1,
         IdentityOutcome::Adopted { revision: 1 },
     ))
-    .expect("noted");
+    .expect("recorded");
     let access_key = IdentityId::AccessKey(access_key_id(1));
     assert_eq!(due_now(&home), [RecordId::Identity(access_key)]);
 }
@@ -503,7 +511,7 @@ fn a_receipt_settles_the_revision_it_names_and_no_newer_one() {
     assert_eq!(outbox(&region, DUBLIN, id), None);
     assert!(
         outbox(&region, SINGAPORE, id).is_some(),
-        "another region's word is its own"
+        "a receipt settles only its sender's outbox row"
     );
 }
 
@@ -514,7 +522,7 @@ fn a_receipt_of_a_former_life_settles_nothing() {
     region.run(pairing(at(DUBLIN), 2, 1)).expect("paired again");
     region
         .run(receipt(DUBLIN, id, 1, IdentityOutcome::Adopted { revision: 1 }))
-        .expect("noted");
+        .expect("recorded");
     assert!(outbox(&region, DUBLIN, id).is_some());
 }
 
@@ -527,7 +535,7 @@ fn a_refusal_is_a_state_with_a_back_off_that_a_newer_record_ends() {
         reason: reason.into(),
     };
     for count in [1, 2] {
-        region.run(receipt(DUBLIN, id, 1, refusal())).expect("noted");
+        region.run(receipt(DUBLIN, id, 1, refusal())).expect("recorded");
         let refusal = outbox(&region, DUBLIN, id)
             .and_then(|row| row.refusal)
             .expect("kept");
@@ -543,8 +551,8 @@ fn a_refusal_is_a_state_with_a_back_off_that_a_newer_record_ends() {
 #[test]
 fn a_region_that_is_paired_later_or_lives_anew_is_told_everything() {
     let mut region = TestRegion::new();
-    region.run(create_account()).expect("made");
-    region.run(create_access_key(1, "app")).expect("made");
+    region.run(create_account()).expect("created");
+    region.run(create_access_key(1, "app")).expect("created");
     assert_eq!(region.state.outbox_len(), 0);
     region.run(pairing(at(DUBLIN), 1, 1)).expect("paired");
     assert_eq!(region.state.outbox_len(), 2);
@@ -554,11 +562,17 @@ fn a_region_that_is_paired_later_or_lives_anew_is_told_everything() {
     ] {
         region
             .run(receipt(DUBLIN, id, 1, IdentityOutcome::Adopted { revision: 1 }))
-            .expect("noted");
+            .expect("recorded");
     }
     region.run(pairing(at(DUBLIN), 1, 2)).expect("renewed");
-    assert_eq!(region.state.outbox_len(), 0, "the same life has it all");
-    region.run(pairing(at(DUBLIN), 2, 1)).expect("a new life");
+    assert_eq!(
+        region.state.outbox_len(),
+        0,
+        "the same incarnation needs nothing again"
+    );
+    region
+        .run(pairing(at(DUBLIN), 2, 1))
+        .expect("paired with a new incarnation");
     assert_eq!(region.state.outbox_len(), 2);
     region.run(Command::MarkAllDirty(at(DUBLIN))).expect("marked");
     assert_eq!(region.state.outbox_len(), 2);
@@ -581,7 +595,7 @@ fn the_home_of_an_account_stays_pinned_and_unpinning_another_region_leaves_nothi
 #[test]
 fn a_decision_that_read_an_access_key_or_an_account_goes_stale_with_it() {
     let mut region = home();
-    region.run(create_access_key(1, "app")).expect("made");
+    region.run(create_access_key(1, "app")).expect("created");
     let key = region.create(1);
     let guards = |access_key, account_revision| Guard {
         access_keys: vec![(access_key_id(1), access_key)],
@@ -627,7 +641,7 @@ fn a_repeated_request_makes_one_access_key_and_its_memory_holds_no_secret() {
     assert_eq!(
         ask(&mut region, 2),
         made,
-        "the first one, whatever the second brings"
+        "the retry returns the first access key"
     );
     assert_eq!(region.state.access_key_count(), 1);
 }

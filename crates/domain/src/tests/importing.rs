@@ -78,7 +78,10 @@ fn a_token_serves_one_import_and_its_retries() {
     assert_eq!(exception, "InvalidImportTokenException");
     region.delete_import(name, 1).result.expect("deleted");
     let (exception, _) = region.refusal(import(import_of(name, 1)));
-    assert_eq!(exception, "InvalidImportTokenException", "what it did is undone");
+    assert_eq!(
+        exception, "InvalidImportTokenException",
+        "a retry must not undo the deletion"
+    );
 }
 
 #[test]
@@ -99,7 +102,7 @@ fn a_token_is_worth_nothing_after_its_time() {
     late.expires = region.state.log_time();
     region
         .run(Command::PutImportParameters(Box::new(late)))
-        .expect("made");
+        .expect("created");
     assert_eq!(
         region.refusal(import(import_of(name, 3))).0,
         "ExpiredImportTokenException"
@@ -246,7 +249,11 @@ fn material_that_was_never_current_is_forgotten_when_it_is_deleted() {
     assert!(region.state.material(&name, &id(2)).is_none());
     assert_eq!(region.key(name).imported_pending(), None);
     assert_eq!(region.key(name).state(), KeyState::Enabled);
-    assert_eq!(region.import(name, 3), imported(3), "there is room again");
+    assert_eq!(
+        region.import(name, 3),
+        imported(3),
+        "no material is pending any more"
+    );
 }
 
 #[test]

@@ -150,7 +150,7 @@ fn deleting_the_waiting_material_takes_it_out_of_the_record() {
     let stamp = region.key(key).multi_region.expect("multi-Region").stamp();
     region.delete_import(key, 1).result.expect("deleted");
     let after = region.key(key).multi_region.expect("multi-Region").stamp();
-    assert_eq!(after, stamp, "whose bytes are where is regional");
+    assert_eq!(after, stamp, "deleting current bytes is a regional change");
 }
 
 /// The replica's side.
@@ -257,7 +257,7 @@ impl Replica {
         };
         self.region
             .run(Command::NoteReceipt(Box::new(receipt)))
-            .expect("noted");
+            .expect("recorded");
     }
 }
 
@@ -266,7 +266,7 @@ fn a_replica_waits_for_its_own_import_and_tells_the_primary_of_it() {
     let mut replica = Replica::new();
     assert_eq!(replica.state(), KeyState::PendingImport);
     assert!(replica.region.material_row(replica.key, 1).wrapped.is_none());
-    assert!(replica.tells(), "that nothing is here yet");
+    assert!(replica.tells(), "it reports that nothing is imported yet");
     replica.is_told();
     assert!(!replica.tells());
     replica.region.import(replica.key, 1).expect("imported");
@@ -289,7 +289,7 @@ fn a_receipt_of_an_older_word_settles_nothing() {
         .state
         .outbox_row(&at(DUBLIN), &replica.key.into())
         .cloned();
-    assert!(row.expect("due").refusal.is_some(), "it is tried again later");
+    assert!(row.expect("due").refusal.is_some(), "the report is retried later");
     replica.is_told();
     assert!(!replica.tells());
 }
@@ -314,14 +314,14 @@ fn new_material_is_imported_into_the_primary_first() {
     let missing = outcome(&mut replica.region, Command::AcceptShipment(Box::new(unaware)));
     assert!(
         matches!(missing, AcceptOutcome::Refused { .. }),
-        "the commitment has not come"
+        "the commitment is missing"
     );
     replica.follow(&[2]);
     replica.region.import(replica.key, 1).expect("imported");
     assert_eq!(
         replica.state(),
         KeyState::Enabled,
-        "nothing was encrypted under what waits"
+        "pending material is not needed to use the key"
     );
     replica.region.import(replica.key, 2).expect("imported");
     assert!(replica.region.material_row(replica.key, 2).wrapped.is_some());

@@ -31,13 +31,17 @@ fn the_newest_usage_counts_in_whatever_order_nodes_tell() {
         usage(key, 7, Operation::ReEncrypt),
     ];
     assert_eq!(region.run(note(usages)), Ok(Reply::Done));
-    let kept = region.state.key_usage(&key).expect("noted").as_ref().clone();
+    let kept = region.state.key_usage(&key).expect("recorded").as_ref().clone();
     assert_eq!(kept, usage(key, 9, Operation::Decrypt));
     region
         .run(note(vec![usage(key, 8, Operation::Encrypt)]))
-        .expect("noted");
-    assert_eq!(region.state.key_usage(&key).expect("noted").as_ref(), &kept);
-    assert_eq!(region.key(key), read, "no decision becomes stale");
+        .expect("recorded");
+    assert_eq!(region.state.key_usage(&key).expect("recorded").as_ref(), &kept);
+    assert_eq!(
+        region.key(key),
+        read,
+        "recording usage must not invalidate guards"
+    );
 }
 
 #[test]
@@ -48,7 +52,7 @@ fn usages_of_keys_that_are_gone_are_passed_over() {
         usage(key_name(77), 1, Operation::Encrypt),
         usage(key, 1, Operation::Encrypt),
     ];
-    region.run(note(usages)).expect("noted");
+    region.run(note(usages)).expect("recorded");
     assert!(region.state.key_usage(&key_name(77)).is_none());
     let schedule = ScheduleKeyDeletion {
         key,
@@ -70,7 +74,9 @@ fn a_command_notes_a_bounded_number_of_usages() {
     let mut region = TestRegion::new();
     let key = region.create(1);
     let many = |count| vec![usage(key, 1, Operation::Sign); count];
-    region.run(note(many(KEY_USAGES_PER_COMMAND_MAX))).expect("noted");
+    region
+        .run(note(many(KEY_USAGES_PER_COMMAND_MAX)))
+        .expect("recorded");
     let refusal = region.refusal(note(many(KEY_USAGES_PER_COMMAND_MAX + 1)));
     assert_eq!(refusal.0, "ValidationException");
     let mut long = usage(key, 2, Operation::Sign);

@@ -143,7 +143,7 @@ fn a_pulse_is_wanted_when_there_is_something_to_do() {
     region
         .run(Command::ScheduleKeyDeletion(schedule))
         .expect("scheduled");
-    assert!(region.state.wants_pulse(START), "a waiting period is to start");
+    assert!(region.state.wants_pulse(START), "a waiting period must start");
     region.pulse();
     assert!(!region.state.wants_pulse(START));
     region.now = START.plus_ms(7 * DAY_MS - 1);

@@ -188,10 +188,13 @@ fn authz_revisions_grow_by_one_at_most_and_with_every_change_of_state(log: &[Ste
         for (name, (revision, state)) in states_of(after) {
             let seen = highest.insert(name, revision).unwrap_or_default();
             match before.get(&name) {
-                None => assert!(revision > seen, "a key made again repeats a revision"),
+                None => assert!(revision > seen, "a recreated key repeats a revision"),
                 Some((old, old_state)) => {
                     assert!((*old..=old + 1).contains(&revision));
-                    assert!(*old_state == state || revision > *old, "a state changed unseen");
+                    assert!(
+                        *old_state == state || revision > *old,
+                        "the key state changed without a new revision"
+                    );
                 }
             }
         }
@@ -238,7 +241,7 @@ fn no_row_outlives_its_key_and_no_material_is_lost_before(log: &[Step]) {
             for id in current.chain(pending).chain(imported) {
                 assert!(
                     after.material(&key.name, id).is_some(),
-                    "a named material is not held"
+                    "a referenced material has no row"
                 );
             }
         }

@@ -70,7 +70,7 @@ impl Home {
 
     fn with_replica(life: u8) -> Self {
         let mut home = Self::new();
-        home.ask(replicate(home.key, FRANKFURT, life)).expect("asked for");
+        home.ask(replicate(home.key, FRANKFURT, life)).expect("requested");
         home
     }
 
@@ -105,7 +105,7 @@ impl Home {
     fn note(&mut self, receipt: Receipt) -> Reply {
         self.region
             .run(Command::NoteReceipt(Box::new(receipt)))
-            .expect("noted")
+            .expect("recorded")
     }
 
     fn is_due(&self) -> bool {
@@ -174,7 +174,7 @@ fn a_replica_is_creating_until_it_has_acknowledged_everything() {
 fn a_receipt_of_an_older_record_settles_nothing() {
     let mut home = Home::with_replica(9);
     let old = home.all_is_there(9);
-    home.ask(replicate(home.key, DUBLIN, 8)).expect("asked for");
+    home.ask(replicate(home.key, DUBLIN, 8)).expect("requested");
     assert_eq!(home.note(old), Reply::AcknowledgementNoted { settled: false });
     assert!(home.is_due());
 }
@@ -251,7 +251,7 @@ fn rotated_material_waits_for_every_replica_creating_ones_included() {
     let first = home.region.key(home.key).current_material;
     home.region
         .run(Command::RotateKeyOnDemand(rotate(home.key, 70)))
-        .expect("begun");
+        .expect("started");
     assert_eq!(home.region.key(home.key).current_material, first);
     assert_eq!(
         rotation_blocked_by(&home.region.state, &home.key),
@@ -261,7 +261,7 @@ fn rotated_material_waits_for_every_replica_creating_ones_included() {
     home.note(receipt);
     assert_ne!(home.region.key(home.key).current_material, first);
     assert!(rotation_blocked_by(&home.region.state, &home.key).is_empty());
-    assert!(home.is_due(), "the replica is to learn what is current now");
+    assert!(home.is_due(), "the new current material must be shipped");
 }
 
 #[test]
@@ -269,7 +269,7 @@ fn a_replica_that_is_gone_lets_a_rotation_and_a_deletion_go_on() {
     let mut home = Home::with_replica(9);
     let (key, first) = (home.key, home.region.key(home.key).current_material);
     let rotation = Command::RotateKeyOnDemand(rotate(key, 70));
-    home.region.run(rotation).expect("begun");
+    home.region.run(rotation).expect("started");
     let deletion = ScheduleKeyDeletion {
         key,
         pending_window_days: 7,
@@ -310,12 +310,12 @@ fn a_move_needs_an_active_replica_no_rotation_and_a_proof_of_this_very_step() {
     assert_eq!(home.ask(other_life), Err(KmsError::StaleGuard));
     home.region
         .run(Command::RotateKeyOnDemand(rotate(home.key, 70)))
-        .expect("begun");
+        .expect("started");
     let rotating = home.ask(home.hand_over(FRANKFURT, 3));
     assert_eq!(exception(rotating), "KMSInvalidStateException");
     let receipt = home.all_is_there(9);
     home.note(receipt);
-    home.ask(home.hand_over(FRANKFURT, 3)).expect("begun");
+    home.ask(home.hand_over(FRANKFURT, 3)).expect("started");
     assert_eq!(home.region.key(home.key).state(), KeyState::Updating);
     let again = home.ask(home.hand_over(FRANKFURT, 3));
     assert_eq!(exception(again), "KMSInvalidStateException");
@@ -328,7 +328,7 @@ fn a_declined_move_resumes_two_epochs_on_and_only_once() {
     let mut home = Home::with_replica(9);
     let receipt = home.all_is_there(9);
     home.note(receipt);
-    home.ask(home.hand_over(FRANKFURT, 3)).expect("begun");
+    home.ask(home.hand_over(FRANKFURT, 3)).expect("started");
     let declined = |counter: u64, mut receipt: Receipt| {
         receipt.outcome = AcceptOutcome::HandoverDeclined {
             epoch_counter: counter,
@@ -356,7 +356,7 @@ fn a_declined_move_resumes_two_epochs_on_and_only_once() {
         .proofs;
     assert!(
         proofs.is_empty(),
-        "the proof of a move that never was must not travel"
+        "the proof of a declined move must not be shipped"
     );
 }
 
@@ -501,7 +501,7 @@ fn a_replica_that_a_region_does_not_want_ends_there_and_is_told_so() {
         full.run(Command::RaiseFeatureLevel(RaiseFeatureLevel { level }))
             .expect("raised");
         let shipment = Box::new(shipment.clone());
-        match full.run(Command::AcceptShipment(shipment)).expect("answered") {
+        match full.run(Command::AcceptShipment(shipment)).expect("applied") {
             Reply::RecordAccepted(outcome) => (outcome, full.state.tombstone(&home.key).is_some()),
             other => panic!("{other:?}"),
         }

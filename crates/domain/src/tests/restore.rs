@@ -85,7 +85,10 @@ fn alone_it_decides_for_its_multi_region_keys_and_beside_others_only_once_they_h
     let key = region.create_with(1, make_multi_region);
     restore(&mut region);
     assert_eq!(region.state.awaits(), Some(Awaits::Nobody));
-    assert!(is_unconfirmed(&region, key), "it may have been paired since");
+    assert!(
+        is_unconfirmed(&region, key),
+        "the region may have been paired after the backup"
+    );
     region
         .run(Command::LiftFence(LiftFence { alone: true }))
         .expect("lifted");
@@ -158,7 +161,9 @@ fn a_council_is_founded_anew_by_restored_regions_alone_and_by_two_operators() {
     let mut region = TestRegion::new();
     region.run(pair(peer("eu-west-1", 2))).expect("paired");
     let [pledge, voted] = vote(&region, 1, founding(&region));
-    region.run(pledge).expect("the first council takes all");
+    region
+        .run(pledge)
+        .expect("any region may promise for the first resolution");
     region.refusal(voted);
 
     restore(&mut region);
@@ -173,11 +178,11 @@ fn a_council_is_founded_anew_by_restored_regions_alone_and_by_two_operators() {
     };
     for (round, wrong) in [(2, one_operator), (3, one_founder)] {
         let [pledge, voted] = vote(&region, round, wrong);
-        region.run(pledge).expect("it may found a council");
+        region.run(pledge).expect("a restored region may promise");
         region.refusal(voted);
     }
     let [pledge, voted] = vote(&region, 4, motion);
-    region.run(pledge).expect("pledged");
+    region.run(pledge).expect("promised");
     assert_eq!(region.run(voted), Ok(Reply::Council(CouncilAnswer::Voted)));
 }
 

@@ -70,7 +70,7 @@ fn a_due_key_rotates_once_and_the_next_date_follows_log_time() {
     let due = Effect::MakeRotationMaterial { key: name };
     assert_eq!(region.after_days(1).effects, vec![due.clone()]);
     let again = region.pulse();
-    assert_eq!(again.effects, vec![due], "a lost effect is asked for again");
+    assert_eq!(again.effects, vec![due], "the effect repeats in case it was lost");
     region.run(automatically(name, 2)).expect("rotated");
     let second_leader = region.run_applied(automatically(name, 3));
     assert_eq!(
@@ -194,7 +194,7 @@ fn a_primary_with_replicas_prepares_material_and_goes_on_encrypting_with_the_old
         let peer = peer.parse().expect("region");
         assert!(region.state.outbox_row(&peer, &name.into()).is_some());
     }
-    let prepared = region.state.material(&name, &MaterialId([2; 32])).expect("there");
+    let prepared = region.state.material(&name, &MaterialId([2; 32])).expect("a row");
     assert_eq!(prepared.rotation_date, None);
     let (exception, text) = region.refusal(on_demand(name, 3));
     assert_eq!(exception, "KMSInvalidStateException");

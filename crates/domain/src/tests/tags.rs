@@ -81,7 +81,7 @@ fn a_key_has_at_most_fifty_tags() {
     assert_eq!(region.refusal(tag(name, &pairs[50..])).0, "TagException");
     region
         .run(tag(name, &[("k7", "w")]))
-        .expect("replacing needs no room");
+        .expect("replacing a tag does not count against the limit");
 }
 
 #[test]

@@ -146,7 +146,7 @@ impl TestRegion {
 
     pub(crate) fn alias(&mut self, alias: &str, key: KeyName) {
         self.run(Command::CreateAlias(set_alias(alias, key)))
-            .expect("alias made");
+            .expect("alias created");
     }
 }
 

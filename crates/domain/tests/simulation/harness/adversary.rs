@@ -57,7 +57,7 @@ impl World {
         );
         assert!(
             !taken,
-            "seed {}: a forged record was taken: {outcome:?}",
+            "seed {}: a forged record was accepted: {outcome:?}",
             self.seed
         );
         self.census.count("a forged record was refused");
@@ -248,7 +248,7 @@ impl World {
         let applied = self.apply(victim, &proposal);
         assert!(
             applied.changes.is_empty(),
-            "seed {}: a word about another's imports had effect: {:?}",
+            "seed {}: a forged import report changed rows: {:?}",
             self.seed,
             applied.changes
         );
@@ -311,7 +311,7 @@ impl World {
         let applied = self.apply(victim, &proposal);
         assert!(
             applied.changes.is_empty(),
-            "seed {}: a receipt for another's replica had effect: {:?}",
+            "seed {}: a receipt for another region's replica changed rows: {:?}",
             self.seed,
             applied.changes
         );

@@ -13,53 +13,53 @@ const PLANNED: [&str; 52] = [
     "a record was adopted",
     "a record was stale",
     "a record was refused",
-    "a record was of a life that is gone",
-    "a hand-over was declined",
-    "a primary resumed two epochs on",
+    "a record named a deleted incarnation",
+    "a handover was declined",
+    "a primary resumed two epochs later",
     "a replica became primary",
     "a primary became a replica",
-    "a replica was made",
-    "a replica was made again",
-    "a replica was active",
+    "a replica was created",
+    "a replica was recreated",
+    "a replica became active",
     "a replica was removed",
-    "a primary with replicas waited with its deletion",
+    "a primary's deletion waited for its replicas",
     "a key was destroyed",
-    "the end of a replica was told",
+    "a replica's deletion notice was acknowledged",
     "a rotation waited for replicas",
     "a rotation on demand completed",
     "an automatic rotation completed",
-    "a decision was stale",
+    "a guard was stale",
     "a receipt settled nothing",
     "a forged record was refused",
     "an outcome stayed unknown",
     "a proposal was lost",
-    "imported bytes came to a primary",
-    "imported bytes came to a replica",
-    "new bytes were imported beside the current ones",
-    "imported bytes were deleted",
-    "imported bytes expired",
+    "material was imported into a primary",
+    "material was imported into a replica",
+    "material was imported for a later rotation",
+    "imported material was deleted",
+    "imported material expired",
     "an imported key rotated",
-    "the imports of a replica were noted",
-    "a hand-over was declined for want of an import",
+    "a replica's import report was recorded",
+    "a handover was declined because an import was missing",
     "an identity was adopted",
     "an identity was stale",
     "an identity was refused",
-    "an account was made",
+    "an account was created",
     "an account was disabled",
     "an account was deleted",
-    "an access key was made",
+    "an access key was created",
     "an access key was disabled",
     "an access key was deleted",
     "a forged identity was refused",
-    "a region was named lost",
-    "a region was named lost that was not",
+    "a region was declared lost",
+    "a healthy region was declared lost",
     "a lost region returned",
-    "a claim was yielded to",
+    "a region yielded to a claim",
     "a returned region had materials of its own",
-    "the glass was broken",
-    "a broken glass was settled",
-    "changes were kept aside",
-    "undone changes were asked for again",
+    "a region failed over without a majority",
+    "a split brain was settled",
+    "rolled-back changes were saved",
+    "rolled-back changes were reapplied",
     "a replica was excluded",
     "an excluded replica caught up",
 ];
@@ -97,7 +97,7 @@ impl Census {
             .collect();
         assert!(
             missing.is_empty(),
-            "never happened: {missing:?}; happened: {:#?}",
+            "these events never occurred: {missing:?}; event counts: {:#?}",
             self.0
         );
     }
@@ -114,7 +114,7 @@ impl Census {
             _ => "",
         };
         if reason == "the replica is pending import" {
-            self.count("a hand-over was declined for want of an import");
+            self.count("a handover was declined because an import was missing");
         }
     }
 
@@ -122,7 +122,7 @@ impl Census {
     pub(crate) fn look(&mut self, proposal: &Proposal, applied: &Applied) {
         match &applied.result {
             Ok(Reply::AcknowledgementNoted { settled: false }) => self.count("a receipt settled nothing"),
-            Err(KmsError::StaleGuard) => self.count("a decision was stale"),
+            Err(KmsError::StaleGuard) => self.count("a guard was stale"),
             _ => {}
         }
         if applied.result.is_ok() && !applied.changes.is_empty() {
@@ -131,29 +131,29 @@ impl Census {
         for change in &applied.changes {
             match (&change.before, &change.after) {
                 (None, Some(Row::Key(key))) if key.is_replica() => {
-                    self.count("a replica was made");
+                    self.count("a replica was created");
                     let again = applied
                         .changes
                         .iter()
                         .any(|c| matches!(c.after, Some(Row::Tombstone(_))));
                     if again {
-                        self.count("a replica was made again");
+                        self.count("a replica was recreated");
                     }
                 }
                 (Some(Row::Key(_)), None) => self.count("a key was destroyed"),
-                (None, Some(Row::Aside(_))) => self.count("changes were kept aside"),
+                (None, Some(Row::Aside(_))) => self.count("rolled-back changes were saved"),
                 (Some(Row::Key(before)), Some(Row::Key(after))) => self.compare(proposal, before, after),
                 (Some(Row::Tombstone(before)), Some(Row::Tombstone(after)))
                     if before.tell.is_some() && after.tell.is_none() =>
                 {
-                    self.count("the end of a replica was told");
+                    self.count("a replica's deletion notice was acknowledged");
                 }
                 (Some(Row::Material(before)), Some(Row::Material(after)))
                     if before.wrapped.is_some() && after.wrapped.is_none() =>
                 {
                     self.count(match &proposal.command {
-                        Command::Pulse(_) => "imported bytes expired",
-                        _ => "imported bytes were deleted",
+                        Command::Pulse(_) => "imported material expired",
+                        _ => "imported material was deleted",
                     });
                 }
                 _ => {}
@@ -164,10 +164,10 @@ impl Census {
     /// Counts what the home of an identity changed.
     fn look_at_identities(&mut self, proposal: &Proposal) {
         match &proposal.command {
-            Command::CreateAccount(_) => self.count("an account was made"),
+            Command::CreateAccount(_) => self.count("an account was created"),
             Command::SetAccountStatus(set) if !set.enabled => self.count("an account was disabled"),
             Command::DeleteAccount(_) => self.count("an account was deleted"),
-            Command::CreateAccessKey(_) => self.count("an access key was made"),
+            Command::CreateAccessKey(_) => self.count("an access key was created"),
             Command::SetAccessKeyStatus(set) if !set.enabled => self.count("an access key was disabled"),
             Command::DeleteAccessKey(_) => self.count("an access key was deleted"),
             _ => {}
@@ -180,15 +180,15 @@ impl Census {
         };
         if matches!(proposal.command, Command::ImportKeyMaterial(_)) {
             self.count(match is.role {
-                Role::Primary => "imported bytes came to a primary",
-                Role::Replica => "imported bytes came to a replica",
+                Role::Primary => "material was imported into a primary",
+                Role::Replica => "material was imported into a replica",
             });
         }
         if before.imported_pending().is_none()
             && after.imported_pending().is_some()
             && is.role == Role::Primary
         {
-            self.count("new bytes were imported beside the current ones");
+            self.count("material was imported for a later rotation");
         }
         if matches!(proposal.command, Command::RotateToImportedMaterial(_)) && after.has_replicas() {
             self.count("an imported key rotated");
@@ -197,7 +197,7 @@ impl Census {
             (Role::Replica, Role::Primary) => self.count("a replica became primary"),
             (Role::Primary, Role::Replica) => self.count("a primary became a replica"),
             (Role::Primary, Role::Primary) if was.epoch.counter + 2 == is.epoch.counter => {
-                self.count("a primary resumed two epochs on");
+                self.count("a primary resumed two epochs later");
             }
             _ => {}
         }
@@ -208,7 +208,7 @@ impl Census {
                 .count()
         };
         if is.role == Role::Primary && active(is) > active(was) {
-            self.count("a replica was active");
+            self.count("a replica became active");
         }
         if is.role == Role::Primary && is.excluded().len() > was.excluded().len() {
             self.count("a replica was excluded");
@@ -220,7 +220,7 @@ impl Census {
             self.count("a replica was removed");
         }
         if matches!(proposal.command, Command::ScheduleKeyDeletion(_)) && after.has_replicas() {
-            self.count("a primary with replicas waited with its deletion");
+            self.count("a primary's deletion waited for its replicas");
         }
         match (&before.rotation.pending, &after.rotation.pending) {
             (None, Some(_)) if is.role == Role::Primary => self.count("a rotation waited for replicas"),
@@ -237,14 +237,14 @@ fn named(outcome: &AcceptOutcome) -> &'static str {
     match outcome {
         AcceptOutcome::Adopted { .. } => "a record was adopted",
         AcceptOutcome::Stale { .. } => "a record was stale",
-        AcceptOutcome::Gone { .. } => "a record was of a life that is gone",
-        AcceptOutcome::GoneNoted => "the end of a replica was noted",
-        AcceptOutcome::NotPrimary { .. } => "the end of a replica was told to no primary",
+        AcceptOutcome::Gone { .. } => "a record named a deleted incarnation",
+        AcceptOutcome::GoneNoted => "a replica's deletion was recorded",
+        AcceptOutcome::NotPrimary { .. } => "a deletion notice reached a region that is not the primary",
         AcceptOutcome::Refused { .. } => "a record was refused",
-        AcceptOutcome::HandoverDeclined { .. } => "a hand-over was declined",
+        AcceptOutcome::HandoverDeclined { .. } => "a handover was declined",
         AcceptOutcome::MaterialsWanted { .. } => "a returned region had materials of its own",
-        AcceptOutcome::Yielded { .. } => "a claim was yielded to",
-        AcceptOutcome::ImportsNoted { .. } => "the imports of a replica were noted",
+        AcceptOutcome::Yielded { .. } => "a region yielded to a claim",
+        AcceptOutcome::ImportsNoted { .. } => "a replica's import report was recorded",
     }
 }
 

@@ -39,7 +39,7 @@ impl World {
             }
         }
         panic!(
-            "seed {}: not settled after {ROUNDS_MAX} rounds:\n{}",
+            "seed {}: not converged after {ROUNDS_MAX} rounds:\n{}",
             self.seed,
             self.what_is_due()
         );
@@ -136,7 +136,7 @@ impl World {
         );
         assert!(!copy.creating, "{at} is creating");
         assert!(copy.handover.is_none(), "{at} is updating");
-        assert!(key.rotation.pending.is_none(), "{at} waits with a rotation");
+        assert!(key.rotation.pending.is_none(), "{at} has a pending rotation");
         let primary = &self.regions[self.index_of(&copy.epoch.region)];
         let lead = primary
             .state
@@ -207,7 +207,7 @@ impl World {
                 .collect();
             assert_eq!(
                 imported.imported_in, have,
-                "{at} believes otherwise of its imports"
+                "{at} has a wrong record of where its material is imported"
             );
         }
     }
@@ -227,7 +227,12 @@ impl World {
         let mut text = String::new();
         for region in &self.regions {
             let to_itself = region.state.outbox_of(&region.name, None);
-            to_itself.for_each(|row| text.push_str(&format!("{} tells itself: {row:?}\n", region.name)));
+            to_itself.for_each(|row| {
+                text.push_str(&format!(
+                    "{} has an outbox row for itself: {row:?}\n",
+                    region.name
+                ))
+            });
             for peer in region.state.peers() {
                 for row in region.state.outbox_of(&peer.name, None).take(5) {
                     text.push_str(&format!("{}: {row:?}\n", region.name));
@@ -240,7 +245,7 @@ impl World {
                 text.push_str(&format!("{}: {loss:?}\n", region.name));
             }
             for id in region.state.homes_to_take().iter().take(5) {
-                text.push_str(&format!("{} is to take {id:?}\n", region.name));
+                text.push_str(&format!("{} has yet to take over {id:?}\n", region.name));
             }
             for key in region.state.to_be_claimed().take(5) {
                 text.push_str(&format!(

@@ -80,7 +80,7 @@ impl World {
 
     fn go_or_come(&mut self, here: usize) {
         let away = !self.regions[here].away;
-        self.note(|| format!("region {here} is away: {away}"));
+        self.note(|| format!("region {here} is cut off: {away}"));
         self.regions[here].away = away;
     }
 

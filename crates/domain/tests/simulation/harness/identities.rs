@@ -151,7 +151,7 @@ impl World {
         let answer = receive_identity(&state, &peer, &shipment, &ModelReseal);
         assert!(
             matches!(answer, Err(IdentityOutcome::Refused { .. })),
-            "seed {}: a forged identity was taken: {answer:?}",
+            "seed {}: a forged identity was accepted: {answer:?}",
             self.seed
         );
         self.census.count("a forged identity was refused");

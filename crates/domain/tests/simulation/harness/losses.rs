@@ -95,10 +95,10 @@ impl World {
         }
         let lost: Vec<RegionName> = lost.into_iter().collect();
         self.census.count(match false_alarm {
-            Some(_) => "a region was named lost that was not",
-            None => "a region was named lost",
+            Some(_) => "a healthy region was declared lost",
+            None => "a region was declared lost",
         });
-        self.note(|| format!("resolution {} names {lost:?} lost", decided + 1));
+        self.note(|| format!("resolution {} declares {lost:?} lost", decided + 1));
         self.resolve(&voters, lost);
         self.learn_resolution(voters[0]);
     }
@@ -226,7 +226,7 @@ impl World {
             .is_ok()
             && command.adopts
         {
-            self.census.count("undone changes were asked for again");
+            self.census.count("rolled-back changes were reapplied");
         }
     }
 }

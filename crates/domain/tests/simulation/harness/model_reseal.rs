@@ -99,7 +99,7 @@ impl Reseal for ModelReseal {
         };
         let secret = wrapped
             .and_then(|wrapped| unwrap(&region.name, wrapped))
-            .ok_or_else(|| ResealError("wrapped by another region, or not here".into()))?;
+            .ok_or_else(|| ResealError("missing, or wrapped by another region".into()))?;
         Ok(Sealed {
             source: (region.name.clone(), region.incarnation),
             destination: (peer.name.clone(), peer.incarnation),
@@ -123,7 +123,7 @@ impl Reseal for ModelReseal {
             && sealed.binding == Binding::Material(binding.clone())
             && committed(&sealed.secret).is_some() == (binding.origin == KeyOrigin::External);
         if !opens {
-            return Err(ResealError("the sealed material does not open".into()));
+            return Err(ResealError("cannot decrypt the material".into()));
         }
         Ok(wrap(region, &sealed.secret))
     }
@@ -159,7 +159,7 @@ impl Reseal for ModelReseal {
             && sealed.hpke_key <= region.hpke_key
             && sealed.binding == Binding::Secret(binding.clone());
         if !opens {
-            return Err(ResealError("the sealed secret does not open".into()));
+            return Err(ResealError("cannot decrypt the secret".into()));
         }
         Ok(wrap(region, &sealed.secret))
     }
@@ -176,7 +176,7 @@ impl Reseal for ModelReseal {
             _ => material.wrapped.as_ref(),
         };
         let secret = wrapped.and_then(|wrapped| unwrap(&region.name, wrapped));
-        let secret = secret.ok_or_else(|| ResealError("not here".into()))?;
+        let secret = secret.ok_or_else(|| ResealError("the material is missing".into()))?;
         let mut hasher = DefaultHasher::new();
         (secret, said.holder, said.asker, said.resolution).hash(&mut hasher);
         let mut tag = [0; 32];

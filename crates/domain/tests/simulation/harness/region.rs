@@ -80,7 +80,10 @@ impl SimRegion {
     pub(crate) fn restart_from_rows(&mut self) -> Result<(), String> {
         let loaded = State::from_rows(self.state.rows());
         if loaded != self.state {
-            return Err(format!("{} read from rows is another state", self.name));
+            return Err(format!(
+                "the state of {} differs when it is reloaded from its rows",
+                self.name
+            ));
         }
         self.state = loaded;
         Ok(())

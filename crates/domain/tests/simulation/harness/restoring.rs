@@ -62,7 +62,11 @@ impl World {
         for peer in state.peers() {
             for record in due(state, &peer.name, state.log_time()) {
                 let shipment = ship_record(state, peer, &record, &super::model_reseal::ModelReseal).unwrap();
-                assert!(shipment.is_none(), "seed {}: a fenced region speaks", self.seed);
+                assert!(
+                    shipment.is_none(),
+                    "seed {}: a fenced region sent a shipment",
+                    self.seed
+                );
             }
         }
     }
@@ -127,7 +131,7 @@ impl World {
             let name = &self.regions[*waiting].name;
             let untold = self.regions.iter().map(|other| other.state.untold(name));
             panic!(
-                "seed {}: region {waiting} waits: {waits_for:?}, and is to be told {:?}\n{}",
+                "seed {}: region {waiting} awaits {waits_for:?}; pending records by peer: {:?}\n{}",
                 self.seed,
                 untold.collect::<Vec<_>>(),
                 self.what_is_due()

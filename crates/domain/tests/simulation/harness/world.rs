@@ -202,7 +202,7 @@ impl World {
         for region in &self.regions {
             assert!(
                 region.replayed() == region.state,
-                "seed {}: the log of {} gives another state",
+                "seed {}: replaying the log of {} gives a different state",
                 self.seed,
                 region.name
             );
@@ -382,7 +382,7 @@ impl World {
             Ok::<_, String>(sign(&signer, key, from, to).signature)
         });
         let receipt = receipt.unwrap();
-        self.note(|| format!("region {to} answers {:?}: {receipt:?}", shipment.record()));
+        self.note(|| format!("region {to} responds to {:?}: {receipt:?}", shipment.record()));
         self.network.send(Message::Answer {
             from: to,
             to: from,

@@ -162,7 +162,7 @@ fn key_with_replicas(world: &mut World, replicas: Range<usize>) -> KeyName {
 fn key_of(world: &mut World, home: usize, replicas: Range<usize>) -> KeyName {
     let command = world.create_key(home);
     let Command::CreateKey(create) = &command else {
-        unreachable!("create_key makes CreateKey");
+        unreachable!("create_key returns CreateKey");
     };
     let name = create.name;
     world.propose_now(home, command).unwrap();

@@ -26,7 +26,7 @@ fn a_move_that_was_declined_cannot_be_taken_afterwards() {
     assert_eq!(
         copy(&world, 1, &name).role,
         Role::Replica,
-        "the promise is broken"
+        "the replica accepted an epoch that it had declined"
     );
     world.network = decline;
     world.settle_network();
@@ -100,7 +100,7 @@ fn a_region_that_missed_several_moves_follows_their_proofs() {
     assert_eq!(copy(&world, 3, &name).epoch.counter, 5);
     assert!(
         copy(&world, 2, &name).proofs.is_empty(),
-        "everybody knows the epoch now"
+        "proofs are dropped once every replica knows the epoch"
     );
 }
 
@@ -146,7 +146,7 @@ fn replicated_key(world: &mut World) -> KeyName {
 pub(crate) fn key_of(world: &mut World, home: usize) -> KeyName {
     let command = world.create_key(home);
     let Command::CreateKey(create) = &command else {
-        unreachable!("create_key makes CreateKey");
+        unreachable!("create_key returns CreateKey");
     };
     let name = create.name;
     world.propose_now(home, command).unwrap();

@@ -128,7 +128,7 @@ fn the_primary_role_passes_only_to_a_region_that_has_the_bytes() {
 pub(crate) fn imported_everywhere(world: &mut World) -> KeyName {
     let command = world.create_imported_key(0);
     let Command::CreateKey(create) = &command else {
-        unreachable!("create_imported_key makes CreateKey");
+        unreachable!("create_imported_key returns CreateKey");
     };
     let name = create.name;
     world.propose_now(0, command).unwrap();

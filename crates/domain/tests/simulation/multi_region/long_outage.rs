@@ -63,7 +63,7 @@ fn run(seed: u64, keys: usize) {
     }
     assert!(
         world.regions[0].state.outbox_len() + world.regions[1].state.outbox_len() >= keys,
-        "seed {seed}: every key is due to the region that is away"
+        "seed {seed}: every key must be pending for the region that is cut off"
     );
     let returning: Vec<SimRegion> = world.regions.clone();
     let foul = converge(&mut world, Weather::FOUL);
@@ -71,7 +71,7 @@ fn run(seed: u64, keys: usize) {
     let fair = converge(&mut again, Weather::FAIR);
     assert!(
         foul == fair,
-        "seed {seed}: the network's faults changed what came of it"
+        "seed {seed}: network faults changed the final records"
     );
     assert_eq!(foul.len(), 3 * keys);
 }
@@ -83,7 +83,7 @@ fn make_keys(world: &mut World, keys: usize) -> Vec<KeyName> {
         let home = index % 2;
         let command = world.create_key(home);
         let Command::CreateKey(create) = &command else {
-            unreachable!("create_key makes CreateKey");
+            unreachable!("create_key returns CreateKey");
         };
         let name = create.name;
         world.propose_now(home, command).unwrap();

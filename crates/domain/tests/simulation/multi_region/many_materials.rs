@@ -72,7 +72,7 @@ fn run(seed: u64) {
 fn much_rotated_key(world: &mut World) -> KeyName {
     let command = world.create_key(0);
     let Command::CreateKey(create) = &command else {
-        unreachable!("create_key makes CreateKey");
+        unreachable!("create_key returns CreateKey");
     };
     let name = create.name;
     world.propose_now(0, command).unwrap();

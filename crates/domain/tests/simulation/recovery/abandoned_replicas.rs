@@ -27,9 +27,9 @@ const SEEDS_FOR_CENSUS: usize = 100;
 
 /// What must happen in them.
 const PLANNED: [&str; 3] = [
-    "a replica was given up",
-    "a replica was given up while its region was away",
-    "a key ended without a replica that was given up",
+    "a replica was abandoned",
+    "a replica was abandoned while its region was cut off",
+    "a key was deleted while an abandoned replica still existed",
 ];
 
 #[test]
@@ -92,7 +92,7 @@ fn run(seed: u64) -> Census {
             let lives = copy.is_some_and(|copy| copy.incarnation == *life);
             assert!(
                 !lives,
-                "seed {seed}: {} keeps a copy of {key} that was given up",
+                "seed {seed}: {} keeps an abandoned copy of {key}",
                 region.name
             );
         }
@@ -120,11 +120,11 @@ fn abandon(world: &mut World) {
     let copy = state.key(&key).and_then(|key| key.multi_region.as_ref());
     let life = copy.unwrap().replicas[&name].incarnation;
     world.regions[there].given_up.insert((key, life));
-    world.census.count("a replica was given up");
+    world.census.count("a replica was abandoned");
     if away {
         world
             .census
-            .count("a replica was given up while its region was away");
+            .count("a replica was abandoned while its region was cut off");
     }
     let command = AbandonReplicas {
         region: name,
@@ -157,6 +157,6 @@ fn note_ends(world: &mut World) {
     if ended > 0 {
         world
             .census
-            .count("a key ended without a replica that was given up");
+            .count("a key was deleted while an abandoned replica still existed");
     }
 }

@@ -22,11 +22,11 @@ const SEEDS_FOR_CENSUS: usize = 100;
 
 /// What must happen in them.
 const PLANNED: [&str; 6] = [
-    "two regions of two were restored",
-    "all of several regions were restored",
+    "both of two regions were restored",
+    "all of three or more regions were restored",
     "all regions but one were restored",
     "a backup was older than a resolution",
-    "there was no council before",
+    "there was no council before the restore",
     "a fence was lifted",
 ];
 
@@ -51,7 +51,7 @@ fn run(seed: u64) -> Census {
     let regions = 2 + (seed % 3) as usize;
     let mut world = World::new(seed, regions, Weather::FOUL);
     match seed % 7 {
-        6 => world.census.count("there was no council before"),
+        6 => world.census.count("there was no council before the restore"),
         _ => world.form_council(),
     }
     let backups = work(&mut world);
@@ -92,8 +92,8 @@ fn run(seed: u64) -> Census {
         world.readmit(late, &founders, Vec::new());
     } else {
         world.census.count(match regions {
-            2 => "two regions of two were restored",
-            _ => "all of several regions were restored",
+            2 => "both of two regions were restored",
+            _ => "all of three or more regions were restored",
         });
     }
     let all: Vec<usize> = (0..regions).collect();
@@ -105,7 +105,7 @@ fn run(seed: u64) -> Census {
         let lacking = world.regions.iter().find(lacks).map(|region| &region.name);
         assert_eq!(
             lacking, None,
-            "seed {seed}: a backup had a material of {key}, and it was not kept"
+            "seed {seed}: a material of {key} was lost although a backup had it"
         );
     }
 

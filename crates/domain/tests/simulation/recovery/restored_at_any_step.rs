@@ -22,7 +22,7 @@ fn each_region_can_be_restored_at_any_step_of_a_keys_life_to_any_step_before() {
                 backups.push((lost_at, state));
             }
             for (taken_at, backup) in &backups {
-                eprintln!("region {here} goes back from step {lost_at} to step {taken_at}");
+                eprintln!("restoring region {here} from step {lost_at} to step {taken_at}");
                 restore(world.fork(), here, backup);
             }
         }
@@ -44,7 +44,7 @@ fn life_of_a_key() -> Vec<World> {
     let mut world = world(1, REGIONS);
     let mut steps = vec![world.fork()];
     let Command::CreateKey(create) = world.create_key(0) else {
-        unreachable!("create_key makes CreateKey");
+        unreachable!("create_key returns CreateKey");
     };
     let key = create.name;
     world.propose_now(0, Command::CreateKey(create)).unwrap();

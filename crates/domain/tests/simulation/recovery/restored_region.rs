@@ -111,7 +111,7 @@ fn name_former_primaries_lost(world: &mut World) {
             })
         });
         if is_waited_for {
-            eprintln!("seed {}: operators name {name} lost", world.seed);
+            eprintln!("seed {}: operators declare {name} lost", world.seed);
             let others: Vec<usize> = (0..world.regions.len()).filter(|here| *here != former).collect();
             world.resolve(&others, vec![name.clone()]);
             go_on(world);

@@ -42,7 +42,7 @@ fn a_copy_that_has_the_first_import_is_not_given_up_for_an_older_primary() {
     for seed in SEEDS {
         let mut world = world(seed, 3);
         let Command::CreateKey(create) = world.create_imported_key(0) else {
-            unreachable!("create_imported_key makes CreateKey");
+            unreachable!("create_imported_key returns CreateKey");
         };
         let key = create.name;
         world.propose_now(0, Command::CreateKey(create)).unwrap();
@@ -107,7 +107,7 @@ fn a_copy_that_had_got_the_role_is_kept_though_no_founder_knows_of_it() {
     for seed in SEEDS {
         let mut world = world(seed, 3);
         let Command::CreateKey(create) = world.create_key(0) else {
-            unreachable!("create_key makes CreateKey");
+            unreachable!("create_key returns CreateKey");
         };
         let key = create.name;
         world.propose_now(0, Command::CreateKey(create)).unwrap();
@@ -166,7 +166,7 @@ fn a_copy_from_a_backup_says_nothing_of_what_its_former_life_asked() {
     // Each learns it from another one that has it.
     [2, 1].iter().for_each(|here| world.learn_resolution(*here));
     world.settle_losses(1);
-    assert_ne!(world.regions[1].state.outbox_len(), 0, "it asks for the role");
+    assert_ne!(world.regions[1].state.outbox_len(), 0, "the copy claims the role");
     let backup = world.regions[1].state.clone();
     world.restore(1, &backup);
     assert!(world.regions[1].state.key(&key).is_some());
@@ -191,7 +191,7 @@ fn a_late_question_of_a_life_that_has_ended_does_not_replace_the_present_replica
     let region = world.regions[1].name.clone();
     let replicate = world.replicate_key(key, region);
     let Command::ReplicateKey(asked) = &replicate else {
-        unreachable!("replicate_key makes ReplicateKey");
+        unreachable!("replicate_key returns ReplicateKey");
     };
     let ReplicateKey { incarnation, .. } = **asked;
     world.propose_now(0, replicate).unwrap();
@@ -216,7 +216,10 @@ fn no_fence_falls_before_the_region_has_heard_of_its_own_accounts() {
                 world.lift_fence(here);
                 let is_open = !world.regions[here].region().fenced;
                 let knows = world.regions[here].state.account(account).is_some();
-                assert!(knows || !is_open, "seed {seed}: region {here} makes it again");
+                assert!(
+                    knows || !is_open,
+                    "seed {seed}: region {here} is unfenced without the account"
+                );
             }
             world.round();
         }
@@ -229,7 +232,7 @@ fn no_fence_falls_before_the_region_has_heard_of_its_own_accounts() {
 fn a_founder_that_is_named_lost_behind_its_fence_still_says_what_it_knows() {
     let mut world = world(1, 3);
     let Command::CreateKey(create) = world.create_key(1) else {
-        unreachable!("create_key makes CreateKey");
+        unreachable!("create_key returns CreateKey");
     };
     let key = create.name;
     world.propose_now(1, Command::CreateKey(create)).unwrap();
@@ -351,7 +354,7 @@ fn lift(world: &mut World, regions: &[usize]) {
         let seed = world.seed;
         assert!(
             !world.regions[*here].region().fenced,
-            "seed {seed}: region {here} waits: {:?}",
+            "seed {seed}: region {here} is still fenced and awaits {:?}",
             state.awaits()
         );
     }

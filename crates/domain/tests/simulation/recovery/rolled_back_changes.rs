@@ -77,7 +77,7 @@ fn world_with_a_key() -> (World, KeyName) {
     world.form_council();
     let command = world.create_key(LOST);
     let Command::CreateKey(create) = &command else {
-        unreachable!("create_key makes CreateKey");
+        unreachable!("create_key returns CreateKey");
     };
     let key = create.name;
     world.propose_now(LOST, command).unwrap();

@@ -28,7 +28,7 @@ impl World {
         if !may || !(alarm || self.prng.chance(20)) || (named && self.prng.chance(80)) {
             return;
         }
-        self.census.count("the glass was broken");
+        self.census.count("a region failed over without a majority");
         self.name_lost_alone(here);
     }
 
@@ -42,7 +42,7 @@ impl World {
         let number = newest.number + 1;
         let mut digest = [u8::try_from(here).unwrap(); 32];
         digest[..8].copy_from_slice(&self.prng.next().to_be_bytes());
-        self.note(|| format!("{own} names {lost:?} lost alone, by resolution {number}"));
+        self.note(|| format!("{own} alone declares {lost:?} lost in resolution {number}"));
         let resolution = Resolution {
             number,
             digest,
@@ -82,7 +82,7 @@ impl World {
         while let Some((other, resolutions)) = unsettled(self) {
             let join = Command::JoinCouncil(Box::new(JoinCouncil { resolutions }));
             match self.propose_now(other, join) {
-                Ok(_) => self.census.count("a broken glass was settled"),
+                Ok(_) => self.census.count("a split brain was settled"),
                 Err(refusal) => {
                     let text = refusal.to_string();
                     let is_told = text.contains("has not named") || text.contains("nothing to settle");

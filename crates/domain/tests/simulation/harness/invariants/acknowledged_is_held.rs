@@ -50,7 +50,7 @@ impl Invariant for AcknowledgedIsHeld {
                 let was_destroyed = self.destroyed.contains(&(material.key, replica.incarnation));
                 if held.is_none() && !was_destroyed && !has_ended(there, &material.key, replica.incarnation) {
                     return Err(format!(
-                        "{} believes that {name} holds a material of {}",
+                        "{} wrongly records that {name} holds a material of {}",
                         seen.here.name, material.key.key_id
                     ));
                 }

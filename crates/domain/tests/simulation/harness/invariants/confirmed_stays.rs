@@ -60,7 +60,7 @@ impl Invariant for ConfirmedStays {
                 && !is_out_of_reach(confirmed, by)
             {
                 return Err(format!(
-                    "{} takes {} with {:?}, and {confirmed:?} was told to be done",
+                    "{} takes over {} at {:?}, although {confirmed:?} was confirmed",
                     seen.here.name,
                     key.name.key_id,
                     was.stamp()
@@ -95,7 +95,7 @@ impl Invariant for ConfirmedStays {
                 && !glass_is_broken(seen.regions)
             {
                 return Err(format!(
-                    "{stamp:?} of {} is told to be done, and {} has taken the role without it",
+                    "{stamp:?} of {} is confirmed, although {} became primary without it",
                     key.name.key_id, epoch.region
                 ));
             }

@@ -25,7 +25,7 @@ impl Invariant for DeletedStaysDeleted {
                 // A copy that was given up learns late of the end, and decides nothing meanwhile.
                 let is_late = seen.here.is_given_up(&key.name) && copy.role == Role::Replica;
                 if self.lives.contains(&life) || (self.keys.contains(&key.name) && !is_late) {
-                    return Err(format!("{} came back in {here}", key.name.key_id));
+                    return Err(format!("deleted key {} reappeared in {here}", key.name.key_id));
                 }
             } else if let Some((key, copy)) = before.and_then(|k| Some((k, k.multi_region.as_ref()?))) {
                 self.lives.insert((here.clone(), key.name, copy.incarnation));

@@ -61,23 +61,26 @@ impl IdentitiesFollowHome {
         }
         match self.made.get(&place) {
             Some(made) if *made == after.text => Ok(()),
-            other => Err(format!("{here} holds {}, its home made {other:?}", after.text)),
+            other => Err(format!(
+                "{here} holds {}, but its home region wrote {other:?}",
+                after.text
+            )),
         }
     }
 }
 
 fn check_order(before: &Record, after: &Record) -> Result<(), String> {
     if after.revision <= before.revision {
-        return Err(format!("{} went back", after.id));
+        return Err(format!("the revision of {} did not increase", after.id));
     }
     // Under the id of an account that its restored home has forgotten another one may have been made.
     let is_another = before.made != after.made && after.revision >> 32 > before.revision >> 32;
     if before.deleted && !after.deleted && !is_another {
-        return Err(format!("{} came back", after.id));
+        return Err(format!("deleted identity {} reappeared", after.id));
     }
     // The generation of a revision is the resolution that has given the row to another region.
     if before.home != after.home && after.revision >> 32 <= before.revision >> 32 {
-        return Err(format!("{} changed its home", after.id));
+        return Err(format!("{} changed its home region without a failover", after.id));
     }
     Ok(())
 }
@@ -113,7 +116,7 @@ fn access_key(row: &AccessKey) -> Result<Record, String> {
     let deleted = row.status == AccessKeyStatus::Deleted;
     if row.secret.is_some() == deleted {
         return Err(format!(
-            "{} is {:?}, and its secret does not fit that",
+            "{} is {:?}, but must have a secret exactly until it is deleted",
             row.id, row.status
         ));
     }

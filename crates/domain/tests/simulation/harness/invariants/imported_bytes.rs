@@ -64,12 +64,14 @@ impl ImportedBytes {
         if before.is_none_or(|row| row.wrapped.as_ref() != Some(wrapped))
             && !matches!(seen.proposal.command, Command::ImportKeyMaterial(_))
         {
-            return Err(format!("imported bytes came to {here} without an import"));
+            return Err(format!("imported material appeared in {here} without an import"));
         }
         let commitment = after.imported.as_ref().map(|imported| &imported.commitment);
         let committed = commitment.and_then(|commitment| unwrap(here, commitment));
         if unwrap(here, wrapped).map(|secret| commit(&secret)) != committed {
-            return Err(format!("{here} holds other bytes than were committed to"));
+            return Err(format!(
+                "{here} holds material that does not match its commitment"
+            ));
         }
         if let Some(copy) = copy_in(seen.here, &after.key) {
             self.had
@@ -93,7 +95,7 @@ impl ImportedBytes {
             };
             if !self.had.contains(&had) && !has_ended(there, &key.name, replica.incarnation) {
                 return Err(format!(
-                    "{} rotated {} to bytes that never were in {name}",
+                    "{} rotated {} to material that was never imported in {name}",
                     seen.here.name, key.name.key_id
                 ));
             }
@@ -114,7 +116,10 @@ fn left(
     );
     let bytes_only = before.wrapped.is_some() && after.is_some_and(|row| row.wrapped.is_none());
     if by_message && bytes_only {
-        return Err(format!("a message took the bytes of {:?}", change.key));
+        return Err(format!(
+            "a peer's message deleted the imported bytes of {:?}",
+            change.key
+        ));
     }
     Ok(())
 }

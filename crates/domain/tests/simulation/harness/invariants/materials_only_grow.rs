@@ -42,7 +42,7 @@ impl Invariant for MaterialsOnlyGrow {
             };
             let secret = wrapped
                 .and_then(|wrapped| unwrap(&seen.here.name, wrapped))
-                .ok_or_else(|| format!("{} holds material wrapped elsewhere", seen.here.name))?;
+                .ok_or_else(|| format!("{} holds material wrapped by another region", seen.here.name))?;
             let known = self.secrets.entry((*key, *id)).or_insert_with(|| secret.clone());
             if *known != secret {
                 return Err(format!(

@@ -59,7 +59,7 @@ fn one_decides(seen: &Seen<'_>, key: &KeyName) -> Result<(), String> {
         .map(|region| &region.name)
         .collect();
     if deciding.len() > 1 {
-        return Err(format!("{deciding:?} all decide for {}", key.key_id));
+        return Err(format!("{deciding:?} all act as the primary of {}", key.key_id));
     }
     Ok(())
 }

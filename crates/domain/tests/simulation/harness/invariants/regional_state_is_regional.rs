@@ -33,7 +33,7 @@ impl Invariant for RegionalStateIsRegional {
                     || (is_told_of_its_end(seen) && starts_to_end(before, after)))
             {
                 return Err(format!(
-                    "a message changed what is regional of {} in {}",
+                    "a message changed regional settings of {} in {}",
                     before.name.key_id, seen.here.name
                 ));
             }

@@ -78,7 +78,7 @@ impl UnshippedIsKept {
         let wanted = ((known.0, known.1) != (own.0, own.1)).then_some((own.0, own.1));
         if (rotation, kept.1) != (wanted, own.2 - known.2) {
             return Err(format!(
-                "{} keeps {kept:?} of {} aside: it had {own:?}, and others had heard {known:?}",
+                "{} saved {kept:?} as rolled back for {}: it had {own:?}, and had replicated {known:?}",
                 seen.here.name, before.name.key_id
             ));
         }
