@@ -15,7 +15,7 @@ impl State {
 }
 
 /// Whether `one` goes before `other` in the order of succession. Members that came later go last, by name.
-pub(crate) fn goes_before(resolution: &Resolution, one: &RegionName, other: &RegionName) -> bool {
+pub(crate) fn precedes(resolution: &Resolution, one: &RegionName, other: &RegionName) -> bool {
     let place = |region: &RegionName| {
         let order = &resolution.motion.order;
         order
@@ -41,8 +41,7 @@ pub(crate) fn electors_of<'a>(
             && later
                 .into_iter()
                 .all(|later| later.motion.members.contains(member))
-            && (!lost(&member.region)
-                || (lost(claimant) && goes_before(resolution, &member.region, claimant)))
+            && (!lost(&member.region) || (lost(claimant) && precedes(resolution, &member.region, claimant)))
     })
 }
 

@@ -15,8 +15,8 @@ pub struct Candidacy {
     wanted: Motion,
     motion: Motion,
     /// Who has pledged, and what each had voted for last.
-    pledges: BTreeMap<RegionName, Option<VotedFor>>,
-    asks_for_votes: bool,
+    promises: BTreeMap<RegionName, Option<VotedFor>>,
+    is_voting: bool,
     voters: BTreeSet<RegionName>,
 }
 
@@ -35,18 +35,18 @@ impl Candidacy {
     /// Stands for `motion` as `region`, in a ballot above all that it has heard of and at least in `round`.
     pub fn begin(state: &State, region: &RegionName, motion: Motion, round: u64) -> Self {
         let number = state.newest_resolution().map_or(0, |newest| newest.number) + 1;
-        let heard = state.ballot(number).map_or(0, |row| row.pledged.round);
+        let promised_round = state.ballot(number).map_or(0, |row| row.pledged.round);
         Self {
             number,
             ballot: BallotId {
-                round: round.max(heard.saturating_add(1)),
+                round: round.max(promised_round.saturating_add(1)),
                 region: region.clone(),
             },
             before: state.council().to_vec(),
             wanted: motion.clone(),
             motion,
-            pledges: BTreeMap::new(),
-            asks_for_votes: false,
+            promises: BTreeMap::new(),
+            is_voting: false,
             voters: BTreeSet::new(),
         }
     }
@@ -74,24 +74,24 @@ impl Candidacy {
     /// Notes the answer to a question. Says whether it brings the motion on.
     pub fn note(&mut self, region: &RegionName, answer: &CouncilAnswer) -> bool {
         match answer {
-            CouncilAnswer::Pledged(voted) if !self.asks_for_votes => {
+            CouncilAnswer::Pledged(voted) if !self.is_voting => {
                 let voted = voted.as_deref().cloned();
-                self.pledges.insert(region.clone(), voted).is_none()
+                self.promises.insert(region.clone(), voted).is_none()
             }
-            CouncilAnswer::Voted if self.asks_for_votes => self.voters.insert(region.clone()),
+            CouncilAnswer::Voted if self.is_voting => self.voters.insert(region.clone()),
             _ => false,
         }
     }
 
     /// What is to be done now.
     pub fn step(&mut self) -> Step {
-        if !self.asks_for_votes {
-            self.motion = self.to_be_finished().unwrap_or(&self.wanted).clone();
-            let pledged: Vec<&RegionName> = self.pledges.keys().collect();
+        if !self.is_voting {
+            self.motion = self.possibly_chosen().unwrap_or(&self.wanted).clone();
+            let pledged: Vec<&RegionName> = self.promises.keys().collect();
             if !self.motion.is_decided_by(&self.before, &pledged) {
-                return Step::Poll(self.missing(|region| self.pledges.contains_key(region)));
+                return Step::Poll(self.missing(|region| self.promises.contains_key(region)));
             }
-            self.asks_for_votes = true;
+            self.is_voting = true;
         }
         let voters: Vec<&RegionName> = self.voters.iter().collect();
         match self.motion.is_decided_by(&self.before, &voters) {
@@ -109,13 +109,13 @@ impl Candidacy {
     /// The motion that may have been decided in a lower ballot: the one voted for last. A first resolution, also of a council that is
     /// founded anew, and one without a majority need all whose votes count: one that has pledged and voted for something else, or for nothing, shows that it was
     /// not decided, and never will be.
-    fn to_be_finished(&self) -> Option<&Motion> {
-        let mut votes: Vec<&VotedFor> = self.pledges.values().flatten().collect();
+    fn possibly_chosen(&self) -> Option<&Motion> {
+        let mut votes: Vec<&VotedFor> = self.promises.values().flatten().collect();
         votes.sort_by(|a, b| b.ballot.cmp(&a.ballot));
         let may_be_decided = |motion: &Motion| {
             let electors = motion.electors(&self.before);
-            let mut pledges = electors.filter_map(|member| self.pledges.get(&member.region));
-            pledges.all(|voted| voted.as_ref().is_some_and(|voted| voted.motion.is_same(motion)))
+            let mut promises = electors.filter_map(|member| self.promises.get(&member.region));
+            promises.all(|voted| voted.as_ref().is_some_and(|voted| voted.motion.is_same(motion)))
         };
         let mut motions = votes.into_iter().map(|voted| &voted.motion);
         let needs_all =

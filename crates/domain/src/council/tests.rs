@@ -79,7 +79,7 @@ impl Random {
 struct World {
     random: Random,
     regions: Vec<TestRegion>,
-    standing: Vec<Option<Candidacy>>,
+    proposers: Vec<Option<Candidacy>>,
     /// What was decided, by number, wherever it was seen first.
     decided: BTreeMap<u64, Resolution>,
     lossy: bool,
@@ -90,14 +90,14 @@ impl World {
         Self {
             random: Random(seed),
             regions: (0..4).map(region).collect(),
-            standing: vec![None; 4],
+            proposers: vec![None; 4],
             decided: BTreeMap::new(),
             lossy: true,
         }
     }
 
     /// A motion that region `n` may want: all at first, and then some council with itself in it.
-    fn wish(&mut self, n: usize) -> Motion {
+    fn random_motion(&mut self, n: usize) -> Motion {
         let state = &self.regions[n].state;
         let previous = state.newest_resolution().map_or([0; 32], |newest| newest.digest);
         let before = state.council().to_vec();
@@ -139,24 +139,24 @@ impl World {
 
     /// Asks one region what a candidate wants to know; the question or the answer may be lost.
     fn exchange(&mut self, n: usize) {
-        let Some(mut candidacy) = self.standing[n].clone() else {
+        let Some(mut proposer) = self.proposers[n].clone() else {
             return;
         };
-        let step = candidacy.step();
-        let (asked, votes) = match &step {
-            Step::Decided => return self.decide(n, &candidacy),
-            Step::Poll(asked) => (asked, false),
-            Step::Ask(asked) => (asked, true),
+        let step = proposer.step();
+        let (recipients, votes) = match &step {
+            Step::Decided => return self.decide(n, &proposer),
+            Step::Poll(recipients) => (recipients, false),
+            Step::Ask(recipients) => (recipients, true),
         };
         // Its own region first.
-        let to = if asked.contains(&name(n)) {
+        let to = if recipients.contains(&name(n)) {
             name(n)
         } else {
-            asked[self.random.below(asked.len())].clone()
+            recipients[self.random.below(recipients.len())].clone()
         };
-        let (number, ballot) = (candidacy.number(), candidacy.ballot().clone());
+        let (number, ballot) = (proposer.number(), proposer.ballot().clone());
         let command = if votes {
-            let motion = candidacy.motion().clone();
+            let motion = proposer.motion().clone();
             Command::VoteForMotion(Box::new(VoteForMotion {
                 number,
                 ballot,
@@ -174,30 +174,30 @@ impl World {
             match answer {
                 Ok(Reply::Council(answer)) if returns => {
                     if matches!(answer, CouncilAnswer::Outbid(_) | CouncilAnswer::Newest(_)) {
-                        self.standing[n] = None;
+                        self.proposers[n] = None;
                         return;
                     }
-                    candidacy.note(&to, &answer);
+                    proposer.note(&to, &answer);
                 }
                 Ok(_) => {}
                 Err(KmsError::Validation(_)) => {
-                    self.standing[n] = None;
+                    self.proposers[n] = None;
                     return;
                 }
                 Err(other) => panic!("{other}"),
             }
         }
-        self.standing[n] = Some(candidacy);
+        self.proposers[n] = Some(proposer);
     }
 
-    fn decide(&mut self, n: usize, candidacy: &Candidacy) {
-        self.standing[n] = None;
-        let (number, motion) = (candidacy.number(), candidacy.motion().clone());
+    fn decide(&mut self, n: usize, proposer: &Candidacy) {
+        self.proposers[n] = None;
+        let (number, motion) = (proposer.number(), proposer.motion().clone());
         let resolution = Resolution {
             number,
             digest: digest(number, &motion),
-            ballot: candidacy.ballot().clone(),
-            votes: voters(candidacy),
+            ballot: proposer.ballot().clone(),
+            votes: voters(proposer),
             motion,
         };
         let held = self.decided.entry(number).or_insert_with(|| resolution.clone());
@@ -208,7 +208,7 @@ impl World {
     }
 
     /// Some region hears of some resolution.
-    fn tell(&mut self) {
+    fn deliver_resolution(&mut self) {
         let n = self.random.below(4);
         let next = self.regions[n]
             .state
@@ -222,11 +222,11 @@ impl World {
     }
 
     /// Whatever was left half done, a member gets a resolution once all regions answer and nobody stands against it.
-    fn ends_well(&mut self) {
+    fn assert_progress(&mut self) {
         self.lossy = false;
-        self.standing = vec![None; 4];
+        self.proposers = vec![None; 4];
         for _ in 0..STEPS {
-            self.tell();
+            self.deliver_resolution();
         }
         let (before, mut round) = (self.decided.len(), 0);
         let candidate =
@@ -237,11 +237,11 @@ impl World {
             .position(candidate)
             .expect("a council has members");
         for _ in 0..STEPS {
-            if self.standing[n].is_none() {
+            if self.proposers[n].is_none() {
                 round += 1;
-                let wish = self.wish(n);
-                let candidacy = Candidacy::begin(&self.regions[n].state, &name(n), wish, round);
-                self.standing[n] = Some(candidacy);
+                let random_motion = self.random_motion(n);
+                let proposer = Candidacy::begin(&self.regions[n].state, &name(n), random_motion, round);
+                self.proposers[n] = Some(proposer);
             }
             self.exchange(n);
             if self.decided.len() > before {
@@ -256,20 +256,20 @@ impl World {
             let n = self.random.below(4);
             match self.random.below(20) {
                 0 => {
-                    let wish = self.wish(n);
+                    let random_motion = self.random_motion(n);
                     let state = &self.regions[n].state;
-                    self.standing[n] = Some(Candidacy::begin(state, &name(n), wish, 0));
+                    self.proposers[n] = Some(Candidacy::begin(state, &name(n), random_motion, 0));
                 }
-                1 => self.standing[n] = None,
-                2 => self.tell(),
+                1 => self.proposers[n] = None,
+                2 => self.deliver_resolution(),
                 _ => self.exchange(n),
             }
         }
     }
 }
 
-fn voters(candidacy: &Candidacy) -> Vec<Vote> {
-    candidacy.voters().cloned().map(vote).collect()
+fn voters(proposer: &Candidacy) -> Vec<Vote> {
+    proposer.voters().cloned().map(vote).collect()
 }
 
 fn vote(region: RegionName) -> Vote {
@@ -280,13 +280,13 @@ fn vote(region: RegionName) -> Vote {
 }
 
 #[test]
-fn one_resolution_is_decided_for_each_number_whoever_stands() {
+fn competing_proposers_decide_one_resolution_per_number() {
     let mut decided = BTreeMap::new();
     for seed in 0..SEEDS {
         let mut world = World::new(seed);
         world.run();
         *decided.entry(world.decided.len()).or_insert(0) += 1;
-        world.ends_well();
+        world.assert_progress();
     }
     let busy: u64 = decided
         .iter()
@@ -300,7 +300,7 @@ fn one_resolution_is_decided_for_each_number_whoever_stands() {
 }
 
 #[test]
-fn a_life_that_was_dismissed_while_it_was_lost_is_not_admitted_again() {
+fn incarnation_dismissed_while_lost_cannot_rejoin() {
     let mut region = region(0);
     let resolution = |number: u64, members: &[usize], lost: &[usize]| {
         let motion = Motion {
@@ -348,11 +348,11 @@ fn a_life_that_was_dismissed_while_it_was_lost_is_not_admitted_again() {
     rows.push(resolution(3, &[0, 1, 2], &[]));
     region.state = crate::State::from_rows(rows.clone());
     assert!(region.state.is_over(&member(3)));
-    let anew = CouncilMember {
+    let recreated = CouncilMember {
         incarnation: Incarnation([99; 16]),
         ..member(3)
     };
-    assert!(!region.state.is_over(&anew), "the region was re-created");
+    assert!(!region.state.is_over(&recreated), "the region was re-created");
     rows.push(loss(false));
     region.state = crate::State::from_rows(rows);
     assert!(

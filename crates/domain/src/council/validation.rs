@@ -21,14 +21,14 @@ impl State {
         let took_part = resolution.votes.iter().any(|vote| vote.region == *own);
         // One that was admitted later takes the past as it is.
         (resolution.motion.is_unfenced() && !took_part && self.is_council_member()).then(|| {
-            let keeper = resolution
+            let kept_region = resolution
                 .motion
                 .order
                 .first()
                 .map_or("", |region| region.as_str());
             format!(
                 "resolution {} was decided without a majority: an operator must resolve the split brain in \
-                 {own} (`kmsctl disaster settle --keep {keeper}`)",
+                 {own} (`kmsctl disaster settle --keep {kept_region}`)",
                 resolution.number
             )
         })
@@ -41,14 +41,14 @@ impl State {
             return false;
         };
         let resolutions = self.resolutions.values().rev();
-        let mut lives = resolutions.filter_map(|r| r.motion.member(&member.region));
-        let was_made_anew = lives.next().is_some_and(|last| last != member);
+        let mut incarnations = resolutions.filter_map(|r| r.motion.member(&member.region));
+        let was_recreated = incarnations.next().is_some_and(|last| last != member);
         let mut losing = loss
             .resolutions
             .iter()
             .filter_map(|number| self.resolution(*number));
         let was_lost = losing.any(|losing| losing.motion.member(&member.region) == Some(member));
-        was_lost && !self.council().contains(member) && (loss.away || was_made_anew)
+        was_lost && !self.council().contains(member) && (loss.away || was_recreated)
     }
 }
 
@@ -224,10 +224,10 @@ fn check_members_are_known(state: &State, motion: &Motion) -> Result<(), KmsErro
     let known = |member: &&CouncilMember| state.council().contains(member) || is_known_as(state, member);
     match motion.members.iter().find(|member| !known(member)) {
         None => Ok(()),
-        Some(stranger) => refuse(format!(
+        Some(unknown) => refuse(format!(
             "{} is not paired with {} under the proposed incarnation and signing key: pair them again",
             current_region(state)?.name,
-            stranger.region
+            unknown.region
         )),
     }
 }

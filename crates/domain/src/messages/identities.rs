@@ -10,9 +10,9 @@ use crate::model::multi_region::{
 };
 use crate::model::rows::{PeerRegion, Region};
 use crate::multi_region::addresses::address_problem;
-use crate::multi_region::identities::home_row::{examine_row, is_reported, refused};
+use crate::multi_region::identities::home_row::{check_row, is_reported, refused};
 use crate::multi_region::peer_crypto::{Reseal, ResealError, SecretBinding};
-use crate::recovery::homes::examine_report;
+use crate::recovery::homes::check_report;
 use crate::state::RegionStatus;
 use crate::vocabulary::{AccessKeyId, Principal};
 
@@ -31,8 +31,8 @@ pub fn ship_identity<R: Reseal>(
         return Ok(None);
     };
     let reported = is_reported(state, region, row, &peer.name);
-    let speaks = state.region_status() != Some(RegionStatus::CatchingUp);
-    let Some(reported) = reported.filter(|reported| *reported || speaks) else {
+    let ships_own = state.region_status() != Some(RegionStatus::CatchingUp);
+    let Some(reported) = reported.filter(|reported| *reported || ships_own) else {
         return Ok(None);
     };
     let record = match id {
@@ -41,7 +41,7 @@ pub fn ship_identity<R: Reseal>(
             .map(|row| IdentityRecord::Account(AccountRecord::from(&**row))),
         IdentityId::AccessKey(id) => {
             let row = state.access_key(&id);
-            row.map(|row| sealed_record(region, peer, row, reseal))
+            row.map(|row| encrypted_record(region, peer, row, reseal))
                 .transpose()?
                 .map(IdentityRecord::AccessKey)
         }
@@ -59,17 +59,17 @@ pub fn ship_identity<R: Reseal>(
     }))
 }
 
-fn sealed_record<R: Reseal>(
+fn encrypted_record<R: Reseal>(
     region: &Region,
     peer: &PeerRegion,
     row: &AccessKey,
     reseal: &R,
 ) -> Result<AccessKeyRecord<R::Sealed>, ResealError> {
     let binding = binding_of(&row.principal, row.id, row.revision);
-    let seal = |secret| reseal.seal_secret(region, peer, &binding, secret);
+    let encrypt = |secret| reseal.seal_secret(region, peer, &binding, secret);
     Ok(AccessKeyRecord::of(
         row,
-        row.secret.as_ref().map(seal).transpose()?,
+        row.secret.as_ref().map(encrypt).transpose()?,
     ))
 }
 
@@ -131,12 +131,12 @@ fn wrapped_secret<R: Reseal>(
         ));
     }
     let held = state.access_key(&record.id).and_then(|row| row.secret.as_ref());
-    let Some(sealed) = record.secret.as_ref().filter(|_| held.is_none()) else {
+    let Some(encrypted) = record.secret.as_ref().filter(|_| held.is_none()) else {
         return Ok(None);
     };
     let binding = binding_of(&record.principal, record.id, record.revision);
     reseal
-        .open_and_wrap_secret(region, peer, &binding, sealed)
+        .open_and_wrap_secret(region, peer, &binding, encrypted)
         .map(Some)
         .map_err(|error| refused(error.0))
 }
@@ -173,13 +173,11 @@ pub(crate) fn examine_identity<M>(
         return Err(refused(problem));
     }
     if let Some(home) = &shipment.lost_home {
-        return examine_report(state, region, shipment, home);
+        return check_report(state, region, shipment, home);
     }
     match &shipment.record {
-        IdentityRecord::Account(record) => examine_row(state, &record.row(&shipment.from)),
-        IdentityRecord::AccessKey(record) => {
-            examine_row(state, &record.with_secret(None).row(&shipment.from))
-        }
-        IdentityRecord::IamResource(row) => examine_row(state, &row.at_home(&shipment.from)),
+        IdentityRecord::Account(record) => check_row(state, &record.row(&shipment.from)),
+        IdentityRecord::AccessKey(record) => check_row(state, &record.with_secret(None).row(&shipment.from)),
+        IdentityRecord::IamResource(row) => check_row(state, &row.at_home(&shipment.from)),
     }
 }

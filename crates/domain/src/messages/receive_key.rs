@@ -52,16 +52,16 @@ pub fn receive<R: Reseal>(
             revision: *revision,
             materials: materials.clone(),
         },
-        ShipmentBody::Abandoned(told) => {
+        ShipmentBody::Abandoned(notice) => {
             if !state.has_level(ABANDONMENT_LEVEL) {
                 return Err(refused(format!(
                     "an abandonment notice needs feature level {ABANDONMENT_LEVEL} here"
                 )));
             }
-            let proofs = verified_suffix(state, region, &shipment.key, &told.proofs, reseal);
+            let proofs = verified_suffix(state, region, &shipment.key, &notice.proofs, reseal);
             ShipmentBody::Abandoned(Box::new(Abandonment {
                 proofs: proofs.to_vec(),
-                ..told.as_ref().clone()
+                ..notice.as_ref().clone()
             }))
         }
         ShipmentBody::Claim(claim) => {
@@ -70,7 +70,14 @@ pub fn receive<R: Reseal>(
             let proofs = verified_suffix(state, region, &shipment.key, &claim.proofs, reseal);
             ShipmentBody::Claim(Box::new(Claim {
                 proofs: proofs.to_vec(),
-                possession: shown(state, region, peer, &shipment.key, &claim.possession, reseal),
+                possession: verified_possession(
+                    state,
+                    region,
+                    peer,
+                    &shipment.key,
+                    &claim.possession,
+                    reseal,
+                ),
                 ..claim.as_ref().clone()
             }))
         }
@@ -100,14 +107,14 @@ pub fn receive<R: Reseal>(
             record.fit_level(region.feature_level);
             ShipmentBody::Record {
                 replica_incarnation: *replica_incarnation,
-                materials: open(state, region, peer, &shipment.key, &record, materials, reseal)?,
+                materials: rewrap_materials(state, region, peer, &shipment.key, &record, materials, reseal)?,
                 record,
                 complete: *complete,
                 known_materials: match state.has_level(SUCCESSION_LEVEL) {
                     true => known_materials.clone(),
                     false => Vec::new(),
                 },
-                possession: shown(state, region, peer, &shipment.key, possession, reseal),
+                possession: verified_possession(state, region, peer, &shipment.key, possession, reseal),
                 creation: creation
                     .as_ref()
                     .map(|creation| for_this_region(state, &shipment.key, creation)),
@@ -132,7 +139,7 @@ pub fn receipt<M>(state: &State, shipment: &Shipment<M>, outcome: AcceptOutcome)
             (None, *incarnation, &[])
         }
         ShipmentBody::Claim(claim) => (Some(claim.stamp.clone()), claim.incarnation, &[]),
-        ShipmentBody::Abandoned(told) => (Some(told.stamp.clone()), told.incarnation, &[]),
+        ShipmentBody::Abandoned(notice) => (Some(notice.stamp.clone()), notice.incarnation, &[]),
         ShipmentBody::Record {
             record,
             replica_incarnation,
@@ -178,7 +185,7 @@ fn verified_suffix<'a, R: Reseal>(
 }
 
 /// A sender's word that it has a copy, if it is true.
-fn shown<R: Reseal>(
+fn verified_possession<R: Reseal>(
     state: &State,
     region: &Region,
     peer: &PeerRegion,
@@ -186,18 +193,18 @@ fn shown<R: Reseal>(
     possession: &Option<Box<Possession>>,
     reseal: &R,
 ) -> Option<Box<Possession>> {
-    let shown = possession.as_ref()?;
+    let proof = possession.as_ref()?;
     let held = state.key(key)?;
-    let said = Said {
+    let context = Said {
         holder: (&peer.name, peer.incarnation),
         asker: (&region.name, region.incarnation),
         resolution: state.generation(),
     };
-    let known = possession_of(state, region, held, &shown.material_id, &said, reseal);
-    known.filter(|known| known.tag == shown.tag)
+    let known = possession_of(state, region, held, &proof.material_id, &context, reseal);
+    known.filter(|known| known.tag == proof.tag)
 }
 
-fn open<R: Reseal>(
+fn rewrap_materials<R: Reseal>(
     state: &State,
     region: &Arc<Region>,
     peer: &PeerRegion,
@@ -208,23 +215,23 @@ fn open<R: Reseal>(
 ) -> Result<Vec<MaterialInRecord<WrappedMaterial>>, AcceptOutcome> {
     materials
         .iter()
-        .filter(|sealed| state.material(key, &sealed.material_id).is_none())
-        .map(|sealed| {
+        .filter(|encrypted| state.material(key, &encrypted.material_id).is_none())
+        .map(|encrypted| {
             let binding = MaterialBinding {
                 key: *key,
-                material_id: sealed.material_id,
+                material_id: encrypted.material_id,
                 spec: record.spec,
                 origin: record.origin,
                 epoch: record.stamp.epoch.clone(),
                 shared_revision: record.stamp.shared_revision,
             };
             let material = reseal
-                .open_and_wrap(region, peer, &binding, &sealed.material)
+                .open_and_wrap(region, peer, &binding, &encrypted.material)
                 .map_err(|error| refused(error.0))?;
             Ok(MaterialInRecord {
-                material_id: sealed.material_id,
-                rotation_date: sealed.rotation_date,
-                rotation_kind: sealed.rotation_kind,
+                material_id: encrypted.material_id,
+                rotation_date: encrypted.rotation_date,
+                rotation_kind: encrypted.rotation_kind,
                 material,
             })
         })

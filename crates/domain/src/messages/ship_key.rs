@@ -36,7 +36,7 @@ pub fn ship<R: Reseal>(
         {
             orphan_body(state, region, peer, held, reseal)?
         }
-        Some(held) if is_catching_up && is_looked_for(state, held) => {
+        Some(held) if is_catching_up && is_claimed_again(state, held) => {
             record_body(state, region, peer, held, reseal)?
         }
         _ if is_catching_up => None,
@@ -62,7 +62,7 @@ pub fn ship<R: Reseal>(
 
 /// Whether a fenced region took the key's role before the newest loss. Other copies claim it anew then, until they hear of that; the heir
 /// of lost homes waits for them, and the fence for the heir.
-fn is_looked_for(state: &State, key: &Key) -> bool {
+fn is_claimed_again(state: &State, key: &Key) -> bool {
     let copy = key.multi_region.as_ref();
     state.has_role(key) && copy.is_some_and(|copy| copy.epoch.generation() < state.generation())
 }

@@ -73,7 +73,7 @@ pub trait Reseal {
         region: &Region,
         peer: &PeerRegion,
         binding: &MaterialBinding,
-        sealed: &Self::Sealed,
+        encrypted: &Self::Sealed,
     ) -> Result<WrappedMaterial, ResealError>;
 
     /// Opens this region's wrapping of an access key's secret and seals it to `peer`'s HPKE key.
@@ -91,7 +91,7 @@ pub trait Reseal {
         region: &Region,
         peer: &PeerRegion,
         binding: &SecretBinding,
-        sealed: &Self::Sealed,
+        encrypted: &Self::Sealed,
     ) -> Result<WrappedMaterial, ResealError>;
 
     /// What only a region can say to another one that holds this material, or the commitment to an imported one: `holder` says it to
@@ -101,7 +101,7 @@ pub trait Reseal {
         region: &Region,
         binding: &MaterialBinding,
         material: &Material,
-        said: &Said<'_>,
+        context: &Said<'_>,
     ) -> Result<[u8; 32], ResealError>;
 
     /// Whether `proof` was signed by `signer` for `key`.

@@ -55,8 +55,8 @@ pub(crate) fn abandonment_for<S>(state: &State, peer: &RegionName, key: &KeyName
         }
         None => {
             let tombstone = state.tombstone(key)?;
-            let life = tombstone.abandoned.get(peer)?;
-            (life, tombstone.stamp.clone(), &tombstone.proofs)
+            let incarnation = tombstone.abandoned.get(peer)?;
+            (incarnation, tombstone.stamp.clone(), &tombstone.proofs)
         }
     };
     Some(ShipmentBody::Abandoned(Box::new(Abandonment {
@@ -140,11 +140,11 @@ pub(crate) fn accept_abandonment(
             return refused(format!("{from} is not known here as the key's primary region"));
         }
         NoticeRule::PrimaryHere => return refused("this copy is the primary"),
-        NoticeRule::NoCopy => bury(state, key, notice, changes),
+        NoticeRule::NoCopy => write_tombstone(state, key, notice, changes),
         NoticeRule::OtherIncarnation => {}
         NoticeRule::HandoverWasTaken(held, offered) => {
             let mut key = held.clone();
-            finish_move(changes, &mut key, offered, time);
+            complete_handover(changes, &mut key, offered, time);
             schedule_deletion(changes, held, key, time);
         }
         NoticeRule::ScheduleDeletion(held) => schedule_deletion(changes, held, held.clone(), time),
@@ -166,7 +166,7 @@ fn schedule_deletion(changes: &mut Changes, held: &Key, mut key: Key, time: Time
 }
 
 /// The role that this copy offered was taken. No record will say so, since it was given up before one arrived.
-fn finish_move(changes: &mut Changes, key: &mut Key, offered: &Epoch, time: Timestamp) {
+fn complete_handover(changes: &mut Changes, key: &mut Key, offered: &Epoch, time: Timestamp) {
     let before = key.multi_region.clone();
     leave_primary_role(changes, key, time);
     let Some((copy, before)) = key.multi_region.as_mut().zip(before) else {
@@ -177,21 +177,21 @@ fn finish_move(changes: &mut Changes, key: &mut Key, offered: &Epoch, time: Time
         .iter()
         .filter(|(region, _)| **region != offered.region);
     let others = others.map(|(region, replica)| (region, replica.incarnation));
-    let lives = others.chain([(&before.epoch.region, before.incarnation)]);
-    copy.replicas = standing_of(lives, &before.excluded());
+    let incarnations = others.chain([(&before.epoch.region, before.incarnation)]);
+    copy.replicas = standing_of(incarnations, &before.excluded());
     copy.epoch = offered.clone();
     copy.epoch_promised = copy.epoch_promised.max(offered.counter);
     copy.proofs = before.proofs;
 }
 
 /// That life does not begin any more, either: the record that makes it may still be on its way.
-fn bury(state: &State, key: &KeyName, told: &Abandonment, changes: &mut Changes) {
+fn write_tombstone(state: &State, key: &KeyName, notice: &Abandonment, changes: &mut Changes) {
     let before = state.tombstone(key);
-    if before.is_none_or(|before| before.stamp < told.stamp) {
+    if before.is_none_or(|before| before.stamp < notice.stamp) {
         changes.put(Row::Tombstone(Arc::new(Tombstone {
             key: *key,
-            incarnation: told.incarnation,
-            stamp: told.stamp.clone(),
+            incarnation: notice.incarnation,
+            stamp: notice.stamp.clone(),
             tell: None,
             deleted_at: state.log_time(),
             abandoned: before.map(|before| before.abandoned.clone()).unwrap_or_default(),

@@ -1,11 +1,11 @@
 //! The only call from ordinary replication into recovery.
 
-use super::rolled_back::keep_aside;
+use super::rolled_back::save_rolled_back_changes;
 use crate::feature_level::{FORGOTTEN_LEVEL, FOUNDING_LEVEL};
 use crate::model::key::Key;
 use crate::model::rows::RowKey;
 use crate::multi_region::keys::incoming::RecordView;
-use crate::recovery::claims::claimant::ask_on;
+use crate::recovery::claims::claimant::resend_claim;
 use crate::{Changes, State};
 
 /// Updates the recovery state of a copy that has just followed a record. `key` is the updated copy; `state`
@@ -23,7 +23,7 @@ pub(crate) fn on_record_followed(
     view: &RecordView<'_>,
 ) -> bool {
     if let Some(previous) = state.key(&key.name) {
-        keep_aside(state, changes, previous, view.record);
+        save_rolled_back_changes(state, changes, previous, view.record);
     }
     let Some(copy) = &mut key.multi_region else {
         return false;
@@ -33,7 +33,7 @@ pub(crate) fn on_record_followed(
     copy.unconfirmed &= !is_confirmed;
     let mut has_found_primary = false;
     if state.is_orphan(copy) {
-        ask_on(state, changes, key);
+        resend_claim(state, changes, key);
     } else if copy.succession.take().is_some() {
         has_found_primary = true;
         for peer in state.peers() {

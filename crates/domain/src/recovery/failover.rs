@@ -10,7 +10,7 @@
 //! A lost region that returns adopts the resolution, too, and finds orphans of its own. It claims them like the others, after
 //! them: where another copy has taken the role, that one answers, and ships its record.
 
-use crate::council::electors::goes_before;
+use crate::council::electors::precedes;
 use crate::model::key::{Key, KeyName};
 use crate::model::multi_region::{MultiRegion, RecordId};
 use crate::model::rows::{Refusal, Region};
@@ -19,8 +19,8 @@ use crate::multi_region::keys::replica_set::remove_replica;
 use crate::multi_region::keys::rotation::{complete_rotation_if_held, is_held_where_needed};
 use crate::multi_region::keys::shared_change::shared_change;
 use crate::named_rules::named_rules;
-use crate::recovery::claims::claimant::claim;
-use crate::recovery::claims::eligibility::{can_take, may_claim, would_take_role};
+use crate::recovery::claims::claimant::start_claim;
+use crate::recovery::claims::eligibility::{is_eligible, may_claim, would_take_role};
 use crate::state::LossStatus;
 use crate::state::copies::last_holders;
 use crate::vocabulary::{RegionName, Timestamp, first_counter};
@@ -29,10 +29,10 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// How often the heir may refuse an account or access key of this region before nobody waits for that any more.
-const REFUSALS_WAITED_FOR: u32 = 8;
+const REFUSALS_AWAITED_MAX: u32 = 8;
 
 /// The same where the heir holds the row as a lost home's, and would take it a second time: some two hours.
-const LEARNING_WAITED_FOR: u32 = 32;
+const REPORT_REFUSALS_AWAITED_MAX: u32 = 32;
 
 impl State {
     /// Whether this region has nothing to do any more under the newest resolution on a loss: it looks for no primary role, and has
@@ -41,11 +41,11 @@ impl State {
         let due = self
             .heir()
             .into_iter()
-            .flat_map(|heir| self.outbox_of(heir, None));
+            .flat_map(|successor| self.outbox_of(successor, None));
         // One that has been refused for minutes is no matter of this loss.
         let is_waited_for = |refusal: &Refusal| match refusal.reason.is_report_pending() {
-            true => refusal.count < LEARNING_WAITED_FOR,
-            false => refusal.count < REFUSALS_WAITED_FOR,
+            true => refusal.count < REPORT_REFUSALS_AWAITED_MAX,
+            false => refusal.count < REFUSALS_AWAITED_MAX,
         };
         let due = due.filter(|row| row.refusal.as_ref().is_none_or(is_waited_for));
         let mut due = due.filter_map(|row| match row.record {
@@ -95,7 +95,7 @@ impl State {
                 let key = key.filter(|key| !key.was_destroyed());
                 let copy = key.and_then(|key| Some((key, key.multi_region.as_ref()?)));
                 if let Some((key, _)) = copy.filter(|(_, copy)| would_be(copy)) {
-                    copies.insert((*name, can_take(self, key)));
+                    copies.insert((*name, is_eligible(self, key)));
                 }
             }
         }
@@ -104,7 +104,7 @@ impl State {
 
     /// Keys here, decided by this region, that the loss of another one holds up. Looks at all keys.
     pub fn held_up_by_loss(&self) -> impl Iterator<Item = &Arc<Key>> {
-        self.keys().filter(|key| is_held_up(self, key))
+        self.keys().filter(|key| is_blocked_by_loss(self, key))
     }
 
     /// Whether this region has any orphan whose primary it may still become.
@@ -119,14 +119,14 @@ impl State {
         };
         let members = self.council().iter().map(|member| &member.region);
         members
-            .filter(|member| !newest.motion.leaves_out(member) && goes_before(newest, member, &region.name))
+            .filter(|member| !newest.motion.leaves_out(member) && precedes(newest, member, &region.name))
             .collect()
     }
 }
 
 /// Whether this region decides for the key, and either a rotation waits for lost regions only, or a replica that has not been made
 /// was asked for before the newest loss, or a lost region may have taken the role, too.
-fn is_held_up(state: &State, key: &Key) -> bool {
+fn is_blocked_by_loss(state: &State, key: &Key) -> bool {
     let Some(copy) = key.multi_region.as_ref().filter(|_| state.decides(key)) else {
         return false;
     };
@@ -176,7 +176,7 @@ fn classify_key<'a>(state: &State, key: &'a Key) -> FailoverRule<'a> {
     }
     match dismissed_replica(state, copy) {
         Some(dismissed) if state.decides(key) => FailoverRule::RemoveDismissedReplica(dismissed),
-        _ if is_held_up(state, key) => FailoverRule::ResumePrimary,
+        _ if is_blocked_by_loss(state, key) => FailoverRule::ResumePrimary,
         _ => FailoverRule::Unaffected,
     }
 }
@@ -192,7 +192,7 @@ pub(crate) fn fail_over_key(
     let rule = classify_key(state, key);
     rule.mark_reached();
     match rule {
-        FailoverRule::Claim => claim(state, region, key, time, changes),
+        FailoverRule::Claim => start_claim(state, region, key, time, changes),
         FailoverRule::RemoveDismissedReplica(dismissed) => {
             remove_replica(state, changes, region, key, dismissed, time)
         }

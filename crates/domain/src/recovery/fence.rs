@@ -12,7 +12,7 @@ use std::fmt;
 use std::sync::Arc;
 
 /// How often a fenced region may refuse a record before nobody waits for that any more.
-const REFUSALS_WAITED_FOR: u32 = 3;
+const REFUSALS_AWAITED_MAX: u32 = 3;
 
 /// What a fenced region waits for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -80,13 +80,17 @@ impl State {
 
     /// The resolution that gave the place of this life of a region to another one.
     pub fn replaced_by(&self, region: &RegionName, incarnation: &[u8]) -> Option<&Resolution> {
-        let life_in =
+        let incarnation_in =
             |resolution: &Resolution| resolution.motion.member(region).map(|member| member.incarnation);
-        let present = self.newest_resolution().and_then(|newest| life_in(newest))?;
+        let present = self
+            .newest_resolution()
+            .and_then(|newest| incarnation_in(newest))?;
         let mut resolutions = self.resolutions.values();
-        resolutions.find(|resolution| life_in(resolution).is_some_and(|life| life.0 == incarnation))?;
-        let is_newer =
-            |resolution: &&Arc<Resolution>| life_in(resolution).is_some_and(|life| life.0 != incarnation);
+        resolutions
+            .find(|resolution| incarnation_in(resolution).is_some_and(|other| other.0 == incarnation))?;
+        let is_newer = |resolution: &&Arc<Resolution>| {
+            incarnation_in(resolution).is_some_and(|other| other.0 != incarnation)
+        };
         resolutions
             .find(is_newer)
             .map(AsRef::as_ref)
@@ -95,19 +99,19 @@ impl State {
 
     /// How many records this region has yet to tell another one. One that was refused again and again is no news.
     pub fn untold(&self, peer: &RegionName) -> usize {
-        let is_news = |row: &&Arc<OutboxRow>| {
+        let is_pending = |row: &&Arc<OutboxRow>| {
             let refused = row.refusal.as_ref().map_or(0, |refusal| refusal.count);
-            refused < REFUSALS_WAITED_FOR && !waits_for_account(self, peer, &row.record)
+            refused < REFUSALS_AWAITED_MAX && !waits_for_account(self, peer, &row.record)
         };
-        let told = self.outbox_of(peer, None).filter(is_news).count();
+        let pending = self.outbox_of(peer, None).filter(is_pending).count();
         if !self.region().is_some_and(|own| own.fenced) || !self.has_founded_council() {
-            return told;
+            return pending;
         }
         // What founders hold of lost homes they hear of from whoever takes it over, which may have yet to hear of it itself.
         let is_awaited = |row: &&dyn Homed| {
             self.has_lost_home(row.home(), row.revision()) && self.heir_of(*row) != Some(peer)
         };
-        told + self.home_rows().filter(is_awaited).count()
+        pending + self.home_rows().filter(is_awaited).count()
     }
 
     /// Keys whose copies here are from a backup, and have not been confirmed by other regions.

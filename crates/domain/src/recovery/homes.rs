@@ -37,7 +37,7 @@ impl State {
 
 /// After a resolution on a loss: rows whose home is lost have another one. Every region tells it once what it holds of them.
 pub(crate) fn tell_heirs(state: &State, changes: &mut Changes, resolution: &Resolution) {
-    let (Some(region), Some(heir)) = (state.region(), resolution.motion.order.first()) else {
+    let (Some(region), Some(successor)) = (state.region(), resolution.motion.order.first()) else {
         return;
     };
     let number = first_counter(resolution.number);
@@ -51,33 +51,36 @@ pub(crate) fn tell_heirs(state: &State, changes: &mut Changes, resolution: &Reso
     {
         let account = row.account().and_then(|id| state.account(id));
         let account = account.filter(|account| !is_lost(&account.home, account.revision));
-        let heir = account.map_or(heir, |account| &account.home);
+        let successor = account.map_or(successor, |account| &account.home);
         // A home that is its own heir knows more of it than anybody, unless it was restored.
-        let is_renewed = state.was_renewed(heir) || gets_new_life(state, resolution, heir);
-        let is_told = *heir != region.name && (heir != row.home() || is_renewed);
-        for peer in state.peers().filter(|peer| !is_told || peer.name != *heir) {
+        let is_renewed = state.was_renewed(successor) || gets_new_life(state, resolution, successor);
+        let must_report = *successor != region.name && (successor != row.home() || is_renewed);
+        for peer in state
+            .peers()
+            .filter(|peer| !must_report || peer.name != *successor)
+        {
             changes.remove(RowKey::Outbox(peer.name.clone(), row.id().into()));
         }
-        if is_told {
-            mark_dirty(state, changes, heir, row.id().into());
+        if must_report {
+            mark_dirty(state, changes, successor, row.id().into());
         }
     }
 }
 
 /// What another region holds of a row whose home was lost, told to its heir, which is this region: rights that were taken away stay
-/// away. `told` names the lost home.
-fn note_report<T: HomeRow + Clone>(state: &State, changes: &mut Changes, told: T)
+/// away. `reported` names the lost home.
+fn merge_report<T: HomeRow + Clone>(state: &State, changes: &mut Changes, reported: T)
 where
     Row: From<T>,
 {
-    let Some(held) = told.held(state) else {
+    let Some(held) = reported.held(state) else {
         // Made shortly before the loss. Nobody can vouch for it, nor for the region that was lost.
-        return changes.put(Row::from(told.without_rights()));
+        return changes.put(Row::from(reported.without_permissions()));
     };
-    if replaces(state, &**held, &told) {
+    if replaces(state, &**held, &reported) {
         return;
     }
-    let merged = T::clone(held).with_stricter_status(&told);
+    let merged = T::clone(held).with_stricter_status(&reported);
     if merged != **held {
         let revision = held.revision().saturating_add(1);
         let home = held.home().clone();
@@ -111,7 +114,7 @@ pub(crate) fn gets_new_life(state: &State, resolution: &Resolution, region: &Reg
 }
 
 /// A report is for the heir, about what had its home in a lost region.
-pub(crate) fn examine_report<M>(
+pub(crate) fn check_report<M>(
     state: &State,
     region: &Region,
     shipment: &IdentityShipment<M>,
@@ -125,13 +128,15 @@ pub(crate) fn examine_report<M>(
             shipment.from
         )));
     }
-    let heir = match record {
+    let successor = match record {
         IdentityRecord::Account(record) => state.heir_of(&record.row(lost_home)),
         IdentityRecord::AccessKey(record) => state.heir_of(&record.with_secret(None).row(lost_home)),
         IdentityRecord::IamResource(row) => state.heir_of(&row.at_home(lost_home)),
     };
     let held = state.home_row(record.id());
-    if (held.is_none() && heir != Some(&region.name)) || !state.has_lost_home(lost_home, record.revision()) {
+    if (held.is_none() && successor != Some(&region.name))
+        || !state.has_lost_home(lost_home, record.revision())
+    {
         return Err(refused(format!(
             "{} is not the successor of {lost_home}",
             region.name
@@ -194,15 +199,15 @@ pub(crate) fn take_report(
     lost_home: &RegionName,
 ) -> IdentityOutcome {
     match &shipment.record {
-        IdentityRecord::Account(record) => note_report(state, changes, record.row(lost_home)),
+        IdentityRecord::Account(record) => merge_report(state, changes, record.row(lost_home)),
         IdentityRecord::AccessKey(record) => {
             let is_known = state.access_key(&record.id).is_some();
             if !is_known && record.secret.is_none() && record.status != AccessKeyStatus::Deleted {
                 return refused("the secret of the access key is missing");
             }
-            note_report(state, changes, record.row(lost_home));
+            merge_report(state, changes, record.row(lost_home));
         }
-        IdentityRecord::IamResource(row) => note_report(state, changes, row.at_home(lost_home)),
+        IdentityRecord::IamResource(row) => merge_report(state, changes, row.at_home(lost_home)),
     }
     IdentityOutcome::Adopted {
         revision: shipment.record.revision(),

@@ -37,16 +37,16 @@ impl State {
     ///
     /// Waiting periods of deletions begin anew: the time since the backup would end them at once, and nobody here knows whether a
     /// deletion was cancelled since.
-    pub fn in_new_life(&self, life: &NewLife) -> Option<Self> {
+    pub fn in_new_life(&self, fresh: &NewLife) -> Option<Self> {
         let region = self.region()?;
         let name = &region.name;
-        let feature_level = life.feature_level.max(region.feature_level);
+        let feature_level = fresh.feature_level.max(region.feature_level);
         let region = Region {
-            incarnation: life.incarnation,
+            incarnation: fresh.incarnation,
             feature_level,
-            hpke_key: life.hpke_key.id,
-            signing_public: life.signing_public,
-            signing_private_wrapped: Arc::clone(&life.signing_private_wrapped),
+            hpke_key: fresh.hpke_key.id,
+            signing_public: fresh.signing_public,
+            signing_private_wrapped: Arc::clone(&fresh.signing_private_wrapped),
             fenced: true,
             doubted_by: Default::default(),
             // Its time goes on behind a fence, and what it knows does not.
@@ -54,7 +54,7 @@ impl State {
                 .as_of
                 .filter(|_| region.fenced && region.doubted_by.is_empty())
                 .or(Some(region.log_time)),
-            restored_at: (feature_level >= RESTORE_TIME_LEVEL).then(|| life.time.max(region.log_time)),
+            restored_at: (feature_level >= RESTORE_TIME_LEVEL).then(|| fresh.time.max(region.log_time)),
             ..region.as_ref().clone()
         };
         let is_claim = |record: &RecordId| match record {
@@ -69,12 +69,12 @@ impl State {
             Row::Region(_) | Row::HpkeKey(_) | Row::Ballot(_) => None,
             // Every copy asks anew.
             Row::Outbox(row) if is_claim(&row.record) => None,
-            Row::Key(key) => Some(Row::Key(Arc::new(begun_anew(&key, life.time)))),
+            Row::Key(key) => Some(Row::Key(Arc::new(restored_key(&key, fresh.time)))),
             other => Some(other),
         });
         let own = [
             Row::Region(Arc::new(region)),
-            Row::HpkeKey(Arc::new(life.hpke_key.clone())),
+            Row::HpkeKey(Arc::new(fresh.hpke_key.clone())),
         ];
         let mut state = Self::from_rows(own.into_iter().chain(rows));
         // The backup may be from before there were users. Where there are other regions, whoever takes its accounts over sees to that.
@@ -87,7 +87,7 @@ impl State {
     }
 }
 
-fn begun_anew(key: &Key, time: Timestamp) -> Key {
+fn restored_key(key: &Key, time: Timestamp) -> Key {
     let mut key = key.clone();
     key.deletion = key.deletion.map(|deletion| match deletion.deadline {
         DeletionDeadline::AwaitingReplicas => deletion,

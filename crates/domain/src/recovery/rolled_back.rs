@@ -39,7 +39,7 @@ impl State {
 }
 
 /// Notes what is known of a key whose primary role its copy here takes now.
-pub(super) fn note_taking(state: &State, held: &Key, copy: &mut MultiRegion) {
+pub(super) fn record_takeover(state: &State, held: &Key, copy: &mut MultiRegion) {
     if !state.has_level(ASIDE_LEVEL) {
         return;
     }
@@ -57,7 +57,12 @@ pub(super) fn note_taking(state: &State, held: &Key, copy: &mut MultiRegion) {
 }
 
 /// Before a copy that had the primary role until its region was lost follows the new primary's record: keeps what that lacks.
-pub(crate) fn keep_aside(state: &State, changes: &mut Changes, held: &Key, record: &SharedRecord) {
+pub(crate) fn save_rolled_back_changes(
+    state: &State,
+    changes: &mut Changes,
+    held: &Key,
+    record: &SharedRecord,
+) {
     let copy = held.multi_region.as_ref();
     let was_lost = |copy: &&MultiRegion| {
         copy.role == Role::Primary && !copy.unconfirmed && state.ended_by(&copy.epoch).is_some()
@@ -84,9 +89,9 @@ pub(crate) fn keep_aside(state: &State, changes: &mut Changes, held: &Key, recor
         let named = |id: &MaterialId| record.import.as_ref().is_some_and(|i| i.materials.contains(id));
         aside.imported = held.imported_pending().filter(|id| !named(id)).or(aside.imported);
     }
-    let asked_for = copy.replicas.iter();
-    let asked_for = asked_for.filter_map(|(name, replica)| Some((name.clone(), replica.creation.clone()?)));
-    aside.replicas.extend(asked_for);
+    let requested = copy.replicas.iter();
+    let requested = requested.filter_map(|(name, replica)| Some((name.clone(), replica.creation.clone()?)));
+    aside.replicas.extend(requested);
     let target = copy.handover.as_ref().map(|handover| handover.target.clone());
     aside.moved_to = target.or(aside.moved_to);
     if !aside.is_empty() {

@@ -9,7 +9,7 @@ use crate::{KmsError, State};
 use std::sync::Arc;
 
 impl HomeRow for Account {
-    const LASTING: &'static str =
+    const IMMUTABLE_MESSAGE: &'static str =
         "a deleted account stays deleted, and an account's creation date cannot change";
 
     fn held<'a>(&self, state: &'a State) -> Option<&'a Arc<Self>> {
@@ -20,15 +20,15 @@ impl HomeRow for Account {
         self.status == AccountStatus::Deleted
     }
 
-    fn lasts(&self, held: &Self) -> bool {
+    fn keeps_immutable_fields(&self, held: &Self) -> bool {
         self.creation_date == held.creation_date
     }
 
-    fn is_another(&self, held: &Self) -> bool {
+    fn is_recreation_of(&self, held: &Self) -> bool {
         self.creation_date != held.creation_date
     }
 
-    fn without_rights(self) -> Self {
+    fn without_permissions(self) -> Self {
         self
     }
 
@@ -59,7 +59,7 @@ impl HomeRow for Account {
 }
 
 impl HomeRow for AccessKey {
-    const LASTING: &'static str =
+    const IMMUTABLE_MESSAGE: &'static str =
         "a deleted access key stays deleted, and an access key's principal and creation date cannot change";
 
     fn held<'a>(&self, state: &'a State) -> Option<&'a Arc<Self>> {
@@ -70,7 +70,7 @@ impl HomeRow for AccessKey {
         self.status == AccessKeyStatus::Deleted
     }
 
-    fn lasts(&self, held: &Self) -> bool {
+    fn keeps_immutable_fields(&self, held: &Self) -> bool {
         // Two regions that were apart may each have given it a user; the home's counts. Without one it would administer its account.
         let has_user = held.user.is_none() || self.user.is_some() || self.is_deleted();
         self.principal == held.principal && self.creation_date == held.creation_date && has_user
@@ -84,7 +84,7 @@ impl HomeRow for AccessKey {
         self.user.is_some() && without_user == *held
     }
 
-    fn without_rights(self) -> Self {
+    fn without_permissions(self) -> Self {
         match self.status {
             AccessKeyStatus::Active => Self {
                 status: AccessKeyStatus::Inactive,

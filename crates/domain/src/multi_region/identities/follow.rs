@@ -1,6 +1,6 @@
 //! Applies an identity's record from its home region.
 
-use super::home_row::{is_to_learn, refused};
+use super::home_row::{must_report_first, refused};
 use crate::model::identity::{AccessKeyStatus, Account, IdentityId};
 use crate::model::key::WrappedMaterial;
 use crate::model::multi_region::{IdentityOutcome, IdentityRecord, IdentityShipment};
@@ -18,13 +18,13 @@ pub(crate) fn adopt_identity(
     shipment: &IdentityShipment<WrappedMaterial>,
 ) -> IdentityOutcome {
     let home = &shipment.from;
-    let is_to_learn = match &shipment.record {
-        IdentityRecord::Account(record) => is_to_learn(state, &record.row(home)),
-        IdentityRecord::AccessKey(record) => is_to_learn(state, &record.with_secret(None).row(home)),
-        IdentityRecord::IamResource(row) => is_to_learn(state, &row.at_home(home)),
+    let must_report_first = match &shipment.record {
+        IdentityRecord::Account(record) => must_report_first(state, &record.row(home)),
+        IdentityRecord::AccessKey(record) => must_report_first(state, &record.with_secret(None).row(home)),
+        IdentityRecord::IamResource(row) => must_report_first(state, &row.at_home(home)),
     };
-    if is_to_learn {
-        tell_only(state, changes, home, shipment.record.id());
+    if must_report_first {
+        report_only_to(state, changes, home, shipment.record.id());
         return refused(report_pending(home));
     }
     // What was to be told is out of date.
@@ -42,7 +42,7 @@ pub(crate) fn adopt_identity(
                 held.home != *home || (is_lost && state.was_lost_with_all(home))
             };
             if state.account(record.id).is_some_and(has_new_home) {
-                tell_new_home(state, changes, record.id, home);
+                report_to_new_home(state, changes, record.id, home);
             }
             changes.put(record.row(home).into());
         }
@@ -64,15 +64,15 @@ pub(crate) fn adopt_identity(
 }
 
 /// What is held here of an account whose home is lost is for its new home to know.
-fn tell_new_home(state: &State, changes: &mut Changes, account: AccountId, home: &RegionName) {
+fn report_to_new_home(state: &State, changes: &mut Changes, account: AccountId, home: &RegionName) {
     let owned = state.home_rows().filter(|row| row.account() == Some(account));
     for row in owned.filter(|row| state.has_lost_home(row.home(), row.revision())) {
-        tell_only(state, changes, home, row.id());
+        report_only_to(state, changes, home, row.id());
     }
 }
 
 /// What is held here of a lost home is told to `home`, and to no other region.
-fn tell_only(state: &State, changes: &mut Changes, home: &RegionName, id: IdentityId) {
+fn report_only_to(state: &State, changes: &mut Changes, home: &RegionName, id: IdentityId) {
     for peer in state.peers().filter(|peer| peer.name != *home) {
         changes.remove(RowKey::Outbox(peer.name.clone(), id.into()));
     }

@@ -13,23 +13,23 @@ use std::sync::Arc;
 /// A kind of rows with a home.
 pub(crate) trait HomeRow: Homed + PartialEq + Sized {
     /// What may never change in a row, or come back to one, in words.
-    const LASTING: &'static str;
+    const IMMUTABLE_MESSAGE: &'static str;
     /// The row here of the same id.
     fn held<'a>(&self, state: &'a State) -> Option<&'a Arc<Self>>;
     /// Whether it is there only so that nothing brings it back.
     fn is_deleted(&self) -> bool;
     /// Whether `held` has the same in all that never changes.
-    fn lasts(&self, held: &Self) -> bool;
+    fn keeps_immutable_fields(&self, held: &Self) -> bool;
     /// Whether it says of the same revision what `held` was not told yet.
     fn completes(&self, _held: &Self) -> bool {
         false
     }
     /// Whether it is another one than `held`, which was made under the same id where nobody knew of that any more.
-    fn is_another(&self, _held: &Self) -> bool {
+    fn is_recreation_of(&self, _held: &Self) -> bool {
         false
     }
     /// The same row, if nobody can vouch for it.
-    fn without_rights(self) -> Self;
+    fn without_permissions(self) -> Self;
     /// The same row with the stricter status of both: a right that was taken away stays away.
     fn with_stricter_status(self, other: &Self) -> Self;
     /// The row without what is sealed when it travels.
@@ -41,7 +41,7 @@ pub(crate) trait HomeRow: Homed + PartialEq + Sized {
 }
 
 /// Holds a row, as the region says that it claims for its home, against the state: `Ok` when it is newer than what is held.
-pub(crate) fn examine_row<T: HomeRow>(state: &State, offered: &T) -> Result<(), IdentityOutcome> {
+pub(crate) fn check_row<T: HomeRow>(state: &State, offered: &T) -> Result<(), IdentityOutcome> {
     offered.check().map_err(|error| refused(error.to_string()))?;
     if state.has_lost_home(offered.home(), offered.revision()) {
         return Err(refused(format!("{} was declared lost", offered.home())));
@@ -50,9 +50,9 @@ pub(crate) fn examine_row<T: HomeRow>(state: &State, offered: &T) -> Result<(), 
         return offered.check_new(state);
     };
     let is_lost = state.has_lost_home(held.home(), held.revision());
-    let heir = state.was_heir(offered.home(), offered.revision(), held.home(), held.revision())
+    let is_successor = state.was_heir(offered.home(), offered.revision(), held.home(), held.revision())
         || (is_lost && state.heir_of(&**held) == Some(offered.home()));
-    if !heir {
+    if !is_successor {
         check_home(offered.home(), held.home())?;
     } else if offered.home() != held.home() && state.outbox_row(offered.home(), &held.id().into()).is_some() {
         // It may take a right away.
@@ -62,21 +62,21 @@ pub(crate) fn examine_row<T: HomeRow>(state: &State, offered: &T) -> Result<(), 
     if is_lost && replaces(state, offered, held) {
         return Ok(());
     }
-    let comes_back = held.is_deleted() && !offered.is_deleted() && !is_to_learn(state, offered);
-    if comes_back || !offered.lasts(held) {
-        return Err(refused(T::LASTING));
+    let comes_back = held.is_deleted() && !offered.is_deleted() && !must_report_first(state, offered);
+    if comes_back || !offered.keeps_immutable_fields(held) {
+        return Err(refused(T::IMMUTABLE_MESSAGE));
     }
     Ok(())
 }
 
 /// Whether a row that was made anew takes the place of one that others have forgotten since they were restored.
-pub(crate) fn replaces<T: HomeRow>(state: &State, made: &T, held: &T) -> bool {
-    made.is_another(held) && state.was_lost_with_all(held.home())
+pub(crate) fn replaces<T: HomeRow>(state: &State, created: &T, held: &T) -> bool {
+    created.is_recreation_of(held) && state.was_lost_with_all(held.home())
 }
 
 /// Whether a new home is to learn what is held here of a lost one before this region follows it: that may take a right away. So is one
 /// that goes on as its own heir from an older state.
-pub(super) fn is_to_learn<T: HomeRow>(state: &State, offered: &T) -> bool {
+pub(super) fn must_report_first<T: HomeRow>(state: &State, offered: &T) -> bool {
     let Some(held) = offered.held(state) else {
         return false;
     };
@@ -163,17 +163,17 @@ pub(crate) fn is_reported(
         true => {
             // Its new home may be the heir of an earlier loss.
             let is_due = state.outbox_row(peer, &row.id().into()).is_some();
-            let is_heir = state.heir_of(row) == Some(peer);
+            let is_successor = state.heir_of(row) == Some(peer);
             let knows_less = peer != row.home() || state.was_renewed(peer);
-            (knows_less && (is_due || is_heir)).then_some(true)
+            (knows_less && (is_due || is_successor)).then_some(true)
         }
     }
 }
 
 /// Makes dirty for `peer` every row of which this region has to tell it.
 pub(crate) fn mark_home_rows_dirty(state: &State, changes: &mut Changes, region: &Region, peer: &RegionName) {
-    let is_told = |row: &&dyn Homed| is_reported(state, region, *row, peer).is_some();
-    for row in state.home_rows().filter(is_told) {
+    let must_send = |row: &&dyn Homed| is_reported(state, region, *row, peer).is_some();
+    for row in state.home_rows().filter(must_send) {
         mark_dirty(state, changes, peer, row.id().into());
     }
 }

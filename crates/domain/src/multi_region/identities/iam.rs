@@ -9,7 +9,7 @@ use crate::{KmsError, State};
 use std::sync::Arc;
 
 impl HomeRow for IamResource {
-    const LASTING: &'static str =
+    const IMMUTABLE_MESSAGE: &'static str =
         "a deleted IAM resource stays deleted, and a resource's account and creation date cannot change";
 
     fn held<'a>(&self, state: &'a State) -> Option<&'a Arc<Self>> {
@@ -20,12 +20,12 @@ impl HomeRow for IamResource {
         self.deleted
     }
 
-    fn lasts(&self, held: &Self) -> bool {
+    fn keeps_immutable_fields(&self, held: &Self) -> bool {
         self.account == held.account && self.creation_date == held.creation_date
     }
 
     /// What it allows reaches only those who have an access key, and those come back inactive.
-    fn without_rights(self) -> Self {
+    fn without_permissions(self) -> Self {
         self
     }
 

@@ -12,13 +12,13 @@ use std::collections::BTreeMap;
 pub(crate) struct LegacyUsers<'a> {
     state: &'a State,
     home: &'a RegionName,
-    made: BTreeMap<(AccountId, String), IamId>,
+    created: BTreeMap<(AccountId, String), IamId>,
 }
 
 impl<'a> LegacyUsers<'a> {
     pub(crate) fn new(state: &'a State, home: &'a RegionName) -> Self {
-        let made = BTreeMap::new();
-        Self { state, home, made }
+        let created = BTreeMap::new();
+        Self { state, home, created }
     }
 
     /// The user of this name, made if there is none.
@@ -36,7 +36,7 @@ impl<'a> LegacyUsers<'a> {
             return user.id;
         }
         let named = (account, name.to_owned());
-        if let Some(id) = self.made.get(&named) {
+        if let Some(id) = self.created.get(&named) {
             return *id;
         }
         let id = IamId::of_access_key(access_key);
@@ -47,7 +47,7 @@ impl<'a> LegacyUsers<'a> {
             ..IamResource::new(id, account, name, now, self.home.clone())
         };
         change_home_row(self.state, changes, user);
-        self.made.insert(named, id);
+        self.created.insert(named, id);
         id
     }
 

@@ -94,11 +94,11 @@ fn is_succeeded_by(state: &State, held: &Epoch, next: &Epoch, proofs: &[Handover
     };
     // Those who had a say may all have got other lives since.
     let mut members = resolution.motion.members.iter();
-    let asked = match state.has_level(NEW_LIFE_LEVEL) {
+    let has_any_yield = match state.has_level(NEW_LIFE_LEVEL) {
         true => members.any(has_yielded),
         false => electors.peek().is_some(),
     };
-    *next == taken_epoch(resolution, taker) && asked && electors.all(has_yielded)
+    *next == taken_epoch(resolution, taker) && has_any_yield && electors.all(has_yielded)
 }
 
 /// Whether a member has signed it after a loss. It gives away nothing that the member holds: every member signs one to whoever takes
@@ -128,15 +128,16 @@ pub(crate) fn signer_of<'a>(
 /// life has lost its place, it counts only for epochs that a resolution has ended, and leads into no later generation.
 pub(crate) fn former_signer_of<'a>(state: &'a State, proof: &HandoverProof) -> Option<&'a [u8; 32]> {
     let from = &proof.from;
-    let is_signer = |life: &CouncilMember| life.region == from.region && life.incarnation == from.incarnation;
+    let is_signer =
+        |member: &CouncilMember| member.region == from.region && member.incarnation == from.incarnation;
     // The new life is pinned before it is readmitted. A proof that is dropped meanwhile cannot be shown to others later.
     let has_its_place = state.peer(&from.region).is_some() && state.council().iter().any(is_signer);
     if is_yield(proof) || !(has_its_place || state.ended_by(from).is_some()) {
         return None;
     }
     let since = (proof.to.generation().max(1)..).map_while(|number| state.resolution(number));
-    let mut lives = since.flat_map(|resolution| &resolution.motion.members);
-    let signer = lives.find(|life| is_signer(life))?;
+    let mut members = since.flat_map(|resolution| &resolution.motion.members);
+    let signer = members.find(|member| is_signer(member))?;
     Some(&signer.signing_public)
 }
 
@@ -180,21 +181,21 @@ mod tests {
     }
 
     #[test]
-    fn a_holder_may_raise_its_own_epoch_but_not_lower_it() {
+    fn holder_may_raise_its_epoch_but_not_lower_it() {
         assert!(holder_may_be_at(&epoch(3, "a"), &epoch(5, "a")));
         assert!(!holder_may_be_at(&epoch(3, "a"), &epoch(2, "a")));
         assert!(!holder_may_be_at(&epoch(3, "a"), &epoch(4, "b")));
     }
 
     #[test]
-    fn one_epoch_counter_of_one_region_has_one_holder() {
+    fn other_incarnation_cannot_hold_the_same_epoch_counter() {
         let mut other_life = epoch(3, "a");
         other_life.incarnation = Incarnation([0xee; 16]);
         assert!(!holder_may_be_at(&epoch(3, "a"), &other_life));
     }
 
     #[test]
-    fn a_chain_links_over_several_moves_and_over_a_declined_one() {
+    fn proofs_link_across_several_handovers_and_a_declined_one() {
         let proofs = [
             proof(epoch(1, "a"), epoch(2, "b")),
             proof(epoch(4, "b"), epoch(5, "c")),
@@ -206,14 +207,14 @@ mod tests {
     }
 
     #[test]
-    fn a_move_that_is_only_announced_does_not_unseat_the_holder() {
+    fn offered_handover_does_not_unseat_the_holder() {
         let announced = [proof(epoch(1, "a"), epoch(2, "b"))];
         assert!(links(&epoch(1, "a"), &epoch(1, "a"), &announced));
         assert!(links(&epoch(1, "a"), &epoch(3, "a"), &announced));
     }
 
     #[test]
-    fn a_yield_after_a_loss_gives_nothing_away_that_its_signer_holds() {
+    fn yield_does_not_count_as_a_handover_by_its_signer() {
         let begins = first_counter(1);
         let yielded = [proof(epoch(begins - 1, "a"), epoch(begins, "d"))];
         assert!(!links(&epoch(3, "a"), &epoch(begins, "d"), &yielded));
@@ -222,7 +223,7 @@ mod tests {
     }
 
     #[test]
-    fn a_proof_that_skips_counters_or_names_its_signer_links_nothing() {
+    fn proof_that_skips_or_wraps_the_counter_links_nothing() {
         let skips = [proof(epoch(1, "a"), epoch(3, "b"))];
         assert!(!links(&epoch(1, "a"), &epoch(3, "b"), &skips));
         let same = [proof(epoch(u64::MAX, "a"), epoch(0, "b"))];

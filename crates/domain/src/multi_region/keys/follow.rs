@@ -134,21 +134,24 @@ pub(super) fn follow(
     key.current_material = record.current_material;
     date_materials(state, changes, &key.name, view);
     follow_link(state, changes, key, record.linked.as_deref());
-    let bytes_went = follow_import(state, changes, key, record);
+    let has_dropped_bytes = follow_import(state, changes, key, record);
     let Some(multi_region) = &mut key.multi_region else {
         return;
     };
     let stops_creating = multi_region.creating && complete;
-    let tells_another = multi_region.epoch != record.stamp.epoch;
-    if tells_another && multi_region.epoch.region != record.stamp.epoch.region {
+    let has_new_epoch = multi_region.epoch != record.stamp.epoch;
+    if has_new_epoch && multi_region.epoch.region != record.stamp.epoch.region {
         changes.remove(RowKey::Outbox(multi_region.epoch.region.clone(), key.name.into()));
     }
     multi_region.creating &= !complete;
     multi_region.epoch = record.stamp.epoch.clone();
     multi_region.shared_revision = record.stamp.shared_revision;
     multi_region.epoch_promised = multi_region.epoch_promised.max(record.stamp.epoch.counter);
-    let lives = record.replicas.iter().map(|(name, life)| (name, *life));
-    multi_region.replicas = standing_of(lives, &record.excluded);
+    let incarnations = record
+        .replicas
+        .iter()
+        .map(|(name, incarnation)| (name, *incarnation));
+    multi_region.replicas = standing_of(incarnations, &record.excluded);
     multi_region.taken.clone_from(&record.taken);
     multi_region.lost_home.clone_from(&record.lost_home);
     multi_region.lost_copies.clone_from(&record.lost_copies);
@@ -156,8 +159,8 @@ pub(super) fn follow(
     if state.has_level(SUCCESSION_LEVEL) {
         multi_region.proofs = view.proofs.to_vec();
     }
-    let tells_anew = on_record_followed(state, changes, key, view);
-    if bytes_went || stops_creating || tells_another || tells_anew {
+    let must_report_again = on_record_followed(state, changes, key, view);
+    if has_dropped_bytes || stops_creating || has_new_epoch || must_report_again {
         report_imports(state, changes, key);
     }
 }

@@ -2,7 +2,7 @@
 
 use super::follow::follow;
 use super::incoming::{RecordView, refused};
-use super::materials::{Cargo, add_materials, await_material, known_to_hold, missing_material};
+use super::materials::{Cargo, add_materials, await_material, missing_material, reset_holders};
 use super::replica_set::{leave_primary_role, standing_of};
 use super::shared_change::shared_change;
 use crate::fault_injection::{Fault, is_planted};
@@ -144,7 +144,7 @@ pub(crate) fn take_over(
     }
     become_primary(&mut key, view, region, epoch);
     count_authz_change(held, &mut key);
-    known_to_hold(state, changes, &key, &BTreeSet::from([view.from.clone()]));
+    reset_holders(state, changes, &key, &BTreeSet::from([view.from.clone()]));
     shared_change(state, changes, key);
     AcceptOutcome::Adopted {
         stamp: RecordStamp {
@@ -180,17 +180,17 @@ fn become_primary(key: &mut Key, view: &RecordView<'_>, region: &Region, epoch: 
     let Some(multi_region) = &mut key.multi_region else {
         return;
     };
-    let mut lives: BTreeMap<&RegionName, Incarnation> = view
+    let mut incarnations: BTreeMap<&RegionName, Incarnation> = view
         .record
         .replicas
         .iter()
         .filter(|(name, _)| **name != region.name)
         .map(|(name, incarnation)| (name, *incarnation))
         .collect();
-    lives.insert(view.from, view.record.primary_incarnation);
+    incarnations.insert(view.from, view.record.primary_incarnation);
     multi_region.role = Role::Primary;
     multi_region.epoch = epoch.clone();
-    multi_region.replicas = standing_of(lives, &multi_region.excluded());
+    multi_region.replicas = standing_of(incarnations, &multi_region.excluded());
     multi_region.proofs = view.proofs.to_vec();
     multi_region.lost_home = None;
 }

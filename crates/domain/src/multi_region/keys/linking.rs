@@ -193,8 +193,8 @@ fn follow_aliases(
             None => changes.remove(RowKey::Alias(account, (*alias).clone())),
         }
     }
-    let has_room = check_account_quota(state, account).is_ok();
-    let is_free = |alias: &&AliasName| has_room && state.alias(account, alias).is_none();
+    let has_quota = check_account_quota(state, account).is_ok();
+    let is_free = |alias: &&AliasName| has_quota && state.alias(account, alias).is_none();
     let free: Vec<&AliasName> = now.iter().filter(is_free).collect();
     for alias in &free {
         point(state, changes, account, alias, key.key_id);

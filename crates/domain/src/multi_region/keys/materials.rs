@@ -82,7 +82,7 @@ pub(crate) fn follow_import(
     if let Some(material) = dropped {
         remove_material(changes, material);
     }
-    let bytes_went = dropped.is_some_and(|material| material.wrapped.is_some());
+    let has_dropped_bytes = dropped.is_some_and(|material| material.wrapped.is_some());
     let lacks_bytes = |id: &&MaterialId| {
         let material = material_after(state, changes, &key.name, id);
         Some(**id) != import.pending && material.is_some_and(|m| m.wrapped.is_none())
@@ -99,7 +99,7 @@ pub(crate) fn follow_import(
         pending: import.pending,
         absent,
     });
-    bytes_went
+    has_dropped_bytes
 }
 
 /// Materials may have arrived before they were current.
@@ -127,7 +127,7 @@ pub(super) fn date_materials(state: &State, changes: &mut Changes, key: &KeyName
 
 /// What other replicas hold was told to the old primary, not to this region; beyond those that are `known` to hold everything,
 /// they are asked anew. Which imported bytes the old primary has, it will say as a replica.
-pub(crate) fn known_to_hold(state: &State, changes: &mut Changes, key: &Key, known: &BTreeSet<RegionName>) {
+pub(crate) fn reset_holders(state: &State, changes: &mut Changes, key: &Key, known: &BTreeSet<RegionName>) {
     let ids: Vec<MaterialId> = state
         .materials_of(key.name, 0)
         .map(|material| material.material_id)
@@ -188,7 +188,7 @@ pub(super) fn await_material(
     refused(format!("key material {missing} has not arrived"))
 }
 
-pub(crate) fn note_materials_held(state: &State, receipt: &Receipt, changes: &mut Changes) -> bool {
+pub(crate) fn record_materials_held(state: &State, receipt: &Receipt, changes: &mut Changes) -> bool {
     let mut progressed = false;
     for id in &receipt.materials_held {
         let newly = state

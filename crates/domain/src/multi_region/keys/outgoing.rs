@@ -70,15 +70,16 @@ pub(crate) fn record_body<R: Reseal>(
             // One that came from a backup believes whoever shows the key's material.
             let may_be_restored = replica.acknowledged.is_none() && replica.creation.is_none();
             let newest = state.generation();
-            let said = Said {
+            let context = Said {
                 holder: (&region.name, region.incarnation),
                 asker: (&peer.name, peer.incarnation),
                 resolution: newest,
             };
             let oldest = state.materials_of(key.name, 0).next();
-            let shown = oldest.filter(|_| may_be_restored && newest > 0);
-            let shown = shown.and_then(|m| possession_of(state, region, key, &m.material_id, &said, reseal));
-            Ok(body.map(|body| with_possession(body, shown)))
+            let proof = oldest.filter(|_| may_be_restored && newest > 0);
+            let proof =
+                proof.and_then(|m| possession_of(state, region, key, &m.material_id, &context, reseal));
+            Ok(body.map(|body| with_possession(body, proof)))
         }
         _ => Ok(None),
     }
@@ -86,10 +87,10 @@ pub(crate) fn record_body<R: Reseal>(
 
 pub(crate) fn with_possession<S>(
     mut body: ShipmentBody<S>,
-    shown: Option<Box<Possession>>,
+    proof: Option<Box<Possession>>,
 ) -> ShipmentBody<S> {
     if let ShipmentBody::Record { possession, .. } = &mut body {
-        *possession = shown;
+        *possession = proof;
     }
     body
 }
@@ -100,7 +101,7 @@ pub(crate) fn possession_of<R: Reseal>(
     region: &Region,
     key: &Key,
     material_id: &MaterialId,
-    said: &Said<'_>,
+    context: &Said<'_>,
     reseal: &R,
 ) -> Option<Box<Possession>> {
     let material = state.material(&key.name, material_id)?;
@@ -113,7 +114,7 @@ pub(crate) fn possession_of<R: Reseal>(
         epoch: copy.epoch.clone(),
         shared_revision: copy.shared_revision,
     };
-    let tag = reseal.possession(region, &binding, material, said).ok()?;
+    let tag = reseal.possession(region, &binding, material, context).ok()?;
     Some(Box::new(Possession {
         material_id: *material_id,
         tag,
@@ -140,7 +141,7 @@ pub(crate) fn record_for<R: Reseal>(
     };
     let materials = chosen
         .into_iter()
-        .map(|material| seal(region, peer, key, multi_region, material, reseal))
+        .map(|material| encrypt_for_peer(region, peer, key, multi_region, material, reseal))
         .collect::<Result<_, _>>()?;
     // Without losses and exclusions a replica has seen each of them become current.
     let missed_some = state.generation() > 0
@@ -187,13 +188,13 @@ fn materials_for<'a>(state: &'a State, key: &'a Key, peer: &RegionName) -> (Vec<
     let (mut chosen, others): (Vec<_>, Vec<_>) = missing
         .into_iter()
         .partition(|m| Some(m.material_id) == key.current_material || Some(m.material_id) == pending);
-    let room = MATERIALS_PER_SHIPMENT_MAX.saturating_sub(chosen.len());
-    chosen.extend(others.into_iter().take(room));
+    let free = MATERIALS_PER_SHIPMENT_MAX.saturating_sub(chosen.len());
+    chosen.extend(others.into_iter().take(free));
     chosen.sort_by_key(|m| m.sequence);
     (chosen, false)
 }
 
-fn seal<R: Reseal>(
+fn encrypt_for_peer<R: Reseal>(
     region: &Region,
     peer: &PeerRegion,
     key: &Key,
@@ -219,8 +220,9 @@ fn seal<R: Reseal>(
 
 pub(crate) fn imports_body<S>(state: &State, peer: &RegionName, key: &Key) -> Option<ShipmentBody<S>> {
     let copy = key.multi_region.as_ref()?;
-    let told = key.origin == KeyOrigin::External && copy.role == Role::Replica && copy.epoch.region == *peer;
-    told.then(|| ShipmentBody::MaterialsImported {
+    let is_due =
+        key.origin == KeyOrigin::External && copy.role == Role::Replica && copy.epoch.region == *peer;
+    is_due.then(|| ShipmentBody::MaterialsImported {
         incarnation: copy.incarnation,
         revision: key.revisions.material,
         materials: materials_with_bytes(state, &key.name),

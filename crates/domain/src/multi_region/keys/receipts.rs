@@ -3,7 +3,7 @@
 //! A receipt counts only for the incarnation of the replica that it names, and only as far as the record that
 //! it acknowledges is still current.
 
-use super::materials::{holds_all, note_materials_held};
+use super::materials::{holds_all, record_materials_held};
 use super::replica_set::{remove_replica, resume_as_primary};
 use super::rotation::complete_rotation_if_held;
 use super::shared_change::shared_change;
@@ -89,9 +89,9 @@ pub(crate) fn note_answer(
             push_back(state, &receipt.from, &key.name.into(), reason, changes);
         }
         ReceiptRule::Adopted(held) => {
-            note_holding(state, proposal, receipt, Some(held), is_current, key, changes)
+            record_holding(state, proposal, receipt, Some(held), is_current, key, changes)
         }
-        ReceiptRule::Stale => note_holding(state, proposal, receipt, None, is_current, key, changes),
+        ReceiptRule::Stale => record_holding(state, proposal, receipt, None, is_current, key, changes),
         ReceiptRule::UnknownReplica | ReceiptRule::Ignored => {}
     }
 }
@@ -120,7 +120,7 @@ fn take_back_handover(state: &State, region: &Region, receipt: &Receipt, held: &
 
 /// Notes the materials that the replica holds, and whether it is current. `adopted` is the record it holds now, if it
 /// took the one that is answered.
-fn note_holding(
+fn record_holding(
     state: &State,
     proposal: &Proposal,
     receipt: &Receipt,
@@ -130,16 +130,16 @@ fn note_holding(
     changes: &mut Changes,
 ) {
     let mut key = held.clone();
-    let progressed = note_materials_held(state, receipt, changes);
+    let progressed = record_materials_held(state, receipt, changes);
     let took_it = adopted.is_some() && adopted == receipt.stamp.as_ref();
     if took_it {
-        note_acknowledged(state, &mut key, &receipt.from, receipt.stamp.as_ref());
+        record_acknowledgement(state, &mut key, &receipt.from, receipt.stamp.as_ref());
     }
     let settled = is_current && took_it && receipt.complete && holds_all(state, changes, &key, &receipt.from);
     let mut returns = false;
     if settled {
         changes.remove(RowKey::Outbox(receipt.from.clone(), key.name.into()));
-        returns = settle(&mut key, &receipt.from);
+        returns = mark_current(&mut key, &receipt.from);
     } else if is_current && !progressed {
         let reason = RetryReason::ReplicaNotCurrent.into();
         push_back(state, &receipt.from, &key.name.into(), reason, changes);
@@ -152,7 +152,7 @@ fn note_holding(
 }
 
 /// Proofs are needed no longer once every replica has acknowledged a record of this epoch.
-fn note_acknowledged(state: &State, key: &mut Key, peer: &RegionName, stamp: Option<&RecordStamp>) {
+fn record_acknowledgement(state: &State, key: &mut Key, peer: &RegionName, stamp: Option<&RecordStamp>) {
     let Some(multi_region) = &mut key.multi_region else {
         return;
     };
@@ -176,7 +176,7 @@ fn note_acknowledged(state: &State, key: &mut Key, peer: &RegionName, stamp: Opt
 }
 
 /// The replica has all there is. Says whether rotations had gone on without it until now.
-fn settle(key: &mut Key, peer: &RegionName) -> bool {
+fn mark_current(key: &mut Key, peer: &RegionName) -> bool {
     let replica = key.multi_region.as_mut().and_then(|m| m.replicas.get_mut(peer));
     replica.is_some_and(|replica| {
         replica.phase = ReplicaPhase::Active;

@@ -145,7 +145,10 @@ fn classify_for_copy<'a>(state: &State, view: &'a RecordView<'_>, key: &'a Arc<K
             false => rule,
         };
     }
-    if takes_materials(state, key) && tells_first(state, view, copy) && has_unlisted_material(state, view) {
+    if takes_materials(state, key)
+        && must_send_materials_first(state, view, copy)
+        && has_unlisted_material(state, view)
+    {
         return RecordRule::PrimaryLacksMaterials;
     }
     if (record.spec, record.usage, record.origin) != (key.spec, key.usage, key.origin) {
@@ -283,7 +286,7 @@ fn has_unlisted_material(state: &State, view: &RecordView<'_>) -> bool {
 
 /// Whether this copy follows a primary only once that has got all materials from here: an orphan that had the role itself, and one from a
 /// backup, since that of the primary may have been older.
-fn tells_first(state: &State, view: &RecordView<'_>, copy: &MultiRegion) -> bool {
+fn must_send_materials_first(state: &State, view: &RecordView<'_>, copy: &MultiRegion) -> bool {
     let is_member = state.is_council_member();
     let had_role = state.is_orphan(copy) && copy.role == Role::Primary;
     // A region behind the fence will be readmitted, and can tell it then.
@@ -297,8 +300,8 @@ fn tells_first(state: &State, view: &RecordView<'_>, copy: &MultiRegion) -> bool
 /// can only speak of later changes by the same primary.
 fn is_confirmed_by(view: &RecordView<'_>, key: &Key, copy: &MultiRegion) -> bool {
     let same_primary = view.is_reported() && view.record.stamp.epoch.region == copy.epoch.region;
-    let goes_on = key.current_material.is_none() && same_primary;
-    copy.unconfirmed && (view.has_copy || goes_on)
+    let is_same_history = key.current_material.is_none() && same_primary;
+    copy.unconfirmed && (view.has_copy || is_same_history)
 }
 
 fn has_ended(state: &State, view: &RecordView<'_>) -> bool {

@@ -113,10 +113,10 @@ pub(crate) fn leave_primary_role(changes: &mut Changes, key: &mut Key, time: Tim
 
 /// The replicas as a copy knows them that has not heard from any. A hand-over waits until all are Active, so they are.
 pub(crate) fn standing_of<'a>(
-    lives: impl IntoIterator<Item = (&'a RegionName, Incarnation)>,
+    incarnations: impl IntoIterator<Item = (&'a RegionName, Incarnation)>,
     excluded: &BTreeSet<RegionName>,
 ) -> BTreeMap<RegionName, Replica> {
-    lives
+    incarnations
         .into_iter()
         .map(|(name, incarnation)| {
             let replica = Replica {

@@ -31,11 +31,11 @@ pub(crate) fn report_imports(state: &State, changes: &mut Changes, key: &mut Key
         return;
     }
     // No primary counts a copy from a backup that was let go. Should one ship its record after all, it is told then.
-    let has_asked = copy
+    let has_claimed = copy
         .succession
         .as_ref()
         .is_some_and(|succession| succession.claims);
-    if has_asked && (!state.is_orphan(copy) || key.was_destroyed()) && state.has_level(FORGOTTEN_LEVEL) {
+    if has_claimed && (!state.is_orphan(copy) || key.was_destroyed()) && state.has_level(FORGOTTEN_LEVEL) {
         return;
     }
     mark_dirty(state, changes, &copy.epoch.region, key.name.into());
@@ -88,10 +88,10 @@ pub(crate) struct ImportsWord<'a> {
 pub(crate) fn note_imports(
     state: &State,
     shipment: &Shipment<WrappedMaterial>,
-    word: &ImportsWord<'_>,
+    report: &ImportsWord<'_>,
     changes: &mut Changes,
 ) -> AcceptOutcome {
-    if word.materials.len() > IMPORTED_MATERIALS_PER_KEY_MAX {
+    if report.materials.len() > IMPORTED_MATERIALS_PER_KEY_MAX {
         return refused("the report lists more key materials than a key may have");
     }
     let held = state
@@ -109,13 +109,13 @@ pub(crate) fn note_imports(
     let replica = multi_region
         .replicas
         .get(&shipment.from)
-        .filter(|replica| replica.incarnation == word.incarnation);
+        .filter(|replica| replica.incarnation == report.incarnation);
     let Some(replica) = replica else {
         return refused("that incarnation of the replica is not known here");
     };
-    let revision = word.revision;
+    let revision = report.revision;
     if revision >= replica.imports_revision {
-        set_imported_in(state, key, &shipment.from, word.materials, changes);
+        set_imported_in(state, key, &shipment.from, report.materials, changes);
         replace_key(changes, key, |key| {
             let replica = key
                 .multi_region
@@ -189,10 +189,10 @@ pub(crate) fn note_imports_told(state: &State, receipt: &Receipt, changes: &mut 
     let Some(key) = state.key(&receipt.key) else {
         return;
     };
-    let tells = key.multi_region.as_ref().is_some_and(|m| {
+    let is_from_primary = key.multi_region.as_ref().is_some_and(|m| {
         m.role == Role::Replica && m.epoch.region == receipt.from && m.incarnation == receipt.incarnation
     });
-    if !tells {
+    if !is_from_primary {
         return;
     }
     match &receipt.outcome {

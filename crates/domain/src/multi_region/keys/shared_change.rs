@@ -16,9 +16,9 @@ pub(crate) fn shared_change(state: &State, changes: &mut Changes, mut key: Key) 
     if let Some(multi_region) = &mut key.multi_region {
         multi_region.shared_revision = multi_region.shared_revision.saturating_add(1);
         // One whose replica was given up may not be paired any more.
-        let is_told =
+        let must_send =
             |peer: &&RegionName| multi_region.replicas.contains_key(*peer) || state.peer(peer).is_some();
-        for peer in multi_region.told().filter(is_told) {
+        for peer in multi_region.told().filter(must_send) {
             mark_dirty(state, changes, peer, key.name.into());
         }
         reply = Reply::SharedChanged(multi_region.stamp());

@@ -1,8 +1,8 @@
 //! Classifies another region's claim. `responder` applies the resulting rule.
 
-use super::eligibility::can_take;
+use super::eligibility::is_eligible;
 use crate::State;
-use crate::council::electors::goes_before;
+use crate::council::electors::precedes;
 use crate::fault_injection::{Fault, is_planted};
 use crate::feature_level::{FORGOTTEN_LEVEL, FOUNDING_LEVEL, GIVEN_UP_LEVEL, KNOWN_ENDS_LEVEL};
 use crate::model::key::{Key, KeyName};
@@ -302,7 +302,7 @@ impl ClaimCase<'_> {
     fn would_take_role(&self) -> bool {
         match self.state.claim_status(self.held) {
             ClaimStatus::NotStarted | ClaimStatus::Responding => {
-                can_take(self.state, self.held) && !self.missed_handover()
+                is_eligible(self.state, self.held) && !self.missed_handover()
             }
             ClaimStatus::Claiming => true,
             ClaimStatus::Querying => false,
@@ -327,7 +327,7 @@ impl ClaimCase<'_> {
     /// Whether this region precedes the claimant in the failover order.
     fn goes_first(&self) -> bool {
         let newest = self.state.newest_loss();
-        newest.is_some_and(|newest| goes_before(newest, &self.region.name, self.from))
+        newest.is_some_and(|newest| precedes(newest, &self.region.name, self.from))
     }
 }
 

@@ -1,6 +1,8 @@
 //! The claimant's side: starts a claim, and takes the primary role once every elector has yielded.
 
-use super::eligibility::{can_take, copies_left, is_last, may_withdraw_yield, to_be_asked};
+use super::eligibility::{
+    is_eligible, is_last_candidate, may_withdraw_yield, regions_to_query, remaining_copies,
+};
 use crate::council::electors::{electors, electors_of, taken_epoch, yielded_epoch};
 use crate::fault_injection::{Fault, is_planted};
 use crate::feature_level::{GIVEN_UP_LEVEL, NEW_LIFE_LEVEL};
@@ -9,13 +11,13 @@ use crate::model::key::{Deletion, DeletionDeadline, Key};
 use crate::model::multi_region::{HandoverProof, MultiRegion, Role};
 use crate::model::recovery::Succession;
 use crate::model::rows::{Region, Row, RowKey};
-use crate::multi_region::keys::materials::known_to_hold;
+use crate::multi_region::keys::materials::reset_holders;
 use crate::multi_region::keys::replica_set::standing_of;
 use crate::multi_region::keys::rotation::complete_rotation_if_held;
 use crate::multi_region::keys::shared_change::shared_change;
 use crate::multi_region::outbox::mark_dirty;
 use crate::named_rules::named_rules;
-use crate::recovery::rolled_back::note_taking;
+use crate::recovery::rolled_back::record_takeover;
 use crate::rules::keys::{count_authz_change, replace_key, start_waiting_period};
 use crate::state::CopyStatus;
 use crate::state::copies::present_succession;
@@ -26,23 +28,29 @@ use std::sync::Arc;
 
 /// Claims the primary role of an orphan here, and takes it at once where nobody is to be asked. The caller has seen that this
 /// copy may ([`crate::recovery::claims::eligibility::may_claim`]).
-pub(crate) fn claim(state: &State, region: &Region, held: &Key, time: Timestamp, changes: &mut Changes) {
+pub(crate) fn start_claim(
+    state: &State,
+    region: &Region,
+    held: &Key,
+    time: Timestamp,
+    changes: &mut Changes,
+) {
     let begun = present_succession(state, held).cloned();
     let mut succession = begun.unwrap_or_else(|| Succession::begin(state, held.multi_region.as_ref()));
     succession.claims = true;
-    succession.abstains = !can_take(state, held);
+    succession.abstains = !is_eligible(state, held);
     succession
         .yielded_to
         .retain(|other| !may_withdraw_yield(state, held, other));
-    let others = to_be_asked(state, held, &succession);
-    for asked in electors(state).into_iter().chain(&others) {
-        mark_dirty(state, changes, asked, held.name.into());
+    let others = regions_to_query(state, held, &succession);
+    for peer in electors(state).into_iter().chain(&others) {
+        mark_dirty(state, changes, peer, held.name.into());
     }
-    go_on(state, region, held, succession, time, changes);
+    advance_claim(state, region, held, succession, time, changes);
 }
 
 /// Sees to it that everybody who has not yielded is asked, after a copy that claims the role has followed a newer record.
-pub(crate) fn ask_on(state: &State, changes: &mut Changes, key: &Key) {
+pub(crate) fn resend_claim(state: &State, changes: &mut Changes, key: &Key) {
     let Some(succession) = present_succession(state, key).filter(|succession| succession.claims) else {
         return;
     };
@@ -85,7 +93,7 @@ fn classify_progress(state: &State, region: &Region, held: &Key, succession: &Su
     if succession.would_take() {
         return ClaimantRule::TakeRole;
     }
-    if is_last(state, region, held, succession) {
+    if is_last_candidate(state, region, held, succession) {
         return ClaimantRule::TakeRoleAsLast;
     }
     let is_unwanted = |copy: &MultiRegion| {
@@ -101,7 +109,7 @@ fn classify_progress(state: &State, region: &Region, held: &Key, succession: &Su
 }
 
 /// Advances a claim as its [`ClaimantRule`] prescribes.
-pub(super) fn go_on(
+pub(super) fn advance_claim(
     state: &State,
     region: &Region,
     held: &Key,
@@ -113,9 +121,11 @@ pub(super) fn go_on(
     rule.mark_reached();
     match rule {
         ClaimantRule::TakeRole | ClaimantRule::TakeRoleAsLast => {
-            take(state, region, held, &succession, time, changes)
+            take_primary_role(state, region, held, &succession, time, changes)
         }
-        ClaimantRule::DiscardRestored => let_go(state, held, succession, (time, false), changes),
+        ClaimantRule::DiscardRestored => {
+            schedule_stale_copy_deletion(state, held, succession, (time, false), changes)
+        }
         ClaimantRule::AwaitYields | ClaimantRule::AwaitPrimary => replace_key(changes, held, |key| {
             if let Some(copy) = &mut key.multi_region {
                 copy.unconfirmed &= matches!(rule, ClaimantRule::AwaitYields);
@@ -127,7 +137,7 @@ pub(super) fn go_on(
 
 /// A copy from a backup that is not wanted any more: its key, or its replica here, was deleted since. It goes after a waiting
 /// period, its own if it has one: whoever says so may be wrong.
-pub(super) fn let_go(
+pub(super) fn schedule_stale_copy_deletion(
     state: &State,
     held: &Key,
     succession: Succession,
@@ -153,7 +163,7 @@ pub(super) fn let_go(
     changes.put(Row::Key(Arc::new(key)));
 }
 
-fn take(
+fn take_primary_role(
     state: &State,
     region: &Region,
     held: &Key,
@@ -176,17 +186,22 @@ fn take(
             signature: succession.yielded_by.get(&elector.region)?.signature.clone(),
         })
     });
-    let (lives, lost) = copies_left(copy, &region.name, succession);
+    let (incarnations, lost) = remaining_copies(copy, &region.name, succession);
     if !resolution.motion.founders.is_empty() {
         copy.lost_copies.extend(lost);
     }
-    note_taking(state, held, copy);
+    record_takeover(state, held, copy);
     let alone = resolution.motion.is_unfenced() && state.has_level(GIVEN_UP_LEVEL);
     copy.taken_alone = alone.then_some(resolution.digest);
     copy.role = Role::Primary;
     copy.epoch = epoch.clone();
     copy.epoch_promised = copy.epoch_promised.max(copy.epoch.counter);
-    copy.replicas = standing_of(lives.iter().map(|(name, life)| (name, *life)), &copy.excluded());
+    copy.replicas = standing_of(
+        incarnations
+            .iter()
+            .map(|(name, incarnation)| (name, *incarnation)),
+        &copy.excluded(),
+    );
     copy.handover = None;
     copy.succession = None;
     copy.unconfirmed = false;
@@ -196,15 +211,15 @@ fn take(
     let surplus = copy.proofs.len().saturating_sub(HANDOVER_PROOFS_MAX);
     copy.proofs.drain(..surplus);
     // It was to be destroyed from here on, but not from when on it claimed the role.
-    if let Some(deletion) = key.deletion.as_mut().filter(|_| !lives.is_empty()) {
+    if let Some(deletion) = key.deletion.as_mut().filter(|_| !incarnations.is_empty()) {
         deletion.deadline = DeletionDeadline::AwaitingReplicas;
         deletion.shown_date = None;
     }
-    if lives.is_empty() && state.has_level(NEW_LIFE_LEVEL) {
+    if incarnations.is_empty() && state.has_level(NEW_LIFE_LEVEL) {
         start_waiting_period(&mut key, time);
     }
     count_authz_change(held, &mut key);
-    known_to_hold(state, changes, &key, &BTreeSet::new());
+    reset_holders(state, changes, &key, &BTreeSet::new());
     for peer in state.peers() {
         changes.remove(RowKey::Outbox(peer.name.clone(), key.name.into()));
     }

@@ -1,7 +1,7 @@
 //! Decides whether an orphan may claim or take the primary role, and which regions it must query.
 
 use crate::State;
-use crate::council::electors::{electors, goes_before};
+use crate::council::electors::{electors, precedes};
 use crate::feature_level::{FOUNDING_LEVEL, MUTUAL_YIELD_LEVEL, TAKES_LATER_LEVEL, YIELDS_LAST_LEVEL};
 use crate::model::key::Key;
 use crate::model::multi_region::{MultiRegion, Role};
@@ -38,7 +38,7 @@ impl Succession {
 
 /// Whether the copy's state allows it the primary role. One that has the role already keeps it in any state. One from a backup only
 /// asks who has it, unless it is known to be lost.
-pub(crate) fn can_take(state: &State, key: &Key) -> bool {
+pub(crate) fn is_eligible(state: &State, key: &Key) -> bool {
     let copy = key.multi_region.as_ref();
     if copy.is_some_and(|copy| state.copy_status(copy) == CopyStatus::Restored) {
         return false;
@@ -58,7 +58,7 @@ pub(crate) fn may_withdraw_yield(state: &State, key: &Key, other: &RegionName) -
     let lost_split_brain = || key.multi_region.iter().any(|copy| state.has_given_up(copy));
     let comes_first = || {
         let newest = state.newest_loss().zip(state.region());
-        newest.is_some_and(|(newest, own)| goes_before(newest, &own.name, other))
+        newest.is_some_and(|(newest, own)| precedes(newest, &own.name, other))
     };
     state.has_level(MUTUAL_YIELD_LEVEL) && is_mutual && lost_split_brain() && comes_first()
 }
@@ -73,14 +73,14 @@ pub(crate) fn may_claim(state: &State, key: &Key) -> bool {
             electors.all(|elector| succession.yielded_by.contains_key(elector))
         };
         let only_waits = || state.has_level(TAKES_LATER_LEVEL) && succession.would_take() && has_all();
-        let is_able = succession.abstains && can_take(state, key);
+        let is_able = succession.abstains && is_eligible(state, key);
         let mut yielded_to = succession.yielded_to.iter();
         let may_withdraw = yielded_to.any(|other| may_withdraw_yield(state, key, other));
         !succession.claims
             || is_able
             || may_withdraw
             || only_waits()
-            || !to_be_asked(state, key, succession).is_empty()
+            || !regions_to_query(state, key, succession).is_empty()
     });
     let own = state.region().map(|region| &region.name);
     let newest = state.newest_loss().zip(own);
@@ -90,44 +90,46 @@ pub(crate) fn may_claim(state: &State, key: &Key) -> bool {
 
 /// Whether a copy takes the role though its state does not allow that: every other copy that the key has left has yielded, and there would
 /// be no primary otherwise.
-pub(super) fn is_last(state: &State, region: &Region, held: &Key, succession: &Succession) -> bool {
+pub(super) fn is_last_candidate(state: &State, region: &Region, held: &Key, succession: &Succession) -> bool {
     let copy = held.multi_region.as_ref();
     let is_wanted = copy.is_some_and(|copy| state.copy_status(copy) != CopyStatus::Restored);
     is_wanted
         && succession.is_free()
         && state.has_level(FOUNDING_LEVEL)
-        && not_heard(state, &region.name, held, succession).next().is_none()
+        && copies_yet_to_yield(state, &region.name, held, succession)
+            .next()
+            .is_none()
 }
 
 /// Regions that may have a copy, and have not yielded. One that was dismissed while it was lost has none that counts.
-fn not_heard<'a>(
+fn copies_yet_to_yield<'a>(
     state: &'a State,
     own: &RegionName,
     held: &Key,
     succession: &'a Succession,
 ) -> impl Iterator<Item = RegionName> + use<'a> {
     let copy = held.multi_region.as_ref();
-    let others = copy.map(|copy| copies_left(copy, own, succession).0);
+    let others = copy.map(|copy| remaining_copies(copy, own, succession).0);
     let others = others.into_iter().flat_map(BTreeMap::into_keys);
     let is_dismissed = |region: &RegionName| state.loss_status(region) == LossStatus::Dismissed;
     others.filter(move |region| !succession.yielded_by.contains_key(region) && !is_dismissed(region))
 }
 
 /// Whom a copy has yet to ask that takes the role only if it is the last: beyond the electors also lost regions that have returned.
-pub(crate) fn to_be_asked(state: &State, held: &Key, succession: &Succession) -> Vec<RegionName> {
+pub(crate) fn regions_to_query(state: &State, held: &Key, succession: &Succession) -> Vec<RegionName> {
     let waits = succession.abstains && succession.is_free() && state.has_level(FOUNDING_LEVEL);
     let Some(region) = state.region().filter(|_| waits) else {
         return Vec::new();
     };
-    let is_asked = |peer: &RegionName| state.outbox_row(peer, &held.name.into()).is_some();
-    let others = not_heard(state, &region.name, held, succession);
+    let is_queried = |peer: &RegionName| state.outbox_row(peer, &held.name.into()).is_some();
+    let others = copies_yet_to_yield(state, &region.name, held, succession);
     others
-        .filter(|other| state.peer(other).is_some() && !state.is_away(other) && !is_asked(other))
+        .filter(|other| state.peer(other).is_some() && !state.is_away(other) && !is_queried(other))
         .collect()
 }
 
 /// The copies, each with its life as far as it is known; and the regions that should have one, and have said that they have none.
-pub(super) fn copies_left(
+pub(super) fn remaining_copies(
     copy: &MultiRegion,
     own: &RegionName,
     succession: &Succession,
@@ -138,27 +140,27 @@ pub(super) fn copies_left(
         .replicas
         .iter()
         .map(|(region, replica)| (region.clone(), replica.incarnation));
-    let mut lives: BTreeMap<RegionName, Incarnation> = holders.chain(replicas).collect();
-    lives.remove(own);
+    let mut incarnations: BTreeMap<RegionName, Incarnation> = holders.chain(replicas).collect();
+    incarnations.remove(own);
     let mut lost = Vec::new();
-    for (region, told) in &succession.yielded_by {
-        match lives.get_mut(region) {
-            Some(_) if told.incarnation == Incarnation::UNKNOWN => {
-                lives.remove(region);
+    for (region, yielded) in &succession.yielded_by {
+        match incarnations.get_mut(region) {
+            Some(_) if yielded.incarnation == Incarnation::UNKNOWN => {
+                incarnations.remove(region);
                 lost.push(region.clone());
             }
-            Some(life) => *life = told.incarnation,
+            Some(incarnation) => *incarnation = yielded.incarnation,
             None => {}
         }
     }
-    (lives, lost)
+    (incarnations, lost)
 }
 
 /// Whether this copy intends to take the primary role. Before it has sent a claim, that depends only on
 /// whether it is eligible.
 pub(crate) fn would_take_role(state: &State, key: &Key) -> bool {
     match state.claim_status(key) {
-        ClaimStatus::NotStarted | ClaimStatus::Responding => can_take(state, key),
+        ClaimStatus::NotStarted | ClaimStatus::Responding => is_eligible(state, key),
         ClaimStatus::Claiming => true,
         ClaimStatus::Querying => false,
     }

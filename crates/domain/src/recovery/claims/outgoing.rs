@@ -21,24 +21,24 @@ pub(crate) fn orphan_body<R: Reseal>(
     let Some((copy, succession)) = key.multi_region.as_ref().zip(present_succession(state, key)) else {
         return Ok(None);
     };
-    let said = Said {
+    let context = Said {
         holder: (&region.name, region.incarnation),
         asker: (&peer.name, peer.incarnation),
         resolution: succession.resolution,
     };
     // The oldest is known wherever there is a copy.
     let oldest = state.materials_of(key.name, 0).next();
-    let possession = oldest.and_then(|m| possession_of(state, region, key, &m.material_id, &said, reseal));
-    if let Some(life) = succession.behind.get(&peer.name)
+    let possession = oldest.and_then(|m| possession_of(state, region, key, &m.material_id, &context, reseal));
+    if let Some(incarnation) = succession.behind.get(&peer.name)
         && let Some(mut record) = shared_record(state, key)
     {
         // It may have been the primary, which is not among the replicas.
-        record.replicas.insert(peer.name.clone(), *life);
+        record.replicas.insert(peer.name.clone(), *incarnation);
         // Nor is this region in a record of its own former life, though it has followed that as a replica since its restore.
         if record.stamp.epoch.region == region.name {
             record.replicas.remove(&region.name);
         }
-        let body = record_for(state, region, peer, key, record, (*life, None), reseal)?;
+        let body = record_for(state, region, peer, key, record, (*incarnation, None), reseal)?;
         return Ok(body.map(|body| with_possession(body, possession)));
     }
     let claims = succession.claims && !succession.yielded_by.contains_key(&peer.name);

@@ -1,13 +1,13 @@
 //! Applies a peer's receipt for an orphan's claim or record.
 
-use super::claimant::{go_on, let_go};
+use super::claimant::{advance_claim, schedule_stale_copy_deletion};
 use crate::feature_level::KNOWN_ENDS_LEVEL;
 use crate::model::key::Key;
 use crate::model::multi_region::{AcceptOutcome, Receipt};
 use crate::model::protocol_text::{RetryReason, StoredReason};
 use crate::model::recovery::{Succession, Yield};
 use crate::model::rows::{Region, RowKey};
-use crate::multi_region::keys::materials::{holds_all, note_materials_held};
+use crate::multi_region::keys::materials::{holds_all, record_materials_held};
 use crate::multi_region::outbox::push_back;
 use crate::named_rules::named_rules;
 use crate::state::copies::present_succession;
@@ -107,18 +107,18 @@ pub(crate) fn note_claim_answer(
         ClaimReceiptRule::RestoredCopyUnwanted => {
             succession.yielded_to.insert(from.clone());
             let is_final = state.has_level(KNOWN_ENDS_LEVEL);
-            return let_go(state, held, succession, (time, is_final), changes);
+            return schedule_stale_copy_deletion(state, held, succession, (time, is_final), changes);
         }
         ClaimReceiptRule::ClaimantUnknown => {
             succession.yielded_to.insert(from.clone());
             push_back(state, from, &record, RetryReason::ClaimantUnknown.into(), changes);
-            return go_on(state, region, held, succession, time, changes);
+            return advance_claim(state, region, held, succession, time, changes);
         }
         ClaimReceiptRule::MaterialsWanted(incarnation) => {
             succession.behind.insert(from.clone(), incarnation);
         }
         ClaimReceiptRule::RecordDelivered => {
-            let progressed = note_materials_held(state, receipt, changes);
+            let progressed = record_materials_held(state, receipt, changes);
             if !progressed || holds_all(state, changes, held, from) {
                 succession.behind.remove(from);
             }
@@ -139,5 +139,5 @@ pub(crate) fn note_claim_answer(
     if !awaits_yield && !succession.behind.contains_key(from) {
         changes.remove(RowKey::Outbox(from.clone(), record));
     }
-    go_on(state, region, held, succession, time, changes);
+    advance_claim(state, region, held, succession, time, changes);
 }

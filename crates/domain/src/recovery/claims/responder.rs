@@ -135,23 +135,26 @@ fn rejoin_replica(
         // Those that a lost primary has asked for when nobody else heard it.
         let epoch = &claim.stamp.epoch;
         let was_primary = epoch.region == *from && state.ended_by(epoch).is_some();
-        let told = claim.replicas.iter().filter(|_| was_primary);
+        let reported = claim.replicas.iter().filter(|_| was_primary);
         // A restored region could not say that such a life has ended since. What it has, it asks about itself.
-        let told = told.filter(|(region, _)| !state.may_have_forgotten(region, epoch));
-        let mut lives: BTreeMap<RegionName, Incarnation> =
-            told.map(|(name, life)| (name.clone(), *life)).collect();
-        lives.insert(from.clone(), claim.incarnation);
-        lives.retain(|region, _| {
+        let reported = reported.filter(|(region, _)| !state.may_have_forgotten(region, epoch));
+        let mut incarnations: BTreeMap<RegionName, Incarnation> = reported
+            .map(|(name, incarnation)| (name.clone(), *incarnation))
+            .collect();
+        incarnations.insert(from.clone(), claim.incarnation);
+        incarnations.retain(|region, _| {
             let held = copy.replicas.get(region);
             // Asked for anew by somebody who did not know of the copy that is there.
-            let is_unmade = |replica: &Replica| {
+            let is_uncreated = |replica: &Replica| {
                 region == from && replica.phase == ReplicaPhase::Creating && state.has_level(ASIDE_LEVEL)
             };
-            let is_new =
-                held.is_none_or(|replica| replica.incarnation == Incarnation::UNKNOWN || is_unmade(replica));
+            let is_new = held
+                .is_none_or(|replica| replica.incarnation == Incarnation::UNKNOWN || is_uncreated(replica));
             is_new && state.peer(region).is_some()
         });
-        let new = lives.iter().map(|(name, life)| (name, *life));
+        let new = incarnations
+            .iter()
+            .map(|(name, incarnation)| (name, *incarnation));
         for (region, replica) in standing_of(new, &BTreeSet::new()) {
             if copy.replicas.len() < REPLICAS_PER_KEY_MAX || copy.replicas.contains_key(&region) {
                 copy.replicas.insert(region, replica);
