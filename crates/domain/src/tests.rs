@@ -1,11 +1,11 @@
 //! The specification of this crate, as tests on whole states.
 
-mod aim;
 mod aliases;
 mod any_command;
 mod any_identity;
 mod any_message;
 mod deletion;
+mod fit_to_state;
 mod grants;
 mod iam;
 mod identities;

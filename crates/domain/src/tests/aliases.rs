@@ -33,7 +33,7 @@ fn await_deletion(region: &mut TestRegion, name: crate::model::key::KeyName) {
 }
 
 #[test]
-fn an_alias_is_made_once_for_an_existing_key() {
+fn create_alias_needs_an_unused_name_and_an_existing_key() {
     let mut region = TestRegion::new();
     let name = region.create(1);
     assert_eq!(region.run(create("alias/a", name)), Ok(Reply::Done));
@@ -48,7 +48,7 @@ fn an_alias_is_made_once_for_an_existing_key() {
 }
 
 #[test]
-fn an_alias_moves_away_from_a_key_that_awaits_deletion_but_not_towards_it() {
+fn alias_moves_from_but_not_to_a_key_pending_deletion() {
     let mut region = TestRegion::new();
     let (old, new) = (region.create(1), region.create(2));
     region.alias("alias/a", old);
@@ -62,18 +62,18 @@ fn an_alias_moves_away_from_a_key_that_awaits_deletion_but_not_towards_it() {
 }
 
 #[test]
-fn an_update_keeps_the_creation_date_and_moves_the_index() {
+fn update_alias_keeps_the_creation_date_and_updates_the_index() {
     let mut region = TestRegion::new();
     let (old, new) = (region.create(1), region.create(2));
     region.alias("alias/a", old);
-    let made = region.now;
+    let created = region.now;
     region.now = region.now.plus_ms(5);
     region.run(update("alias/a", new)).expect("moved");
     let alias: AliasName = "alias/a".parse().expect("alias");
     let row = region.state.alias(account(), &alias).expect("a row");
     assert_eq!(
         (row.creation_date, row.last_updated_date),
-        (made, made.plus_ms(5))
+        (created, created.plus_ms(5))
     );
     assert_eq!(row.key_id, new.key_id);
     assert_eq!(region.state.aliases_of_key(&old).count(), 0);
@@ -85,7 +85,7 @@ fn an_update_keeps_the_creation_date_and_moves_the_index() {
 }
 
 #[test]
-fn an_alias_moves_only_between_keys_of_one_type_and_usage() {
+fn alias_moves_only_between_keys_of_the_same_type_and_usage() {
     let mut region = TestRegion::new();
     let symmetric = region.create(1);
     let make = |region: &mut TestRegion, number, spec, usage| {
@@ -117,7 +117,7 @@ fn an_alias_moves_only_between_keys_of_one_type_and_usage() {
 }
 
 #[test]
-fn an_alias_can_be_deleted_whatever_its_key_is_doing() {
+fn alias_of_a_key_pending_deletion_can_be_deleted() {
     let mut region = TestRegion::new();
     let name = region.create(1);
     region.alias("alias/a", name);
@@ -133,7 +133,7 @@ fn an_alias_can_be_deleted_whatever_its_key_is_doing() {
 }
 
 #[test]
-fn a_key_has_at_most_fifty_aliases() {
+fn key_has_at_most_fifty_aliases() {
     let mut region = TestRegion::new();
     let (full, other) = (region.create(1), region.create(2));
     for number in 0..50 {
@@ -149,7 +149,7 @@ fn a_key_has_at_most_fifty_aliases() {
 }
 
 #[test]
-fn a_decision_through_an_alias_made_again_is_stale() {
+fn guard_on_a_recreated_alias_is_stale() {
     let mut region = TestRegion::new();
     let name = region.create(1);
     region.alias("alias/a", name);

@@ -103,7 +103,7 @@ fn iam_resources() -> impl Strategy<Value = IamResource> {
     let named = proptest::collection::btree_set(iam_ids(), 0..3);
     let parts = (iam_ids(), accounts(), names, named, any::<bool>(), 0u8..8);
     parts.prop_map(|(id, account, name, named, has_policy, is_deleted)| {
-        let row = IamResource::new(id, account, name, Timestamp(1), regions_first());
+        let row = IamResource::new(id, account, name, Timestamp(1), placeholder_home());
         let of = |kind: IamKind| named.iter().copied().filter(move |id| id.kind() == kind);
         let document = || PolicyText::from("{}");
         let row = match id.kind() {
@@ -138,7 +138,7 @@ fn iam_ids() -> impl Strategy<Value = IamId> {
 }
 
 /// Who is its home is said by whoever sends or takes it.
-fn regions_first() -> RegionName {
+fn placeholder_home() -> RegionName {
     "us-east-1".parse().expect("region")
 }
 
@@ -175,8 +175,8 @@ fn ids() -> impl Strategy<Value = IdentityId> {
     ]
 }
 
-fn lives() -> impl Strategy<Value = Incarnation> {
-    prop_oneof![9 => Just(1u8), 1 => Just(9)].prop_map(|life| Incarnation([life; 16]))
+fn incarnations() -> impl Strategy<Value = Incarnation> {
+    prop_oneof![9 => Just(1u8), 1 => Just(9)].prop_map(|incarnation| Incarnation([incarnation; 16]))
 }
 
 fn receipts() -> impl Strategy<Value = Command> {
@@ -185,7 +185,7 @@ fn receipts() -> impl Strategy<Value = Command> {
         1 => IdentityOutcome::Stale { revision },
         _ => IdentityOutcome::Refused { reason: "no".into() },
     });
-    let parts = (regions(), lives(), ids(), revisions(), outcomes);
+    let parts = (regions(), incarnations(), ids(), revisions(), outcomes);
     parts.prop_map(|(from, from_incarnation, id, revision, outcome)| {
         Command::NoteIdentityReceipt(Box::new(IdentityReceipt {
             from,
@@ -199,7 +199,7 @@ fn receipts() -> impl Strategy<Value = Command> {
 
 pub(super) fn identity_messages() -> impl Strategy<Value = Command> {
     let shipments =
-        (regions(), lives(), regions(), records()).prop_map(|(from, from_incarnation, to, record)| {
+        (regions(), incarnations(), regions(), records()).prop_map(|(from, from_incarnation, to, record)| {
             Command::AcceptIdentity(Box::new(IdentityShipment {
                 from,
                 from_incarnation,

@@ -29,8 +29,9 @@ pub(super) fn regions() -> impl Strategy<Value = RegionName> {
 }
 
 /// Life 1 is every region's own (see the bootstrap command), life 5 that of copies made here.
-fn lives() -> impl Strategy<Value = Incarnation> {
-    prop_oneof![6 => Just(1u8), 3 => Just(5), 1 => Just(9)].prop_map(|life| Incarnation([life; 16]))
+fn incarnations() -> impl Strategy<Value = Incarnation> {
+    prop_oneof![6 => Just(1u8), 3 => Just(5), 1 => Just(9)]
+        .prop_map(|incarnation| Incarnation([incarnation; 16]))
 }
 
 fn counters() -> impl Strategy<Value = u64> {
@@ -93,45 +94,47 @@ fn records() -> impl Strategy<Value = SharedRecord> {
         stamps(),
         option::weighted(0.9, material_ids()),
         option::weighted(0.2, pending),
-        btree_map(regions(), lives(), 0..3),
+        btree_map(regions(), incarnations(), 0..3),
         option::weighted(0.3, epochs()),
-        lives(),
+        incarnations(),
         (any::<bool>(), any::<u32>(), option::of(times())),
         option::weighted(0.4, imports),
     );
     parts.prop_map(
-        |(stamp, current_material, pending, replicas, handover, life, rotation, import)| SharedRecord {
-            stamp,
-            spec: KeySpec::SymmetricDefault,
-            usage: KeyUsage::EncryptDecrypt,
-            origin: match import {
-                Some(_) => KeyOrigin::External,
-                None => KeyOrigin::AwsKms,
-            },
-            creation_date: Timestamp(0),
-            current_material,
-            current_rotation_date: None,
-            current_rotation_kind: None,
-            rotation_automatic: rotation.0,
-            rotation_period_days: rotation.1,
-            rotation_next_date: rotation.2,
-            on_demand_count: 3,
-            pending,
-            replicas,
-            primary_incarnation: life,
-            handover,
-            import,
-            excluded: std::collections::BTreeSet::new(),
-            taken: Vec::new(),
-            lost_home: None,
-            lost_copies: std::collections::BTreeSet::new(),
-            linked: None,
-            abandoned: std::collections::BTreeMap::new(),
+        |(stamp, current_material, pending, replicas, handover, incarnation, rotation, import)| {
+            SharedRecord {
+                stamp,
+                spec: KeySpec::SymmetricDefault,
+                usage: KeyUsage::EncryptDecrypt,
+                origin: match import {
+                    Some(_) => KeyOrigin::External,
+                    None => KeyOrigin::AwsKms,
+                },
+                creation_date: Timestamp(0),
+                current_material,
+                current_rotation_date: None,
+                current_rotation_kind: None,
+                rotation_automatic: rotation.0,
+                rotation_period_days: rotation.1,
+                rotation_next_date: rotation.2,
+                on_demand_count: 3,
+                pending,
+                replicas,
+                primary_incarnation: incarnation,
+                handover,
+                import,
+                excluded: std::collections::BTreeSet::new(),
+                taken: Vec::new(),
+                lost_home: None,
+                lost_copies: std::collections::BTreeSet::new(),
+                linked: None,
+                abandoned: std::collections::BTreeMap::new(),
+            }
         },
     )
 }
 
-fn cargo() -> impl Strategy<Value = Vec<MaterialInRecord<WrappedMaterial>>> {
+fn shipped_materials() -> impl Strategy<Value = Vec<MaterialInRecord<WrappedMaterial>>> {
     let one = (0u8..4).prop_map(|number| {
         let new = material(number);
         MaterialInRecord {
@@ -147,20 +150,20 @@ fn cargo() -> impl Strategy<Value = Vec<MaterialInRecord<WrappedMaterial>>> {
 /// Half of them fit: sent by the record's own primary to a region that it names as a replica.
 fn shipments() -> impl Strategy<Value = Command> {
     let parts = (
-        (regions(), names(), lives(), any::<bool>(), any::<bool>()),
+        (regions(), names(), incarnations(), any::<bool>(), any::<bool>()),
         (
             records(),
-            cargo(),
+            shipped_materials(),
             option::weighted(0.8, creations()),
             vec(proofs(), 0..3),
         ),
     );
     parts.prop_map(
-        |((from, key, life, complete, fits), (mut record, materials, creation, proofs))| {
+        |((from, key, incarnation, complete, fits), (mut record, materials, creation, proofs))| {
             let to: RegionName = "us-east-1".parse().expect("region");
             if fits {
                 record.stamp.epoch.region = from.clone();
-                record.replicas.insert(to.clone(), life);
+                record.replicas.insert(to.clone(), incarnation);
                 record.replicas.remove(&from);
             }
             Command::AcceptShipment(Box::new(Shipment {
@@ -170,7 +173,7 @@ fn shipments() -> impl Strategy<Value = Command> {
                 key,
                 body: ShipmentBody::Record {
                     record: Box::new(record),
-                    replica_incarnation: life,
+                    replica_incarnation: incarnation,
                     materials,
                     complete,
                     known_materials: Vec::new(),
@@ -183,8 +186,14 @@ fn shipments() -> impl Strategy<Value = Command> {
     )
 }
 
-fn words_about_imports() -> impl Strategy<Value = Command> {
-    let parts = (regions(), names(), lives(), counters(), vec(material_ids(), 0..5));
+fn import_reports() -> impl Strategy<Value = Command> {
+    let parts = (
+        regions(),
+        names(),
+        incarnations(),
+        counters(),
+        vec(material_ids(), 0..5),
+    );
     parts.prop_map(|(from, key, incarnation, revision, materials)| {
         Command::AcceptShipment(Box::new(Shipment {
             from,
@@ -200,15 +209,15 @@ fn words_about_imports() -> impl Strategy<Value = Command> {
     })
 }
 
-fn endings() -> impl Strategy<Value = Command> {
-    let given_up = option::of((stamps(), vec(proofs(), 0..3)));
-    (regions(), names(), lives(), given_up).prop_map(|(from, key, incarnation, given_up)| {
+fn deletion_notices() -> impl Strategy<Value = Command> {
+    let abandonment = option::of((stamps(), vec(proofs(), 0..3)));
+    (regions(), names(), incarnations(), abandonment).prop_map(|(from, key, incarnation, abandonment)| {
         Command::AcceptShipment(Box::new(Shipment {
             from,
             from_incarnation: Incarnation([1; 16]),
             to: "us-east-1".parse().expect("region"),
             key,
-            body: match given_up {
+            body: match abandonment {
                 None => ShipmentBody::ReplicaGone { incarnation },
                 Some((stamp, proofs)) => ShipmentBody::Abandoned(Box::new(Abandonment {
                     incarnation,
@@ -224,7 +233,7 @@ fn receipts() -> impl Strategy<Value = Command> {
     let outcomes = prop_oneof![
         4 => stamps().prop_map(|stamp| AcceptOutcome::Adopted { stamp }),
         1 => stamps().prop_map(|stamp| AcceptOutcome::Stale { stamp }),
-        1 => lives().prop_map(|incarnation| AcceptOutcome::Gone { incarnation }),
+        1 => incarnations().prop_map(|incarnation| AcceptOutcome::Gone { incarnation }),
         1 => Just(AcceptOutcome::GoneNoted),
         1 => counters().prop_map(|revision| AcceptOutcome::ImportsNoted { revision }),
         1 => regions().prop_map(|primary| AcceptOutcome::NotPrimary { primary }),
@@ -238,7 +247,7 @@ fn receipts() -> impl Strategy<Value = Command> {
         regions(),
         names(),
         option::weighted(0.9, stamps()),
-        lives(),
+        incarnations(),
         vec(material_ids(), 0..5),
         any::<[bool; 2]>(),
         outcomes,
@@ -262,10 +271,10 @@ fn receipts() -> impl Strategy<Value = Command> {
     )
 }
 
-pub(super) fn pairing(name: RegionName, life: u8, hpke_key: u64) -> Command {
+pub(super) fn pairing(name: RegionName, incarnation: u8, hpke_key: u64) -> Command {
     Command::PairRegion(Box::new(PeerRegion {
         name,
-        incarnation: Incarnation([life; 16]),
+        incarnation: Incarnation([incarnation; 16]),
         signing_public: [7; 32],
         hpke_key,
         hpke_public: Arc::from([8; 1_216]),
@@ -287,17 +296,17 @@ pub(super) fn messages() -> impl Strategy<Value = Command> {
         }))
     });
     let renewals = (regions(), prop_oneof![9 => Just(1u8), 1 => Just(9)], counters()).prop_map(
-        |(peer, life, hpke_key)| {
+        |(peer, incarnation, hpke_key)| {
             Command::RenewPeerHpkeKey(Box::new(RenewPeerHpkeKey {
                 peer,
-                incarnation: Incarnation([life; 16]),
+                incarnation: Incarnation([incarnation; 16]),
                 hpke_key,
                 hpke_public: Arc::from([8; 1_216]),
                 hpke_valid_until: Timestamp(0),
             }))
         },
     );
-    let replications = (names(), regions(), lives()).prop_map(|(key, region, incarnation)| {
+    let replications = (names(), regions(), incarnations()).prop_map(|(key, region, incarnation)| {
         Command::ReplicateKey(Box::new(ReplicateKey {
             key,
             region,
@@ -313,12 +322,12 @@ pub(super) fn messages() -> impl Strategy<Value = Command> {
     });
     prop_oneof![
         8 => shipments(),
-        1 => endings(),
-        3 => words_about_imports(),
+        1 => deletion_notices(),
+        3 => import_reports(),
         8 => receipts(),
         6 => replications,
         4 => moves,
-        1 => pairings.prop_map(|(name, life, hpke_key)| pairing(name, life, hpke_key)),
+        1 => pairings.prop_map(|(name, incarnation, hpke_key)| pairing(name, incarnation, hpke_key)),
         1 => regions().prop_map(Command::UnpairRegion),
         1 => regions().prop_map(Command::MarkAllDirty),
         1 => hpke_keys,

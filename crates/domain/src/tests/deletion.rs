@@ -16,7 +16,7 @@ fn schedule(key: KeyName, pending_window_days: u32) -> Command {
 }
 
 #[test]
-fn a_waiting_period_is_7_to_30_days() {
+fn waiting_period_is_7_to_30_days() {
     let mut region = TestRegion::new();
     let name = region.create(1);
     for days in [0, 6, 31, u32::MAX] {
@@ -31,7 +31,7 @@ fn a_waiting_period_is_7_to_30_days() {
 }
 
 #[test]
-fn a_cancelled_key_comes_back_disabled_and_survives_the_date() {
+fn cancelled_deletion_leaves_the_key_disabled() {
     let mut region = TestRegion::new();
     let name = region.create(1);
     let (exception, text) = region.refusal(Command::CancelKeyDeletion(name));
@@ -46,7 +46,7 @@ fn a_cancelled_key_comes_back_disabled_and_survives_the_date() {
 }
 
 #[test]
-fn the_period_starts_at_the_next_pulse_and_ends_with_every_row_of_the_key() {
+fn waiting_period_starts_at_next_pulse_and_deletes_all_rows() {
     let mut region = TestRegion::new();
     let (name, other) = (region.create(1), region.create(2));
     region.alias("alias/gone", name);
@@ -76,7 +76,7 @@ fn the_period_starts_at_the_next_pulse_and_ends_with_every_row_of_the_key() {
 }
 
 #[test]
-fn a_primary_with_replicas_waits_for_them_without_a_date() {
+fn primary_with_replicas_gets_no_deletion_date() {
     let mut region = TestRegion::new();
     let name = region.create_primary(1, &["eu-west-1"]);
     let reply = region.run(schedule(name, 7)).expect("scheduled");
@@ -91,7 +91,7 @@ fn a_primary_with_replicas_waits_for_them_without_a_date() {
 }
 
 #[test]
-fn a_destroyed_replica_leaves_a_tombstone_and_its_primary_is_told() {
+fn deleted_replica_leaves_a_tombstone_and_notifies_its_primary() {
     let mut region = TestRegion::new();
     let name = region.create_with(1, make_multi_region);
     let primary: crate::vocabulary::RegionName = "eu-west-1".parse().expect("region");
@@ -100,7 +100,7 @@ fn a_destroyed_replica_leaves_a_tombstone_and_its_primary_is_told() {
         multi_region.role = Role::Replica;
         multi_region.epoch.region = primary.clone();
     });
-    let life = region.key(name).multi_region.expect("multi-Region");
+    let copy = region.key(name).multi_region.expect("multi-Region");
     region.run(schedule(name, 7)).expect("scheduled");
     region.pulse();
     let applied = region.after_days(7);
@@ -111,13 +111,13 @@ fn a_destroyed_replica_leaves_a_tombstone_and_its_primary_is_told() {
     assert_eq!(tombstone.tell, Some(primary));
     assert_eq!(
         (tombstone.incarnation, &tombstone.stamp),
-        (life.incarnation, &life.stamp())
+        (copy.incarnation, &copy.stamp())
     );
     assert_eq!(region.state.tombstones_to_tell().count(), 1);
 }
 
 #[test]
-fn a_destroyed_primary_leaves_a_tombstone_and_tells_nobody() {
+fn deleted_primary_leaves_a_tombstone_and_sends_no_notice() {
     let mut region = TestRegion::new();
     let name = region.create_with(1, make_multi_region);
     region.run(schedule(name, 7)).expect("scheduled");
@@ -128,7 +128,7 @@ fn a_destroyed_primary_leaves_a_tombstone_and_tells_nobody() {
 }
 
 #[test]
-fn one_pulse_starts_and_destroys_a_bounded_number_of_keys_and_asks_for_another() {
+fn pulse_starts_and_completes_a_bounded_number_of_deletions() {
     let mut region = TestRegion::new();
     let many = KEYS_PER_PULSE_MAX + 50;
     for number in 0..many {

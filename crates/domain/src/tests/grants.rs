@@ -15,7 +15,7 @@ fn pairs(volume: u8) -> BTreeMap<String, String> {
 }
 
 #[test]
-fn of_many_grants_to_one_grantee_the_one_that_fits_is_found_without_the_others() {
+fn grant_lookup_examines_only_the_matching_grant() {
     let (mut state, mut changes) = (State::default(), Changes::none());
     for volume in 0..200 {
         changes.put(Row::Grant(Arc::new(Grant {

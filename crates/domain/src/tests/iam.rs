@@ -81,7 +81,7 @@ fn access_key(number: u8, name: &str) -> Command {
 }
 
 #[test]
-fn one_name_has_one_meaning_whatever_its_case() {
+fn iam_names_are_unique_ignoring_case() {
     let mut region = region_at(IAM_LEVEL);
     let alice = put(&mut region, &new(IamKind::User, 1, "Alice")).expect("created");
     let taken = put(&mut region, &new(IamKind::User, 2, "aLICE")).expect_err("refused");
@@ -111,7 +111,7 @@ fn one_name_has_one_meaning_whatever_its_case() {
 }
 
 #[test]
-fn a_change_that_was_decided_on_an_older_row_is_not_made() {
+fn change_based_on_an_older_iam_row_is_stale() {
     let mut region = region_at(IAM_LEVEL);
     let read = put(&mut region, &new(IamKind::User, 1, "alice")).expect("created");
     let changed = IamResource {
@@ -123,7 +123,7 @@ fn a_change_that_was_decided_on_an_older_row_is_not_made() {
 }
 
 #[test]
-fn what_others_name_is_not_deleted_and_nobody_names_what_is_not_there() {
+fn iam_references_never_dangle() {
     let mut region = region_at(IAM_LEVEL);
     let mut alice = put(&mut region, &new(IamKind::User, 1, "alice")).expect("created");
     for kind in [IamKind::Group, IamKind::Policy] {
@@ -163,7 +163,7 @@ fn what_others_name_is_not_deleted_and_nobody_names_what_is_not_there() {
 }
 
 #[test]
-fn whoever_had_an_access_key_before_there_were_users_stays_an_administrator() {
+fn access_keys_from_before_iam_get_administrator_users() {
     let mut region = region_at(1);
     for (number, name) in [(1, "app"), (2, "app"), (3, "App")] {
         region.run(access_key(number, name)).expect("created");
@@ -190,13 +190,13 @@ fn whoever_had_an_access_key_before_there_were_users_stays_an_administrator() {
     assert_eq!(user_of(&region, 0xff), bob);
     assert_eq!(region.state.access_keys_of_user(bob.id).count(), 1);
     for number in [6, 7] {
-        let made = region.run(access_key(number, "bob"));
-        assert_eq!(made.is_ok(), number == 6, "a user has two access keys");
+        let created = region.run(access_key(number, "bob"));
+        assert_eq!(created.is_ok(), number == 6, "a user has two access keys");
     }
 }
 
 #[test]
-fn access_keys_in_a_backup_from_before_there_were_users_get_theirs() {
+fn restore_creates_users_for_access_keys_from_before_iam() {
     let mut region = region_at(IAM_LEVEL - 1);
     region.run(access_key(1, "app")).expect("created");
     super::restore::restore(&mut region);
@@ -226,7 +226,7 @@ fn grant(key: KeyName, number: u8, name: &str) -> Grant {
 }
 
 #[test]
-fn a_named_grant_is_made_once_and_its_end_makes_decisions_stale_but_not_its_beginning() {
+fn named_grant_is_idempotent_and_only_ending_it_stales_guards() {
     let mut region = region_at(IAM_LEVEL);
     let key = region.create(1);
     let revision = |region: &TestRegion| region.state.key(&key).expect("a key").revisions.authz;
@@ -259,7 +259,7 @@ fn a_named_grant_is_made_once_and_its_end_makes_decisions_stale_but_not_its_begi
 }
 
 #[test]
-fn a_constraint_wants_its_pairs_exactly_or_at_least() {
+fn grant_constraint_matches_an_equal_or_larger_context() {
     let pairs = |names: &[&str]| -> BTreeMap<String, String> {
         names
             .iter()

@@ -158,7 +158,7 @@ fn follower() -> TestRegion {
 }
 
 #[test]
-fn a_change_is_due_to_every_pinned_region_and_counts_one() {
+fn identity_change_raises_revision_and_is_due_to_every_peer() {
     let mut region = home();
     region.run(create_access_key(1, "app")).expect("created");
     for peer in [DUBLIN, SINGAPORE] {
@@ -174,7 +174,7 @@ fn a_change_is_due_to_every_pinned_region_and_counts_one() {
 }
 
 #[test]
-fn an_account_id_is_made_once_and_never_again() {
+fn account_id_cannot_be_reused() {
     let mut region = home();
     let (exception, _) = region.refusal(create_account());
     assert_eq!(exception, "AlreadyExistsException");
@@ -188,7 +188,7 @@ fn an_account_id_is_made_once_and_never_again() {
 }
 
 #[test]
-fn an_account_that_owns_keys_or_active_access_keys_is_not_deleted() {
+fn account_with_keys_or_active_access_keys_cannot_be_deleted() {
     let mut region = home();
     region.run(create_access_key(1, "app")).expect("created");
     let (exception, text) = region.refusal(Command::DeleteAccount(account()));
@@ -202,7 +202,7 @@ fn an_account_that_owns_keys_or_active_access_keys_is_not_deleted() {
 }
 
 #[test]
-fn an_access_key_needs_an_active_account_that_has_its_home_here() {
+fn access_key_needs_an_active_account() {
     let mut region = TestRegion::new();
     let (exception, text) = region.refusal(create_access_key(1, "app"));
     assert_eq!(exception, "NotFoundException");
@@ -222,7 +222,7 @@ fn an_access_key_needs_an_active_account_that_has_its_home_here() {
 }
 
 #[test]
-fn a_principal_has_two_access_keys_that_are_not_deleted() {
+fn principal_has_at_most_two_access_keys() {
     let mut region = home();
     for number in [1, 2] {
         region.run(create_access_key(number, "app")).expect("created");
@@ -260,7 +260,7 @@ fn only_users_without_a_path_have_access_keys() {
 }
 
 #[test]
-fn a_deleted_access_key_leaves_a_row_without_a_secret() {
+fn deleted_access_key_leaves_a_row_without_a_secret() {
     let mut region = home();
     region.run(create_access_key(1, "app")).expect("created");
     region
@@ -276,7 +276,7 @@ fn a_deleted_access_key_leaves_a_row_without_a_secret() {
 }
 
 #[test]
-fn a_secret_that_was_wrapped_under_another_wrapping_key_is_to_be_wrapped_again() {
+fn secret_under_another_wrapping_key_is_stale() {
     let mut region = home();
     let mut command = create_access_key(1, "app");
     if let Command::CreateAccessKey(create) = &mut command {
@@ -286,7 +286,7 @@ fn a_secret_that_was_wrapped_under_another_wrapping_key_is_to_be_wrapped_again()
 }
 
 #[test]
-fn another_region_changes_nothing_and_names_the_home() {
+fn change_outside_the_home_region_is_refused_and_names_it() {
     let mut region = follower();
     let shipped = accept_from(
         &mut region,
@@ -316,7 +316,7 @@ fn another_region_changes_nothing_and_names_the_home() {
 }
 
 #[test]
-fn records_count_by_revision_whatever_their_order() {
+fn highest_identity_revision_wins_in_any_order() {
     let mut region = follower();
     let record = |status, revision| access_key_record(1, status, revision);
     let disabled = accept_from(&mut region, DUBLIN, record(AccessKeyStatus::Inactive, 2));
@@ -331,7 +331,7 @@ fn records_count_by_revision_whatever_their_order() {
 }
 
 #[test]
-fn what_is_deleted_never_comes_back() {
+fn deleted_identity_stays_deleted() {
     let mut region = follower();
     let deleted = accept_from(
         &mut region,
@@ -359,7 +359,7 @@ fn what_is_deleted_never_comes_back() {
 
 /// A compromised region speaks for what is not its own, or makes callers of another region's account.
 #[test]
-fn only_the_home_region_speaks_for_an_account_and_its_access_keys() {
+fn identity_records_are_accepted_only_from_the_home_region() {
     let mut region = follower();
     accept_from(
         &mut region,
@@ -383,9 +383,9 @@ fn accept_replica(region: &mut TestRegion) -> AcceptOutcome {
     let mut dublin = TestRegion::new();
     let key = dublin.create_with(1, make_multi_region);
     let mut record = shared_record(&dublin.state, &dublin.key(key)).expect("multi-Region");
-    let (here, life) = (at("us-east-1"), Incarnation([8; 16]));
+    let (here, incarnation) = (at("us-east-1"), Incarnation([8; 16]));
     record.stamp.epoch.region = at(DUBLIN);
-    record.replicas.insert(here.clone(), life);
+    record.replicas.insert(here.clone(), incarnation);
     let shipment = Shipment {
         from: at(DUBLIN),
         from_incarnation: Incarnation([1; 16]),
@@ -393,7 +393,7 @@ fn accept_replica(region: &mut TestRegion) -> AcceptOutcome {
         key,
         body: ShipmentBody::Record {
             record: Box::new(record),
-            replica_incarnation: life,
+            replica_incarnation: incarnation,
             materials: vec![MaterialInRecord {
                 material_id: material(1).material_id,
                 rotation_date: None,
@@ -420,7 +420,7 @@ fn accept_replica(region: &mut TestRegion) -> AcceptOutcome {
 }
 
 #[test]
-fn no_replica_is_made_for_an_account_that_is_not_active_here() {
+fn replica_is_refused_for_an_inactive_account() {
     let mut region = follower();
     accept_from(&mut region, DUBLIN, account_record(AccountStatus::Disabled, 2));
     let AcceptOutcome::Refused { reason } = accept_replica(&mut region) else {
@@ -433,7 +433,7 @@ fn no_replica_is_made_for_an_account_that_is_not_active_here() {
 }
 
 #[test]
-fn an_access_key_waits_for_its_account() {
+fn access_key_is_replicated_only_after_its_account() {
     let mut region = TestRegion::new();
     region.run(pairing(at(DUBLIN), 1, 1)).expect("paired");
     let early = accept_from(
@@ -461,7 +461,7 @@ fn an_access_key_waits_for_its_account() {
 }
 
 #[test]
-fn a_record_from_another_life_of_a_region_is_refused() {
+fn record_from_another_region_incarnation_is_refused() {
     let mut region = follower();
     region.run(pairing(at(DUBLIN), 2, 1)).expect("paired again");
     let outcome = accept_from(&mut region, DUBLIN, account_record(AccountStatus::Disabled, 2));
@@ -472,7 +472,7 @@ fn a_record_from_another_life_of_a_region_is_refused() {
 }
 
 #[test]
-fn the_secret_that_is_held_is_kept() {
+fn record_without_a_secret_keeps_the_stored_secret() {
     let mut region = follower();
     accept_from(
         &mut region,
@@ -499,7 +499,7 @@ fn the_secret_that_is_held_is_kept() {
 }
 
 #[test]
-fn a_receipt_settles_the_revision_it_names_and_no_newer_one() {
+fn receipt_settles_only_the_revision_that_it_names() {
     let mut region = home();
     let id = IdentityId::Account(account());
     region.run(set_account(false)).expect("disabled");
@@ -516,7 +516,7 @@ fn a_receipt_settles_the_revision_it_names_and_no_newer_one() {
 }
 
 #[test]
-fn a_receipt_of_a_former_life_settles_nothing() {
+fn receipt_from_a_former_incarnation_settles_nothing() {
     let mut region = home();
     let id = IdentityId::Account(account());
     region.run(pairing(at(DUBLIN), 2, 1)).expect("paired again");
@@ -527,7 +527,7 @@ fn a_receipt_of_a_former_life_settles_nothing() {
 }
 
 #[test]
-fn a_refusal_is_a_state_with_a_back_off_that_a_newer_record_ends() {
+fn refused_identity_backs_off_until_it_changes() {
     let mut region = home();
     let id = IdentityId::Account(account());
     let reason = "its home is eu-west-1";
@@ -549,7 +549,7 @@ fn a_refusal_is_a_state_with_a_back_off_that_a_newer_record_ends() {
 }
 
 #[test]
-fn a_region_that_is_paired_later_or_lives_anew_is_told_everything() {
+fn new_or_restored_peer_is_sent_every_identity() {
     let mut region = TestRegion::new();
     region.run(create_account()).expect("created");
     region.run(create_access_key(1, "app")).expect("created");
@@ -579,7 +579,7 @@ fn a_region_that_is_paired_later_or_lives_anew_is_told_everything() {
 }
 
 #[test]
-fn the_home_of_an_account_stays_pinned_and_unpinning_another_region_leaves_nothing_due() {
+fn unpairing_refuses_a_home_region_and_clears_the_outbox() {
     let mut region = follower();
     let (_, text) = region.refusal(Command::UnpairRegion(at(DUBLIN)));
     assert!(text.contains("is the home of account 111122223333"), "{text}");
@@ -593,7 +593,7 @@ fn the_home_of_an_account_stays_pinned_and_unpinning_another_region_leaves_nothi
 }
 
 #[test]
-fn a_decision_that_read_an_access_key_or_an_account_goes_stale_with_it() {
+fn guard_is_stale_after_its_access_key_or_account_changes() {
     let mut region = home();
     region.run(create_access_key(1, "app")).expect("created");
     let key = region.create(1);
@@ -624,9 +624,9 @@ fn a_decision_that_read_an_access_key_or_an_account_goes_stale_with_it() {
 }
 
 #[test]
-fn a_repeated_request_makes_one_access_key_and_its_memory_holds_no_secret() {
+fn retried_request_creates_one_access_key() {
     let mut region = home();
-    let ask = |region: &mut TestRegion, number: u8| {
+    let send = |region: &mut TestRegion, number: u8| {
         let mut proposal = region.proposal(create_access_key(number, "app"));
         proposal.principal = Some(user("operator"));
         proposal.request = Some(RequestKey {
@@ -636,18 +636,18 @@ fn a_repeated_request_makes_one_access_key_and_its_memory_holds_no_secret() {
         });
         region.apply(&proposal).result
     };
-    let made = Ok(Reply::AccessKeyCreated { id: access_key_id(1) });
-    assert_eq!(ask(&mut region, 1), made);
+    let created = Ok(Reply::AccessKeyCreated { id: access_key_id(1) });
+    assert_eq!(send(&mut region, 1), created);
     assert_eq!(
-        ask(&mut region, 2),
-        made,
+        send(&mut region, 2),
+        created,
         "the retry returns the first access key"
     );
     assert_eq!(region.state.access_key_count(), 1);
 }
 
 #[test]
-fn a_fenced_region_changes_no_identity() {
+fn fenced_region_refuses_identity_changes() {
     let mut region = home();
     let rows = region.state.rows().map(|row| match row {
         crate::Row::Region(mut row) => {

@@ -42,7 +42,7 @@ fn import(command: ImportKeyMaterial) -> Command {
 }
 
 #[test]
-fn the_first_material_becomes_current_and_the_key_usable() {
+fn first_import_becomes_current_and_enables_the_key() {
     let (region, name) = with_material();
     let key = region.key(name);
     assert_eq!(key.state(), KeyState::Enabled);
@@ -55,7 +55,7 @@ fn the_first_material_becomes_current_and_the_key_usable() {
 }
 
 #[test]
-fn only_a_token_made_for_this_very_key_imports() {
+fn import_token_works_only_for_its_own_key() {
     let (mut region, name) = with_material();
     let other = region.create_imported(8);
     region.put_token(other, 2);
@@ -67,7 +67,7 @@ fn only_a_token_made_for_this_very_key_imports() {
 }
 
 #[test]
-fn a_token_serves_one_import_and_its_retries() {
+fn import_token_serves_one_import_and_its_retries() {
     let (mut region, name) = with_material();
     let authz = region.key(name).revisions.authz;
     assert_eq!(region.run(import(import_of(name, 1))), imported(1), "a retry");
@@ -85,7 +85,7 @@ fn a_token_serves_one_import_and_its_retries() {
 }
 
 #[test]
-fn a_token_is_worth_nothing_after_its_time() {
+fn expired_import_token_is_refused() {
     let (mut region, name) = with_material();
     region.put_token(name, 2);
     region.after_days(1);
@@ -111,7 +111,7 @@ fn a_token_is_worth_nothing_after_its_time() {
 }
 
 #[test]
-fn a_key_keeps_a_bounded_number_of_tokens_and_the_oldest_go() {
+fn oldest_import_token_is_dropped_at_the_limit() {
     let (mut region, name) = with_material();
     for number in 0..IMPORT_TOKENS_PER_KEY_MAX as u8 {
         region.now = region.now.plus_ms(1);
@@ -127,7 +127,7 @@ fn a_key_keeps_a_bounded_number_of_tokens_and_the_oldest_go() {
 }
 
 #[test]
-fn bytes_that_the_key_does_not_have_are_no_existing_material_and_known_ones_are_not_new() {
+fn import_type_must_match_whether_the_material_is_known() {
     let (mut region, name) = with_material();
     let existing = region.import_with(name, 2, |c| c.import_type = ImportType::Existing);
     assert_eq!(
@@ -142,7 +142,7 @@ fn bytes_that_the_key_does_not_have_are_no_existing_material_and_known_ones_are_
 }
 
 #[test]
-fn new_material_waits_beside_the_current_one_and_one_at_a_time() {
+fn only_one_imported_material_can_be_pending() {
     let (mut region, name) = with_material();
     assert_eq!(region.import(name, 2), imported(2));
     let key = region.key(name);
@@ -157,7 +157,7 @@ fn new_material_waits_beside_the_current_one_and_one_at_a_time() {
 }
 
 #[test]
-fn keys_that_do_not_rotate_keep_their_first_material() {
+fn key_without_rotation_accepts_only_its_first_material() {
     let mut region = TestRegion::new();
     let key = region.create_with(9, |c| {
         make_imported(c);
@@ -172,7 +172,7 @@ fn keys_that_do_not_rotate_keep_their_first_material() {
 }
 
 #[test]
-fn a_deletion_makes_the_key_wait_until_the_same_bytes_are_imported_again() {
+fn key_is_pending_import_until_deleted_material_is_reimported() {
     let (mut region, name) = with_material();
     let read = region.key(name).revisions.authz;
     let applied = region.delete_import(name, 1);
@@ -201,7 +201,7 @@ fn a_deletion_makes_the_key_wait_until_the_same_bytes_are_imported_again() {
 }
 
 #[test]
-fn deleting_what_is_not_there_changes_nothing_and_answers_the_same() {
+fn deleting_absent_material_succeeds_without_changes() {
     let (mut region, name) = with_material();
     region.delete_import(name, 1);
     let again = region.delete_import(name, 1);
@@ -225,7 +225,7 @@ fn deleting_what_is_not_there_changes_nothing_and_answers_the_same() {
 }
 
 #[test]
-fn a_deletion_that_names_no_material_means_the_current_one() {
+fn deletion_without_a_material_id_deletes_the_current_one() {
     let (mut region, name) = with_material();
     region.import(name, 2).expect("imported");
     region
@@ -240,7 +240,7 @@ fn a_deletion_that_names_no_material_means_the_current_one() {
 }
 
 #[test]
-fn material_that_was_never_current_is_forgotten_when_it_is_deleted() {
+fn deleting_pending_material_removes_its_row() {
     let (mut region, name) = with_material();
     region.import(name, 2).expect("imported");
     let applied = region.delete_import(name, 2);
@@ -257,7 +257,7 @@ fn material_that_was_never_current_is_forgotten_when_it_is_deleted() {
 }
 
 #[test]
-fn bytes_may_be_deleted_while_the_key_waits_for_its_end_but_not_imported() {
+fn key_pending_deletion_allows_material_deletion_not_import() {
     let (mut region, name) = with_material();
     let schedule = ScheduleKeyDeletion {
         key: name,
@@ -273,7 +273,7 @@ fn bytes_may_be_deleted_while_the_key_waits_for_its_end_but_not_imported() {
 }
 
 #[test]
-fn expired_bytes_are_deleted_by_a_pulse_and_by_nothing_else() {
+fn pulse_deletes_expired_material() {
     let (mut region, name) = with_material();
     let expires = Some(region.now.plus_days(3));
     region.put_token(name, 5);
@@ -298,7 +298,7 @@ fn expired_bytes_are_deleted_by_a_pulse_and_by_nothing_else() {
 }
 
 #[test]
-fn a_pulse_deletes_a_bounded_number_of_materials_and_wants_another() {
+fn pulse_expires_a_bounded_number_of_materials() {
     let mut region = TestRegion::new();
     let expires = Some(region.now.plus_days(1));
     for number in 0..=EXPIRIES_PER_PULSE_MAX as u8 {
@@ -317,7 +317,7 @@ fn a_pulse_deletes_a_bounded_number_of_materials_and_wants_another() {
 }
 
 #[test]
-fn bytes_cannot_expire_before_they_are_imported() {
+fn import_that_has_already_expired_is_refused() {
     let (mut region, name) = with_material();
     let expires = Some(region.state.log_time());
     let refusal = region.import_with(name, 2, |c| c.expires = expires);
@@ -325,7 +325,7 @@ fn bytes_cannot_expire_before_they_are_imported() {
 }
 
 #[test]
-fn a_description_is_kept_by_an_import_that_gives_none() {
+fn reimport_without_a_description_keeps_the_old_one() {
     let (mut region, name) = with_material();
     let again = |number: u8, description: Option<&str>| {
         let mut again = import_of(name, number);
@@ -365,7 +365,7 @@ fn a_description_is_kept_by_an_import_that_gives_none() {
 }
 
 #[test]
-fn a_rotation_needs_imported_material_and_keeps_the_old() {
+fn rotation_needs_pending_material_and_keeps_the_old() {
     let (mut region, name) = with_material();
     let rotate = Command::RotateToImportedMaterial(name);
     let (exception, text) = region.refusal(rotate.clone());
@@ -386,13 +386,13 @@ fn a_rotation_needs_imported_material_and_keeps_the_old() {
     region.delete_import(name, 1);
     assert_eq!(region.key(name).state(), KeyState::PendingImport);
     assert_eq!(region.refusal(rotate).0, "KMSInvalidStateException");
-    let made_here = region.create(7);
-    let refusal = region.refusal(Command::RotateToImportedMaterial(made_here));
+    let generated = region.create(7);
+    let refusal = region.refusal(Command::RotateToImportedMaterial(generated));
     assert_eq!(refusal.0, "KMSInternalException");
 }
 
 #[test]
-fn an_imported_key_rotates_twenty_five_times() {
+fn imported_key_rotates_at_most_25_times() {
     let (mut region, name) = with_material();
     for number in 0..ON_DEMAND_ROTATIONS_MAX as u8 {
         region.import(name, 10 + number).expect("imported");
@@ -412,7 +412,7 @@ fn an_imported_key_rotates_twenty_five_times() {
 }
 
 #[test]
-fn whatever_was_wrapped_before_the_wrapping_key_changed_is_wrapped_again() {
+fn import_under_another_wrapping_key_is_stale() {
     let (mut region, name) = with_material();
     for wrong in 0..2 {
         let refusal = region.import_with(name, 2, |c| match wrong {
@@ -429,7 +429,7 @@ fn whatever_was_wrapped_before_the_wrapping_key_changed_is_wrapped_again() {
 }
 
 #[test]
-fn a_destroyed_key_leaves_no_token_and_no_usage_behind() {
+fn deleted_key_leaves_no_import_token() {
     let (mut region, name) = with_material();
     let schedule = ScheduleKeyDeletion {
         key: name,

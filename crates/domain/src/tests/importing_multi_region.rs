@@ -51,14 +51,14 @@ fn primary() -> (TestRegion, KeyName) {
     (region, key)
 }
 
-fn word(from: &str, key: KeyName, life: u8, revision: u64, materials: &[u8]) -> Command {
+fn report(from: &str, key: KeyName, incarnation: u8, revision: u64, materials: &[u8]) -> Command {
     Command::AcceptShipment(Box::new(Shipment {
         from: at(from),
         from_incarnation: Incarnation([1; 16]),
         to: at("us-east-1"),
         key,
         body: ShipmentBody::MaterialsImported {
-            incarnation: Incarnation([life; 16]),
+            incarnation: Incarnation([incarnation; 16]),
             revision,
             materials: materials.iter().map(|number| id(*number)).collect(),
         },
@@ -73,7 +73,7 @@ fn outcome(region: &mut TestRegion, command: Command) -> AcceptOutcome {
 }
 
 #[test]
-fn a_rotation_waits_until_every_replica_has_the_bytes() {
+fn rotation_is_refused_until_every_replica_has_imported() {
     let (mut region, key) = primary();
     assert_eq!(
         rotation_blocked_by(&region.state, &key),
@@ -81,11 +81,11 @@ fn a_rotation_waits_until_every_replica_has_the_bytes() {
     );
     let rotate = Command::RotateToImportedMaterial(key);
     assert_eq!(region.refusal(rotate.clone()).0, "KMSInvalidStateException");
-    let noted = outcome(&mut region, word(DUBLIN, key, 9, 4, &[1, 2]));
-    assert_eq!(noted, AcceptOutcome::ImportsNoted { revision: 4 });
+    let recorded = outcome(&mut region, report(DUBLIN, key, 9, 4, &[1, 2]));
+    assert_eq!(recorded, AcceptOutcome::ImportsNoted { revision: 4 });
     assert!(is_protected(&region.state, &key));
     assert_eq!(region.refusal(rotate.clone()).0, "KMSInvalidStateException");
-    outcome(&mut region, word(SINGAPORE, key, 9, 2, &[2]));
+    outcome(&mut region, report(SINGAPORE, key, 9, 2, &[2]));
     assert!(rotation_blocked_by(&region.state, &key).is_empty());
     let reply = region.run(rotate).expect("rotated");
     assert!(matches!(reply, Reply::SharedChanged(_)));
@@ -94,37 +94,37 @@ fn a_rotation_waits_until_every_replica_has_the_bytes() {
 }
 
 #[test]
-fn an_older_word_of_a_replica_never_counts_after_a_newer_one() {
+fn older_import_report_does_not_replace_a_newer_one() {
     let (mut region, key) = primary();
-    outcome(&mut region, word(DUBLIN, key, 9, 7, &[1]));
-    let late = outcome(&mut region, word(DUBLIN, key, 9, 6, &[1, 2]));
+    outcome(&mut region, report(DUBLIN, key, 9, 7, &[1]));
+    let late = outcome(&mut region, report(DUBLIN, key, 9, 6, &[1, 2]));
     assert_eq!(late, AcceptOutcome::ImportsNoted { revision: 6 });
     let imported = region.material_row(key, 2).imported.expect("imported");
     assert!(!imported.imported_in.contains(&at(DUBLIN)));
-    outcome(&mut region, word(DUBLIN, key, 9, 8, &[]));
+    outcome(&mut region, report(DUBLIN, key, 9, 8, &[]));
     let imported = region.material_row(key, 1).imported.expect("imported");
     assert!(imported.imported_in.is_empty(), "deleted there");
 }
 
 #[test]
-fn nobody_speaks_for_another_life_or_another_key() {
+fn invalid_import_reports_are_refused() {
     let (mut region, key) = primary();
     let before = region.state.clone();
-    let of_other_life = outcome(&mut region, word(DUBLIN, key, 10, 9, &[1, 2]));
-    assert!(matches!(of_other_life, AcceptOutcome::Refused { .. }));
+    let of_other_incarnation = outcome(&mut region, report(DUBLIN, key, 10, 9, &[1, 2]));
+    assert!(matches!(of_other_incarnation, AcceptOutcome::Refused { .. }));
     let unknown = region.create_primary(7, &[DUBLIN]);
-    let not_imported = outcome(&mut region, word(DUBLIN, unknown, 9, 9, &[7]));
+    let not_imported = outcome(&mut region, report(DUBLIN, unknown, 9, 9, &[7]));
     assert!(matches!(not_imported, AcceptOutcome::Refused { .. }));
     let many: Vec<u8> = (0..28).collect();
-    let too_many = outcome(&mut region, word(DUBLIN, key, 9, 9, &many));
+    let too_many = outcome(&mut region, report(DUBLIN, key, 9, 9, &many));
     assert!(matches!(too_many, AcceptOutcome::Refused { .. }));
     assert_eq!(region.state.material(&key, &id(2)), before.material(&key, &id(2)));
 }
 
 #[test]
-fn a_region_in_a_new_life_has_said_nothing_yet() {
+fn pairing_a_new_incarnation_resets_its_import_reports() {
     let (mut region, key) = primary();
-    outcome(&mut region, word(DUBLIN, key, 9, 700, &[1, 2]));
+    outcome(&mut region, report(DUBLIN, key, 9, 700, &[1, 2]));
     region.run(pairing(at(DUBLIN), 2, 1)).expect("paired");
     let imported = region.material_row(key, 2).imported.expect("imported");
     assert!(imported.imported_in.is_empty());
@@ -133,7 +133,7 @@ fn a_region_in_a_new_life_has_said_nothing_yet() {
 }
 
 #[test]
-fn deleting_the_waiting_material_takes_it_out_of_the_record() {
+fn deleting_pending_material_removes_it_from_the_record() {
     let (mut region, key) = primary();
     let named = |region: &TestRegion| {
         let record = shared_record(&region.state, &region.key(key)).expect("multi-Region");
@@ -163,8 +163,8 @@ struct Replica {
 impl Replica {
     /// A replica that has just been made: it knows material 1, and has the bytes of none.
     fn new() -> Self {
-        let (lead, key) = primary();
-        let mut record = shared_record(&lead.state, &lead.key(key)).expect("multi-Region");
+        let (source, key) = primary();
+        let mut record = shared_record(&source.state, &source.key(key)).expect("multi-Region");
         record.stamp.epoch.region = at(DUBLIN);
         record.replicas = [(at("us-east-1"), Incarnation([6; 16]))].into();
         record.import = Some(SharedImport {
@@ -176,8 +176,8 @@ impl Replica {
             key,
             record,
         };
-        let made = replica.follow(&[1]);
-        assert!(matches!(made, AcceptOutcome::Adopted { .. }), "{made:?}");
+        let created = replica.follow(&[1]);
+        assert!(matches!(created, AcceptOutcome::Adopted { .. }), "{created:?}");
         replica
     }
 
@@ -228,7 +228,7 @@ impl Replica {
         change(&mut self.record);
     }
 
-    fn tells(&self) -> bool {
+    fn has_pending_report(&self) -> bool {
         self.region
             .state
             .outbox_row(&at(DUBLIN), &self.key.into())
@@ -240,7 +240,7 @@ impl Replica {
     }
 
     /// The primary has noted what is said now.
-    fn is_told(&mut self) {
+    fn acknowledge_report(&mut self) {
         let revision = self.region.key(self.key).revisions.material;
         self.receives(AcceptOutcome::ImportsNoted { revision });
     }
@@ -262,25 +262,28 @@ impl Replica {
 }
 
 #[test]
-fn a_replica_waits_for_its_own_import_and_tells_the_primary_of_it() {
+fn replica_needs_its_own_import_and_reports_it() {
     let mut replica = Replica::new();
     assert_eq!(replica.state(), KeyState::PendingImport);
     assert!(replica.region.material_row(replica.key, 1).wrapped.is_none());
-    assert!(replica.tells(), "it reports that nothing is imported yet");
-    replica.is_told();
-    assert!(!replica.tells());
+    assert!(
+        replica.has_pending_report(),
+        "it reports that nothing is imported yet"
+    );
+    replica.acknowledge_report();
+    assert!(!replica.has_pending_report());
     replica.region.import(replica.key, 1).expect("imported");
     assert_eq!(replica.state(), KeyState::Enabled);
-    assert!(replica.tells());
+    assert!(replica.has_pending_report());
 }
 
 #[test]
-fn a_receipt_of_an_older_word_settles_nothing() {
+fn receipt_for_an_older_import_report_settles_nothing() {
     let mut replica = Replica::new();
     let revision = replica.region.key(replica.key).revisions.material;
     replica.region.import(replica.key, 1).expect("imported");
     replica.receives(AcceptOutcome::ImportsNoted { revision });
-    assert!(replica.tells());
+    assert!(replica.has_pending_report());
     replica.receives(AcceptOutcome::NotPrimary {
         primary: at(SINGAPORE),
     });
@@ -290,8 +293,8 @@ fn a_receipt_of_an_older_word_settles_nothing() {
         .outbox_row(&at(DUBLIN), &replica.key.into())
         .cloned();
     assert!(row.expect("due").refusal.is_some(), "the report is retried later");
-    replica.is_told();
-    assert!(!replica.tells());
+    replica.acknowledge_report();
+    assert!(!replica.has_pending_report());
 }
 
 #[test]
@@ -328,7 +331,7 @@ fn new_material_is_imported_into_the_primary_first() {
 }
 
 #[test]
-fn material_that_the_primary_forgot_goes_with_its_bytes() {
+fn replica_deletes_pending_material_that_the_primary_deleted() {
     let mut replica = Replica::new();
     replica.next(|record| {
         record.import = Some(SharedImport {
@@ -361,7 +364,7 @@ fn material_that_the_primary_forgot_goes_with_its_bytes() {
 }
 
 #[test]
-fn no_record_takes_away_material_that_was_ever_current() {
+fn record_cannot_remove_material_that_was_once_current() {
     let mut replica = Replica::new();
     replica.region.import(replica.key, 1).expect("imported");
     replica.next(|record| {
@@ -384,7 +387,7 @@ fn no_record_takes_away_material_that_was_ever_current() {
 }
 
 #[test]
-fn a_record_is_not_followed_without_every_material_that_it_names() {
+fn record_is_refused_until_all_its_commitments_arrive() {
     let mut replica = Replica::new();
     replica.next(|record| {
         record.import = Some(SharedImport {
@@ -401,7 +404,7 @@ fn a_record_is_not_followed_without_every_material_that_it_names() {
 }
 
 #[test]
-fn a_replica_that_lost_the_bytes_meanwhile_waits_after_a_rotation() {
+fn replica_without_the_rotated_material_is_pending_import() {
     let mut replica = Replica::new();
     replica.region.import(replica.key, 1).expect("imported");
     replica.next(|record| {
@@ -425,7 +428,7 @@ fn a_replica_that_lost_the_bytes_meanwhile_waits_after_a_rotation() {
 }
 
 #[test]
-fn on_a_replica_a_deletion_takes_bytes_only_and_the_primary_hears_of_it() {
+fn expiry_on_a_replica_deletes_only_bytes_and_is_reported() {
     let mut replica = Replica::new();
     replica.next(|record| {
         record.import = Some(SharedImport {
@@ -440,10 +443,10 @@ fn on_a_replica_a_deletion_takes_bytes_only_and_the_primary_hears_of_it() {
         .region
         .import_with(replica.key, 2, |c| c.expires = expires);
     waiting.expect("imported");
-    replica.is_told();
+    replica.acknowledge_report();
     replica.region.after_days(1);
     assert!(replica.region.material_row(replica.key, 2).wrapped.is_none());
-    assert!(replica.tells());
+    assert!(replica.has_pending_report());
     assert_eq!(replica.region.state.next_deadline(), None);
     replica
         .region
@@ -466,7 +469,7 @@ fn offer(replica: &mut Replica) -> AcceptOutcome {
 }
 
 #[test]
-fn the_primary_role_goes_to_no_replica_that_lacks_bytes() {
+fn replica_pending_import_declines_the_primary_role() {
     let mut replica = Replica::new();
     let declined = offer(&mut replica);
     assert_eq!(
@@ -485,7 +488,7 @@ fn the_primary_role_goes_to_no_replica_that_lacks_bytes() {
 }
 
 #[test]
-fn a_new_primary_asks_anew_where_the_bytes_are() {
+fn new_primary_starts_without_import_reports() {
     let mut replica = Replica::new();
     replica.region.import(replica.key, 1).expect("imported");
     let taken = offer(&mut replica);
@@ -504,11 +507,11 @@ fn a_new_primary_asks_anew_where_the_bytes_are() {
     replica.receives(AcceptOutcome::ImportsNoted {
         revision: key.revisions.material,
     });
-    assert!(replica.tells());
+    assert!(replica.has_pending_report());
 }
 
 #[test]
-fn nothing_shared_changes_while_the_role_is_being_moved() {
+fn imports_change_no_shared_state_during_a_move() {
     let (mut region, key) = primary();
     let epoch = region.key(key).multi_region.expect("multi-Region").epoch;
     region.put_token(key, 3);

@@ -16,12 +16,12 @@ fn usage(key: KeyName, after_ms: u64, operation: Operation) -> KeyUsageRow {
     }
 }
 
-fn note(usages: Vec<KeyUsageRow>) -> Command {
+fn record_usages(usages: Vec<KeyUsageRow>) -> Command {
     Command::NoteKeyUsage(NoteKeyUsage { usages })
 }
 
 #[test]
-fn the_newest_usage_counts_in_whatever_order_nodes_tell() {
+fn newest_key_usage_wins_in_any_order() {
     let mut region = TestRegion::new();
     let key = region.create(1);
     let read = region.key(key);
@@ -30,11 +30,11 @@ fn the_newest_usage_counts_in_whatever_order_nodes_tell() {
         usage(key, 9, Operation::Decrypt),
         usage(key, 7, Operation::ReEncrypt),
     ];
-    assert_eq!(region.run(note(usages)), Ok(Reply::Done));
+    assert_eq!(region.run(record_usages(usages)), Ok(Reply::Done));
     let kept = region.state.key_usage(&key).expect("recorded").as_ref().clone();
     assert_eq!(kept, usage(key, 9, Operation::Decrypt));
     region
-        .run(note(vec![usage(key, 8, Operation::Encrypt)]))
+        .run(record_usages(vec![usage(key, 8, Operation::Encrypt)]))
         .expect("recorded");
     assert_eq!(region.state.key_usage(&key).expect("recorded").as_ref(), &kept);
     assert_eq!(
@@ -45,14 +45,14 @@ fn the_newest_usage_counts_in_whatever_order_nodes_tell() {
 }
 
 #[test]
-fn usages_of_keys_that_are_gone_are_passed_over() {
+fn usage_of_a_missing_or_deleted_key_is_dropped() {
     let mut region = TestRegion::new();
     let key = region.create(1);
     let usages = vec![
         usage(key_name(77), 1, Operation::Encrypt),
         usage(key, 1, Operation::Encrypt),
     ];
-    region.run(note(usages)).expect("recorded");
+    region.run(record_usages(usages)).expect("recorded");
     assert!(region.state.key_usage(&key_name(77)).is_none());
     let schedule = ScheduleKeyDeletion {
         key,
@@ -70,16 +70,16 @@ fn usages_of_keys_that_are_gone_are_passed_over() {
 }
 
 #[test]
-fn a_command_notes_a_bounded_number_of_usages() {
+fn command_records_a_bounded_number_of_usages() {
     let mut region = TestRegion::new();
     let key = region.create(1);
     let many = |count| vec![usage(key, 1, Operation::Sign); count];
     region
-        .run(note(many(KEY_USAGES_PER_COMMAND_MAX)))
+        .run(record_usages(many(KEY_USAGES_PER_COMMAND_MAX)))
         .expect("recorded");
-    let refusal = region.refusal(note(many(KEY_USAGES_PER_COMMAND_MAX + 1)));
+    let refusal = region.refusal(record_usages(many(KEY_USAGES_PER_COMMAND_MAX + 1)));
     assert_eq!(refusal.0, "ValidationException");
     let mut long = usage(key, 2, Operation::Sign);
     long.request_id = Some("x".repeat(129));
-    assert_eq!(region.refusal(note(vec![long])).0, "ValidationException");
+    assert_eq!(region.refusal(record_usages(vec![long])).0, "ValidationException");
 }

@@ -15,7 +15,7 @@ fn refuse_creation(change: impl FnOnce(&mut CreateKey)) -> (&'static str, String
 }
 
 #[test]
-fn nothing_but_bootstrap_works_before_bootstrap() {
+fn commands_are_refused_before_bootstrap() {
     let mut state = State::default();
     let region = TestRegion::new();
     let proposal = region.proposal(Command::CreateKey(Box::new(create_key(1))));
@@ -25,14 +25,14 @@ fn nothing_but_bootstrap_works_before_bootstrap() {
 }
 
 #[test]
-fn a_region_is_bootstrapped_once() {
+fn second_bootstrap_is_refused() {
     let mut region = TestRegion::new();
     let refusal = region.run(bootstrap()).expect_err("refused");
     assert!(matches!(refusal, KmsError::Bootstrap(_)));
 }
 
 #[test]
-fn the_feature_level_never_falls() {
+fn feature_level_never_decreases() {
     let mut region = TestRegion::new();
     for level in [7, 3, 7] {
         let raise = RaiseFeatureLevel { level };
@@ -42,7 +42,7 @@ fn the_feature_level_never_falls() {
 }
 
 #[test]
-fn a_created_key_is_enabled_and_has_its_first_material() {
+fn created_key_is_enabled_and_has_its_first_material() {
     let mut region = TestRegion::new();
     let applied = region.run_applied(Command::CreateKey(Box::new(create_key(1))));
     let name = key_name(1);
@@ -58,7 +58,7 @@ fn a_created_key_is_enabled_and_has_its_first_material() {
 }
 
 #[test]
-fn a_multi_region_key_starts_as_primary_in_epoch_one() {
+fn multi_region_key_starts_as_primary_in_epoch_one() {
     let mut region = TestRegion::new();
     let name = region.create_with(1, make_multi_region);
     let multi_region = region.key(name).multi_region.expect("multi-Region");
@@ -71,7 +71,7 @@ fn a_multi_region_key_starts_as_primary_in_epoch_one() {
 }
 
 #[test]
-fn an_imported_key_waits_for_its_material() {
+fn external_key_starts_as_pending_import() {
     let mut region = TestRegion::new();
     let name = region.create_with(1, |command| {
         command.origin = KeyOrigin::External;
@@ -82,7 +82,7 @@ fn an_imported_key_waits_for_its_material() {
 }
 
 #[test]
-fn every_spec_can_be_created_with_each_of_its_usages_and_no_other() {
+fn key_spec_accepts_only_its_own_usages() {
     for spec in KeySpec::ALL {
         for usage in KeyUsage::ALL {
             let mut command = create_key(1);
@@ -130,7 +130,7 @@ fn descriptions_and_policies_may_be_as_long_as_their_limits() {
 }
 
 #[test]
-fn what_callers_write_is_bounded_in_bytes_too_so_that_a_row_fits_the_image() {
+fn key_text_is_limited_in_bytes_so_that_the_row_fits_the_image() {
     let mut region = TestRegion::new();
     let many = |letter: &str| -> Vec<(String, String)> {
         let value = letter.repeat(256);
@@ -164,7 +164,7 @@ fn what_callers_write_is_bounded_in_bytes_too_so_that_a_row_fits_the_image() {
 }
 
 #[test]
-fn a_key_id_is_used_once_and_never_again_after_a_tombstone() {
+fn key_id_cannot_be_reused_even_after_deletion() {
     let mut region = TestRegion::new();
     region.create(1);
     let taken = region.refusal(Command::CreateKey(Box::new(create_key(1))));
@@ -192,7 +192,7 @@ fn a_key_id_is_used_once_and_never_again_after_a_tombstone() {
 }
 
 #[test]
-fn material_wrapped_under_another_wrapping_key_is_a_stale_decision() {
+fn material_under_another_wrapping_key_is_stale() {
     let mut region = TestRegion::new();
     let mut command = create_key(1);
     command.material = Some(material(1)).map(|mut m| {
@@ -204,7 +204,7 @@ fn material_wrapped_under_another_wrapping_key_is_a_stale_decision() {
 }
 
 #[test]
-fn a_guard_on_changed_rows_is_stale() {
+fn guard_on_changed_rows_is_stale() {
     let mut region = TestRegion::new();
     let name = region.create(1);
     let read = region.key(name).revisions.authz;
@@ -248,7 +248,7 @@ fn a_guard_on_changed_rows_is_stale() {
 }
 
 #[test]
-fn disabling_evicts_and_enabling_brings_back() {
+fn disable_key_evicts_the_cache_and_enable_key_reverts_it() {
     let mut region = TestRegion::new();
     let name = region.create(1);
     let applied = region.run_applied(Command::DisableKey(name));
@@ -269,7 +269,7 @@ fn disabling_evicts_and_enabling_brings_back() {
 }
 
 #[test]
-fn a_hand_over_holds_back_disabling_for_thirty_seconds_only() {
+fn handover_blocks_disable_key_for_only_30_seconds() {
     let mut region = TestRegion::new();
     let name = region.create_primary(1, &["eu-west-1"]);
     let since = region.state.log_time();
@@ -294,7 +294,7 @@ fn a_hand_over_holds_back_disabling_for_thirty_seconds_only() {
 }
 
 #[test]
-fn a_description_is_replaced_unless_the_key_awaits_deletion() {
+fn description_is_replaced_unless_the_key_is_pending_deletion() {
     let mut region = TestRegion::new();
     let name = region.create(1);
     let update = |description: String| {
@@ -319,7 +319,7 @@ fn a_description_is_replaced_unless_the_key_awaits_deletion() {
 }
 
 #[test]
-fn a_key_made_again_never_repeats_an_authz_revision() {
+fn recreated_key_never_repeats_an_authz_revision() {
     let mut region = TestRegion::new();
     let name = region.create(1);
     for _ in 0..5 {

@@ -37,7 +37,7 @@ fn log_time_is_the_lower_median_and_never_goes_back() {
 }
 
 #[test]
-fn a_node_counts_once_however_often_it_is_named() {
+fn pulse_counts_each_node_once() {
     let base = START.0;
     let mut region = TestRegion::new();
     let late = base + YEAR_MS;
@@ -47,7 +47,7 @@ fn a_node_counts_once_however_often_it_is_named() {
 }
 
 #[test]
-fn a_pulse_without_readings_or_with_too_many_is_refused() {
+fn pulse_with_no_or_too_many_readings_is_refused() {
     let mut region = TestRegion::new();
     assert_eq!(region.refusal(pulse(&[])).0, "ValidationException");
     let many: Vec<(NodeId, u64)> = (0..65).map(|node| (node, START.0)).collect();
@@ -55,7 +55,7 @@ fn a_pulse_without_readings_or_with_too_many_is_refused() {
 }
 
 #[test]
-fn one_clock_a_year_off_destroys_nothing_early_and_delays_nothing_for_long() {
+fn one_wrong_clock_neither_hastens_nor_delays_a_deletion() {
     for wrong in [START.0 + YEAR_MS, START.0 - YEAR_MS, u64::MAX, 0] {
         let mut region = TestRegion::new();
         let name = region.create(1);
@@ -85,7 +85,7 @@ fn one_clock_a_year_off_destroys_nothing_early_and_delays_nothing_for_long() {
 }
 
 #[test]
-fn a_wrong_clock_at_the_proposer_destroys_nothing() {
+fn wrong_proposer_clock_does_not_affect_the_waiting_period() {
     let mut region = TestRegion::new();
     let name = region.create(1);
     region.now = START.plus_ms(YEAR_MS);
@@ -106,11 +106,11 @@ fn a_wrong_clock_at_the_proposer_destroys_nothing() {
 }
 
 #[test]
-fn a_waiting_period_asked_for_while_log_time_lags_is_not_shortened() {
+fn lagging_log_time_does_not_shorten_a_waiting_period() {
     let mut region = TestRegion::new();
     let name = region.create(1);
     // Nothing happened for 20 days, then a key is scheduled before any Pulse.
-    let asked = START.0 + 20 * DAY_MS;
+    let requested_at = START.0 + 20 * DAY_MS;
     let schedule = ScheduleKeyDeletion {
         key: name,
         pending_window_days: 7,
@@ -119,14 +119,14 @@ fn a_waiting_period_asked_for_while_log_time_lags_is_not_shortened() {
         .run(Command::ScheduleKeyDeletion(schedule))
         .expect("scheduled");
     for day in 0..7 {
-        let now = asked + day * DAY_MS;
+        let now = requested_at + day * DAY_MS;
         region.run(pulse(&[(1, now), (2, now)])).expect("pulsed");
         assert!(region.state.key(&name).is_some(), "day {day}");
     }
 }
 
 #[test]
-fn a_pulse_is_wanted_when_there_is_something_to_do() {
+fn pulse_is_requested_only_when_work_is_due() {
     let mut state = State::default();
     assert!(!state.wants_pulse(START), "not before bootstrap");
     let mut region = TestRegion::new();

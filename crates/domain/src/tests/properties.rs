@@ -1,9 +1,9 @@
 //! Properties of apply under random commands, hostile ones and hostile peers included.
 
-use super::aim::aim;
 use super::any_command::{commands, names, times};
 use super::any_identity::{identity_commands, identity_messages};
 use super::any_message::{messages, pairing};
+use super::fit_to_state::fit_to_state;
 use super::test_region::{TestRegion, make_imported, make_multi_region, visible_rows};
 use crate::model::identity::IdentityId;
 use crate::model::identity::{AccessKeyStatus, AccountStatus};
@@ -64,7 +64,7 @@ fn among_peers() -> impl Strategy<Value = Vec<Step>> {
 
 /// A region with two peers, two ordinary keys, a primary without replicas, one with, and a replica; and of imported keys
 /// an ordinary one, a primary with replicas, and a replica.
-fn inhabited_region() -> State {
+fn populated_region() -> State {
     let mut region = TestRegion::new();
     for peer in ["eu-west-1", "ap-southeast-1"] {
         let name = peer.parse().expect("region");
@@ -82,16 +82,16 @@ fn inhabited_region() -> State {
         multi_region.role = Role::Replica;
         multi_region.epoch.region = "eu-west-1".parse().expect("region");
     });
-    settle_imported_keys(&mut region);
+    add_imported_keys(&mut region);
     region.state
 }
 
-fn settle_imported_keys(region: &mut TestRegion) {
+fn add_imported_keys(region: &mut TestRegion) {
     let plain = region.create_imported(3);
     region.import(plain, 0).expect("imported");
     let primary = imported_multi_region(region, 3);
-    let lead = region.create_primary(6, &["eu-west-1", "ap-southeast-1"]);
-    let replicas = region.key(lead).multi_region.expect("multi-Region").replicas;
+    let source = region.create_primary(6, &["eu-west-1", "ap-southeast-1"]);
+    let replicas = region.key(source).multi_region.expect("multi-Region").replicas;
     region.edit(primary, |key| {
         key.multi_region.as_mut().expect("multi-Region").replicas = replicas;
     });
@@ -130,12 +130,12 @@ fn hold_everywhere(region: &mut TestRegion, name: KeyName) {
 
 /// Applies `log` one by one and lets `check` compare before and after.
 fn replay(log: &[Step], mut check: impl FnMut(&State, &crate::Applied, &State)) -> State {
-    let mut state = inhabited_region();
-    for (index, (proposal, aimed)) in (100u64..).zip(log) {
+    let mut state = populated_region();
+    for (index, (proposal, is_fitted)) in (100u64..).zip(log) {
         let before = state.clone();
         let mut proposal = proposal.clone();
-        if *aimed {
-            aim(&state, &mut proposal.command);
+        if *is_fitted {
+            fit_to_state(&state, &mut proposal.command);
         }
         let applied = state.apply(index, &proposal);
         check(&before, &applied, &state);
@@ -143,8 +143,8 @@ fn replay(log: &[Step], mut check: impl FnMut(&State, &crate::Applied, &State)) 
     state
 }
 
-fn equal_logs_give_equal_states_and_rows_rebuild_them(log: &[Step]) {
-    let first = inhabited_region();
+fn check_determinism_and_rebuild(log: &[Step]) {
+    let first = populated_region();
     let mut image: BTreeMap<_, _> = first.rows().map(|row| (row.key(), row)).collect();
     let mut first_run = Vec::new();
     let one = replay(log, |_, applied, _| {
@@ -166,7 +166,7 @@ fn equal_logs_give_equal_states_and_rows_rebuild_them(log: &[Step]) {
     assert_eq!(State::from_rows(image.into_values().rev()), one);
 }
 
-fn a_refused_command_changes_nothing(log: &[Step]) {
+fn check_refusals_change_nothing(log: &[Step]) {
     replay(log, |before, applied, after| {
         if applied.result.is_err() {
             assert_eq!(visible_rows(after), visible_rows(before));
@@ -181,7 +181,7 @@ fn states_of(state: &State) -> BTreeMap<KeyName, (u64, KeyState)> {
         .collect()
 }
 
-fn authz_revisions_grow_by_one_at_most_and_with_every_change_of_state(log: &[Step]) {
+fn check_authz_revisions(log: &[Step]) {
     let mut highest: BTreeMap<KeyName, u64> = BTreeMap::new();
     replay(log, |before, _, after| {
         let before = states_of(before);
@@ -201,7 +201,7 @@ fn authz_revisions_grow_by_one_at_most_and_with_every_change_of_state(log: &[Ste
     });
 }
 
-fn no_row_outlives_its_key_and_no_material_is_lost_before(log: &[Step]) {
+fn check_rows_match_their_keys(log: &[Step]) {
     replay(log, |before, _, after| {
         for row in after.rows() {
             let owner = match &row {
@@ -248,7 +248,7 @@ fn no_row_outlives_its_key_and_no_material_is_lost_before(log: &[Step]) {
     });
 }
 
-fn a_key_waits_for_its_import_exactly_while_bytes_are_missing(log: &[Step]) {
+fn check_pending_import_state(log: &[Step]) {
     replay(log, |_, _, after| {
         for key in after.keys() {
             assert_eq!(key.import.is_some(), key.origin == KeyOrigin::External);
@@ -270,7 +270,7 @@ fn a_key_waits_for_its_import_exactly_while_bytes_are_missing(log: &[Step]) {
     });
 }
 
-fn log_time_and_epochs_never_go_back(log: &[Step]) {
+fn check_time_and_epochs_are_monotonic(log: &[Step]) {
     replay(log, |before, _, after| {
         assert!(after.log_time() >= before.log_time());
         for key in before.keys() {
@@ -292,7 +292,7 @@ fn has_row(state: &State, id: IdentityId) -> bool {
     }
 }
 
-fn identities_never_go_back_and_have_a_secret_exactly_until_they_are_deleted(log: &[Step]) {
+fn check_identity_history(log: &[Step]) {
     replay(log, |before, _, after| {
         for old in before.accounts() {
             let new = after.account(old.id).expect("an account keeps its row");
@@ -325,25 +325,25 @@ fn identities_never_go_back_and_have_a_secret_exactly_until_they_are_deleted(log
 }
 
 fn check_all(log: &[Step]) {
-    identities_never_go_back_and_have_a_secret_exactly_until_they_are_deleted(log);
-    equal_logs_give_equal_states_and_rows_rebuild_them(log);
-    a_refused_command_changes_nothing(log);
-    authz_revisions_grow_by_one_at_most_and_with_every_change_of_state(log);
-    no_row_outlives_its_key_and_no_material_is_lost_before(log);
-    a_key_waits_for_its_import_exactly_while_bytes_are_missing(log);
-    log_time_and_epochs_never_go_back(log);
+    check_identity_history(log);
+    check_determinism_and_rebuild(log);
+    check_refusals_change_nothing(log);
+    check_authz_revisions(log);
+    check_rows_match_their_keys(log);
+    check_pending_import_state(log);
+    check_time_and_epochs_are_monotonic(log);
 }
 
 proptest! {
     #![proptest_config(ProptestConfig { cases: 150, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn the_properties_hold_in_one_region(log in one_region()) {
+    fn properties_hold_in_one_region(log in one_region()) {
         check_all(&log);
     }
 
     #[test]
-    fn the_properties_hold_among_hostile_peers(log in among_peers()) {
+    fn properties_hold_among_hostile_peers(log in among_peers()) {
         check_all(&log);
     }
 

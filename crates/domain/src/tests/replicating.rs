@@ -25,11 +25,11 @@ fn region(name: &str) -> RegionName {
     name.parse().expect("region")
 }
 
-pub(super) fn peer(name: &str, life: u8) -> PeerRegion {
+pub(super) fn peer(name: &str, incarnation: u8) -> PeerRegion {
     PeerRegion {
         name: region(name),
-        incarnation: Incarnation([life; 16]),
-        signing_public: [life; 32],
+        incarnation: Incarnation([incarnation; 16]),
+        signing_public: [incarnation; 32],
         hpke_key: 1,
         hpke_public: Arc::from([0; 1_216]),
         hpke_valid_until: Timestamp(u64::MAX),
@@ -42,11 +42,11 @@ pub(super) fn pair(row: PeerRegion) -> Command {
     Command::PairRegion(Box::new(row))
 }
 
-fn replicate(key: KeyName, to: &str, life: u8) -> Command {
+fn replicate(key: KeyName, to: &str, incarnation: u8) -> Command {
     Command::ReplicateKey(Box::new(ReplicateKey {
         key,
         region: region(to),
-        incarnation: Incarnation([life; 16]),
+        incarnation: Incarnation([incarnation; 16]),
         description: String::new(),
         policy: String::new(),
         tags: Tags::new(),
@@ -68,14 +68,15 @@ impl Home {
         Self { region, key }
     }
 
-    fn with_replica(life: u8) -> Self {
+    fn with_replica(incarnation: u8) -> Self {
         let mut home = Self::new();
-        home.ask(replicate(home.key, FRANKFURT, life)).expect("requested");
+        home.send(replicate(home.key, FRANKFURT, incarnation))
+            .expect("requested");
         home
     }
 
     /// A caller's command.
-    fn ask(&mut self, command: Command) -> Result<Reply, KmsError> {
+    fn send(&mut self, command: Command) -> Result<Reply, KmsError> {
         let mut proposal = self.region.proposal(command);
         let arn = format!("arn:aws:iam::{}:user/alice", account());
         proposal.principal = Some(arn.parse().expect("principal"));
@@ -83,14 +84,14 @@ impl Home {
     }
 
     /// What the replica would answer having taken everything.
-    fn all_is_there(&self, life: u8) -> Receipt {
+    fn complete_receipt(&self, incarnation: u8) -> Receipt {
         let key = self.region.key(self.key);
         let stamp = key.multi_region.as_ref().expect("multi-Region").stamp();
         Receipt {
             from: region(FRANKFURT),
             key: self.key,
             stamp: Some(stamp.clone()),
-            incarnation: Incarnation([life; 16]),
+            incarnation: Incarnation([incarnation; 16]),
             materials_held: self
                 .region
                 .state
@@ -102,7 +103,7 @@ impl Home {
         }
     }
 
-    fn note(&mut self, receipt: Receipt) -> Reply {
+    fn apply_receipt(&mut self, receipt: Receipt) -> Reply {
         self.region
             .run(Command::NoteReceipt(Box::new(receipt)))
             .expect("recorded")
@@ -113,13 +114,13 @@ impl Home {
         due(state, &region(FRANKFURT), state.log_time()).any(|record| record == self.key.into())
     }
 
-    fn hand_over(&self, to: &str, life: u8) -> Command {
+    fn hand_over(&self, to: &str, incarnation: u8) -> Command {
         let key = self.region.key(self.key);
         let from = key.multi_region.expect("multi-Region").epoch;
         let to_epoch = Epoch {
             counter: from.counter + 1,
             region: region(to),
-            incarnation: Incarnation([life; 16]),
+            incarnation: Incarnation([incarnation; 16]),
         };
         Command::UpdatePrimaryRegion(UpdatePrimaryRegion {
             key: self.key,
@@ -153,52 +154,58 @@ fn exception(result: Result<Reply, KmsError>) -> &'static str {
 }
 
 #[test]
-fn a_replica_is_creating_until_it_has_acknowledged_everything() {
+fn replica_is_creating_until_it_acknowledges_everything() {
     let mut home = Home::with_replica(9);
     assert_eq!(home.phase(), Some(ReplicaPhase::Creating));
     assert!(home.is_due() && !is_protected(&home.region.state, &home.key));
-    let mut incomplete = home.all_is_there(9);
+    let mut incomplete = home.complete_receipt(9);
     incomplete.complete = false;
     assert_eq!(
-        home.note(incomplete),
+        home.apply_receipt(incomplete),
         Reply::AcknowledgementNoted { settled: false }
     );
     assert_eq!(home.phase(), Some(ReplicaPhase::Creating));
-    let receipt = home.all_is_there(9);
-    assert_eq!(home.note(receipt), Reply::AcknowledgementNoted { settled: true });
+    let receipt = home.complete_receipt(9);
+    assert_eq!(
+        home.apply_receipt(receipt),
+        Reply::AcknowledgementNoted { settled: true }
+    );
     assert_eq!(home.phase(), Some(ReplicaPhase::Active));
     assert!(!home.is_due() && is_protected(&home.region.state, &home.key));
 }
 
 #[test]
-fn a_receipt_of_an_older_record_settles_nothing() {
+fn receipt_for_an_older_record_settles_nothing() {
     let mut home = Home::with_replica(9);
-    let old = home.all_is_there(9);
-    home.ask(replicate(home.key, DUBLIN, 8)).expect("requested");
-    assert_eq!(home.note(old), Reply::AcknowledgementNoted { settled: false });
+    let old = home.complete_receipt(9);
+    home.send(replicate(home.key, DUBLIN, 8)).expect("requested");
+    assert_eq!(
+        home.apply_receipt(old),
+        Reply::AcknowledgementNoted { settled: false }
+    );
     assert!(home.is_due());
 }
 
 #[test]
-fn a_receipt_from_another_life_of_the_replica_has_no_effect() {
+fn receipt_from_another_replica_incarnation_has_no_effect() {
     let mut home = Home::with_replica(9);
     let before = home.region.state.clone();
-    let receipt = home.all_is_there(10);
-    home.note(receipt);
+    let receipt = home.complete_receipt(10);
+    home.apply_receipt(receipt);
     assert_eq!(home.region.state, before);
 }
 
 #[test]
-fn a_refusal_is_shown_and_tried_again_after_a_growing_back_off() {
+fn refused_record_is_retried_with_exponential_backoff() {
     let mut home = Home::with_replica(9);
     let mut waits = Vec::new();
     for _ in 0..12 {
-        let mut receipt = home.all_is_there(9);
+        let mut receipt = home.complete_receipt(9);
         receipt.materials_held.clear();
         receipt.outcome = AcceptOutcome::Refused {
             reason: "x".repeat(1_000),
         };
-        home.note(receipt);
+        home.apply_receipt(receipt);
         assert!(!home.is_due());
         let retry = next_retry(&home.region.state, &region(FRANKFURT)).expect("a retry");
         waits.push(retry.since_ms(home.region.state.log_time()));
@@ -219,19 +226,19 @@ fn a_refusal_is_shown_and_tried_again_after_a_growing_back_off() {
 }
 
 #[test]
-fn what_cannot_be_replicated_is_refused_by_name() {
+fn invalid_replicate_key_is_refused_with_the_right_exception() {
     let mut home = Home::with_replica(9);
     let key = home.key;
     let own = replicate(key, "us-east-1", 1);
-    assert_eq!(exception(home.ask(own)), "AlreadyExistsException");
+    assert_eq!(exception(home.send(own)), "AlreadyExistsException");
     assert_eq!(
-        exception(home.ask(replicate(key, FRANKFURT, 1))),
+        exception(home.send(replicate(key, FRANKFURT, 1))),
         "AlreadyExistsException"
     );
-    let unpaired = home.ask(replicate(key, "sa-east-1", 1)).expect_err("refused");
+    let unpaired = home.send(replicate(key, "sa-east-1", 1)).expect_err("refused");
     assert_eq!(unpaired, KmsError::RegionNotPaired(region("sa-east-1")));
     let single = home.region.create(8);
-    let refusal = home.ask(replicate(single, DUBLIN, 1)).expect_err("refused");
+    let refusal = home.send(replicate(single, DUBLIN, 1)).expect_err("refused");
     let arn = home.region.arn(single);
     assert_eq!(refusal.exception(), "UnsupportedOperationException");
     assert_eq!(
@@ -240,13 +247,13 @@ fn what_cannot_be_replicated_is_refused_by_name() {
     );
     home.region.run(Command::DisableKey(key)).expect("disabled");
     assert_eq!(
-        exception(home.ask(replicate(key, DUBLIN, 1))),
+        exception(home.send(replicate(key, DUBLIN, 1))),
         "DisabledException"
     );
 }
 
 #[test]
-fn rotated_material_waits_for_every_replica_creating_ones_included() {
+fn rotation_waits_for_replicas_that_are_still_creating() {
     let mut home = Home::with_replica(9);
     let first = home.region.key(home.key).current_material;
     home.region
@@ -257,15 +264,15 @@ fn rotated_material_waits_for_every_replica_creating_ones_included() {
         rotation_blocked_by(&home.region.state, &home.key),
         [region(FRANKFURT)]
     );
-    let receipt = home.all_is_there(9);
-    home.note(receipt);
+    let receipt = home.complete_receipt(9);
+    home.apply_receipt(receipt);
     assert_ne!(home.region.key(home.key).current_material, first);
     assert!(rotation_blocked_by(&home.region.state, &home.key).is_empty());
     assert!(home.is_due(), "the new current material must be shipped");
 }
 
 #[test]
-fn a_replica_that_is_gone_lets_a_rotation_and_a_deletion_go_on() {
+fn deleted_replica_unblocks_a_rotation_and_a_deletion() {
     let mut home = Home::with_replica(9);
     let (key, first) = (home.key, home.region.key(home.key).current_material);
     let rotation = Command::RotateKeyOnDemand(rotate(key, 70));
@@ -278,11 +285,11 @@ fn a_replica_that_is_gone_lets_a_rotation_and_a_deletion_go_on() {
         .run(Command::ScheduleKeyDeletion(deletion))
         .expect("scheduled");
     assert_eq!(home.region.key(key).state(), KeyState::PendingReplicaDeletion);
-    let mut receipt = home.all_is_there(9);
+    let mut receipt = home.complete_receipt(9);
     receipt.outcome = AcceptOutcome::Gone {
         incarnation: Incarnation([9; 16]),
     };
-    home.note(receipt);
+    home.apply_receipt(receipt);
     let after = home.region.key(key);
     assert_eq!(after.state(), KeyState::PendingDeletion);
     let deletion = after.deletion.expect("still to be deleted");
@@ -294,41 +301,41 @@ fn a_replica_that_is_gone_lets_a_rotation_and_a_deletion_go_on() {
 }
 
 #[test]
-fn a_move_needs_an_active_replica_no_rotation_and_a_proof_of_this_very_step() {
+fn move_needs_active_replica_no_rotation_and_matching_proof() {
     let mut home = Home::with_replica(9);
-    let creating = home.ask(home.hand_over(FRANKFURT, 3)).expect_err("refused");
+    let creating = home.send(home.hand_over(FRANKFURT, 3)).expect_err("refused");
     assert!(creating.to_string().contains("eu-central-1") && creating.to_string().ends_with("is creating."));
     assert_eq!(
-        exception(home.ask(home.hand_over(DUBLIN, 4))),
+        exception(home.send(home.hand_over(DUBLIN, 4))),
         "NotFoundException"
     );
     let own = home.hand_over("us-east-1", 1);
-    assert_eq!(exception(home.ask(own)), "UnsupportedOperationException");
-    let receipt = home.all_is_there(9);
-    home.note(receipt);
-    let other_life = home.hand_over(FRANKFURT, 30);
-    assert_eq!(home.ask(other_life), Err(KmsError::StaleGuard));
+    assert_eq!(exception(home.send(own)), "UnsupportedOperationException");
+    let receipt = home.complete_receipt(9);
+    home.apply_receipt(receipt);
+    let other_incarnation = home.hand_over(FRANKFURT, 30);
+    assert_eq!(home.send(other_incarnation), Err(KmsError::StaleGuard));
     home.region
         .run(Command::RotateKeyOnDemand(rotate(home.key, 70)))
         .expect("started");
-    let rotating = home.ask(home.hand_over(FRANKFURT, 3));
+    let rotating = home.send(home.hand_over(FRANKFURT, 3));
     assert_eq!(exception(rotating), "KMSInvalidStateException");
-    let receipt = home.all_is_there(9);
-    home.note(receipt);
-    home.ask(home.hand_over(FRANKFURT, 3)).expect("started");
+    let receipt = home.complete_receipt(9);
+    home.apply_receipt(receipt);
+    home.send(home.hand_over(FRANKFURT, 3)).expect("started");
     assert_eq!(home.region.key(home.key).state(), KeyState::Updating);
-    let again = home.ask(home.hand_over(FRANKFURT, 3));
+    let again = home.send(home.hand_over(FRANKFURT, 3));
     assert_eq!(exception(again), "KMSInvalidStateException");
-    let replicated = home.ask(replicate(home.key, DUBLIN, 8));
+    let replicated = home.send(replicate(home.key, DUBLIN, 8));
     assert_eq!(exception(replicated), "KMSInvalidStateException");
 }
 
 #[test]
-fn a_declined_move_resumes_two_epochs_on_and_only_once() {
+fn declined_move_advances_the_epoch_by_two_exactly_once() {
     let mut home = Home::with_replica(9);
-    let receipt = home.all_is_there(9);
-    home.note(receipt);
-    home.ask(home.hand_over(FRANKFURT, 3)).expect("started");
+    let receipt = home.complete_receipt(9);
+    home.apply_receipt(receipt);
+    home.send(home.hand_over(FRANKFURT, 3)).expect("started");
     let declined = |counter: u64, mut receipt: Receipt| {
         receipt.outcome = AcceptOutcome::HandoverDeclined {
             epoch_counter: counter,
@@ -336,17 +343,17 @@ fn a_declined_move_resumes_two_epochs_on_and_only_once() {
         };
         receipt
     };
-    let of_another_move = declined(5, home.all_is_there(9));
-    home.note(of_another_move);
+    let of_another_move = declined(5, home.complete_receipt(9));
+    home.apply_receipt(of_another_move);
     assert_eq!(home.region.key(home.key).state(), KeyState::Updating);
-    let answer = declined(2, home.all_is_there(9));
-    home.note(answer.clone());
+    let response = declined(2, home.complete_receipt(9));
+    home.apply_receipt(response.clone());
     assert_eq!(
         (home.region.key(home.key).state(), home.counter()),
         (KeyState::Enabled, 3)
     );
     assert!(home.is_due());
-    home.note(answer);
+    home.apply_receipt(response);
     assert_eq!(home.counter(), 3);
     let proofs = home
         .region
@@ -361,10 +368,10 @@ fn a_declined_move_resumes_two_epochs_on_and_only_once() {
 }
 
 #[test]
-fn a_region_pinned_in_a_new_life_is_asked_anew() {
+fn pairing_a_new_incarnation_resends_its_replicas() {
     let mut home = Home::with_replica(9);
-    let receipt = home.all_is_there(9);
-    home.note(receipt);
+    let receipt = home.complete_receipt(9);
+    home.apply_receipt(receipt);
     assert!(is_protected(&home.region.state, &home.key));
     home.region.run(pair(peer(FRANKFURT, 33))).expect("paired");
     assert!(!is_protected(&home.region.state, &home.key));
@@ -372,7 +379,7 @@ fn a_region_pinned_in_a_new_life_is_asked_anew() {
 }
 
 #[test]
-fn pairing_refuses_what_goes_back_or_cannot_be_right() {
+fn pairing_refuses_older_or_invalid_peer_data() {
     let mut home = Home::new();
     let mut refused = |change: &dyn Fn(&mut PeerRegion)| {
         let mut row = peer(FRANKFURT, 3);
@@ -400,7 +407,7 @@ fn pairing_refuses_what_goes_back_or_cannot_be_right() {
 }
 
 #[test]
-fn a_peers_new_sealing_key_goes_forward_only_and_changes_nothing_else() {
+fn peer_hpke_renewal_accepts_only_a_newer_key() {
     let mut home = Home::new();
     let before = PeerRegion::clone(home.region.state.peer(&region(FRANKFURT)).expect("paired"));
     let renewal = RenewPeerHpkeKey {
@@ -450,7 +457,7 @@ fn a_peers_new_sealing_key_goes_forward_only_and_changes_nothing_else() {
 }
 
 #[test]
-fn a_region_with_a_copy_of_a_key_stays_paired() {
+fn region_that_holds_a_replica_cannot_be_unpaired() {
     let mut home = Home::with_replica(9);
     let unpair = |name: &str| Command::UnpairRegion(region(name));
     let refusal = home.region.run(unpair(FRANKFURT));
@@ -461,7 +468,7 @@ fn a_region_with_a_copy_of_a_key_stays_paired() {
 }
 
 #[test]
-fn a_replica_that_a_region_does_not_want_ends_there_and_is_told_so() {
+fn replica_over_quota_is_refused_permanently_from_level_5() {
     let home = Home::with_replica(9);
     let mut record = shared_record(&home.region.state, &home.region.key(home.key)).expect("a primary");
     let here = region("us-east-1");
@@ -497,7 +504,7 @@ fn a_replica_that_a_region_does_not_want_ends_there_and_is_told_so() {
         .derived
         .keys_per_account
         .insert(account(), KEYS_PER_ACCOUNT_MAX as u64);
-    let mut answer = |level: u32| {
+    let mut response = |level: u32| {
         full.run(Command::RaiseFeatureLevel(RaiseFeatureLevel { level }))
             .expect("raised");
         let shipment = Box::new(shipment.clone());
@@ -509,9 +516,9 @@ fn a_replica_that_a_region_does_not_want_ends_there_and_is_told_so() {
     let is_refusal = |outcome: &AcceptOutcome| matches!(outcome, AcceptOutcome::Refused { reason } if reason.contains("as many keys"));
     // Members of the level before would go on trying.
     for (level, ends) in [(4, false), (4, false), (5, true)] {
-        let (outcome, ended) = answer(level);
+        let (outcome, ended) = response(level);
         assert!(is_refusal(&outcome) && ended == ends, "{level}: {outcome:?}");
     }
     let incarnation = Incarnation([9; 16]);
-    assert_eq!(answer(5), (AcceptOutcome::Gone { incarnation }, true));
+    assert_eq!(response(5), (AcceptOutcome::Gone { incarnation }, true));
 }

@@ -23,7 +23,7 @@ fn request(operation: &str, id: &str, hash: u8) -> RequestKey {
     }
 }
 
-fn ask(region: &mut TestRegion, caller: &Principal, request: RequestKey, command: Command) -> Applied {
+fn send(region: &mut TestRegion, caller: &Principal, request: RequestKey, command: Command) -> Applied {
     let mut proposal = region.proposal(command);
     proposal.principal = Some(caller.clone());
     proposal.request = Some(request);
@@ -31,23 +31,26 @@ fn ask(region: &mut TestRegion, caller: &Principal, request: RequestKey, command
 }
 
 #[test]
-fn a_repeated_request_is_answered_again_and_not_done_again() {
+fn retry_returns_the_stored_reply_and_changes_nothing() {
     let mut region = TestRegion::new();
     let create = || Command::CreateKey(Box::new(create_key(1)));
-    let first = ask(&mut region, &alice(), request("CreateKey", "1", 7), create());
+    let first = send(&mut region, &alice(), request("CreateKey", "1", 7), create());
     let before = region.state.clone();
     // The retry carries another key id, as a retry that decided anew would.
     let retry = Command::CreateKey(Box::new(create_key(2)));
-    let second = ask(&mut region, &alice(), request("CreateKey", "1", 7), retry);
+    let second = send(&mut region, &alice(), request("CreateKey", "1", 7), retry);
     assert_eq!(first.result, second.result);
     assert_eq!((second.changes.len(), second.effects.len()), (0, 0));
     assert_eq!(region.state, before);
-    let asked = request("CreateKey", "1", 7);
-    assert_eq!(region.state.remembered(&alice(), &asked), Some(first.result));
+    let request_key = request("CreateKey", "1", 7);
+    assert_eq!(
+        region.state.remembered(&alice(), &request_key),
+        Some(first.result)
+    );
 }
 
 #[test]
-fn a_retry_is_answered_before_its_guard_is_checked() {
+fn retry_gets_its_reply_even_if_its_guard_is_stale() {
     let mut region = TestRegion::new();
     let name = region.create(1);
     let read = region.key(name).revisions.authz;
@@ -63,26 +66,26 @@ fn a_retry_is_answered_before_its_guard_is_checked() {
 }
 
 #[test]
-fn other_parameters_under_the_same_id_are_refused() {
+fn request_id_reused_with_other_parameters_is_refused() {
     let mut region = TestRegion::new();
     let name = region.create(1);
     let disable = || Command::DisableKey(name);
-    ask(&mut region, &alice(), request("DisableKey", "1", 7), disable());
-    let reused = ask(&mut region, &alice(), request("DisableKey", "1", 8), disable());
+    send(&mut region, &alice(), request("DisableKey", "1", 7), disable());
+    let reused = send(&mut region, &alice(), request("DisableKey", "1", 8), disable());
     assert_eq!(reused.result, Err(KmsError::RequestIdReused));
 }
 
 #[test]
-fn an_id_belongs_to_its_principal_and_operation() {
+fn request_id_is_scoped_to_its_principal_and_operation() {
     let mut region = TestRegion::new();
     let name = region.create(1);
-    ask(
+    send(
         &mut region,
         &alice(),
         request("DisableKey", "1", 7),
         Command::DisableKey(name),
     );
-    let enabled = ask(
+    let enabled = send(
         &mut region,
         &alice(),
         request("EnableKey", "1", 8),
@@ -90,7 +93,7 @@ fn an_id_belongs_to_its_principal_and_operation() {
     );
     assert_eq!(enabled.result, Ok(Reply::Done));
     let bob = principal("bob");
-    let disabled = ask(
+    let disabled = send(
         &mut region,
         &bob,
         request("DisableKey", "1", 9),
@@ -100,10 +103,10 @@ fn an_id_belongs_to_its_principal_and_operation() {
 }
 
 #[test]
-fn a_refusal_is_not_remembered() {
+fn refusal_is_not_stored_for_retries() {
     let mut region = TestRegion::new();
     let name = super::test_region::key_name(1);
-    let refused = ask(
+    let refused = send(
         &mut region,
         &alice(),
         request("EnableKey", "1", 0),
@@ -111,7 +114,7 @@ fn a_refusal_is_not_remembered() {
     );
     assert!(refused.result.is_err() && refused.changes.is_empty());
     region.create(1);
-    let done = ask(
+    let done = send(
         &mut region,
         &alice(),
         request("EnableKey", "1", 0),
@@ -131,7 +134,7 @@ fn ids_and_operation_names_are_bounded() {
         request(&long, "1", 0),
     ];
     for request in bad {
-        let refused = ask(&mut region, &alice(), request, Command::DisableKey(name));
+        let refused = send(&mut region, &alice(), request, Command::DisableKey(name));
         assert_eq!(
             refused.result.expect_err("refused").exception(),
             "ValidationException"
@@ -140,13 +143,13 @@ fn ids_and_operation_names_are_bounded() {
 }
 
 #[test]
-fn answers_are_forgotten_after_ten_minutes_of_log_time_a_bounded_number_a_pulse() {
+fn stored_replies_expire_after_ten_minutes_in_bounded_batches() {
     let mut region = TestRegion::new();
     let name = region.create(1);
     let many = ANSWERS_PER_PULSE_MAX + 10;
     for number in 0..many {
-        let asked = request("EnableKey", &number.to_string(), 0);
-        ask(&mut region, &alice(), asked, Command::EnableKey(name));
+        let request_key = request("EnableKey", &number.to_string(), 0);
+        send(&mut region, &alice(), request_key, Command::EnableKey(name));
     }
     region.now = region.now.plus_ms(ANSWER_MEMORY_MS - 1);
     region.pulse();
@@ -161,11 +164,11 @@ fn answers_are_forgotten_after_ten_minutes_of_log_time_a_bounded_number_a_pulse(
 }
 
 #[test]
-fn one_principal_cannot_fill_the_memory_nor_push_out_anothers_answers() {
+fn stored_replies_are_limited_per_principal() {
     let mut region = TestRegion::new();
     let name = region.create(1);
     let bob = principal("bob");
-    ask(
+    send(
         &mut region,
         &bob,
         request("EnableKey", "bob", 0),
@@ -173,8 +176,8 @@ fn one_principal_cannot_fill_the_memory_nor_push_out_anothers_answers() {
     );
     let visible = visible_rows(&region.state);
     for number in 0..ANSWERS_PER_PRINCIPAL_MAX + 5 {
-        let asked = request("EnableKey", &number.to_string(), 0);
-        ask(&mut region, &alice(), asked, Command::EnableKey(name));
+        let request_key = request("EnableKey", &number.to_string(), 0);
+        send(&mut region, &alice(), request_key, Command::EnableKey(name));
     }
     assert_eq!(region.state.answer_count_of(&alice()), ANSWERS_PER_PRINCIPAL_MAX);
     for (number, kept) in [
@@ -183,9 +186,9 @@ fn one_principal_cannot_fill_the_memory_nor_push_out_anothers_answers() {
         (5, true),
         (ANSWERS_PER_PRINCIPAL_MAX + 4, true),
     ] {
-        let asked = request("EnableKey", &number.to_string(), 0);
+        let request_key = request("EnableKey", &number.to_string(), 0);
         assert_eq!(
-            region.state.remembered(&alice(), &asked).is_some(),
+            region.state.remembered(&alice(), &request_key).is_some(),
             kept,
             "{number}"
         );

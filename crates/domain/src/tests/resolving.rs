@@ -16,7 +16,7 @@ fn region_with_alias() -> TestRegion {
 }
 
 #[test]
-fn the_four_forms_name_the_same_key() {
+fn key_id_alias_and_their_arns_resolve_to_the_same_key() {
     let region = region_with_alias();
     let id = key_name(1).key_id;
     for text in [
@@ -32,7 +32,7 @@ fn the_four_forms_name_the_same_key() {
 }
 
 #[test]
-fn a_resolution_names_what_it_read() {
+fn resolved_alias_adds_its_rows_to_the_guard() {
     let region = region_with_alias();
     let resolved = region
         .state
@@ -45,7 +45,7 @@ fn a_resolution_names_what_it_read() {
 }
 
 #[test]
-fn what_does_not_exist_is_not_found_with_its_arn() {
+fn missing_key_or_alias_is_reported_with_its_arn() {
     let region = region_with_alias();
     let refuse = |text: &str| {
         let refusal = region
@@ -68,7 +68,7 @@ fn what_does_not_exist_is_not_found_with_its_arn() {
 }
 
 #[test]
-fn an_arn_of_another_region_is_refused() {
+fn arn_of_another_region_is_refused() {
     let region = region_with_alias();
     let id = key_name(1).key_id;
     for text in [
@@ -85,7 +85,7 @@ fn an_arn_of_another_region_is_refused() {
 }
 
 #[test]
-fn an_alias_is_refused_where_only_a_key_may_be_named() {
+fn alias_is_refused_where_a_key_id_is_required() {
     let region = region_with_alias();
     for text in ["alias/a", "arn:aws:kms:us-east-1:111122223333:alias/a"] {
         let refusal = region.state.resolve_without_alias(account(), &reference(text));

@@ -13,7 +13,7 @@ use crate::{Command, KeyState, Operation, Reply, UsableKey};
 use std::sync::Arc;
 
 pub(super) fn restore(region: &mut TestRegion) {
-    let life = NewLife {
+    let incarnation = NewLife {
         incarnation: Incarnation([9; 16]),
         signing_public: [9; 32],
         signing_private_wrapped: Arc::from([9]),
@@ -27,7 +27,10 @@ pub(super) fn restore(region: &mut TestRegion) {
         feature_level: FOUNDING_LEVEL,
         time: START,
     };
-    region.state = region.state.in_new_life(&life).expect("it was bootstrapped");
+    region.state = region
+        .state
+        .in_new_life(&incarnation)
+        .expect("it was bootstrapped");
 }
 
 fn is_unconfirmed(region: &TestRegion, key: KeyName) -> bool {
@@ -35,7 +38,7 @@ fn is_unconfirmed(region: &TestRegion, key: KeyName) -> bool {
 }
 
 #[test]
-fn no_key_is_destroyed_behind_the_fence_and_each_waits_for_a_whole_period_afterwards() {
+fn fence_suspends_deletion_and_restarts_the_waiting_period() {
     let mut region = TestRegion::new();
     let key = region.create(1);
     let pending_window_days = 7;
@@ -63,7 +66,7 @@ fn no_key_is_destroyed_behind_the_fence_and_each_waits_for_a_whole_period_afterw
 }
 
 #[test]
-fn a_state_that_is_saved_behind_the_fence_is_as_old_as_it_was() {
+fn backup_of_a_fenced_region_keeps_the_original_recovery_point() {
     let mut region = TestRegion::new();
     region.after_days(1);
     let as_of = |region: &TestRegion| region.state.region().expect("bootstrapped").as_of;
@@ -80,7 +83,7 @@ fn a_state_that_is_saved_behind_the_fence_is_as_old_as_it_was() {
 }
 
 #[test]
-fn alone_it_decides_for_its_multi_region_keys_and_beside_others_only_once_they_have_spoken() {
+fn lifting_the_fence_alone_confirms_keys_only_without_peers() {
     let mut region = TestRegion::new();
     let key = region.create_with(1, make_multi_region);
     restore(&mut region);
@@ -107,7 +110,7 @@ fn alone_it_decides_for_its_multi_region_keys_and_beside_others_only_once_they_h
 }
 
 /// A motion by which this region and the one that it is paired with found the council anew.
-fn founding(region: &TestRegion) -> Motion {
+fn reform_motion(region: &TestRegion) -> Motion {
     let own = region.state.region().expect("bootstrapped");
     let peers = region.state.peers().map(|peer| CouncilMember {
         region: peer.name.clone(),
@@ -157,17 +160,17 @@ fn vote(region: &TestRegion, round: u64, motion: Motion) -> [Command; 2] {
 }
 
 #[test]
-fn a_council_is_founded_anew_by_restored_regions_alone_and_by_two_operators() {
+fn reforming_council_needs_restored_regions_and_two_operators() {
     let mut region = TestRegion::new();
     region.run(pair(peer("eu-west-1", 2))).expect("paired");
-    let [pledge, voted] = vote(&region, 1, founding(&region));
+    let [pledge, voted] = vote(&region, 1, reform_motion(&region));
     region
         .run(pledge)
         .expect("any region may promise for the first resolution");
     region.refusal(voted);
 
     restore(&mut region);
-    let motion = founding(&region);
+    let motion = reform_motion(&region);
     let one_operator = Motion {
         second_operator: None,
         ..motion.clone()
@@ -187,7 +190,7 @@ fn a_council_is_founded_anew_by_restored_regions_alone_and_by_two_operators() {
 }
 
 #[test]
-fn no_operation_uses_a_key_behind_the_fence() {
+fn fenced_region_refuses_every_use_of_a_key() {
     let mut region = TestRegion::new();
     let key = region.create(1);
     restore(&mut region);

@@ -20,7 +20,7 @@ fn automatically(key: KeyName, number: u8) -> Command {
 }
 
 #[test]
-fn a_rotation_period_is_90_to_2560_days() {
+fn rotation_period_is_90_to_2560_days() {
     let mut region = TestRegion::new();
     let name = region.create(1);
     for days in [0, 89, 2_561, u32::MAX] {
@@ -38,7 +38,7 @@ fn a_rotation_period_is_90_to_2560_days() {
 }
 
 #[test]
-fn saying_the_same_period_again_does_not_put_the_rotation_off() {
+fn repeating_the_same_period_does_not_postpone_rotation() {
     let mut region = TestRegion::new();
     let name = region.create(1);
     region.run(enable(name, 365)).expect("enabled");
@@ -49,7 +49,7 @@ fn saying_the_same_period_again_does_not_put_the_rotation_off() {
 }
 
 #[test]
-fn no_period_starts_before_the_nodes_have_agreed_on_the_time() {
+fn rotation_cannot_be_enabled_before_the_first_pulse() {
     let mut region = TestRegion::new();
     region.state = State::default();
     region.run(bootstrap()).expect("bootstrap");
@@ -59,7 +59,7 @@ fn no_period_starts_before_the_nodes_have_agreed_on_the_time() {
 }
 
 #[test]
-fn a_due_key_rotates_once_and_the_next_date_follows_log_time() {
+fn due_key_rotates_once_and_the_next_date_follows_log_time() {
     let mut region = TestRegion::new();
     let name = region.create(1);
     region.run(enable(name, 90)).expect("enabled");
@@ -91,7 +91,7 @@ fn a_due_key_rotates_once_and_the_next_date_follows_log_time() {
 }
 
 #[test]
-fn a_disabled_key_rotates_when_it_is_enabled_again() {
+fn disabled_key_rotates_when_it_is_enabled_again() {
     let mut region = TestRegion::new();
     let name = region.create(1);
     region.run(enable(name, 90)).expect("enabled");
@@ -102,7 +102,7 @@ fn a_disabled_key_rotates_when_it_is_enabled_again() {
 }
 
 #[test]
-fn a_key_rotates_on_demand_twenty_five_times_and_keeps_its_next_date() {
+fn on_demand_rotation_works_25_times_and_keeps_the_next_date() {
     let mut region = TestRegion::new();
     let name = region.create(1);
     region.run(enable(name, 90)).expect("enabled");
@@ -164,7 +164,7 @@ fn rotation_is_refused_where_aws_refuses_it() {
 }
 
 #[test]
-fn material_with_a_taken_id_or_an_old_wrapping_is_refused() {
+fn material_with_a_used_id_or_old_wrapping_key_is_refused() {
     let mut region = TestRegion::new();
     let name = region.create(1);
     assert_eq!(region.refusal(on_demand(name, 1)).0, "KMSInternalException");
@@ -176,7 +176,7 @@ fn material_with_a_taken_id_or_an_old_wrapping_is_refused() {
 }
 
 #[test]
-fn a_primary_with_replicas_prepares_material_and_goes_on_encrypting_with_the_old() {
+fn primary_with_replicas_keeps_old_material_during_rotation() {
     let mut region = TestRegion::new();
     let name = region.create_primary(1, &["ap-southeast-1", "eu-west-1"]);
     let before = region.key(name);
@@ -205,7 +205,7 @@ fn a_primary_with_replicas_prepares_material_and_goes_on_encrypting_with_the_old
 }
 
 #[test]
-fn a_primary_without_replicas_rotates_at_once_and_raises_its_shared_revision() {
+fn primary_without_replicas_rotates_immediately() {
     let mut region = TestRegion::new();
     let name = region.create_primary(1, &[]);
     let reply = region.run(on_demand(name, 2)).expect("rotated");
@@ -220,7 +220,7 @@ fn a_primary_without_replicas_rotates_at_once_and_raises_its_shared_revision() {
 }
 
 #[test]
-fn a_shared_change_keeps_the_time_since_which_a_peer_lags() {
+fn second_shared_change_keeps_the_start_of_replication_lag() {
     let mut region = TestRegion::new();
     let name = region.create_primary(1, &["eu-west-1"]);
     let since: Timestamp = region.state.log_time();

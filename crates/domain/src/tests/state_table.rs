@@ -41,7 +41,7 @@ fn spelling(verdict: Verdict) -> String {
 }
 
 #[test]
-fn the_documented_table_is_that_of_the_code() {
+fn documented_key_state_table_matches_the_code() {
     let mut lines = DOCUMENT
         .lines()
         .skip_while(|line| !line.starts_with("| operations |"));
@@ -75,7 +75,7 @@ fn the_documented_table_is_that_of_the_code() {
 }
 
 #[test]
-fn there_are_fifty_six_operations_and_each_parses_back() {
+fn all_56_operation_names_round_trip() {
     assert_eq!(Operation::ALL.len(), 56);
     for operation in Operation::ALL {
         assert_eq!(operation.as_str().parse(), Ok(*operation));
@@ -116,7 +116,7 @@ fn key_in(state: KeyState) -> (TestRegion, Key) {
     (region, key)
 }
 
-fn answer(
+fn check_in_state(
     operation: Operation,
     state: KeyState,
     change: impl FnOnce(&mut Key),
@@ -146,26 +146,29 @@ fn each_state_is_derived_from_the_row() {
 }
 
 #[test]
-fn crypto_is_refused_with_the_documented_error_of_each_state() {
+fn encrypt_is_refused_with_the_documented_error_of_each_state() {
     use Operation::Encrypt;
     let keep = |_: &mut Key| {};
     let invalid = "KMSInvalidStateException";
-    assert_eq!(answer(Encrypt, KeyState::Enabled, keep), Ok(()));
-    assert_eq!(answer(Encrypt, KeyState::Updating, keep), Ok(()));
+    assert_eq!(check_in_state(Encrypt, KeyState::Enabled, keep), Ok(()));
+    assert_eq!(check_in_state(Encrypt, KeyState::Updating, keep), Ok(()));
     let disabled = refused("DisabledException", "is disabled.");
-    assert_eq!(answer(Encrypt, KeyState::Disabled, keep), disabled);
+    assert_eq!(check_in_state(Encrypt, KeyState::Disabled, keep), disabled);
     let pending = refused(invalid, "is pending deletion.");
-    assert_eq!(answer(Encrypt, KeyState::PendingDeletion, keep), pending);
+    assert_eq!(check_in_state(Encrypt, KeyState::PendingDeletion, keep), pending);
     let replicas = refused(invalid, "is pending replica deletion.");
-    assert_eq!(answer(Encrypt, KeyState::PendingReplicaDeletion, keep), replicas);
+    assert_eq!(
+        check_in_state(Encrypt, KeyState::PendingReplicaDeletion, keep),
+        replicas
+    );
     let import = refused(invalid, "is pending import.");
-    assert_eq!(answer(Encrypt, KeyState::PendingImport, keep), import);
+    assert_eq!(check_in_state(Encrypt, KeyState::PendingImport, keep), import);
     let creating = refused(invalid, "is creating.");
-    assert_eq!(answer(Encrypt, KeyState::Creating, keep), creating);
+    assert_eq!(check_in_state(Encrypt, KeyState::Creating, keep), creating);
 }
 
 #[test]
-fn where_two_errors_stand_the_last_that_applies_to_the_key_is_answered() {
+fn origin_error_takes_precedence_over_state_error() {
     use Operation::{EnableKeyRotation, GetParametersForImport};
     let imported = |key: &mut Key| key.origin = KeyOrigin::External;
     let unsupported = "UnsupportedOperationException";
@@ -175,51 +178,57 @@ fn where_two_errors_stand_the_last_that_applies_to_the_key_is_answered() {
     );
     let state = KeyState::Disabled;
     assert_eq!(
-        answer(EnableKeyRotation, state, |_| {}),
+        check_in_state(EnableKeyRotation, state, |_| {}),
         refused("DisabledException", "is disabled.")
     );
-    assert_eq!(answer(EnableKeyRotation, state, imported), origin);
+    assert_eq!(check_in_state(EnableKeyRotation, state, imported), origin);
     let not_imported = refused(
         unsupported,
         "origin is AWS_KMS which is not valid for this operation.",
     );
     let state = KeyState::PendingDeletion;
-    assert_eq!(answer(GetParametersForImport, state, |_| {}), not_imported);
+    assert_eq!(
+        check_in_state(GetParametersForImport, state, |_| {}),
+        not_imported
+    );
     let pending = refused("KMSInvalidStateException", "is pending deletion.");
-    assert_eq!(answer(GetParametersForImport, state, imported), pending);
+    assert_eq!(check_in_state(GetParametersForImport, state, imported), pending);
 }
 
 #[test]
-fn only_symmetric_keys_made_here_rotate_automatically() {
+fn only_generated_symmetric_keys_rotate_automatically() {
     let asymmetric = |key: &mut Key| key.spec = KeySpec::Rsa2048;
     let without_text = refused("UnsupportedOperationException", "");
     assert_eq!(
-        answer(Operation::EnableKeyRotation, KeyState::Enabled, asymmetric),
+        check_in_state(Operation::EnableKeyRotation, KeyState::Enabled, asymmetric),
         without_text
     );
     let disabled = refused("DisabledException", "is disabled.");
     assert_eq!(
-        answer(Operation::EnableKeyRotation, KeyState::Disabled, asymmetric),
+        check_in_state(Operation::EnableKeyRotation, KeyState::Disabled, asymmetric),
         disabled
     );
     let imported = |key: &mut Key| key.origin = KeyOrigin::External;
     assert_eq!(
-        answer(Operation::RotateKeyOnDemand, KeyState::Enabled, imported),
+        check_in_state(Operation::RotateKeyOnDemand, KeyState::Enabled, imported),
         Ok(())
     );
-    let origin = answer(Operation::EnableKeyRotation, KeyState::Enabled, imported);
+    let origin = check_in_state(Operation::EnableKeyRotation, KeyState::Enabled, imported);
     assert_eq!(origin.expect_err("refused").0, "UnsupportedOperationException");
 }
 
 #[test]
-fn a_disabled_key_is_disabled_even_while_its_role_is_being_moved() {
+fn disabled_key_stays_disabled_during_a_move() {
     let disable = |key: &mut Key| key.enabled = false;
     let disabled = refused("DisabledException", "is disabled.");
-    assert_eq!(answer(Operation::Encrypt, KeyState::Updating, disable), disabled);
+    assert_eq!(
+        check_in_state(Operation::Encrypt, KeyState::Updating, disable),
+        disabled
+    );
 }
 
 #[test]
-fn a_usable_key_exists_only_where_the_table_allows_it() {
+fn usable_key_is_returned_only_in_an_allowed_state() {
     let mut region = TestRegion::new();
     let name = region.create(1);
     let usable = UsableKey::check(&region.state, &name, Operation::Decrypt).expect("usable");

@@ -71,7 +71,7 @@ fn tags_at_their_limits_are_accepted() {
 }
 
 #[test]
-fn a_key_has_at_most_fifty_tags() {
+fn key_has_at_most_fifty_tags() {
     let mut region = TestRegion::new();
     let name = region.create(1);
     let names: Vec<String> = (0..51).map(|n| format!("k{n}")).collect();
@@ -85,7 +85,7 @@ fn a_key_has_at_most_fifty_tags() {
 }
 
 #[test]
-fn a_key_that_awaits_deletion_keeps_its_tags() {
+fn key_pending_deletion_refuses_tag_changes() {
     let mut region = TestRegion::new();
     let name = region.create(1);
     region.edit(name, |key| {

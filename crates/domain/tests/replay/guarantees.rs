@@ -97,7 +97,7 @@ fn recorded_logs_replay_to_the_recorded_hashes_and_results() {
 }
 
 #[test]
-fn logs_contain_the_commands_failovers_and_restores_of_their_level() {
+fn logs_cover_commands_failovers_and_restores_of_their_level() {
     let recovery = [
         (FAILOVER, LOSS_LEVEL),
         (FAILOVER_WITHOUT_MAJORITY, GIVEN_UP_LEVEL),

@@ -62,7 +62,7 @@ pub(super) fn every_pair(late_messages: usize) {
 }
 
 #[test]
-fn no_order_of_two_events_breaks_anything() {
+fn invariants_hold_in_every_order_of_two_role_events() {
     every_pair(late_messages_max());
 }
 
@@ -70,7 +70,7 @@ fn no_order_of_two_events_breaks_anything() {
 /// move. These events consist of several steps, so their pairs get one late message less, and two less with a
 /// restore.
 #[test]
-fn no_order_with_restore_abandon_or_delete_breaks_anything() {
+fn invariants_hold_in_every_order_with_destructive_events() {
     for (at, one) in DESTRUCTIVE_EVENTS.iter().enumerate() {
         let others = ROLE_EVENTS.iter().chain(&DESTRUCTIVE_EVENTS[at + 1..]);
         for other in others.filter(|other| is_long() || **other == Event::Move) {

@@ -4,7 +4,7 @@
 use super::every_order::every_pair;
 use super::harness::levels::Levels;
 use super::random_runs::run;
-use super::recovery::lost_primary::moves_to_one_that_was_lost;
+use super::recovery::lost_primary::move_to_formerly_lost_region;
 use crate::injected_faults::{ALL_FAULTS, with_fault};
 use kms_domain::fault_injection::Fault;
 use std::panic::{UnwindSafe, catch_unwind};
@@ -31,7 +31,7 @@ fn failure(fault: Fault, test: impl FnOnce() + UnwindSafe) -> Option<String> {
 
 fn detect(fault: Fault) -> Option<String> {
     match fault {
-        Fault::MovesKeepTheirGeneration => failure(fault, moves_to_one_that_was_lost),
+        Fault::MovesKeepTheirGeneration => failure(fault, move_to_formerly_lost_region),
         // These rules matter only after more than two events.
         Fault::ExclusionsLeaveOneHolder | Fault::OldLivesCount | Fault::TombstonesAreIgnored => {
             (0..SEEDS_MAX).find_map(|seed| {

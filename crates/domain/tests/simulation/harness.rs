@@ -1,15 +1,15 @@
 //! The simulated world: regions, network, workload, operators and the invariants that every run checks.
 
 pub(crate) mod adversary;
-pub(crate) mod census;
 pub(crate) mod convergence;
+pub(crate) mod event_counts;
 pub(crate) mod faults;
 pub(crate) mod identities;
 pub(crate) mod imports;
 pub(crate) mod invariants;
 pub(crate) mod levels;
 pub(crate) mod losses;
-pub(crate) mod model_reseal;
+pub(crate) mod model_crypto;
 pub(crate) mod network;
 pub(crate) mod prng;
 pub(crate) mod region;

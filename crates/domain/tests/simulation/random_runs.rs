@@ -1,8 +1,8 @@
 //! Random runs: much of everything at once, then heal, converge and compare.
 
-use super::harness::census::Census;
+use super::harness::event_counts::EventCounts;
 use super::harness::levels::Levels;
-use super::harness::network::Weather;
+use super::harness::network::NetworkQuality;
 use super::harness::region::SimRegion;
 use super::harness::released_faults::waits_for_upgrade;
 use super::harness::world::World;
@@ -12,29 +12,29 @@ use kms_domain::feature_level::{GIVEN_UP_LEVEL, IAM_LEVEL, LOSS_LEVEL};
 /// Steps of a run before it heals: some are short, because what ends them early may be cured by more steps.
 const STEPS: [usize; 5] = [400, 1_500, 3_000, 6_000, 10_000];
 /// How often operators look after what losses have undone: to ask for the role, then for the changes.
-const SETTLINGS_MAX: usize = 5;
+const SETTLE_ROUNDS_MAX: usize = 5;
 /// How often each region is upgraded on average, in a run that starts at an older level.
 const UPGRADES_PER_REGION: usize = 2;
 /// A run of at least this many seeds continues until every planned event has happened.
-const SEEDS_FOR_CENSUS: usize = 100;
+const SEEDS_FOR_COVERAGE: usize = 100;
 /// The seed by which every planned event must have happened.
-const CENSUS_SEED_MAX: u64 = 1_000;
+const COVERAGE_SEED_MAX: u64 = 1_000;
 
 #[test]
-fn no_seed_breaks_a_safety_property_and_every_one_converges() {
+fn random_runs_keep_the_invariants_and_converge() {
     let seeds = seeds();
-    let mut census = Census::default();
+    let mut event_counts = EventCounts::default();
     for seed in &seeds {
-        census.add(&run(*seed, Levels::of_seed(*seed)).census);
+        event_counts.add(&run(*seed, Levels::of_seed(*seed)).event_counts);
     }
-    if seeds.len() >= SEEDS_FOR_CENSUS {
-        for seed in seeds.len() as u64..CENSUS_SEED_MAX {
-            if census.is_complete() {
+    if seeds.len() >= SEEDS_FOR_COVERAGE {
+        for seed in seeds.len() as u64..COVERAGE_SEED_MAX {
+            if event_counts.is_complete() {
                 break;
             }
-            census.add(&run(seed, Levels::of_seed(seed)).census);
+            event_counts.add(&run(seed, Levels::of_seed(seed)).event_counts);
         }
-        census.assert_complete();
+        event_counts.assert_complete();
     }
 }
 
@@ -59,16 +59,16 @@ pub(super) fn run(seed: u64, levels: Levels) -> World {
     let keys_max = 1 + (seed % 7) as usize;
     let steps = STEPS[(seed % 5) as usize];
     let upgrades = matches!(levels, Levels::Range { first, last } if first < last);
-    let mut world = World::with_levels(seed, regions, Weather::FOUL, levels);
+    let mut world = World::with_levels(seed, regions, NetworkQuality::UNRELIABLE, levels);
     world.form_council_if_supported();
-    world.glass = (regions == 2 || seed % 4 == 3) && levels.last() >= GIVEN_UP_LEVEL;
+    world.allows_split_brain = (regions == 2 || seed % 4 == 3) && levels.last() >= GIVEN_UP_LEVEL;
     for _ in 0..steps {
         world.step(keys_max);
         if upgrades && world.prng.below(steps) < UPGRADES_PER_REGION * regions {
             world.upgrade_one_region();
         }
     }
-    world.heal(Weather::FAIR);
+    world.heal(NetworkQuality::RELIABLE);
     if upgrades {
         // An upgrade may be among the proposals.
         (0..regions).for_each(|here| world.commit_all(here));
@@ -81,8 +81,8 @@ pub(super) fn run(seed: u64, levels: Levels) -> World {
         // Users are not replicated to a region below this level, so they would stay in the outbox.
         world.raise_all(IAM_LEVEL);
     }
-    if world.glass {
-        world.settle_glass();
+    if world.allows_split_brain {
+        world.settle_split_brain();
     }
     world.converge();
     if upgrades {
@@ -98,12 +98,12 @@ pub(super) fn run(seed: u64, levels: Levels) -> World {
     }
     world.assert_converged();
     // What was undone by losses is asked for again, where the role can be given back.
-    for _ in 0..SETTLINGS_MAX {
+    for _ in 0..SETTLE_ROUNDS_MAX {
         let keeps_any = |region: &SimRegion| region.state.changes_aside().next().is_some();
         if !world.regions.iter().any(keeps_any) {
             break;
         }
-        (0..regions).for_each(|here| world.settle_aside(here));
+        (0..regions).for_each(|here| world.settle_rolled_back(here));
         world.converge();
         world.assert_converged();
     }

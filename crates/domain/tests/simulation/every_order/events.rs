@@ -157,7 +157,9 @@ impl Node {
                     Some(copy) if replica.incarnation == Incarnation::UNKNOWN => copy.incarnation,
                     _ => replica.incarnation,
                 };
-                world.regions[there].given_up.insert((self.key, incarnation));
+                world.regions[there]
+                    .abandoned_copies
+                    .insert((self.key, incarnation));
                 self.may_end[there] = true;
                 Some(Command::AbandonReplicas(AbandonReplicas { region, keys }))
             }

@@ -35,7 +35,7 @@ impl Fingerprints {
         let new = &world.network.in_flight()[self.messages.len()..];
         self.messages.extend(new.iter().map(|message| match message {
             Message::Shipment { from, to, shipment } => hash_of(&(from, to, shipment)),
-            Message::Answer { from, to, receipt } => hash_of(&(from, to, receipt)),
+            Message::Response { from, to, receipt } => hash_of(&(from, to, receipt)),
         }));
     }
 

@@ -2,7 +2,7 @@
 
 use super::events::Event;
 use super::fingerprint::Fingerprints;
-use crate::simulation::harness::network::{Message, Weather};
+use crate::simulation::harness::network::{Message, NetworkQuality};
 use crate::simulation::harness::prng::Prng;
 use crate::simulation::harness::world::World;
 use crate::simulation::multi_region::handovers::key_of;
@@ -89,7 +89,7 @@ pub(super) struct Node {
 impl Node {
     /// A council at the newest feature level, and a key of region 0 with a replica in both other regions.
     pub(super) fn first(events: &[Event], late_messages: usize) -> Self {
-        let mut world = World::new(1, REGIONS, Weather::FAIR);
+        let mut world = World::new(1, REGIONS, NetworkQuality::RELIABLE);
         world.form_council();
         let key = key_of(&mut world, 0);
         let mut fingerprints = Fingerprints::default();
@@ -318,7 +318,7 @@ impl Node {
 
     fn converge(&mut self) {
         if self.may_end.contains(&true) || self.world.regions.iter().any(|region| region.restored) {
-            self.world.serve_again(&[0, 1, 2]);
+            self.world.recover_and_converge(&[0, 1, 2]);
         } else {
             self.world.converge();
             self.world.assert_converged();

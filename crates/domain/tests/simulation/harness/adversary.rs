@@ -1,7 +1,7 @@
 //! A compromised region: it has its own keys and identity, everything it ever received or saw pass, and no scruples.
 //! It may ruin itself; what it does not own it must not move.
 
-use super::model_reseal::{ModelReseal, Sealed, commit, sign, wrap};
+use super::model_crypto::{Ciphertext, ModelCrypto, commit, sign, wrap};
 use super::world::World;
 use kms_domain::Command;
 use kms_domain::model::key::{Key, KeyName};
@@ -21,8 +21,8 @@ impl World {
         }
         match self.prng.below(6) {
             0 => self.replay(),
-            1 => self.lie_in_receipt(attacker, victim),
-            2 => self.lie_about_imports(attacker, victim),
+            1 => self.forge_receipt(attacker, victim),
+            2 => self.forge_import_report(attacker, victim),
             3 => self.push_identity(attacker, victim),
             _ => self.push_record(attacker, victim),
         }
@@ -50,7 +50,7 @@ impl World {
             return;
         }
         let outcome = self.offer(attacker, victim, &shipment);
-        self.note(|| format!("attack by {attacker} on {victim}: {outcome:?}"));
+        self.trace_step(|| format!("attack by {attacker} on {victim}: {outcome:?}"));
         let taken = matches!(
             outcome,
             AcceptOutcome::Adopted { .. } | AcceptOutcome::HandoverDeclined { .. }
@@ -60,7 +60,7 @@ impl World {
             "seed {}: a forged record was accepted: {outcome:?}",
             self.seed
         );
-        self.census.count("a forged record was refused");
+        self.event_counts.count("a forged record was refused");
     }
 
     /// What the victim says to a shipment of a paired region.
@@ -68,11 +68,11 @@ impl World {
         &mut self,
         attacker: usize,
         victim: usize,
-        shipment: &Shipment<Sealed>,
+        shipment: &Shipment<Ciphertext>,
     ) -> AcceptOutcome {
         let state = self.regions[victim].state.clone();
         let peer = state.peer(&self.regions[attacker].name).unwrap();
-        match kms_domain::messages::receive(&state, peer, shipment, &ModelReseal) {
+        match kms_domain::messages::receive(&state, peer, shipment, &ModelCrypto) {
             Err(outcome) => outcome,
             Ok(wrapped) => {
                 let proposal = self.proposal(victim, Command::AcceptShipment(Box::new(wrapped)));
@@ -109,7 +109,7 @@ impl World {
         })
     }
 
-    fn forged_shipment(&mut self, attacker: usize, victim: usize, key: &Key) -> Shipment<Sealed> {
+    fn forged_shipment(&mut self, attacker: usize, victim: usize, key: &Key) -> Shipment<Ciphertext> {
         let from = self.regions[attacker].region().clone();
         let to = self.regions[victim].name.clone();
         let copy = key.multi_region.clone().unwrap();
@@ -184,7 +184,7 @@ impl World {
         victim: usize,
         key: &Key,
         stamp: &kms_domain::model::multi_region::RecordStamp,
-    ) -> Vec<MaterialInRecord<Sealed>> {
+    ) -> Vec<MaterialInRecord<Ciphertext>> {
         let state = &self.regions[victim].state;
         let Some(current) = key
             .current_material
@@ -208,7 +208,7 @@ impl World {
             Some(imported) => imported.commitment = wrap(&here, &commit(&secret)),
             None => forged.wrapped = Some(wrap(&here, &secret)),
         }
-        let material = ModelReseal.seal(&here, &peer, &binding, &forged).unwrap();
+        let material = ModelCrypto.seal(&here, &peer, &binding, &forged).unwrap();
         vec![MaterialInRecord {
             material_id: current.material_id,
             rotation_date: None,
@@ -218,14 +218,14 @@ impl World {
     }
 
     /// Says in its own name which imported bytes another region's replica has.
-    fn lie_about_imports(&mut self, attacker: usize, victim: usize) {
+    fn forge_import_report(&mut self, attacker: usize, victim: usize) {
         let from = self.regions[attacker].region().clone();
         let keys: Vec<Arc<Key>> = self.regions[victim].state.keys().cloned().collect();
         let Some(key) = self.prng.pick(&keys).cloned() else {
             return;
         };
         let others = key.multi_region.iter().flat_map(|copy| &copy.replicas);
-        let Some(life) = others
+        let Some(incarnation) = others
             .filter(|(region, _)| **region != from.name)
             .map(|(_, replica)| replica.incarnation)
             .next()
@@ -233,18 +233,18 @@ impl World {
             return;
         };
         let materials = self.regions[victim].state.materials_of(key.name, 0);
-        let word = Shipment {
+        let report = Shipment {
             from: from.name,
             from_incarnation: from.incarnation,
             to: self.regions[victim].name.clone(),
             key: key.name,
             body: ShipmentBody::MaterialsImported {
-                incarnation: life,
+                incarnation,
                 revision: u64::MAX,
                 materials: materials.map(|m| m.material_id).collect(),
             },
         };
-        let proposal = self.proposal(victim, Command::AcceptShipment(Box::new(word)));
+        let proposal = self.proposal(victim, Command::AcceptShipment(Box::new(report)));
         let applied = self.apply(victim, &proposal);
         assert!(
             applied.changes.is_empty(),
@@ -255,7 +255,7 @@ impl World {
     }
 
     /// Answers for a replica that is not there any more, or that never was, or for a hand-over to somebody else.
-    fn lie_in_receipt(&mut self, attacker: usize, victim: usize) {
+    fn forge_receipt(&mut self, attacker: usize, victim: usize) {
         let name = self.regions[attacker].name.clone();
         let keys: Vec<Arc<Key>> = self.regions[victim].state.keys().cloned().collect();
         let Some(key) = self.prng.pick(&keys).cloned() else {
@@ -269,7 +269,7 @@ impl World {
             return;
         }
         // The life of somebody else's replica, spoken of in the attacker's own name.
-        let Some(life) = copy
+        let Some(incarnation) = copy
             .replicas
             .iter()
             .find(|(region, _)| **region != name)
@@ -281,7 +281,7 @@ impl World {
         if copy
             .replicas
             .get(&name)
-            .is_some_and(|own| own.incarnation == life)
+            .is_some_and(|own| own.incarnation == incarnation)
         {
             return;
         }
@@ -291,7 +291,7 @@ impl World {
             .map(|m| m.material_id)
             .collect();
         let outcome = match self.prng.below(3) {
-            0 => AcceptOutcome::Gone { incarnation: life },
+            0 => AcceptOutcome::Gone { incarnation },
             1 => AcceptOutcome::HandoverDeclined {
                 epoch_counter: copy.epoch.counter.saturating_add(1),
                 reason: "a lie".into(),
@@ -302,7 +302,7 @@ impl World {
             from: name,
             key: key.name,
             stamp: Some(copy.stamp()),
-            incarnation: life,
+            incarnation,
             materials_held,
             complete: true,
             outcome,

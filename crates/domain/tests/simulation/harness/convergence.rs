@@ -1,6 +1,6 @@
 //! Heal, wait, and compare: when nothing goes wrong any more, all copies of a key become equal and nothing is due.
 
-use super::network::Weather;
+use super::network::NetworkQuality;
 use super::region::SimRegion;
 use super::world::World;
 use kms_domain::State;
@@ -19,11 +19,11 @@ const ROUNDS_MAX: usize = 400;
 const ROUND_MS: u64 = 301_000;
 
 impl World {
-    /// Ends all faults; only the network may stay bad, as `weather` says.
-    pub(crate) fn heal(&mut self, weather: Weather) {
-        self.network.weather = weather;
+    /// Ends all faults; only the network may stay bad, as `quality` says.
+    pub(crate) fn heal(&mut self, quality: NetworkQuality) {
+        self.network.quality = quality;
         for region in &mut self.regions {
-            region.away = false;
+            region.cut_off = false;
             region.old_leader = None;
         }
     }
@@ -41,7 +41,7 @@ impl World {
         panic!(
             "seed {}: not converged after {ROUNDS_MAX} rounds:\n{}",
             self.seed,
-            self.what_is_due()
+            self.describe_pending_work()
         );
     }
 
@@ -84,7 +84,7 @@ impl World {
     }
 
     /// All that is due from one region reaches another one, and is answered.
-    pub(crate) fn tell(&mut self, here: usize, there: usize) {
+    pub(crate) fn deliver_due(&mut self, here: usize, there: usize) {
         self.drive_all(here, there);
         self.settle_network();
     }
@@ -138,13 +138,13 @@ impl World {
         assert!(copy.handover.is_none(), "{at} is updating");
         assert!(key.rotation.pending.is_none(), "{at} has a pending rotation");
         let primary = &self.regions[self.index_of(&copy.epoch.region)];
-        let lead = primary
+        let primary_key = primary
             .state
             .key(&key.name)
             .unwrap_or_else(|| panic!("{at} has no primary"));
         assert_eq!(
             comparable(state, key),
-            comparable(&primary.state, lead),
+            comparable(&primary.state, primary_key),
             "{at} differs from its primary"
         );
         assert_eq!(
@@ -157,15 +157,19 @@ impl World {
             self.assert_imports_are_known(state, key, &at);
             for (peer, replica) in &copy.replicas {
                 let there = &self.regions[self.index_of(peer)];
-                let life = there
+                let incarnation = there
                     .state
                     .key(&key.name)
                     .and_then(|k| k.multi_region.as_ref())
                     .map(|m| m.incarnation);
-                assert_eq!(life, Some(replica.incarnation), "{at}: its replica in {peer}");
+                assert_eq!(
+                    incarnation,
+                    Some(replica.incarnation),
+                    "{at}: its replica in {peer}"
+                );
             }
         } else {
-            let listed = lead
+            let listed = primary_key
                 .multi_region
                 .as_ref()
                 .and_then(|m| m.replicas.get(&state.region().unwrap().name))
@@ -223,7 +227,7 @@ impl World {
         self.regions.iter().map(copy).collect()
     }
 
-    pub(crate) fn what_is_due(&self) -> String {
+    pub(crate) fn describe_pending_work(&self) -> String {
         let mut text = String::new();
         for region in &self.regions {
             let to_itself = region.state.outbox_of(&region.name, None);

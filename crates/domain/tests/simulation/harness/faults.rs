@@ -12,13 +12,13 @@ impl World {
             0..=219 => self.request(here, keys_max),
             220..=419 => self.drive_somewhere(here),
             420..=679 => self.deliver(),
-            680..=899 => self.commit_by_chance(here),
+            680..=899 => self.commit_randomly(here),
             900..=939 => self.pulse(here),
             940..=949 => self.rotate_due(here),
             950..=956 => self.operate(here),
             957..=964 => self.crash(here),
             965..=972 => self.depose_leader(here),
-            973..=979 => self.go_or_come(here),
+            973..=979 => self.toggle_partition(here),
             980..=985 => self.restart(here),
             986..=989 => self.leap_in_time(),
             990..=999 => self.attack(here),
@@ -26,7 +26,7 @@ impl World {
             1_025..=1_026 => self.lose_regions(),
             1_027..=1_044 => self.learn_resolution(here),
             1_045..=1_064 => self.settle_losses(here),
-            1_065..=1_069 => self.settle_aside(here),
+            1_065..=1_069 => self.settle_rolled_back(here),
             _ => self.exclude(here),
         }
     }
@@ -40,16 +40,16 @@ impl World {
     }
 
     /// A proposal commits and its proposer knows, commits unknown to it, or is lost.
-    fn commit_by_chance(&mut self, here: usize) {
+    fn commit_randomly(&mut self, here: usize) {
         match self.prng.below(20) {
             0 => {
                 if self.regions[here].queue.pop_front().is_some() {
-                    self.census.count("a proposal was lost");
+                    self.event_counts.count("a proposal was lost");
                 }
             }
             1 | 2 => {
                 if !self.regions[here].queue.is_empty() {
-                    self.census.count("an outcome stayed unknown");
+                    self.event_counts.count("an outcome stayed unknown");
                 }
                 self.commit_next(here, false);
             }
@@ -59,11 +59,11 @@ impl World {
 
     /// The driver's memory is gone, and with it what was decided but not committed, or only the wish to answer.
     fn crash(&mut self, here: usize) {
-        self.note(|| format!("region {here}: its driver crashes"));
+        self.trace_step(|| format!("region {here}: its driver crashes"));
         let keeps_proposals = self.prng.chance(50);
         let queue = &mut self.regions[here].queue;
         if keeps_proposals {
-            queue.iter_mut().for_each(|queued| queued.answers = None);
+            queue.iter_mut().for_each(|queued| queued.awaits_response = None);
         } else {
             queue.clear();
         }
@@ -78,10 +78,10 @@ impl World {
         };
     }
 
-    fn go_or_come(&mut self, here: usize) {
-        let away = !self.regions[here].away;
-        self.note(|| format!("region {here} is cut off: {away}"));
-        self.regions[here].away = away;
+    fn toggle_partition(&mut self, here: usize) {
+        let cut_off = !self.regions[here].cut_off;
+        self.trace_step(|| format!("region {here} is cut off: {cut_off}"));
+        self.regions[here].cut_off = cut_off;
     }
 
     fn restart(&mut self, here: usize) {
@@ -93,7 +93,7 @@ impl World {
     /// Nothing happens for some days, or for a rotation period.
     fn leap_in_time(&mut self) {
         let days = if self.prng.chance(30) { 95 } else { 8 };
-        self.note(|| format!("{days} days pass"));
+        self.trace_step(|| format!("{days} days pass"));
         self.now_ms += days * DAY_MS;
     }
 }

@@ -1,7 +1,7 @@
 //! Accounts and access keys: what operators do with them, what a compromised region tries, and what every region must
 //! agree on in the end.
 
-use super::model_reseal::{Binding, ModelReseal, Sealed, unwrap, wrap};
+use super::model_crypto::{Binding, Ciphertext, ModelCrypto, unwrap, wrap};
 use super::region::SimRegion;
 use super::world::World;
 use kms_domain::Command;
@@ -148,17 +148,17 @@ impl World {
         let Some(peer) = state.peer(&self.regions[attacker].name).cloned() else {
             return;
         };
-        let answer = receive_identity(&state, &peer, &shipment, &ModelReseal);
+        let outcome = receive_identity(&state, &peer, &shipment, &ModelCrypto);
         assert!(
-            matches!(answer, Err(IdentityOutcome::Refused { .. })),
-            "seed {}: a forged identity was accepted: {answer:?}",
+            matches!(outcome, Err(IdentityOutcome::Refused { .. })),
+            "seed {}: a forged identity was accepted: {outcome:?}",
             self.seed
         );
-        self.census.count("a forged identity was refused");
+        self.event_counts.count("a forged identity was refused");
     }
 
     /// Now and then what is forged is called a report on a lost home, in which the account never was.
-    fn claimed_home(&mut self, victim: usize, record: &IdentityRecord<Sealed>) -> Option<RegionName> {
+    fn claimed_home(&mut self, victim: usize, record: &IdentityRecord<Ciphertext>) -> Option<RegionName> {
         let state = &self.regions[victim].state;
         let account = state.account(match record {
             IdentityRecord::Account(record) => record.id,
@@ -170,7 +170,7 @@ impl World {
         self.prng.chance(50).then_some(lost)
     }
 
-    fn forged_identity(&mut self, attacker: usize, victim: usize) -> Option<IdentityRecord<Sealed>> {
+    fn forged_identity(&mut self, attacker: usize, victim: usize) -> Option<IdentityRecord<Ciphertext>> {
         let account = self.any_account(victim)?;
         let state = &self.regions[victim].state;
         let attacker_name = &self.regions[attacker].name;
@@ -188,7 +188,7 @@ impl World {
         }
         let principal = self.any_user(account.id);
         let id = AccessKeyId::from_random(self.prng.bytes());
-        let secret = self.sealed_secret(attacker, victim, account.id, id, revision);
+        let secret = self.encrypted_secret(attacker, victim, account.id, id, revision);
         Some(IdentityRecord::AccessKey(AccessKeyRecord {
             id,
             principal,
@@ -200,19 +200,19 @@ impl World {
         }))
     }
 
-    fn sealed_secret(
+    fn encrypted_secret(
         &mut self,
         attacker: usize,
         victim: usize,
         account: AccountId,
         id: AccessKeyId,
         revision: u64,
-    ) -> Sealed {
+    ) -> Ciphertext {
         let (from, to) = (
             self.regions[attacker].region().clone(),
             self.regions[victim].pinned_form(),
         );
-        Sealed {
+        Ciphertext {
             source: (from.name, from.incarnation),
             destination: (to.name, to.incarnation),
             hpke_key: to.hpke_key,
@@ -229,11 +229,11 @@ impl World {
     /// Panics unless each region among those that count holds of each of them exactly the identities that it made.
     pub(crate) fn assert_identities_agree(&self, counts: impl Fn(&SimRegion) -> bool) {
         for home in self.regions.iter().filter(|region| counts(region)) {
-            let made = identities_of(home, home);
+            let written = identities_of(home, home);
             for region in self.regions.iter().filter(|region| counts(region)) {
                 assert_eq!(
                     identities_of(region, home),
-                    made,
+                    written,
                     "seed {}: {} and {} differ",
                     self.seed,
                     region.name,

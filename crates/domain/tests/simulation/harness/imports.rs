@@ -1,6 +1,6 @@
 //! What owners of imported keys do: they have the bytes of every material at hand, and bring them to the regions.
 
-use super::model_reseal::{commit, committed, unwrap, wrap};
+use super::model_crypto::{commit, committed, unwrap, wrap};
 use super::world::World;
 use kms_domain::model::command::{DeleteImportedKeyMaterial, ImportKeyMaterial, NewMaterial};
 use kms_domain::model::key::{Key, KeyName, Material};

@@ -2,20 +2,20 @@
 //! all regions at hand, which no region has.
 
 mod acknowledged_is_held;
-mod ciphertexts_arrive;
-mod confirmed_stays;
+mod ciphertexts_decrypt;
+mod confirmed_changes_survive;
 mod deleted_stays_deleted;
 mod identities_follow_home;
 mod imported_bytes;
 mod materials_only_grow;
 mod one_primary_per_epoch;
 mod regional_state_is_regional;
+mod rollbacks_are_saved;
 mod rotated_material_is_held;
 mod stamps_never_go_back;
-mod unshipped_is_kept;
 
 use super::region::SimRegion;
-use ciphertexts_arrive::CiphertextsArrive;
+use ciphertexts_decrypt::CiphertextsDecrypt;
 use kms_domain::model::key::{Key, KeyName};
 use kms_domain::model::multi_region::MultiRegion;
 use kms_domain::model::rows::{Row, RowChange};
@@ -24,7 +24,7 @@ use kms_domain::{Applied, Proposal};
 use std::sync::Arc;
 
 /// What an invariant is shown.
-pub(crate) struct Seen<'a> {
+pub(crate) struct AppliedEntry<'a> {
     /// All regions, after the command.
     pub(crate) regions: &'a [SimRegion],
     /// Where it was applied.
@@ -35,7 +35,7 @@ pub(crate) struct Seen<'a> {
 
 /// A safety property. The error says how it was broken.
 pub(crate) trait Invariant: Fork {
-    fn observe(&mut self, seen: &Seen<'_>) -> Result<(), String>;
+    fn observe(&mut self, entry: &AppliedEntry<'_>) -> Result<(), String>;
 
     /// What it holds against later steps, beyond what regions show.
     fn memory(&self) -> String {
@@ -57,7 +57,7 @@ impl<T: Invariant + Clone + 'static> Fork for T {
 /// All of them.
 pub(crate) struct Invariants {
     properties: Vec<Box<dyn Invariant>>,
-    ciphertexts: CiphertextsArrive,
+    ciphertexts: CiphertextsDecrypt,
 }
 
 /// The place of that property.
@@ -74,12 +74,12 @@ impl Invariants {
                 Box::new(imported_bytes::ImportedBytes::default()),
                 Box::new(identities_follow_home::IdentitiesFollowHome::default()),
                 Box::new(acknowledged_is_held::AcknowledgedIsHeld::default()),
-                Box::new(confirmed_stays::ConfirmedStays::default()),
+                Box::new(confirmed_changes_survive::ConfirmedChangesSurvive::default()),
                 Box::new(deleted_stays_deleted::DeletedStaysDeleted::default()),
                 Box::new(regional_state_is_regional::RegionalStateIsRegional),
-                Box::new(unshipped_is_kept::UnshippedIsKept::default()),
+                Box::new(rollbacks_are_saved::RollbacksAreSaved::default()),
             ],
-            ciphertexts: CiphertextsArrive::default(),
+            ciphertexts: CiphertextsDecrypt::default(),
         }
     }
 
@@ -91,10 +91,10 @@ impl Invariants {
     }
 
     /// Nobody is left who remembers what was decided: all is forgotten but the ciphertexts, and which imported bytes came where.
-    pub(crate) fn begin_anew(&mut self) {
-        let mut anew = Self::all().properties;
-        std::mem::swap(&mut anew[IMPORTED_BYTES], &mut self.properties[IMPORTED_BYTES]);
-        self.properties = anew;
+    pub(crate) fn forget_history(&mut self) {
+        let mut fresh = Self::all().properties;
+        std::mem::swap(&mut fresh[IMPORTED_BYTES], &mut self.properties[IMPORTED_BYTES]);
+        self.properties = fresh;
     }
 
     /// Ciphertexts whose material went with all disks open nowhere any more.
@@ -113,7 +113,7 @@ impl Invariants {
         proposal: &Proposal,
         applied: &Applied,
     ) -> Result<(), String> {
-        let seen = Seen {
+        let entry = AppliedEntry {
             regions,
             here: &regions[here],
             proposal,
@@ -121,17 +121,17 @@ impl Invariants {
         };
         self.properties
             .iter_mut()
-            .try_for_each(|property| property.observe(&seen))
+            .try_for_each(|property| property.observe(&entry))
     }
 
-    pub(crate) fn note_encryption(
+    pub(crate) fn record_encryption(
         &mut self,
         regions: &[SimRegion],
         here: usize,
         key: &KeyName,
         material: MaterialId,
     ) -> Result<(), String> {
-        self.ciphertexts.note(regions, here, key, material)
+        self.ciphertexts.record(regions, here, key, material)
     }
 
     pub(crate) fn converged(&self, regions: &[SimRegion]) -> Result<(), String> {
@@ -141,9 +141,9 @@ impl Invariants {
 
 /// The multi-Region keys among the changed rows, before and after.
 pub(crate) fn key_changes<'a>(
-    seen: &Seen<'a>,
+    entry: &AppliedEntry<'a>,
 ) -> impl Iterator<Item = (Option<&'a Arc<Key>>, Option<&'a Arc<Key>>)> + use<'a> {
-    seen.changes.iter().filter_map(|change| {
+    entry.changes.iter().filter_map(|change| {
         let key_of = |row: &'a Option<Row>| match row {
             Some(Row::Key(key)) if key.multi_region.is_some() => Some(key),
             _ => None,
@@ -159,7 +159,7 @@ pub(crate) fn copy_in<'a>(region: &'a SimRegion, key: &KeyName) -> Option<&'a Mu
 }
 
 /// Whether a region was named lost without a majority: it may go on as before, and both be believed at home.
-pub(crate) fn glass_is_broken(regions: &[SimRegion]) -> bool {
+pub(crate) fn has_split_brain(regions: &[SimRegion]) -> bool {
     let mut newest = regions.iter().filter_map(|region| region.state.newest_loss());
     newest.any(|newest| newest.motion.is_unfenced())
 }
@@ -172,10 +172,12 @@ pub(crate) fn is_excluded(regions: &[SimRegion], key: &KeyName, name: &RegionNam
 }
 
 /// Whether that life of a copy has ended in a region; of one that was lost and has not said which life its copy has, any.
-pub(crate) fn has_ended(region: &SimRegion, key: &KeyName, life: Incarnation) -> bool {
-    let buried = region
+pub(crate) fn is_deleted(region: &SimRegion, key: &KeyName, incarnation: Incarnation) -> bool {
+    let has_tombstone = region
         .state
         .tombstone(key)
-        .is_some_and(|tombstone| tombstone.incarnation == life || life == Incarnation::UNKNOWN);
-    buried && copy_in(region, key).is_none_or(|copy| life != Incarnation::UNKNOWN && copy.incarnation != life)
+        .is_some_and(|tombstone| tombstone.incarnation == incarnation || incarnation == Incarnation::UNKNOWN);
+    has_tombstone
+        && copy_in(region, key)
+            .is_none_or(|copy| incarnation != Incarnation::UNKNOWN && copy.incarnation != incarnation)
 }

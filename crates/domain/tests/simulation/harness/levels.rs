@@ -109,7 +109,7 @@ impl World {
 }
 
 #[test]
-fn most_seeds_start_at_the_newest_level_and_some_at_each_older_one() {
+fn seeds_cover_every_level_and_mostly_the_newest() {
     let first_levels: Vec<u32> = (0..100).map(|seed| Levels::of_seed(seed).first()).collect();
     for level in FIRST_LEVEL..newest_level() {
         assert!(first_levels.contains(&level), "no seed starts at level {level}");
@@ -121,6 +121,6 @@ fn most_seeds_start_at_the_newest_level_and_some_at_each_older_one() {
             .count()
             >= 70
     );
-    let world = World::new(0, 1, super::network::Weather::FAIR);
+    let world = World::new(0, 1, super::network::NetworkQuality::RELIABLE);
     assert_eq!(world.level(0), newest_level());
 }

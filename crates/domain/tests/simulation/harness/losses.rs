@@ -69,14 +69,14 @@ impl World {
 
     /// A majority that hears each other names regions lost: those that are away, and now and then one that is not.
     pub(crate) fn lose_regions(&mut self) {
-        if self.glass {
+        if self.allows_split_brain {
             let here = self.prng.below(self.regions.len());
             return self.break_glass(here);
         }
         let decided = self.resolutions.len() as u64;
         let regions = 0..self.regions.len();
         let false_alarm = self.prng.chance(20).then(|| self.prng.below(regions.len()));
-        let is_lost = |here: &usize| self.regions[*here].away || Some(*here) == false_alarm;
+        let is_lost = |here: &usize| self.regions[*here].cut_off || Some(*here) == false_alarm;
         let lost: BTreeSet<RegionName> = regions
             .clone()
             .filter(is_lost)
@@ -85,7 +85,7 @@ impl World {
         let may_vote = |here: &usize| {
             let region = &self.regions[*here];
             let is_able = region.state.is_council_member() && region.state.has_level(LOSS_LEVEL);
-            !region.away && is_able && newest(&region.state) == decided
+            !region.cut_off && is_able && newest(&region.state) == decided
         };
         let voters: Vec<usize> = regions.filter(may_vote).collect();
         let is_majority = |count: usize| count * 2 > self.regions.len();
@@ -94,11 +94,11 @@ impl World {
             return;
         }
         let lost: Vec<RegionName> = lost.into_iter().collect();
-        self.census.count(match false_alarm {
+        self.event_counts.count(match false_alarm {
             Some(_) => "a healthy region was declared lost",
             None => "a region was declared lost",
         });
-        self.note(|| format!("resolution {} declares {lost:?} lost", decided + 1));
+        self.trace_step(|| format!("resolution {} declares {lost:?} lost", decided + 1));
         self.resolve(&voters, lost);
         self.learn_resolution(voters[0]);
     }
@@ -113,11 +113,11 @@ impl World {
             return;
         }
         let first = next.votes[0].region == self.regions[here].name;
-        let heard = self
+        let is_available = self
             .regions
             .iter()
-            .any(|other| !other.away && newest(&other.state) > held);
-        if first || next.number == 1 || (heard && !self.regions[here].away) {
+            .any(|other| !other.cut_off && newest(&other.state) > held);
+        if first || next.number == 1 || (is_available && !self.regions[here].cut_off) {
             self.propose_now(here, Command::AdoptResolution(Box::new(next)))
                 .unwrap();
         }
@@ -138,8 +138,8 @@ impl World {
             let there = &self.regions[self.index_of(&loss.region)];
             let last = *loss.resolutions.last().unwrap();
             let knows = there.state.resolution(last) == state.resolution(last);
-            if knows && !there.away && !self.regions[here].away {
-                self.census.count("a lost region returned");
+            if knows && !there.cut_off && !self.regions[here].cut_off {
+                self.event_counts.count("a lost region returned");
                 self.propose_now(here, Command::NoteReturn(loss.region.clone()))
                     .unwrap();
             }
@@ -154,13 +154,13 @@ impl World {
         let Some(newest) = state.newest_loss().filter(|_| !identities.is_empty()) else {
             return;
         };
-        let told = self
+        let reporters = self
             .regions
             .iter()
             .filter(|region| !newest.motion.leaves_out(&region.name));
-        let told = told.filter(|region| region.name != self.regions[here].name);
+        let reporters = reporters.filter(|region| region.name != self.regions[here].name);
         let mut settled =
-            told.map(|region| region.state.generation() == newest.number && region.state.has_settled());
+            reporters.map(|region| region.state.generation() == newest.number && region.state.has_settled());
         if settled.all(|settled| settled) {
             let command = Command::TakeHomes(TakeHomes {
                 resolution: newest.number,
@@ -187,37 +187,39 @@ impl World {
     }
 
     /// An operator asks again for what a loss has undone, after the role was given back, or lets it go.
-    pub(crate) fn settle_aside(&mut self, here: usize) {
+    pub(crate) fn settle_rolled_back(&mut self, here: usize) {
         let state = self.regions[here].state.clone();
-        let aside: Vec<ChangesAside> = state.changes_aside().collect();
-        let Some(aside) = self.prng.pick(&aside).cloned() else {
+        let rolled_back: Vec<ChangesAside> = state.changes_aside().collect();
+        let Some(rolled_back) = self.prng.pick(&rolled_back).cloned() else {
             return;
         };
-        let copy = state.key(&aside.key).and_then(|key| key.multi_region.as_ref());
+        let copy = state
+            .key(&rolled_back.key)
+            .and_then(|key| key.multi_region.as_ref());
         let primary = copy.map_or(here, |copy| self.index_of(&copy.epoch.region));
         if primary != here && self.prng.chance(90) {
             // A role passes only between copies that can be used.
             for region in [primary, here] {
                 for command in [
-                    Command::CancelKeyDeletion(aside.key),
-                    Command::EnableKey(aside.key),
+                    Command::CancelKeyDeletion(rolled_back.key),
+                    Command::EnableKey(rolled_back.key),
                 ] {
                     let _ = self.propose_now(region, command);
                 }
             }
-            let key = self.regions[primary].state.key(&aside.key).cloned();
+            let key = self.regions[primary].state.key(&rolled_back.key).cloned();
             let name = &state.region().unwrap().name;
             if let Some(command) = key.and_then(|key| self.update_primary(primary, &key, name)) {
                 self.decide(primary, None, command);
             }
             return;
         }
-        let lives = aside.replicas.keys().cloned();
+        let lives = rolled_back.replicas.keys().cloned();
         let lives = lives
             .map(|region| (region, Incarnation(self.prng.bytes())))
             .collect();
         let command = SettleAside {
-            key: aside.key,
+            key: rolled_back.key,
             adopts: self.prng.chance(70),
             lives,
         };
@@ -226,7 +228,7 @@ impl World {
             .is_ok()
             && command.adopts
         {
-            self.census.count("rolled-back changes were reapplied");
+            self.event_counts.count("rolled-back changes were reapplied");
         }
     }
 }

@@ -1,6 +1,6 @@
 //! Messages between regions: lost, repeated, delayed without bound, and delivered in any order.
 
-use super::model_reseal::Sealed;
+use super::model_crypto::Ciphertext;
 use super::prng::Prng;
 use kms_domain::messages::{AnyReceipt, AnyShipment};
 use std::rc::Rc;
@@ -17,9 +17,9 @@ pub(crate) enum Message {
     Shipment {
         from: usize,
         to: usize,
-        shipment: Rc<AnyShipment<Sealed>>,
+        shipment: Rc<AnyShipment<Ciphertext>>,
     },
-    Answer {
+    Response {
         from: usize,
         to: usize,
         receipt: Rc<AnyReceipt>,
@@ -29,26 +29,26 @@ pub(crate) enum Message {
 impl Message {
     pub(crate) fn ends(&self) -> (usize, usize) {
         match self {
-            Self::Shipment { from, to, .. } | Self::Answer { from, to, .. } => (*from, *to),
+            Self::Shipment { from, to, .. } | Self::Response { from, to, .. } => (*from, *to),
         }
     }
 }
 
 /// How bad the network is, in percent of messages.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Weather {
+pub(crate) struct NetworkQuality {
     pub(crate) lost: usize,
     pub(crate) repeated: usize,
     pub(crate) reordered: bool,
 }
 
-impl Weather {
-    pub(crate) const FAIR: Self = Self {
+impl NetworkQuality {
+    pub(crate) const RELIABLE: Self = Self {
         lost: 0,
         repeated: 0,
         reordered: false,
     };
-    pub(crate) const FOUL: Self = Self {
+    pub(crate) const UNRELIABLE: Self = Self {
         lost: 15,
         repeated: 20,
         reordered: true,
@@ -58,7 +58,7 @@ impl Weather {
 /// What is in flight.
 #[derive(Clone)]
 pub(crate) struct Network {
-    pub(crate) weather: Weather,
+    pub(crate) quality: NetworkQuality,
     in_flight: Vec<Message>,
     /// How many of a hundred messages are recorded, until there are enough.
     pub(crate) recorded_percent: usize,
@@ -67,9 +67,9 @@ pub(crate) struct Network {
 }
 
 impl Network {
-    pub(crate) fn new(weather: Weather) -> Self {
+    pub(crate) fn new(quality: NetworkQuality) -> Self {
         Self {
-            weather,
+            quality,
             in_flight: Vec::new(),
             recorded_percent: 5,
             recorded: Vec::new(),
@@ -77,7 +77,7 @@ impl Network {
     }
 
     pub(crate) fn send(&mut self, message: Message) {
-        if self.weather.reordered && self.in_flight.len() >= IN_FLIGHT_MAX {
+        if self.quality.reordered && self.in_flight.len() >= IN_FLIGHT_MAX {
             self.in_flight.remove(0);
         }
         self.in_flight.push(message);
@@ -100,7 +100,7 @@ impl Network {
         if self.in_flight.is_empty() {
             return None;
         }
-        let index = if self.weather.reordered {
+        let index = if self.quality.reordered {
             prng.below(self.in_flight.len())
         } else {
             0
@@ -108,14 +108,14 @@ impl Network {
         if self.recorded.len() < RECORDED_MAX && prng.chance(self.recorded_percent) {
             self.recorded.push(self.in_flight[index].clone());
         }
-        if prng.chance(self.weather.repeated) {
+        if prng.chance(self.quality.repeated) {
             return Some(self.in_flight[index].clone());
         }
-        let message = if self.weather.reordered {
+        let message = if self.quality.reordered {
             self.in_flight.swap_remove(index)
         } else {
             self.in_flight.remove(index)
         };
-        (!prng.chance(self.weather.lost)).then_some(message)
+        (!prng.chance(self.quality.lost)).then_some(message)
     }
 }

@@ -1,6 +1,6 @@
 //! One region: a state, the list of what was applied to it, and proposals that are decided but not yet in that list.
 
-use super::model_reseal::Sealed;
+use super::model_crypto::Ciphertext;
 use kms_domain::messages::AnyShipment;
 use kms_domain::model::key::KeyName;
 use kms_domain::model::rows::{PeerRegion, Region};
@@ -23,11 +23,11 @@ pub(crate) struct SimRegion {
     /// What a deposed leader still believes; it ships, judges and proposes from this.
     pub(crate) old_leader: Option<State>,
     /// Cut off from all other regions.
-    pub(crate) away: bool,
+    pub(crate) cut_off: bool,
     /// It lost what came after a backup: nobody may count on what it acknowledged.
     pub(crate) restored: bool,
     /// Copies here that an operator elsewhere has given up, each in its life.
-    pub(crate) given_up: BTreeSet<(KeyName, Incarnation)>,
+    pub(crate) abandoned_copies: BTreeSet<(KeyName, Incarnation)>,
     /// Its clock is this far ahead of true time, in milliseconds.
     pub(crate) clock_ahead_ms: u64,
     /// The signing key of its present life.
@@ -39,7 +39,7 @@ pub(crate) struct SimRegion {
 pub(crate) struct Queued {
     pub(crate) proposal: Proposal,
     /// A shipment whose sender waits for the outcome.
-    pub(crate) answers: Option<Rc<AnyShipment<Sealed>>>,
+    pub(crate) awaits_response: Option<Rc<AnyShipment<Ciphertext>>>,
 }
 
 impl SimRegion {
@@ -103,9 +103,9 @@ impl SimRegion {
     }
 
     /// Whether the copy that is here was given up.
-    pub(crate) fn is_given_up(&self, key: &KeyName) -> bool {
+    pub(crate) fn is_abandoned(&self, key: &KeyName) -> bool {
         let copy = self.state.key(key).and_then(|key| key.multi_region.as_ref());
-        copy.is_some_and(|copy| self.given_up.contains(&(*key, copy.incarnation)))
+        copy.is_some_and(|copy| self.abandoned_copies.contains(&(*key, copy.incarnation)))
     }
 
     pub(crate) fn has_multi_region(&self, key: &KeyName) -> bool {

@@ -1,7 +1,7 @@
 //! How regions come back from backups: what the program and its operators do, step by step.
 
 use super::losses::member;
-use super::network::{Network, Weather};
+use super::network::{Network, NetworkQuality};
 use super::world::{World, hpke_key};
 use kms_domain::feature_level::NEW_LIFE_LEVEL;
 use kms_domain::messages::ship_record;
@@ -23,7 +23,7 @@ impl World {
             "this feature level has no restore"
         );
         let name = &self.regions[here].name;
-        let life = NewLife {
+        let incarnation = NewLife {
             incarnation: Incarnation(self.prng.bytes()),
             signing_public: self.prng.bytes(),
             signing_private_wrapped: [0; 40].into(),
@@ -32,9 +32,9 @@ impl World {
             time: Timestamp(self.now_ms),
         };
         let region = &mut self.regions[here];
-        region.state = backup.in_new_life(&life).unwrap();
+        region.state = backup.in_new_life(&incarnation).unwrap();
         region.restores.insert(region.log.len(), region.state.clone());
-        region.signing_public = life.signing_public;
+        region.signing_public = incarnation.signing_public;
         region.queue.clear();
         region.old_leader = None;
         region.restored = true;
@@ -44,24 +44,24 @@ impl World {
                 |command: &Command| matches!(command, Command::PairRegion(_) | Command::NoteReceipt(_));
             region.queue.retain(|queued| !is_late(&queued.proposal.command));
         }
-        self.network = Network::new(Weather::FOUL);
-        self.is_silent(here);
+        self.network = Network::new(NetworkQuality::UNRELIABLE);
+        self.assert_silent(here);
     }
 
     /// Steps, after each of which these regions have still said nothing.
     pub(crate) fn step_silently(&mut self, steps: usize, restored: &[usize]) {
         for _ in 0..steps {
             self.step(5);
-            restored.iter().for_each(|here| self.is_silent(*here));
+            restored.iter().for_each(|here| self.assert_silent(*here));
         }
     }
 
-    fn is_silent(&self, here: usize) {
+    fn assert_silent(&self, here: usize) {
         let state = &self.regions[here].state;
         assert_eq!(state.awaits(), Some(Awaits::Readmission));
         for peer in state.peers() {
             for record in due(state, &peer.name, state.log_time()) {
-                let shipment = ship_record(state, peer, &record, &super::model_reseal::ModelReseal).unwrap();
+                let shipment = ship_record(state, peer, &record, &super::model_crypto::ModelCrypto).unwrap();
                 assert!(
                     shipment.is_none(),
                     "seed {}: a fenced region sent a shipment",
@@ -74,9 +74,9 @@ impl World {
     /// Administrators pin the new life in these regions, and them again in it.
     pub(crate) fn pair_again(&mut self, restored: usize, with: &[usize]) {
         for there in with.iter().copied().filter(|there| *there != restored) {
-            let anew = self.regions[restored].pinned_form();
+            let restored_peer = self.regions[restored].pinned_form();
             let other = self.regions[there].pinned_form();
-            for (here, peer) in [(there, anew), (restored, other)] {
+            for (here, peer) in [(there, restored_peer), (restored, other)] {
                 self.propose_now(here, Command::PairRegion(Box::new(peer)))
                     .unwrap();
             }
@@ -103,21 +103,21 @@ impl World {
         let restored = &self.regions[here];
         let counts = |name: &RegionName| *name != restored.name && !restored.state.is_away(name);
         let mut others = self.regions.iter().filter(|region| counts(&region.name));
-        let has_told = |region: &super::region::SimRegion| {
+        let has_sent_all = |region: &super::region::SimRegion| {
             let knows = region.state.generation() == restored.state.generation();
             knows && region.state.untold(&restored.name) == 0
         };
         let waits = restored.state.awaits().is_some();
-        if restored.region().fenced && !waits && others.all(has_told) {
-            self.census.count("a fence was lifted");
+        if restored.region().fenced && !waits && others.all(has_sent_all) {
+            self.event_counts.count("a fence was lifted");
             self.propose_now(here, Command::LiftFence(LiftFence { alone: false }))
                 .unwrap();
         }
     }
 
     /// Lets everybody tell everything, until these regions serve again, and what nobody wants any more is gone.
-    pub(crate) fn serve_again(&mut self, restored: &[usize]) {
-        self.heal(Weather::FAIR);
+    pub(crate) fn recover_and_converge(&mut self, restored: &[usize]) {
+        self.heal(NetworkQuality::RELIABLE);
         let is_fenced = |world: &Self, here: &usize| world.regions[*here].region().fenced;
         for _ in 0..ROUNDS_MAX {
             self.round();
@@ -134,7 +134,7 @@ impl World {
                 "seed {}: region {waiting} awaits {waits_for:?}; pending records by peer: {:?}\n{}",
                 self.seed,
                 untold.collect::<Vec<_>>(),
-                self.what_is_due()
+                self.describe_pending_work()
             );
         }
         // Copies that are not wanted any more go after their waiting period.

@@ -1,7 +1,7 @@
 //! What callers do, by chance. Decisions are made on the state of the moment and enter the list later, so that some
 //! are stale by then.
 
-use super::model_reseal::{sign, wrap};
+use super::model_crypto::{sign, wrap};
 use super::region::Queued;
 use super::world::{World, hpke_key};
 use kms_domain::model::command::{
@@ -56,10 +56,10 @@ impl World {
     pub(crate) fn encrypt(&mut self, here: usize, key: &Key) {
         let usable = matches!(key.state(), KeyState::Enabled | KeyState::Updating);
         if let (true, Some(material)) = (usable, key.current_material) {
-            let seen = self
+            let checked = self
                 .invariants
-                .note_encryption(&self.regions, here, &key.name, material);
-            if let Err(violation) = seen {
+                .record_encryption(&self.regions, here, &key.name, material);
+            if let Err(violation) = checked {
                 panic!("seed {}: {violation}", self.seed);
             }
         }
@@ -68,7 +68,7 @@ impl World {
     fn choose_command(&mut self, here: usize, key: &Arc<Key>) -> Option<Command> {
         let name = key.name;
         // Nobody objects to the end of a copy that was given up: it would stay, and belong to no key.
-        if self.regions[here].is_given_up(&name) && key.deletion.is_some() {
+        if self.regions[here].is_abandoned(&name) && key.deletion.is_some() {
             return None;
         }
         Some(match self.prng.below(100) {
@@ -116,7 +116,7 @@ impl World {
         };
         self.regions[here].queue.push_back(Queued {
             proposal,
-            answers: None,
+            awaits_response: None,
         });
     }
 

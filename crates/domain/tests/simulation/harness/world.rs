@@ -1,11 +1,11 @@
 //! Regions joined by a network, one thread, one seed. Every step is one small thing that may happen, so that a crash
 //! can fall between any two.
 
-use super::census::Census;
+use super::event_counts::EventCounts;
 use super::invariants::Invariants;
 use super::levels::Levels;
-use super::model_reseal::{ModelReseal, Sealed, sign};
-use super::network::{Message, Network, Weather};
+use super::model_crypto::{Ciphertext, ModelCrypto, sign};
+use super::network::{Message, Network, NetworkQuality};
 use super::prng::Prng;
 use super::region::{Queued, SimRegion};
 use super::released_faults::triggers_released_fault;
@@ -37,11 +37,11 @@ pub(crate) struct World {
     pub(crate) invariants: Invariants,
     pub(crate) now_ms: u64,
     pub(crate) principal: Principal,
-    pub(crate) census: Census,
+    pub(crate) event_counts: EventCounts,
     /// What the council has decided; each region may know less.
     pub(crate) resolutions: Vec<Resolution>,
     /// Regions are named lost by one side alone, and never by a majority.
-    pub(crate) glass: bool,
+    pub(crate) allows_split_brain: bool,
     pub(crate) levels: Levels,
     /// A fork reports nothing when it fails: a search holds thousands of them, and reports the path itself.
     is_fork: bool,
@@ -73,13 +73,13 @@ impl Drop for World {
 
 impl World {
     /// Bootstrapped regions, each pinned in all others, at the newest feature level.
-    pub(crate) fn new(seed: u64, regions: usize, weather: Weather) -> Self {
-        Self::with_levels(seed, regions, weather, Levels::newest())
+    pub(crate) fn new(seed: u64, regions: usize, quality: NetworkQuality) -> Self {
+        Self::with_levels(seed, regions, quality, Levels::newest())
     }
 
     /// Like [`Self::new`], at other feature levels.
-    pub(crate) fn with_levels(seed: u64, regions: usize, weather: Weather, levels: Levels) -> Self {
-        let mut world = Self::resume(seed, Vec::new(), weather);
+    pub(crate) fn with_levels(seed: u64, regions: usize, quality: NetworkQuality, levels: Levels) -> Self {
+        let mut world = Self::resume(seed, Vec::new(), quality);
         world.levels = levels;
         for name in NAMES.iter().take(regions) {
             world.bootstrap(name.parse().unwrap());
@@ -97,19 +97,19 @@ impl World {
     }
 
     /// Regions as they are, in a new simulation.
-    pub(crate) fn resume(seed: u64, regions: Vec<SimRegion>, weather: Weather) -> Self {
+    pub(crate) fn resume(seed: u64, regions: Vec<SimRegion>, quality: NetworkQuality) -> Self {
         let latest = regions.iter().map(|region| region.state.log_time().0).max();
         Self {
             seed,
             prng: Prng::new(seed),
             now_ms: latest.unwrap_or(START_MS),
             regions,
-            network: Network::new(weather),
+            network: Network::new(quality),
             invariants: Invariants::all(),
             principal: "arn:aws:iam::111122223333:user/sim".parse().unwrap(),
-            census: Census::default(),
+            event_counts: EventCounts::default(),
             resolutions: Vec::new(),
-            glass: false,
+            allows_split_brain: false,
             levels: Levels::newest(),
             is_fork: false,
             trace: VecDeque::new(),
@@ -142,9 +142,9 @@ impl World {
             restores: BTreeMap::new(),
             queue: VecDeque::new(),
             old_leader: None,
-            away: false,
+            cut_off: false,
             restored: false,
-            given_up: BTreeSet::new(),
+            abandoned_copies: BTreeSet::new(),
             clock_ahead_ms: self.prng.next() % 120_000,
             signing_public,
         });
@@ -162,9 +162,9 @@ impl World {
             invariants: self.invariants.fork(),
             now_ms: self.now_ms,
             principal: self.principal.clone(),
-            census: Census::default(),
+            event_counts: EventCounts::default(),
             resolutions: self.resolutions.clone(),
-            glass: self.glass,
+            allows_split_brain: self.allows_split_brain,
             levels: self.levels,
             is_fork: true,
             trace: VecDeque::new(),
@@ -172,7 +172,7 @@ impl World {
         }
     }
 
-    pub(crate) fn note(&mut self, line: impl FnOnce() -> String) {
+    pub(crate) fn trace_step(&mut self, line: impl FnOnce() -> String) {
         if self.trace_lines_max == 0 {
             return;
         }
@@ -258,16 +258,16 @@ impl World {
         }
         let applied = self.regions[here].apply(proposal);
         let name = self.regions[here].name.clone();
-        self.note(|| {
+        self.trace_step(|| {
             let command: String = format!("{:?}", proposal.command).chars().take(700).collect();
             format!("{name} applies {command} -> {:?}", applied.result)
         });
         if applied.result.is_err() && !applied.changes.is_empty() {
             panic!("a refused command changed rows");
         }
-        self.census.look(proposal, &applied);
-        let seen = self.invariants.observe(&self.regions, here, proposal, &applied);
-        if let Err(violation) = seen {
+        self.event_counts.count_applied(proposal, &applied);
+        let checked = self.invariants.observe(&self.regions, here, proposal, &applied);
+        if let Err(violation) = checked {
             panic!("seed {}: {violation}", self.seed);
         }
         applied
@@ -284,7 +284,7 @@ impl World {
 
     /// The driver of `here` ships one thing that is due to `there`, chosen by chance among the first few.
     pub(crate) fn drive(&mut self, here: usize, there: usize, from_old_state: bool) {
-        let state = self.believed(here, from_old_state);
+        let state = self.leader_state(here, from_old_state);
         let peer_name = self.regions[there].name.clone();
         let now = state.log_time();
         let candidates: Vec<RecordId> = due(&state, &peer_name, now).take(8).collect();
@@ -312,9 +312,9 @@ impl World {
         if peer.incarnation != self.regions[there].region().incarnation {
             return;
         }
-        let shipment = ship_record(state, peer, &record, &ModelReseal).unwrap();
+        let shipment = ship_record(state, peer, &record, &ModelCrypto).unwrap();
         if let Some(shipment) = shipment {
-            self.note(|| format!("{} ships {record:?} to {}", shipment.sender(), peer.name));
+            self.trace_step(|| format!("{} ships {record:?} to {}", shipment.sender(), peer.name));
             self.network.send(Message::Shipment {
                 from: here,
                 to: there,
@@ -332,49 +332,49 @@ impl World {
 
     pub(crate) fn arrive(&mut self, message: Message) {
         let (from, to) = message.ends();
-        if self.regions[from].away || self.regions[to].away {
+        if self.regions[from].cut_off || self.regions[to].cut_off {
             return;
         }
         match message {
             Message::Shipment { from, to, shipment } => self.receive(from, to, shipment),
-            Message::Answer { to, receipt, .. } => {
+            Message::Response { to, receipt, .. } => {
                 let proposal = self.proposal(to, (*receipt).clone().into_command());
                 self.regions[to].queue.push_back(Queued {
                     proposal,
-                    answers: None,
+                    awaits_response: None,
                 });
             }
         }
     }
 
-    fn receive(&mut self, from: usize, to: usize, shipment: Rc<AnyShipment<Sealed>>) {
+    fn receive(&mut self, from: usize, to: usize, shipment: Rc<AnyShipment<Ciphertext>>) {
         let by_old_leader = self.prng.chance(10);
-        let state = self.believed(to, by_old_leader);
+        let state = self.leader_state(to, by_old_leader);
         let sender = self.regions[from].name.clone();
         let Some(peer) = state.peer(&sender) else {
             return;
         };
-        match receive_record(&state, peer, &shipment, &ModelReseal) {
+        match receive_record(&state, peer, &shipment, &ModelCrypto) {
             Ok(command) => {
                 let proposal = self.proposal(to, command);
                 self.regions[to].queue.push_back(Queued {
                     proposal,
-                    answers: Some(shipment),
+                    awaits_response: Some(shipment),
                 });
             }
-            Err(answer) => self.answer(&state, from, to, &shipment, answer),
+            Err(outcome) => self.respond(&state, from, to, &shipment, outcome),
         }
     }
 
-    fn answer(
+    fn respond(
         &mut self,
         state: &State,
         from: usize,
         to: usize,
-        shipment: &AnyShipment<Sealed>,
+        shipment: &AnyShipment<Ciphertext>,
         outcome: AnyOutcome,
     ) {
-        self.census.count_outcome(&outcome);
+        self.event_counts.count_outcome(&outcome);
         let receipt = any_receipt(state, shipment, outcome).unwrap();
         let signer = self.regions[to].signing_public;
         let claimant = &self.regions[from].name;
@@ -382,8 +382,8 @@ impl World {
             Ok::<_, String>(sign(&signer, key, from, to).signature)
         });
         let receipt = receipt.unwrap();
-        self.note(|| format!("region {to} responds to {:?}: {receipt:?}", shipment.record()));
-        self.network.send(Message::Answer {
+        self.trace_step(|| format!("region {to} responds to {:?}: {receipt:?}", shipment.record()));
+        self.network.send(Message::Response {
             from: to,
             to: from,
             receipt: Rc::new(receipt),
@@ -399,18 +399,18 @@ impl World {
             return;
         }
         let applied = self.apply(here, &queued.proposal);
-        let Some(shipment) = queued.answers.filter(|_| known) else {
+        let Some(shipment) = queued.awaits_response.filter(|_| known) else {
             return;
         };
         if let Some(outcome) = applied.result.ok().and_then(any_outcome) {
             let state = self.regions[here].state.clone();
             let from = self.index_of(shipment.sender());
-            self.answer(&state, from, here, &shipment, outcome);
+            self.respond(&state, from, here, &shipment, outcome);
         }
     }
 
     /// What a leader, or one that no longer is, believes.
-    fn believed(&self, here: usize, by_old_leader: bool) -> State {
+    fn leader_state(&self, here: usize, by_old_leader: bool) -> State {
         let region = &self.regions[here];
         match &region.old_leader {
             Some(old) if by_old_leader => old.clone(),

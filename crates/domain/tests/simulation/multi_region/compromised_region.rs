@@ -1,8 +1,8 @@
 //! What a compromised region tries (docs/internals/threats.md), by name. In the random runs it happens too, amid everything else.
 
 use crate::simulation::harness::convergence::comparable;
-use crate::simulation::harness::model_reseal::Sealed;
-use crate::simulation::harness::network::Weather;
+use crate::simulation::harness::model_crypto::Ciphertext;
+use crate::simulation::harness::network::NetworkQuality;
 use crate::simulation::harness::world::World;
 use crate::simulation::seeds;
 use kms_domain::Command;
@@ -21,9 +21,9 @@ use std::ops::Range;
 const ATTACKER: usize = 2;
 
 #[test]
-fn a_compromised_region_moves_no_key_that_it_does_not_own() {
+fn compromised_region_cannot_change_keys_of_other_regions() {
     for seed in seeds().into_iter().take(500) {
-        let mut world = World::new(seed, 3, Weather::FAIR);
+        let mut world = World::new(seed, 3, NetworkQuality::RELIABLE);
         let name = replicated_key(&mut world);
         let before = records(&world, &name);
         for _ in 0..100 {
@@ -37,9 +37,9 @@ fn a_compromised_region_moves_no_key_that_it_does_not_own() {
 }
 
 #[test]
-fn no_old_message_brings_a_deleted_key_back() {
+fn replayed_messages_do_not_recreate_a_deleted_key() {
     for seed in seeds().into_iter().take(500) {
-        let mut world = World::new(seed, 3, Weather::FAIR);
+        let mut world = World::new(seed, 3, NetworkQuality::RELIABLE);
         world.network.recorded_percent = 100;
         let name = replicated_key(&mut world);
         delete(&mut world, 1, &name);
@@ -50,9 +50,9 @@ fn no_old_message_brings_a_deleted_key_back() {
         let again = world.replicate_key(name, region);
         world.propose_now(0, again).unwrap();
         world.converge();
-        let second_life = records(&world, &name);
+        let recreated = records(&world, &name);
         play_back(&mut world);
-        assert_eq!(records(&world, &name), second_life, "seed {seed}");
+        assert_eq!(records(&world, &name), recreated, "seed {seed}");
 
         for here in [1, ATTACKER, 0] {
             delete(&mut world, here, &name);
@@ -65,12 +65,12 @@ fn no_old_message_brings_a_deleted_key_back() {
 }
 
 #[test]
-fn a_region_without_a_copy_is_yielded_no_role_of_a_lost_one() {
+fn claim_from_a_region_without_a_copy_gets_no_yield() {
     for seed in seeds().into_iter().take(500) {
-        let mut world = World::new(seed, 3, Weather::FAIR);
+        let mut world = World::new(seed, 3, NetworkQuality::RELIABLE);
         world.form_council();
         let name = key_with_replicas(&mut world, 1..ATTACKER);
-        world.regions[0].away = true;
+        world.regions[0].cut_off = true;
         while world.resolutions.len() < 2 {
             world.lose_regions();
         }
@@ -79,15 +79,15 @@ fn a_region_without_a_copy_is_yielded_no_role_of_a_lost_one() {
         }
         let state = &world.regions[1].state;
         assert!(state.is_orphan(state.key(&name).unwrap().multi_region.as_ref().unwrap()));
-        for shown in [false, true] {
-            let claim = claim_of_nothing(&mut world, &name, shown);
+        for forges_proof in [false, true] {
+            let claim = claim_without_copy(&mut world, &name, forges_proof);
             let outcome = world.offer(ATTACKER, 1, &claim);
             assert!(
                 matches!(outcome, AcceptOutcome::Gone { .. }),
                 "seed {seed}: {outcome:?}"
             );
         }
-        world.regions[0].away = false;
+        world.regions[0].cut_off = false;
         world.converge();
         world.assert_converged();
         let copy = world.regions[1].state.key(&name).unwrap().multi_region.as_ref();
@@ -97,12 +97,12 @@ fn a_region_without_a_copy_is_yielded_no_role_of_a_lost_one() {
 }
 
 #[test]
-fn after_a_loss_nobody_yields_a_key_that_somebody_holds() {
+fn claim_is_refused_when_the_primary_is_not_lost() {
     for seed in seeds().into_iter().take(500) {
-        let mut world = World::new(seed, 3, Weather::FAIR);
+        let mut world = World::new(seed, 3, NetworkQuality::RELIABLE);
         world.form_council();
         let name = key_of(&mut world, 1, ATTACKER..ATTACKER + 1);
-        world.regions[0].away = true;
+        world.regions[0].cut_off = true;
         while world.resolutions.len() < 2 {
             world.lose_regions();
         }
@@ -110,7 +110,7 @@ fn after_a_loss_nobody_yields_a_key_that_somebody_holds() {
             world.learn_resolution(here);
         }
         // As if the holder had gone on to another epoch of its own.
-        let mut claim = claim_of_nothing(&mut world, &name, false);
+        let mut claim = claim_without_copy(&mut world, &name, false);
         if let ShipmentBody::Claim(claim) = &mut claim.body {
             claim.stamp.epoch.counter += 1;
         }
@@ -121,7 +121,7 @@ fn after_a_loss_nobody_yields_a_key_that_somebody_holds() {
 }
 
 /// A claim to a key that the attacker has only heard of, as if it knew more than anybody.
-fn claim_of_nothing(world: &mut World, name: &KeyName, shown: bool) -> Shipment<Sealed> {
+fn claim_without_copy(world: &mut World, name: &KeyName, forges_proof: bool) -> Shipment<Ciphertext> {
     let from = world.regions[ATTACKER].region().clone();
     let held = &world.regions[1].state;
     let materials: Vec<MaterialId> = held.materials_of(*name, 0).map(|m| m.material_id).collect();
@@ -143,7 +143,7 @@ fn claim_of_nothing(world: &mut World, name: &KeyName, shown: bool) -> Shipment<
             stamp,
             materials,
             replicas: BTreeMap::new(),
-            possession: shown.then(|| Box::new(possession)),
+            possession: forges_proof.then(|| Box::new(possession)),
             proofs: Vec::new(),
             unconfirmed: false,
         })),
@@ -201,14 +201,14 @@ fn play_back(world: &mut World) {
     let recorded = world.network.recorded.clone();
     assert!(!recorded.is_empty());
     let recording = std::mem::take(&mut world.network.recorded_percent);
-    world.network.weather.reordered = true;
+    world.network.quality.reordered = true;
     for message in recorded {
         world.network.send(message);
     }
     world.settle_network();
     world.converge();
     world.network.recorded_percent = recording;
-    world.network.weather.reordered = false;
+    world.network.quality.reordered = false;
 }
 
 fn records(world: &World, name: &KeyName) -> Vec<Option<SharedRecord>> {

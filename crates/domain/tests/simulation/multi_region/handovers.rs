@@ -1,6 +1,6 @@
 //! Planned moves of the primary role, step by step, where order matters.
 
-use crate::simulation::harness::network::{Network, Weather};
+use crate::simulation::harness::network::{Network, NetworkQuality};
 use crate::simulation::harness::world::World;
 use crate::simulation::recovery::restored_together::{destroy, world};
 use kms_domain::model::command::AbandonReplicas;
@@ -10,8 +10,8 @@ use kms_domain::{Command, KeyState};
 use std::sync::Arc;
 
 #[test]
-fn a_move_that_was_declined_cannot_be_taken_afterwards() {
-    let mut world = World::new(1, 2, Weather::FAIR);
+fn declined_move_cannot_be_accepted_later() {
+    let mut world = World::new(1, 2, NetworkQuality::RELIABLE);
     let name = replicated_key(&mut world);
     world.propose_now(1, Command::DisableKey(name)).unwrap();
     begin_move(&mut world, &name, 0, 1);
@@ -36,15 +36,15 @@ fn a_move_that_was_declined_cannot_be_taken_afterwards() {
 }
 
 #[test]
-fn the_role_may_come_back_to_where_it_was_not_seen_to_have_left() {
-    let mut world = World::new(2, 2, Weather::FAIR);
+fn role_can_move_back_before_the_first_move_is_acknowledged() {
+    let mut world = World::new(2, 2, NetworkQuality::RELIABLE);
     let name = replicated_key(&mut world);
     begin_move(&mut world, &name, 0, 1);
     world.drive_all(0, 1);
     arrive_at(&mut world, 1);
     assert_eq!(copy(&world, 1, &name).role, Role::Primary);
     // The old primary is Updating still: all that it should have been told is lost.
-    world.network = Network::new(Weather::FAIR);
+    world.network = Network::new(NetworkQuality::RELIABLE);
     assert_eq!(key(&world, 0, &name).state(), KeyState::Updating);
     begin_move(&mut world, &name, 1, 0);
     world.converge();
@@ -54,13 +54,13 @@ fn the_role_may_come_back_to_where_it_was_not_seen_to_have_left() {
 }
 
 #[test]
-fn an_old_primary_that_declines_the_role_back_can_be_asked_again() {
-    let mut world = World::new(4, 2, Weather::FAIR);
+fn old_primary_declines_a_repeated_offer_of_the_role() {
+    let mut world = World::new(4, 2, NetworkQuality::RELIABLE);
     let name = replicated_key(&mut world);
     begin_move(&mut world, &name, 0, 1);
     world.drive_all(0, 1);
     arrive_at(&mut world, 1);
-    world.network = Network::new(Weather::FAIR);
+    world.network = Network::new(NetworkQuality::RELIABLE);
     // The old primary has not seen its move succeed, and meanwhile its own copy is disabled.
     world.now_ms += 60_000;
     world.pulse(0);
@@ -74,17 +74,17 @@ fn an_old_primary_that_declines_the_role_back_can_be_asked_again() {
         (Role::Replica, 2, 3)
     );
     // Its answer is lost; the offer comes again.
-    world.network = Network::new(Weather::FAIR);
+    world.network = Network::new(NetworkQuality::RELIABLE);
     world.converge();
     world.assert_converged();
     assert_eq!(copy(&world, 1, &name).epoch.counter, 4);
 }
 
 #[test]
-fn a_region_that_missed_several_moves_follows_their_proofs() {
-    let mut world = World::new(3, 4, Weather::FAIR);
+fn region_that_missed_several_moves_follows_their_proofs() {
+    let mut world = World::new(3, 4, NetworkQuality::RELIABLE);
     let name = replicated_key(&mut world);
-    world.regions[3].away = true;
+    world.regions[3].cut_off = true;
     for (from, to) in [(0, 1), (1, 2), (2, 0), (0, 2)] {
         begin_move(&mut world, &name, from, to);
         for _ in 0..4 {
@@ -94,7 +94,7 @@ fn a_region_that_missed_several_moves_follows_their_proofs() {
     }
     assert_eq!(copy(&world, 3, &name).epoch.counter, 1);
     assert_eq!(copy(&world, 2, &name).proofs.len(), 4);
-    world.heal(Weather::FAIR);
+    world.heal(NetworkQuality::RELIABLE);
     world.converge();
     world.assert_converged();
     assert_eq!(copy(&world, 3, &name).epoch.counter, 5);
@@ -105,17 +105,17 @@ fn a_region_that_missed_several_moves_follows_their_proofs() {
 }
 
 #[test]
-fn a_move_is_not_taken_back_when_its_target_has_handed_the_role_on_and_is_gone() {
+fn move_stands_when_deleted_target_had_passed_the_role_on() {
     let mut world = world(1, 3);
     let name = replicated_key(&mut world);
     for (from, to) in [(0, 1), (1, 2)] {
-        world.tell(from, to);
+        world.deliver_due(from, to);
         begin_move(&mut world, &name, from, to);
-        world.tell(from, to);
+        world.deliver_due(from, to);
     }
-    world.tell(2, 1);
+    world.deliver_due(2, 1);
     destroy(&mut world, 1, &name);
-    world.tell(0, 1);
+    world.deliver_due(0, 1);
     assert_eq!(key(&world, 0, &name).state(), KeyState::Updating);
     world.converge();
     world.assert_converged();
@@ -123,13 +123,13 @@ fn a_move_is_not_taken_back_when_its_target_has_handed_the_role_on_and_is_gone()
 }
 
 #[test]
-fn an_old_primary_that_is_given_up_before_it_has_seen_its_move_succeed_ends_as_a_replica() {
+fn primary_abandoned_during_its_move_becomes_a_replica() {
     let mut world = world(1, 2);
     let name = replicated_key(&mut world);
     begin_move(&mut world, &name, 0, 1);
-    world.tell(0, 1);
-    let life = copy(&world, 0, &name).incarnation;
-    world.regions[0].given_up.insert((name, life));
+    world.deliver_due(0, 1);
+    let incarnation = copy(&world, 0, &name).incarnation;
+    world.regions[0].abandoned_copies.insert((name, incarnation));
     let (region, keys) = (world.regions[0].name.clone(), vec![name]);
     let abandon = Command::AbandonReplicas(AbandonReplicas { region, keys });
     world.propose_now(1, abandon).unwrap();
@@ -180,8 +180,8 @@ fn arrive_at(world: &mut World, at: usize) {
     world.commit_all(at);
 }
 
-fn rounds_without(world: &mut World, away: usize) {
-    let present: Vec<usize> = (0..world.regions.len()).filter(|r| *r != away).collect();
+fn rounds_without(world: &mut World, cut_off: usize) {
+    let present: Vec<usize> = (0..world.regions.len()).filter(|r| *r != cut_off).collect();
     for here in &present {
         for there in present.iter().filter(|there| *there != here) {
             world.drive_all(*here, *there);

@@ -1,7 +1,7 @@
 //! Imported multi-Region keys step by step over a bad network: the same bytes brought to each region, a rotation that
 //! waits for all of them, bytes that go, and the primary role that passes only to a region that has them.
 
-use crate::simulation::harness::network::Weather;
+use crate::simulation::harness::network::NetworkQuality;
 use crate::simulation::harness::world::World;
 use crate::simulation::seeds;
 use kms_domain::model::key::{Key, KeyName};
@@ -13,11 +13,11 @@ use kms_domain::{Command, KeyState, KmsError, Reply};
 use std::sync::Arc;
 
 #[test]
-fn an_imported_key_rotates_once_every_region_has_the_bytes() {
+fn imported_key_rotates_once_every_region_has_the_material() {
     for seed in seeds().into_iter().take(200) {
-        let mut world = World::new(seed, 3, Weather::FAIR);
+        let mut world = World::new(seed, 3, NetworkQuality::RELIABLE);
         let name = imported_everywhere(&mut world);
-        world.network.weather = Weather::FOUL;
+        world.network.quality = NetworkQuality::UNRELIABLE;
         let second = import_new(&mut world, 0, &name);
         assert!(rotate(&mut world, 0, &name).is_err(), "seed {seed}");
         settle(&mut world);
@@ -40,9 +40,9 @@ fn an_imported_key_rotates_once_every_region_has_the_bytes() {
 }
 
 #[test]
-fn a_region_whose_bytes_expired_waits_alone_until_they_are_imported_again() {
+fn expired_material_affects_only_its_own_region() {
     for seed in seeds().into_iter().take(200) {
-        let mut world = World::new(seed, 3, Weather::FAIR);
+        let mut world = World::new(seed, 3, NetworkQuality::RELIABLE);
         let name = imported_everywhere(&mut world);
         let held = key(&world, 1, &name);
         let row = world.regions[1]
@@ -54,7 +54,7 @@ fn a_region_whose_bytes_expired_waits_alone_until_they_are_imported_again() {
         let secret = world.secret_of(1, &row).unwrap();
         let expires = Some(world.regions[1].state.log_time().plus_ms(DAY_MS));
         run_import(&mut world, 1, &held, &secret, expires).unwrap();
-        world.network.weather = Weather::FOUL;
+        world.network.quality = NetworkQuality::UNRELIABLE;
         world.now_ms += 2 * DAY_MS;
         settle(&mut world);
         assert_eq!(key(&world, 1, &name).state(), KeyState::PendingImport);
@@ -68,24 +68,24 @@ fn a_region_whose_bytes_expired_waits_alone_until_they_are_imported_again() {
 }
 
 #[test]
-fn deleting_what_waits_on_the_primary_deletes_it_everywhere() {
+fn pending_material_deleted_on_primary_is_deleted_everywhere() {
     for seed in seeds().into_iter().take(200) {
-        let mut world = World::new(seed, 3, Weather::FAIR);
+        let mut world = World::new(seed, 3, NetworkQuality::RELIABLE);
         let name = imported_everywhere(&mut world);
-        let waits = import_new(&mut world, 0, &name);
+        let pending = import_new(&mut world, 0, &name);
         settle(&mut world);
         import_missing(&mut world, 2, &name);
-        world.network.weather = Weather::FOUL;
+        world.network.quality = NetworkQuality::UNRELIABLE;
         let delete = kms_domain::model::command::DeleteImportedKeyMaterial {
             key: name,
-            material_id: Some(waits),
+            material_id: Some(pending),
         };
         world
             .propose_now(0, Command::DeleteImportedKeyMaterial(delete))
             .unwrap();
         settle(&mut world);
         for here in 0..3 {
-            assert!(world.regions[here].state.material(&name, &waits).is_none());
+            assert!(world.regions[here].state.material(&name, &pending).is_none());
             assert_eq!(key(&world, here, &name).state(), KeyState::Enabled);
         }
         world.assert_converged();
@@ -93,9 +93,9 @@ fn deleting_what_waits_on_the_primary_deletes_it_everywhere() {
 }
 
 #[test]
-fn the_primary_role_passes_only_to_a_region_that_has_the_bytes() {
+fn role_moves_only_to_a_region_with_the_imported_material() {
     for seed in seeds().into_iter().take(200) {
-        let mut world = World::new(seed, 3, Weather::FAIR);
+        let mut world = World::new(seed, 3, NetworkQuality::RELIABLE);
         let name = imported_everywhere(&mut world);
         let delete = kms_domain::model::command::DeleteImportedKeyMaterial {
             key: name,
@@ -104,12 +104,12 @@ fn the_primary_role_passes_only_to_a_region_that_has_the_bytes() {
         world
             .propose_now(1, Command::DeleteImportedKeyMaterial(delete))
             .unwrap();
-        world.network.weather = Weather::FOUL;
+        world.network.quality = NetworkQuality::UNRELIABLE;
         move_role(&mut world, &name, 0, 1);
         assert_eq!(role(&world, 0, &name), Role::Primary, "seed {seed}: declined");
         import_missing(&mut world, 1, &name);
         // What waits need not be there: the new primary imports it, and then rotates.
-        let waits = import_new(&mut world, 0, &name);
+        let pending = import_new(&mut world, 0, &name);
         settle(&mut world);
         move_role(&mut world, &name, 0, 1);
         assert_eq!(role(&world, 1, &name), Role::Primary, "seed {seed}");
@@ -119,7 +119,7 @@ fn the_primary_role_passes_only_to_a_region_that_has_the_bytes() {
         settle(&mut world);
         rotate(&mut world, 1, &name).unwrap();
         settle(&mut world);
-        assert_eq!(key(&world, 0, &name).current_material, Some(waits));
+        assert_eq!(key(&world, 0, &name).current_material, Some(pending));
         world.assert_converged();
     }
 }

@@ -2,7 +2,7 @@
 //! may be stricter and never laxer, and a copy that was not linked in its region is not touched.
 
 use super::handovers::{begin_move, key_of};
-use crate::simulation::harness::network::Weather;
+use crate::simulation::harness::network::NetworkQuality;
 use crate::simulation::harness::world::World;
 use crate::simulation::seeds;
 use kms_domain::model::command::{DeleteAlias, LinkKey, PutKeyPolicy, SetAlias, TagResource, UntagResource};
@@ -11,18 +11,18 @@ use kms_domain::{Command, KmsError};
 
 /// Two keys of region 0, linked in these regions.
 fn linked_in(seed: u64, regions: &[usize]) -> (World, [KeyName; 2]) {
-    let mut world = World::new(seed, 3, Weather::FAIR);
+    let mut world = World::new(seed, 3, NetworkQuality::RELIABLE);
     world.form_council();
     let keys = [key_of(&mut world, 0), key_of(&mut world, 0)];
     for key in keys {
         for here in regions {
-            done(&mut world, *here, Command::LinkKey(LinkKey { key, links: true }));
+            apply_and_converge(&mut world, *here, Command::LinkKey(LinkKey { key, links: true }));
         }
     }
     (world, keys)
 }
 
-fn done(world: &mut World, here: usize, command: Command) {
+fn apply_and_converge(world: &mut World, here: usize, command: Command) {
     world.propose_now(here, command).unwrap();
     world.converge();
 }
@@ -58,10 +58,10 @@ fn tag(key: KeyName, name: &str) -> Command {
 }
 
 #[test]
-fn in_any_weather_linked_copies_end_like_their_primary() {
+fn linked_copies_converge_over_an_unreliable_network() {
     for seed in seeds() {
         let (mut world, keys) = linked_in(seed, &[2, 1, 0]);
-        world.heal(Weather::FOUL);
+        world.heal(NetworkQuality::UNRELIABLE);
         for _ in 0..60 {
             let (key, name) = (keys[world.prng.below(2)], ["a", "b"][world.prng.below(2)]);
             let tag_keys = vec![name.to_owned()];
@@ -83,7 +83,7 @@ fn in_any_weather_linked_copies_end_like_their_primary() {
             }
             (0..3).for_each(|here| world.commit_all(here));
         }
-        world.heal(Weather::FAIR);
+        world.heal(NetworkQuality::RELIABLE);
         world.converge();
         world.assert_converged();
         for (key, there) in keys.into_iter().flat_map(|key| [(key, 1), (key, 2)]) {
@@ -93,10 +93,10 @@ fn in_any_weather_linked_copies_end_like_their_primary() {
 }
 
 #[test]
-fn a_linked_replica_may_be_stricter_and_never_laxer() {
+fn linked_replica_can_only_be_stricter_than_its_primary() {
     let (mut world, [key, other]) = linked_in(1, &[2, 1, 0]);
-    done(&mut world, 0, Command::CreateAlias(alias(key, "a")));
-    done(&mut world, 0, Command::DisableKey(key));
+    apply_and_converge(&mut world, 0, Command::CreateAlias(alias(key, "a")));
+    apply_and_converge(&mut world, 0, Command::DisableKey(key));
     for laxer in [
         Command::EnableKey(key),
         policy(key, "mine"),
@@ -111,17 +111,17 @@ fn a_linked_replica_may_be_stricter_and_never_laxer() {
             "{refused:?}"
         );
     }
-    done(&mut world, 1, Command::DisableKey(key));
-    done(&mut world, 0, Command::EnableKey(key));
+    apply_and_converge(&mut world, 1, Command::DisableKey(key));
+    apply_and_converge(&mut world, 0, Command::EnableKey(key));
     assert!(!held(&world, 1, key).enabled && held(&world, 2, key).enabled);
-    done(&mut world, 1, Command::EnableKey(key));
+    apply_and_converge(&mut world, 1, Command::EnableKey(key));
     assert!(held(&world, 1, key).enabled);
 }
 
 #[test]
-fn what_was_not_linked_in_its_own_region_is_not_touched() {
+fn copy_not_linked_in_its_own_region_keeps_its_settings() {
     let (mut world, [key, other]) = linked_in(2, &[1, 0]);
-    done(
+    apply_and_converge(
         &mut world,
         1,
         Command::LinkKey(LinkKey {
@@ -129,7 +129,7 @@ fn what_was_not_linked_in_its_own_region_is_not_touched() {
             links: false,
         }),
     );
-    done(&mut world, 1, Command::CreateAlias(alias(other, "a")));
+    apply_and_converge(&mut world, 1, Command::CreateAlias(alias(other, "a")));
     let untouched = |world: &World| (settings(world, 2, key), settings(world, 1, other));
     let before = untouched(&world);
     for command in [
@@ -138,43 +138,43 @@ fn what_was_not_linked_in_its_own_region_is_not_touched() {
         tag(other, "a"),
         delete_alias(key, "a"),
     ] {
-        done(&mut world, 0, command);
+        apply_and_converge(&mut world, 0, command);
         assert_eq!(untouched(&world), before);
     }
     // Without the primary's link a replica is its region's again.
-    done(&mut world, 0, Command::LinkKey(LinkKey { key, links: false }));
+    apply_and_converge(&mut world, 0, Command::LinkKey(LinkKey { key, links: false }));
     assert!(!held(&world, 1, key).enabled);
-    done(&mut world, 1, Command::EnableKey(key));
+    apply_and_converge(&mut world, 1, Command::EnableKey(key));
 }
 
 #[test]
-fn a_policy_that_names_the_key_names_each_copy_and_makes_decisions_stale() {
+fn linked_policy_gets_the_local_arn_and_invalidates_guards() {
     let (mut world, [key, _]) = linked_in(3, &[2, 1, 0]);
     let [here, there] = [0, 1].map(|at| world.regions[at].state.key_arn(&key).unwrap().to_string());
     let revision = held(&world, 1, key).revisions.authz;
-    done(&mut world, 0, policy(key, &here));
+    apply_and_converge(&mut world, 0, policy(key, &here));
     assert_eq!(*held(&world, 1, key).policy, there);
     assert_eq!(held(&world, 1, key).revisions.authz, revision + 1);
-    done(&mut world, 0, Command::DisableKey(key));
+    apply_and_converge(&mut world, 0, Command::DisableKey(key));
     assert_eq!(held(&world, 1, key).revisions.authz, revision + 2);
 }
 
 #[test]
-fn a_link_goes_with_the_role_and_no_loss_undoes_a_disabling() {
+fn link_follows_the_role_and_failover_keeps_a_copy_disabled() {
     let (mut world, [key, _]) = linked_in(4, &[2, 1, 0]);
     begin_move(&mut world, &key, 0, 1);
     world.converge();
-    done(&mut world, 1, tag(key, "moved"));
-    world.regions[1].away = true;
+    apply_and_converge(&mut world, 1, tag(key, "moved"));
+    world.regions[1].cut_off = true;
     world.propose_now(1, Command::DisableKey(key)).unwrap();
     let lost = vec![world.regions[1].name.clone()];
     world.resolve(&[0, 2], lost);
     for _ in 0..8 {
         world.round();
     }
-    let heir = [0, 2].into_iter().find(|at| !held(&world, *at, key).is_replica());
-    world.regions[1].away = false;
-    done(&mut world, heir.unwrap(), tag(key, "taken"));
+    let successor = [0, 2].into_iter().find(|at| !held(&world, *at, key).is_replica());
+    world.regions[1].cut_off = false;
+    apply_and_converge(&mut world, successor.unwrap(), tag(key, "taken"));
     for here in 0..3 {
         let copy = held(&world, here, key);
         assert!(copy.tags.contains_key("moved") && copy.tags.contains_key("taken"));

@@ -3,7 +3,7 @@
 
 use crate::settings::is_long;
 use crate::simulation::harness::convergence::comparable;
-use crate::simulation::harness::network::Weather;
+use crate::simulation::harness::network::NetworkQuality;
 use crate::simulation::harness::region::SimRegion;
 use crate::simulation::harness::world::World;
 use crate::simulation::seeds;
@@ -17,7 +17,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 /// The region that goes away.
-const AWAY: usize = 2;
+const CUT_OFF: usize = 2;
 /// Changes of each key meanwhile.
 const CHANGES: usize = 10;
 /// Keys in the runs that check the guarantee at full size. Each takes about as long as a hundred small runs.
@@ -35,7 +35,7 @@ fn keys(seed: u64) -> usize {
 }
 
 #[test]
-fn a_region_that_was_away_while_many_keys_changed_converges_to_equal_records() {
+fn region_converges_after_a_long_outage_with_many_changes() {
     let seeds = seeds();
     let next = AtomicUsize::new(0);
     let work = || {
@@ -52,9 +52,9 @@ fn a_region_that_was_away_while_many_keys_changed_converges_to_equal_records() {
 }
 
 fn run(seed: u64, keys: usize) {
-    let mut world = World::new(seed, 3, Weather::FAIR);
-    let names = make_keys(&mut world, keys);
-    world.regions[AWAY].away = true;
+    let mut world = World::new(seed, 3, NetworkQuality::RELIABLE);
+    let names = create_keys(&mut world, keys);
+    world.regions[CUT_OFF].cut_off = true;
     for pass in 0..CHANGES {
         for name in &names {
             change_once(&mut world, name, pass);
@@ -66,18 +66,18 @@ fn run(seed: u64, keys: usize) {
         "seed {seed}: every key must be pending for the region that is cut off"
     );
     let returning: Vec<SimRegion> = world.regions.clone();
-    let foul = converge(&mut world, Weather::FOUL);
-    let mut again = World::resume(seed, returning, Weather::FAIR);
-    let fair = converge(&mut again, Weather::FAIR);
+    let unreliable = converge(&mut world, NetworkQuality::UNRELIABLE);
+    let mut again = World::resume(seed, returning, NetworkQuality::RELIABLE);
+    let reliable = converge(&mut again, NetworkQuality::RELIABLE);
     assert!(
-        foul == fair,
+        unreliable == reliable,
         "seed {seed}: network faults changed the final records"
     );
-    assert_eq!(foul.len(), 3 * keys);
+    assert_eq!(unreliable.len(), 3 * keys);
 }
 
 /// Keys whose primaries are spread over the two regions that stay, with replicas everywhere.
-fn make_keys(world: &mut World, keys: usize) -> Vec<KeyName> {
+fn create_keys(world: &mut World, keys: usize) -> Vec<KeyName> {
     let mut names = Vec::new();
     for index in 0..keys {
         let home = index % 2;
@@ -146,8 +146,8 @@ fn exchange_between_present(world: &mut World) {
 }
 
 /// All copies once everything is quiet, without dates, which depend on when things arrived.
-fn converge(world: &mut World, weather: Weather) -> BTreeMap<(String, KeyName), SharedRecord> {
-    world.heal(weather);
+fn converge(world: &mut World, quality: NetworkQuality) -> BTreeMap<(String, KeyName), SharedRecord> {
+    world.heal(quality);
     world.converge();
     world.assert_converged();
     let mut records = BTreeMap::new();

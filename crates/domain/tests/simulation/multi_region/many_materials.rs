@@ -1,7 +1,7 @@
 //! A key with more materials than one shipment carries: its replica is Creating until all have arrived, over a network
 //! that loses, repeats and reorders, and rotates only once the newest is everywhere.
 
-use crate::simulation::harness::network::Weather;
+use crate::simulation::harness::network::NetworkQuality;
 use crate::simulation::harness::world::World;
 use crate::simulation::seeds;
 use kms_domain::limits::MATERIALS_PER_SHIPMENT_MAX;
@@ -17,16 +17,16 @@ const ROTATIONS: usize = 2 * MATERIALS_PER_SHIPMENT_MAX + 10;
 const PERIOD_DAYS: u32 = 90;
 
 #[test]
-fn a_replica_of_a_much_rotated_key_is_creating_until_it_holds_every_material() {
+fn replica_is_creating_until_it_holds_every_material() {
     for seed in seeds().into_iter().take(200) {
         run(seed);
     }
 }
 
 fn run(seed: u64) {
-    let mut world = World::new(seed, 2, Weather::FAIR);
+    let mut world = World::new(seed, 2, NetworkQuality::RELIABLE);
     let name = much_rotated_key(&mut world);
-    world.network.weather = Weather::FOUL;
+    world.network.quality = NetworkQuality::UNRELIABLE;
     let there = world.regions[1].name.clone();
     let replicate = world.replicate_key(name, there.clone());
     world.propose_now(0, replicate).unwrap();
@@ -60,7 +60,7 @@ fn run(seed: u64) {
         }
     }
     assert!(seen_creating, "seed {seed}: one shipment carried everything");
-    world.heal(Weather::FAIR);
+    world.heal(NetworkQuality::RELIABLE);
     world.converge();
     world.assert_converged();
     let here = &world.regions[0].state;

@@ -2,9 +2,9 @@
 //! policies, grants, deny lists and retried requests. They must not disturb replication, and the recorded
 //! logs need them.
 
-use crate::simulation::harness::census::Census;
+use crate::simulation::harness::event_counts::EventCounts;
 use crate::simulation::harness::levels::Levels;
-use crate::simulation::harness::network::Weather;
+use crate::simulation::harness::network::NetworkQuality;
 use crate::simulation::harness::world::World;
 use crate::simulation::seeds;
 use kms_domain::model::command::{
@@ -31,10 +31,10 @@ const SINGLE_REGION_KEYS_MAX: usize = 3;
 
 #[test]
 fn regions_converge_while_regional_commands_are_applied() {
-    let mut census = Census::default();
+    let mut event_counts = EventCounts::default();
     let seeds = seeds();
     for seed in seeds.iter().take(SEEDS_MAX) {
-        let mut world = World::with_levels(*seed, 2, Weather::FOUL, Levels::newest());
+        let mut world = World::with_levels(*seed, 2, NetworkQuality::UNRELIABLE, Levels::newest());
         for _ in 0..STEPS {
             world.step(KEYS_MAX);
             let here = world.prng.below(2);
@@ -42,20 +42,20 @@ fn regions_converge_while_regional_commands_are_applied() {
                 send_with_retry(&mut world, here, command);
             }
         }
-        world.heal(Weather::FAIR);
+        world.heal(NetworkQuality::RELIABLE);
         world.converge();
         world.assert_converged();
         world.assert_logs_replay();
-        census.add(&world.census);
+        event_counts.add(&world.event_counts);
     }
     if seeds.len() >= SEEDS_MAX {
-        census.assert_has(&["a request was retried"]);
+        event_counts.assert_has(&["a request was retried"]);
     }
 }
 
 #[test]
 fn region_without_shared_keys_can_be_unpaired() {
-    let mut world = World::new(1, 2, Weather::FAIR);
+    let mut world = World::new(1, 2, NetworkQuality::RELIABLE);
     let peer = world.regions[1].name.clone();
     world.propose_now(0, Command::UnpairRegion(peer.clone())).unwrap();
     assert!(world.regions[0].state.peer(&peer).is_none());
@@ -63,7 +63,7 @@ fn region_without_shared_keys_can_be_unpaired() {
 
 #[test]
 fn region_is_fenced_when_most_peers_report_a_rollback() {
-    let mut world = World::new(1, 3, Weather::FAIR);
+    let mut world = World::new(1, 3, NetworkQuality::RELIABLE);
     for (reporter, is_fenced) in [(1, false), (2, true)] {
         let report = Command::NoteDoubt(world.regions[reporter].name.clone());
         world.propose_now(0, report).unwrap();
@@ -73,7 +73,7 @@ fn region_is_fenced_when_most_peers_report_a_rollback() {
 
 #[test]
 fn region_is_fenced_when_it_detects_its_own_rollback() {
-    let mut world = World::new(1, 3, Weather::FAIR);
+    let mut world = World::new(1, 3, NetworkQuality::RELIABLE);
     let report = Command::NoteDoubt(world.regions[0].name.clone());
     world.propose_now(0, report).unwrap();
     assert!(world.regions[0].region().fenced);
@@ -98,7 +98,7 @@ fn send_with_retry(world: &mut World, here: usize, command: Command) {
             "seed {}",
             world.seed
         );
-        world.census.count("a request was retried");
+        world.event_counts.count("a request was retried");
     }
 }
 

@@ -1,10 +1,10 @@
 //! Operators give replicas up, some of which live, or return. Their keys rotate, move and end without them; each copy that was given up is
 //! told, and ends, also when its key is long gone.
 
-use super::failover::{go_on, promote, rotate};
+use super::failover::{promote, rotate, run_rounds};
 use super::restored_together::{role, world};
-use crate::simulation::harness::census::Census;
-use crate::simulation::harness::network::Weather;
+use crate::simulation::harness::event_counts::EventCounts;
+use crate::simulation::harness::network::NetworkQuality;
 use crate::simulation::harness::world::World;
 use crate::simulation::multi_region::handovers::key_of;
 use crate::simulation::seeds;
@@ -23,23 +23,23 @@ const TIMES: usize = 15;
 const ROUNDS: usize = 30;
 
 /// With so many seeds everything planned must have happened.
-const SEEDS_FOR_CENSUS: usize = 100;
+const SEEDS_FOR_COVERAGE: usize = 100;
 
 /// What must happen in them.
-const PLANNED: [&str; 3] = [
+const REQUIRED_EVENTS: [&str; 3] = [
     "a replica was abandoned",
     "a replica was abandoned while its region was cut off",
     "a key was deleted while an abandoned replica still existed",
 ];
 
 #[test]
-fn a_replica_that_was_given_up_holds_nothing_up_and_ends_when_it_returns() {
-    let (seeds, mut census) = (seeds(), Census::default());
+fn abandoned_replica_blocks_nothing_and_is_deleted_on_return() {
+    let (seeds, mut event_counts) = (seeds(), EventCounts::default());
     for seed in &seeds {
-        census.add(&run(*seed));
+        event_counts.add(&run(*seed));
     }
-    if seeds.len() >= SEEDS_FOR_CENSUS {
-        census.assert_has(&PLANNED);
+    if seeds.len() >= SEEDS_FOR_COVERAGE {
+        event_counts.assert_has(&REQUIRED_EVENTS);
     }
 }
 
@@ -47,36 +47,36 @@ fn a_replica_that_was_given_up_holds_nothing_up_and_ends_when_it_returns() {
 /// before its own claim arrives. The claim makes it a replica again, so rotations wait until it follows the
 /// successor.
 #[test]
-fn abandoned_former_primary_follows_its_successor_when_it_returns() {
+fn abandoned_former_primary_follows_its_successor_on_return() {
     let mut world = world(1, 3);
     let key = key_of(&mut world, 0);
     promote(&mut world, 0, [2, 1]);
     let (region, keys) = (world.regions[0].name.clone(), vec![key]);
     let abandon = Command::AbandonReplicas(AbandonReplicas { region, keys });
     world.propose_now(2, abandon).unwrap();
-    world.heal(Weather::FAIR);
+    world.heal(NetworkQuality::RELIABLE);
     world.learn_resolution(0);
-    world.tell(2, 0);
-    world.tell(2, 1);
-    go_on(&mut world);
+    world.deliver_due(2, 0);
+    world.deliver_due(2, 1);
+    run_rounds(&mut world);
     let material = rotate(&mut world, 2, key);
-    go_on(&mut world);
+    run_rounds(&mut world);
     let copy_in = |here: usize| world.regions[here].state.key(&key).unwrap();
     assert_eq!(copy_in(2).current_material, Some(material));
     assert_eq!(role(&world, 0, &key), Some(Role::Replica));
     assert!(copy_in(0).deletion.is_some());
 }
 
-fn run(seed: u64) -> Census {
-    let mut world = World::new(seed, 2 + (seed % 3) as usize, Weather::FOUL);
+fn run(seed: u64) -> EventCounts {
+    let mut world = World::new(seed, 2 + (seed % 3) as usize, NetworkQuality::UNRELIABLE);
     for _ in 0..TIMES {
         for _ in 0..STEPS {
             world.step(5);
         }
         abandon(&mut world);
-        note_ends(&mut world);
+        count_deleted_keys(&mut world);
     }
-    world.heal(Weather::FAIR);
+    world.heal(NetworkQuality::RELIABLE);
     // Copies that were given up go after their waiting periods.
     for _ in 0..4 {
         (0..ROUNDS).for_each(|_| {
@@ -87,25 +87,25 @@ fn run(seed: u64) -> Census {
     world.converge();
     world.assert_converged();
     for region in &world.regions {
-        for (key, life) in &region.given_up {
+        for (key, incarnation) in &region.abandoned_copies {
             let copy = region.state.key(key).and_then(|key| key.multi_region.as_ref());
-            let lives = copy.is_some_and(|copy| copy.incarnation == *life);
+            let still_exists = copy.is_some_and(|copy| copy.incarnation == *incarnation);
             assert!(
-                !lives,
+                !still_exists,
                 "seed {seed}: {} keeps an abandoned copy of {key}",
                 region.name
             );
         }
     }
-    world.census.clone()
+    world.event_counts.clone()
 }
 
 /// An operator gives the replica of a key up, most of the time of one that does not answer.
 fn abandon(world: &mut World) {
     let here = world.prng.below(world.regions.len());
     let there = world.prng.below(world.regions.len());
-    let (away, name) = (world.regions[there].away, world.regions[there].name.clone());
-    if here == there || (!away && world.prng.chance(60)) {
+    let (cut_off, name) = (world.regions[there].cut_off, world.regions[there].name.clone());
+    if here == there || (!cut_off && world.prng.chance(60)) {
         return;
     }
     let state = world.regions[here].state.clone();
@@ -118,12 +118,12 @@ fn abandon(world: &mut World) {
         return;
     };
     let copy = state.key(&key).and_then(|key| key.multi_region.as_ref());
-    let life = copy.unwrap().replicas[&name].incarnation;
-    world.regions[there].given_up.insert((key, life));
-    world.census.count("a replica was abandoned");
-    if away {
+    let incarnation = copy.unwrap().replicas[&name].incarnation;
+    world.regions[there].abandoned_copies.insert((key, incarnation));
+    world.event_counts.count("a replica was abandoned");
+    if cut_off {
         world
-            .census
+            .event_counts
             .count("a replica was abandoned while its region was cut off");
     }
     let command = AbandonReplicas {
@@ -136,19 +136,19 @@ fn abandon(world: &mut World) {
 }
 
 /// Counts what has ended while a copy that was given up does not know it.
-fn note_ends(world: &mut World) {
-    let untold = |name: &RegionName| {
+fn count_deleted_keys(world: &mut World) {
+    let abandoned_elsewhere = |name: &RegionName| {
         let regions = world.regions.iter();
         regions
             .filter(|region| region.name != *name)
-            .flat_map(|region| region.given_up.iter().map(move |(key, _)| (region, key)))
-            .filter(|(region, key)| region.has_multi_region(key) && region.is_given_up(key))
+            .flat_map(|region| region.abandoned_copies.iter().map(move |(key, _)| (region, key)))
+            .filter(|(region, key)| region.has_multi_region(key) && region.is_abandoned(key))
             .map(|(_, key)| *key)
             .collect::<Vec<_>>()
     };
     let mut ended = 0;
     for region in &world.regions {
-        for key in untold(&region.name) {
+        for key in abandoned_elsewhere(&region.name) {
             let was_primary = |stamp: &RegionName| *stamp == region.name;
             let tombstone = region.state.tombstone(&key);
             ended += usize::from(tombstone.is_some_and(|t| was_primary(&t.stamp.epoch.region)));
@@ -156,7 +156,7 @@ fn note_ends(world: &mut World) {
     }
     if ended > 0 {
         world
-            .census
+            .event_counts
             .count("a key was deleted while an abandoned replica still existed");
     }
 }

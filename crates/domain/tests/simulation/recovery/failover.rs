@@ -2,7 +2,7 @@
 
 use super::restored_together::{delete, destroy, role, world};
 use crate::simulation::harness::losses::vote;
-use crate::simulation::harness::network::Weather;
+use crate::simulation::harness::network::NetworkQuality;
 use crate::simulation::harness::world::World;
 use crate::simulation::multi_region::handovers::{begin_move, copy, key_of};
 use crate::simulation::multi_region::imported_keys::{import_missing, import_new, imported_everywhere};
@@ -22,16 +22,16 @@ const ORDERS: [[usize; 2]; 2] = [[1, 2], [2, 1]];
 const ROUNDS: usize = 8;
 
 #[test]
-fn two_promotions_at_once_from_two_regions_make_one_primary() {
+fn concurrent_failovers_elect_one_primary() {
     let mut winners = [0; 3];
     // A candidate asks four questions; each bit says whose is next.
     for turns in 0..=u8::MAX {
         let (mut world, key) = replicated();
         let wanted = ORDERS.map(|order| {
-            name_lost(&mut world, 0, order);
+            declare_lost(&mut world, 0, order);
             world.resolutions.pop().unwrap()
         });
-        let mut standing = [0, 1].map(|at| {
+        let mut proposers = [0, 1].map(|at| {
             let region = &world.regions[ORDERS[at][0]];
             Some(Candidacy::begin(
                 &region.state,
@@ -42,11 +42,11 @@ fn two_promotions_at_once_from_two_regions_make_one_primary() {
         });
         let turns = (0..8).map(|bit| usize::from((turns >> bit) & 1));
         for at in turns.chain([0; 4]).chain([1; 4]) {
-            standing[at] = standing[at]
+            proposers[at] = proposers[at]
                 .take()
-                .and_then(|candidacy| ask(&mut world, candidacy, ORDERS[at]));
+                .and_then(|candidacy| send_next_request(&mut world, candidacy, ORDERS[at]));
         }
-        let mut decided: Vec<Candidacy> = standing.into_iter().flatten().collect();
+        let mut decided: Vec<Candidacy> = proposers.into_iter().flatten().collect();
         let motion = decided[0].motion().clone();
         for candidacy in &mut decided {
             assert_eq!((candidacy.step(), candidacy.motion()), (Step::Decided, &motion));
@@ -58,7 +58,7 @@ fn two_promotions_at_once_from_two_regions_make_one_primary() {
             motion,
             ..wanted[0].clone()
         });
-        go_on(&mut world);
+        run_rounds(&mut world);
         assert_stays_primary(&mut world, first, &key);
         winners[first] += 1;
     }
@@ -66,34 +66,34 @@ fn two_promotions_at_once_from_two_regions_make_one_primary() {
 }
 
 #[test]
-fn a_promotion_during_a_move_from_the_lost_region_leaves_the_role_with_a_target_that_has_taken_it() {
+fn failover_keeps_a_move_that_the_target_already_accepted() {
     let (mut world, key) = replicated();
     begin_move(&mut world, &key, 0, 1);
-    world.tell(0, 1);
+    world.deliver_due(0, 1);
     promote(&mut world, 0, [2, 1]);
     assert_stays_primary(&mut world, 1, &key);
 }
 
 #[test]
-fn a_promotion_during_a_move_from_the_lost_region_makes_the_target_refuse_a_late_offer() {
+fn failover_makes_the_target_refuse_a_late_move_offer() {
     let (mut world, key) = replicated();
     begin_move(&mut world, &key, 0, 1);
-    name_lost(&mut world, 0, [2, 1]);
+    declare_lost(&mut world, 0, [2, 1]);
     [2, 1].iter().for_each(|here| world.learn_resolution(*here));
-    world.regions[0].away = false;
-    world.tell(0, 1);
-    world.regions[0].away = true;
-    go_on(&mut world);
+    world.regions[0].cut_off = false;
+    world.deliver_due(0, 1);
+    world.regions[0].cut_off = true;
+    run_rounds(&mut world);
     assert_stays_primary(&mut world, 2, &key);
 }
 
 #[test]
-fn a_promotion_during_a_move_to_the_lost_region_gives_the_role_back() {
+fn failover_returns_a_role_that_was_moving_to_the_lost_region() {
     for has_arrived in [false, true] {
         let (mut world, key) = replicated();
         begin_move(&mut world, &key, 0, 1);
         if has_arrived {
-            world.tell(0, 1);
+            world.deliver_due(0, 1);
         }
         promote(&mut world, 1, [0, 2]);
         assert_stays_primary(&mut world, 0, &key);
@@ -101,11 +101,11 @@ fn a_promotion_during_a_move_to_the_lost_region_gives_the_role_back() {
 }
 
 #[test]
-fn a_promotion_during_a_rotation_finishes_it_with_the_same_material() {
+fn failover_completes_a_rotation_with_the_same_material() {
     for order in ORDERS {
         let (mut world, key) = replicated();
         let material = rotate(&mut world, 0, key);
-        world.tell(0, 1);
+        world.deliver_due(0, 1);
         promote(&mut world, 0, order);
         assert_current(&world, &key, material);
         assert_stays_primary(&mut world, order[0], &key);
@@ -113,37 +113,37 @@ fn a_promotion_during_a_rotation_finishes_it_with_the_same_material() {
 }
 
 #[test]
-fn a_promotion_during_an_import_keeps_the_material_that_waits() {
+fn failover_keeps_pending_imported_material() {
     for order in ORDERS {
         let mut world = world(1, 3);
         let key = imported_everywhere(&mut world);
         let material = import_new(&mut world, 0, &key);
-        world.tell(0, 1);
+        world.deliver_due(0, 1);
         promote(&mut world, 0, order);
         let rotate = Command::RotateToImportedMaterial(key);
         order
             .iter()
             .for_each(|here| import_missing(&mut world, *here, &key));
-        go_on(&mut world);
+        run_rounds(&mut world);
         // An imported key rotates when every replica has the bytes, those in lost regions, too.
         assert!(world.propose_now(order[0], rotate.clone()).is_err());
         assert_stays_primary(&mut world, order[0], &key);
         world.propose_now(order[0], rotate).unwrap();
-        go_on(&mut world);
+        run_rounds(&mut world);
         assert_current(&world, &key, material);
         assert_stays_primary(&mut world, order[0], &key);
     }
 }
 
 #[test]
-fn a_promotion_during_a_replica_creation_keeps_the_replica_if_its_region_had_begun() {
+fn failover_keeps_a_new_replica_only_if_its_region_has_it() {
     for has_begun in [false, true] {
         let (mut world, key) = replicated();
         destroy(&mut world, 2, &key);
         world.converge();
         let replicate = world.replicate_key(key, world.regions[2].name.clone());
         world.propose_now(0, replicate).unwrap();
-        world.tell(0, if has_begun { 2 } else { 1 });
+        world.deliver_due(0, if has_begun { 2 } else { 1 });
         promote(&mut world, 0, [1, 2]);
         assert_stays_primary(&mut world, 1, &key);
         assert_eq!(role(&world, 2, &key), has_begun.then_some(Role::Replica));
@@ -151,7 +151,7 @@ fn a_promotion_during_a_replica_creation_keeps_the_replica_if_its_region_had_beg
 }
 
 #[test]
-fn a_promotion_during_the_deletion_of_the_primary_lets_that_copy_alone_go() {
+fn failover_limits_a_pending_deletion_to_the_lost_copy() {
     let (mut world, key) = replicated();
     delete(&mut world, 0, &key);
     promote(&mut world, 0, [1, 2]);
@@ -164,7 +164,7 @@ fn a_promotion_during_the_deletion_of_the_primary_lets_that_copy_alone_go() {
 }
 
 #[test]
-fn a_promotion_during_the_deletion_of_a_replica_passes_it_over() {
+fn failover_skips_a_replica_that_is_pending_deletion() {
     let (mut world, key) = replicated();
     delete(&mut world, 1, &key);
     promote(&mut world, 0, [1, 2]);
@@ -173,17 +173,17 @@ fn a_promotion_during_the_deletion_of_a_replica_passes_it_over() {
 }
 
 #[test]
-fn a_promotion_with_a_replica_excluded_keeps_the_material_that_it_has_missed() {
+fn failover_keeps_material_that_an_excluded_replica_missed() {
     for order in ORDERS {
         let (mut world, key) = replicated();
-        world.regions[2].away = true;
+        world.regions[2].cut_off = true;
         let material = rotate(&mut world, 0, key);
         let (region, keys) = (world.regions[2].name.clone(), vec![key]);
         let exclude = Command::ExcludeReplicas(ExcludeReplicas { region, keys });
         world.propose_now(0, exclude).unwrap();
-        go_on(&mut world);
+        run_rounds(&mut world);
         assert_eq!(held(&world, 1, &key).current_material, Some(material));
-        world.regions[2].away = false;
+        world.regions[2].cut_off = false;
         promote(&mut world, 0, order);
         assert_current(&world, &key, material);
         assert_stays_primary(&mut world, order[0], &key);
@@ -192,19 +192,19 @@ fn a_promotion_with_a_replica_excluded_keeps_the_material_that_it_has_missed() {
 }
 
 #[test]
-fn a_successor_that_is_killed_half_way_takes_the_rest_when_it_starts_again() {
-    let (mut world, keys) = half_way();
+fn successor_resumes_a_failover_after_a_restart() {
+    let (mut world, keys) = interrupted_failover();
     world.regions[1].restart_from_rows().unwrap();
-    go_on(&mut world);
+    run_rounds(&mut world);
     keys.iter()
         .for_each(|key| assert_stays_primary(&mut world, 1, key));
 }
 
 #[test]
-fn a_successor_that_is_killed_half_way_and_named_lost_leaves_all_keys_to_the_next() {
-    let (mut world, keys) = half_way();
+fn next_region_gets_all_keys_when_the_successor_is_lost_midway() {
+    let (mut world, keys) = interrupted_failover();
     // A majority needs the first region again.
-    world.regions[0].away = false;
+    world.regions[0].cut_off = false;
     world.learn_resolution(0);
     promote(&mut world, 1, [2, 0]);
     assert!(keys.iter().all(|key| role(&world, 2, key) == Some(Role::Primary)));
@@ -213,17 +213,17 @@ fn a_successor_that_is_killed_half_way_and_named_lost_leaves_all_keys_to_the_nex
 }
 
 /// Region 1 succeeds region 0. It has taken one key, has not heard that the second was yielded, and has not asked for the third.
-fn half_way() -> (World, [KeyName; 3]) {
+fn interrupted_failover() -> (World, [KeyName; 3]) {
     let mut world = world(1, 3);
     let keys = [(); 3].map(|()| key_of(&mut world, 0));
-    name_lost(&mut world, 0, [1, 2]);
+    declare_lost(&mut world, 0, [1, 2]);
     [2, 1].iter().for_each(|here| world.learn_resolution(*here));
     world.settle_losses(1);
     let state = world.regions[1].state.clone();
-    for (key, is_answered) in keys.iter().zip([true, false]) {
+    for (key, has_response) in keys.iter().zip([true, false]) {
         world.ship_one(&state, 1, 2, (*key).into());
         world.deliver();
-        world.commit_next(2, is_answered);
+        world.commit_next(2, has_response);
         world.settle_network();
     }
     let roles = keys.map(|key| copy(&world, 1, &key).role);
@@ -239,28 +239,28 @@ fn replicated() -> (World, KeyName) {
 }
 
 /// The region is cut off, and the others have decided so; none has adopted it yet.
-fn name_lost(world: &mut World, lost: usize, order: [usize; 2]) {
-    world.regions[lost].away = true;
+fn declare_lost(world: &mut World, lost: usize, order: [usize; 2]) {
+    world.regions[lost].cut_off = true;
     let names = [order[0], order[1], lost].map(|here| world.regions[here].name.clone());
     *world.resolve(&order, vec![names[2].clone()]) = names.to_vec();
 }
 
 /// The region is cut off and named lost, and the others take its roles in this order.
 pub(crate) fn promote(world: &mut World, lost: usize, order: [usize; 2]) {
-    name_lost(world, lost, order);
-    go_on(world);
+    declare_lost(world, lost, order);
+    run_rounds(world);
 }
 
-pub(crate) fn go_on(world: &mut World) {
+pub(crate) fn run_rounds(world: &mut World) {
     for _ in 0..ROUNDS {
         world.round();
     }
 }
 
 /// A candidate asks the first of these regions that has yet to answer. It gives up when it is outbid.
-fn ask(world: &mut World, mut candidacy: Candidacy, regions: [usize; 2]) -> Option<Candidacy> {
+fn send_next_request(world: &mut World, mut candidacy: Candidacy, regions: [usize; 2]) -> Option<Candidacy> {
     let (number, ballot) = (candidacy.number(), candidacy.ballot().clone());
-    let (missing, question) = match candidacy.step() {
+    let (missing, request) = match candidacy.step() {
         Step::Decided => return Some(candidacy),
         Step::Poll(missing) => (missing, Command::PledgeBallot(PledgeBallot { number, ballot })),
         Step::Ask(missing) => {
@@ -274,10 +274,10 @@ fn ask(world: &mut World, mut candidacy: Candidacy, regions: [usize; 2]) -> Opti
         }
     };
     let is_missing = |here: &usize| missing.contains(&world.regions[*here].name);
-    let asked = regions.into_iter().find(is_missing).unwrap();
-    match world.propose_now(asked, question).unwrap() {
+    let voter = regions.into_iter().find(is_missing).unwrap();
+    match world.propose_now(voter, request).unwrap() {
         Reply::Council(CouncilAnswer::Outbid(_)) => return None,
-        Reply::Council(answer) => assert!(candidacy.note(&world.regions[asked].name, &answer)),
+        Reply::Council(response) => assert!(candidacy.note(&world.regions[voter].name, &response)),
         other => panic!("{other:?}"),
     }
     Some(candidacy)
@@ -305,7 +305,7 @@ fn assert_current(world: &World, key: &KeyName, material: MaterialId) {
 /// The region decides for the key now, and alone does when all are back.
 fn assert_stays_primary(world: &mut World, here: usize, key: &KeyName) {
     assert!(world.regions[here].state.decides(held(world, here, key)));
-    world.heal(Weather::FAIR);
+    world.heal(NetworkQuality::RELIABLE);
     world.converge();
     world.assert_converged();
     let primaries = (0..3).filter(|at| role(world, *at, key) == Some(Role::Primary));

@@ -1,6 +1,6 @@
 //! After the loss of a region, step by step, where order matters.
 
-use crate::simulation::harness::network::Weather;
+use crate::simulation::harness::network::NetworkQuality;
 use crate::simulation::harness::world::World;
 use crate::simulation::multi_region::handovers::{begin_move, copy, key_of};
 use kms_domain::Command;
@@ -9,18 +9,18 @@ use kms_domain::model::key::KeyName;
 use kms_domain::model::multi_region::Role;
 
 #[test]
-fn a_role_can_be_moved_to_a_region_that_was_lost_once() {
-    moves_to_one_that_was_lost();
+fn role_can_move_to_a_region_that_was_once_lost() {
+    move_to_formerly_lost_region();
 }
 
 #[test]
-fn nothing_more_is_taken_from_a_lost_region_that_does_not_know_it() {
-    lost_and_unaware();
+fn replica_confirms_no_change_from_an_unaware_lost_primary() {
+    change_in_unaware_lost_region();
 }
 
 /// Region 0 is named lost by the others, and `home` has a key.
 fn world_with_a_loss(home: usize) -> (World, KeyName) {
-    let mut world = World::new(5, 3, Weather::FAIR);
+    let mut world = World::new(5, 3, NetworkQuality::RELIABLE);
     world.form_council();
     let name = key_of(&mut world, home);
     let lost = vec![world.regions[0].name.clone()];
@@ -28,7 +28,7 @@ fn world_with_a_loss(home: usize) -> (World, KeyName) {
     (world, name)
 }
 
-pub(crate) fn moves_to_one_that_was_lost() {
+pub(crate) fn move_to_formerly_lost_region() {
     let (mut world, name) = world_with_a_loss(1);
     world.converge();
     begin_move(&mut world, &name, 1, 0);
@@ -37,7 +37,7 @@ pub(crate) fn moves_to_one_that_was_lost() {
     assert_eq!(copy(&world, 0, &name).role, Role::Primary, "the move was undone");
 }
 
-pub(crate) fn lost_and_unaware() {
+pub(crate) fn change_in_unaware_lost_region() {
     let (mut world, name) = world_with_a_loss(0);
     // Each learns it from another one that has it.
     for here in [1, 2, 1] {
@@ -50,9 +50,9 @@ pub(crate) fn lost_and_unaware() {
         world.drive_all(here, there);
     }
     world.settle_network();
-    let taker = (1..3).find(|at| copy(&world, *at, &name).role == Role::Primary);
+    let successor = (1..3).find(|at| copy(&world, *at, &name).role == Role::Primary);
     // Nobody has told the other replica yet.
-    let other = 3 - taker.unwrap();
+    let other = 3 - successor.unwrap();
     assert_eq!(copy(&world, other, &name).epoch.generation(), 0);
     let change = Command::EnableKeyRotation(EnableKeyRotation {
         key: name,

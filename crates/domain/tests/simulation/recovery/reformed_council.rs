@@ -1,9 +1,9 @@
 //! All regions are restored at once, each to a state of its own time, or all but one. Nobody is left who could readmit them, so they found
 //! the council anew. What any of the backups has is kept, and all decide and agree as before.
 
-use crate::simulation::harness::census::Census;
+use crate::simulation::harness::event_counts::EventCounts;
 use crate::simulation::harness::losses::member;
-use crate::simulation::harness::network::Weather;
+use crate::simulation::harness::network::NetworkQuality;
 use crate::simulation::harness::region::SimRegion;
 use crate::simulation::harness::world::World;
 use crate::simulation::seeds;
@@ -18,10 +18,10 @@ use std::collections::BTreeSet;
 const STEPS: [usize; 4] = [900, 100, 600, 900];
 
 /// With so many seeds everything planned must have happened.
-const SEEDS_FOR_CENSUS: usize = 100;
+const SEEDS_FOR_COVERAGE: usize = 100;
 
 /// What must happen in them.
-const PLANNED: [&str; 6] = [
+const REQUIRED_EVENTS: [&str; 6] = [
     "both of two regions were restored",
     "all of three or more regions were restored",
     "all regions but one were restored",
@@ -31,13 +31,13 @@ const PLANNED: [&str; 6] = [
 ];
 
 #[test]
-fn regions_that_were_all_restored_found_the_council_anew_and_agree_again() {
-    let (seeds, mut census) = (seeds(), Census::default());
+fn restored_regions_reform_the_council_and_converge() {
+    let (seeds, mut event_counts) = (seeds(), EventCounts::default());
     for seed in &seeds {
-        census.add(&run(*seed));
+        event_counts.add(&run(*seed));
     }
-    if seeds.len() >= SEEDS_FOR_CENSUS {
-        census.assert_has(&PLANNED);
+    if seeds.len() >= SEEDS_FOR_COVERAGE {
+        event_counts.assert_has(&REQUIRED_EVENTS);
     }
 }
 
@@ -47,14 +47,16 @@ fn newest(state: &State) -> usize {
         .map_or(0, |newest| newest.number as usize)
 }
 
-fn run(seed: u64) -> Census {
+fn run(seed: u64) -> EventCounts {
     let regions = 2 + (seed % 3) as usize;
-    let mut world = World::new(seed, regions, Weather::FOUL);
+    let mut world = World::new(seed, regions, NetworkQuality::UNRELIABLE);
     match seed % 7 {
-        6 => world.census.count("there was no council before the restore"),
+        6 => world
+            .event_counts
+            .count("there was no council before the restore"),
         _ => world.form_council(),
     }
-    let backups = work(&mut world);
+    let backups = run_and_back_up(&mut world);
     let mut founders: Vec<usize> = (0..regions).collect();
     let late = world.prng.below(regions);
     // It must know no decision that all others have forgotten.
@@ -65,7 +67,7 @@ fn run(seed: u64) -> Census {
     if regions > 2 && (1..=known).contains(&newest(&backups[late])) && world.prng.chance(40) {
         founders.retain(|here| *here != late);
     }
-    world.invariants.begin_anew();
+    world.invariants.forget_history();
     for (here, backup) in backups.iter().enumerate() {
         world.restore(here, backup);
     }
@@ -79,25 +81,25 @@ fn run(seed: u64) -> Census {
         .iter()
         .for_each(|here| world.pair_again(*here, &founders));
     world.step_silently(STEPS[1], &founders);
-    world.heal(Weather::FOUL);
-    found(&mut world, &founders);
+    world.heal(NetworkQuality::UNRELIABLE);
+    reform_council(&mut world, &founders);
     for _ in 0..STEPS[2] {
         world.step(5);
         founders.iter().for_each(|here| world.lift_fence(*here));
     }
     if founders.len() < regions {
-        world.census.count("all regions but one were restored");
-        world.heal(Weather::FOUL);
+        world.event_counts.count("all regions but one were restored");
+        world.heal(NetworkQuality::UNRELIABLE);
         world.pair_again(late, &founders);
         world.readmit(late, &founders, Vec::new());
     } else {
-        world.census.count(match regions {
+        world.event_counts.count(match regions {
             2 => "both of two regions were restored",
             _ => "all of three or more regions were restored",
         });
     }
     let all: Vec<usize> = (0..regions).collect();
-    world.serve_again(&all);
+    world.recover_and_converge(&all);
     for (key, material) in &kept {
         let lacks = |region: &&SimRegion| {
             region.has_multi_region(key) && region.state.material(key, material).is_none()
@@ -110,17 +112,17 @@ fn run(seed: u64) -> Census {
     }
 
     // From now on everything holds again that holds for regions that have lost nothing.
-    world.invariants.begin_anew();
+    world.invariants.forget_history();
     world.invariants.forget_lost(&world.regions);
     world
         .regions
         .iter_mut()
         .for_each(|region| region.restored = false);
     (0..STEPS[3]).for_each(|_| world.step(5));
-    world.heal(Weather::FAIR);
+    world.heal(NetworkQuality::RELIABLE);
     world.converge();
     world.assert_converged();
-    world.census.clone()
+    world.event_counts.clone()
 }
 
 /// What opens with the backups, but for imported material, whose owner decides what is kept.
@@ -134,7 +136,7 @@ fn materials(world: &World) -> BTreeSet<(KeyName, MaterialId)> {
 }
 
 /// What happens until all disks are gone; each region is backed up once meanwhile.
-fn work(world: &mut World) -> Vec<State> {
+fn run_and_back_up(world: &mut World) -> Vec<State> {
     let mut backups: Vec<Option<State>> = vec![None; world.regions.len()];
     let at: Vec<usize> = backups.iter().map(|_| world.prng.below(STEPS[0])).collect();
     for step in 0..STEPS[0] {
@@ -151,11 +153,11 @@ fn work(world: &mut World) -> Vec<State> {
 }
 
 /// Two operators have the restored regions found the council anew, after each has learned what any of them knows of its past.
-pub(crate) fn found(world: &mut World, founders: &[usize]) {
+pub(crate) fn reform_council(world: &mut World, founders: &[usize]) {
     let known = founders.iter().map(|here| newest(&world.regions[*here].state));
     let (oldest, last) = (known.clone().min().unwrap(), known.max().unwrap());
     if oldest < last {
-        world.census.count("a backup was older than a resolution");
+        world.event_counts.count("a backup was older than a resolution");
     }
     world.resolutions.truncate(last);
     for here in founders {
@@ -164,23 +166,26 @@ pub(crate) fn found(world: &mut World, founders: &[usize]) {
     let mut names: Vec<RegionName> = world.regions.iter().map(|region| region.name.clone()).collect();
     names.sort();
     world.resolve(founders, names);
-    let mut lives: Vec<_> = founders
+    let mut founding_members: Vec<_> = founders
         .iter()
         .map(|here| member(world.regions[*here].region()))
         .collect();
-    lives.sort_by(|a, b| a.region.cmp(&b.region));
+    founding_members.sort_by(|a, b| a.region.cmp(&b.region));
     let digest = world.prng.bytes();
     let resolution = world.resolutions.last_mut().unwrap();
     resolution.digest = digest;
     let motion = &mut resolution.motion;
-    for life in &lives {
+    for founder in &founding_members {
         let place = motion
             .members
             .iter_mut()
-            .find(|member| member.region == life.region);
-        *place.unwrap() = life.clone();
+            .find(|member| member.region == founder.region);
+        *place.unwrap() = founder.clone();
     }
-    motion.founders = lives.iter().map(|life| life.region.clone()).collect();
+    motion.founders = founding_members
+        .iter()
+        .map(|founder| founder.region.clone())
+        .collect();
     motion
         .order
         .sort_by_key(|region| !motion.founders.contains(region));

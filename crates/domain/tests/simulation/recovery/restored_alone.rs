@@ -1,9 +1,9 @@
 //! What one region that was restored must settle with those that remember, one thing a test.
 
-use super::failover::{go_on, promote, rotate};
-use super::restored_together::{create_account, delete, destroy, role, serve, world};
-use crate::simulation::harness::model_reseal::wrap;
-use crate::simulation::harness::network::Weather;
+use super::failover::{promote, rotate, run_rounds};
+use super::restored_together::{create_account, delete, destroy, lift_all_fences, role, world};
+use crate::simulation::harness::model_crypto::wrap;
+use crate::simulation::harness::network::NetworkQuality;
 use crate::simulation::harness::world::World;
 use crate::simulation::multi_region::handovers::{begin_move, copy, key_of};
 use crate::simulation::multi_region::imported_keys::imported_everywhere;
@@ -16,38 +16,38 @@ use kms_domain::vocabulary::time::DAY_MS;
 use kms_domain::{Command, KeyState, State};
 
 #[test]
-fn a_restored_replica_says_again_which_imported_bytes_it_has() {
+fn restored_replica_reports_its_imports_again() {
     let mut world = world(1, 3);
     let key = imported_everywhere(&mut world);
     let backup = world.regions[1].state.clone();
     restore(&mut world, 1, &backup);
     readmit(&mut world, 1);
-    serve(&mut world);
+    lift_all_fences(&mut world);
     let material = world.regions[0].state.materials_of(key, 0).next().unwrap();
     assert_eq!(material.imported.as_ref().unwrap().imported_in.len(), 2);
     world.assert_converged();
 }
 
 #[test]
-fn a_region_that_missed_a_move_follows_it_though_its_signer_was_restored_since() {
+fn missed_move_is_followed_after_its_signer_was_restored() {
     let mut world = world(1, 3);
     let key = key_of(&mut world, 0);
     let backup = world.regions[0].state.clone();
     hand_over(&mut world, &key, 0, 1);
     restore(&mut world, 0, &backup);
     readmit(&mut world, 0);
-    serve(&mut world);
+    lift_all_fences(&mut world);
     world.assert_converged();
     assert_eq!(copy(&world, 2, &key).epoch.region, world.regions[1].name);
 }
 
 #[test]
-fn the_signing_key_of_a_former_life_moves_no_role_of_the_present_one() {
+fn signing_key_of_a_former_incarnation_cannot_move_a_role() {
     let mut world = world(1, 3);
     let former = world.regions[0].clone();
     restore(&mut world, 0, &former.state);
     readmit(&mut world, 0);
-    serve(&mut world);
+    lift_all_fences(&mut world);
     let key = key_of(&mut world, 0);
     world.regions[0].signing_public = former.signing_public;
     hand_over(&mut world, &key, 0, 1);
@@ -55,7 +55,7 @@ fn the_signing_key_of_a_former_life_moves_no_role_of_the_present_one() {
 }
 
 #[test]
-fn the_end_of_a_replica_is_not_told_for_ever_to_a_region_that_has_forgotten_its_role() {
+fn deletion_notice_stops_when_restored_primary_forgot_its_role() {
     let mut world = world(1, 3);
     let key = key_of(&mut world, 0);
     destroy(&mut world, 2, &key);
@@ -66,7 +66,7 @@ fn the_end_of_a_replica_is_not_told_for_ever_to_a_region_that_has_forgotten_its_
     destroy(&mut world, 0, &key);
     restore(&mut world, 1, &backup);
     readmit(&mut world, 1);
-    serve(&mut world);
+    lift_all_fences(&mut world);
     assert_eq!(world.regions[0].state.tombstone(&key).unwrap().tell, None);
     // Nobody knows whether the former life has destroyed the key: its owner may object.
     assert_eq!(state(&world, 1, &key), KeyState::PendingDeletion);
@@ -74,7 +74,7 @@ fn the_end_of_a_replica_is_not_told_for_ever_to_a_region_that_has_forgotten_its_
 }
 
 #[test]
-fn a_copy_that_was_destroyed_after_the_backup_is_had_back_only_by_an_operator_and_its_owner_together() {
+fn copy_deleted_after_backup_needs_operator_and_owner_to_keep() {
     // A replica; and the whole key, of which the restored region had a replica, or the primary. Each also if it was waiting for its end.
     let cases = [(2, &[2][..]), (2, &[2, 1, 0]), (0, &[2, 1, 0])];
     for ((here, destroyed), was_waiting) in cases.into_iter().flat_map(|case| [(case, false), (case, true)]) {
@@ -93,7 +93,7 @@ fn a_copy_that_was_destroyed_after_the_backup_is_had_back_only_by_an_operator_an
         }
         restore(&mut world, here, &backup);
         readmit(&mut world, here);
-        serve(&mut world);
+        lift_all_fences(&mut world);
         let refused = world
             .propose_now(here, Command::CancelKeyDeletion(key))
             .unwrap_err();
@@ -102,7 +102,7 @@ fn a_copy_that_was_destroyed_after_the_backup_is_had_back_only_by_an_operator_an
             "{refused}"
         );
         assert_eq!(world.regions[here].state.orphans_without(&[], None).count(), 0);
-        assert_goes_again(&mut world.fork(), here, &key);
+        assert_deleted_again(&mut world.fork(), here, &key);
 
         world.propose_now(here, Command::ReprieveKey(key)).unwrap();
         assert_eq!(state(&world, here, &key), KeyState::PendingDeletion);
@@ -112,7 +112,7 @@ fn a_copy_that_was_destroyed_after_the_backup_is_had_back_only_by_an_operator_an
 }
 
 #[test]
-fn a_former_primary_that_was_let_go_says_nothing_of_the_end_of_its_key() {
+fn discarded_former_primary_does_not_report_the_key_deleted() {
     let mut world = world(1, 3);
     let key = key_of(&mut world, 0);
     let backup = world.regions[0].state.clone();
@@ -122,18 +122,18 @@ fn a_former_primary_that_was_let_go_says_nothing_of_the_end_of_its_key() {
     world.converge();
     restore(&mut world, 0, &backup);
     readmit(&mut world, 0);
-    assert_goes_again(&mut world, 0, &key);
+    assert_deleted_again(&mut world, 0, &key);
 
     let backup = world.regions[2].state.clone();
     restore(&mut world, 2, &backup);
     readmit(&mut world, 2);
-    world.tell(2, 0);
-    serve(&mut world);
+    world.deliver_due(2, 0);
+    lift_all_fences(&mut world);
     assert_eq!(state(&world, 2, &key), KeyState::Enabled);
 }
 
 #[test]
-fn a_record_for_the_former_life_does_not_confirm_a_replica_that_was_deleted() {
+fn stale_record_does_not_confirm_a_deleted_replica() {
     let mut world = world(1, 3);
     let key = key_of(&mut world, 0);
     let backup = world.regions[2].state.clone();
@@ -146,56 +146,56 @@ fn a_record_for_the_former_life_does_not_confirm_a_replica_that_was_deleted() {
     world.ship_one(&deposed, 0, 2, key.into());
     world.settle_network();
     readmit(&mut world, 2);
-    assert_goes_again(&mut world, 2, &key);
+    assert_deleted_again(&mut world, 2, &key);
 }
 
 #[test]
-fn a_primary_that_has_offered_its_role_does_not_confirm_a_replica_that_was_deleted() {
+fn outgoing_primary_does_not_confirm_a_deleted_replica() {
     let mut world = world(1, 3);
     let key = key_of(&mut world, 0);
     let backup = world.regions[2].state.clone();
     hand_over(&mut world, &key, 0, 1);
     destroy(&mut world, 2, &key);
-    world.tell(1, 2);
+    world.deliver_due(1, 2);
     restore(&mut world, 2, &backup);
     readmit(&mut world, 2);
-    world.tell(0, 2);
-    assert_goes_again(&mut world, 2, &key);
+    world.deliver_due(0, 2);
+    assert_deleted_again(&mut world, 2, &key);
 }
 
 #[test]
-fn a_lost_primary_that_does_not_know_it_does_not_confirm_a_replica_that_was_deleted() {
+fn unaware_lost_primary_does_not_confirm_a_deleted_replica() {
     let mut world = world(1, 3);
     let key = key_of(&mut world, 0);
     let backup = world.regions[2].state.clone();
     promote(&mut world, 0, [1, 2]);
     destroy(&mut world, 2, &key);
-    world.tell(2, 1);
+    world.deliver_due(2, 1);
     restore(&mut world, 2, &backup);
-    world.tell(0, 2);
+    world.deliver_due(0, 2);
     readmit(&mut world, 2);
-    assert_goes_again(&mut world, 2, &key);
+    assert_deleted_again(&mut world, 2, &key);
 }
 
 #[test]
-fn a_restored_region_does_not_decline_a_role_that_its_former_life_has_handed_on() {
+fn restored_region_does_not_decline_a_role_it_had_passed_on() {
     let mut world = world(1, 3);
     let key = key_of(&mut world, 0);
     let backup = world.regions[1].state.clone();
     hand_over(&mut world, &key, 0, 1);
-    world.tell(1, 2);
+    world.deliver_due(1, 2);
     hand_over(&mut world, &key, 1, 2);
     restore(&mut world, 1, &backup);
-    world.tell(0, 1);
+    world.deliver_due(0, 1);
     assert_eq!(state(&world, 0, &key), KeyState::Updating);
     readmit(&mut world, 1);
-    serve(&mut world);
+    lift_all_fences(&mut world);
     world.assert_converged();
     assert_eq!(role(&world, 2, &key), Some(Role::Primary));
 }
 
 #[test]
-fn a_primary_that_has_offered_its_role_does_not_end_a_replica_that_its_successor_has_made() {
+fn outgoing_primary_does_not_discard_its_successors_replica() {
     let mut world = world(1, 3);
     let key = key_of(&mut world, 0);
     destroy(&mut world, 2, &key);
@@ -203,87 +203,87 @@ fn a_primary_that_has_offered_its_role_does_not_end_a_replica_that_its_successor
     hand_over(&mut world, &key, 0, 1);
     let replicate = world.replicate_key(key, world.regions[2].name.clone());
     world.propose_now(1, replicate).unwrap();
-    world.tell(1, 2);
+    world.deliver_due(1, 2);
     let backup = world.regions[2].state.clone();
     restore(&mut world, 2, &backup);
     readmit(&mut world, 2);
     world.settle_losses(2);
-    world.tell(2, 0);
-    serve(&mut world);
+    world.deliver_due(2, 0);
+    lift_all_fences(&mut world);
     assert_eq!(state(&world, 2, &key), KeyState::Enabled);
 }
 
 #[test]
-fn a_replica_that_missed_a_move_yields_to_the_restored_region_that_had_got_the_role() {
-    let (mut world, key, _) = moved_unseen();
+fn replica_that_missed_a_move_yields_to_the_restored_target() {
+    let (mut world, key, _) = move_missed_by_replica();
     let backup = world.regions[1].state.clone();
     destroy(&mut world, 0, &key);
     restore(&mut world, 1, &backup);
     readmit(&mut world, 1);
-    serve(&mut world);
+    lift_all_fences(&mut world);
     world.assert_converged();
     assert_eq!(role(&world, 1, &key), Some(Role::Primary));
 }
 
 #[test]
-fn a_replica_that_missed_a_move_yields_to_the_only_copy_that_knows_of_it_though_that_is_to_be_deleted() {
-    let (mut world, key, before) = moved_unseen();
+fn replica_that_missed_a_move_yields_to_copy_pending_deletion() {
+    let (mut world, key, before) = move_missed_by_replica();
     delete(&mut world, 0, &key);
     restore(&mut world, 1, &before);
     readmit(&mut world, 1);
-    serve(&mut world);
+    lift_all_fences(&mut world);
     world.assert_converged();
     assert_eq!(state(&world, 0, &key), KeyState::PendingReplicaDeletion);
 }
 
 #[test]
-fn where_no_copy_knows_of_a_move_any_more_the_region_that_made_it_is_named_lost_too() {
-    let (mut world, key, before) = moved_unseen();
+fn forgotten_move_is_resolved_by_declaring_its_source_lost() {
+    let (mut world, key, before) = move_missed_by_replica();
     destroy(&mut world, 0, &key);
     restore(&mut world, 1, &before);
     readmit(&mut world, 1);
-    go_on(&mut world);
+    run_rounds(&mut world);
     promote(&mut world, 0, [2, 1]);
-    world.heal(Weather::FAIR);
-    serve(&mut world);
+    world.heal(NetworkQuality::RELIABLE);
+    lift_all_fences(&mut world);
     world.assert_converged();
     assert_eq!(role(&world, 2, &key), Some(Role::Primary));
 }
 
 #[test]
-fn of_two_copies_that_are_to_be_deleted_the_one_that_knows_more_takes_the_role() {
+fn newer_of_two_copies_pending_deletion_becomes_primary() {
     for newer in [1, 2] {
         let mut world = world(1, 3);
         let backup = world.regions[0].state.clone();
         let key = key_of(&mut world, 0);
         rotate(&mut world, 0, key);
-        world.tell(0, newer);
+        world.deliver_due(0, newer);
         (1..3).for_each(|here| delete(&mut world, here, &key));
         restore(&mut world, 0, &backup);
         readmit(&mut world, 0);
-        serve(&mut world);
+        lift_all_fences(&mut world);
         assert_eq!(role(&world, newer, &key), Some(Role::Primary));
     }
 }
 
 #[test]
-fn a_move_that_a_former_life_signed_is_passed_on_by_who_hears_of_it_before_the_readmission() {
+fn proof_by_former_incarnation_is_relayed_before_readmission() {
     let mut world = world(1, 4);
     let key = key_of(&mut world, 0);
     let backup = world.regions[0].state.clone();
     hand_over(&mut world, &key, 0, 1);
-    world.tell(1, 2);
+    world.deliver_due(1, 2);
     restore(&mut world, 0, &backup);
     world.pair_again(0, &[3]);
     hand_over(&mut world, &key, 1, 2);
     world.readmit(0, &[1, 2, 3], Vec::new());
-    serve(&mut world);
+    lift_all_fences(&mut world);
     world.assert_converged();
     assert_eq!(copy(&world, 3, &key).epoch.region, world.regions[2].name);
 }
 
 #[test]
-fn a_claim_that_arrives_just_before_its_resolution_is_not_taken_for_one_without_a_copy() {
+fn claim_arriving_just_before_its_resolution_stays_eligible() {
     let mut world = world(1, 3);
     let key = key_of(&mut world, 0);
     (1..3).for_each(|here| destroy(&mut world, here, &key));
@@ -303,12 +303,12 @@ fn a_claim_that_arrives_just_before_its_resolution_is_not_taken_for_one_without_
     world.commit_all(0);
     world.settle_network();
     assert!(copy(&world, 1, &key).succession.unwrap().would_take());
-    serve(&mut world);
+    lift_all_fences(&mut world);
     world.assert_converged();
 }
 
 #[test]
-fn a_copy_that_was_let_go_tells_nobody_of_its_imported_bytes() {
+fn discarded_copy_does_not_report_its_imports() {
     let mut world = world(1, 3);
     let key = imported_everywhere(&mut world);
     let backup = world.regions[1].state.clone();
@@ -316,49 +316,49 @@ fn a_copy_that_was_let_go_tells_nobody_of_its_imported_bytes() {
     world.converge();
     restore(&mut world, 1, &backup);
     readmit(&mut world, 1);
-    serve(&mut world);
+    lift_all_fences(&mut world);
     let everything = Command::MarkAllDirty(world.regions[0].name.clone());
     world.propose_now(1, everything).unwrap();
-    assert_goes_again(&mut world, 1, &key);
+    assert_deleted_again(&mut world, 1, &key);
 }
 
 #[test]
-fn a_role_that_was_taken_behind_the_fence_is_told_when_another_region_is_lost() {
-    let (mut world, key, _) = moved_unseen();
+fn fenced_primary_ships_its_record_after_another_loss() {
+    let (mut world, key, _) = move_missed_by_replica();
     let backup = world.regions[1].state.clone();
     create_account(&mut world, 0);
     destroy(&mut world, 0, &key);
     restore(&mut world, 1, &backup);
     readmit(&mut world, 1);
-    go_on(&mut world);
+    run_rounds(&mut world);
     assert!(world.regions[1].region().fenced);
     promote(&mut world, 0, [2, 1]);
     assert_eq!(copy(&world, 2, &key).epoch.region, world.regions[1].name);
-    world.heal(Weather::FAIR);
-    serve(&mut world);
+    world.heal(NetworkQuality::RELIABLE);
+    lift_all_fences(&mut world);
     world.assert_converged();
 }
 
 /// Region 0 has moved a key to region 1 and follows it; region 2 has heard nothing. With the state of region 1 before the move.
-fn moved_unseen() -> (World, KeyName, State) {
+fn move_missed_by_replica() -> (World, KeyName, State) {
     let mut world = world(1, 3);
     let key = key_of(&mut world, 0);
     let before = world.regions[1].state.clone();
     hand_over(&mut world, &key, 0, 1);
-    world.tell(1, 0);
+    world.deliver_due(1, 0);
     (world, key, before)
 }
 
 /// The target is offered the role, and has yet to ship its own record to anybody.
 fn hand_over(world: &mut World, key: &KeyName, from: usize, to: usize) {
     begin_move(world, key, from, to);
-    world.tell(from, to);
+    world.deliver_due(from, to);
 }
 
 /// The region goes on from the backup, and is paired with the others.
 fn restore(world: &mut World, here: usize, backup: &State) {
     world.restore(here, backup);
-    world.heal(Weather::FAIR);
+    world.heal(NetworkQuality::RELIABLE);
     world.pair_again(here, &[0, 1, 2]);
 }
 
@@ -371,10 +371,10 @@ fn readmit(world: &mut World, here: usize) {
 }
 
 #[test]
-fn an_access_key_for_which_no_other_region_vouches_comes_back_inactive() {
+fn access_key_unknown_to_peers_is_restored_as_inactive() {
     let mut world = world(1, 3);
     let account = create_account(&mut world, 0);
-    let [told, untold] = [1, 2].map(|number| {
+    let [replicated, unreplicated] = [1, 2].map(|number| {
         world.converge();
         let id = AccessKeyId::from_random([number; 10]);
         let create = CreateAccessKey {
@@ -393,14 +393,14 @@ fn an_access_key_for_which_no_other_region_vouches_comes_back_inactive() {
     let backup = world.regions[0].state.clone();
     restore(&mut world, 0, &backup);
     readmit(&mut world, 0);
-    serve(&mut world);
+    lift_all_fences(&mut world);
     let status = |id| world.regions[0].state.access_key(id).unwrap().status;
-    assert_eq!(status(&told), AccessKeyStatus::Active);
-    assert_eq!(status(&untold), AccessKeyStatus::Inactive);
+    assert_eq!(status(&replicated), AccessKeyStatus::Active);
+    assert_eq!(status(&unreplicated), AccessKeyStatus::Inactive);
 }
 
-fn assert_goes_again(world: &mut World, here: usize, key: &KeyName) {
-    serve(world);
+fn assert_deleted_again(world: &mut World, here: usize, key: &KeyName) {
+    lift_all_fences(world);
     assert_eq!(state(world, here, key), KeyState::PendingDeletion);
     world.now_ms += 31 * DAY_MS;
     world.converge();

@@ -2,7 +2,7 @@
 //! it has had before.
 
 use super::restored_together::{delete, world};
-use crate::simulation::harness::network::Weather;
+use crate::simulation::harness::network::NetworkQuality;
 use crate::simulation::harness::world::World;
 use crate::simulation::multi_region::handovers::begin_move;
 use kms_domain::model::command::RotateKey;
@@ -12,8 +12,8 @@ use kms_domain::{Command, State};
 const REGIONS: usize = 3;
 
 #[test]
-fn each_region_can_be_restored_at_any_step_of_a_keys_life_to_any_step_before() {
-    let steps = life_of_a_key();
+fn restore_from_any_step_to_any_earlier_step_converges() {
+    let steps = key_lifecycle();
     for here in 0..REGIONS {
         let mut backups: Vec<(usize, &State)> = Vec::new();
         for (lost_at, world) in steps.iter().enumerate() {
@@ -32,15 +32,15 @@ fn each_region_can_be_restored_at_any_step_of_a_keys_life_to_any_step_before() {
 fn restore(mut world: World, here: usize, backup: &State) {
     let others: Vec<usize> = (0..REGIONS).filter(|other| *other != here).collect();
     world.restore(here, backup);
-    world.heal(Weather::FAIR);
+    world.heal(NetworkQuality::RELIABLE);
     world.pair_again(here, &others);
-    others.iter().for_each(|other| world.tell(*other, here));
+    others.iter().for_each(|other| world.deliver_due(*other, here));
     world.readmit(here, &others, Vec::new());
-    world.serve_again(&[here]);
+    world.recover_and_converge(&[here]);
 }
 
 /// All regions after each step.
-fn life_of_a_key() -> Vec<World> {
+fn key_lifecycle() -> Vec<World> {
     let mut world = world(1, REGIONS);
     let mut steps = vec![world.fork()];
     let Command::CreateKey(create) = world.create_key(0) else {
@@ -48,25 +48,25 @@ fn life_of_a_key() -> Vec<World> {
     };
     let key = create.name;
     world.propose_now(0, Command::CreateKey(create)).unwrap();
-    spread(&mut world, &mut steps);
+    replicate_stepwise(&mut world, &mut steps);
     for there in 1..REGIONS {
         let replicate = world.replicate_key(key, world.regions[there].name.clone());
         world.propose_now(0, replicate).unwrap();
-        spread(&mut world, &mut steps);
+        replicate_stepwise(&mut world, &mut steps);
     }
     let material = world.material(0);
     let rotate = Command::RotateKeyOnDemand(RotateKey { key, material });
     world.propose_now(0, rotate).unwrap();
-    spread(&mut world, &mut steps);
+    replicate_stepwise(&mut world, &mut steps);
     begin_move(&mut world, &key, 0, 1);
-    spread(&mut world, &mut steps);
+    replicate_stepwise(&mut world, &mut steps);
     for here in [2, 0, 1] {
         delete(&mut world, here, &key);
         steps.push(world.fork());
         for _ in 0..2 {
             world.now_ms += 31 * DAY_MS;
             world.pulse(here);
-            spread(&mut world, &mut steps);
+            replicate_stepwise(&mut world, &mut steps);
         }
         assert!(world.regions[here].state.key(&key).is_none());
     }
@@ -74,7 +74,7 @@ fn life_of_a_key() -> Vec<World> {
 }
 
 /// Regions tell each other what is due, one message a step.
-fn spread(world: &mut World, steps: &mut Vec<World>) {
+fn replicate_stepwise(world: &mut World, steps: &mut Vec<World>) {
     steps.push(world.fork());
     let pairs = || (0..REGIONS).flat_map(|here| (0..REGIONS).map(move |there| (here, there)));
     while pairs().any(|(here, there)| world.drive_all(here, there) > 0) {

@@ -1,9 +1,9 @@
 //! A region is restored to an older state. Until it is readmitted it says nothing, so that what it forgot (a role it gave away, an
 //! epoch it promised, a replica it deleted) cannot speak against those who remember. Then it learns what it has missed, and follows.
 
-use super::failover::go_on;
+use super::failover::run_rounds;
 use crate::simulation::harness::levels::{Levels, PINNED_LEVEL};
-use crate::simulation::harness::network::Weather;
+use crate::simulation::harness::network::NetworkQuality;
 use crate::simulation::harness::world::World;
 use crate::simulation::multi_region::handovers::{begin_move, key_of};
 use crate::simulation::multi_region::imported_keys::imported_everywhere;
@@ -15,7 +15,7 @@ const STEPS: [usize; 4] = [400, 400, 300, 600];
 const RESTORED: usize = 0;
 
 #[test]
-fn a_restored_region_is_silent_until_it_is_readmitted_and_follows_then() {
+fn restored_region_is_silent_until_readmitted_then_converges() {
     for seed in seeds() {
         run_with_random_keys(seed, Levels::newest());
     }
@@ -23,7 +23,7 @@ fn a_restored_region_is_silent_until_it_is_readmitted_and_follows_then() {
 
 /// Few keys that are made by chance get far before the backup.
 #[test]
-fn a_restored_region_follows_where_keys_had_replicas_everywhere_from_the_start() {
+fn restored_region_converges_with_fully_replicated_keys() {
     for seed in seeds() {
         run_with_replicated_keys(seed, Levels::newest());
     }
@@ -41,8 +41,8 @@ fn regression_seeds_reproduce_their_restores_and_converge() {
 
 fn run_with_random_keys(seed: u64, levels: Levels) -> World {
     let mut world = council(seed, levels);
-    restore_by_chance(&mut world);
-    world.serve_again(&[RESTORED]);
+    restore_amid_random_steps(&mut world);
+    world.recover_and_converge(&[RESTORED]);
     world
 }
 
@@ -55,20 +55,20 @@ fn run_with_replicated_keys(seed: u64, levels: Levels) -> World {
     if world.prng.chance(50) {
         begin_move(&mut world, &imported, RESTORED, 1);
     }
-    restore_by_chance(&mut world);
-    name_former_primaries_lost(&mut world);
-    world.serve_again(&[RESTORED]);
+    restore_amid_random_steps(&mut world);
+    declare_former_primaries_lost(&mut world);
+    world.recover_and_converge(&[RESTORED]);
     world
 }
 
 fn council(seed: u64, levels: Levels) -> World {
-    let mut world = World::with_levels(seed, 3 + (seed % 2) as usize, Weather::FAIR, levels);
+    let mut world = World::with_levels(seed, 3 + (seed % 2) as usize, NetworkQuality::RELIABLE, levels);
     world.form_council();
     world
 }
 
-fn restore_by_chance(world: &mut World) {
-    world.network.weather = Weather::FOUL;
+fn restore_amid_random_steps(world: &mut World) {
+    world.network.quality = NetworkQuality::UNRELIABLE;
     (0..STEPS[0]).for_each(|_| world.step(5));
     let backup = world.regions[RESTORED].state.clone();
     (0..STEPS[1]).for_each(|_| world.step(5));
@@ -79,7 +79,7 @@ fn restore_by_chance(world: &mut World) {
         .collect();
     world.pair_again(RESTORED, &others);
     world.step_silently(STEPS[2], &[RESTORED]);
-    world.heal(Weather::FOUL);
+    world.heal(NetworkQuality::UNRELIABLE);
     world.readmit(RESTORED, &others, Vec::new());
     for _ in 0..STEPS[3] {
         world.step(5);
@@ -89,9 +89,9 @@ fn restore_by_chance(world: &mut World) {
 
 /// What regions do not settle by themselves: a role was moved to one that is lost, the copy that moved it was destroyed, and the other
 /// copies have heard of neither. Operators name the region lost that those take for the primary's.
-fn name_former_primaries_lost(world: &mut World) {
-    world.heal(Weather::FAIR);
-    go_on(world);
+fn declare_former_primaries_lost(world: &mut World) {
+    world.heal(NetworkQuality::RELIABLE);
+    run_rounds(world);
     for former in 0..world.regions.len() {
         let (name, state) = (&world.regions[former].name, &world.regions[former].state);
         let copies = || world.regions.iter().flat_map(|region| region.state.keys());
@@ -114,7 +114,7 @@ fn name_former_primaries_lost(world: &mut World) {
             eprintln!("seed {}: operators declare {name} lost", world.seed);
             let others: Vec<usize> = (0..world.regions.len()).filter(|here| *here != former).collect();
             world.resolve(&others, vec![name.clone()]);
-            go_on(world);
+            run_rounds(world);
         }
     }
 }

@@ -1,7 +1,7 @@
 //! What regions that were all restored must settle between them, one thing a test: each has gone wrong in a random history.
 
-use super::reformed_council::found;
-use crate::simulation::harness::network::Weather;
+use super::reformed_council::reform_council;
+use crate::simulation::harness::network::NetworkQuality;
 use crate::simulation::harness::world::World;
 use crate::simulation::multi_region::handovers::{begin_move, copy, key_of};
 use kms_domain::model::command::{CreateAccount, ReplicateKey, RotateKey, ScheduleKeyDeletion};
@@ -19,7 +19,7 @@ const SEEDS: std::ops::Range<u64> = 0..12;
 const ROUNDS: usize = 40;
 
 #[test]
-fn the_last_copy_of_a_key_becomes_its_primary_though_it_was_to_be_deleted() {
+fn last_copy_becomes_primary_even_if_pending_deletion() {
     for seed in SEEDS {
         let mut world = world(seed, 3);
         let before = backups(&world);
@@ -31,14 +31,14 @@ fn the_last_copy_of_a_key_becomes_its_primary_though_it_was_to_be_deleted() {
         let last = if seed % 2 == 0 { &before[2] } else { &after[2] };
         let founders: &[usize] = if seed % 3 == 0 { &[0, 1] } else { &[0, 1, 2] };
         restore(&mut world, &[&before[0], &after[1], last], founders);
-        serve(&mut world);
+        lift_all_fences(&mut world);
         let is_primary = |here: &usize| role(&world, *here, &key) == Some(Role::Primary);
         assert_eq!((0..3).filter(is_primary).count(), 1, "seed {seed}");
     }
 }
 
 #[test]
-fn a_copy_that_has_the_first_import_is_not_given_up_for_an_older_primary() {
+fn copy_with_first_import_survives_an_older_primary() {
     for seed in SEEDS {
         let mut world = world(seed, 3);
         let Command::CreateKey(create) = world.create_imported_key(0) else {
@@ -64,7 +64,7 @@ fn a_copy_that_has_the_first_import_is_not_given_up_for_an_older_primary() {
         // The newer one may also come when the older one has the role again.
         let founders: &[usize] = if seed % 2 == 0 { &[0, 1, 2] } else { &[0, 2] };
         restore(&mut world, &[&before[0], &after[1], &after[2]], founders);
-        serve(&mut world);
+        lift_all_fences(&mut world);
         let state = |here: usize| world.regions[here].state.key(&key).unwrap().state();
         assert_eq!(
             (state(0), state(1)),
@@ -76,7 +76,7 @@ fn a_copy_that_has_the_first_import_is_not_given_up_for_an_older_primary() {
 }
 
 #[test]
-fn a_replica_restored_last_brings_the_material_that_no_other_backup_has() {
+fn replica_restored_last_contributes_its_unique_material() {
     for seed in SEEDS {
         let mut world = world(seed, 3);
         let key = key_of(&mut world, 0);
@@ -89,7 +89,7 @@ fn a_replica_restored_last_brings_the_material_that_no_other_backup_has() {
         delete(&mut world, 2, &key);
         let after = backups(&world);
         restore(&mut world, &[&before[0], &before[1], &after[2]], &[0, 1]);
-        serve(&mut world);
+        lift_all_fences(&mut world);
         world.now_ms += 31 * DAY_MS;
         world.converge();
         assert_eq!(role(&world, 2, &key), None);
@@ -103,7 +103,7 @@ fn a_replica_restored_last_brings_the_material_that_no_other_backup_has() {
 }
 
 #[test]
-fn a_copy_that_had_got_the_role_is_kept_though_no_founder_knows_of_it() {
+fn later_primary_is_kept_although_no_founder_knows_it() {
     for seed in SEEDS {
         let mut world = world(seed, 3);
         let Command::CreateKey(create) = world.create_key(0) else {
@@ -124,7 +124,7 @@ fn a_copy_that_had_got_the_role_is_kept_though_no_founder_knows_of_it() {
         world.converge();
         let after = backups(&world);
         restore(&mut world, &[&before[0], &before[1], &after[2]], &[0, 1]);
-        serve(&mut world);
+        lift_all_fences(&mut world);
         for here in [0, 2] {
             let state = &world.regions[here].state;
             assert_eq!(state.key(&key).unwrap().deletion, None, "seed {seed}");
@@ -135,7 +135,7 @@ fn a_copy_that_had_got_the_role_is_kept_though_no_founder_knows_of_it() {
 }
 
 #[test]
-fn copies_of_three_different_times_follow_a_move_of_which_nobody_keeps_proofs() {
+fn backups_of_three_ages_converge_on_a_move_without_proofs() {
     for seed in SEEDS {
         let mut world = world(seed, 3);
         let key = key_of(&mut world, 0);
@@ -151,16 +151,16 @@ fn copies_of_three_different_times_follow_a_move_of_which_nobody_keeps_proofs() 
         world.converge();
         let newest = backups(&world);
         restore(&mut world, &[&older[0], &newest[1], &oldest[2]], &[0, 1, 2]);
-        serve(&mut world);
+        lift_all_fences(&mut world);
         world.assert_converged();
     }
 }
 
 #[test]
-fn a_copy_from_a_backup_says_nothing_of_what_its_former_life_asked() {
+fn restore_drops_the_claims_of_the_former_incarnation() {
     let mut world = world(1, 3);
     let key = key_of(&mut world, 0);
-    world.regions[0].away = true;
+    world.regions[0].cut_off = true;
     let lost = vec![world.regions[0].name.clone()];
     world.resolve(&[1, 2], lost);
     // Each learns it from another one that has it.
@@ -174,7 +174,7 @@ fn a_copy_from_a_backup_says_nothing_of_what_its_former_life_asked() {
 }
 
 #[test]
-fn a_late_question_of_a_life_that_has_ended_does_not_replace_the_present_replica() {
+fn late_claim_of_deleted_copy_does_not_replace_new_replica() {
     let mut world = world(1, 2);
     let key = key_of(&mut world, 0);
     let all = backups(&world);
@@ -182,7 +182,7 @@ fn a_late_question_of_a_life_that_has_ended_does_not_replace_the_present_replica
     (0..2).for_each(|here| world.settle_losses(here));
     world.drive_all(1, 0);
     let late = world.network.clone();
-    serve(&mut world);
+    lift_all_fences(&mut world);
     delete(&mut world, 1, &key);
     world.converge();
     world.now_ms += 31 * DAY_MS;
@@ -190,10 +190,10 @@ fn a_late_question_of_a_life_that_has_ended_does_not_replace_the_present_replica
     assert_eq!(role(&world, 1, &key), None);
     let region = world.regions[1].name.clone();
     let replicate = world.replicate_key(key, region);
-    let Command::ReplicateKey(asked) = &replicate else {
+    let Command::ReplicateKey(request) = &replicate else {
         unreachable!("replicate_key returns ReplicateKey");
     };
-    let ReplicateKey { incarnation, .. } = **asked;
+    let ReplicateKey { incarnation, .. } = **request;
     world.propose_now(0, replicate).unwrap();
     world.converge();
     world.network = late;
@@ -203,7 +203,7 @@ fn a_late_question_of_a_life_that_has_ended_does_not_replace_the_present_replica
 }
 
 #[test]
-fn no_fence_falls_before_the_region_has_heard_of_its_own_accounts() {
+fn fence_stays_until_the_region_has_received_its_accounts() {
     for seed in SEEDS {
         let mut world = world(seed, 3);
         let before = backups(&world);
@@ -223,13 +223,13 @@ fn no_fence_falls_before_the_region_has_heard_of_its_own_accounts() {
             }
             world.round();
         }
-        serve(&mut world);
+        lift_all_fences(&mut world);
         world.assert_converged();
     }
 }
 
 #[test]
-fn a_founder_that_is_named_lost_behind_its_fence_still_says_what_it_knows() {
+fn fenced_founder_declared_lost_still_reports_its_state() {
     let mut world = world(1, 3);
     let Command::CreateKey(create) = world.create_key(1) else {
         unreachable!("create_key returns CreateKey");
@@ -243,20 +243,20 @@ fn a_founder_that_is_named_lost_behind_its_fence_still_says_what_it_knows() {
     world.converge();
     delete(&mut world, 2, &key);
     let all = backups(&world);
-    found_from(&mut world, &[&all[0], &all[1], &all[2]], &[0, 1]);
+    restore_and_reform(&mut world, &[&all[0], &all[1], &all[2]], &[0, 1]);
     world.pair_again(2, &[0, 1]);
     world.readmit(2, &[0, 1], Vec::new());
     // The next in the order is behind its fence, too.
     let lost = world.regions[1].name.clone();
     let order = world.resolve(&[0, 2], vec![lost.clone()]);
     order.sort_by_key(|region| (*region == lost, *region != late));
-    serve(&mut world);
+    lift_all_fences(&mut world);
     assert_eq!(role(&world, 1, &key), Some(Role::Primary));
     world.assert_converged();
 }
 
 #[test]
-fn an_account_that_was_made_again_takes_the_place_of_one_that_only_a_late_region_knows() {
+fn recreated_account_replaces_the_one_in_a_late_backup() {
     for seed in SEEDS {
         let mut world = world(seed, 3);
         let before = backups(&world);
@@ -269,18 +269,18 @@ fn an_account_that_was_made_again_takes_the_place_of_one_that_only_a_late_region
         let after = backups(&world);
         restore(&mut world, &[&before[0], &before[1], &after[2]], &[0, 1]);
         assert_eq!(create_account(&mut world, 0), account);
-        let made = world.regions[0].state.account(account).cloned();
-        serve(&mut world);
+        let created = world.regions[0].state.account(account).cloned();
+        lift_all_fences(&mut world);
         world.assert_converged();
         for region in &world.regions {
             let held = region.state.account(account).cloned();
-            assert_eq!(held, made, "seed {seed}: {}", region.name);
+            assert_eq!(held, created, "seed {seed}: {}", region.name);
         }
     }
 }
 
 #[test]
-fn a_late_region_knows_that_an_account_was_deleted() {
+fn account_deletion_in_a_late_backup_reaches_all_regions() {
     for seed in SEEDS {
         let mut world = world(seed, 3);
         let account = create_account(&mut world, 0);
@@ -290,7 +290,7 @@ fn a_late_region_knows_that_an_account_was_deleted() {
         world.converge();
         let after = backups(&world);
         restore(&mut world, &[&before[0], &before[1], &after[2]], &[0, 1]);
-        serve(&mut world);
+        lift_all_fences(&mut world);
         world.assert_converged();
         for region in &world.regions {
             let held = region.state.account(account).unwrap();
@@ -306,7 +306,7 @@ fn a_late_region_knows_that_an_account_was_deleted() {
 
 /// A council of regions that can found it anew.
 pub(crate) fn world(seed: u64, regions: usize) -> World {
-    let mut world = World::new(seed, regions, Weather::FAIR);
+    let mut world = World::new(seed, regions, NetworkQuality::RELIABLE);
     world.form_council();
     world
 }
@@ -317,34 +317,34 @@ fn backups(world: &World) -> Vec<State> {
 
 /// All regions go on from these states. Those that are no founders are readmitted once the others serve again.
 fn restore(world: &mut World, states: &[&State], founders: &[usize]) {
-    found_from(world, states, founders);
+    restore_and_reform(world, states, founders);
     for late in (0..states.len()).filter(|here| !founders.contains(here)) {
-        world.regions[late].away = true;
-        lift(world, founders);
-        world.regions[late].away = false;
+        world.regions[late].cut_off = true;
+        lift_fences(world, founders);
+        world.regions[late].cut_off = false;
         world.pair_again(late, founders);
         world.readmit(late, founders, Vec::new());
     }
 }
 
-fn found_from(world: &mut World, states: &[&State], founders: &[usize]) {
-    world.invariants.begin_anew();
+fn restore_and_reform(world: &mut World, states: &[&State], founders: &[usize]) {
+    world.invariants.forget_history();
     for (here, state) in states.iter().enumerate() {
         world.restore(here, state);
     }
-    world.heal(Weather::FAIR);
+    world.heal(NetworkQuality::RELIABLE);
     founders.iter().for_each(|here| world.pair_again(*here, founders));
-    found(world, founders);
+    reform_council(world, founders);
 }
 
 /// Until no region is fenced any more.
-pub(crate) fn serve(world: &mut World) {
+pub(crate) fn lift_all_fences(world: &mut World) {
     let all: Vec<usize> = (0..world.regions.len()).collect();
-    lift(world, &all);
+    lift_fences(world, &all);
     world.converge();
 }
 
-fn lift(world: &mut World, regions: &[usize]) {
+fn lift_fences(world: &mut World, regions: &[usize]) {
     for _ in 0..ROUNDS {
         world.round();
         regions.iter().for_each(|here| world.lift_fence(*here));

@@ -1,7 +1,7 @@
 //! What a lost region had told nobody is undone, kept aside when it returns, and can be asked for again; what others had heard is not
 //! kept, whatever the next primary has changed since.
 
-use crate::simulation::harness::network::Weather;
+use crate::simulation::harness::network::NetworkQuality;
 use crate::simulation::harness::world::World;
 use kms_domain::Command;
 use kms_domain::model::command::{EnableKeyRotation, RotateKey, SettleAside};
@@ -11,38 +11,38 @@ use std::collections::BTreeMap;
 
 /// The region that is lost, and the one that takes its keys.
 const LOST: usize = 0;
-const NEXT: usize = 1;
+const SUCCESSOR: usize = 1;
 
 #[test]
-fn what_others_had_heard_is_not_kept_aside() {
+fn replicated_changes_are_not_saved_as_rolled_back() {
     let (mut world, key) = world_with_a_key();
     rotate_every(&mut world, LOST, key, 200);
     world.converge();
-    lose_and_take(&mut world);
-    rotate_every(&mut world, NEXT, key, 300);
-    return_of_the_lost(&mut world);
-    assert_eq!(aside(&world), []);
+    fail_over(&mut world);
+    rotate_every(&mut world, SUCCESSOR, key, 300);
+    reconnect_lost_region(&mut world);
+    assert_eq!(rolled_back(&world), []);
 }
 
 #[test]
-fn what_nobody_had_heard_is_kept_and_asked_for_again() {
+fn unreplicated_changes_are_saved_and_can_be_reapplied() {
     let (mut world, key) = world_with_a_key();
-    world.regions[LOST].away = true;
+    world.regions[LOST].cut_off = true;
     rotate_every(&mut world, LOST, key, 200);
     let material = world.material(LOST);
     let rotation = Command::RotateKeyOnDemand(RotateKey { key, material });
     world.propose_now(LOST, rotation).unwrap();
-    lose_and_take(&mut world);
-    rotate_every(&mut world, NEXT, key, 300);
-    return_of_the_lost(&mut world);
-    let kept = aside(&world);
+    fail_over(&mut world);
+    rotate_every(&mut world, SUCCESSOR, key, 300);
+    reconnect_lost_region(&mut world);
+    let saved = rolled_back(&world);
     let setting = RotationSetting {
         automatic: true,
         period_days: 200,
     };
-    assert_eq!(kept.len(), 1);
+    assert_eq!(saved.len(), 1);
     assert_eq!(
-        (kept[0].rotation, kept[0].on_demand_rotations),
+        (saved[0].rotation, saved[0].on_demand_rotations),
         (Some(setting), 1)
     );
 
@@ -52,28 +52,28 @@ fn what_nobody_had_heard_is_kept_and_asked_for_again() {
     };
     let refusal = world.propose_now(LOST, settle(true)).unwrap_err().to_string();
     assert!(refusal.contains("eu-west-1 decides for"), "{refusal}");
-    let held = world.regions[NEXT].state.key(&key).cloned().unwrap();
+    let held = world.regions[SUCCESSOR].state.key(&key).cloned().unwrap();
     assert_eq!(
         held.multi_region.as_ref().unwrap().lost_home,
         Some(world.regions[LOST].name.clone())
     );
     let home = world.regions[LOST].name.clone();
-    let back = world.update_primary(NEXT, &held, &home).unwrap();
-    world.propose_now(NEXT, back).unwrap();
+    let back = world.update_primary(SUCCESSOR, &held, &home).unwrap();
+    world.propose_now(SUCCESSOR, back).unwrap();
     world.converge();
     world.propose_now(LOST, settle(true)).unwrap();
     world.converge();
     world.assert_converged();
-    let held = world.regions[NEXT].state.key(&key).cloned().unwrap();
+    let held = world.regions[SUCCESSOR].state.key(&key).cloned().unwrap();
     assert_eq!(held.rotation.period_days, 200);
     assert_eq!(held.multi_region.as_ref().unwrap().lost_home, None);
-    assert_eq!(aside(&world)[0].rotation, None);
+    assert_eq!(rolled_back(&world)[0].rotation, None);
     world.propose_now(LOST, settle(false)).unwrap();
-    assert_eq!(aside(&world), []);
+    assert_eq!(rolled_back(&world), []);
 }
 
 fn world_with_a_key() -> (World, KeyName) {
-    let mut world = World::new(1, 3, Weather::FAIR);
+    let mut world = World::new(1, 3, NetworkQuality::RELIABLE);
     world.form_council();
     let command = world.create_key(LOST);
     let Command::CreateKey(create) = &command else {
@@ -97,8 +97,8 @@ fn rotate_every(world: &mut World, here: usize, key: KeyName, period_days: u32) 
         .unwrap();
 }
 
-fn lose_and_take(world: &mut World) {
-    world.regions[LOST].away = true;
+fn fail_over(world: &mut World) {
+    world.regions[LOST].cut_off = true;
     let lost = world.regions[LOST].name.clone();
     let order = world.resolve(&[1, 2], vec![lost]);
     // Whoever goes first by chance: the test needs the same one each time.
@@ -108,12 +108,12 @@ fn lose_and_take(world: &mut World) {
     }
 }
 
-fn return_of_the_lost(world: &mut World) {
-    world.regions[LOST].away = false;
+fn reconnect_lost_region(world: &mut World) {
+    world.regions[LOST].cut_off = false;
     world.converge();
     world.assert_converged();
 }
 
-fn aside(world: &World) -> Vec<ChangesAside> {
+fn rolled_back(world: &World) -> Vec<ChangesAside> {
     world.regions[LOST].state.changes_aside().collect()
 }

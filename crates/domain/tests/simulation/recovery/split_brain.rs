@@ -22,17 +22,18 @@ impl World {
     pub(crate) fn break_glass(&mut self, here: usize) {
         let others = self.others(here);
         let region = &self.regions[here];
-        let may = region.state.has_level(GIVEN_UP_LEVEL) && region.state.is_council_member() && !region.away;
-        let alarm = others.iter().all(|there| self.regions[*there].away);
+        let may =
+            region.state.has_level(GIVEN_UP_LEVEL) && region.state.is_council_member() && !region.cut_off;
+        let alarm = others.iter().all(|there| self.regions[*there].cut_off);
         let named = region.state.is_away(&self.regions[others[0]].name);
         if !may || !(alarm || self.prng.chance(20)) || (named && self.prng.chance(80)) {
             return;
         }
-        self.census.count("a region failed over without a majority");
-        self.name_lost_alone(here);
+        self.event_counts.count("a region failed over without a majority");
+        self.declare_others_lost(here);
     }
 
-    fn name_lost_alone(&mut self, here: usize) {
+    fn declare_others_lost(&mut self, here: usize) {
         let own = self.regions[here].name.clone();
         let others = self.others(here).into_iter();
         let mut lost: Vec<RegionName> = others.map(|there| self.regions[there].name.clone()).collect();
@@ -42,7 +43,7 @@ impl World {
         let number = newest.number + 1;
         let mut digest = [u8::try_from(here).unwrap(); 32];
         digest[..8].copy_from_slice(&self.prng.next().to_be_bytes());
-        self.note(|| format!("{own} alone declares {lost:?} lost in resolution {number}"));
+        self.trace_step(|| format!("{own} alone declares {lost:?} lost in resolution {number}"));
         let resolution = Resolution {
             number,
             digest,
@@ -72,7 +73,7 @@ impl World {
     }
 
     /// Operators make all agree again: all but one, by chance, give way.
-    pub(crate) fn settle_glass(&mut self) {
+    pub(crate) fn settle_split_brain(&mut self) {
         self.raise_all(GIVEN_UP_LEVEL);
         let keep = self.prng.below(self.regions.len());
         let unsettled = |world: &Self| {
@@ -82,12 +83,12 @@ impl World {
         while let Some((other, resolutions)) = unsettled(self) {
             let join = Command::JoinCouncil(Box::new(JoinCouncil { resolutions }));
             match self.propose_now(other, join) {
-                Ok(_) => self.census.count("a split brain was settled"),
+                Ok(_) => self.event_counts.count("a split brain was settled"),
                 Err(refusal) => {
                     let text = refusal.to_string();
-                    let is_told = text.contains("has not named") || text.contains("nothing to settle");
-                    assert!(is_told, "{text}");
-                    self.name_lost_alone(keep);
+                    let is_expected = text.contains("has not named") || text.contains("nothing to settle");
+                    assert!(is_expected, "{text}");
+                    self.declare_others_lost(keep);
                 }
             }
         }
@@ -109,7 +110,7 @@ impl World {
 /// users with the revision that region 0 gave it after its own declaration. That user stays region 0's until
 /// they settle.
 #[test]
-fn user_held_by_the_other_side_of_a_split_brain_cannot_be_changed() {
+fn user_owned_by_other_side_of_split_brain_cannot_be_changed() {
     let mut world = world(1, 2);
     let account = create_account(&mut world, 0);
     let home = world.regions[0].name.clone();
@@ -119,12 +120,12 @@ fn user_held_by_the_other_side_of_a_split_brain_cannot_be_changed() {
         .propose_now(0, Command::PutIamResource(Box::new(user)))
         .unwrap();
     world.converge();
-    world.name_lost_alone(0);
+    world.declare_others_lost(0);
     world.settle_losses(0);
     let state = world.regions[0].state.clone();
     world.ship_one(&state, 0, 1, IdentityId::IamResource(id).into());
     world.settle_network();
-    world.name_lost_alone(1);
+    world.declare_others_lost(1);
     world.settle_losses(1);
     let deletion = |world: &World, here: usize| {
         let user = world.regions[here].state.iam_resource(&id).unwrap();
@@ -133,7 +134,7 @@ fn user_held_by_the_other_side_of_a_split_brain_cannot_be_changed() {
     let refusal = KmsError::NotHomeRegion(IdentityId::IamResource(id), home);
     assert_eq!(world.propose_now(1, deletion(&world, 1)), Err(refusal));
 
-    world.settle_glass();
+    world.settle_split_brain();
     world.converge();
     let home = world.index_of(&world.regions[0].state.account(account).unwrap().home);
     world.propose_now(home, deletion(&world, home)).unwrap();
@@ -151,10 +152,10 @@ fn key_gets_a_primary_when_two_copies_yield_to_each_other() {
     destroy(&mut world, 0, &key);
     world.converge();
     begin_move(&mut world, &key, 2, 1);
-    world.name_lost_alone(2);
+    world.declare_others_lost(2);
     world.settle_losses(2);
     // The side that stays needs a newer resolution than the other one.
-    (0..2).for_each(|_| world.name_lost_alone(0));
+    (0..2).for_each(|_| world.declare_others_lost(0));
     for here in [1, 2] {
         let resolutions = world.unknown_to(here, 0).unwrap();
         let join = Command::JoinCouncil(Box::new(JoinCouncil { resolutions }));

@@ -1,7 +1,7 @@
 //! What a primary believes a replica to hold, that replica holds, unless its life has ended since. A primary whose role
 //! was taken over may not have heard yet that imported material, which was never current, has been deleted for good.
 
-use super::{Invariant, Seen, copy_in, glass_is_broken, has_ended, key_changes};
+use super::{AppliedEntry, Invariant, copy_in, has_split_brain, is_deleted, key_changes};
 use crate::simulation::harness::region::SimRegion;
 use kms_domain::model::key::{Key, KeyName};
 use kms_domain::model::multi_region::Role;
@@ -17,41 +17,42 @@ pub(crate) struct AcknowledgedIsHeld {
 }
 
 impl Invariant for AcknowledgedIsHeld {
-    fn observe(&mut self, seen: &Seen<'_>) -> Result<(), String> {
-        for (before, _) in key_changes(seen).filter(|(_, after)| after.is_none()) {
+    fn observe(&mut self, entry: &AppliedEntry<'_>) -> Result<(), String> {
+        for (before, _) in key_changes(entry).filter(|(_, after)| after.is_none()) {
             let copy = before.and_then(|key| Some((key.name, key.multi_region.as_ref()?.incarnation)));
             self.destroyed.extend(copy);
         }
-        for change in seen.changes {
+        for change in entry.changes {
             let Some(Row::Material(material)) = &change.after else {
                 continue;
             };
-            let Some(copy) = copy_in(seen.here, &material.key).filter(|c| c.role == Role::Primary) else {
+            let Some(copy) = copy_in(entry.here, &material.key).filter(|c| c.role == Role::Primary) else {
                 continue;
             };
             // Of an imported key each side may replace what waits on the other one.
-            if material.imported.is_some() && glass_is_broken(seen.regions) {
+            if material.imported.is_some() && has_split_brain(entry.regions) {
                 continue;
             }
             let waits = |key: &Arc<Key>| key.imported_pending() == Some(material.material_id);
             let ended = |r: &SimRegion| r.state.is_orphan(copy);
-            let left = !copy.decides_shared_state() || seen.regions.iter().any(ended);
-            if left && seen.here.state.key(&material.key).is_some_and(waits) {
+            let left = !copy.decides_shared_state() || entry.regions.iter().any(ended);
+            if left && entry.here.state.key(&material.key).is_some_and(waits) {
                 continue;
             }
             for name in &material.held_by {
                 let (Some(replica), Some(there)) = (
                     copy.replicas.get(name),
-                    seen.regions.iter().find(|r| r.name == *name && !r.restored),
+                    entry.regions.iter().find(|r| r.name == *name && !r.restored),
                 ) else {
                     continue;
                 };
                 let held = there.state.material(&material.key, &material.material_id);
                 let was_destroyed = self.destroyed.contains(&(material.key, replica.incarnation));
-                if held.is_none() && !was_destroyed && !has_ended(there, &material.key, replica.incarnation) {
+                if held.is_none() && !was_destroyed && !is_deleted(there, &material.key, replica.incarnation)
+                {
                     return Err(format!(
                         "{} wrongly records that {name} holds a material of {}",
-                        seen.here.name, material.key.key_id
+                        entry.here.name, material.key.key_id
                     ));
                 }
             }

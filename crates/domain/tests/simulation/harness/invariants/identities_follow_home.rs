@@ -1,7 +1,7 @@
 //! An account or access key is what its home made of it, in that order: every other region holds records that the home
 //! had, never goes back, and none brings back what was deleted. A secret is there exactly until it is deleted.
 
-use super::{Invariant, Seen};
+use super::{AppliedEntry, Invariant};
 use kms_domain::model::identity::{AccessKey, AccessKeyStatus, Account, AccountStatus};
 use kms_domain::model::rows::Row;
 use kms_domain::vocabulary::{RegionName, Timestamp};
@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 #[derive(Default, Clone)]
 pub(super) struct IdentitiesFollowHome {
     /// What homes made, by id and revision, in words. Without a majority two regions may take a row at once.
-    made: BTreeMap<(String, u64, RegionName), String>,
+    written: BTreeMap<(String, u64, RegionName), String>,
 }
 
 /// A row as far as it is the same everywhere.
@@ -21,13 +21,13 @@ struct Record {
     home: RegionName,
     deleted: bool,
     /// When it was made, where its id may be given to another one.
-    made: Option<Timestamp>,
+    creation_date: Option<Timestamp>,
     text: String,
 }
 
 impl Invariant for IdentitiesFollowHome {
-    fn observe(&mut self, seen: &Seen<'_>) -> Result<(), String> {
-        for change in seen.changes {
+    fn observe(&mut self, entry: &AppliedEntry<'_>) -> Result<(), String> {
+        for change in entry.changes {
             let before = change.before.as_ref().map(record).transpose()?.flatten();
             let after = change.after.as_ref().map(record).transpose()?.flatten();
             match (before, after) {
@@ -38,8 +38,8 @@ impl Invariant for IdentitiesFollowHome {
                         check_order(&before, &after)?;
                     }
                     // The heir of a lost home holds what others report, without rights if nobody vouches for them.
-                    if !seen.here.state.has_lost_home(&after.home, after.revision) {
-                        self.check_home(&seen.here.name, after)?;
+                    if !entry.here.state.has_lost_home(&after.home, after.revision) {
+                        self.check_home(&entry.here.name, after)?;
                     }
                 }
             }
@@ -52,15 +52,15 @@ impl IdentitiesFollowHome {
     fn check_home(&mut self, here: &RegionName, after: Record) -> Result<(), String> {
         let place = (after.id.clone(), after.revision, after.home.clone());
         if after.home == *here {
-            return match self.made.insert(place, after.text.clone()) {
+            return match self.written.insert(place, after.text.clone()) {
                 Some(other) if other != after.text => {
                     Err(format!("{} has two records of one revision", after.id))
                 }
                 _ => Ok(()),
             };
         }
-        match self.made.get(&place) {
-            Some(made) if *made == after.text => Ok(()),
+        match self.written.get(&place) {
+            Some(written) if *written == after.text => Ok(()),
             other => Err(format!(
                 "{here} holds {}, but its home region wrote {other:?}",
                 after.text
@@ -74,7 +74,8 @@ fn check_order(before: &Record, after: &Record) -> Result<(), String> {
         return Err(format!("the revision of {} did not increase", after.id));
     }
     // Under the id of an account that its restored home has forgotten another one may have been made.
-    let is_another = before.made != after.made && after.revision >> 32 > before.revision >> 32;
+    let is_another =
+        before.creation_date != after.creation_date && after.revision >> 32 > before.revision >> 32;
     if before.deleted && !after.deleted && !is_another {
         return Err(format!("deleted identity {} reappeared", after.id));
     }
@@ -94,7 +95,7 @@ fn record(row: &Row) -> Result<Option<Record>, String> {
             revision: row.revision,
             home: row.home.clone(),
             deleted: row.deleted,
-            made: None,
+            creation_date: None,
             text: format!("{row:?}"),
         }),
         _ => None,
@@ -107,7 +108,7 @@ fn account(row: &Account) -> Record {
         revision: row.revision,
         home: row.home.clone(),
         deleted: row.status == AccountStatus::Deleted,
-        made: Some(row.creation_date),
+        creation_date: Some(row.creation_date),
         text: format!("{row:?}"),
     }
 }
@@ -129,7 +130,7 @@ fn access_key(row: &AccessKey) -> Result<Record, String> {
         revision: row.revision,
         home: row.home.clone(),
         deleted,
-        made: None,
+        creation_date: None,
         text: format!("{text:?}"),
     })
 }

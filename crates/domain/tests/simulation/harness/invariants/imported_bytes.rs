@@ -2,8 +2,8 @@
 //! another region takes them only with material that was never current, a key is usable only with the bytes of what
 //! encrypts, and what rotated material is has been in every replica's region.
 
-use super::{Invariant, Seen, copy_in, has_ended, key_changes};
-use crate::simulation::harness::model_reseal::{commit, unwrap};
+use super::{AppliedEntry, Invariant, copy_in, is_deleted, key_changes};
+use crate::simulation::harness::model_crypto::{commit, unwrap};
 use kms_domain::model::key::{Key, KeyName, Material};
 use kms_domain::model::multi_region::Role;
 use kms_domain::model::rows::{Row, RowChange};
@@ -18,25 +18,25 @@ pub(crate) struct ImportedBytes {
 }
 
 impl Invariant for ImportedBytes {
-    fn observe(&mut self, seen: &Seen<'_>) -> Result<(), String> {
-        for change in seen.changes {
+    fn observe(&mut self, entry: &AppliedEntry<'_>) -> Result<(), String> {
+        for change in entry.changes {
             let (before, after) = (imported_row(&change.before), imported_row(&change.after));
             if let Some(after) = after {
-                self.arrived(seen, before, after)?;
+                self.check_arrival(entry, before, after)?;
             }
             if let Some(before) = before {
-                left(seen, change, before, after)?;
+                check_removal(entry, change, before, after)?;
             }
         }
-        for (before, after) in key_changes(seen) {
+        for (before, after) in key_changes(entry) {
             let Some(key) = after.filter(|key| key.origin == KeyOrigin::External) else {
                 continue;
             };
-            usable_with_bytes(seen, key)?;
+            check_usable_has_bytes(entry, key)?;
             let rotated = before
                 .is_some_and(|b| b.current_material.is_some() && b.current_material != key.current_material);
             if rotated {
-                self.rotated(seen, key)?;
+                self.check_rotation(entry, key)?;
             }
         }
         Ok(())
@@ -51,18 +51,18 @@ fn imported_row(row: &Option<Row>) -> Option<&Material> {
 }
 
 impl ImportedBytes {
-    fn arrived(
+    fn check_arrival(
         &mut self,
-        seen: &Seen<'_>,
+        entry: &AppliedEntry<'_>,
         before: Option<&Material>,
         after: &Material,
     ) -> Result<(), String> {
-        let here = &seen.here.name;
+        let here = &entry.here.name;
         let Some(wrapped) = &after.wrapped else {
             return Ok(());
         };
         if before.is_none_or(|row| row.wrapped.as_ref() != Some(wrapped))
-            && !matches!(seen.proposal.command, Command::ImportKeyMaterial(_))
+            && !matches!(entry.proposal.command, Command::ImportKeyMaterial(_))
         {
             return Err(format!("imported material appeared in {here} without an import"));
         }
@@ -73,7 +73,7 @@ impl ImportedBytes {
                 "{here} holds material that does not match its commitment"
             ));
         }
-        if let Some(copy) = copy_in(seen.here, &after.key) {
+        if let Some(copy) = copy_in(entry.here, &after.key) {
             self.had
                 .insert((here.clone(), copy.incarnation, after.key, after.material_id));
         }
@@ -81,7 +81,7 @@ impl ImportedBytes {
     }
 
     /// On the primary, where a rotation is decided; a restored region's word counts for nothing.
-    fn rotated(&self, seen: &Seen<'_>, key: &Key) -> Result<(), String> {
+    fn check_rotation(&self, entry: &AppliedEntry<'_>, key: &Key) -> Result<(), String> {
         let (Some(copy), Some(current)) = (&key.multi_region, key.current_material) else {
             return Ok(());
         };
@@ -90,13 +90,13 @@ impl ImportedBytes {
         }
         for (name, replica) in &copy.replicas {
             let had = (name.clone(), replica.incarnation, key.name, current);
-            let Some(there) = seen.regions.iter().find(|r| r.name == *name && !r.restored) else {
+            let Some(there) = entry.regions.iter().find(|r| r.name == *name && !r.restored) else {
                 continue;
             };
-            if !self.had.contains(&had) && !has_ended(there, &key.name, replica.incarnation) {
+            if !self.had.contains(&had) && !is_deleted(there, &key.name, replica.incarnation) {
                 return Err(format!(
                     "{} rotated {} to material that was never imported in {name}",
-                    seen.here.name, key.name.key_id
+                    entry.here.name, key.name.key_id
                 ));
             }
         }
@@ -104,14 +104,14 @@ impl ImportedBytes {
     }
 }
 
-fn left(
-    seen: &Seen<'_>,
+fn check_removal(
+    entry: &AppliedEntry<'_>,
     change: &RowChange,
     before: &Material,
     after: Option<&Material>,
 ) -> Result<(), String> {
     let by_message = matches!(
-        seen.proposal.command,
+        entry.proposal.command,
         Command::AcceptShipment(_) | Command::NoteReceipt(_)
     );
     let bytes_only = before.wrapped.is_some() && after.is_some_and(|row| row.wrapped.is_none());
@@ -124,7 +124,7 @@ fn left(
     Ok(())
 }
 
-fn usable_with_bytes(seen: &Seen<'_>, key: &Key) -> Result<(), String> {
+fn check_usable_has_bytes(entry: &AppliedEntry<'_>, key: &Key) -> Result<(), String> {
     if !matches!(
         key.state(),
         KeyState::Enabled | KeyState::Updating | KeyState::Disabled
@@ -132,7 +132,7 @@ fn usable_with_bytes(seen: &Seen<'_>, key: &Key) -> Result<(), String> {
         return Ok(());
     }
     let waits = key.imported_pending();
-    let lacking = seen
+    let lacking = entry
         .here
         .state
         .materials_of(key.name, 0)
@@ -142,7 +142,7 @@ fn usable_with_bytes(seen: &Seen<'_>, key: &Key) -> Result<(), String> {
             "{} is {:?} in {} without the bytes of {}",
             key.name.key_id,
             key.state(),
-            seen.here.name,
+            entry.here.name,
             row.material_id
         )),
         None => Ok(()),

@@ -1,8 +1,8 @@
 //! A key's materials are a grow-only union: no material goes before its key goes, but one that was imported and never
 //! current; and an id means the same secret in every region for ever.
 
-use super::{Invariant, Seen, glass_is_broken, key_changes};
-use crate::simulation::harness::model_reseal::unwrap;
+use super::{AppliedEntry, Invariant, has_split_brain, key_changes};
+use crate::simulation::harness::model_crypto::unwrap;
 use kms_domain::model::key::KeyName;
 use kms_domain::model::rows::{Row, RowKey};
 use kms_domain::vocabulary::MaterialId;
@@ -15,24 +15,27 @@ pub(crate) struct MaterialsOnlyGrow {
 }
 
 impl Invariant for MaterialsOnlyGrow {
-    fn observe(&mut self, seen: &Seen<'_>) -> Result<(), String> {
-        for (_, after) in key_changes(seen) {
+    fn observe(&mut self, entry: &AppliedEntry<'_>) -> Result<(), String> {
+        for (_, after) in key_changes(entry) {
             let current = after.and_then(|key| Some((key.name, key.current_material?)));
             self.ever_current.extend(current);
         }
-        for change in seen.changes {
+        for change in entry.changes {
             let RowKey::Material(key, id) = &change.key else {
                 continue;
             };
             let Some(Row::Material(material)) = &change.after else {
                 // One side may not have heard that the other has rotated to what its owner imported, and a restored region has forgotten it.
                 let was_current = self.ever_current.contains(&(*key, *id))
-                    && !glass_is_broken(seen.regions)
-                    && !seen.here.restored;
+                    && !has_split_brain(entry.regions)
+                    && !entry.here.restored;
                 let may_go = matches!(&change.before, Some(Row::Material(before)) if before.imported.is_some())
                     && !was_current;
-                if seen.here.state.key(key).is_some() && !may_go {
-                    return Err(format!("{} dropped a material of {}", seen.here.name, key.key_id));
+                if entry.here.state.key(key).is_some() && !may_go {
+                    return Err(format!(
+                        "{} dropped a material of {}",
+                        entry.here.name, key.key_id
+                    ));
                 }
                 continue;
             };
@@ -41,20 +44,23 @@ impl Invariant for MaterialsOnlyGrow {
                 None => material.wrapped.as_ref(),
             };
             let secret = wrapped
-                .and_then(|wrapped| unwrap(&seen.here.name, wrapped))
-                .ok_or_else(|| format!("{} holds material wrapped by another region", seen.here.name))?;
+                .and_then(|wrapped| unwrap(&entry.here.name, wrapped))
+                .ok_or_else(|| format!("{} holds material wrapped by another region", entry.here.name))?;
             let known = self.secrets.entry((*key, *id)).or_insert_with(|| secret.clone());
             if *known != secret {
                 return Err(format!(
                     "{} holds another secret under a material id of {}",
-                    seen.here.name, key.key_id
+                    entry.here.name, key.key_id
                 ));
             }
             if let Some(Row::Material(before)) = &change.before
                 && !(before.sequence == material.sequence
                     && (before.wrapped == material.wrapped || material.imported.is_some()))
             {
-                return Err(format!("{} changed a material of {}", seen.here.name, key.key_id));
+                return Err(format!(
+                    "{} changed a material of {}",
+                    entry.here.name, key.key_id
+                ));
             }
         }
         Ok(())

@@ -2,7 +2,7 @@
 //! stronger: an epoch's counter has one holder ever, and at no moment are two regions believed that decide. One that was named
 //! lost, and does not know it yet, may go on deciding; no other region believes it.
 
-use super::{Invariant, Seen, glass_is_broken, key_changes};
+use super::{AppliedEntry, Invariant, has_split_brain, key_changes};
 use kms_domain::model::key::KeyName;
 use kms_domain::model::multi_region::{MultiRegion, Role};
 use kms_domain::vocabulary::RegionName;
@@ -14,46 +14,46 @@ pub(crate) struct OnePrimaryPerEpoch {
 }
 
 impl Invariant for OnePrimaryPerEpoch {
-    fn observe(&mut self, seen: &Seen<'_>) -> Result<(), String> {
-        for (_, after) in key_changes(seen) {
+    fn observe(&mut self, entry: &AppliedEntry<'_>) -> Result<(), String> {
+        for (_, after) in key_changes(entry) {
             let Some(key) = after else { continue };
             let Some(copy) = key.multi_region.as_ref().filter(|m| m.role == Role::Primary) else {
                 continue;
             };
-            if copy.epoch.region != seen.here.name {
+            if copy.epoch.region != entry.here.name {
                 return Err(format!(
                     "{} is primary in an epoch of {:?}",
-                    seen.here.name, copy.epoch
+                    entry.here.name, copy.epoch
                 ));
             }
             // Both sides may take a role then; one gives way when that is settled.
-            if glass_is_broken(seen.regions) {
+            if has_split_brain(entry.regions) {
                 continue;
             }
             let holder = self
                 .holders
                 .entry((key.name, copy.epoch.counter))
-                .or_insert_with(|| seen.here.name.clone());
-            if *holder != seen.here.name {
+                .or_insert_with(|| entry.here.name.clone());
+            if *holder != entry.here.name {
                 return Err(format!(
                     "{} and {holder} are primaries of {} in epoch {}",
-                    seen.here.name, key.name.key_id, copy.epoch.counter
+                    entry.here.name, key.name.key_id, copy.epoch.counter
                 ));
             }
-            one_decides(seen, &key.name)?;
+            check_one_active_primary(entry, &key.name)?;
         }
         Ok(())
     }
 }
 
-fn one_decides(seen: &Seen<'_>, key: &KeyName) -> Result<(), String> {
-    let deciding: Vec<&RegionName> = seen
+fn check_one_active_primary(entry: &AppliedEntry<'_>, key: &KeyName) -> Result<(), String> {
+    let deciding: Vec<&RegionName> = entry
         .regions
         .iter()
         .filter(|region| {
             let free = region.state.region().is_some_and(|r| !r.fenced);
             let copy = region.state.key(key).and_then(|k| k.multi_region.as_ref());
-            let ended = |m: &MultiRegion| seen.regions.iter().any(|r| r.state.ended_by(&m.epoch).is_some());
+            let ended = |m: &MultiRegion| entry.regions.iter().any(|r| r.state.ended_by(&m.epoch).is_some());
             free && copy.is_some_and(|m| m.decides_shared_state() && !ended(m))
         })
         .map(|region| &region.name)

@@ -2,7 +2,7 @@
 //! that is scheduled, except that one waiting for replicas goes on when they are gone, and that a copy which takes a lost
 //! region's role waits for its replicas from then on, and that a copy from a backup which nobody wants any more is to be deleted.
 
-use super::{Invariant, Seen, key_changes};
+use super::{AppliedEntry, Invariant, key_changes};
 use kms_domain::Command;
 use kms_domain::model::key::{Deletion, DeletionDeadline, Key};
 use kms_domain::model::multi_region::ShipmentBody;
@@ -11,30 +11,30 @@ use kms_domain::model::multi_region::ShipmentBody;
 pub(crate) struct RegionalStateIsRegional;
 
 impl Invariant for RegionalStateIsRegional {
-    fn observe(&mut self, seen: &Seen<'_>) -> Result<(), String> {
+    fn observe(&mut self, entry: &AppliedEntry<'_>) -> Result<(), String> {
         if !matches!(
-            seen.proposal.command,
+            entry.proposal.command,
             Command::AcceptShipment(_) | Command::NoteReceipt(_)
         ) {
             return Ok(());
         }
-        for (before, after) in key_changes(seen) {
+        for (before, after) in key_changes(entry) {
             let Some(before) = before else { continue };
             let Some(after) = after else {
                 return Err(format!(
                     "a message removed {} in {}",
-                    before.name.key_id, seen.here.name
+                    before.name.key_id, entry.here.name
                 ));
             };
             if regional(before) != regional(after)
                 || !(may_follow(before.deletion, after.deletion)
                     || waits_as_successor(before, after)
-                    || is_let_go(before, after)
-                    || (is_told_of_its_end(seen) && starts_to_end(before, after)))
+                    || is_discarded(before, after)
+                    || (is_abandonment_notice(entry) && schedules_deletion(before, after)))
             {
                 return Err(format!(
                     "a message changed regional settings of {} in {}",
-                    before.name.key_id, seen.here.name
+                    before.name.key_id, entry.here.name
                 ));
             }
         }
@@ -60,16 +60,16 @@ fn may_follow(before: Option<Deletion>, after: Option<Deletion>) -> bool {
 }
 
 /// A copy from a backup that was deleted since is not kept. One that was to be deleted anyway keeps its period.
-fn is_let_go(before: &Key, after: &Key) -> bool {
+fn is_discarded(before: &Key, after: &Key) -> bool {
     let made_final = before.deletion.map(|deletion| Deletion {
         is_final: true,
         ..deletion
     });
     before.multi_region.as_ref().is_some_and(|copy| copy.unconfirmed)
-        && (starts_to_end(before, after) || may_follow(made_final, after.deletion))
+        && (schedules_deletion(before, after) || may_follow(made_final, after.deletion))
 }
 
-fn starts_to_end(before: &Key, after: &Key) -> bool {
+fn schedules_deletion(before: &Key, after: &Key) -> bool {
     let starts = after
         .deletion
         .is_some_and(|d| d.deadline == DeletionDeadline::StartsAtNextPulse);
@@ -77,8 +77,8 @@ fn starts_to_end(before: &Key, after: &Key) -> bool {
 }
 
 /// The primary's region says that it has given this copy up.
-fn is_told_of_its_end(seen: &Seen<'_>) -> bool {
-    let Command::AcceptShipment(shipment) = &seen.proposal.command else {
+fn is_abandonment_notice(entry: &AppliedEntry<'_>) -> bool {
+    let Command::AcceptShipment(shipment) = &entry.proposal.command else {
         return false;
     };
     matches!(shipment.body, ShipmentBody::Abandoned(_))

@@ -1,7 +1,7 @@
 //! A change that a primary's region may call done is there whoever decides later: nobody takes the role of a lost region without
 //! the changes that it has told to be done. Unless every other copy that had them was destroyed meanwhile.
 
-use super::{Invariant, Seen, glass_is_broken, has_ended, key_changes};
+use super::{AppliedEntry, Invariant, has_split_brain, is_deleted, key_changes};
 use kms_domain::model::key::KeyName;
 use kms_domain::model::multi_region::{RecordStamp, Replica, ReplicaPhase, Role};
 use kms_domain::multi_region::Confirmation;
@@ -9,20 +9,20 @@ use kms_domain::vocabulary::{Epoch, Incarnation, RegionName};
 use std::collections::BTreeMap;
 
 #[derive(Default, Clone)]
-pub(crate) struct ConfirmedStays {
+pub(crate) struct ConfirmedChangesSurvive {
     /// The newest record of each key that was confirmed, and by which copies.
     confirmed: BTreeMap<KeyName, (RecordStamp, Vec<(RegionName, Incarnation)>)>,
     /// The newest taking of each key's role after a loss: its epoch, and what was known then.
     taken: BTreeMap<KeyName, (Epoch, RecordStamp)>,
 }
 
-impl Invariant for ConfirmedStays {
+impl Invariant for ConfirmedChangesSurvive {
     fn memory(&self) -> String {
         format!("{:?}{:?}", self.confirmed, self.taken)
     }
 
-    fn observe(&mut self, seen: &Seen<'_>) -> Result<(), String> {
-        for (before, after) in key_changes(seen) {
+    fn observe(&mut self, entry: &AppliedEntry<'_>) -> Result<(), String> {
+        for (before, after) in key_changes(entry) {
             let Some((key, copy)) = after.and_then(|k| Some((k, k.multi_region.as_ref()?))) else {
                 continue;
             };
@@ -34,34 +34,38 @@ impl Invariant for ConfirmedStays {
             let confirmed = self.confirmed.get(&key.name);
             // What a region has forgotten is lost with the next one that has it.
             let is_lost_too = |(region, _): &(RegionName, Incarnation)| {
-                seen.here.restored && seen.here.state.loss(region).is_some()
+                entry.here.restored && entry.here.state.loss(region).is_some()
             };
             // The same where a third region takes the role, or two operators have named a majority lost: none that it may ask has the change.
             let is_out_of_reach = |stamp: &RecordStamp, by: &[(RegionName, Incarnation)]| {
-                let maker = seen.regions.iter().find(|there| there.name == stamp.epoch.region);
+                let author = entry
+                    .regions
+                    .iter()
+                    .find(|there| there.name == stamp.epoch.region);
                 let has_forgotten =
-                    maker.is_some_and(|maker| maker.region().incarnation != stamp.epoch.incarnation);
-                let newest = seen
+                    author.is_some_and(|author| author.region().incarnation != stamp.epoch.incarnation);
+                let newest = entry
                     .here
                     .state
                     .newest_loss()
                     .filter(|newest| (has_forgotten || newest.motion.is_unfenced()) && !by.is_empty());
                 newest.is_some_and(|newest| by.iter().all(|(region, _)| newest.motion.leaves_out(region)))
             };
-            let lives = |(region, life): &(RegionName, Incarnation)| {
-                let there = seen.regions.iter().find(|there| there.name == *region);
-                there
-                    .is_some_and(|there| !has_ended(there, &key.name, *life) && !there.is_given_up(&key.name))
+            let still_exists = |(region, incarnation): &(RegionName, Incarnation)| {
+                let there = entry.regions.iter().find(|there| there.name == *region);
+                there.is_some_and(|there| {
+                    !is_deleted(there, &key.name, *incarnation) && !there.is_abandoned(&key.name)
+                })
             };
             if let (true, Some(was), Some((confirmed, by))) = (takes, was, confirmed)
                 && was.stamp() < *confirmed
-                && (by.is_empty() || by.iter().any(lives))
+                && (by.is_empty() || by.iter().any(still_exists))
                 && !by.iter().any(is_lost_too)
                 && !is_out_of_reach(confirmed, by)
             {
                 return Err(format!(
                     "{} takes over {} at {:?}, although {confirmed:?} was confirmed",
-                    seen.here.name,
+                    entry.here.name,
                     key.name.key_id,
                     was.stamp()
                 ));
@@ -70,7 +74,7 @@ impl Invariant for ConfirmedStays {
                 self.taken.insert(key.name, (copy.epoch.clone(), was.stamp()));
             }
             let stamp = copy.stamp();
-            let state = &seen.here.state;
+            let state = &entry.here.state;
             let has_it =
                 |(_, replica): &(&RegionName, &Replica)| replica.acknowledged.as_ref() >= Some(&stamp);
             let by: Vec<_> = copy
@@ -79,20 +83,24 @@ impl Invariant for ConfirmedStays {
                 .filter(has_it)
                 .map(|(name, r)| (name.clone(), r.incarnation))
                 .collect();
-            let may_ask = |(name, replica): (&RegionName, &Replica)| {
+            let is_eligible_confirmer = |(name, replica): (&RegionName, &Replica)| {
                 let counts = replica.phase == ReplicaPhase::Active && !replica.excluded;
                 counts && state.is_member(name) && !state.is_away(name)
             };
             // Two regions promise nothing.
-            let is_asked = state.council().len() > 2 && copy.replicas.iter().any(may_ask);
+            let needs_confirmation =
+                state.council().len() > 2 && copy.replicas.iter().any(is_eligible_confirmer);
             // A restored region promises nothing before it has its place.
             let is_member = state.is_council_member();
-            if !is_asked || !is_member || state.confirmation(&key.name, &stamp) != Confirmation::Safe {
+            if !needs_confirmation
+                || !is_member
+                || state.confirmation(&key.name, &stamp) != Confirmation::Safe
+            {
                 continue;
             }
             let undone = |(epoch, known): &&(Epoch, RecordStamp)| stamp.epoch < *epoch && *known < stamp;
             if let Some((epoch, _)) = self.taken.get(&key.name).filter(undone)
-                && !glass_is_broken(seen.regions)
+                && !has_split_brain(entry.regions)
             {
                 return Err(format!(
                     "{stamp:?} of {} is confirmed, although {} became primary without it",

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// Everything that must happen in enough seeds.
-const PLANNED: [&str; 52] = [
+const REQUIRED_EVENTS: [&str; 52] = [
     "a record was adopted",
     "a record was stale",
     "a record was refused",
@@ -66,34 +66,34 @@ const PLANNED: [&str; 52] = [
 
 /// Counts by what happened.
 #[derive(Debug, Default, Clone)]
-pub(crate) struct Census(BTreeMap<&'static str, u64>);
+pub(crate) struct EventCounts(BTreeMap<&'static str, u64>);
 
-impl Census {
-    pub(crate) fn count(&mut self, what: &'static str) {
-        *self.0.entry(what).or_insert(0) += 1;
+impl EventCounts {
+    pub(crate) fn count(&mut self, event: &'static str) {
+        *self.0.entry(event).or_insert(0) += 1;
     }
 
     pub(crate) fn add(&mut self, other: &Self) {
-        for (what, count) in &other.0 {
-            *self.0.entry(what).or_insert(0) += count;
+        for (event, count) in &other.0 {
+            *self.0.entry(event).or_insert(0) += count;
         }
     }
 
     /// Whether everything planned has happened.
     pub(crate) fn is_complete(&self) -> bool {
-        PLANNED.iter().all(|what| self.0.contains_key(what))
+        REQUIRED_EVENTS.iter().all(|event| self.0.contains_key(event))
     }
 
     /// Panics if something planned never happened.
     pub(crate) fn assert_complete(&self) {
-        self.assert_has(&PLANNED);
+        self.assert_has(&REQUIRED_EVENTS);
     }
 
     /// Panics if one of these never happened.
-    pub(crate) fn assert_has(&self, planned: &[&str]) {
-        let missing: Vec<&&str> = planned
+    pub(crate) fn assert_has(&self, required: &[&str]) {
+        let missing: Vec<&&str> = required
             .iter()
-            .filter(|what| !self.0.contains_key(**what))
+            .filter(|event| !self.0.contains_key(**event))
             .collect();
         assert!(
             missing.is_empty(),
@@ -106,9 +106,9 @@ impl Census {
     pub(crate) fn count_outcome(&mut self, outcome: &AnyOutcome) {
         let outcome = match outcome {
             AnyOutcome::Key(outcome) => outcome,
-            AnyOutcome::Identity(outcome) => return self.count(named_of_identity(outcome)),
+            AnyOutcome::Identity(outcome) => return self.count(identity_outcome_event(outcome)),
         };
-        self.count(named(outcome));
+        self.count(key_outcome_event(outcome));
         let reason = match outcome {
             AcceptOutcome::HandoverDeclined { reason, .. } => reason.as_str(),
             _ => "",
@@ -119,14 +119,14 @@ impl Census {
     }
 
     /// Counts what one applied command shows.
-    pub(crate) fn look(&mut self, proposal: &Proposal, applied: &Applied) {
+    pub(crate) fn count_applied(&mut self, proposal: &Proposal, applied: &Applied) {
         match &applied.result {
             Ok(Reply::AcknowledgementNoted { settled: false }) => self.count("a receipt settled nothing"),
             Err(KmsError::StaleGuard) => self.count("a guard was stale"),
             _ => {}
         }
         if applied.result.is_ok() && !applied.changes.is_empty() {
-            self.look_at_identities(proposal);
+            self.count_identity_change(proposal);
         }
         for change in &applied.changes {
             match (&change.before, &change.after) {
@@ -142,7 +142,9 @@ impl Census {
                 }
                 (Some(Row::Key(_)), None) => self.count("a key was destroyed"),
                 (None, Some(Row::Aside(_))) => self.count("rolled-back changes were saved"),
-                (Some(Row::Key(before)), Some(Row::Key(after))) => self.compare(proposal, before, after),
+                (Some(Row::Key(before)), Some(Row::Key(after))) => {
+                    self.count_key_change(proposal, before, after)
+                }
                 (Some(Row::Tombstone(before)), Some(Row::Tombstone(after)))
                     if before.tell.is_some() && after.tell.is_none() =>
                 {
@@ -162,7 +164,7 @@ impl Census {
     }
 
     /// Counts what the home of an identity changed.
-    fn look_at_identities(&mut self, proposal: &Proposal) {
+    fn count_identity_change(&mut self, proposal: &Proposal) {
         match &proposal.command {
             Command::CreateAccount(_) => self.count("an account was created"),
             Command::SetAccountStatus(set) if !set.enabled => self.count("an account was disabled"),
@@ -174,7 +176,7 @@ impl Census {
         }
     }
 
-    fn compare(&mut self, proposal: &Proposal, before: &Arc<Key>, after: &Arc<Key>) {
+    fn count_key_change(&mut self, proposal: &Proposal, before: &Arc<Key>, after: &Arc<Key>) {
         let (Some(was), Some(is)) = (&before.multi_region, &after.multi_region) else {
             return;
         };
@@ -233,7 +235,7 @@ impl Census {
     }
 }
 
-fn named(outcome: &AcceptOutcome) -> &'static str {
+fn key_outcome_event(outcome: &AcceptOutcome) -> &'static str {
     match outcome {
         AcceptOutcome::Adopted { .. } => "a record was adopted",
         AcceptOutcome::Stale { .. } => "a record was stale",
@@ -248,7 +250,7 @@ fn named(outcome: &AcceptOutcome) -> &'static str {
     }
 }
 
-fn named_of_identity(outcome: &IdentityOutcome) -> &'static str {
+fn identity_outcome_event(outcome: &IdentityOutcome) -> &'static str {
     match outcome {
         IdentityOutcome::Adopted { .. } => "an identity was adopted",
         IdentityOutcome::Stale { .. } => "an identity was stale",

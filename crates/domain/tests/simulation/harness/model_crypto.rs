@@ -20,7 +20,7 @@ pub(crate) enum Binding {
 
 /// Material between regions; of imported material, a commitment to it. Or the secret of an access key.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Sealed {
+pub(crate) struct Ciphertext {
     pub(crate) source: (RegionName, Incarnation),
     pub(crate) destination: (RegionName, Incarnation),
     pub(crate) hpke_key: HpkeKeyId,
@@ -81,10 +81,10 @@ fn signed_text(signer: &[u8; 32], key: &KeyName, from: &Epoch, to: &Epoch) -> Ve
 
 /// The model.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct ModelReseal;
+pub(crate) struct ModelCrypto;
 
-impl Reseal for ModelReseal {
-    type Sealed = Sealed;
+impl Reseal for ModelCrypto {
+    type Sealed = Ciphertext;
 
     fn seal(
         &self,
@@ -92,7 +92,7 @@ impl Reseal for ModelReseal {
         peer: &PeerRegion,
         binding: &MaterialBinding,
         material: &Material,
-    ) -> Result<Sealed, ResealError> {
+    ) -> Result<Ciphertext, ResealError> {
         let wrapped = match binding.origin {
             KeyOrigin::External => material.imported.as_ref().map(|imported| &imported.commitment),
             _ => material.wrapped.as_ref(),
@@ -100,7 +100,7 @@ impl Reseal for ModelReseal {
         let secret = wrapped
             .and_then(|wrapped| unwrap(&region.name, wrapped))
             .ok_or_else(|| ResealError("missing, or wrapped by another region".into()))?;
-        Ok(Sealed {
+        Ok(Ciphertext {
             source: (region.name.clone(), region.incarnation),
             destination: (peer.name.clone(), peer.incarnation),
             hpke_key: peer.hpke_key,
@@ -115,17 +115,17 @@ impl Reseal for ModelReseal {
         region: &Region,
         peer: &PeerRegion,
         binding: &MaterialBinding,
-        sealed: &Sealed,
+        ciphertext: &Ciphertext,
     ) -> Result<WrappedMaterial, ResealError> {
-        let opens = sealed.source == (peer.name.clone(), peer.incarnation)
-            && sealed.destination == (region.name.clone(), region.incarnation)
-            && sealed.hpke_key <= region.hpke_key
-            && sealed.binding == Binding::Material(binding.clone())
-            && committed(&sealed.secret).is_some() == (binding.origin == KeyOrigin::External);
-        if !opens {
+        let is_valid = ciphertext.source == (peer.name.clone(), peer.incarnation)
+            && ciphertext.destination == (region.name.clone(), region.incarnation)
+            && ciphertext.hpke_key <= region.hpke_key
+            && ciphertext.binding == Binding::Material(binding.clone())
+            && committed(&ciphertext.secret).is_some() == (binding.origin == KeyOrigin::External);
+        if !is_valid {
             return Err(ResealError("cannot decrypt the material".into()));
         }
-        Ok(wrap(region, &sealed.secret))
+        Ok(wrap(region, &ciphertext.secret))
     }
 
     fn seal_secret(
@@ -134,10 +134,10 @@ impl Reseal for ModelReseal {
         peer: &PeerRegion,
         binding: &SecretBinding,
         secret: &WrappedMaterial,
-    ) -> Result<Sealed, ResealError> {
+    ) -> Result<Ciphertext, ResealError> {
         let secret =
             unwrap(&region.name, secret).ok_or_else(|| ResealError("wrapped by another region".into()))?;
-        Ok(Sealed {
+        Ok(Ciphertext {
             source: (region.name.clone(), region.incarnation),
             destination: (peer.name.clone(), peer.incarnation),
             hpke_key: peer.hpke_key,
@@ -152,16 +152,16 @@ impl Reseal for ModelReseal {
         region: &Region,
         peer: &PeerRegion,
         binding: &SecretBinding,
-        sealed: &Sealed,
+        ciphertext: &Ciphertext,
     ) -> Result<WrappedMaterial, ResealError> {
-        let opens = sealed.source == (peer.name.clone(), peer.incarnation)
-            && sealed.destination == (region.name.clone(), region.incarnation)
-            && sealed.hpke_key <= region.hpke_key
-            && sealed.binding == Binding::Secret(binding.clone());
-        if !opens {
+        let is_valid = ciphertext.source == (peer.name.clone(), peer.incarnation)
+            && ciphertext.destination == (region.name.clone(), region.incarnation)
+            && ciphertext.hpke_key <= region.hpke_key
+            && ciphertext.binding == Binding::Secret(binding.clone());
+        if !is_valid {
             return Err(ResealError("cannot decrypt the secret".into()));
         }
-        Ok(wrap(region, &sealed.secret))
+        Ok(wrap(region, &ciphertext.secret))
     }
 
     fn possession(

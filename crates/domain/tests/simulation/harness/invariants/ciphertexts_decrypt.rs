@@ -1,27 +1,27 @@
 //! What was encrypted anywhere can be decrypted everywhere: under rotated material at once in every complete copy,
 //! under any material once the regions have converged. A region that was named lost has to catch up first.
 
-use super::{copy_in, glass_is_broken, is_excluded};
+use super::{copy_in, has_split_brain, is_excluded};
 use crate::simulation::harness::region::SimRegion;
 use kms_domain::model::key::KeyName;
 use kms_domain::vocabulary::MaterialId;
 use std::collections::BTreeSet;
 
 #[derive(Default, Clone)]
-pub(crate) struct CiphertextsArrive {
-    made: BTreeSet<(KeyName, MaterialId)>,
+pub(crate) struct CiphertextsDecrypt {
+    used_materials: BTreeSet<(KeyName, MaterialId)>,
 }
 
-impl CiphertextsArrive {
+impl CiphertextsDecrypt {
     /// A ciphertext was made in a region under a material.
-    pub(crate) fn note(
+    pub(crate) fn record(
         &mut self,
         regions: &[SimRegion],
         here: usize,
         key: &KeyName,
         material: MaterialId,
     ) -> Result<(), String> {
-        self.made.insert((*key, material));
+        self.used_materials.insert((*key, material));
         let rotated = regions[here]
             .state
             .material(key, &material)
@@ -33,7 +33,7 @@ impl CiphertextsArrive {
         if was_lost(&regions[here]) {
             return Ok(());
         }
-        let counts = |r: &&SimRegion| !r.restored && !was_lost(r) && !r.is_given_up(key);
+        let counts = |r: &&SimRegion| !r.restored && !was_lost(r) && !r.is_abandoned(key);
         for region in regions.iter().filter(counts) {
             let complete = copy_in(region, key).is_some_and(|copy| !copy.creating);
             if complete
@@ -52,7 +52,7 @@ impl CiphertextsArrive {
     /// Leaves out those whose material is nowhere, or was imported again only where its owner wanted that; and those under imported
     /// material that waits again, as if it had never been current: its owner may delete it for good.
     pub(crate) fn forget_lost(&mut self, regions: &[SimRegion]) {
-        self.made.retain(|(key, material)| {
+        self.used_materials.retain(|(key, material)| {
             let is_held = |region: &SimRegion| region.state.material(key, material).is_some();
             let lacks = |region: &SimRegion| region.has_multi_region(key) && !is_held(region);
             let waits = |region: &SimRegion| {
@@ -65,7 +65,7 @@ impl CiphertextsArrive {
 
     /// After convergence every living copy holds every material that was ever used.
     pub(crate) fn converged(&self, regions: &[SimRegion]) -> Result<(), String> {
-        for (key, material) in &self.made {
+        for (key, material) in &self.used_materials {
             // What one side alone has rotated to may have been deleted by its owner on the other, who can import it there again.
             let is_held = |region: &SimRegion| region.state.material(key, material).is_some();
             let is_imported = |region: &SimRegion| {
@@ -73,7 +73,7 @@ impl CiphertextsArrive {
                 material.is_some_and(|material| material.imported.is_some())
             };
             let is_older = regions.iter().any(|region| region.restored);
-            if (glass_is_broken(regions) || is_older) && regions.iter().any(is_imported) {
+            if (has_split_brain(regions) || is_older) && regions.iter().any(is_imported) {
                 continue;
             }
             // What one region alone had rotated to goes with its disks.
@@ -81,7 +81,7 @@ impl CiphertextsArrive {
                 continue;
             }
             for region in regions {
-                if region.has_multi_region(key) && !is_held(region) && !region.is_given_up(key) {
+                if region.has_multi_region(key) && !is_held(region) && !region.is_abandoned(key) {
                     return Err(format!(
                         "{} never received a material of {}",
                         region.name, key.key_id

@@ -13,9 +13,9 @@ use crate::vocabulary::{Epoch, ImportType, KeyId, KeyOrigin, MaterialId, RegionN
 use crate::{Command, State};
 use std::sync::Arc;
 
-pub(super) fn aim(state: &State, command: &mut Command) {
+pub(super) fn fit_to_state(state: &State, command: &mut Command) {
     match command {
-        Command::Pulse(pulse) => aim_pulse(state, pulse),
+        Command::Pulse(pulse) => fit_pulse(state, pulse),
         Command::UpdatePrimaryRegion(update) => {
             let peer = state.peer(&update.target);
             let held = state.key(&update.key).and_then(|key| key.multi_region.as_ref());
@@ -28,11 +28,11 @@ pub(super) fn aim(state: &State, command: &mut Command) {
                 };
             }
         }
-        Command::ImportKeyMaterial(import) => aim_import(state, import),
-        Command::NoteReceipt(receipt) => aim_receipt(state, receipt),
-        Command::AcceptShipment(shipment) => aim_shipment(state, shipment),
-        Command::AcceptIdentity(shipment) => aim_identity(state, shipment),
-        Command::NoteIdentityReceipt(receipt) => aim_identity_receipt(state, receipt),
+        Command::ImportKeyMaterial(import) => fit_import(state, import),
+        Command::NoteReceipt(receipt) => fit_receipt(state, receipt),
+        Command::AcceptShipment(shipment) => fit_shipment(state, shipment),
+        Command::AcceptIdentity(shipment) => fit_identity(state, shipment),
+        Command::NoteIdentityReceipt(receipt) => fit_identity_receipt(state, receipt),
         Command::PutIamResource(row) => {
             row.revision = state.iam_resource(&row.id).map_or(0, |held| held.revision);
         }
@@ -46,14 +46,14 @@ pub(super) fn aim(state: &State, command: &mut Command) {
 }
 
 /// All nodes read a time up to 100 days on.
-fn aim_pulse(state: &State, pulse: &mut Pulse) {
+fn fit_pulse(state: &State, pulse: &mut Pulse) {
     let leap_ms = pulse.readings.first().map_or(0, |(_, at)| at.0 % (100 * DAY_MS));
     let now = state.log_time().plus_ms(leap_ms);
     pulse.readings = vec![(1, now), (2, now)];
 }
 
 /// The token is one of the key's, and what is said to be known is known.
-fn aim_import(state: &State, import: &mut ImportKeyMaterial) {
+fn fit_import(state: &State, import: &mut ImportKeyMaterial) {
     if let Some(parameters) = state.import_parameters_of(import.key).next() {
         import.token = parameters.id;
     }
@@ -74,7 +74,7 @@ fn aim_import(state: &State, import: &mut ImportKeyMaterial) {
 }
 
 /// The replica answers the very record that is current, and if it says it is complete, it holds everything.
-fn aim_receipt(state: &State, receipt: &mut Receipt) {
+fn fit_receipt(state: &State, receipt: &mut Receipt) {
     let Some(key) = state.key(&receipt.key) else {
         return;
     };
@@ -110,7 +110,7 @@ fn aim_receipt(state: &State, receipt: &mut Receipt) {
 }
 
 /// The identity comes from its home, with what never changes of it, for this region.
-fn aim_identity<M>(state: &State, shipment: &mut IdentityShipment<M>) {
+fn fit_identity<M>(state: &State, shipment: &mut IdentityShipment<M>) {
     if let Some(region) = state.region() {
         shipment.to = region.name.clone();
     }
@@ -146,7 +146,7 @@ fn aim_identity<M>(state: &State, shipment: &mut IdentityShipment<M>) {
 }
 
 /// A pinned region answers the revision that is current.
-fn aim_identity_receipt(state: &State, receipt: &mut IdentityReceipt) {
+fn fit_identity_receipt(state: &State, receipt: &mut IdentityReceipt) {
     let revision = match receipt.id {
         IdentityId::Account(id) => state.account(id).map(|row| row.revision),
         IdentityId::AccessKey(id) => state.access_key(&id).map(|row| row.revision),
@@ -161,7 +161,7 @@ fn aim_identity_receipt(state: &State, receipt: &mut IdentityReceipt) {
     }
 }
 
-fn aim_shipment<M>(state: &State, shipment: &mut Shipment<M>) {
+fn fit_shipment<M>(state: &State, shipment: &mut Shipment<M>) {
     shipment.key.key_id = KeyId::multi_region(shipment.key.key_id.bytes);
     let key = state.key(&shipment.key);
     let held = key.and_then(|key| key.multi_region.as_ref());
@@ -189,9 +189,9 @@ fn aim_shipment<M>(state: &State, shipment: &mut Shipment<M>) {
                 *incarnation = replica.incarnation;
             }
         }
-        ShipmentBody::Abandoned(told) => {
+        ShipmentBody::Abandoned(notice) => {
             if let Some(held) = held {
-                (told.incarnation, told.stamp) = (held.incarnation, held.stamp());
+                (notice.incarnation, notice.stamp) = (held.incarnation, held.stamp());
             }
         }
         ShipmentBody::Claim(claim) => {
@@ -211,8 +211,8 @@ fn aim_shipment<M>(state: &State, shipment: &mut Shipment<M>) {
             }
             record.replicas.remove(&from);
             record.replicas.insert(to.clone(), *replica_incarnation);
-            aim_record(key.map(AsRef::as_ref), record, &from, &to);
-            aim_record_import(state, key.map(AsRef::as_ref), record);
+            fit_record(key.map(AsRef::as_ref), record, &from, &to);
+            fit_record_import(state, key.map(AsRef::as_ref), record);
             proofs.extend(held.iter().flat_map(|held| held.proofs.clone()));
             proofs.extend(record.handover.iter().map(|next| HandoverProof {
                 from: record.stamp.epoch.clone(),
@@ -225,7 +225,7 @@ fn aim_shipment<M>(state: &State, shipment: &mut Shipment<M>) {
 
 /// The record is the next one of the holder that is known here, or the first of the one it hands over to; a hand-over
 /// in it is to this region.
-fn aim_record(key: Option<&Key>, record: &mut SharedRecord, from: &RegionName, to: &RegionName) {
+fn fit_record(key: Option<&Key>, record: &mut SharedRecord, from: &RegionName, to: &RegionName) {
     record.stamp.epoch.region = from.clone();
     if let Some(held) = key.and_then(|key| key.multi_region.as_ref()) {
         let step = record.stamp.shared_revision % 3;
@@ -242,7 +242,7 @@ fn aim_record(key: Option<&Key>, record: &mut SharedRecord, from: &RegionName, t
 }
 
 /// The record is of a key of that kind, and names what there is of it beside what it brings.
-fn aim_record_import(state: &State, key: Option<&Key>, record: &mut SharedRecord) {
+fn fit_record_import(state: &State, key: Option<&Key>, record: &mut SharedRecord) {
     if let Some(key) = key {
         (record.spec, record.usage, record.origin) = (key.spec, key.usage, key.origin);
         if key.origin == KeyOrigin::External {

@@ -1,6 +1,6 @@
 //! A region that follows after its loss keeps aside what it had changed and no copy elsewhere had heard of, and nothing else.
 
-use super::{Invariant, Seen, glass_is_broken, key_changes};
+use super::{AppliedEntry, Invariant, has_split_brain, key_changes};
 use crate::simulation::harness::region::SimRegion;
 use kms_domain::model::key::{Key, KeyName};
 use kms_domain::model::multi_region::{MultiRegion, RecordStamp, Role};
@@ -13,27 +13,27 @@ use std::collections::BTreeMap;
 type Settings = (bool, u32, u32);
 
 #[derive(Default, Clone)]
-pub(crate) struct UnshippedIsKept {
-    made: BTreeMap<(KeyName, RecordStamp), Settings>,
+pub(crate) struct RollbacksAreSaved {
+    written: BTreeMap<(KeyName, RecordStamp), Settings>,
     /// The newest revision of each epoch that another region than its holder has seen.
-    heard: BTreeMap<(KeyName, Epoch), u64>,
+    replicated: BTreeMap<(KeyName, Epoch), u64>,
 }
 
-impl Invariant for UnshippedIsKept {
-    fn observe(&mut self, seen: &Seen<'_>) -> Result<(), String> {
-        for (before, after) in key_changes(seen) {
+impl Invariant for RollbacksAreSaved {
+    fn observe(&mut self, entry: &AppliedEntry<'_>) -> Result<(), String> {
+        for (before, after) in key_changes(entry) {
             let Some((key, copy)) = after.and_then(|k| Some((k, k.multi_region.as_ref()?))) else {
                 continue;
             };
             let was = before.and_then(|key| Some((key, key.multi_region.as_ref()?)));
             if let Some((before, was)) = was.filter(|(_, was)| was.role != copy.role) {
-                self.check(seen, before, was, copy)?;
+                self.check(entry, before, was, copy)?;
             }
             match copy.role {
-                Role::Primary => drop(self.made.insert((key.name, copy.stamp()), settings(key))),
+                Role::Primary => drop(self.written.insert((key.name, copy.stamp()), settings(key))),
                 Role::Replica => {
-                    let heard = self.heard.entry((key.name, copy.epoch.clone())).or_default();
-                    *heard = (*heard).max(copy.shared_revision);
+                    let replicated = self.replicated.entry((key.name, copy.epoch.clone())).or_default();
+                    *replicated = (*replicated).max(copy.shared_revision);
                 }
             }
         }
@@ -41,45 +41,45 @@ impl Invariant for UnshippedIsKept {
     }
 }
 
-impl UnshippedIsKept {
+impl RollbacksAreSaved {
     fn check(
         &self,
-        seen: &Seen<'_>,
+        entry: &AppliedEntry<'_>,
         before: &Key,
         was: &MultiRegion,
         copy: &MultiRegion,
     ) -> Result<(), String> {
-        let state = &seen.here.state;
+        let state = &entry.here.state;
         // Where several regions were lost, or a copy has ended, what was heard there may be lost, too.
         let losses = state.losses().map(|loss| loss.resolutions.len()).sum::<usize>();
-        if glass_is_broken(seen.regions) {
+        if has_split_brain(entry.regions) {
             return Ok(());
         }
         let was_lost = was.role == Role::Primary && state.ended_by(&was.epoch).is_some();
         let forgets = |region: &SimRegion| region.restored || region.state.tombstone(&before.name).is_some();
-        if !was_lost || losses != 1 || copy.taken.is_empty() || seen.regions.iter().any(forgets) {
+        if !was_lost || losses != 1 || copy.taken.is_empty() || entry.regions.iter().any(forgets) {
             return Ok(());
         }
-        let kept: Option<&ChangesAside> = seen.changes.iter().find_map(|change| match &change.after {
-            Some(Row::Aside(aside)) => Some(aside.as_ref()),
+        let saved: Option<&ChangesAside> = entry.changes.iter().find_map(|change| match &change.after {
+            Some(Row::Aside(rolled_back)) => Some(rolled_back.as_ref()),
             _ => None,
         });
         let own = settings(before);
-        let kept = kept.map_or((None, 0), |kept| (kept.rotation, kept.on_demand_rotations));
-        let heard = self.heard.get(&(before.name, was.epoch.clone())).copied();
-        let stamp = heard.map(|shared_revision| RecordStamp {
+        let saved = saved.map_or((None, 0), |saved| (saved.rotation, saved.on_demand_rotations));
+        let replicated = self.replicated.get(&(before.name, was.epoch.clone())).copied();
+        let stamp = replicated.map(|shared_revision| RecordStamp {
             epoch: was.epoch.clone(),
             shared_revision,
         });
-        let Some(known) = stamp.and_then(|stamp| self.made.get(&(before.name, stamp))) else {
+        let Some(known) = stamp.and_then(|stamp| self.written.get(&(before.name, stamp))) else {
             return Ok(());
         };
-        let rotation = kept.0.map(|setting| (setting.automatic, setting.period_days));
+        let rotation = saved.0.map(|setting| (setting.automatic, setting.period_days));
         let wanted = ((known.0, known.1) != (own.0, own.1)).then_some((own.0, own.1));
-        if (rotation, kept.1) != (wanted, own.2 - known.2) {
+        if (rotation, saved.1) != (wanted, own.2 - known.2) {
             return Err(format!(
-                "{} saved {kept:?} as rolled back for {}: it had {own:?}, and had replicated {known:?}",
-                seen.here.name, before.name.key_id
+                "{} saved {saved:?} as rolled back for {}: it had {own:?}, and had replicated {known:?}",
+                entry.here.name, before.name.key_id
             ));
         }
         Ok(())
