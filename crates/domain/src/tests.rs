@@ -1,4 +1,4 @@
-//! The specification of this crate, as tests on whole states.
+//! Unit tests that specify the state machine by applying commands to the state of one region.
 
 mod aliases;
 mod any_command;

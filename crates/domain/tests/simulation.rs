@@ -1,9 +1,12 @@
-//! The multi-region simulation: seeded, one thread for each run, no IO. It must find what the happy protocol would
-//! hide: lost and repeated messages, outcomes nobody learns, stale decisions, two leaders, crashes between any two
-//! steps, regions away for long, leaps of clocks, restored states, compromised regions.
+//! A deterministic simulation of replication and recovery between regions. Each run uses one seed and one
+//! thread, and performs no I/O.
 //!
-//! Regions run at the newest feature level, except in the seeds that [`harness::levels`] selects for an upgrade.
-//! [`crate::settings`] lists the environment variables.
+//! It injects lost and repeated messages, unknown outcomes, stale guards, deposed leaders, crashes between
+//! any two steps, long partitions, clock jumps, restores and compromised regions.
+//!
+//! Regions run at the newest feature level, except in the seeds that [`harness::levels`] selects for an
+//! upgrade. [`crate::settings`] lists the environment variables, and docs/internals/testing.md gives an
+//! overview.
 
 mod every_order;
 mod fault_detection;

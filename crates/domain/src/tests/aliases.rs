@@ -125,7 +125,7 @@ fn alias_of_a_key_pending_deletion_can_be_deleted() {
     region.run(delete("alias/a")).expect("deleted");
     let gone = region.refusal(delete("alias/a"));
     assert_eq!(gone.0, "NotFoundException");
-    // The service model has InvalidAliasNameException for CreateAlias alone.
+    // AWS's service model allows InvalidAliasNameException only for CreateAlias.
     for command in [delete("alias/aws/s3"), update("alias/aws/s3", name)] {
         assert_eq!(region.refusal(command).0, "ValidationException");
     }
@@ -144,7 +144,7 @@ fn key_has_at_most_fifty_aliases() {
     region.alias("alias/other", other);
     let moved = region.refusal(update("alias/other", full));
     assert_eq!(moved.0, "LimitExceededException");
-    // Pointing an alias to the key that has it needs no room.
+    // Pointing an alias at its current key does not count against the limit.
     region.run(update("alias/0", full)).expect("same key");
 }
 

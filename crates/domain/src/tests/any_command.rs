@@ -1,4 +1,4 @@
-//! Random commands of callers and of the service, hostile ones included.
+//! Strategies for random commands from callers and from the service, including invalid ones.
 
 use super::any_identity::grant_commands;
 use super::test_region::{
@@ -21,7 +21,7 @@ use proptest::option;
 use proptest::prelude::{Just, Strategy, any, prop_oneof};
 use proptest::sample::select;
 
-/// Few names, so that commands meet each other.
+/// Draws from few key names, so that commands often affect the same key.
 pub(super) fn names() -> impl Strategy<Value = KeyName> {
     (0u8..10).prop_map(|number| {
         let mut name = key_name(number / 2);

@@ -1,4 +1,4 @@
-//! Random commands on accounts and access keys: operators', other regions' and hostile ones.
+//! Strategies for random identity commands from operators and from other regions, including invalid ones.
 
 use super::any_message::regions;
 use super::test_region::material;
@@ -21,7 +21,7 @@ use proptest::prelude::{Just, Strategy, any, prop_oneof};
 use proptest::sample::select;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Few accounts, so that commands meet each other; the first one owns the keys of the other tests.
+/// Draws from few accounts, so that commands often affect the same one. The first owns the test keys.
 fn accounts() -> impl Strategy<Value = AccountId> {
     select(vec!["111122223333", "222233334444", "333344445555"]).prop_map(|id| id.parse().expect("account"))
 }
@@ -39,7 +39,7 @@ fn users() -> impl Strategy<Value = Principal> {
     })
 }
 
-/// Secrets wrapped under the region's wrapping key, and some under another.
+/// Secrets wrapped under the region's wrapping key or, occasionally, under another key.
 fn secrets() -> impl Strategy<Value = WrappedMaterial> {
     (0u8..4, prop_oneof![9 => Just(1u64), 1 => Just(2)]).prop_map(|(number, wrapping_key)| WrappedMaterial {
         wrapping_key,
@@ -97,7 +97,7 @@ fn records() -> impl Strategy<Value = IdentityRecord<WrappedMaterial>> {
     prop_oneof![account, access_key, resource]
 }
 
-/// Few of each kind, which name each other, and some that no home may say.
+/// A few IAM resources of each kind that refer to each other. Some are invalid.
 fn iam_resources() -> impl Strategy<Value = IamResource> {
     let names = select(vec!["a", "A", "b", "no name"]);
     let named = proptest::collection::btree_set(iam_ids(), 0..3);
@@ -137,12 +137,12 @@ fn iam_ids() -> impl Strategy<Value = IamId> {
     (select(IamKind::ALL.to_vec()), 0u8..3).prop_map(|(kind, number)| IamId::from_random(kind, [number; 17]))
 }
 
-/// Who is its home is said by whoever sends or takes it.
+/// A placeholder: the region that creates or sends a row determines its home.
 fn placeholder_home() -> RegionName {
     "us-east-1".parse().expect("region")
 }
 
-/// Grants on few keys to few people.
+/// Commands that create or end a few grants to one grantee.
 pub(super) fn grant_commands(keys: impl Strategy<Value = KeyName>) -> impl Strategy<Value = Command> {
     let parts = (keys, 0u8..4, select(vec!["", "named"]), any::<bool>());
     parts.prop_map(|(key, number, name, ends)| {

@@ -1,7 +1,7 @@
-//! Random commands that other regions' messages become, and those that concern other regions.
+//! Strategies for random commands that carry other regions' messages or that concern other regions.
 //!
-//! Signatures are checked before a shipment is proposed; here everything is proposed, so apply sees what a broken or
-//! lying leader would propose.
+//! A real leader checks signatures before it proposes a shipment. These tests propose everything, so the
+//! state machine sees what a faulty or malicious leader could propose.
 
 use super::any_command::{names, times};
 use super::test_region::material;
@@ -28,7 +28,7 @@ pub(super) fn regions() -> impl Strategy<Value = RegionName> {
     select(vec!["us-east-1", "eu-west-1", "ap-southeast-1"]).prop_map(|name| name.parse().expect("region"))
 }
 
-/// Life 1 is every region's own (see the bootstrap command), life 5 that of copies made here.
+/// Incarnation 1 is that of every region (see the bootstrap command), and 5 that of copies created here.
 fn incarnations() -> impl Strategy<Value = Incarnation> {
     prop_oneof![6 => Just(1u8), 3 => Just(5), 1 => Just(9)]
         .prop_map(|incarnation| Incarnation([incarnation; 16]))
@@ -57,7 +57,7 @@ fn material_ids() -> impl Strategy<Value = MaterialId> {
     (0u8..4).prop_map(|number| MaterialId([number; 32]))
 }
 
-/// The next step from an epoch, most of the time.
+/// Handover proofs, half of which advance the epoch counter by exactly one.
 fn proofs() -> impl Strategy<Value = HandoverProof> {
     (epochs(), epochs(), any::<bool>()).prop_map(|(from, mut to, fits)| {
         if fits {
@@ -147,7 +147,8 @@ fn shipped_materials() -> impl Strategy<Value = Vec<MaterialInRecord<WrappedMate
     vec(one, 0..5)
 }
 
-/// Half of them fit: sent by the record's own primary to a region that it names as a replica.
+/// Record shipments, half of which are consistent: the record's primary sends them to a region that it lists
+/// as a replica.
 fn shipments() -> impl Strategy<Value = Command> {
     let parts = (
         (regions(), names(), incarnations(), any::<bool>(), any::<bool>()),

@@ -1,4 +1,4 @@
-//! ScheduleKeyDeletion, CancelKeyDeletion, and the end of a key.
+//! ScheduleKeyDeletion, CancelKeyDeletion, and the deletion of a key after its waiting period.
 
 use super::test_region::{START, TestRegion, make_multi_region};
 use crate::limits::KEYS_PER_PULSE_MAX;

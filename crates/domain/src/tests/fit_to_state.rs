@@ -1,5 +1,5 @@
-//! Fits a random command to the state it meets. Untouched, most messages would fall to the first check; fitted, they
-//! come from the right region, at the right epoch, about what is there, and reach what lies behind.
+//! Adjusts a random command to the current state. Most random messages would fail the first check. An
+//! adjusted one has the right sender, epoch and ids, and so reaches the later rules.
 
 use crate::model::command::{ImportKeyMaterial, Pulse};
 use crate::model::identity::IdentityId;
@@ -45,14 +45,14 @@ pub(super) fn fit_to_state(state: &State, command: &mut Command) {
     }
 }
 
-/// All nodes read a time up to 100 days on.
+/// Sets all clock readings to one time, up to 100 days after log time.
 fn fit_pulse(state: &State, pulse: &mut Pulse) {
     let leap_ms = pulse.readings.first().map_or(0, |(_, at)| at.0 % (100 * DAY_MS));
     let now = state.log_time().plus_ms(leap_ms);
     pulse.readings = vec![(1, now), (2, now)];
 }
 
-/// The token is one of the key's, and what is said to be known is known.
+/// Uses one of the key's import tokens and, for a reimport, one of its materials.
 fn fit_import(state: &State, import: &mut ImportKeyMaterial) {
     if let Some(parameters) = state.import_parameters_of(import.key).next() {
         import.token = parameters.id;
@@ -73,7 +73,7 @@ fn fit_import(state: &State, import: &mut ImportKeyMaterial) {
     }
 }
 
-/// The replica answers the very record that is current, and if it says it is complete, it holds everything.
+/// Makes the receipt refer to the current record. A complete receipt lists all of the key's materials.
 fn fit_receipt(state: &State, receipt: &mut Receipt) {
     let Some(key) = state.key(&receipt.key) else {
         return;
@@ -109,7 +109,8 @@ fn fit_receipt(state: &State, receipt: &mut Receipt) {
     }
 }
 
-/// The identity comes from its home, with what never changes of it, for this region.
+/// Makes the shipment come from the identity's home region, address this region, and keep the immutable
+/// fields.
 fn fit_identity<M>(state: &State, shipment: &mut IdentityShipment<M>) {
     if let Some(region) = state.region() {
         shipment.to = region.name.clone();
@@ -145,7 +146,7 @@ fn fit_identity<M>(state: &State, shipment: &mut IdentityShipment<M>) {
     }
 }
 
-/// A pinned region answers the revision that is current.
+/// Makes the receipt come from the paired incarnation and refer to the current revision.
 fn fit_identity_receipt(state: &State, receipt: &mut IdentityReceipt) {
     let revision = match receipt.id {
         IdentityId::Account(id) => state.account(id).map(|row| row.revision),
@@ -223,8 +224,8 @@ fn fit_shipment<M>(state: &State, shipment: &mut Shipment<M>) {
     }
 }
 
-/// The record is the next one of the holder that is known here, or the first of the one it hands over to; a hand-over
-/// in it is to this region.
+/// Makes the record follow on from the local one, in the current epoch or in that of a pending handover. Any
+/// handover in the record targets this region.
 fn fit_record(key: Option<&Key>, record: &mut SharedRecord, from: &RegionName, to: &RegionName) {
     record.stamp.epoch.region = from.clone();
     if let Some(held) = key.and_then(|key| key.multi_region.as_ref()) {
@@ -241,7 +242,7 @@ fn fit_record(key: Option<&Key>, record: &mut SharedRecord, from: &RegionName, t
     }
 }
 
-/// The record is of a key of that kind, and names what there is of it beside what it brings.
+/// Gives the record the local key's spec, usage and origin, and adds the key's materials to its import list.
 fn fit_record_import(state: &State, key: Option<&Key>, record: &mut SharedRecord) {
     if let Some(key) = key {
         (record.spec, record.usage, record.origin) = (key.spec, key.usage, key.origin);

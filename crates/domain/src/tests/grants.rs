@@ -1,4 +1,4 @@
-//! Grants are looked up, not gone through.
+//! Grants are found through an index, without scanning all grants of a key.
 
 use crate::model::grant::{Grant, GrantConstraint, GrantPrincipal};
 use crate::model::key::KeyName;

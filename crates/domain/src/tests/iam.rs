@@ -1,4 +1,4 @@
-//! Users, groups, roles, managed policies and grants: what rows promise each other.
+//! The integrity rules of users, groups, roles, managed policies and grants.
 
 use super::test_region::{START, TestRegion, material};
 use crate::feature_level::IAM_LEVEL;
@@ -14,7 +14,7 @@ fn account() -> AccountId {
     "111122223333".parse().expect("account")
 }
 
-/// A region with an account, at this feature level.
+/// Creates a region at this feature level, with one account.
 fn region_at(level: u32) -> TestRegion {
     let mut region = TestRegion::new();
     raise(&mut region, level);
@@ -95,7 +95,7 @@ fn iam_names_are_unique_ignoring_case() {
         .iam_named(account(), IamKind::User, "ALICE")
         .expect("found");
     assert_eq!(**found, alice);
-    // Made again under its name it is somebody else.
+    // A user that is recreated under the same name needs a new id.
     put(&mut region, &alice.ended()).expect("deleted");
     assert!(
         region
@@ -176,16 +176,17 @@ fn access_keys_from_before_iam_get_administrator_users() {
     };
     let (app, other) = (user_of(&region, 1), user_of(&region, 3));
     assert_eq!(user_of(&region, 2), app);
-    // Two users whose names differ in case only stay two.
+    // Two users whose names differ only in case stay separate.
     assert_eq!((app.name.as_str(), other.name.as_str()), ("app", "App"));
     for user in [&app, &other] {
         assert!(user.attached_policies.iter().eq(ADMINISTRATOR_ACCESS.id().iter()));
     }
-    // So does whoever gets one from an operator later; a user who is there keeps what it may do.
+    // A user that an operator's CreateAccessKey creates later is an administrator too. An existing user keeps
+    // its permissions.
     region.run(access_key(4, "new")).expect("created");
     assert!(!user_of(&region, 4).attached_policies.is_empty());
     let bob = put(&mut region, &new(IamKind::User, 9, "bob")).expect("created");
-    // Its id begins with a digit, which sorts before all letters.
+    // This access key's id begins with a digit, which sorts before all letters.
     region.run(access_key(0xff, "bob")).expect("created");
     assert_eq!(user_of(&region, 0xff), bob);
     assert_eq!(region.state.access_keys_of_user(bob.id).count(), 1);

@@ -1,4 +1,4 @@
-//! Accounts and access keys: made, changed and deleted in their home region, followed everywhere else.
+//! Accounts and access keys, which change only in their home region and are replicated to all others.
 
 use super::any_message::pairing;
 use super::test_region::{START, TestRegion, account, make_multi_region, material};
@@ -60,7 +60,7 @@ fn set_access_key(number: u8, enabled: bool) -> Command {
     Command::SetAccessKeyStatus(SetAccessKeyStatus { id, enabled })
 }
 
-/// A region with an account and two peers.
+/// Creates a region that has two peers and is the home of one account.
 fn home() -> TestRegion {
     let mut region = TestRegion::new();
     for peer in [DUBLIN, SINGAPORE] {
@@ -119,7 +119,7 @@ fn access_key_record(number: u8, status: AccessKeyStatus, revision: u64) -> Iden
     })
 }
 
-/// What becomes of a record that Dublin, or whoever is named, ships here.
+/// Applies an identity record shipped by the region `from`, and returns the outcome.
 fn accept_from(
     region: &mut TestRegion,
     from: &str,
@@ -146,7 +146,7 @@ fn refused(outcome: &IdentityOutcome) -> &str {
     }
 }
 
-/// A region that follows an account of Dublin's.
+/// Creates a region that holds a copy of an account whose home region is Dublin.
 fn follower() -> TestRegion {
     let mut region = TestRegion::new();
     for peer in [DUBLIN, SINGAPORE] {
@@ -357,7 +357,7 @@ fn deleted_identity_stays_deleted() {
     assert_eq!(account_status(&region), AccountStatus::Deleted);
 }
 
-/// A compromised region speaks for what is not its own, or makes callers of another region's account.
+/// A compromised region tries to change another region's account, or to add an access key to it.
 #[test]
 fn identity_records_are_accepted_only_from_the_home_region() {
     let mut region = follower();
@@ -378,7 +378,7 @@ fn identity_records_are_accepted_only_from_the_home_region() {
     }
 }
 
-/// A replica that Dublin offers of a key of the account.
+/// Applies a shipment in which Dublin requests a replica of one of the account's keys.
 fn accept_replica(region: &mut TestRegion) -> AcceptOutcome {
     let mut dublin = TestRegion::new();
     let key = dublin.create_with(1, make_multi_region);

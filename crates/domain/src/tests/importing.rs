@@ -1,4 +1,4 @@
-//! Importing key material into a key of one region: tokens, what the bytes become, deletion, expiry, rotation.
+//! Importing key material into a single-Region key: tokens, imports, deletion, expiry and rotation.
 
 use super::test_region::{TestRegion, import_of, import_parameters, make_imported, material};
 use crate::limits::{
@@ -29,7 +29,7 @@ fn evicted(key: KeyName, number: u8) -> Effect {
     Effect::Evict { key, material }
 }
 
-/// A key with material 1.
+/// Creates a key and imports material 1.
 fn with_material() -> (TestRegion, KeyName) {
     let mut region = TestRegion::new();
     let key = region.create_imported(9);
@@ -97,7 +97,8 @@ fn expired_import_token_is_refused() {
         region.refusal(import(import_of(name, 2))).0,
         "InvalidImportTokenException"
     );
-    // A clock that lags makes a token that log time has passed already; until the next Pulse it is there.
+    // A node with a slow clock can create a token that has already expired in log time. The token remains
+    // until the next pulse.
     let mut late = import_parameters(name, 3, Timestamp(0));
     late.expires = region.state.log_time();
     region
@@ -382,7 +383,7 @@ fn rotation_needs_pending_material_and_keeps_the_old() {
     assert_eq!((key.rotation.on_demand_count, key.revisions.authz), (1, read + 1));
     let row = region.material_row(name, 2);
     assert_eq!(row.rotation_date, Some(region.now));
-    // Either of the two is needed now.
+    // The key now needs both materials.
     region.delete_import(name, 1);
     assert_eq!(region.key(name).state(), KeyState::PendingImport);
     assert_eq!(region.refusal(rotate).0, "KMSInvalidStateException");

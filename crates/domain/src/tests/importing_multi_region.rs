@@ -1,5 +1,5 @@
-//! Imported multi-Region keys, on one region: what a primary takes from its replicas, what a replica follows. That both
-//! ends agree in the end is the simulation's to show.
+//! Imported multi-Region keys, seen from one region: the import reports that a primary accepts, and the
+//! records that a replica adopts. The simulation checks that both sides converge.
 
 use super::any_message::pairing;
 use super::test_region::{TestRegion, import_of, make_imported, make_multi_region, material};
@@ -34,7 +34,7 @@ fn paired() -> TestRegion {
     region
 }
 
-/// A primary with material 1, replicas in both peers, and material 2 that waits.
+/// Creates a primary with replicas in both peers. Material 1 is current, and material 2 is pending.
 fn primary() -> (TestRegion, KeyName) {
     let mut region = paired();
     let key = region.create_with(9, |c| {
@@ -153,7 +153,7 @@ fn deleting_pending_material_removes_it_from_the_record() {
     assert_eq!(after, stamp, "deleting current bytes is a regional change");
 }
 
-/// The replica's side.
+/// A region that holds a replica, and the record that its primary ships.
 struct Replica {
     region: TestRegion,
     key: KeyName,
@@ -161,7 +161,7 @@ struct Replica {
 }
 
 impl Replica {
-    /// A replica that has just been made: it knows material 1, and has the bytes of none.
+    /// Creates a replica that has the commitment to material 1, but no imported bytes.
     fn new() -> Self {
         let (source, key) = primary();
         let mut record = shared_record(&source.state, &source.key(key)).expect("multi-Region");
@@ -181,7 +181,7 @@ impl Replica {
         replica
     }
 
-    /// The present record arrives, with commitments to these materials.
+    /// Applies a shipment of the current record, with commitments to these materials.
     fn follow(&mut self, commitments: &[u8]) -> AcceptOutcome {
         let shipment = self.shipment(commitments);
         outcome(&mut self.region, Command::AcceptShipment(Box::new(shipment)))
@@ -239,7 +239,7 @@ impl Replica {
         self.region.key(self.key).state()
     }
 
-    /// The primary has noted what is said now.
+    /// Applies the primary's receipt for the current import report.
     fn acknowledge_report(&mut self) {
         let revision = self.region.key(self.key).revisions.material;
         self.receives(AcceptOutcome::ImportsNoted { revision });
@@ -503,7 +503,8 @@ fn new_primary_starts_without_import_reports() {
         .expect("imported");
     assert!(imported.imported_in.is_empty());
     assert!(!is_protected(&replica.region.state, &replica.key));
-    // What it said as a replica is answered late: the row is that of its record now.
+    // A late receipt for its import report must not clear the outbox row, which now stands for its record as
+    // primary.
     replica.receives(AcceptOutcome::ImportsNoted {
         revision: key.revisions.material,
     });
@@ -539,7 +540,7 @@ fn imports_change_no_shared_state_during_a_move() {
     let mut again = import_of(key, 3);
     (again.import_type, again.matched, again.material) = (ImportType::Existing, Some(id(1)), material(1));
     region.run(import(again)).expect("bytes are regional");
-    // Callers have waited long enough: taking a right away never waits for another region.
+    // Deleting material revokes access, so it never waits for another region.
     region.run(delete(1)).expect("deleted");
     region.run(delete(4)).expect("deleted");
     let waiting = region.state.material(&key, &id(4)).expect("its row stays");

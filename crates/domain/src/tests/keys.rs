@@ -1,4 +1,4 @@
-//! CreateKey, descriptions, switching on and off, bootstrap.
+//! Bootstrap, CreateKey, UpdateKeyDescription, EnableKey, DisableKey and guards.
 
 use super::test_region::{TestRegion, bootstrap, create_key, key_name, make_multi_region, material, tags};
 use crate::model::command::{CreateKey, RaiseFeatureLevel, TagResource, UpdateKeyDescription};

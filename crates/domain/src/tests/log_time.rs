@@ -66,7 +66,7 @@ fn one_wrong_clock_neither_hastens_nor_delays_a_deletion() {
         region
             .run(Command::ScheduleKeyDeletion(schedule))
             .expect("scheduled");
-        // Majorities of three nodes of which node 1 is wrong, its own reading included.
+        // Node 1 of three has the wrong clock, and is part of every majority.
         for day in 0..7 {
             let right = START.0 + day * DAY_MS;
             region.run(pulse(&[(1, wrong), (2, right)])).expect("pulsed");
@@ -109,7 +109,7 @@ fn wrong_proposer_clock_does_not_affect_the_waiting_period() {
 fn lagging_log_time_does_not_shorten_a_waiting_period() {
     let mut region = TestRegion::new();
     let name = region.create(1);
-    // Nothing happened for 20 days, then a key is scheduled before any Pulse.
+    // After 20 idle days, a deletion is scheduled before the next pulse.
     let requested_at = START.0 + 20 * DAY_MS;
     let schedule = ScheduleKeyDeletion {
         key: name,

@@ -1,4 +1,5 @@
-//! Properties of apply under random commands, hostile ones and hostile peers included.
+//! Property tests of the state machine under random commands, including invalid ones and those of malicious
+//! peers.
 
 use super::any_command::{commands, names, times};
 use super::any_identity::{identity_commands, identity_messages};
@@ -62,8 +63,11 @@ fn among_peers() -> impl Strategy<Value = Vec<Step>> {
     ])
 }
 
-/// A region with two peers, two ordinary keys, a primary without replicas, one with, and a replica; and of imported keys
-/// an ordinary one, a primary with replicas, and a replica.
+/// Creates a region with two peers and these keys:
+///
+/// - two single-Region keys
+/// - a primary without replicas, a primary with replicas, and a replica
+/// - with imported material: a single-Region key, a primary with replicas, and a replica
 fn populated_region() -> State {
     let mut region = TestRegion::new();
     for peer in ["eu-west-1", "ap-southeast-1"] {
@@ -115,7 +119,7 @@ fn imported_multi_region(region: &mut TestRegion, number: u8) -> KeyName {
     key
 }
 
-/// Every replica has said that it holds all materials.
+/// Records that every replica has acknowledged all materials of the key.
 fn hold_everywhere(region: &mut TestRegion, name: KeyName) {
     let replicas = region.key(name).multi_region.expect("multi-Region").replicas;
     let rows: Vec<Row> = region.state.rows().collect();
@@ -128,7 +132,7 @@ fn hold_everywhere(region: &mut TestRegion, name: KeyName) {
     }));
 }
 
-/// Applies `log` one by one and lets `check` compare before and after.
+/// Applies each step of `log`, and passes `check` the state before, the result and the state after.
 fn replay(log: &[Step], mut check: impl FnMut(&State, &crate::Applied, &State)) -> State {
     let mut state = populated_region();
     for (index, (proposal, is_fitted)) in (100u64..).zip(log) {
@@ -162,7 +166,7 @@ fn check_determinism_and_rebuild(log: &[Step]) {
     assert_eq!(first_run, second_run);
     assert_eq!(one, two);
     assert_eq!(State::from_rows(one.rows()), one);
-    // The changes alone, in any order, rebuild the same state: this is what the image on disk relies on.
+    // The changed rows alone, in any order, rebuild the same state. The image on disk relies on this.
     assert_eq!(State::from_rows(image.into_values().rev()), one);
 }
 
@@ -228,7 +232,7 @@ fn check_rows_match_their_keys(log: &[Step]) {
             let RowKey::Material(name, id) = row.key() else {
                 continue;
             };
-            // What was imported and never current may be forgotten.
+            // Imported material that was never current may be removed.
             let waited = before
                 .key(&name)
                 .is_some_and(|key| key.imported_pending() == Some(id));

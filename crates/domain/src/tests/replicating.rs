@@ -1,5 +1,5 @@
-//! ReplicateKey, UpdatePrimaryRegion, pairing, and what peers answer: refusals and bookkeeping on one region. That the
-//! whole protocol holds together is the simulation's to show (`tests/simulation`).
+//! ReplicateKey, UpdatePrimaryRegion, pairing and receipts, seen from one region. The simulation
+//! (`tests/simulation`) checks the protocol as a whole.
 
 use super::test_region::{TestRegion, account, make_multi_region, rotate};
 use crate::limits::KEYS_PER_ACCOUNT_MAX;
@@ -59,7 +59,7 @@ struct Home {
 }
 
 impl Home {
-    /// A primary, and two regions it may be replicated to.
+    /// Creates a primary, and pairs its region with two peers.
     fn new() -> Self {
         let mut region = TestRegion::new();
         region.run(pair(peer(FRANKFURT, 3))).expect("paired");
@@ -75,7 +75,7 @@ impl Home {
         home
     }
 
-    /// A caller's command.
+    /// Applies a command on behalf of a caller.
     fn send(&mut self, command: Command) -> Result<Reply, KmsError> {
         let mut proposal = self.region.proposal(command);
         let arn = format!("arn:aws:iam::{}:user/alice", account());
@@ -83,7 +83,7 @@ impl Home {
         self.region.apply(&proposal).result
     }
 
-    /// What the replica would answer having taken everything.
+    /// Returns the receipt of a replica that has adopted the current record and all materials.
     fn complete_receipt(&self, incarnation: u8) -> Receipt {
         let key = self.region.key(self.key);
         let stamp = key.multi_region.as_ref().expect("multi-Region").stamp();
@@ -514,7 +514,7 @@ fn replica_over_quota_is_refused_permanently_from_level_5() {
         }
     };
     let is_refusal = |outcome: &AcceptOutcome| matches!(outcome, AcceptOutcome::Refused { reason } if reason.contains("as many keys"));
-    // Members of the level before would go on trying.
+    // Below level 5 no tombstone is written, so the primary keeps retrying.
     for (level, ends) in [(4, false), (4, false), (5, true)] {
         let (outcome, ended) = response(level);
         assert!(is_refusal(&outcome) && ended == ends, "{level}: {outcome:?}");

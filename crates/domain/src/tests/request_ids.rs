@@ -1,4 +1,4 @@
-//! Repeated requests get the remembered answer, within bounds.
+//! A retried request gets its stored reply. Stored replies are limited in age and number.
 
 use super::test_region::{TestRegion, create_key, visible_rows};
 use crate::limits::{ANSWER_MEMORY_MS, ANSWERS_PER_PRINCIPAL_MAX, ANSWERS_PER_PULSE_MAX};
@@ -36,7 +36,7 @@ fn retry_returns_the_stored_reply_and_changes_nothing() {
     let create = || Command::CreateKey(Box::new(create_key(1)));
     let first = send(&mut region, &alice(), request("CreateKey", "1", 7), create());
     let before = region.state.clone();
-    // The retry carries another key id, as a retry that decided anew would.
+    // The retry carries a different key id, as it would if the node built the command again.
     let retry = Command::CreateKey(Box::new(create_key(2)));
     let second = send(&mut region, &alice(), request("CreateKey", "1", 7), retry);
     assert_eq!(first.result, second.result);

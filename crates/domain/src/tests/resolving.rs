@@ -1,4 +1,4 @@
-//! What a `KeyId` parameter means.
+//! Resolving a `KeyId` parameter to a key.
 
 use super::test_region::{TestRegion, account, key_name};
 use crate::vocabulary::KeyReference;

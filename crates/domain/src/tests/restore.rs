@@ -1,4 +1,4 @@
-//! A region that was restored, by itself: what it does behind the fence, and when it falls.
+//! A restored region on its own: what it does while fenced, and when it may lift the fence.
 
 use super::replicating::{pair, peer};
 use super::test_region::{START, TestRegion, make_multi_region};
@@ -109,7 +109,7 @@ fn lifting_the_fence_alone_confirms_keys_only_without_peers() {
     assert!(is_unconfirmed(&region, key));
 }
 
-/// A motion by which this region and the one that it is paired with found the council anew.
+/// Returns a proposed resolution by which this region and its peer re-form the council.
 fn reform_motion(region: &TestRegion) -> Motion {
     let own = region.state.region().expect("bootstrapped");
     let peers = region.state.peers().map(|peer| CouncilMember {

@@ -1,4 +1,4 @@
-//! The state table is the documented one, and so is each refusal.
+//! The key state table and its errors match the documentation.
 
 use super::test_region::{TestRegion, make_multi_region};
 use crate::key_states::{Ability, Refusal, Verdict, check_state, verdict};
@@ -83,7 +83,7 @@ fn all_56_operation_names_round_trip() {
     assert!("Decypt".parse::<Operation>().is_err());
 }
 
-/// A symmetric key made here, brought into `state`.
+/// Returns a symmetric multi-Region key in `state`, and its region.
 fn key_in(state: KeyState) -> (TestRegion, Key) {
     let mut region = TestRegion::new();
     let name = region.create_with(1, make_multi_region);

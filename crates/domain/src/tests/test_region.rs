@@ -27,7 +27,7 @@ pub(crate) struct TestRegion {
 }
 
 impl TestRegion {
-    /// A region whose nodes have agreed on the time.
+    /// Creates a bootstrapped region that has applied its first pulse.
     pub(crate) fn new() -> Self {
         let mut region = Self {
             state: State::default(),
@@ -63,7 +63,8 @@ impl TestRegion {
         self.run_applied(command).result
     }
 
-    /// The refusal's text and AWS exception.
+    /// Asserts that the command is refused and changes nothing. Returns the AWS exception name and the
+    /// message.
     pub(crate) fn refusal(&mut self, command: Command) -> (&'static str, String) {
         let before = self.state.clone();
         let refusal = self.run(command).expect_err("refused");
@@ -71,7 +72,7 @@ impl TestRegion {
         (refusal.exception(), refusal.to_string())
     }
 
-    /// A Pulse at `self.now` on all three nodes.
+    /// Applies a pulse in which all three nodes read `self.now`.
     pub(crate) fn pulse(&mut self) -> Applied {
         let now = self.now;
         self.run_applied(Command::Pulse(Pulse {
@@ -99,7 +100,7 @@ impl TestRegion {
         name
     }
 
-    /// A multi-Region primary with active replicas in these regions.
+    /// Creates a multi-Region primary with active replicas in these regions.
     pub(crate) fn create_primary(&mut self, number: u8, replicas: &[&str]) -> KeyName {
         let name = self.create_with(number, make_multi_region);
         self.edit(name, |key| {
@@ -122,7 +123,7 @@ impl TestRegion {
         name
     }
 
-    /// Puts a key into a condition that other regions' messages would bring about.
+    /// Edits a key's row directly, to reach a state that would otherwise need other regions' messages.
     pub(crate) fn edit(&mut self, name: KeyName, change: impl FnOnce(&mut Key)) {
         let mut key = self.key(name);
         change(&mut key);
@@ -152,19 +153,20 @@ impl TestRegion {
 
 /// Imported keys.
 impl TestRegion {
-    /// A symmetric key of origin EXTERNAL, without material.
+    /// Creates a symmetric key of origin EXTERNAL, without material.
     pub(crate) fn create_imported(&mut self, number: u8) -> KeyName {
         self.create_with(number, make_imported)
     }
 
-    /// A token for one import.
+    /// Stores an import token.
     pub(crate) fn put_token(&mut self, key: KeyName, number: u8) {
         let parameters = import_parameters(key, number, self.now);
         self.run(Command::PutImportParameters(Box::new(parameters)))
             .expect("a token");
     }
 
-    /// Imports the bytes of material `number`, decided as a node decides, under a token of the same number if that is free.
+    /// Imports material `number` with a new token. Like a node, it makes this a reimport if the key already
+    /// has the material.
     pub(crate) fn import(&mut self, key: KeyName, number: u8) -> Result<Reply, KmsError> {
         self.import_with(key, number, |_| {})
     }
@@ -225,7 +227,7 @@ pub(crate) fn import_parameters(key: KeyName, number: u8, now: Timestamp) -> Imp
     }
 }
 
-/// A new import of the bytes of material `number`.
+/// Returns the command for the first import of material `number`.
 pub(crate) fn import_of(key: KeyName, number: u8) -> ImportKeyMaterial {
     ImportKeyMaterial {
         key,
@@ -314,13 +316,12 @@ pub(crate) fn bootstrap() -> Command {
     })
 }
 
-/// Tags from pairs.
 pub(crate) fn tags(pairs: &[(&str, &str)]) -> Vec<(String, String)> {
     let owned = pairs.iter().map(|(k, v)| ((*k).to_owned(), (*v).to_owned()));
     owned.collect()
 }
 
-/// Every row that is not bookkeeping: what a caller can see.
+/// Returns every row except the stored replies, which callers cannot see.
 pub(crate) fn visible_rows(state: &State) -> BTreeMap<crate::RowKey, Row> {
     let rows = state.rows().filter(|row| !matches!(row, Row::Answer(_)));
     rows.map(|row| (row.key(), row)).collect()

@@ -1,4 +1,4 @@
-//! Random runs: much of everything at once, then heal, converge and compare.
+//! Random runs that mix the workload with all faults, then heal the faults and check convergence.
 
 use super::harness::event_counts::EventCounts;
 use super::harness::levels::Levels;
@@ -9,15 +9,17 @@ use super::harness::world::World;
 use super::seeds;
 use kms_domain::feature_level::{GIVEN_UP_LEVEL, IAM_LEVEL, LOSS_LEVEL};
 
-/// Steps of a run before it heals: some are short, because what ends them early may be cured by more steps.
+/// The lengths of a run, in steps. Some are short, because further steps can repair a stuck state and hide
+/// the bug.
 const STEPS: [usize; 5] = [400, 1_500, 3_000, 6_000, 10_000];
-/// How often operators look after what losses have undone: to ask for the role, then for the changes.
+/// The limit on operator passes over rolled-back changes. One pass moves the role back, and a later one
+/// reapplies the changes.
 const SETTLE_ROUNDS_MAX: usize = 5;
 /// How often each region is upgraded on average, in a run that starts at an older level.
 const UPGRADES_PER_REGION: usize = 2;
-/// A run of at least this many seeds continues until every planned event has happened.
+/// With at least this many seeds, the test adds seeds until every required event has occurred.
 const SEEDS_FOR_COVERAGE: usize = 100;
-/// The seed by which every planned event must have happened.
+/// The seed by which every required event must have occurred.
 const COVERAGE_SEED_MAX: u64 = 1_000;
 
 #[test]
@@ -38,7 +40,7 @@ fn random_runs_keep_the_invariants_and_converge() {
     }
 }
 
-/// tests/README.md describes these histories.
+/// Seeds that exposed bugs. docs/internals/testing.md describes them.
 #[test]
 fn regression_seeds_reproduce_their_histories_and_converge() {
     for (seed, fingerprint) in [
@@ -70,7 +72,7 @@ pub(super) fn run(seed: u64, levels: Levels) -> World {
     }
     world.heal(NetworkQuality::RELIABLE);
     if upgrades {
-        // An upgrade may be among the proposals.
+        // Queued proposals may include an upgrade.
         (0..regions).for_each(|here| world.commit_all(here));
     }
     if upgrades && world.resolutions.len() > 1 {
@@ -97,7 +99,7 @@ pub(super) fn run(seed: u64, levels: Levels) -> World {
         world.converge();
     }
     world.assert_converged();
-    // What was undone by losses is asked for again, where the role can be given back.
+    // Reapply the changes that failovers rolled back, where the role can be moved back.
     for _ in 0..SETTLE_ROUNDS_MAX {
         let keeps_any = |region: &SimRegion| region.state.changes_aside().next().is_some();
         if !world.regions.iter().any(keeps_any) {

@@ -17,13 +17,13 @@ pub(super) enum Event {
     Move,
     /// The primary rotates the key.
     Rotation,
-    /// The primary stops waiting for the replica two regions on.
+    /// The primary excludes the replica two regions after its own from rotations.
     Exclusion,
     /// The lost region starts to learn resolutions again.
     Return,
     /// This region is restored from a backup and paired again. Its readmission is a later step.
     Restore(usize, Backup),
-    /// The primary abandons the replica that is so many regions on.
+    /// The primary abandons the replica that is this many regions after its own.
     Abandon(usize),
     /// This region schedules the deletion of its copy. The end of the waiting period is a later step.
     Delete(usize),

@@ -8,7 +8,7 @@ use kms_domain::model::key::{DeletionDeadline, KeyName};
 use std::fmt::{Debug, Write};
 use std::hash::{DefaultHasher, Hash, Hasher};
 
-/// Each part is computed again only when it has changed.
+/// The hashes of the parts of a search state. Each is recomputed only when its part has changed.
 #[derive(Clone, Default)]
 pub(super) struct Fingerprints {
     regions: [Option<u64>; REGIONS],
@@ -18,8 +18,8 @@ pub(super) struct Fingerprints {
 }
 
 impl Fingerprints {
-    /// Takes the last step into account. Empties the regions' logs, so that a log shows whether its region
-    /// has changed.
+    /// Updates the hashes after a step. Empties the regions' logs, so that a non-empty log marks a changed
+    /// region.
     pub(super) fn update(&mut self, world: &mut World, key: KeyName) {
         let mut has_changed = false;
         for (region, fingerprint) in world.regions.iter_mut().zip(&mut self.regions) {
@@ -48,7 +48,7 @@ impl Fingerprints {
         self.messages.remove(at);
     }
 
-    /// One hash of all parts and of `rest`. The order of the messages does not count.
+    /// Combines all parts and `rest` into one hash, ignoring the order of the messages.
     pub(super) fn combined_with(&self, rest: impl Hash) -> u64 {
         let mut messages = self.messages.clone();
         messages.sort_unstable();

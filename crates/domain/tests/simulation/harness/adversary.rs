@@ -1,5 +1,5 @@
-//! A compromised region: it has its own keys and identity, everything it ever received or saw pass, and no scruples.
-//! It may ruin itself; what it does not own it must not move.
+//! A compromised region. It has its own keys and every message that it has observed, and forges messages
+//! freely. It may damage its own state, but must not be able to change anything that another region owns.
 
 use super::model_crypto::{Ciphertext, ModelCrypto, commit, sign, wrap};
 use super::world::World;
@@ -13,7 +13,7 @@ use kms_domain::vocabulary::{Epoch, KeySpec};
 use std::sync::Arc;
 
 impl World {
-    /// One attack by the region `attacker`.
+    /// Runs one random attack by the region `attacker`.
     pub(crate) fn attack(&mut self, attacker: usize) {
         let victim = self.prng.below(self.regions.len());
         if victim == attacker {
@@ -28,7 +28,7 @@ impl World {
         }
     }
 
-    /// Plays back what once passed.
+    /// Resends a recorded message.
     fn replay(&mut self) {
         let recorded = self.network.recorded.clone();
         if let Some(message) = self.prng.pick(&recorded) {
@@ -36,7 +36,8 @@ impl World {
         }
     }
 
-    /// Pushes a record of a key that the attacker does not own to a region that has it.
+    /// Sends the victim a forged record of a key that the attacker does not own, and asserts that the victim
+    /// does not accept it.
     fn push_record(&mut self, attacker: usize, victim: usize) {
         let Some(key) = self.foreign_key(attacker, victim) else {
             return;
@@ -63,7 +64,7 @@ impl World {
         self.event_counts.count("a forged record was refused");
     }
 
-    /// What the victim says to a shipment of a paired region.
+    /// Passes a shipment from the attacker directly to the victim, and returns the victim's response.
     pub(crate) fn offer(
         &mut self,
         attacker: usize,
@@ -84,7 +85,7 @@ impl World {
         }
     }
 
-    /// A key that lives at the victim, and whose primary role the attacker has and had in no epoch that matters.
+    /// Picks one of the victim's keys for which the attacker has no legitimate claim to the primary role.
     fn foreign_key(&mut self, attacker: usize, victim: usize) -> Option<Arc<Key>> {
         let name = self.regions[attacker].name.clone();
         let keys: Vec<Arc<Key>> = self.regions[victim]
@@ -100,7 +101,7 @@ impl World {
         self.prng.pick(&keys).cloned()
     }
 
-    /// Whether a genuine hand-over to the region is known anywhere: then it may really be the primary.
+    /// Whether any copy records a genuine handover to `region`, which may then really be the primary.
     fn was_handed(&self, key: &KeyName, region: usize) -> bool {
         let name = &self.regions[region].name;
         self.regions.iter().any(|holder| {
@@ -122,7 +123,8 @@ impl World {
         };
         let mut proofs: Vec<HandoverProof> = Vec::new();
         match self.prng.below(5) {
-            // Its own epoch, without proof, with one it signed itself, or with one of another key.
+            // Cases 0 to 2 claim an epoch for the attacker: without a proof, with a self-signed proof, or
+            // with the signature from another key's proof.
             0 => record.stamp.epoch = next.clone(),
             1 => {
                 record.stamp.epoch = next.clone();
@@ -134,9 +136,9 @@ impl World {
                 proof.signature = self.stolen_signature(key);
                 proofs = vec![proof];
             }
-            // In the true primary's name.
+            // Impersonates the real primary.
             3 => record.stamp.shared_revision = record.stamp.shared_revision.saturating_add(5),
-            // A weaker key.
+            // Downgrades the key spec.
             _ => {
                 record.stamp.shared_revision = record.stamp.shared_revision.saturating_add(5);
                 record.spec = KeySpec::Hmac224;
@@ -164,7 +166,7 @@ impl World {
         }
     }
 
-    /// A genuine signature of somebody under another key's move.
+    /// Returns a genuine signature from the handover of another key, or zeros if there is none.
     fn stolen_signature(&self, key: &Key) -> Arc<[u8]> {
         self.regions
             .iter()
@@ -177,7 +179,7 @@ impl World {
             .unwrap_or_else(|| Arc::from([0; 64]))
     }
 
-    /// Other bytes under the id of the material that encrypts.
+    /// Forges different bytes under the id of the key's current material.
     fn forged_material(
         &mut self,
         attacker: usize,
@@ -217,7 +219,7 @@ impl World {
         }]
     }
 
-    /// Says in its own name which imported bytes another region's replica has.
+    /// Sends an import report that names another region's replica, and asserts that it changes nothing.
     fn forge_import_report(&mut self, attacker: usize, victim: usize) {
         let from = self.regions[attacker].region().clone();
         let keys: Vec<Arc<Key>> = self.regions[victim].state.keys().cloned().collect();
@@ -254,7 +256,7 @@ impl World {
         );
     }
 
-    /// Answers for a replica that is not there any more, or that never was, or for a hand-over to somebody else.
+    /// Sends a receipt that names another region's replica, and asserts that it changes nothing.
     fn forge_receipt(&mut self, attacker: usize, victim: usize) {
         let name = self.regions[attacker].name.clone();
         let keys: Vec<Arc<Key>> = self.regions[victim].state.keys().cloned().collect();
@@ -268,7 +270,7 @@ impl World {
         if target.as_ref() == Some(&name) {
             return;
         }
-        // The life of somebody else's replica, spoken of in the attacker's own name.
+        // The attacker signs as itself, but names the incarnation of another region's replica.
         let Some(incarnation) = copy
             .replicas
             .iter()
@@ -277,7 +279,8 @@ impl World {
         else {
             return;
         };
-        // Lives that are not known yet look alike: that would be its word on its own replica.
+        // Unknown incarnations all have the same value, so this would be a legitimate receipt for the
+        // attacker's own replica.
         if copy
             .replicas
             .get(&name)

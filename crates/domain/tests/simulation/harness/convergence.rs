@@ -1,4 +1,4 @@
-//! Heal, wait, and compare: when nothing goes wrong any more, all copies of a key become equal and nothing is due.
+//! The liveness check: once faults stop, all copies of a key must become equal and all outboxes must empty.
 
 use super::network::NetworkQuality;
 use super::region::SimRegion;
@@ -13,13 +13,13 @@ use kms_domain::multi_region::shared_record;
 use kms_domain::vocabulary::{Incarnation, MaterialId};
 use std::collections::BTreeSet;
 
-/// Rounds within which everything must have settled.
+/// The number of rounds within which the regions must converge.
 const ROUNDS_MAX: usize = 400;
-/// True time that passes in one round, in milliseconds; longer than the longest back-off.
+/// The true time that passes in one round, in milliseconds. It exceeds the longest backoff.
 const ROUND_MS: u64 = 301_000;
 
 impl World {
-    /// Ends all faults; only the network may stay bad, as `quality` says.
+    /// Ends all partitions, removes deposed leaders, and sets the network's quality.
     pub(crate) fn heal(&mut self, quality: NetworkQuality) {
         self.network.quality = quality;
         for region in &mut self.regions {
@@ -28,7 +28,7 @@ impl World {
         }
     }
 
-    /// Lets the drivers work until nothing is due; answers after how many rounds.
+    /// Runs rounds until no work is pending, and returns their number. Panics after [`ROUNDS_MAX`] rounds.
     pub(crate) fn converge(&mut self) -> usize {
         for round in 0..ROUNDS_MAX {
             if self.round() {
@@ -45,7 +45,8 @@ impl World {
         );
     }
 
-    /// At feature levels 7 and 8 a user that a lost region and its heir have both made stays in dispute.
+    /// Upgrades each region whose IAM rows a peer refuses. At feature levels 7 and 8, a lost region and its
+    /// successor that both created the same user refuse each other's row indefinitely.
     fn upgrade_where_users_are_refused(&mut self) {
         for here in 0..self.regions.len() {
             let state = self.regions[here].state.clone();
@@ -58,7 +59,8 @@ impl World {
         }
     }
 
-    /// One round: a Pulse everywhere, every due shipment once, and all that follows. True when nothing was due.
+    /// Runs one round: every region applies a pulse, does its leader's background work and sends each due
+    /// shipment once, and all messages are delivered. Returns true if no work was pending.
     pub(crate) fn round(&mut self) -> bool {
         self.now_ms += ROUND_MS;
         let mut idle = true;
@@ -83,13 +85,14 @@ impl World {
         })
     }
 
-    /// All that is due from one region reaches another one, and is answered.
+    /// Sends every shipment that is due from `here` to `there`, and delivers all messages and their
+    /// responses.
     pub(crate) fn deliver_due(&mut self, here: usize, there: usize) {
         self.drive_all(here, there);
         self.settle_network();
     }
 
-    /// Everything in flight arrives or is lost, and all that follows from it.
+    /// Delivers or drops every message in flight, and commits the resulting proposals.
     pub(crate) fn settle_network(&mut self) {
         while !self.network.is_empty() {
             self.deliver();
@@ -103,7 +106,8 @@ impl World {
         }
     }
 
-    /// Panics unless every key's copies are equal and complete, and nothing is under way.
+    /// Panics unless all copies of each key and identity are equal and complete, and no operation is in
+    /// progress.
     pub(crate) fn assert_converged(&self) {
         for region in &self.regions {
             assert_eq!(
@@ -178,7 +182,8 @@ impl World {
         }
     }
 
-    /// Who has none administers its account, and no policy could restrict it.
+    /// Panics if an access key has no user. Such a key would administer its account, and no policy could
+    /// restrict it.
     fn assert_access_keys_have_users(&self, region: &SimRegion) {
         let state = &region.state;
         let own = state.access_keys().filter(|row| row.home == region.name);
@@ -193,7 +198,7 @@ impl World {
         }
     }
 
-    /// The primary knows which replicas have which imported bytes.
+    /// Panics unless the primary knows exactly which replicas have imported each material.
     fn assert_imports_are_known(&self, state: &State, key: &Key, at: &str) {
         let replicas = key.multi_region.iter().flat_map(|copy| copy.replicas.keys());
         for material in state.materials_of(key.name, 0) {
@@ -268,7 +273,8 @@ impl World {
     }
 }
 
-/// A copy's shared record without what differs by role, and by the feature level at which it was followed.
+/// Returns a copy's shared record without the fields that depend on its role or on the feature level at which
+/// it adopted the record.
 pub(crate) fn comparable(state: &State, key: &Key) -> Option<SharedRecord> {
     let mut record = shared_record(state, key)?;
     record.excluded.clear();
@@ -276,7 +282,8 @@ pub(crate) fn comparable(state: &State, key: &Key) -> Option<SharedRecord> {
     record.lost_home = None;
     record.lost_copies.clear();
     record.abandoned.clear();
-    // One side may have rotated to imported material that the other has deleted before it was current there.
+    // After a failover, one side may have rotated to imported material that the other side deleted while it
+    // was still pending there.
     if let Some(import) = record
         .import
         .as_mut()
@@ -288,8 +295,10 @@ pub(crate) fn comparable(state: &State, key: &Key) -> Option<SharedRecord> {
     Some(record)
 }
 
-/// Of a key whose primary was lost, a copy may hold material that was prepared and never used, or date one otherwise; what was used
-/// is looked at by an invariant.
+/// Returns the ids and rotation dates of a copy's materials, or nothing if the key has failed over.
+///
+/// After a failover, a copy may hold material that was prepared but never used, or have a different rotation
+/// date. An invariant checks the materials that were used.
 fn material_ids(state: &State, key: &KeyName) -> BTreeSet<(MaterialId, Option<u64>)> {
     let copy = state.key(key).and_then(|key| key.multi_region.as_ref());
     let materials = state.materials_of(*key, 0);

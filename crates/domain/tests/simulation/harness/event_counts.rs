@@ -1,4 +1,5 @@
-//! What happened in a run. A simulation in which something never happens proves nothing about it.
+//! Counts the events of a run. A simulation proves nothing about an event that never occurs, so tests assert
+//! that their seeds cover a list of required events.
 
 use kms_domain::messages::AnyOutcome;
 use kms_domain::model::key::{Key, RotationKind};
@@ -8,7 +9,7 @@ use kms_domain::{Applied, Command, KmsError, Proposal, Reply};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// Everything that must happen in enough seeds.
+/// The events that the random runs must cover between them.
 const REQUIRED_EVENTS: [&str; 52] = [
     "a record was adopted",
     "a record was stale",
@@ -64,7 +65,7 @@ const REQUIRED_EVENTS: [&str; 52] = [
     "an excluded replica caught up",
 ];
 
-/// Counts by what happened.
+/// How often each event occurred.
 #[derive(Debug, Default, Clone)]
 pub(crate) struct EventCounts(BTreeMap<&'static str, u64>);
 
@@ -79,17 +80,17 @@ impl EventCounts {
         }
     }
 
-    /// Whether everything planned has happened.
+    /// Whether every event in [`REQUIRED_EVENTS`] has occurred.
     pub(crate) fn is_complete(&self) -> bool {
         REQUIRED_EVENTS.iter().all(|event| self.0.contains_key(event))
     }
 
-    /// Panics if something planned never happened.
+    /// Panics unless every event in [`REQUIRED_EVENTS`] has occurred.
     pub(crate) fn assert_complete(&self) {
         self.assert_has(&REQUIRED_EVENTS);
     }
 
-    /// Panics if one of these never happened.
+    /// Panics unless each of these events has occurred.
     pub(crate) fn assert_has(&self, required: &[&str]) {
         let missing: Vec<&&str> = required
             .iter()
@@ -102,7 +103,7 @@ impl EventCounts {
         );
     }
 
-    /// Counts an answer to a shipment.
+    /// Counts the response to a shipment.
     pub(crate) fn count_outcome(&mut self, outcome: &AnyOutcome) {
         let outcome = match outcome {
             AnyOutcome::Key(outcome) => outcome,
@@ -118,7 +119,7 @@ impl EventCounts {
         }
     }
 
-    /// Counts what one applied command shows.
+    /// Counts the events of one applied command.
     pub(crate) fn count_applied(&mut self, proposal: &Proposal, applied: &Applied) {
         match &applied.result {
             Ok(Reply::AcknowledgementNoted { settled: false }) => self.count("a receipt settled nothing"),
@@ -163,7 +164,7 @@ impl EventCounts {
         }
     }
 
-    /// Counts what the home of an identity changed.
+    /// Counts a change that an identity's home region made.
     fn count_identity_change(&mut self, proposal: &Proposal) {
         match &proposal.command {
             Command::CreateAccount(_) => self.count("an account was created"),

@@ -1,10 +1,10 @@
-//! What goes wrong, and the order in which things happen at all.
+//! The scheduler, which picks each step of a random run, and the faults that it injects.
 
 use super::world::World;
 use kms_domain::vocabulary::time::DAY_MS;
 
 impl World {
-    /// One step, by chance.
+    /// Runs one randomly chosen step.
     pub(crate) fn step(&mut self, keys_max: usize) {
         self.now_ms += 1 + self.prng.next() % 2_000;
         let here = self.prng.below(self.regions.len());
@@ -39,7 +39,7 @@ impl World {
         }
     }
 
-    /// A proposal commits and its proposer knows, commits unknown to it, or is lost.
+    /// Commits the next proposal, commits it without its proposer learning the outcome, or drops it.
     fn commit_randomly(&mut self, here: usize) {
         match self.prng.below(20) {
             0 => {
@@ -57,7 +57,8 @@ impl World {
         }
     }
 
-    /// The driver's memory is gone, and with it what was decided but not committed, or only the wish to answer.
+    /// Crashes the replication driver. Its queued proposals are either lost, or commit without a response
+    /// being sent.
     fn crash(&mut self, here: usize) {
         self.trace_step(|| format!("region {here}: its driver crashes"));
         let keeps_proposals = self.prng.chance(50);
@@ -90,7 +91,7 @@ impl World {
         }
     }
 
-    /// Nothing happens for some days, or for a rotation period.
+    /// Advances time by eight days, or by more than the shortest rotation period.
     fn leap_in_time(&mut self) {
         let days = if self.prng.chance(30) { 95 } else { 8 };
         self.trace_step(|| format!("{days} days pass"));

@@ -1,5 +1,5 @@
-//! Accounts and access keys: what operators do with them, what a compromised region tries, and what every region must
-//! agree on in the end.
+//! The identity workload: operators' requests, forgeries by a compromised region, and the check that all
+//! regions agree in the end.
 
 use super::model_crypto::{Binding, Ciphertext, ModelCrypto, unwrap, wrap};
 use super::region::SimRegion;
@@ -18,15 +18,15 @@ use kms_domain::multi_region::SecretBinding;
 use kms_domain::vocabulary::{AccessKeyId, AccountId, IamId, IamKind, Principal, RegionName};
 use std::sync::Arc;
 
-/// Accounts that operators of one region make: few, so that some are deleted and asked for again.
+/// The number of account ids per region. It is small, so that deleted ids are requested again.
 const ACCOUNTS_PER_REGION: usize = 4;
-/// Users of one account.
+/// The number of user names per account.
 const USERS: usize = 3;
 
 impl World {
-    /// One operator's request in `here`, also about what has its home elsewhere.
+    /// Queues a random operator request in `here`. It may target an identity whose home is another region.
     pub(crate) fn request_about_identities(&mut self, here: usize) {
-        // A fenced region turns operators away, too.
+        // A fenced region refuses operators too.
         if self.regions[here].region().fenced {
             return;
         }
@@ -42,8 +42,8 @@ impl World {
         }
     }
 
-    /// Regions make accounts with ids of their own: one id in two regions is a mistake that the protocol reports, and
-    /// nothing that it can mend.
+    /// Each region uses its own range of account ids. The same id in two regions is an operator error that
+    /// the protocol reports but cannot repair.
     fn create_account(&mut self, here: usize) -> Command {
         let number = self.prng.below(ACCOUNTS_PER_REGION);
         let id: AccountId = format!("9{here:03}{number:08}").parse().unwrap();
@@ -62,7 +62,7 @@ impl World {
         })))
     }
 
-    /// Makes a user or a group, puts a user into a group, or deletes one.
+    /// Creates a user or group, changes a user's groups, or deletes a user or group.
     fn put_iam_resource(&mut self, here: usize) -> Option<Command> {
         let account = self.any_account(here)?;
         let state = &self.regions[here].state;
@@ -130,7 +130,8 @@ impl World {
         format!("arn:aws:iam::{account}:user/{number}").parse().unwrap()
     }
 
-    /// A compromised region speaks of an account that is not its own, of an access key of one, or makes a caller of it.
+    /// Sends the victim a forged record for an account that the attacker does not own, or a new access key
+    /// for that account, and asserts that the victim refuses it.
     pub(crate) fn push_identity(&mut self, attacker: usize, victim: usize) {
         let Some(record) = self.forged_identity(attacker, victim) else {
             return;
@@ -157,7 +158,8 @@ impl World {
         self.event_counts.count("a forged identity was refused");
     }
 
-    /// Now and then what is forged is called a report on a lost home, in which the account never was.
+    /// Sometimes returns a lost region, so that the forgery poses as a report about a lost home region that
+    /// the account never had.
     fn claimed_home(&mut self, victim: usize, record: &IdentityRecord<Ciphertext>) -> Option<RegionName> {
         let state = &self.regions[victim].state;
         let account = state.account(match record {
@@ -226,7 +228,7 @@ impl World {
         }
     }
 
-    /// Panics unless each region among those that count holds of each of them exactly the identities that it made.
+    /// Panics unless every region that `counts` selects holds the same identities as their home regions do.
     pub(crate) fn assert_identities_agree(&self, counts: impl Fn(&SimRegion) -> bool) {
         for home in self.regions.iter().filter(|region| counts(region)) {
             let written = identities_of(home, home);
@@ -244,10 +246,10 @@ impl World {
     }
 }
 
-/// Accounts, access keys with their secrets opened, and what goes with them.
+/// Accounts, access keys with their unwrapped secrets, and IAM rows.
 type Identities = (Vec<Account>, Vec<(AccessKey, Option<Vec<u8>>)>, Vec<Row>);
 
-/// What `region` holds of `home`'s identities.
+/// Returns `region`'s copies of the identities whose home region is `home`.
 fn identities_of(region: &SimRegion, home: &SimRegion) -> Identities {
     let accounts = region.state.accounts().filter(|row| row.home == home.name);
     let access_keys = region.state.access_keys().filter(|row| row.home == home.name);

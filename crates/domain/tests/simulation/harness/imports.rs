@@ -1,4 +1,5 @@
-//! What owners of imported keys do: they have the bytes of every material at hand, and bring them to the regions.
+//! The workload for imported keys. A key's owner has the bytes of every material, and imports them into each
+//! region.
 
 use super::model_crypto::{commit, committed, unwrap, wrap};
 use super::world::World;
@@ -22,7 +23,7 @@ impl World {
         command
     }
 
-    /// One request about an imported key in `here`.
+    /// Queues a random request for an imported key in `here`.
     pub(crate) fn request_about_imports(&mut self, here: usize, key: &Key) {
         let rows: Vec<Arc<Material>> = self.regions[here]
             .state
@@ -33,7 +34,7 @@ impl World {
             true => Some(self.regions[here].state.log_time().plus_ms(3 * DAY_MS)),
             false => None,
         };
-        // What could rotate seldom stays so for long.
+        // A key is seldom ready to rotate for long, so favour the rotation.
         let could_rotate = rows.iter().any(|row| could_rotate(key, row));
         if could_rotate && self.prng.chance(50) {
             self.decide(here, Some(key), Command::RotateToImportedMaterial(key.name));
@@ -41,7 +42,7 @@ impl World {
         }
         match self.prng.below(20) {
             0..=10 if !rows.is_empty() => {
-                // The owner looks for what is missing; else some material gets another time.
+                // Import missing material first. If none is missing, reimport one with a new expiry time.
                 let missing: Vec<_> = rows.iter().filter(|row| row.wrapped.is_none()).cloned().collect();
                 let choice = if missing.is_empty() { &rows } else { &missing };
                 let secret = self.prng.pick(choice).and_then(|row| self.secret_of(here, row));
@@ -72,7 +73,7 @@ impl World {
         }
     }
 
-    /// An owner who is at it often brings the bytes to the other regions, too.
+    /// Imports the same bytes into each other copy, with a probability of 50 %.
     fn import_elsewhere(&mut self, here: usize, key: &Key, secret: &[u8]) {
         for there in (0..self.regions.len()).filter(|there| *there != here) {
             let held = self.regions[there].state.key(&key.name).cloned();
@@ -82,7 +83,7 @@ impl World {
         }
     }
 
-    /// The bytes of a material, which its owner has.
+    /// Recovers the bytes of an imported material from its commitment, standing in for the key's owner.
     pub(crate) fn secret_of(&self, here: usize, row: &Material) -> Option<Vec<u8>> {
         committed(&unwrap(
             &self.regions[here].name,
@@ -90,7 +91,7 @@ impl World {
         )?)
     }
 
-    /// Queues a token and an import under it, as a node of `here` decides them.
+    /// Queues the creation of an import token, and an import that uses it.
     pub(crate) fn import(&mut self, here: usize, key: &Key, secret: &[u8], expires: Option<Timestamp>) {
         for command in self.import_commands(here, key, secret, expires) {
             self.decide(here, None, command);
@@ -140,7 +141,7 @@ impl World {
         ]
     }
 
-    /// The material of the key that these bytes are.
+    /// Returns the id of the key's material that has these bytes, if there is one.
     fn recognized(&self, state: &State, here: usize, key: &KeyName, secret: &[u8]) -> Option<MaterialId> {
         state
             .materials_of(*key, 0)
@@ -149,7 +150,7 @@ impl World {
     }
 }
 
-/// Whether a material waits for a rotation that nothing speaks against.
+/// Whether `row` is pending rotation, and is imported in the primary and in every replica.
 fn could_rotate(key: &Key, row: &Material) -> bool {
     let imported_in = row.imported.as_ref().map(|imported| &imported.imported_in);
     key.imported_pending() == Some(row.material_id)

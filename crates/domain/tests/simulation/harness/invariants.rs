@@ -1,5 +1,5 @@
-//! Safety properties, one file each. Every one looks at each applied command and at what it changed, with the truth of
-//! all regions at hand, which no region has.
+//! The safety properties, one per file. Each is checked after every applied command and, unlike a real
+//! region, can read the state of all regions.
 
 mod acknowledged_is_held;
 mod ciphertexts_decrypt;
@@ -23,27 +23,28 @@ use kms_domain::vocabulary::{Incarnation, MaterialId, RegionName};
 use kms_domain::{Applied, Proposal};
 use std::sync::Arc;
 
-/// What an invariant is shown.
+/// An applied log entry, as passed to each invariant.
 pub(crate) struct AppliedEntry<'a> {
-    /// All regions, after the command.
+    /// All regions, after the command was applied.
     pub(crate) regions: &'a [SimRegion],
-    /// Where it was applied.
+    /// The region that applied the command.
     pub(crate) here: &'a SimRegion,
     pub(crate) proposal: &'a Proposal,
     pub(crate) changes: &'a [RowChange],
 }
 
-/// A safety property. The error says how it was broken.
+/// A safety property. An error describes the violation.
 pub(crate) trait Invariant: Fork {
     fn observe(&mut self, entry: &AppliedEntry<'_>) -> Result<(), String>;
 
-    /// What it holds against later steps, beyond what regions show.
+    /// The invariant's own state that affects later checks. The exhaustive search includes it in its
+    /// fingerprints.
     fn memory(&self) -> String {
         String::new()
     }
 }
 
-/// A run may go on in several ways.
+/// Clones a boxed invariant, so that a run can branch.
 pub(crate) trait Fork {
     fn fork(&self) -> Box<dyn Invariant>;
 }
@@ -54,13 +55,13 @@ impl<T: Invariant + Clone + 'static> Fork for T {
     }
 }
 
-/// All of them.
+/// The set of all invariants.
 pub(crate) struct Invariants {
     properties: Vec<Box<dyn Invariant>>,
     ciphertexts: CiphertextsDecrypt,
 }
 
-/// The place of that property.
+/// The position of [`imported_bytes::ImportedBytes`] in `properties`.
 const IMPORTED_BYTES: usize = 4;
 
 impl Invariants {
@@ -90,14 +91,15 @@ impl Invariants {
         }
     }
 
-    /// Nobody is left who remembers what was decided: all is forgotten but the ciphertexts, and which imported bytes came where.
+    /// Resets the invariants when all regions are restored, because no region remembers earlier decisions.
+    /// Keeps the record of ciphertexts and of where material was imported.
     pub(crate) fn forget_history(&mut self) {
         let mut fresh = Self::all().properties;
         std::mem::swap(&mut fresh[IMPORTED_BYTES], &mut self.properties[IMPORTED_BYTES]);
         self.properties = fresh;
     }
 
-    /// Ciphertexts whose material went with all disks open nowhere any more.
+    /// Stops tracking ciphertexts whose material was lost with the disks of all regions.
     pub(crate) fn forget_lost(&mut self, regions: &[SimRegion]) {
         self.ciphertexts.forget_lost(regions);
     }
@@ -139,7 +141,7 @@ impl Invariants {
     }
 }
 
-/// The multi-Region keys among the changed rows, before and after.
+/// Returns each changed multi-Region key, before and after the entry.
 pub(crate) fn key_changes<'a>(
     entry: &AppliedEntry<'a>,
 ) -> impl Iterator<Item = (Option<&'a Arc<Key>>, Option<&'a Arc<Key>>)> + use<'a> {
@@ -153,25 +155,26 @@ pub(crate) fn key_changes<'a>(
     })
 }
 
-/// The copy of a key in a region, if it lives.
+/// Returns the region's copy of a multi-Region key, if it has one.
 pub(crate) fn copy_in<'a>(region: &'a SimRegion, key: &KeyName) -> Option<&'a MultiRegion> {
     region.state.key(key)?.multi_region.as_ref()
 }
 
-/// Whether a region was named lost without a majority: it may go on as before, and both be believed at home.
+/// Whether a region was declared lost without a majority. Both sides may then act as primary.
 pub(crate) fn has_split_brain(regions: &[SimRegion]) -> bool {
     let mut newest = regions.iter().filter_map(|region| region.state.newest_loss());
     newest.any(|newest| newest.motion.is_unfenced())
 }
 
-/// Whether any region says that rotations of a key do not wait for the copy in that one.
+/// Whether any copy of the key lists the replica in region `name` as excluded from rotations.
 pub(crate) fn is_excluded(regions: &[SimRegion], key: &KeyName, name: &RegionName) -> bool {
     let copies = regions.iter().filter_map(|region| copy_in(region, key));
     let mut replicas = copies.filter_map(|copy| copy.replicas.get(name));
     replicas.any(|replica| replica.excluded)
 }
 
-/// Whether that life of a copy has ended in a region; of one that was lost and has not said which life its copy has, any.
+/// Whether this incarnation of the copy was deleted in `region`. `Incarnation::UNKNOWN`, which stands for a
+/// lost region's copy, matches any incarnation.
 pub(crate) fn is_deleted(region: &SimRegion, key: &KeyName, incarnation: Incarnation) -> bool {
     let has_tombstone = region
         .state

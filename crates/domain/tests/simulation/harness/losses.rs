@@ -1,4 +1,5 @@
-//! Regions are named lost, rightly or not, by a majority; they return, and follow.
+//! Failover in the simulation: a majority declares regions lost, rightly or wrongly, and those regions later
+//! return.
 
 use super::world::World;
 use kms_domain::feature_level::{ASIDE_LEVEL, LOSS_LEVEL};
@@ -12,7 +13,7 @@ use kms_domain::{Command, State};
 use std::collections::BTreeSet;
 
 impl World {
-    /// All regions make a council, and each has seen it.
+    /// Forms a council of all regions, and has each adopt its first resolution.
     pub(crate) fn form_council(&mut self) {
         let everybody = (0..self.regions.len()).collect::<Vec<_>>();
         self.resolve(&everybody, Vec::new());
@@ -21,7 +22,8 @@ impl World {
         }
     }
 
-    /// The council has decided something, whose votes were given by these regions. Gives the order of succession.
+    /// Appends a resolution that `voters` passed and that declares `lost` lost. No region has adopted it yet.
+    /// Returns its failover order, which the caller may change.
     pub(crate) fn resolve(&mut self, voters: &[usize], lost: Vec<RegionName>) -> &mut Vec<RegionName> {
         let before = self
             .resolutions
@@ -67,7 +69,8 @@ impl World {
         &mut self.resolutions.last_mut().unwrap().motion.order
     }
 
-    /// A majority that hears each other names regions lost: those that are away, and now and then one that is not.
+    /// Has a connected majority declare the cut-off regions lost, and sometimes a healthy one. In a run that
+    /// allows split brain, one region breaks the glass instead.
     pub(crate) fn lose_regions(&mut self) {
         if self.allows_split_brain {
             let here = self.prng.below(self.regions.len());
@@ -103,7 +106,7 @@ impl World {
         self.learn_resolution(voters[0]);
     }
 
-    /// Adopts the next resolution, if somebody who is heard has it.
+    /// Adopts the next resolution in `here`, if that region proposed it or can reach a region that has it.
     pub(crate) fn learn_resolution(&mut self, here: usize) {
         let held = newest(&self.regions[here].state);
         let Some(next) = self.resolutions.get(held as usize).cloned() else {
@@ -123,7 +126,8 @@ impl World {
         }
     }
 
-    /// The leader of `here` looks after what lost regions have left, and after those that have returned.
+    /// Does the recovery work of the leader of `here`: claims orphans, unblocks keys that wait for a lost
+    /// region, takes over identities, and records the return of lost regions.
     pub(crate) fn settle_losses(&mut self, here: usize) {
         let state = self.regions[here].state.clone();
         let claimed = state.to_be_claimed().map(|key| key.name);
@@ -148,7 +152,8 @@ impl World {
 }
 
 impl World {
-    /// The heir takes over the homes of lost regions once every other one has told it what it holds.
+    /// Makes the successor the home region of lost regions' identities, once every other region has reported
+    /// its copies.
     fn take_homes(&mut self, here: usize, state: &State) {
         let identities = state.homes_to_take();
         let Some(newest) = state.newest_loss().filter(|_| !identities.is_empty()) else {
@@ -172,7 +177,7 @@ impl World {
 }
 
 impl World {
-    /// An operator does not wait for the replicas in another region any more.
+    /// Excludes a random region's replicas from the rotations that they block.
     pub(crate) fn exclude(&mut self, here: usize) {
         let there = self.prng.below(self.regions.len());
         let region = self.regions[there].name.clone();
@@ -186,7 +191,8 @@ impl World {
         }
     }
 
-    /// An operator asks again for what a loss has undone, after the role was given back, or lets it go.
+    /// Acts as an operator on one key with rolled-back changes: moves the primary role back to `here`, or
+    /// reapplies or discards the changes.
     pub(crate) fn settle_rolled_back(&mut self, here: usize) {
         let state = self.regions[here].state.clone();
         let rolled_back: Vec<ChangesAside> = state.changes_aside().collect();
@@ -198,7 +204,7 @@ impl World {
             .and_then(|key| key.multi_region.as_ref());
         let primary = copy.map_or(here, |copy| self.index_of(&copy.epoch.region));
         if primary != here && self.prng.chance(90) {
-            // A role passes only between copies that can be used.
+            // The role moves only between enabled copies.
             for region in [primary, here] {
                 for command in [
                     Command::CancelKeyDeletion(rolled_back.key),

@@ -1,5 +1,5 @@
-//! Cryptography as a plain model: what is sealed names everything it is bound to, and a signature names its signer.
-//! Nothing is secret, but whatever real cryptography would refuse, this refuses.
+//! A plaintext model of the cryptography. A ciphertext lists everything that it is bound to, and a signature
+//! contains its signer. Nothing is secret, but the model rejects whatever real cryptography would reject.
 
 use kms_domain::model::key::{KeyName, Material, WrappedMaterial};
 use kms_domain::model::multi_region::HandoverProof;
@@ -11,14 +11,14 @@ use std::sync::Arc;
 
 const COMMITMENT: &[u8] = b"commitment to ";
 
-/// What a sealed thing is.
+/// The context to which a ciphertext is bound.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Binding {
     Material(MaterialBinding),
     Secret(SecretBinding),
 }
 
-/// Material between regions; of imported material, a commitment to it. Or the secret of an access key.
+/// Key material, a commitment to imported material, or an access key's secret, in transit between regions.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Ciphertext {
     pub(crate) source: (RegionName, Incarnation),
@@ -29,7 +29,7 @@ pub(crate) struct Ciphertext {
     pub(crate) secret: Vec<u8>,
 }
 
-/// The secret as `region` keeps it: its name, a separator, the bytes.
+/// Wraps a secret for `region`, as the region's name, a zero byte and the secret.
 pub(crate) fn wrap(region: &Region, secret: &[u8]) -> WrappedMaterial {
     let mut bytes = region.name.as_str().as_bytes().to_vec();
     bytes.push(0);
@@ -40,24 +40,25 @@ pub(crate) fn wrap(region: &Region, secret: &[u8]) -> WrappedMaterial {
     }
 }
 
-/// The bytes behind [`wrap`], if `region` wrapped them.
+/// Reverses [`wrap`]. Returns `None` if another region wrapped the secret.
 pub(crate) fn unwrap(region: &RegionName, wrapped: &WrappedMaterial) -> Option<Vec<u8>> {
     let prefix = region.as_str().as_bytes();
     let rest = wrapped.bytes.strip_prefix(prefix)?;
     rest.strip_prefix(&[0]).map(<[u8]>::to_vec)
 }
 
-/// What imported bytes are recognized by. Nothing is secret here, so their owner finds them in it.
+/// Returns the commitment by which imported bytes are recognized. It contains the bytes, so that the
+/// simulated owner can recover them.
 pub(crate) fn commit(secret: &[u8]) -> Vec<u8> {
     [COMMITMENT, secret].concat()
 }
 
-/// The bytes that a commitment is to.
+/// Reverses [`commit`].
 pub(crate) fn committed(commitment: &[u8]) -> Option<Vec<u8>> {
     commitment.strip_prefix(COMMITMENT).map(<[u8]>::to_vec)
 }
 
-/// A region's signature: its public key, and what is signed in full.
+/// Signs a handover. The signature is the signer's public key followed by the whole signed text.
 pub(crate) fn sign(signer: &[u8; 32], key: &KeyName, from: &Epoch, to: &Epoch) -> HandoverProof {
     HandoverProof {
         from: from.clone(),
@@ -79,7 +80,7 @@ fn signed_text(signer: &[u8; 32], key: &KeyName, from: &Epoch, to: &Epoch) -> Ve
     text
 }
 
-/// The model.
+/// The model's implementation of the cryptography between regions.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct ModelCrypto;
 

@@ -1,17 +1,17 @@
-//! Messages between regions: lost, repeated, delayed without bound, and delivered in any order.
+//! The network between regions. It can lose, repeat, delay and reorder messages without bound.
 
 use super::model_crypto::Ciphertext;
 use super::prng::Prng;
 use kms_domain::messages::{AnyReceipt, AnyShipment};
 use std::rc::Rc;
 
-/// Messages in flight; beyond this the oldest are lost.
+/// The limit on messages in flight. Beyond it, a network that reorders drops a message.
 const IN_FLIGHT_MAX: usize = 4_096;
 
-/// Messages that a listener keeps.
+/// The limit on messages recorded for replay attacks.
 const RECORDED_MAX: usize = 64;
 
-/// One message. Regions are named by their index.
+/// A message between two regions, which are identified by their index.
 #[derive(Clone)]
 pub(crate) enum Message {
     Shipment {
@@ -34,7 +34,7 @@ impl Message {
     }
 }
 
-/// How bad the network is, in percent of messages.
+/// The network's faults. `lost` and `repeated` are percentages of messages.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct NetworkQuality {
     pub(crate) lost: usize,
@@ -55,14 +55,14 @@ impl NetworkQuality {
     };
 }
 
-/// What is in flight.
+/// The messages in flight.
 #[derive(Clone)]
 pub(crate) struct Network {
     pub(crate) quality: NetworkQuality,
     in_flight: Vec<Message>,
-    /// How many of a hundred messages are recorded, until there are enough.
+    /// The percentage of messages that are recorded, up to [`RECORDED_MAX`].
     pub(crate) recorded_percent: usize,
-    /// Old messages, kept by a region that records what passes and plays it back.
+    /// Old messages that a compromised region can replay.
     pub(crate) recorded: Vec<Message>,
 }
 
@@ -95,7 +95,8 @@ impl Network {
         self.in_flight.is_empty()
     }
 
-    /// The next message to arrive, if it is not lost. A repeated one stays in flight.
+    /// Picks the next message to arrive. Returns `None` if it is lost or none is in flight. A repeated
+    /// message stays in flight.
     pub(crate) fn next(&mut self, prng: &mut Prng) -> Option<Message> {
         if self.in_flight.is_empty() {
             return None;

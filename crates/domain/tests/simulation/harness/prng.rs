@@ -1,5 +1,5 @@
-//! The one source of chance. SplitMix64 (Steele, Lea, Flood: "Fast splittable pseudorandom number generators", 2014):
-//! small, and the same everywhere, so that a seed names one run for ever.
+//! The simulation's only source of randomness: SplitMix64 (Steele, Lea, Flood: "Fast splittable pseudorandom
+//! number generators", 2014). It is small and platform-independent, so a seed gives the same run everywhere.
 
 /// A seeded generator.
 #[derive(Debug, Clone)]
@@ -18,12 +18,12 @@ impl Prng {
         z ^ (z >> 31)
     }
 
-    /// A number below `bound`, which is not zero.
+    /// Returns a number below `bound`, which must not be zero.
     pub(crate) fn below(&mut self, bound: usize) -> usize {
         (self.next() % bound as u64) as usize
     }
 
-    /// True in `percent` of a hundred cases.
+    /// Returns true with a probability of `percent` %.
     pub(crate) fn chance(&mut self, percent: usize) -> bool {
         self.below(100) < percent
     }

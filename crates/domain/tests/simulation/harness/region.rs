@@ -1,4 +1,4 @@
-//! One region: a state, the list of what was applied to it, and proposals that are decided but not yet in that list.
+//! One simulated region: its state, its log, and the proposals that are not committed yet.
 
 use super::model_crypto::Ciphertext;
 use kms_domain::messages::AnyShipment;
@@ -9,7 +9,7 @@ use kms_domain::{Applied, Proposal, State};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::rc::Rc;
 
-/// A region of the simulation.
+/// A whole Raft group, modelled as a single state machine.
 #[derive(Clone)]
 pub(crate) struct SimRegion {
     pub(crate) name: RegionName,
@@ -20,25 +20,25 @@ pub(crate) struct SimRegion {
     /// The state after each restore, under the number of log entries before it.
     pub(crate) restores: BTreeMap<usize, State>,
     pub(crate) queue: VecDeque<Queued>,
-    /// What a deposed leader still believes; it ships, judges and proposes from this.
+    /// The stale state of a deposed leader, which still ships records and validates shipments.
     pub(crate) old_leader: Option<State>,
-    /// Cut off from all other regions.
+    /// Whether the region is partitioned from all others.
     pub(crate) cut_off: bool,
-    /// It lost what came after a backup: nobody may count on what it acknowledged.
+    /// Whether the region was restored from a backup, and so may have lost what it acknowledged.
     pub(crate) restored: bool,
-    /// Copies here that an operator elsewhere has given up, each in its life.
+    /// The copies in this region that an operator of another region has abandoned.
     pub(crate) abandoned_copies: BTreeSet<(KeyName, Incarnation)>,
-    /// Its clock is this far ahead of true time, in milliseconds.
+    /// How far the region's clock is ahead of true time, in milliseconds.
     pub(crate) clock_ahead_ms: u64,
-    /// The signing key of its present life.
+    /// The public signing key of the current incarnation.
     pub(crate) signing_public: [u8; 32],
 }
 
-/// A proposal between decision and log.
+/// A proposal that waits to be committed.
 #[derive(Clone)]
 pub(crate) struct Queued {
     pub(crate) proposal: Proposal,
-    /// A shipment whose sender waits for the outcome.
+    /// The shipment that caused the proposal, if its sender still waits for a response.
     pub(crate) awaits_response: Option<Rc<AnyShipment<Ciphertext>>>,
 }
 
@@ -47,7 +47,7 @@ impl SimRegion {
         self.state.region().unwrap()
     }
 
-    /// What another region's administrator pins.
+    /// Returns the row that another region stores when it pairs with this one.
     pub(crate) fn pinned_form(&self) -> PeerRegion {
         let region = self.region();
         let hpke_key = self.state.hpke_key(region.hpke_key).unwrap();
@@ -63,7 +63,7 @@ impl SimRegion {
         }
     }
 
-    /// Puts the proposal at the end of the list and applies it.
+    /// Appends the proposal to the log and applies it.
     pub(crate) fn apply(&mut self, proposal: &Proposal) -> Applied {
         self.log.push(proposal.clone());
         self.state.apply(self.compacted + self.log.len() as u64, proposal)
@@ -76,7 +76,8 @@ impl SimRegion {
         self.restores.clear();
     }
 
-    /// A node that starts from its image holds what the others hold.
+    /// Rebuilds the state from its rows, as a node does when it starts from its image. Fails if the result
+    /// differs.
     pub(crate) fn restart_from_rows(&mut self) -> Result<(), String> {
         let loaded = State::from_rows(self.state.rows());
         if loaded != self.state {
@@ -89,7 +90,7 @@ impl SimRegion {
         Ok(())
     }
 
-    /// The state that follows from the log alone, in a region that was never restored.
+    /// Replays the log on an empty state. Valid only for a region that was never restored.
     pub(crate) fn replayed(&self) -> State {
         let mut state = State::default();
         for (index, proposal) in self.log.iter().enumerate() {
@@ -102,7 +103,7 @@ impl SimRegion {
         Timestamp(true_time + self.clock_ahead_ms)
     }
 
-    /// Whether the copy that is here was given up.
+    /// Whether this region's current copy of the key was abandoned.
     pub(crate) fn is_abandoned(&self, key: &KeyName) -> bool {
         let copy = self.state.key(key).and_then(|key| key.multi_region.as_ref());
         copy.is_some_and(|copy| self.abandoned_copies.contains(&(*key, copy.incarnation)))

@@ -1,6 +1,8 @@
-//! Faults in the rules of released feature levels. Those rules cannot change, so the simulation avoids such a
-//! fault, or upgrades out of it, while a region is below the level of the fix. The invariants are the same at
-//! all levels. tests/README.md describes each fault.
+//! Known bugs in the rules of released feature levels.
+//!
+//! Those rules cannot change, so while a region is below the level of the fix, the simulation avoids the bug
+//! or upgrades the region. The invariants are the same at all levels. docs/internals/testing.md describes
+//! each bug.
 
 use kms_domain::feature_level::{IAM_HOME_LEVEL, MUTUAL_YIELD_LEVEL};
 use kms_domain::{Command, State};

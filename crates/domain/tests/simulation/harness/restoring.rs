@@ -1,4 +1,4 @@
-//! How regions come back from backups: what the program and its operators do, step by step.
+//! The steps by which the server and its operators restore a region from a backup.
 
 use super::losses::member;
 use super::network::{Network, NetworkQuality};
@@ -12,11 +12,11 @@ use kms_domain::vocabulary::time::DAY_MS;
 use kms_domain::vocabulary::{Incarnation, RegionName, Timestamp};
 use kms_domain::{Command, State};
 
-/// Rounds until every region must have been told all.
+/// The number of rounds within which restored regions must lift their fences.
 const ROUNDS_MAX: usize = 100;
 
 impl World {
-    /// The backup becomes the region's state, in a new life, behind the fence.
+    /// Replaces the region's state with the backup, as a new, fenced incarnation.
     pub(crate) fn restore(&mut self, here: usize, backup: &State) {
         assert!(
             self.levels.last() >= NEW_LIFE_LEVEL,
@@ -38,7 +38,8 @@ impl World {
         region.queue.clear();
         region.old_leader = None;
         region.restored = true;
-        // No administrator pins the former life any more, and calls to it have ended without an answer.
+        // Operators no longer pair the former incarnation, and pending calls to it have ended without a
+        // response.
         for region in &mut self.regions {
             let is_late =
                 |command: &Command| matches!(command, Command::PairRegion(_) | Command::NoteReceipt(_));
@@ -48,7 +49,7 @@ impl World {
         self.assert_silent(here);
     }
 
-    /// Steps, after each of which these regions have still said nothing.
+    /// Runs random steps, and asserts after each that the restored regions ship nothing.
     pub(crate) fn step_silently(&mut self, steps: usize, restored: &[usize]) {
         for _ in 0..steps {
             self.step(5);
@@ -71,7 +72,7 @@ impl World {
         }
     }
 
-    /// Administrators pin the new life in these regions, and them again in it.
+    /// Pairs the restored incarnation with each of these regions, in both directions.
     pub(crate) fn pair_again(&mut self, restored: usize, with: &[usize]) {
         for there in with.iter().copied().filter(|there| *there != restored) {
             let restored_peer = self.regions[restored].pinned_form();
@@ -83,7 +84,8 @@ impl World {
         }
     }
 
-    /// Those that are left name the region lost, with others that are, and give its place to the new life.
+    /// Has the regions in `left` pass a resolution that admits the restored incarnation to the council. It
+    /// also declares the restored region lost, together with those in `lost`.
     pub(crate) fn readmit(&mut self, restored: usize, left: &[usize], mut lost: Vec<RegionName>) {
         for here in left {
             (0..self.resolutions.len()).for_each(|_| self.learn_resolution(*here));
@@ -98,7 +100,7 @@ impl World {
         self.learn_resolution(left[0]);
     }
 
-    /// The leader of a restored region ends its fence once every other one has told it all.
+    /// Lifts a restored region's fence if no reachable peer has records left to send to it.
     pub(crate) fn lift_fence(&mut self, here: usize) {
         let restored = &self.regions[here];
         let counts = |name: &RegionName| *name != restored.name && !restored.state.is_away(name);
@@ -115,7 +117,8 @@ impl World {
         }
     }
 
-    /// Lets everybody tell everything, until these regions serve again, and what nobody wants any more is gone.
+    /// Heals all faults, and runs until the restored regions lift their fences and unwanted copies are
+    /// deleted. Panics unless the regions converge.
     pub(crate) fn recover_and_converge(&mut self, restored: &[usize]) {
         self.heal(NetworkQuality::RELIABLE);
         let is_fenced = |world: &Self, here: &usize| world.regions[*here].region().fenced;
@@ -137,7 +140,7 @@ impl World {
                 self.describe_pending_work()
             );
         }
-        // Copies that are not wanted any more go after their waiting period.
+        // Unwanted copies are deleted after their waiting period.
         self.now_ms += 31 * DAY_MS;
         self.converge();
         self.now_ms += 31 * DAY_MS;

@@ -1,5 +1,5 @@
-//! What callers do, by chance. Decisions are made on the state of the moment and enter the list later, so that some
-//! are stale by then.
+//! The random workload of callers and operators. A request is validated against the current state but
+//! committed later, so some guards are stale by then.
 
 use super::model_crypto::{sign, wrap};
 use super::region::Queued;
@@ -17,13 +17,13 @@ use kms_domain::vocabulary::{
 use kms_domain::{Command, Guard, KeyState};
 use std::sync::Arc;
 
-/// Rotation periods callers choose from, in days.
+/// The rotation periods that callers choose from, in days.
 const PERIODS_DAYS: [u32; 4] = [90, 120, 365, 400];
 
 impl World {
-    /// One caller's request in `here`.
+    /// Runs one random caller's request in `here`.
     pub(crate) fn request(&mut self, here: usize, keys_max: usize) {
-        // A fenced region turns every caller away.
+        // A fenced region refuses every caller.
         if self.regions[here].region().fenced {
             return;
         }
@@ -67,7 +67,7 @@ impl World {
 
     fn choose_command(&mut self, here: usize, key: &Arc<Key>) -> Option<Command> {
         let name = key.name;
-        // Nobody objects to the end of a copy that was given up: it would stay, and belong to no key.
+        // Never cancel the deletion of an abandoned copy: it would remain without a primary.
         if self.regions[here].is_abandoned(&name) && key.deletion.is_some() {
             return None;
         }
@@ -103,7 +103,7 @@ impl World {
         })
     }
 
-    /// Queues what a node of `here` decided for a caller; `read` is the key it looked at.
+    /// Queues a caller's command in `here`. The proposal is guarded by the revision of `read`, if given.
     pub(crate) fn decide(&mut self, here: usize, read: Option<&Key>, command: Command) {
         let mut proposal = self.proposal(here, command);
         proposal.principal = Some(self.principal.clone());
@@ -120,7 +120,7 @@ impl World {
         });
     }
 
-    /// Automatic rotations that are due in `here`, as its leader would make them.
+    /// Queues the automatic rotations that are due in `here`, as its leader would.
     pub(crate) fn rotate_due(&mut self, here: usize) {
         if self.regions[here].region().fenced {
             return;
@@ -141,7 +141,7 @@ impl World {
         }
     }
 
-    /// What operators of `here` do now and then.
+    /// Queues a random operator action in `here`: an upgrade, a new HPKE key, a pairing or a full resend.
     pub(crate) fn operate(&mut self, here: usize) {
         let there = self.prng.below(self.regions.len());
         let command = match self.prng.below(4) {
@@ -188,7 +188,7 @@ impl World {
         }))
     }
 
-    /// The proof is signed for the epoch that `key` shows now.
+    /// Builds an UpdatePrimaryRegion command, with a proof signed for the current epoch of `key`.
     pub(crate) fn update_primary(&self, here: usize, key: &Key, target: &RegionName) -> Option<Command> {
         let from = key.multi_region.as_ref()?.epoch.clone();
         let state = &self.regions[here].state;

@@ -1,5 +1,5 @@
-//! Regions joined by a network, one thread, one seed. Every step is one small thing that may happen, so that a crash
-//! can fall between any two.
+//! Regions joined by a network, driven by one thread and one seed. Each step is small, so that a crash can
+//! fall between any two.
 
 use super::event_counts::EventCounts;
 use super::invariants::Invariants;
@@ -23,12 +23,12 @@ use kms_encoding::feature_level_of;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::rc::Rc;
 
-/// True time at which a simulation starts, in milliseconds.
+/// The true time at which a simulation starts, in milliseconds.
 const START_MS: u64 = 1_700_000_000_000;
-/// Regions of a simulation, the first ones being used.
+/// The region names. A simulation of `n` regions uses the first `n`.
 const NAMES: [&str; 4] = ["us-east-1", "eu-west-1", "ap-southeast-1", "sa-east-1"];
 
-/// The whole simulation.
+/// The state of a simulation run.
 pub(crate) struct World {
     pub(crate) seed: u64,
     pub(crate) prng: Prng,
@@ -38,9 +38,9 @@ pub(crate) struct World {
     pub(crate) now_ms: u64,
     pub(crate) principal: Principal,
     pub(crate) event_counts: EventCounts,
-    /// What the council has decided; each region may know less.
+    /// All resolutions that the council has passed. A region may not have adopted all of them yet.
     pub(crate) resolutions: Vec<Resolution>,
-    /// Regions are named lost by one side alone, and never by a majority.
+    /// Whether regions declare each other lost without a majority (break-glass), instead of by a vote.
     pub(crate) allows_split_brain: bool,
     pub(crate) levels: Levels,
     /// A fork reports nothing when it fails: a search holds thousands of them, and reports the path itself.
@@ -96,7 +96,7 @@ impl World {
         world
     }
 
-    /// Regions as they are, in a new simulation.
+    /// Starts a new simulation from existing regions.
     pub(crate) fn resume(seed: u64, regions: Vec<SimRegion>, quality: NetworkQuality) -> Self {
         let latest = regions.iter().map(|region| region.state.log_time().0).max();
         Self {
@@ -152,7 +152,7 @@ impl World {
         self.propose_now(here, Command::Bootstrap(bootstrap)).unwrap();
     }
 
-    /// The same again, which goes on by itself and keeps no trace.
+    /// Returns an independent copy of the world that keeps no trace.
     pub(crate) fn fork(&self) -> Self {
         Self {
             seed: self.seed,
@@ -225,7 +225,7 @@ impl World {
         self.regions.iter().position(|r| r.name == *name).unwrap()
     }
 
-    /// A proposal by a node of `here` without a decision behind it.
+    /// Builds a proposal from a node of `here`, without a principal or a guard.
     pub(crate) fn proposal(&self, here: usize, command: Command) -> Proposal {
         Proposal {
             time: self.regions[here].clock(self.now_ms),
@@ -236,7 +236,7 @@ impl World {
         }
     }
 
-    /// Decided and applied in one.
+    /// Proposes and applies a command in one step, bypassing the queue.
     pub(crate) fn propose_now(&mut self, here: usize, command: Command) -> Result<Reply, KmsError> {
         let mut proposal = self.proposal(here, command);
         proposal.principal = Some(self.principal.clone());
@@ -273,7 +273,7 @@ impl World {
         applied
     }
 
-    /// Moves log time of one region by the readings of its three nodes, of which one may be far ahead.
+    /// Advances a region's log time with the clock readings of three nodes, one of which may be a year ahead.
     pub(crate) fn pulse(&mut self, here: usize) {
         let clock = self.regions[here].clock(self.now_ms);
         let wrong = if self.prng.chance(20) { 31_536_000_000 } else { 30 };
@@ -282,7 +282,7 @@ impl World {
         self.apply(here, &proposal);
     }
 
-    /// The driver of `here` ships one thing that is due to `there`, chosen by chance among the first few.
+    /// Ships one record that is due from `here` to `there`, chosen at random among the first eight.
     pub(crate) fn drive(&mut self, here: usize, there: usize, from_old_state: bool) {
         let state = self.leader_state(here, from_old_state);
         let peer_name = self.regions[there].name.clone();
@@ -293,7 +293,7 @@ impl World {
         }
     }
 
-    /// The driver of `here` ships everything that is due to `there`.
+    /// Ships every record that is due from `here` to `there`, and returns their number.
     pub(crate) fn drive_all(&mut self, here: usize, there: usize) -> usize {
         let state = self.regions[here].state.clone();
         let peer_name = self.regions[there].name.clone();
@@ -308,7 +308,7 @@ impl World {
         let Some(peer) = state.peer(&self.regions[there].name) else {
             return;
         };
-        // A request names the life that it is for, and no other one admits it.
+        // A request names the incarnation that it is addressed to, and any other incarnation rejects it.
         if peer.incarnation != self.regions[there].region().incarnation {
             return;
         }
@@ -323,7 +323,7 @@ impl World {
         }
     }
 
-    /// One message arrives, or is lost.
+    /// Delivers or drops one message.
     pub(crate) fn deliver(&mut self) {
         if let Some(message) = self.network.next(&mut self.prng) {
             self.arrive(message);
@@ -390,7 +390,8 @@ impl World {
         });
     }
 
-    /// The next decided proposal enters the list. With `known`, its proposer learns of it.
+    /// Commits the next queued proposal. If `known`, its proposer learns the outcome and responds to the
+    /// shipment that caused it.
     pub(crate) fn commit_next(&mut self, here: usize, known: bool) {
         let Some(queued) = self.regions[here].queue.pop_front() else {
             return;
@@ -409,7 +410,8 @@ impl World {
         }
     }
 
-    /// What a leader, or one that no longer is, believes.
+    /// Returns the state that the current leader sees, or that a deposed leader sees if requested and there
+    /// is one.
     fn leader_state(&self, here: usize, by_old_leader: bool) -> State {
         let region = &self.regions[here];
         match &region.old_leader {
@@ -419,7 +421,7 @@ impl World {
     }
 }
 
-/// An HPKE key pair of a region.
+/// Returns a dummy HPKE key pair that is unique to the region and id.
 pub(crate) fn hpke_key(region: &RegionName, id: u64) -> HpkeKeyRow {
     let mut public = vec![0; 1_216];
     let text = format!("{region}/{id}");

@@ -1,4 +1,5 @@
-//! What a compromised region tries (docs/internals/threats.md), by name. In the random runs it happens too, amid everything else.
+//! Scripted attacks by a compromised region (see docs/internals/threats.md). The random runs mix attacks with
+//! all other faults.
 
 use crate::simulation::harness::convergence::comparable;
 use crate::simulation::harness::model_crypto::Ciphertext;
@@ -109,7 +110,7 @@ fn claim_is_refused_when_the_primary_is_not_lost() {
         for here in [ATTACKER, 1] {
             world.learn_resolution(here);
         }
-        // As if the holder had gone on to another epoch of its own.
+        // Pretend that the primary has advanced to another epoch of its own.
         let mut claim = claim_without_copy(&mut world, &name, false);
         if let ShipmentBody::Claim(claim) = &mut claim.body {
             claim.stamp.epoch.counter += 1;
@@ -120,7 +121,8 @@ fn claim_is_refused_when_the_primary_is_not_lost() {
     }
 }
 
-/// A claim to a key that the attacker has only heard of, as if it knew more than anybody.
+/// Builds a claim with a very high revision for a key of which the attacker has no copy. With `forges_proof`,
+/// it includes a random proof of possession.
 fn claim_without_copy(world: &mut World, name: &KeyName, forges_proof: bool) -> Shipment<Ciphertext> {
     let from = world.regions[ATTACKER].region().clone();
     let held = &world.regions[1].state;
@@ -150,7 +152,7 @@ fn claim_without_copy(world: &mut World, name: &KeyName, forges_proof: bool) -> 
     }
 }
 
-/// A key of region 0 with replicas in the others, rotated once.
+/// Creates a key in region 0 with a replica in each other region, and rotates it once.
 fn replicated_key(world: &mut World) -> KeyName {
     key_with_replicas(world, 1..3)
 }
@@ -196,7 +198,7 @@ fn delete(world: &mut World, here: usize, name: &KeyName) {
     assert!(world.regions[here].state.tombstone(name).is_some());
 }
 
-/// Everything that ever passed, once more, in any order.
+/// Resends every recorded message in random order.
 fn play_back(world: &mut World) {
     let recorded = world.network.recorded.clone();
     assert!(!recorded.is_empty());

@@ -1,4 +1,4 @@
-//! Planned moves of the primary role, step by step, where order matters.
+//! Scripted moves of the primary role (UpdatePrimaryRegion) in which the order of messages matters.
 
 use crate::simulation::harness::network::{Network, NetworkQuality};
 use crate::simulation::harness::world::World;
@@ -43,7 +43,7 @@ fn role_can_move_back_before_the_first_move_is_acknowledged() {
     world.drive_all(0, 1);
     arrive_at(&mut world, 1);
     assert_eq!(copy(&world, 1, &name).role, Role::Primary);
-    // The old primary is Updating still: all that it should have been told is lost.
+    // Drop all messages to the old primary, so that it stays Updating.
     world.network = Network::new(NetworkQuality::RELIABLE);
     assert_eq!(key(&world, 0, &name).state(), KeyState::Updating);
     begin_move(&mut world, &name, 1, 0);
@@ -61,7 +61,7 @@ fn old_primary_declines_a_repeated_offer_of_the_role() {
     world.drive_all(0, 1);
     arrive_at(&mut world, 1);
     world.network = Network::new(NetworkQuality::RELIABLE);
-    // The old primary has not seen its move succeed, and meanwhile its own copy is disabled.
+    // The old primary's copy is disabled before it learns that its move succeeded.
     world.now_ms += 60_000;
     world.pulse(0);
     world.propose_now(0, Command::DisableKey(name)).unwrap();
@@ -73,7 +73,7 @@ fn old_primary_declines_a_repeated_offer_of_the_role() {
         (declined.role, declined.epoch.counter, declined.epoch_promised),
         (Role::Replica, 2, 3)
     );
-    // Its answer is lost; the offer comes again.
+    // The response is lost, so the offer is sent again.
     world.network = Network::new(NetworkQuality::RELIABLE);
     world.converge();
     world.assert_converged();
@@ -142,7 +142,7 @@ fn replicated_key(world: &mut World) -> KeyName {
     key_of(world, 0)
 }
 
-/// A key of this region with a replica everywhere.
+/// Creates a key in `home` with a replica in every other region.
 pub(crate) fn key_of(world: &mut World, home: usize) -> KeyName {
     let command = world.create_key(home);
     let Command::CreateKey(create) = &command else {
@@ -174,7 +174,7 @@ pub(crate) fn copy(world: &World, at: usize, name: &KeyName) -> MultiRegion {
     key(world, at, name).multi_region.clone().unwrap()
 }
 
-/// One message arrives at a region and is decided there; its answer is in flight afterwards.
+/// Delivers one message and commits the result in region `at`. The response stays in flight.
 fn arrive_at(world: &mut World, at: usize) {
     world.deliver();
     world.commit_all(at);

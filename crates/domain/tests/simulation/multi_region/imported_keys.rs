@@ -1,5 +1,5 @@
-//! Imported multi-Region keys step by step over a bad network: the same bytes brought to each region, a rotation that
-//! waits for all of them, bytes that go, and the primary role that passes only to a region that has them.
+//! Scripted scenarios for imported multi-Region keys over an unreliable network: import, rotation, expiry,
+//! deletion and moves of the primary role.
 
 use crate::simulation::harness::network::NetworkQuality;
 use crate::simulation::harness::world::World;
@@ -108,7 +108,8 @@ fn role_moves_only_to_a_region_with_the_imported_material() {
         move_role(&mut world, &name, 0, 1);
         assert_eq!(role(&world, 0, &name), Role::Primary, "seed {seed}: declined");
         import_missing(&mut world, 1, &name);
-        // What waits need not be there: the new primary imports it, and then rotates.
+        // The target does not need the pending material. It can import that as the new primary, and then
+        // rotate.
         let pending = import_new(&mut world, 0, &name);
         settle(&mut world);
         move_role(&mut world, &name, 0, 1);
@@ -124,7 +125,8 @@ fn role_moves_only_to_a_region_with_the_imported_material() {
     }
 }
 
-/// A key of region 0 with replicas everywhere, and its first bytes in each region.
+/// Creates an imported key in region 0 with a replica in every other region, and imports its first material
+/// everywhere.
 pub(crate) fn imported_everywhere(world: &mut World) -> KeyName {
     let command = world.create_imported_key(0);
     let Command::CreateKey(create) = &command else {

@@ -1,5 +1,6 @@
-//! Linked copies have the aliases, policy, tags and enabled state of their primary, wherever that is and whatever messages do. They
-//! may be stricter and never laxer, and a copy that was not linked in its region is not touched.
+//! Linked copies follow the aliases, policy, tags and enabled state of their primary, despite moves and
+//! network faults. A linked copy may be stricter than its primary, but never more permissive. A copy that was
+//! not linked in its own region keeps its settings.
 
 use super::handovers::{begin_move, key_of};
 use crate::simulation::harness::network::NetworkQuality;
@@ -9,7 +10,7 @@ use kms_domain::model::command::{DeleteAlias, LinkKey, PutKeyPolicy, SetAlias, T
 use kms_domain::model::key::{Key, KeyName};
 use kms_domain::{Command, KmsError};
 
-/// Two keys of region 0, linked in these regions.
+/// Creates two keys in region 0, and links their copies in `regions`.
 fn linked_in(seed: u64, regions: &[usize]) -> (World, [KeyName; 2]) {
     let mut world = World::new(seed, 3, NetworkQuality::RELIABLE);
     world.form_council();
@@ -75,7 +76,7 @@ fn linked_copies_converge_over_an_unreliable_network() {
                 6 => Command::EnableKey(key),
                 _ => Command::UpdateAlias(alias(key, name)),
             };
-            // An alias may be there already, or not yet.
+            // The command may fail, because the alias already exists or does not exist yet.
             drop(world.propose_now(0, command));
             for there in 1..3 {
                 world.drive(0, there, false);
@@ -141,7 +142,7 @@ fn copy_not_linked_in_its_own_region_keeps_its_settings() {
         apply_and_converge(&mut world, 0, command);
         assert_eq!(untouched(&world), before);
     }
-    // Without the primary's link a replica is its region's again.
+    // Once the primary is unlinked, the replica's region controls its settings again.
     apply_and_converge(&mut world, 0, Command::LinkKey(LinkKey { key, links: false }));
     assert!(!held(&world, 1, key).enabled);
     apply_and_converge(&mut world, 1, Command::EnableKey(key));

@@ -1,5 +1,5 @@
-//! A region is away for long, while shared properties of many keys change many times over. It comes back through a bad
-//! network and holds the same as all others; loss, repetition and reordering change nothing about what it ends with.
+//! A region is cut off while the shared state of many keys changes repeatedly. After it returns, it must
+//! converge to the same records over an unreliable network as over a reliable one.
 
 use crate::settings::is_long;
 use crate::simulation::harness::convergence::comparable;
@@ -16,9 +16,9 @@ use std::num::NonZero;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-/// The region that goes away.
+/// The region that is cut off.
 const CUT_OFF: usize = 2;
-/// Changes of each key meanwhile.
+/// The number of changes to each key during the outage.
 const CHANGES: usize = 10;
 /// Keys in the runs that check the guarantee at full size. Each takes about as long as a hundred small runs.
 const KEYS_MANY: usize = 1_000;
@@ -43,7 +43,7 @@ fn region_converges_after_a_long_outage_with_many_changes() {
             run(*seed, keys(*seed));
         }
     };
-    // A seed that fails says so in its thread, and the scope passes the failure on.
+    // A failing seed reports itself in its thread, and the scope propagates the panic.
     std::thread::scope(|scope| {
         for _ in 0..std::thread::available_parallelism().map_or(1, NonZero::get) {
             scope.spawn(work);
@@ -76,7 +76,7 @@ fn run(seed: u64, keys: usize) {
     assert_eq!(unreliable.len(), 3 * keys);
 }
 
-/// Keys whose primaries are spread over the two regions that stay, with replicas everywhere.
+/// Creates keys whose primaries alternate between the two connected regions, with replicas everywhere.
 fn create_keys(world: &mut World, keys: usize) -> Vec<KeyName> {
     let mut names = Vec::new();
     for index in 0..keys {
@@ -99,7 +99,8 @@ fn create_keys(world: &mut World, keys: usize) -> Vec<KeyName> {
     names
 }
 
-/// One change of shared state at the key's primary, wherever that is now; some kind of it is always possible.
+/// Makes one random change to the key's shared state at its current primary. Falls back to changing the
+/// rotation period, which is always possible.
 fn change_once(world: &mut World, name: &KeyName, pass: usize) {
     let (home, key) = primary_of(world, name);
     let other = world.regions[1 - home].name.clone();
@@ -136,7 +137,7 @@ fn primary_of(world: &World, name: &KeyName) -> (usize, Arc<Key>) {
         .unwrap_or_else(|| panic!("seed {}: {} has no primary", world.seed, name.key_id))
 }
 
-/// The regions that stayed go on between themselves.
+/// Replicates between the two connected regions.
 fn exchange_between_present(world: &mut World) {
     for _ in 0..3 {
         world.drive_all(0, 1);
@@ -145,7 +146,8 @@ fn exchange_between_present(world: &mut World) {
     }
 }
 
-/// All copies once everything is quiet, without dates, which depend on when things arrived.
+/// Converges and returns all copies' records, without the rotation dates, which depend on when messages
+/// arrived.
 fn converge(world: &mut World, quality: NetworkQuality) -> BTreeMap<(String, KeyName), SharedRecord> {
     world.heal(quality);
     world.converge();

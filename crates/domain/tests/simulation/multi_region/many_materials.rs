@@ -1,5 +1,5 @@
-//! A key with more materials than one shipment carries: its replica is Creating until all have arrived, over a network
-//! that loses, repeats and reorders, and rotates only once the newest is everywhere.
+//! A key has more materials than fit in one shipment. Over an unreliable network, its new replica stays
+//! Creating until all of them have arrived, and a rotation completes only after that.
 
 use crate::simulation::harness::network::NetworkQuality;
 use crate::simulation::harness::world::World;
@@ -11,9 +11,9 @@ use kms_domain::multi_region::{is_protected, rotation_blocked_by};
 use kms_domain::vocabulary::time::DAY_MS;
 use kms_domain::{Command, KeyState};
 
-/// Automatic rotations before the key is replicated.
+/// The number of automatic rotations before the key is replicated.
 const ROTATIONS: usize = 2 * MATERIALS_PER_SHIPMENT_MAX + 10;
-/// Days between them.
+/// The rotation period.
 const PERIOD_DAYS: u32 = 90;
 
 #[test]

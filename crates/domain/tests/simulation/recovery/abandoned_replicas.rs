@@ -1,5 +1,6 @@
-//! Operators give replicas up, some of which live, or return. Their keys rotate, move and end without them; each copy that was given up is
-//! told, and ends, also when its key is long gone.
+//! Operators abandon replicas, including some whose regions are running or return later. The keys rotate,
+//! move and are deleted without those replicas. Each abandoned copy is eventually notified and deleted, even
+//! if its key was deleted long before.
 
 use super::failover::{promote, rotate, run_rounds};
 use super::restored_together::{role, world};
@@ -15,17 +16,17 @@ use kms_domain::model::multi_region::Role;
 use kms_domain::vocabulary::RegionName;
 use kms_domain::vocabulary::time::DAY_MS;
 
-/// Steps between two that are given up, and how often.
+/// The number of steps between two attempts to abandon a replica. `TIMES` is the number of attempts.
 const STEPS: usize = 60;
 const TIMES: usize = 15;
 
-/// Rounds until everybody has told everything that nothing holds up.
+/// The number of rounds in which all unblocked records are delivered.
 const ROUNDS: usize = 30;
 
-/// With so many seeds everything planned must have happened.
+/// With at least this many seeds, every required event must occur.
 const SEEDS_FOR_COVERAGE: usize = 100;
 
-/// What must happen in them.
+/// The events that the seeds must cover between them.
 const REQUIRED_EVENTS: [&str; 3] = [
     "a replica was abandoned",
     "a replica was abandoned while its region was cut off",
@@ -77,7 +78,7 @@ fn run(seed: u64) -> EventCounts {
         count_deleted_keys(&mut world);
     }
     world.heal(NetworkQuality::RELIABLE);
-    // Copies that were given up go after their waiting periods.
+    // Abandoned copies are deleted after their waiting periods.
     for _ in 0..4 {
         (0..ROUNDS).for_each(|_| {
             world.round();
@@ -100,7 +101,7 @@ fn run(seed: u64) -> EventCounts {
     world.event_counts.clone()
 }
 
-/// An operator gives the replica of a key up, most of the time of one that does not answer.
+/// Abandons a random replica, favouring those in regions that are cut off.
 fn abandon(world: &mut World) {
     let here = world.prng.below(world.regions.len());
     let there = world.prng.below(world.regions.len());
@@ -135,7 +136,7 @@ fn abandon(world: &mut World) {
         .unwrap();
 }
 
-/// Counts what has ended while a copy that was given up does not know it.
+/// Counts an event if a primary was deleted while an abandoned copy of its key still exists.
 fn count_deleted_keys(world: &mut World) {
     let abandoned_elsewhere = |name: &RegionName| {
         let regions = world.regions.iter();

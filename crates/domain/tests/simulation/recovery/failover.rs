@@ -1,4 +1,5 @@
-//! A region is named lost while something else is under way, one thing a test. Each ends with the return of that region.
+//! A region is declared lost while another operation is in progress. Each test covers one operation, and ends
+//! with the return of the lost region.
 
 use super::restored_together::{delete, destroy, role, world};
 use crate::simulation::harness::losses::vote;
@@ -15,16 +16,17 @@ use kms_domain::vocabulary::MaterialId;
 use kms_domain::vocabulary::time::DAY_MS;
 use kms_domain::{Command, KeyState, Reply};
 
-/// The orders of succession when region 0 is lost.
+/// The possible failover orders when region 0 is lost.
 const ORDERS: [[usize; 2]; 2] = [[1, 2], [2, 1]];
 
-/// Rounds in which those that are left must have settled everything.
+/// The number of rounds within which the surviving regions must complete a failover.
 const ROUNDS: usize = 8;
 
 #[test]
 fn concurrent_failovers_elect_one_primary() {
     let mut winners = [0; 3];
-    // A candidate asks four questions; each bit says whose is next.
+    // Each of the two proposers sends four requests. Each bit of `turns` selects the proposer that sends
+    // next.
     for turns in 0..=u8::MAX {
         let (mut world, key) = replicated();
         let wanted = ORDERS.map(|order| {
@@ -125,7 +127,7 @@ fn failover_keeps_pending_imported_material() {
             .iter()
             .for_each(|here| import_missing(&mut world, *here, &key));
         run_rounds(&mut world);
-        // An imported key rotates when every replica has the bytes, those in lost regions, too.
+        // An imported key rotates only when every replica has the bytes, including replicas in lost regions.
         assert!(world.propose_now(order[0], rotate.clone()).is_err());
         assert_stays_primary(&mut world, order[0], &key);
         world.propose_now(order[0], rotate).unwrap();
@@ -203,7 +205,7 @@ fn successor_resumes_a_failover_after_a_restart() {
 #[test]
 fn next_region_gets_all_keys_when_the_successor_is_lost_midway() {
     let (mut world, keys) = interrupted_failover();
-    // A majority needs the first region again.
+    // Region 0 must return, so that there is a majority without region 1.
     world.regions[0].cut_off = false;
     world.learn_resolution(0);
     promote(&mut world, 1, [2, 0]);
@@ -212,7 +214,8 @@ fn next_region_gets_all_keys_when_the_successor_is_lost_midway() {
         .for_each(|key| assert_stays_primary(&mut world, 2, key));
 }
 
-/// Region 1 succeeds region 0. It has taken one key, has not heard that the second was yielded, and has not asked for the third.
+/// Stops a failover from region 0 to region 1 midway. Region 1 is the primary of the first key, has not
+/// received the yield for the second, and has not sent its claim for the third.
 fn interrupted_failover() -> (World, [KeyName; 3]) {
     let mut world = world(1, 3);
     let keys = [(); 3].map(|()| key_of(&mut world, 0));
@@ -231,21 +234,21 @@ fn interrupted_failover() -> (World, [KeyName; 3]) {
     (world, keys)
 }
 
-/// Three regions, and a key of the first with a replica in both others.
+/// Creates three regions, and a key in region 0 with a replica in both others.
 fn replicated() -> (World, KeyName) {
     let mut world = world(1, 3);
     let key = key_of(&mut world, 0);
     (world, key)
 }
 
-/// The region is cut off, and the others have decided so; none has adopted it yet.
+/// Cuts off a region and passes a resolution that declares it lost. No region has adopted the resolution yet.
 fn declare_lost(world: &mut World, lost: usize, order: [usize; 2]) {
     world.regions[lost].cut_off = true;
     let names = [order[0], order[1], lost].map(|here| world.regions[here].name.clone());
     *world.resolve(&order, vec![names[2].clone()]) = names.to_vec();
 }
 
-/// The region is cut off and named lost, and the others take its roles in this order.
+/// Cuts off a region, declares it lost, and fails over to the others in this order.
 pub(crate) fn promote(world: &mut World, lost: usize, order: [usize; 2]) {
     declare_lost(world, lost, order);
     run_rounds(world);
@@ -257,7 +260,8 @@ pub(crate) fn run_rounds(world: &mut World) {
     }
 }
 
-/// A candidate asks the first of these regions that has yet to answer. It gives up when it is outbid.
+/// Sends the proposer's next Paxos request to the first of `regions` that has not responded yet. Returns
+/// `None` if a higher ballot has superseded the proposer.
 fn send_next_request(world: &mut World, mut candidacy: Candidacy, regions: [usize; 2]) -> Option<Candidacy> {
     let (number, ballot) = (candidacy.number(), candidacy.ballot().clone());
     let (missing, request) = match candidacy.step() {
@@ -295,14 +299,14 @@ fn held<'a>(world: &'a World, here: usize, key: &KeyName) -> &'a Key {
     world.regions[here].state.key(key).unwrap()
 }
 
-/// Both regions that are left encrypt with it.
+/// Asserts that `material` is current in both surviving regions.
 fn assert_current(world: &World, key: &KeyName, material: MaterialId) {
     for here in [1, 2] {
         assert_eq!(held(world, here, key).current_material, Some(material));
     }
 }
 
-/// The region decides for the key now, and alone does when all are back.
+/// Asserts that `here` is the key's primary now, and is its only primary after all regions return.
 fn assert_stays_primary(world: &mut World, here: usize, key: &KeyName) {
     assert!(world.regions[here].state.decides(held(world, here, key)));
     world.heal(NetworkQuality::RELIABLE);

@@ -1,4 +1,4 @@
-//! After the loss of a region, step by step, where order matters.
+//! Scripted scenarios after the loss of a region, in which the order of messages matters.
 
 use crate::simulation::harness::network::NetworkQuality;
 use crate::simulation::harness::world::World;
@@ -18,7 +18,7 @@ fn replica_confirms_no_change_from_an_unaware_lost_primary() {
     change_in_unaware_lost_region();
 }
 
-/// Region 0 is named lost by the others, and `home` has a key.
+/// Creates a key in `home`, and passes a resolution that declares region 0 lost.
 fn world_with_a_loss(home: usize) -> (World, KeyName) {
     let mut world = World::new(5, 3, NetworkQuality::RELIABLE);
     world.form_council();
@@ -39,7 +39,7 @@ pub(crate) fn move_to_formerly_lost_region() {
 
 pub(crate) fn change_in_unaware_lost_region() {
     let (mut world, name) = world_with_a_loss(0);
-    // Each learns it from another one that has it.
+    // A region can learn the resolution only from a region that already has it.
     for here in [1, 2, 1] {
         world.learn_resolution(here);
     }
@@ -51,7 +51,7 @@ pub(crate) fn change_in_unaware_lost_region() {
     }
     world.settle_network();
     let successor = (1..3).find(|at| copy(&world, *at, &name).role == Role::Primary);
-    // Nobody has told the other replica yet.
+    // The other replica has not received the successor's record yet.
     let other = 3 - successor.unwrap();
     assert_eq!(copy(&world, other, &name).epoch.generation(), 0);
     let change = Command::EnableKeyRotation(EnableKeyRotation {
@@ -60,7 +60,7 @@ pub(crate) fn change_in_unaware_lost_region() {
     });
     world.propose_now(0, change).unwrap();
     world.drive_all(0, other);
-    // What the invariants say is checked with the answer.
+    // The invariants are checked when the lost primary applies the response.
     world.settle_network();
     world.converge();
     world.assert_converged();

@@ -1,5 +1,6 @@
-//! All regions are restored at once, each to a state of its own time, or all but one. Nobody is left who could readmit them, so they found
-//! the council anew. What any of the backups has is kept, and all decide and agree as before.
+//! All regions, or all but one, are restored together from backups of different ages. No region is left to
+//! readmit them, so they re-form the council. Key material from every backup must be kept, and the regions
+//! must converge and work as before.
 
 use crate::simulation::harness::event_counts::EventCounts;
 use crate::simulation::harness::losses::member;
@@ -14,13 +15,14 @@ use kms_domain::vocabulary::{MaterialId, RegionName};
 use kms_domain::{Command, Reply, State};
 use std::collections::BTreeSet;
 
-/// Steps until all are lost, while nobody says anything, behind the fences, and after they have fallen.
+/// The number of steps in each phase: before the loss, before the council is re-formed, while fenced, and
+/// after the fences are lifted.
 const STEPS: [usize; 4] = [900, 100, 600, 900];
 
-/// With so many seeds everything planned must have happened.
+/// With at least this many seeds, every required event must occur.
 const SEEDS_FOR_COVERAGE: usize = 100;
 
-/// What must happen in them.
+/// The events that the seeds must cover between them.
 const REQUIRED_EVENTS: [&str; 6] = [
     "both of two regions were restored",
     "all of three or more regions were restored",
@@ -59,7 +61,7 @@ fn run(seed: u64) -> EventCounts {
     let backups = run_and_back_up(&mut world);
     let mut founders: Vec<usize> = (0..regions).collect();
     let late = world.prng.below(regions);
-    // It must know no decision that all others have forgotten.
+    // A region may join late only if it knows no resolution that all the others have forgotten.
     let known = (0..regions)
         .filter(|here| *here != late)
         .map(|here| newest(&backups[here]));
@@ -72,7 +74,7 @@ fn run(seed: u64) -> EventCounts {
         world.restore(here, backup);
     }
     let kept = materials(&world);
-    // What no backup knows was never decided.
+    // Resolutions that are in no backup are lost.
     world
         .resolutions
         .truncate(backups.iter().map(newest).max().unwrap_or(0));
@@ -111,7 +113,7 @@ fn run(seed: u64) -> EventCounts {
         );
     }
 
-    // From now on everything holds again that holds for regions that have lost nothing.
+    // From here on, all invariants apply again as if no region had been restored.
     world.invariants.forget_history();
     world.invariants.forget_lost(&world.regions);
     world
@@ -125,7 +127,7 @@ fn run(seed: u64) -> EventCounts {
     world.event_counts.clone()
 }
 
-/// What opens with the backups, but for imported material, whose owner decides what is kept.
+/// Returns the materials in the restored regions, except imported ones, which their owner may delete.
 fn materials(world: &World) -> BTreeSet<(KeyName, MaterialId)> {
     let all = world.regions.iter().flat_map(|region| {
         let keys = region.state.keys();
@@ -135,7 +137,7 @@ fn materials(world: &World) -> BTreeSet<(KeyName, MaterialId)> {
     all.map(|material| (material.key, material.material_id)).collect()
 }
 
-/// What happens until all disks are gone; each region is backed up once meanwhile.
+/// Runs random steps until all disks are lost, and returns one backup of each region, taken at a random step.
 fn run_and_back_up(world: &mut World) -> Vec<State> {
     let mut backups: Vec<Option<State>> = vec![None; world.regions.len()];
     let at: Vec<usize> = backups.iter().map(|_| world.prng.below(STEPS[0])).collect();
@@ -152,7 +154,8 @@ fn run_and_back_up(world: &mut World) -> Vec<State> {
     backups.into_iter().flatten().collect()
 }
 
-/// Two operators have the restored regions found the council anew, after each has learned what any of them knows of its past.
+/// Re-forms the council from the restored `founders`, as two operators would. Each founder first adopts every
+/// resolution that any of them knows.
 pub(crate) fn reform_council(world: &mut World, founders: &[usize]) {
     let known = founders.iter().map(|here| newest(&world.regions[*here].state));
     let (oldest, last) = (known.clone().min().unwrap(), known.max().unwrap());
@@ -219,7 +222,7 @@ pub(crate) fn reform_council(world: &mut World, founders: &[usize]) {
             world.seed
         );
     }
-    // The first to hold it is one that has voted; the others hear of it.
+    // The first voter adopts the resolution in the first pass. The others learn it from that region.
     founders.iter().for_each(|here| world.learn_resolution(*here));
     founders.iter().for_each(|here| world.learn_resolution(*here));
 }

@@ -1,4 +1,5 @@
-//! What one region that was restored must settle with those that remember, one thing a test.
+//! One region is restored from a backup and reconciles with peers that kept their state. Each test covers one
+//! scenario.
 
 use super::failover::{promote, rotate, run_rounds};
 use super::restored_together::{create_account, delete, destroy, lift_all_fences, role, world};
@@ -68,14 +69,15 @@ fn deletion_notice_stops_when_restored_primary_forgot_its_role() {
     readmit(&mut world, 1);
     lift_all_fences(&mut world);
     assert_eq!(world.regions[0].state.tombstone(&key).unwrap().tell, None);
-    // Nobody knows whether the former life has destroyed the key: its owner may object.
+    // The former incarnation may have deleted the key. No region knows, so the owner may cancel the deletion.
     assert_eq!(state(&world, 1, &key), KeyState::PendingDeletion);
     world.propose_now(1, Command::CancelKeyDeletion(key)).unwrap();
 }
 
 #[test]
 fn copy_deleted_after_backup_needs_operator_and_owner_to_keep() {
-    // A replica; and the whole key, of which the restored region had a replica, or the primary. Each also if it was waiting for its end.
+    // Either one replica was deleted, or the whole key, with the restored region holding a replica or the
+    // primary. Each case also runs with the copy already pending deletion in the backup.
     let cases = [(2, &[2][..]), (2, &[2, 1, 0]), (0, &[2, 1, 0])];
     for ((here, destroyed), was_waiting) in cases.into_iter().flat_map(|case| [(case, false), (case, true)]) {
         let mut world = world(1, 3);
@@ -339,7 +341,8 @@ fn fenced_primary_ships_its_record_after_another_loss() {
     world.assert_converged();
 }
 
-/// Region 0 has moved a key to region 1 and follows it; region 2 has heard nothing. With the state of region 1 before the move.
+/// Moves a key from region 0 to region 1 without region 2 learning of it. Also returns the state of region 1
+/// before the move.
 fn move_missed_by_replica() -> (World, KeyName, State) {
     let mut world = world(1, 3);
     let key = key_of(&mut world, 0);
@@ -349,20 +352,21 @@ fn move_missed_by_replica() -> (World, KeyName, State) {
     (world, key, before)
 }
 
-/// The target is offered the role, and has yet to ship its own record to anybody.
+/// Delivers the offer of the primary role to `to`, which has not shipped its own record yet when this
+/// returns.
 fn hand_over(world: &mut World, key: &KeyName, from: usize, to: usize) {
     begin_move(world, key, from, to);
     world.deliver_due(from, to);
 }
 
-/// The region goes on from the backup, and is paired with the others.
+/// Restores the region from the backup, and pairs it with the others.
 fn restore(world: &mut World, here: usize, backup: &State) {
     world.restore(here, backup);
     world.heal(NetworkQuality::RELIABLE);
     world.pair_again(here, &[0, 1, 2]);
 }
 
-/// The others readmit it, and all know that.
+/// Readmits the restored region, and has every region adopt the resolution.
 fn readmit(world: &mut World, here: usize) {
     world.readmit(here, &[(here + 1) % 3, (here + 2) % 3], Vec::new());
     for _ in 0..=world.resolutions.len() {

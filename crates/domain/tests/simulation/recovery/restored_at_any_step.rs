@@ -1,5 +1,5 @@
-//! One key is made, replicated, rotated, moved and deleted. After every log entry of that, each region is restored to every state that
-//! it has had before.
+//! One key is created, replicated, rotated, moved and deleted. After every step of that history, each region
+//! is restored to each of its earlier states.
 
 use super::restored_together::{delete, world};
 use crate::simulation::harness::network::NetworkQuality;
@@ -39,7 +39,7 @@ fn restore(mut world: World, here: usize, backup: &State) {
     world.recover_and_converge(&[here]);
 }
 
-/// All regions after each step.
+/// Runs the key's lifecycle, and returns a copy of the world after each step.
 fn key_lifecycle() -> Vec<World> {
     let mut world = world(1, REGIONS);
     let mut steps = vec![world.fork()];
@@ -73,7 +73,7 @@ fn key_lifecycle() -> Vec<World> {
     steps
 }
 
-/// Regions tell each other what is due, one message a step.
+/// Delivers all due shipments, and saves a copy of the world after each message.
 fn replicate_stepwise(world: &mut World, steps: &mut Vec<World>) {
     steps.push(world.fork());
     let pairs = || (0..REGIONS).flat_map(|here| (0..REGIONS).map(move |there| (here, there)));

@@ -1,5 +1,6 @@
-//! A region is restored to an older state. Until it is readmitted it says nothing, so that what it forgot (a role it gave away, an
-//! epoch it promised, a replica it deleted) cannot speak against those who remember. Then it learns what it has missed, and follows.
+//! A region is restored to an older state amid random faults. It ships nothing until it is readmitted,
+//! because it may have forgotten a role that it gave away, an epoch that it promised or a replica that it
+//! deleted. It then catches up with its peers.
 
 use super::failover::run_rounds;
 use crate::simulation::harness::levels::{Levels, PINNED_LEVEL};
@@ -9,7 +10,8 @@ use crate::simulation::multi_region::handovers::{begin_move, key_of};
 use crate::simulation::multi_region::imported_keys::imported_everywhere;
 use crate::simulation::seeds;
 
-/// Steps before the state that is restored, from there to the loss, while the region is silent, and after it was readmitted.
+/// The number of steps in each phase: before the backup, from the backup to the restore, before readmission,
+/// and after readmission.
 const STEPS: [usize; 4] = [400, 400, 300, 600];
 /// The region that is restored.
 const RESTORED: usize = 0;
@@ -21,7 +23,7 @@ fn restored_region_is_silent_until_readmitted_then_converges() {
     }
 }
 
-/// Few keys that are made by chance get far before the backup.
+/// Few randomly created keys are replicated before the backup, so this test starts with replicated keys.
 #[test]
 fn restored_region_converges_with_fully_replicated_keys() {
     for seed in seeds() {
@@ -29,8 +31,8 @@ fn restored_region_converges_with_fully_replicated_keys() {
     }
 }
 
-/// tests/README.md describes these histories. Each runs at the level at which it was found, and at the
-/// newest.
+/// Seeds that exposed bugs; docs/internals/testing.md describes them. Each runs at the level that reproduces
+/// its history, and at the newest level.
 #[test]
 fn regression_seeds_reproduce_their_restores_and_converge() {
     run_with_random_keys(5_560, Levels::fixed(PINNED_LEVEL)).assert_history(0xc5a8_0307_e375_d894);
@@ -87,8 +89,9 @@ fn restore_amid_random_steps(world: &mut World) {
     }
 }
 
-/// What regions do not settle by themselves: a role was moved to one that is lost, the copy that moved it was destroyed, and the other
-/// copies have heard of neither. Operators name the region lost that those take for the primary's.
+/// Resolves a case that needs operators: a role moved to a region that was then lost, the copy that moved it
+/// was destroyed, and the other copies know of neither. Operators declare lost the region that those copies
+/// still consider their primary.
 fn declare_former_primaries_lost(world: &mut World) {
     world.heal(NetworkQuality::RELIABLE);
     run_rounds(world);

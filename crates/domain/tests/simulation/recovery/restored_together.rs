@@ -1,4 +1,5 @@
-//! What regions that were all restored must settle between them, one thing a test: each has gone wrong in a random history.
+//! All regions are restored from backups and reconcile with each other. Each test is a regression scenario
+//! taken from a random run.
 
 use super::reformed_council::reform_council;
 use crate::simulation::harness::network::NetworkQuality;
@@ -12,10 +13,10 @@ use kms_domain::vocabulary::AccountId;
 use kms_domain::vocabulary::time::DAY_MS;
 use kms_domain::{Command, KeyState, State};
 
-/// Each makes another order of succession, among other things.
+/// The seeds vary the failover order, among other things.
 const SEEDS: std::ops::Range<u64> = 0..12;
 
-/// Rounds until all regions serve again.
+/// The number of rounds within which all fences must be lifted.
 const ROUNDS: usize = 40;
 
 #[test]
@@ -27,7 +28,7 @@ fn last_copy_becomes_primary_even_if_pending_deletion() {
         delete(&mut world, 1, &key);
         delete(&mut world, 2, &key);
         let after = backups(&world);
-        // One copy is left, or two; and the region that should have the other one may be late.
+        // One or two copies remain, and the region of the second may be restored late.
         let last = if seed % 2 == 0 { &before[2] } else { &after[2] };
         let founders: &[usize] = if seed % 3 == 0 { &[0, 1] } else { &[0, 1, 2] };
         restore(&mut world, &[&before[0], &after[1], last], founders);
@@ -61,7 +62,7 @@ fn copy_with_first_import_survives_an_older_primary() {
         }
         world.converge();
         let after = backups(&world);
-        // The newer one may also come when the older one has the role again.
+        // The newer copy may also be restored after the older one has taken the role again.
         let founders: &[usize] = if seed % 2 == 0 { &[0, 1, 2] } else { &[0, 2] };
         restore(&mut world, &[&before[0], &after[1], &after[2]], founders);
         lift_all_fences(&mut world);
@@ -163,7 +164,7 @@ fn restore_drops_the_claims_of_the_former_incarnation() {
     world.regions[0].cut_off = true;
     let lost = vec![world.regions[0].name.clone()];
     world.resolve(&[1, 2], lost);
-    // Each learns it from another one that has it.
+    // A region can learn the resolution only from a region that already has it.
     [2, 1].iter().for_each(|here| world.learn_resolution(*here));
     world.settle_losses(1);
     assert_ne!(world.regions[1].state.outbox_len(), 0, "the copy claims the role");
@@ -304,7 +305,7 @@ fn account_deletion_in_a_late_backup_reaches_all_regions() {
     }
 }
 
-/// A council of regions that can found it anew.
+/// Creates regions on a reliable network, and forms their council.
 pub(crate) fn world(seed: u64, regions: usize) -> World {
     let mut world = World::new(seed, regions, NetworkQuality::RELIABLE);
     world.form_council();
@@ -315,7 +316,8 @@ fn backups(world: &World) -> Vec<State> {
     world.regions.iter().map(|region| region.state.clone()).collect()
 }
 
-/// All regions go on from these states. Those that are no founders are readmitted once the others serve again.
+/// Restores all regions from these states. Regions that are not founders are readmitted after the founders
+/// have lifted their fences.
 fn restore(world: &mut World, states: &[&State], founders: &[usize]) {
     restore_and_reform(world, states, founders);
     for late in (0..states.len()).filter(|here| !founders.contains(here)) {
@@ -337,7 +339,7 @@ fn restore_and_reform(world: &mut World, states: &[&State], founders: &[usize]) 
     reform_council(world, founders);
 }
 
-/// Until no region is fenced any more.
+/// Runs until no region is fenced, and then converges.
 pub(crate) fn lift_all_fences(world: &mut World) {
     let all: Vec<usize> = (0..world.regions.len()).collect();
     lift_fences(world, &all);
@@ -370,7 +372,7 @@ pub(crate) fn delete(world: &mut World, here: usize, key: &KeyName) {
         .unwrap();
 }
 
-/// The copy is deleted, and its waiting period passes; no other region has heard of it yet.
+/// Deletes the copy and lets its waiting period pass. No other region is notified yet.
 pub(crate) fn destroy(world: &mut World, here: usize, key: &KeyName) {
     delete(world, here, key);
     world.pulse(here);

@@ -1,5 +1,6 @@
-//! What a lost region had told nobody is undone, kept aside when it returns, and can be asked for again; what others had heard is not
-//! kept, whatever the next primary has changed since.
+//! Failover rolls back the changes that the lost region had not replicated. When that region returns, it
+//! saves them so that an operator can reapply them. It does not save replicated changes, even if the
+//! successor has overwritten them since.
 
 use crate::simulation::harness::network::NetworkQuality;
 use crate::simulation::harness::world::World;
@@ -9,7 +10,7 @@ use kms_domain::model::key::KeyName;
 use kms_domain::model::recovery::{ChangesAside, RotationSetting};
 use std::collections::BTreeMap;
 
-/// The region that is lost, and the one that takes its keys.
+/// The region that is lost. `SUCCESSOR` takes over its keys.
 const LOST: usize = 0;
 const SUCCESSOR: usize = 1;
 
@@ -101,7 +102,7 @@ fn fail_over(world: &mut World) {
     world.regions[LOST].cut_off = true;
     let lost = world.regions[LOST].name.clone();
     let order = world.resolve(&[1, 2], vec![lost]);
-    // Whoever goes first by chance: the test needs the same one each time.
+    // The failover order is random, but these tests need a fixed successor.
     order.sort_by_key(|region| (region.as_str() == "us-east-1", region.as_str() != "eu-west-1"));
     for _ in 0..8 {
         world.round();

@@ -1,5 +1,6 @@
-//! Two regions have no majority when one is down. A region may go on alone then, and name all others lost, by two operators; several
-//! may do so while they do not hear each other. All but one give way in the end.
+//! Split brain. Without a majority, two operators can have one region declare all others lost (break-glass).
+//! Several partitioned regions may do so at once. Operators later settle the split brain by keeping one
+//! region's resolutions.
 
 use super::restored_together::{create_account, destroy, role, world};
 use crate::simulation::harness::world::World;
@@ -18,7 +19,7 @@ impl World {
         (0..self.regions.len()).filter(|there| *there != here).collect()
     }
 
-    /// Operators of a region name all others lost, which may be wrong.
+    /// Sometimes has `here` declare all other regions lost without a majority, even if they are running.
     pub(crate) fn break_glass(&mut self, here: usize) {
         let others = self.others(here);
         let region = &self.regions[here];
@@ -72,7 +73,7 @@ impl World {
             .unwrap();
     }
 
-    /// Operators make all agree again: all but one, by chance, give way.
+    /// Settles the split brain: picks one region at random, and has all others adopt its resolutions.
     pub(crate) fn settle_split_brain(&mut self) {
         self.raise_all(GIVEN_UP_LEVEL);
         let keep = self.prng.below(self.regions.len());
@@ -94,7 +95,8 @@ impl World {
         }
     }
 
-    /// Resolutions of one region from the first that the other does not hold; none if they hold the same.
+    /// Returns the resolutions of `there` from the first one that `here` does not share, or `None` if both
+    /// hold the same resolutions.
     fn unknown_to(&self, here: usize, there: usize) -> Option<Vec<Resolution>> {
         let all = |state: &State| -> Vec<Resolution> {
             let held = (1..).map_while(|number| state.resolution(number));
@@ -107,8 +109,8 @@ impl World {
 }
 
 /// Both regions declare each other lost. Region 1 takes over an account, but has already received one of its
-/// users with the revision that region 0 gave it after its own declaration. That user stays region 0's until
-/// they settle.
+/// users with the revision that region 0 gave it after its own declaration. Region 0 stays that user's home
+/// until operators settle the split brain.
 #[test]
 fn user_owned_by_other_side_of_split_brain_cannot_be_changed() {
     let mut world = world(1, 2);
@@ -154,7 +156,7 @@ fn key_gets_a_primary_when_two_copies_yield_to_each_other() {
     begin_move(&mut world, &key, 2, 1);
     world.declare_others_lost(2);
     world.settle_losses(2);
-    // The side that stays needs a newer resolution than the other one.
+    // The region that is kept needs a newer resolution than the other side has.
     (0..2).for_each(|_| world.declare_others_lost(0));
     for here in [1, 2] {
         let resolutions = world.unknown_to(here, 0).unwrap();

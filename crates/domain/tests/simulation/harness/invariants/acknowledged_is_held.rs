@@ -1,5 +1,8 @@
-//! What a primary believes a replica to hold, that replica holds, unless its life has ended since. A primary whose role
-//! was taken over may not have heard yet that imported material, which was never current, has been deleted for good.
+//! If a primary records that a replica holds a material, the replica does hold it, unless the replica was
+//! deleted since.
+//!
+//! One exception: a primary that has lost its role may not know yet that pending imported material was
+//! permanently deleted.
 
 use super::{AppliedEntry, Invariant, copy_in, has_split_brain, is_deleted, key_changes};
 use crate::simulation::harness::region::SimRegion;
@@ -12,7 +15,7 @@ use std::sync::Arc;
 
 #[derive(Default, Clone)]
 pub(crate) struct AcknowledgedIsHeld {
-    /// Every copy that was destroyed. A region's tombstone names only the last incarnation that ended there.
+    /// Every copy that was destroyed. A region's tombstone names only the last incarnation deleted there.
     destroyed: BTreeSet<(KeyName, Incarnation)>,
 }
 
@@ -29,7 +32,7 @@ impl Invariant for AcknowledgedIsHeld {
             let Some(copy) = copy_in(entry.here, &material.key).filter(|c| c.role == Role::Primary) else {
                 continue;
             };
-            // Of an imported key each side may replace what waits on the other one.
+            // During a split brain, each side may replace the other's pending imported material.
             if material.imported.is_some() && has_split_brain(entry.regions) {
                 continue;
             }

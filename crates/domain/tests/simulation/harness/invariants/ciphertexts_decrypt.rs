@@ -1,5 +1,7 @@
-//! What was encrypted anywhere can be decrypted everywhere: under rotated material at once in every complete copy,
-//! under any material once the regions have converged. A region that was named lost has to catch up first.
+//! A ciphertext from any region decrypts in every region that has a copy of the key.
+//!
+//! For rotated material this holds immediately in every complete copy. For other material it holds once the
+//! regions have converged. A region that was declared lost must catch up first.
 
 use super::{copy_in, has_split_brain, is_excluded};
 use crate::simulation::harness::region::SimRegion;
@@ -13,7 +15,7 @@ pub(crate) struct CiphertextsDecrypt {
 }
 
 impl CiphertextsDecrypt {
-    /// A ciphertext was made in a region under a material.
+    /// Records that region `here` encrypted with `material`, and checks that the other copies can decrypt.
     pub(crate) fn record(
         &mut self,
         regions: &[SimRegion],
@@ -49,8 +51,9 @@ impl CiphertextsDecrypt {
         Ok(())
     }
 
-    /// Leaves out those whose material is nowhere, or was imported again only where its owner wanted that; and those under imported
-    /// material that waits again, as if it had never been current: its owner may delete it for good.
+    /// Stops tracking materials that no region holds or that some copy lacks, since an owner may reimport
+    /// into only some regions. Also drops imported material that is pending again after the restore, since
+    /// its owner may delete it permanently.
     pub(crate) fn forget_lost(&mut self, regions: &[SimRegion]) {
         self.used_materials.retain(|(key, material)| {
             let is_held = |region: &SimRegion| region.state.material(key, material).is_some();
@@ -63,10 +66,11 @@ impl CiphertextsDecrypt {
         });
     }
 
-    /// After convergence every living copy holds every material that was ever used.
+    /// Checks that, after convergence, every copy holds every material that was ever used.
     pub(crate) fn converged(&self, regions: &[SimRegion]) -> Result<(), String> {
         for (key, material) in &self.used_materials {
-            // What one side alone has rotated to may have been deleted by its owner on the other, who can import it there again.
+            // One side may have rotated to imported material that its owner deleted on the other side. The
+            // owner can import it there again.
             let is_held = |region: &SimRegion| region.state.material(key, material).is_some();
             let is_imported = |region: &SimRegion| {
                 let material = region.state.material(key, material);
@@ -76,7 +80,7 @@ impl CiphertextsDecrypt {
             if (has_split_brain(regions) || is_older) && regions.iter().any(is_imported) {
                 continue;
             }
-            // What one region alone had rotated to goes with its disks.
+            // Material that only one region held is lost with that region's disks.
             if regions.iter().any(|region| region.restored) && !regions.iter().any(is_held) {
                 continue;
             }

@@ -1,5 +1,5 @@
-//! A change that a primary's region may call done is there whoever decides later: nobody takes the role of a lost region without
-//! the changes that it has told to be done. Unless every other copy that had them was destroyed meanwhile.
+//! A change that was confirmed to a caller survives failover: no region takes over the primary role without
+//! it, unless every other copy that had the change was destroyed.
 
 use super::{AppliedEntry, Invariant, has_split_brain, is_deleted, key_changes};
 use kms_domain::model::key::KeyName;
@@ -10,9 +10,9 @@ use std::collections::BTreeMap;
 
 #[derive(Default, Clone)]
 pub(crate) struct ConfirmedChangesSurvive {
-    /// The newest record of each key that was confirmed, and by which copies.
+    /// For each key, the newest confirmed record and the replicas that acknowledged it.
     confirmed: BTreeMap<KeyName, (RecordStamp, Vec<(RegionName, Incarnation)>)>,
-    /// The newest taking of each key's role after a loss: its epoch, and what was known then.
+    /// For each key, the epoch of the latest failover and the record that the successor held at that time.
     taken: BTreeMap<KeyName, (Epoch, RecordStamp)>,
 }
 
@@ -32,11 +32,13 @@ impl Invariant for ConfirmedChangesSurvive {
             let was = before.and_then(|key| key.multi_region.as_ref());
             let takes = was.is_some_and(|was| was.succession.is_some() && copy.succession.is_none());
             let confirmed = self.confirmed.get(&key.name);
-            // What a region has forgotten is lost with the next one that has it.
+            // A change that the restored region has forgotten is lost if a region that acknowledged it is
+            // lost too.
             let is_lost_too = |(region, _): &(RegionName, Incarnation)| {
                 entry.here.restored && entry.here.state.loss(region).is_some()
             };
-            // The same where a third region takes the role, or two operators have named a majority lost: none that it may ask has the change.
+            // The change is also lost if the resolution leaves out every region that acknowledged it, and
+            // either its author was restored or the resolution had no majority.
             let is_out_of_reach = |stamp: &RecordStamp, by: &[(RegionName, Incarnation)]| {
                 let author = entry
                     .regions
@@ -87,10 +89,10 @@ impl Invariant for ConfirmedChangesSurvive {
                 let counts = replica.phase == ReplicaPhase::Active && !replica.excluded;
                 counts && state.is_member(name) && !state.is_away(name)
             };
-            // Two regions promise nothing.
+            // A council of two regions guarantees nothing.
             let needs_confirmation =
                 state.council().len() > 2 && copy.replicas.iter().any(is_eligible_confirmer);
-            // A restored region promises nothing before it has its place.
+            // A restored region guarantees nothing until it is readmitted.
             let is_member = state.is_council_member();
             if !needs_confirmation
                 || !is_member

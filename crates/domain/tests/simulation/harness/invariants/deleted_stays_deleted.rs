@@ -1,5 +1,5 @@
-//! A life of a copy that has ended does not come back, and a key that ended as a primary, hence everywhere, comes back
-//! nowhere.
+//! A deleted incarnation of a copy never reappears. A key whose primary was deleted is deleted everywhere,
+//! and never reappears in any region.
 
 use super::{AppliedEntry, Invariant, key_changes};
 use kms_domain::model::key::KeyName;
@@ -22,7 +22,7 @@ impl Invariant for DeletedStaysDeleted {
         for (before, after) in key_changes(entry) {
             if let Some((key, copy)) = after.and_then(|k| Some((k, k.multi_region.as_ref()?))) {
                 let copy_id = (here.clone(), key.name, copy.incarnation);
-                // A copy that was given up learns late of the end, and decides nothing meanwhile.
+                // An abandoned replica learns of the deletion late, and changes no shared state meanwhile.
                 let is_late = entry.here.is_abandoned(&key.name) && copy.role == Role::Replica;
                 if self.deleted_copies.contains(&copy_id) || (self.keys.contains(&key.name) && !is_late) {
                     return Err(format!("deleted key {} reappeared in {here}", key.name.key_id));
@@ -33,8 +33,8 @@ impl Invariant for DeletedStaysDeleted {
                 if entry.here.state.tombstone(&key.name).is_none() {
                     return Err(format!("{} left no tombstone in {here}", key.name.key_id));
                 }
-                // A lost primary that its successor has abandoned ends alone, even if it never became a
-                // replica.
+                // Deleting a lost primary that its successor has abandoned deletes only that copy, even if it
+                // never became a replica.
                 let is_abandoned = entry
                     .here
                     .abandoned_copies

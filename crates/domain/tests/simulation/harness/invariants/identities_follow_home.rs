@@ -1,5 +1,5 @@
-//! An account or access key is what its home made of it, in that order: every other region holds records that the home
-//! had, never goes back, and none brings back what was deleted. A secret is there exactly until it is deleted.
+//! Every region holds only identity records that the home region wrote. Revisions only increase, a deleted
+//! identity never reappears, and an access key has a secret exactly until it is deleted.
 
 use super::{AppliedEntry, Invariant};
 use kms_domain::model::identity::{AccessKey, AccessKeyStatus, Account, AccountStatus};
@@ -9,18 +9,19 @@ use std::collections::BTreeMap;
 
 #[derive(Default, Clone)]
 pub(super) struct IdentitiesFollowHome {
-    /// What homes made, by id and revision, in words. Without a majority two regions may take a row at once.
+    /// The text of each record that a home region wrote, by id, revision and home. The home is part of the
+    /// key because two regions may take over the same row during a split brain.
     written: BTreeMap<(String, u64, RegionName), String>,
 }
 
-/// A row as far as it is the same everywhere.
+/// The fields of an identity row that are the same in every region.
 #[derive(Clone)]
 struct Record {
     id: String,
     revision: u64,
     home: RegionName,
     deleted: bool,
-    /// When it was made, where its id may be given to another one.
+    /// Set for accounts only, to distinguish a new account that reuses an id.
     creation_date: Option<Timestamp>,
     text: String,
 }
@@ -37,7 +38,8 @@ impl Invariant for IdentitiesFollowHome {
                     if let Some(before) = before {
                         check_order(&before, &after)?;
                     }
-                    // The heir of a lost home holds what others report, without rights if nobody vouches for them.
+                    // Skip rows of a lost home region. Its successor holds what peers report, and deactivates
+                    // rows that no peer vouches for.
                     if !entry.here.state.has_lost_home(&after.home, after.revision) {
                         self.check_home(&entry.here.name, after)?;
                     }
@@ -73,13 +75,13 @@ fn check_order(before: &Record, after: &Record) -> Result<(), String> {
     if after.revision <= before.revision {
         return Err(format!("the revision of {} did not increase", after.id));
     }
-    // Under the id of an account that its restored home has forgotten another one may have been made.
+    // A restored home region may have forgotten an account, and created another with the same id.
     let is_another =
         before.creation_date != after.creation_date && after.revision >> 32 > before.revision >> 32;
     if before.deleted && !after.deleted && !is_another {
         return Err(format!("deleted identity {} reappeared", after.id));
     }
-    // The generation of a revision is the resolution that has given the row to another region.
+    // The upper half of a revision is the number of the resolution that moved the row to another home region.
     if before.home != after.home && after.revision >> 32 <= before.revision >> 32 {
         return Err(format!("{} changed its home region without a failover", after.id));
     }

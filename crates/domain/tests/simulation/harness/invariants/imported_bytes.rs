@@ -1,6 +1,9 @@
-//! Imported bytes are where their owner brought them and nowhere else: they come only by ImportKeyMaterial, a message of
-//! another region takes them only with material that was never current, a key is usable only with the bytes of what
-//! encrypts, and what rotated material is has been in every replica's region.
+//! Imported bytes exist only where their owner imported them:
+//!
+//! - They arrive only through ImportKeyMaterial.
+//! - A peer's message removes them only together with their whole material row.
+//! - A key is usable only if it has the bytes of every material that is not pending.
+//! - A primary rotates only to material that was imported in every replica's region.
 
 use super::{AppliedEntry, Invariant, copy_in, is_deleted, key_changes};
 use crate::simulation::harness::model_crypto::{commit, unwrap};
@@ -13,7 +16,7 @@ use std::collections::BTreeSet;
 
 #[derive(Default, Clone)]
 pub(crate) struct ImportedBytes {
-    /// Every life of a copy in a region that ever had the bytes.
+    /// Every incarnation of a copy that ever had the bytes of a material.
     had: BTreeSet<(RegionName, Incarnation, KeyName, MaterialId)>,
 }
 
@@ -80,7 +83,8 @@ impl ImportedBytes {
         Ok(())
     }
 
-    /// On the primary, where a rotation is decided; a restored region's word counts for nothing.
+    /// Checks a rotation on the primary. Restored regions are skipped, because they may have lost their
+    /// imports.
     fn check_rotation(&self, entry: &AppliedEntry<'_>, key: &Key) -> Result<(), String> {
         let (Some(copy), Some(current)) = (&key.multi_region, key.current_material) else {
             return Ok(());

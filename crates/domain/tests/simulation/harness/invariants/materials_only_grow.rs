@@ -1,5 +1,5 @@
-//! A key's materials are a grow-only union: no material goes before its key goes, but one that was imported and never
-//! current; and an id means the same secret in every region for ever.
+//! A key's materials form a grow-only set: a material is removed only with its key, unless it was imported
+//! and never current. A material id always identifies the same secret in every region.
 
 use super::{AppliedEntry, Invariant, has_split_brain, key_changes};
 use crate::simulation::harness::model_crypto::unwrap;
@@ -25,7 +25,8 @@ impl Invariant for MaterialsOnlyGrow {
                 continue;
             };
             let Some(Row::Material(material)) = &change.after else {
-                // One side may not have heard that the other has rotated to what its owner imported, and a restored region has forgotten it.
+                // One side of a split brain may not know that the other rotated to this material, and a
+                // restored region may have forgotten it.
                 let was_current = self.ever_current.contains(&(*key, *id))
                     && !has_split_brain(entry.regions)
                     && !entry.here.restored;

@@ -1,6 +1,8 @@
-//! Architecture invariant 8: at most one region holds the primary role of a key in any epoch. What is checked is
-//! stronger: an epoch's counter has one holder ever, and at no moment are two regions believed that decide. One that was named
-//! lost, and does not know it yet, may go on deciding; no other region believes it.
+//! At most one region holds the primary role of a key in any epoch.
+//!
+//! The check is stronger: each epoch counter has only one holder ever, and at most one region acts as primary
+//! at any moment. A lost region that does not know of its loss may keep acting as primary, but is not
+//! counted, because no other region accepts its changes.
 
 use super::{AppliedEntry, Invariant, has_split_brain, key_changes};
 use kms_domain::model::key::KeyName;
@@ -26,7 +28,8 @@ impl Invariant for OnePrimaryPerEpoch {
                     entry.here.name, copy.epoch
                 ));
             }
-            // Both sides may take a role then; one gives way when that is settled.
+            // Both sides of a split brain may take the role. One gives it up when operators settle the split
+            // brain.
             if has_split_brain(entry.regions) {
                 continue;
             }

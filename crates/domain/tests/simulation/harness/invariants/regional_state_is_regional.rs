@@ -1,6 +1,11 @@
-//! Messages from other regions never touch what is regional: enabled state, policy, tags, description, and a deletion
-//! that is scheduled, except that one waiting for replicas goes on when they are gone, and that a copy which takes a lost
-//! region's role waits for its replicas from then on, and that a copy from a backup which nobody wants any more is to be deleted.
+//! Messages from other regions never change a copy's regional settings: its enabled state, policy, tags,
+//! description and scheduled deletion.
+//!
+//! A message may affect a deletion only in these ways:
+//!
+//! - A deletion that waited for replicas starts once they are gone.
+//! - A copy pending deletion that becomes primary waits for its replicas.
+//! - A restored copy that is no longer wanted, or an abandoned copy, is scheduled for deletion.
 
 use super::{AppliedEntry, Invariant, key_changes};
 use kms_domain::Command;
@@ -44,7 +49,7 @@ impl Invariant for RegionalStateIsRegional {
 
 fn regional(key: &Key) -> impl PartialEq + use<> {
     (
-        // Unless the copy was linked in its own region.
+        // A copy that was linked in its own region follows these settings of its primary.
         key.link()
             .is_none()
             .then(|| (key.enabled, key.policy.clone(), key.tags.clone())),
@@ -59,7 +64,8 @@ fn may_follow(before: Option<Deletion>, after: Option<Deletion>) -> bool {
     before == after || (waited && starts)
 }
 
-/// A copy from a backup that was deleted since is not kept. One that was to be deleted anyway keeps its period.
+/// Whether an unconfirmed restored copy was scheduled for deletion, because it was deleted after the backup.
+/// A copy that was already pending deletion keeps its waiting period.
 fn is_discarded(before: &Key, after: &Key) -> bool {
     let made_final = before.deletion.map(|deletion| Deletion {
         is_final: true,
@@ -76,7 +82,7 @@ fn schedules_deletion(before: &Key, after: &Key) -> bool {
     before.deletion.is_none() && starts
 }
 
-/// The primary's region says that it has given this copy up.
+/// Whether the entry is a notice that the primary has abandoned this copy.
 fn is_abandonment_notice(entry: &AppliedEntry<'_>) -> bool {
     let Command::AcceptShipment(shipment) = &entry.proposal.command else {
         return false;

@@ -1,4 +1,5 @@
-//! A region that follows after its loss keeps aside what it had changed and no copy elsewhere had heard of, and nothing else.
+//! When a lost primary returns and becomes a replica, it saves as rolled back exactly those changes that no
+//! other region had received.
 
 use super::{AppliedEntry, Invariant, has_split_brain, key_changes};
 use crate::simulation::harness::region::SimRegion;
@@ -9,13 +10,13 @@ use kms_domain::model::rows::Row;
 use kms_domain::vocabulary::Epoch;
 use std::collections::BTreeMap;
 
-/// Rotation settings, and how often the key was rotated on demand.
+/// Whether automatic rotation is on, its period in days, and the number of on-demand rotations.
 type Settings = (bool, u32, u32);
 
 #[derive(Default, Clone)]
 pub(crate) struct RollbacksAreSaved {
     written: BTreeMap<(KeyName, RecordStamp), Settings>,
-    /// The newest revision of each epoch that another region than its holder has seen.
+    /// For each epoch, the newest revision that a replica has received.
     replicated: BTreeMap<(KeyName, Epoch), u64>,
 }
 
@@ -50,7 +51,7 @@ impl RollbacksAreSaved {
         copy: &MultiRegion,
     ) -> Result<(), String> {
         let state = &entry.here.state;
-        // Where several regions were lost, or a copy has ended, what was heard there may be lost, too.
+        // After several losses, or the deletion of a copy, replicated changes may be lost too.
         let losses = state.losses().map(|loss| loss.resolutions.len()).sum::<usize>();
         if has_split_brain(entry.regions) {
             return Ok(());

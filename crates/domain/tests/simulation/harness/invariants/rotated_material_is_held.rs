@@ -1,5 +1,6 @@
-//! Architecture invariant 9: when rotated material becomes what encrypts, every replica of the primary's set at that
-//! moment, Creating ones included, holds it in truth, not only by the primary's book. Where some are excluded, one other does.
+//! When rotated material becomes current, every replica really holds it, including replicas that are still
+//! Creating. The check reads the replicas' state, not the primary's records. If replicas are excluded, at
+//! least one other region must hold the material.
 
 use super::{AppliedEntry, Invariant, copy_in, has_split_brain, is_deleted, key_changes};
 use kms_domain::model::multi_region::Role;

@@ -1,5 +1,5 @@
-//! Revisions never go back: within one life of a region and of its copy of a key, the stamp and the promised epoch
-//! only grow; a later life starts above an earlier one.
+//! Within one incarnation of a region, a copy's stamp and promised epoch never decrease. A recreated copy
+//! does not start below the stamp of the one before it.
 
 use super::{AppliedEntry, Invariant, key_changes};
 use kms_domain::model::key::KeyName;
