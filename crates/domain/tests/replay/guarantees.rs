@@ -45,7 +45,7 @@ fn recorded_levels() -> impl Iterator<Item = (u32, Vec<Log>)> {
     })
 }
 
-/// What an entry shows: its command if that succeeded, and the steps of a failover or a restore.
+/// The events of an entry: its command if that succeeded, and the steps of a failover or a restore.
 fn events_of(entry: &Replayed<'_>) -> Vec<String> {
     let mut events = Vec::new();
     if entry.applied.result.is_ok() {

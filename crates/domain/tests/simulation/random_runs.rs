@@ -40,7 +40,7 @@ fn random_runs_keep_the_invariants_and_converge() {
     }
 }
 
-/// Seeds that exposed bugs. docs/internals/testing.md describes them.
+/// Seeds that once failed. See the record of bugs in docs/internals/testing.md.
 #[test]
 fn regression_seeds_reproduce_their_histories_and_converge() {
     for (seed, fingerprint) in [

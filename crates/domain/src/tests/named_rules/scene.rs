@@ -86,7 +86,7 @@ pub(super) fn possession() -> Option<Box<Possession>> {
     }))
 }
 
-/// What applying one command did.
+/// The rules that one command reached, and its response.
 pub(super) struct Observation {
     pub(super) rules: ReachedRules,
     /// The response, if the command was a shipment.
