@@ -1,11 +1,12 @@
-//! The council: the regions that decide together what no region may decide alone. What they decide are resolutions, numbered
-//! from 1 and kept for ever; the newest says who the members are.
+//! The council: the regions that vote on membership and on region loss. Its decisions are *resolutions*,
+//! which are numbered from 1 and kept forever. The newest one lists the members.
 //!
-//! One number is decided as Paxos decides one value. Whoever wants a resolution stands with a ballot, asks the members to
-//! pledge that they take part in no lower one, finishes the motion that a pledge shows to have been voted for, and asks for
-//! votes. Every pledge and every vote is in its region's log before anybody hears of it. A majority of the members decides,
-//! silent ones counted. Whom a motion admits has consented to it before anybody votes, so that no motion that was voted for
-//! waits for somebody who is no member. The first resolution, before which there are no members, needs the votes of all.
+//! Each number is decided by one instance of Paxos. A proposer collects promises for its ballot, adopts any
+//! proposal that may already have been chosen, and then collects votes. Every promise and vote is committed
+//! to its region's log before it is sent. A resolution needs a majority of all members, reachable or not.
+//!
+//! A region that is being admitted consents before the vote, so that a proposal in progress never depends on
+//! a non-member. The first resolution has no earlier members, and needs the votes of all paired regions.
 
 pub(crate) mod electors;
 mod proposer;

@@ -6,7 +6,8 @@ use crate::model::council::{CouncilMember, Resolution};
 use crate::vocabulary::{Epoch, RegionName, first_counter};
 
 impl State {
-    /// The step that one member signs when it yields a key's role to another one under a resolution.
+    /// The pair of epochs that member `by` signs when it yields to member `to` under `resolution`. `None` if
+    /// the resolution or either member is unknown.
     pub fn yielded_step(&self, resolution: u64, by: &RegionName, to: &RegionName) -> Option<(Epoch, Epoch)> {
         let resolution = self.resolution(resolution)?;
         let (by, to) = (resolution.motion.member(by)?, resolution.motion.member(to)?);
@@ -14,7 +15,7 @@ impl State {
     }
 }
 
-/// Whether `one` goes before `other` in the order of succession. Members that came later go last, by name.
+/// Whether `one` precedes `other` in the failover order. Members that joined later come last, by name.
 pub(crate) fn precedes(resolution: &Resolution, one: &RegionName, other: &RegionName) -> bool {
     let place = |region: &RegionName| {
         let order = &resolution.motion.order;
@@ -26,9 +27,12 @@ pub(crate) fn precedes(resolution: &Resolution, one: &RegionName, other: &Region
     (place(one), one) < (place(other), other)
 }
 
-/// Whose word a region needs before it takes a role under a resolution: every member's that is not lost, or has founded the council anew
-/// with it; a lost region also needs that of the lost ones that go before it. Who became a member later has no say, and takes no role; who was dismissed since has none
-/// any more, even if it was admitted again.
+/// The members whose yields `claimant` needs to take a primary role under `resolution`.
+///
+/// These are all other members that are not lost; the founders of a re-formed council count as not lost. A
+/// lost claimant also needs the lost members that precede it. A member that joined later is not an elector
+/// and takes no role. A member that was dismissed or replaced since is not an elector either, even if it was
+/// admitted again.
 pub(crate) fn electors_of<'a>(
     state: &'a State,
     resolution: &'a Resolution,
@@ -45,7 +49,7 @@ pub(crate) fn electors_of<'a>(
     })
 }
 
-/// Those of this region, under the newest resolution.
+/// This region's electors under the newest resolution that declared a region lost.
 pub(crate) fn electors(state: &State) -> Vec<&RegionName> {
     let newest = state.region().zip(state.newest_loss());
     let electors = newest
@@ -54,8 +58,8 @@ pub(crate) fn electors(state: &State) -> Vec<&RegionName> {
     electors.map(|member| &member.region).collect()
 }
 
-/// What a member signs away when it yields: the last epoch before a resolution's generation, as if it had that. No planned move
-/// counts so far.
+/// The source epoch of a member's yield: the last counter before the resolution's generation. This lets a
+/// yield use the format of a handover proof. No real epoch reaches that counter.
 pub(crate) fn yielded_epoch(resolution: &Resolution, member: &CouncilMember) -> Epoch {
     Epoch {
         counter: first_counter(resolution.number).saturating_sub(1),
@@ -64,7 +68,7 @@ pub(crate) fn yielded_epoch(resolution: &Resolution, member: &CouncilMember) -> 
     }
 }
 
-/// The epoch that a member takes under a resolution.
+/// The epoch at which a member becomes primary under a resolution: the first of that generation.
 pub(crate) fn taken_epoch(resolution: &Resolution, member: &CouncilMember) -> Epoch {
     Epoch {
         counter: first_counter(resolution.number),

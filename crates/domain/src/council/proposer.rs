@@ -1,12 +1,12 @@
-//! How a region gets a resolution: whom it asks what, and when that is enough. Free of IO: whoever uses it carries the
-//! questions, its own region's first.
+//! The proposer role of Paxos, without IO. The caller sends the requests, to its own region first, and passes
+//! the responses back.
 
 use crate::State;
 use crate::model::council::{BallotId, CouncilAnswer, CouncilMember, Motion, VotedFor};
 use crate::vocabulary::RegionName;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// One attempt to decide the next resolution.
+/// One ballot: an attempt to decide the next resolution.
 #[derive(Debug, Clone)]
 pub struct Candidacy {
     number: u64,
@@ -14,25 +14,26 @@ pub struct Candidacy {
     before: Vec<CouncilMember>,
     wanted: Motion,
     motion: Motion,
-    /// Who has pledged, and what each had voted for last.
+    /// The regions that have promised, each with its last vote.
     promises: BTreeMap<RegionName, Option<VotedFor>>,
     is_voting: bool,
     voters: BTreeSet<RegionName>,
 }
 
-/// What is to be done next.
+/// The proposer's next step.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Step {
-    /// Ask these regions to pledge that they take part in no lower ballot.
+    /// Phase 1: request a promise from these regions.
     Poll(Vec<RegionName>),
-    /// Ask these regions to vote for the motion.
+    /// Phase 2: request a vote for the proposed resolution from these regions.
     Ask(Vec<RegionName>),
-    /// All votes that are needed are there.
+    /// Enough regions have voted. The resolution is decided.
     Decided,
 }
 
 impl Candidacy {
-    /// Stands for `motion` as `region`, in a ballot above all that it has heard of and at least in `round`.
+    /// Starts a ballot in which `region` proposes `motion`. Its round is at least `round`, and above any that
+    /// this region has promised.
     pub fn begin(state: &State, region: &RegionName, motion: Motion, round: u64) -> Self {
         let number = state.newest_resolution().map_or(0, |newest| newest.number) + 1;
         let promised_round = state.ballot(number).map_or(0, |row| row.pledged.round);
@@ -51,27 +52,28 @@ impl Candidacy {
         }
     }
 
-    /// The number that is being decided.
+    /// The number of the resolution being decided.
     pub const fn number(&self) -> u64 {
         self.number
     }
 
-    /// The ballot.
+    /// The ballot's id.
     pub const fn ballot(&self) -> &BallotId {
         &self.ballot
     }
 
-    /// The motion, which may be another than the one that was wanted: one that may have been decided is finished first.
+    /// The resolution being proposed. It differs from the requested one if an earlier proposal may already
+    /// have been chosen, because Paxos must complete that one first.
     pub const fn motion(&self) -> &Motion {
         &self.motion
     }
 
-    /// Who has voted for it.
+    /// The regions that have voted for the proposal.
     pub fn voters(&self) -> impl Iterator<Item = &RegionName> {
         self.voters.iter()
     }
 
-    /// Notes the answer to a question. Says whether it brings the motion on.
+    /// Records a region's response. Returns whether it is a new promise or vote for the current phase.
     pub fn note(&mut self, region: &RegionName, answer: &CouncilAnswer) -> bool {
         match answer {
             CouncilAnswer::Pledged(voted) if !self.is_voting => {
@@ -83,7 +85,7 @@ impl Candidacy {
         }
     }
 
-    /// What is to be done now.
+    /// Returns the next step, and enters phase 2 once enough regions have promised.
     pub fn step(&mut self) -> Step {
         if !self.is_voting {
             self.motion = self.possibly_chosen().unwrap_or(&self.wanted).clone();
@@ -100,15 +102,17 @@ impl Candidacy {
         }
     }
 
-    /// Of those whose word counts, who has not given it.
+    /// The voters for which `given` is false.
     fn missing(&self, given: impl Fn(&RegionName) -> bool) -> Vec<RegionName> {
         let regions = self.motion.electors(&self.before).map(|member| &member.region);
         regions.filter(|region| !given(region)).cloned().collect()
     }
 
-    /// The motion that may have been decided in a lower ballot: the one voted for last. A first resolution, also of a council that is
-    /// founded anew, and one without a majority need all whose votes count: one that has pledged and voted for something else, or for nothing, shows that it was
-    /// not decided, and never will be.
+    /// The proposal that a lower ballot may already have chosen: the one with the highest vote among the
+    /// promises.
+    ///
+    /// The first resolution, a re-forming and a break-glass resolution need every voter's vote. One promise
+    /// without a vote for such a proposal shows that it was not chosen and never will be, so it is skipped.
     fn possibly_chosen(&self) -> Option<&Motion> {
         let mut votes: Vec<&VotedFor> = self.promises.values().flatten().collect();
         votes.sort_by(|a, b| b.ballot.cmp(&a.ballot));
@@ -121,7 +125,8 @@ impl Candidacy {
         let needs_all =
             |motion: &Motion| self.before.is_empty() || motion.is_unfenced() || motion.founds_anew();
         let kind = |motion: &Motion| (motion.is_unfenced(), motion.founds_anew());
-        // What one region decides alone stands beside what a majority does, until one gives way.
+        // Complete only proposals of the same kind. A break-glass resolution may conflict with a majority's,
+        // until an operator resolves the split brain.
         motions.find(|motion| {
             kind(motion) == kind(&self.wanted) && (!needs_all(motion) || may_be_decided(motion))
         })

@@ -1,4 +1,4 @@
-//! Regions that stand against each other over a bad network decide one resolution a number.
+//! Simulates competing proposers on a lossy network. Each number must get exactly one resolution.
 
 use super::{Candidacy, Step};
 use crate::model::command::{PledgeBallot, VoteForMotion};
@@ -38,7 +38,7 @@ fn digest(number: u64, motion: &Motion) -> [u8; 32] {
     digest
 }
 
-/// A region of this number that has all others pinned.
+/// Builds region `n`, paired with the other three.
 fn region(n: usize) -> TestRegion {
     let mut region = TestRegion::new();
     let mut row = region.state.region().unwrap().as_ref().clone();
@@ -75,12 +75,12 @@ impl Random {
     }
 }
 
-/// Regions, and at most one candidacy of each.
+/// Four regions, each with at most one running ballot.
 struct World {
     random: Random,
     regions: Vec<TestRegion>,
     proposers: Vec<Option<Candidacy>>,
-    /// What was decided, by number, wherever it was seen first.
+    /// The first resolution that was decided for each number.
     decided: BTreeMap<u64, Resolution>,
     lossy: bool,
 }
@@ -96,7 +96,8 @@ impl World {
         }
     }
 
-    /// A motion that region `n` may want: all at first, and then some council with itself in it.
+    /// A random proposal of region `n`. The first has all regions as members. Later ones declare a member
+    /// lost, or choose any members that include `n`.
     fn random_motion(&mut self, n: usize) -> Motion {
         let state = &self.regions[n].state;
         let previous = state.newest_resolution().map_or([0; 32], |newest| newest.digest);
@@ -137,7 +138,7 @@ impl World {
         }
     }
 
-    /// Asks one region what a candidate wants to know; the question or the answer may be lost.
+    /// Sends one request of region `n`'s ballot. The request or its response may be lost.
     fn exchange(&mut self, n: usize) {
         let Some(mut proposer) = self.proposers[n].clone() else {
             return;
@@ -148,7 +149,7 @@ impl World {
             Step::Poll(recipients) => (recipients, false),
             Step::Ask(recipients) => (recipients, true),
         };
-        // Its own region first.
+        // A proposer queries its own region first.
         let to = if recipients.contains(&name(n)) {
             name(n)
         } else {
@@ -207,7 +208,7 @@ impl World {
         );
     }
 
-    /// Some region hears of some resolution.
+    /// Lets a random region adopt its next resolution.
     fn deliver_resolution(&mut self) {
         let n = self.random.below(4);
         let next = self.regions[n]
@@ -221,7 +222,8 @@ impl World {
         }
     }
 
-    /// Whatever was left half done, a member gets a resolution once all regions answer and nobody stands against it.
+    /// Asserts liveness: with a reliable network and a single proposer, a resolution is decided despite any
+    /// unfinished ballots.
     fn assert_progress(&mut self) {
         self.lossy = false;
         self.proposers = vec![None; 4];

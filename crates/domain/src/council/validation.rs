@@ -8,7 +8,9 @@ use crate::vocabulary::RegionName;
 use crate::{KmsError, State};
 
 impl State {
-    /// Why this region does not take a resolution over from another one: it was decided without a majority, and without this region.
+    /// Why this region must not adopt a resolution that a peer sent, as a message for operators. A member
+    /// rejects a break-glass resolution that it did not vote for, and a re-forming of the council that left
+    /// it out.
     pub fn disbelieves(&self, resolution: &Resolution) -> Option<String> {
         let own = &self.region()?.name;
         if resolution.motion.founds_anew() && self.is_council_member() {
@@ -19,7 +21,7 @@ impl State {
             ));
         }
         let took_part = resolution.votes.iter().any(|vote| vote.region == *own);
-        // One that was admitted later takes the past as it is.
+        // A region that is admitted later accepts the council's history as it is.
         (resolution.motion.is_unfenced() && !took_part && self.is_council_member()).then(|| {
             let kept_region = resolution
                 .motion
@@ -34,8 +36,8 @@ impl State {
         })
     }
 
-    /// Whether this life of a region has ended: it was dismissed while it was lost. Its copies are in no key's set of replicas any
-    /// more, so that it would not hear what it has missed.
+    /// Whether this incarnation was dismissed while it was lost, and so can never rejoin. Its copies were
+    /// removed from all replica sets, so it would never receive the changes that it missed.
     pub fn is_over(&self, member: &CouncilMember) -> bool {
         let Some(loss) = self.loss(&member.region) else {
             return false;
@@ -52,7 +54,7 @@ impl State {
     }
 }
 
-/// Why a region is not admitted with its old disks.
+/// The refusal to admit an incarnation that was dismissed while it was lost.
 pub fn ended(region: &RegionName) -> String {
     format!(
         "{region} was dismissed while it was lost, so that incarnation cannot rejoin: re-create the region \
@@ -60,10 +62,11 @@ pub fn ended(region: &RegionName) -> String {
     )
 }
 
-/// Checks the rules for a proposed resolution that need no other region's consent, so that a dry run can too.
+/// Checks the rules for a proposed resolution that need no other region's consent, so that a dry run can
+/// check them too.
 ///
 /// # Errors
-/// [`KmsError::Validation`], with what is wrong.
+/// [`KmsError::Validation`], naming the violated rule.
 pub fn validate_motion(state: &State, motion: &Motion) -> Result<(), KmsError> {
     check_form(motion)?;
     let before = state.council();
@@ -73,10 +76,10 @@ pub fn validate_motion(state: &State, motion: &Motion) -> Result<(), KmsError> {
     }
 }
 
-/// Refuses a motion for the next resolution that this region cannot vote for.
+/// Checks everything that this region requires before it votes for a proposed resolution.
 ///
 /// # Errors
-/// [`KmsError::Validation`], with what is wrong.
+/// [`KmsError::Validation`], naming the violated rule.
 pub(crate) fn examine_motion(state: &State, motion: &Motion) -> Result<(), KmsError> {
     validate_motion(state, motion)?;
     let before = state.council();
@@ -114,10 +117,10 @@ pub(crate) fn examine_motion(state: &State, motion: &Motion) -> Result<(), KmsEr
     check_members_are_known(state, motion)
 }
 
-/// Refuses a motion for resolution `number` to which this region, whom it admits, cannot consent.
+/// Checks that this region can consent to being admitted by the proposed resolution `number`.
 ///
 /// # Errors
-/// [`KmsError::Validation`], with what is wrong.
+/// [`KmsError::Validation`], naming the violated rule.
 pub fn examine_admission(state: &State, number: u64, motion: &Motion) -> Result<(), KmsError> {
     check_form(motion)?;
     let region = current_region(state)?;
@@ -130,7 +133,8 @@ pub fn examine_admission(state: &State, number: u64, motion: &Motion) -> Result<
             region.name
         ));
     }
-    // One that was dismissed has followed since. One that was restored follows with this resolution.
+    // A dismissed region keeps adopting resolutions, so it must be current. A restored region is exempt,
+    // because it catches up only with this resolution.
     if let Some(newest) = state.newest_resolution().filter(|_| !region.fenced)
         && (state.is_council_member() || number != newest.number + 1 || motion.previous != newest.digest)
     {
@@ -162,7 +166,8 @@ fn check_form(motion: &Motion) -> Result<(), KmsError> {
     Ok(())
 }
 
-/// Who is lost is decided by a resolution of its own, so that its members are those who decided it.
+/// Checks a proposal that declares regions lost or uses break-glass. Declaring a loss must not add or remove
+/// members, so that the electors of the failover are the members that decided it.
 fn check_losses(before: &[CouncilMember], motion: &Motion, readmits: bool) -> Result<(), KmsError> {
     if let Some(second) = &motion.second_operator {
         let dismisses =
@@ -176,7 +181,7 @@ fn check_losses(before: &[CouncilMember], motion: &Motion, readmits: bool) -> Re
     if motion.lost.is_empty() && motion.order.is_empty() {
         return Ok(());
     }
-    // One that was made anew or restored may get the place of its lost life.
+    // A lost member may be replaced by its own restored or re-created incarnation.
     let is_same = |(before, after): (&CouncilMember, &CouncilMember)| {
         before == after || (before.region == after.region && readmits && motion.lost.contains(&after.region))
     };
@@ -186,7 +191,8 @@ fn check_losses(before: &[CouncilMember], motion: &Motion, readmits: bool) -> Re
     let is_lost = |region: &RegionName| motion.lost.contains(region);
     let members = motion.members.iter().map(|member| &member.region);
     let lost_are_members = motion.lost.iter().all(|region| motion.member(region).is_some());
-    // What copies confirm to each other rests on it: more of them hold a change than can be lost.
+    // Confirmation relies on this limit: more regions hold a confirmed change than one resolution can declare
+    // lost.
     let left = members.len().saturating_sub(motion.lost.len());
     if motion.is_unfenced() && left != 1 {
         return refuse("break-glass must declare all regions but one lost".into());
@@ -205,7 +211,8 @@ fn check_losses(before: &[CouncilMember], motion: &Motion, readmits: bool) -> Re
     Ok(())
 }
 
-/// The first council has all regions that know each other: so there cannot be two, and none is drawn into a council of few.
+/// Checks that the first council includes every paired region. This prevents two councils, and prevents a few
+/// regions from forming one that they control.
 fn check_first(state: &State, motion: &Motion) -> Result<(), KmsError> {
     let missing = state.peers().find(|peer| motion.member(&peer.name).is_none());
     if let Some(peer) = missing {
@@ -232,7 +239,7 @@ fn check_members_are_known(state: &State, motion: &Motion) -> Result<(), KmsErro
     }
 }
 
-/// Whether a member is this region, or one that an administrator has paired with it, as it is now.
+/// Whether `member` is this region or a paired one, with its current incarnation and signing key.
 pub fn is_known_as(state: &State, member: &CouncilMember) -> bool {
     let own = state.region().is_some_and(|region| {
         (&region.name, region.incarnation, region.signing_public)
@@ -243,8 +250,8 @@ pub fn is_known_as(state: &State, member: &CouncilMember) -> bool {
     })
 }
 
-/// Refuses to found the council anew otherwise than together with all that were restored, and where those that were not could still
-/// decide something.
+/// Checks a proposal to re-form the council. The founders must be exactly the restored members, and at least
+/// half of all members, so that the rest cannot form a majority of their own.
 fn check_founding(state: &State, before: &[CouncilMember], motion: &Motion) -> Result<(), KmsError> {
     let own = &current_region(state)?.name;
     if !state.may_found_council() || !motion.founders.contains(own) {

@@ -1,4 +1,4 @@
-//! A message about any record, for those who carry it without asking what it is about.
+//! Shipments and receipts of any kind, so that the transport need not distinguish keys from identities.
 
 use super::identities::{identity_receipt, receive_identity, ship_identity};
 use super::receive_key::{receipt, receive};
@@ -17,35 +17,35 @@ use crate::vocabulary::{Epoch, RegionName};
 use crate::{Command, Reply, State};
 use std::sync::Arc;
 
-/// One message from one region to another.
+/// A replication message. `M` is the form of the secrets in it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum AnyShipment<M> {
-    /// About a key.
+    /// A message about a key.
     Key(Shipment<M>),
-    /// About an account or an access key.
+    /// A message about an identity.
     Identity(IdentityShipment<M>),
 }
 
-/// What became of a shipment.
+/// The receiver's decision on a shipment.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum AnyOutcome {
-    /// Of one about a key.
+    /// The decision on a shipment about a key.
     Key(AcceptOutcome),
-    /// Of one about an account or an access key.
+    /// The decision on a shipment about an identity.
     Identity(IdentityOutcome),
 }
 
-/// The answer to a shipment.
+/// The response to a shipment.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum AnyReceipt {
-    /// To one about a key.
+    /// The response to a shipment about a key.
     Key(Receipt),
-    /// To one about an account or an access key.
+    /// The response to a shipment about an identity.
     Identity(IdentityReceipt),
 }
 
 impl<M> AnyShipment<M> {
-    /// The feature level that a region needs to read it at all.
+    /// The feature level that the receiver needs to decode this shipment.
     pub fn least_level(&self) -> u32 {
         match self {
             Self::Key(shipment) if matches!(shipment.body, ShipmentBody::Abandoned(_)) => ABANDONMENT_LEVEL,
@@ -53,7 +53,8 @@ impl<M> AnyShipment<M> {
         }
     }
 
-    /// Whether a region of this feature level knows what it is about. One without users takes every active access key for an administrator's.
+    /// Whether a region at feature level `level` may receive this shipment. Below the IAM level, a region
+    /// treats every active access key as an administrator's, so it must not receive restricted ones.
     pub fn can_be_told(&self, state: &State, level: u32) -> bool {
         let Self::Identity(shipment) = self else {
             return true;
@@ -69,8 +70,8 @@ impl<M> AnyShipment<M> {
         }
     }
 
-    /// Leaves out what a region of this feature level does not know: its programs would refuse the whole. Says whether the addressee
-    /// is to hear of the same record again once it has a newer one.
+    /// Removes the fields that a region at feature level `level` does not support, because it would reject
+    /// the whole shipment. Returns whether the record must be sent again after that region raises its level.
     pub fn fit_level(&mut self, level: u32) -> bool {
         match self {
             Self::Key(shipment) => {
@@ -94,7 +95,7 @@ impl<M> AnyShipment<M> {
         }
     }
 
-    /// What it is about.
+    /// The key or identity that the shipment concerns.
     pub fn record(&self) -> RecordId {
         match self {
             Self::Key(shipment) => RecordId::Key(shipment.key),
@@ -112,8 +113,8 @@ impl<M> AnyShipment<M> {
 }
 
 impl AnyReceipt {
-    /// Signs what this region yields to the sender of a claim, so that every other region believes it: `sign` is given the key and
-    /// the step, as for a hand-over. Any other receipt stays as it is.
+    /// Signs a yield, so that the claimant can show it to other regions. `sign` receives the key and the pair
+    /// of epochs, as for a handover proof. Any other receipt is returned unchanged.
     pub fn with_yield_signed<E>(
         mut self,
         state: &State,
@@ -133,7 +134,8 @@ impl AnyReceipt {
         Ok(self)
     }
 
-    /// Whether its sender has signed what it yields to this region. Every other receipt is nothing that others are to believe.
+    /// Whether a yield from `peer` has a valid signature. True for any other receipt, which needs none
+    /// because it is never shown to a third region.
     pub fn is_signed<R: Reseal>(&self, state: &State, peer: &PeerRegion, reseal: &R) -> bool {
         let Self::Key(Receipt { key, outcome, .. }) = self else {
             return true;
@@ -158,7 +160,7 @@ impl AnyReceipt {
         })
     }
 
-    /// The command that notes it.
+    /// The command that records this receipt in the shipping region's log.
     pub fn into_command(self) -> Command {
         match self {
             Self::Key(receipt) => Command::NoteReceipt(Box::new(receipt)),
@@ -167,7 +169,7 @@ impl AnyReceipt {
     }
 }
 
-/// The shipment due to `peer` about `record`: [`ship`] or [`ship_identity`].
+/// Builds the pending shipment of `record` for `peer`, with [`ship`] or [`ship_identity`].
 pub fn ship_record<R: Reseal>(
     state: &State,
     peer: &PeerRegion,
@@ -180,8 +182,8 @@ pub fn ship_record<R: Reseal>(
     })
 }
 
-/// Turns a shipment from `peer` into the command that accepts it, or answers it at once: [`receive()`] or
-/// [`receive_identity`].
+/// Verifies a shipment from `peer` with [`receive()`] or [`receive_identity`]. Returns the command to
+/// propose, or the outcome if the shipment needs no log entry.
 pub fn receive_record<R: Reseal>(
     state: &State,
     peer: &PeerRegion,
@@ -198,7 +200,7 @@ pub fn receive_record<R: Reseal>(
     }
 }
 
-/// What the state machine said of a shipment's command; `None` when it is no answer to one.
+/// Extracts the outcome from the reply to a shipment's command. `None` for any other reply.
 pub fn any_outcome(reply: Reply) -> Option<AnyOutcome> {
     match reply {
         Reply::RecordAccepted(outcome) => Some(AnyOutcome::Key(outcome)),
@@ -207,8 +209,8 @@ pub fn any_outcome(reply: Reply) -> Option<AnyOutcome> {
     }
 }
 
-/// The answer to send back for `shipment` after `outcome`; `None` when the two do not fit each other. `state` is as
-/// [`receipt`] wants it.
+/// Builds the receipt for `shipment`. `None` if `outcome` is for the other kind of shipment. See [`receipt`]
+/// for which `state` to pass.
 pub fn any_receipt<M>(state: &State, shipment: &AnyShipment<M>, outcome: AnyOutcome) -> Option<AnyReceipt> {
     match (shipment, outcome) {
         (AnyShipment::Key(shipment), AnyOutcome::Key(outcome)) => {

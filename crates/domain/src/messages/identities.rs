@@ -16,8 +16,11 @@ use crate::recovery::homes::check_report;
 use crate::state::RegionStatus;
 use crate::vocabulary::{AccessKeyId, Principal};
 
-/// The shipment due to `peer` about `id`; `None` when this is not its home. A fenced region only tells what it holds of lost homes. Errors are
-/// those of sealing.
+/// Builds the shipment of the identity `id` for `peer`: this home region's record, or a report if the home is
+/// lost. `None` if neither applies. A fenced region sends only reports, unless it re-formed the council.
+///
+/// # Errors
+/// If an access key's secret cannot be encrypted for the peer.
 pub fn ship_identity<R: Reseal>(
     state: &State,
     peer: &PeerRegion,
@@ -81,10 +84,11 @@ fn binding_of(principal: &Principal, id: AccessKeyId, revision: u64) -> SecretBi
     }
 }
 
-/// Turns a shipment from `peer` into the one to propose as [`crate::Command::AcceptIdentity`], or answers it at once.
+/// Verifies a shipment and rewraps its secret, for proposal as [`crate::Command::AcceptIdentity`]. Returns
+/// the outcome as `Err` if the shipment needs no log entry.
 ///
-/// `peer` is the pinned region that the transport has authenticated. A secret that is held already is left out.
-/// Nothing is decided for good here: apply judges again.
+/// `peer` is the region that the transport has authenticated. A secret that is already stored here is
+/// omitted. Acceptance is not final, because apply checks the record again.
 pub fn receive_identity<R: Reseal>(
     state: &State,
     peer: &PeerRegion,
@@ -141,7 +145,7 @@ fn wrapped_secret<R: Reseal>(
         .map_err(|error| refused(error.0))
 }
 
-/// The answer to send back for `shipment` after `outcome`; `None` before bootstrap, when there is nobody to answer.
+/// Builds the receipt for `shipment`. `None` before bootstrap.
 pub fn identity_receipt<M>(
     state: &State,
     shipment: &IdentityShipment<M>,
@@ -157,7 +161,8 @@ pub fn identity_receipt<M>(
     })
 }
 
-/// Holds a record against the state: `Ok` when it is newer than what is held.
+/// Checks an identity's record or report against the state. Returns `Ok` if it is to be applied, and the
+/// response otherwise.
 pub(crate) fn examine_identity<M>(
     state: &State,
     region: &Region,

@@ -1,5 +1,5 @@
-//! The receiving leader's part: judge, check signatures, open, and re-wrap, so that what enters the log is this
-//! region's own.
+//! Prepares a shipment about a key for this region's log. The leader checks it, verifies its signatures and
+//! rewraps its materials, so that apply needs no cryptography.
 
 use crate::State;
 use crate::feature_level::{ABANDONMENT_LEVEL, LOST_COPIES_LEVEL, SUCCESSION_LEVEL};
@@ -18,11 +18,12 @@ use crate::multi_region::keys::outgoing::possession_of;
 use crate::multi_region::peer_crypto::{MaterialBinding, Reseal, Said};
 use std::sync::Arc;
 
-/// Turns a shipment from `peer` into the one to propose as [`crate::Command::AcceptShipment`], or answers it at once.
+/// Verifies a shipment and rewraps its materials, for proposal as [`crate::Command::AcceptShipment`]. Returns
+/// the outcome as `Err` if the shipment needs no log entry.
 ///
-/// `peer` is the pinned region that the transport has authenticated. Materials held already are left out; proofs
-/// whose signature does not verify are left out with all before them. Nothing is decided for good here: apply judges
-/// again.
+/// `peer` is the region that the transport has authenticated. Materials that are already stored here are
+/// omitted. So is a proof with an invalid signature, together with all proofs before it. Acceptance is not
+/// final, because apply checks the record again.
 pub fn receive<R: Reseal>(
     state: &State,
     peer: &PeerRegion,
@@ -65,7 +66,9 @@ pub fn receive<R: Reseal>(
             }))
         }
         ShipmentBody::Claim(claim) => {
-            // A copy is shown under one resolution. Were that adopted between here and apply, the claimant would seem to have none.
+            // A proof of possession is bound to the claim's resolution. If this region adopted that
+            // resolution only between here and apply, the proof would have been dropped and the claimant
+            // would appear to have no copy.
             claim.check_resolution(state)?;
             let proofs = verified_suffix(state, region, &shipment.key, &claim.proofs, reseal);
             ShipmentBody::Claim(Box::new(Claim {
@@ -103,7 +106,7 @@ pub fn receive<R: Reseal>(
                 )));
             }
             let mut record = record.clone();
-            // A higher one may not enter this region's log yet.
+            // Fields of a higher feature level must not enter this region's log.
             record.fit_level(region.feature_level);
             ShipmentBody::Record {
                 replica_incarnation: *replica_incarnation,
@@ -131,8 +134,8 @@ pub fn receive<R: Reseal>(
     })
 }
 
-/// The answer to send back for `shipment` after `outcome`. `state` is one in which the outcome's command has been
-/// applied, or for an answer given at once, the one it was given from; a later one is as good.
+/// Builds the receipt for `shipment`. `state` must include the shipment's command, or be the state that
+/// `outcome` was derived from if no command was proposed. Any later state works too.
 pub fn receipt<M>(state: &State, shipment: &Shipment<M>, outcome: AcceptOutcome) -> Receipt {
     let (stamp, incarnation, materials): (_, _, &[MaterialInRecord<M>]) = match &shipment.body {
         ShipmentBody::ReplicaGone { incarnation } | ShipmentBody::MaterialsImported { incarnation, .. } => {
@@ -166,8 +169,8 @@ pub fn receipt<M>(state: &State, shipment: &Shipment<M>, outcome: AcceptOutcome)
     }
 }
 
-/// The longest run of proofs, up to the newest, whose signatures verify under signing keys that are pinned, or were
-/// members'. An older one that does not only matters to a region that is still behind it.
+/// The longest suffix of `proofs` whose signatures verify under the keys of paired regions or former members.
+/// An older invalid proof matters only to a copy that is still behind it.
 fn verified_suffix<'a, R: Reseal>(
     state: &State,
     region: &Region,
@@ -184,7 +187,7 @@ fn verified_suffix<'a, R: Reseal>(
     &proofs[unverified.map_or(0, |position| position + 1)..]
 }
 
-/// A sender's word that it has a copy, if it is true.
+/// Returns the sender's proof of possession if it verifies against this region's copy of the material.
 fn verified_possession<R: Reseal>(
     state: &State,
     region: &Region,
@@ -238,7 +241,8 @@ fn rewrap_materials<R: Reseal>(
         .collect()
 }
 
-/// A replica that is made again, in the name of the account itself, has its primary's policy. One that a caller has given stays as it is.
+/// Adapts the policy of a re-created replica, which is a copy of its primary's, to this region's ARN. Such a
+/// replica is requested in the name of the account's root. A policy from any other caller stays unchanged.
 fn for_this_region(state: &State, key: &KeyName, creation: &ReplicaCreation) -> ReplicaCreation {
     let mut creation = creation.clone();
     if creation.principal.arn().ends_with(":root") {

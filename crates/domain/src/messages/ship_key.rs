@@ -1,4 +1,4 @@
-//! What to tell a peer about one key: always the current record, made at this moment.
+//! Builds a shipment about one key, always from the current state.
 
 use crate::State;
 use crate::model::key::{Key, KeyName};
@@ -10,12 +10,18 @@ use crate::recovery::abandonment::abandonment_for;
 use crate::recovery::claims::outgoing::orphan_body;
 use crate::state::RegionStatus;
 
-/// The shipment due to `peer` about `key`; `None` when there is nothing to say. A fenced region only asks who decides for its copies,
-/// unless it has founded the council anew, or others look for a role that it has taken.
+/// Builds the pending shipment of `key` for `peer`. `None` if there is nothing to send.
 ///
-/// From a primary it is the current shared record with the materials that the peer is not known to hold, at most
-/// [`crate::limits::MATERIALS_PER_SHIPMENT_MAX`] of them. From a replica of an imported key it is which bytes are there, to the recorded
-/// primary; from a region whose replica has ended, the news of that. Errors are those of sealing.
+/// - A primary sends its record, with up to [`crate::limits::MATERIALS_PER_SHIPMENT_MAX`] materials that the
+///   peer may lack, or a notice of abandonment or deletion.
+/// - A replica reports its imported materials, or its own deletion.
+/// - An orphan sends its claim, or its record to a peer that is behind.
+///
+/// A fenced region sends nothing before readmission. After that it sends only for its orphans, unless it
+/// re-formed the council or other regions are claiming a role that it holds.
+///
+/// # Errors
+/// If a material cannot be encrypted for the peer.
 pub fn ship<R: Reseal>(
     state: &State,
     peer: &PeerRegion,
@@ -60,8 +66,9 @@ pub fn ship<R: Reseal>(
     }))
 }
 
-/// Whether a fenced region took the key's role before the newest loss. Other copies claim it anew then, until they hear of that; the heir
-/// of lost homes waits for them, and the fence for the heir.
+/// Whether this fenced region took the key's role before the newest loss. It must then ship its record, to
+/// avoid a deadlock: other copies claim the role until they receive that record, the successor region waits
+/// for those claims before it takes over identities, and this region's fence waits for the identities.
 fn is_claimed_again(state: &State, key: &Key) -> bool {
     let copy = key.multi_region.as_ref();
     state.has_role(key) && copy.is_some_and(|copy| copy.epoch.generation() < state.generation())

@@ -4,7 +4,8 @@ use crate::State;
 use crate::model::rows::Region;
 use crate::vocabulary::{Incarnation, RegionName};
 
-/// What is wrong with a message's addresses: it must be for this region and from the pinned life of a pinned region.
+/// Returns the reason to refuse a shipment unless it is addressed to this region and comes from the paired
+/// incarnation of a peer.
 pub(crate) fn address_problem(
     state: &State,
     region: &Region,

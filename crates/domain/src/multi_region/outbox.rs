@@ -8,14 +8,16 @@ use crate::vocabulary::{RegionName, Timestamp};
 use crate::{Changes, Effect, State};
 use std::sync::Arc;
 
-/// First back-off after a refusal, in milliseconds of log time; it doubles with each refusal in a row.
+/// The back-off after the first refusal, in milliseconds of log time. It doubles with each further refusal.
 const BACK_OFF_FIRST_MS: u64 = 1_000;
 
-/// Longest back-off, in milliseconds of log time.
+/// The longest back-off, in milliseconds of log time.
 const BACK_OFF_MAX_MS: u64 = 300_000;
 
-/// Makes one outbox row dirty and asks the leader to ship. A row that is dirty already keeps the time since which it
-/// is, so that the lag shown is true; an earlier refusal is forgotten, because it answered another record.
+/// Queues `record` for `peer`, and wakes the leader's shipping task.
+///
+/// An existing outbox row keeps its timestamp, so that the reported lag is correct. Its refusal is cleared,
+/// because that concerned an older version of the record.
 pub(crate) fn mark_dirty(state: &State, changes: &mut Changes, peer: &RegionName, record: RecordId) {
     let row_key = RowKey::Outbox(peer.clone(), record);
     let since = match changes.pending(&row_key) {
@@ -34,7 +36,8 @@ pub(crate) fn mark_dirty(state: &State, changes: &mut Changes, peer: &RegionName
     changes.effect(Effect::Ship { peer: peer.clone() });
 }
 
-/// A refusal is a state with a back-off, not a loss: the row stays dirty.
+/// Stores a refusal and its back-off in the outbox row. The record stays queued, and is shipped again after
+/// the back-off.
 pub(crate) fn push_back(
     state: &State,
     peer: &RegionName,
@@ -58,8 +61,11 @@ pub(crate) fn push_back(
     })));
 }
 
-/// Records that are to be shipped to `peer` at `now`, keys first, each kind in the order of ids: dirty rows whose back-off is over, and replicas whose
-/// end that peer is to be told. An access key waits until the peer has its account, which it would miss otherwise.
+/// The records to ship to `peer` at the log time `now`.
+///
+/// First come the outbox rows whose back-off has ended: keys before identities, each in order of id. An
+/// access key waits until the peer has acknowledged its account. Then come the deleted replicas that must be
+/// reported to this peer.
 pub fn due<'a>(
     state: &'a State,
     peer: &'a RegionName,
@@ -87,8 +93,8 @@ pub(crate) fn waits_for_account(state: &State, peer: &RegionName, record: &Recor
     })
 }
 
-/// The earliest log time at which something refused by `peer` may be shipped again. A driver that waits for it sees
-/// to it that a Pulse moves log time.
+/// The earliest log time at which a record that `peer` refused may be shipped again. A caller that waits for
+/// it must ensure that a pulse advances log time.
 pub fn next_retry(state: &State, peer: &RegionName) -> Option<Timestamp> {
     state
         .outbox_of(peer, None)

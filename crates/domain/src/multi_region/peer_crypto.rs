@@ -1,4 +1,4 @@
-//! The door through which the pure protocol reaches cryptography.
+//! The trait through which the replication protocol uses cryptography, so that this crate needs none itself.
 
 use crate::model::key::{KeyName, Material, WrappedMaterial};
 use crate::model::multi_region::HandoverProof;
@@ -7,57 +7,60 @@ use crate::vocabulary::{
     AccessKeyId, AccountId, Epoch, Incarnation, KeyOrigin, KeySpec, MaterialId, RegionName,
 };
 
-/// Why material could not be re-sealed or opened. Never says more about the secret.
+/// Why a secret could not be encrypted for a peer or decrypted from one. The text never contains the secret.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct ResealError(pub String);
 
-/// What a sealed material is bound to, beside source and destination.
+/// The associated data of a key material in transit. The encryption also binds the sender and the receiver.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct MaterialBinding {
-    /// The key.
+    /// The key that the material belongs to.
     pub key: KeyName,
-    /// The material.
+    /// The material's id.
     pub material_id: MaterialId,
     /// The key's spec.
     pub spec: KeySpec,
     /// The key's origin.
     pub origin: KeyOrigin,
-    /// The epoch of the record it travels with.
+    /// The epoch of the record that carries the material.
     pub epoch: Epoch,
     /// The shared revision of that record.
     pub shared_revision: u64,
 }
 
-/// What the sealed secret of an access key is bound to, beside source and destination.
+/// The associated data of an access key's secret in transit. The encryption also binds the sender and the
+/// receiver.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SecretBinding {
     /// The account of the access key's principal.
     pub account: AccountId,
-    /// The access key.
+    /// The access key's id.
     pub id: AccessKeyId,
-    /// The revision of the record it travels with.
+    /// The revision of the record that carries the secret.
     pub revision: u64,
 }
 
-/// Who says to whom that it holds something, and under which resolution.
+/// The context that a proof of possession is bound to, so that it cannot be replayed between other regions or
+/// in another failover.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Said<'a> {
-    /// Who holds it.
+    /// The region that proves that it has the material.
     pub holder: (&'a RegionName, Incarnation),
-    /// Who wants to know.
+    /// The region that verifies the proof.
     pub asker: (&'a RegionName, Incarnation),
-    /// The newest resolution on a loss.
+    /// The number of the newest resolution that declared a region lost.
     pub resolution: u64,
 }
 
-/// Seals for, and opens from, other regions. Implemented with HPKE in production and by a plain model in simulation.
+/// Encrypts secrets for other regions, and decrypts theirs. Production uses HPKE, whose terms *seal* and
+/// *open* the methods follow. The simulation uses a model without cryptography.
 pub trait Reseal {
-    /// The sealed form.
+    /// A secret that is encrypted for one region.
     type Sealed: Clone;
 
-    /// Opens this region's wrapping and seals to `peer`'s HPKE key. Of imported material it is the commitment that is
-    /// sealed, never the bytes.
+    /// Unwraps a material and encrypts it to `peer`'s HPKE key. For imported material it encrypts only the
+    /// commitment, never the bytes.
     fn seal(
         &self,
         region: &Region,
@@ -66,8 +69,8 @@ pub trait Reseal {
         material: &Material,
     ) -> Result<Self::Sealed, ResealError>;
 
-    /// Opens what `peer` sealed to this region, checks its commitment, and wraps it under this region's wrapping key.
-    /// When the binding's origin is EXTERNAL, what is opened and wrapped is the commitment alone.
+    /// Decrypts a material from `peer`, checks its commitment, and wraps it with this region's wrapping key.
+    /// If the key's origin is EXTERNAL, the plaintext is only the commitment.
     fn open_and_wrap(
         &self,
         region: &Region,
@@ -76,7 +79,7 @@ pub trait Reseal {
         encrypted: &Self::Sealed,
     ) -> Result<WrappedMaterial, ResealError>;
 
-    /// Opens this region's wrapping of an access key's secret and seals it to `peer`'s HPKE key.
+    /// Unwraps an access key's secret and encrypts it to `peer`'s HPKE key.
     fn seal_secret(
         &self,
         region: &Region,
@@ -85,7 +88,7 @@ pub trait Reseal {
         secret: &WrappedMaterial,
     ) -> Result<Self::Sealed, ResealError>;
 
-    /// Opens the secret that `peer` sealed to this region, and wraps it under this region's wrapping key.
+    /// Decrypts an access key's secret from `peer`, and wraps it with this region's wrapping key.
     fn open_and_wrap_secret(
         &self,
         region: &Region,
@@ -94,8 +97,8 @@ pub trait Reseal {
         encrypted: &Self::Sealed,
     ) -> Result<WrappedMaterial, ResealError>;
 
-    /// What only a region can say to another one that holds this material, or the commitment to an imported one: `holder` says it to
-    /// `asker` under a resolution of the council. One of them is this region.
+    /// Computes a proof of possession: a tag that requires the material, or the commitment if the material is
+    /// imported. The holder sends the tag, and the verifier computes it again to compare.
     fn possession(
         &self,
         region: &Region,
@@ -104,7 +107,7 @@ pub trait Reseal {
         context: &Said<'_>,
     ) -> Result<[u8; 32], ResealError>;
 
-    /// Whether `proof` was signed by `signer` for `key`.
+    /// Whether `proof` has a valid signature by `signer` for `key`.
     fn verify_handover(
         &self,
         region: &Region,

@@ -1,5 +1,8 @@
-//! A replica that was given up: its key goes on as if it were not there, also when the key is deleted. Should that copy be there after
-//! all, it is told, and ends after a waiting period in which an operator may object.
+//! Abandonment: an operator permanently removes a replica whose region is not expected to return.
+//!
+//! The primary stops waiting for that replica at once, so the key can rotate and be deleted without it. If
+//! the region returns after all, it receives a notice and schedules its copy for deletion. The waiting period
+//! lets the key's owner object. The same notice informs council members that a key was deleted everywhere.
 
 use crate::feature_level::FORGOTTEN_LEVEL;
 use crate::limits::{PENDING_WINDOW_DAYS_DEFAULT, REPLICAS_PER_KEY_MAX};
@@ -19,7 +22,7 @@ use crate::vocabulary::{Epoch, Incarnation, RegionName, Timestamp};
 use crate::{Changes, State};
 use std::sync::Arc;
 
-/// Takes a replica out of the set of a key for which this region decides, and remembers to tell it.
+/// Removes the replica in region `gone` from the primary `held`, and queues a notice for that region.
 pub(crate) fn abandon_replica(
     state: &State,
     changes: &mut Changes,
@@ -35,9 +38,10 @@ pub(crate) fn abandon_replica(
     let Some(replica) = copy.replicas.get(gone) else {
         return;
     };
-    // As long as an earlier one there has not been told, this one was never made.
+    // Keep an earlier notice that is still unacknowledged. It blocks the record of any later replica in that
+    // region, so the later replica was never created.
     copy.abandoned.entry(gone.clone()).or_insert(replica.incarnation);
-    // It can be made again.
+    // Let operators re-create the replica later.
     if copy.lost_copies.len() < REPLICAS_PER_KEY_MAX {
         copy.lost_copies.insert(gone.clone());
     }
@@ -45,7 +49,7 @@ pub(crate) fn abandon_replica(
     mark_dirty(state, changes, gone, key.name.into());
 }
 
-/// What a region is told that had a replica which was given up.
+/// Builds the pending notice for `peer`, from the primary or from its tombstone. `None` if there is none.
 pub(crate) fn abandonment_for<S>(state: &State, peer: &RegionName, key: &KeyName) -> Option<ShipmentBody<S>> {
     let copy = state.key(key).map(|key| key.multi_region.as_ref());
     let (incarnation, stamp, proofs) = match copy {
@@ -165,7 +169,8 @@ fn schedule_deletion(changes: &mut Changes, held: &Key, mut key: Key, time: Time
     }
 }
 
-/// The role that this copy offered was taken. No record will say so, since it was given up before one arrived.
+/// Demotes a primary whose handover is known to have succeeded. The new primary's record would normally do
+/// this, but it abandoned this copy and will not send one.
 fn complete_handover(changes: &mut Changes, key: &mut Key, offered: &Epoch, time: Timestamp) {
     let before = key.multi_region.clone();
     leave_primary_role(changes, key, time);
@@ -184,7 +189,8 @@ fn complete_handover(changes: &mut Changes, key: &mut Key, offered: &Epoch, time
     copy.proofs = before.proofs;
 }
 
-/// That life does not begin any more, either: the record that makes it may still be on its way.
+/// Writes a tombstone for an abandoned replica that does not exist here. A delayed record could otherwise
+/// still create it.
 fn write_tombstone(state: &State, key: &KeyName, notice: &Abandonment, changes: &mut Changes) {
     let before = state.tombstone(key);
     if before.is_none_or(|before| before.stamp < notice.stamp) {
@@ -246,10 +252,11 @@ fn remove_notice(state: &State, name: &KeyName, from: &RegionName, changes: &mut
         let mut key = key.as_ref().clone();
         if let Some(copy) = &mut key.multi_region {
             copy.abandoned.remove(from);
-            // One that was asked for anew is told next.
+            // A new replica was requested in that region meanwhile. Its record is shipped next.
             is_replica = copy.replicas.contains_key(from);
         }
-        // That region takes nothing more that is as old as the end of the former replica.
+        // That region rejects records that are not newer than the notice, so a new replica needs a new
+        // revision.
         match is_replica {
             true => drop(shared_change(state, changes, key)),
             false => changes.put(Row::Key(Arc::new(key))),

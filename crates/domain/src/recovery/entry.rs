@@ -43,8 +43,11 @@ pub(crate) fn on_record_followed(
     (is_confirmed || has_found_primary) && state.has_level(FORGOTTEN_LEVEL)
 }
 
-/// Whether a record is the word of whoever decides for the key. What another copy of an orphan knows is not, nor what a primary says
-/// that has offered its role to a third region: that one may have taken it, and have seen this replica end.
+/// Whether a record confirms a restored copy, which only the key's current primary can do.
+///
+/// A record from an ended epoch does not, because its sender is only another orphan. Nor does a record that
+/// offers the role to a third region: that region may have taken the role, and may know that this replica was
+/// deleted.
 fn confirms(state: &State, view: &RecordView<'_>) -> bool {
     let is_of_orphan = view.is_of_lost_region(state) && state.has_level(FOUNDING_LEVEL);
     let may_have_left = view.record.handover.is_some() && view.offered_here(state).is_none();

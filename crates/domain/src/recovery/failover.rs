@@ -1,14 +1,17 @@
-//! What becomes of keys whose primary's region is lost.
+//! Failover of the keys whose primary is in a lost region.
 //!
-//! A resolution of the council names the regions that are lost, and an order of succession. It ends every epoch of theirs that is
-//! of an earlier generation: whoever holds the resolution takes nothing more from such an epoch, so that what is known of it among
-//! the other regions cannot grow. A copy that is left behind, an orphan, may then claim the primary role. It gets it when every
-//! member that is not lost has yielded: each has said, and has written down before, that it knows nothing newer of this key and
-//! will not take the role itself under this resolution. So at most one takes it, at the first epoch of the resolution's
-//! generation, whatever the order was; the order only says who goes first.
+//! A council resolution declares regions lost and fixes a failover order. It *ends* those regions' epochs of
+//! earlier generations. A region that has adopted it accepts no further changes from an ended epoch, so the
+//! set of changes that the survivors know cannot grow.
 //!
-//! A lost region that returns adopts the resolution, too, and finds orphans of its own. It claims them like the others, after
-//! them: where another copy has taken the role, that one answers, and ships its record.
+//! A copy with an ended epoch is an *orphan*, and may *claim* the primary role. It becomes primary, at the
+//! first epoch of the resolution's generation, once every surviving member has *yielded*. A yield is
+//! committed to the member's log before it is sent. It promises that the member knows nothing newer about the
+//! key, and will not take the role under this resolution. At most one claim can therefore succeed. The
+//! failover order only breaks ties.
+//!
+//! A lost region that returns adopts the resolution too, which orphans its former primaries. It claims them
+//! last. Where another copy has already taken the role, that copy responds with its record.
 
 use crate::council::electors::precedes;
 use crate::model::key::{Key, KeyName};
@@ -28,21 +31,24 @@ use crate::{Changes, State};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-/// How often the heir may refuse an account or access key of this region before nobody waits for that any more.
+/// After this many refusals of an identity by the successor region, failover stops waiting for that identity.
 const REFUSALS_AWAITED_MAX: u32 = 8;
 
-/// The same where the heir holds the row as a lost home's, and would take it a second time: some two hours.
+/// The same limit while the successor refuses because it must first report its own copy. This is about two
+/// hours of back-off.
 const REPORT_REFUSALS_AWAITED_MAX: u32 = 32;
 
 impl State {
-    /// Whether this region has nothing to do any more under the newest resolution on a loss: it looks for no primary role, and has
-    /// told the heir of all that has its home here, above all of what it has taken over under an earlier one.
+    /// Whether this region has finished its part of the newest failover. Peers learn this from heartbeats.
+    ///
+    /// It must seek no primary role, and the successor region must have acknowledged the identities that this
+    /// region is still home to. That matters most for identities inherited in an earlier failover.
     pub fn has_settled(&self) -> bool {
         let due = self
             .heir()
             .into_iter()
             .flat_map(|successor| self.outbox_of(successor, None));
-        // One that has been refused for minutes is no matter of this loss.
+        // A record that is refused for minutes has another problem, which must not block the failover.
         let is_waited_for = |refusal: &Refusal| match refusal.reason.is_report_pending() {
             true => refusal.count < REPORT_REFUSALS_AWAITED_MAX,
             false => refusal.count < REFUSALS_AWAITED_MAX,
@@ -55,7 +61,7 @@ impl State {
         !self.seeks_primary_roles() && due.all(|row| self.has_lost_home(row.home(), row.revision()))
     }
 
-    /// Orphans here, in the order of ids.
+    /// The orphans in this region, in order of key name.
     pub fn orphans(&self) -> impl Iterator<Item = &Arc<Key>> {
         let held = self.losses().flat_map(|loss| {
             let ended = first_counter(loss.resolutions.last().copied().unwrap_or(0));
@@ -69,13 +75,14 @@ impl State {
         keys.filter(|key| key.multi_region.as_ref().is_some_and(|copy| self.is_orphan(copy)))
     }
 
-    /// Orphans here for which this region has not asked yet.
+    /// The orphans for which this region must start or advance a claim.
     pub fn to_be_claimed(&self) -> impl Iterator<Item = &Arc<Key>> {
         self.orphans().filter(|key| may_claim(self, key))
     }
 
-    /// Copies here that have no primary, or would have none without these regions, behind a key in the order of ids; and whether
-    /// the state of each allows it the role.
+    /// Previews a failover. Lists the copies here that have no primary now, or would have none if the regions
+    /// in `lost` were lost. Each comes with whether it is eligible for the primary role. The list is in order
+    /// of key name and starts after `after`.
     pub fn orphans_without(
         &self,
         lost: &[RegionName],
@@ -91,7 +98,7 @@ impl State {
             let held = self.derived.keys_by_holder.range(first..);
             for (_, _, name) in held.take_while(|(holder, ..)| holder == region) {
                 let key = self.key(name).filter(|_| after.is_none_or(|after| *name > after));
-                // One that was destroyed once waits for nobody.
+                // A restored copy of a deleted key needs no primary.
                 let key = key.filter(|key| !key.was_destroyed());
                 let copy = key.and_then(|key| Some((key, key.multi_region.as_ref()?)));
                 if let Some((key, _)) = copy.filter(|(_, copy)| would_be(copy)) {
@@ -102,17 +109,17 @@ impl State {
         copies.into_iter()
     }
 
-    /// Keys here, decided by this region, that the loss of another one holds up. Looks at all keys.
+    /// This region's primaries that must react to the newest loss. Scans all keys.
     pub fn held_up_by_loss(&self) -> impl Iterator<Item = &Arc<Key>> {
         self.keys().filter(|key| is_blocked_by_loss(self, key))
     }
 
-    /// Whether this region has any orphan whose primary it may still become.
+    /// Whether this region has an orphan whose primary role it still intends to take.
     pub fn seeks_primary_roles(&self) -> bool {
         self.orphans().any(|key| would_take_role(self, key))
     }
 
-    /// The members of the council that go before this region in the order of succession and are not lost.
+    /// The surviving council members that precede this region in the failover order.
     pub fn go_before(&self) -> Vec<&RegionName> {
         let Some((region, newest)) = self.region().zip(self.newest_loss()) else {
             return Vec::new();
@@ -124,8 +131,12 @@ impl State {
     }
 }
 
-/// Whether this region decides for the key, and either a rotation waits for lost regions only, or a replica that has not been made
-/// was asked for before the newest loss, or a lost region may have taken the role, too.
+/// Whether this region is the key's primary and must react to a loss. That is the case if:
+///
+/// - the loss was declared without a majority, so the lost region may have taken the role too;
+/// - a replica's region was dismissed;
+/// - a rotation waits only for lost regions; or
+/// - a replica was requested before the loss and has not been created, so its region now refuses it.
 fn is_blocked_by_loss(state: &State, key: &Key) -> bool {
     let Some(copy) = key.multi_region.as_ref().filter(|_| state.decides(key)) else {
         return false;
@@ -143,7 +154,7 @@ fn is_blocked_by_loss(state: &State, key: &Key) -> bool {
     rotates || (is_old && copy.replicas.values().any(|replica| replica.creation.is_some()))
 }
 
-/// A replica in a region that was lost and then dismissed from the council: it is not waited for any more.
+/// Finds a replica whose region was dismissed from the council while it was lost.
 fn dismissed_replica<'a>(state: &State, copy: &'a MultiRegion) -> Option<&'a RegionName> {
     let mut replicas = copy.replicas.keys();
     replicas.find(|region| state.loss_status(region) == LossStatus::Dismissed)

@@ -11,39 +11,47 @@ use crate::vocabulary::RegionName;
 use std::fmt;
 use std::sync::Arc;
 
-/// How often a fenced region may refuse a record before nobody waits for that any more.
+/// After this many refusals of a record, it no longer counts as pending. One unacceptable record must not
+/// keep its receiver fenced forever.
 const REFUSALS_AWAITED_MAX: u32 = 3;
 
-/// What a fenced region waits for.
+/// Why a region is still fenced. Displays as a message for operators.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Awaits {
-    /// Its disks are old copies: it has to begin a new life.
+    /// The region runs on old copies of its disks, and must be restored as a new incarnation.
     NewLife,
-    /// The other regions have not readmitted it.
+    /// The council has not readmitted the region.
     Readmission,
-    /// So many copies of multi-Region keys have not been confirmed.
+    /// Other regions have not yet confirmed this many restored copies of multi-Region keys.
     Keys(usize),
-    /// So many accounts and access keys have their home in a region that was lost.
+    /// This many identities have a lost home region, and have not yet arrived from their new one.
     Homes(usize),
-    /// There is no other region that could tell it anything.
+    /// The region has no peers to catch up from. An operator must lift the fence.
     Nobody,
 }
 
 impl fmt::Display for Awaits {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::NewLife => {
-                f.write_str("it is running on old copies of its disks: put the newest disks back, or restore the region \
-                 (`kmsd restore`)")
-            }
+            Self::NewLife => f.write_str(
+                "it is running on old copies of its disks: put the newest disks back, or restore the region \
+                 (`kmsd restore`)",
+            ),
             Self::Readmission => f.write_str(
-                "the other regions have not readmitted it: pair it with each of them and run `kmsctl disaster \
-                 readmit` in one of them, or run `kmsctl council refound` here if all regions were restored",
+                "the other regions have not readmitted it: pair it with each of them and run \
+                 `kmsctl disaster readmit` in one of them, or run `kmsctl council refound` here if all \
+                 regions were restored",
             ),
             Self::Keys(1) => f.write_str("other regions have not yet confirmed 1 multi-Region key"),
-Self::Keys(count) => write!(f, "other regions have not yet confirmed {count} multi-Region keys"),
+            Self::Keys(count) => write!(
+                f,
+                "other regions have not yet confirmed {count} multi-Region keys"
+            ),
             Self::Homes(1) => f.write_str("1 identity has not yet arrived from its new home region"),
-Self::Homes(count) => write!(f, "{count} identities have not yet arrived from their new home region"),
+            Self::Homes(count) => write!(
+                f,
+                "{count} identities have not yet arrived from their new home region"
+            ),
             Self::Nobody => f.write_str(
                 "it has no paired region to catch up from: pair it with the other regions, or run `kmsctl \
                  region unfence` if it is the only one",
@@ -53,7 +61,8 @@ Self::Homes(count) => write!(f, "{count} identities have not yet arrived from th
 }
 
 impl State {
-    /// What a fenced region waits for, as far as its state tells; `None` when that is nothing, or when it is not fenced.
+    /// Why this region is still fenced, as far as its own state shows. `None` if it is not fenced or if no
+    /// such reason remains. The leader also waits until its peers have nothing left to send.
     pub fn awaits(&self) -> Option<Awaits> {
         let status = self.region_status()?;
         match status {
@@ -64,7 +73,9 @@ impl State {
             RegionStatus::CatchingUp | RegionStatus::CatchingUpAsFounder => {}
         }
         let keys = self.derived.unconfirmed.len();
-        // What this region is to take over itself, it takes afterwards; where all were restored the others wait for that.
+        // A region takes over identities only after its fence is lifted, so it must not wait for those that
+        // it inherits. A founder takes them over while fenced, because the other founders are waiting for
+        // them.
         let takes_first = status == RegionStatus::CatchingUpAsFounder;
         let is_awaited = |row: &&dyn Homed| {
             let is_lost = self.has_lost_home(row.home(), row.revision());
@@ -78,7 +89,8 @@ impl State {
         }
     }
 
-    /// The resolution that gave the place of this life of a region to another one.
+    /// The resolution that replaced this `incarnation` of `region` in the council. `None` if that incarnation
+    /// is the current member, or never was one.
     pub fn replaced_by(&self, region: &RegionName, incarnation: &[u8]) -> Option<&Resolution> {
         let incarnation_in =
             |resolution: &Resolution| resolution.motion.member(region).map(|member| member.incarnation);
@@ -97,7 +109,8 @@ impl State {
             .filter(|_| present.0 != incarnation)
     }
 
-    /// How many records this region has yet to tell another one. One that was refused again and again is no news.
+    /// Counts the records still to be sent to `peer`, excluding those that it has repeatedly refused. A
+    /// fenced or starting peer waits until heartbeats report zero.
     pub fn untold(&self, peer: &RegionName) -> usize {
         let is_pending = |row: &&Arc<OutboxRow>| {
             let refused = row.refusal.as_ref().map_or(0, |refusal| refusal.count);
@@ -107,14 +120,15 @@ impl State {
         if !self.region().is_some_and(|own| own.fenced) || !self.has_founded_council() {
             return pending;
         }
-        // What founders hold of lost homes they hear of from whoever takes it over, which may have yet to hear of it itself.
+        // After the council was re-formed, identities of lost homes reach `peer` through the successor
+        // region, which may not have received them yet. Count them until their new home has sent them here.
         let is_awaited = |row: &&dyn Homed| {
             self.has_lost_home(row.home(), row.revision()) && self.heir_of(*row) != Some(peer)
         };
         pending + self.home_rows().filter(is_awaited).count()
     }
 
-    /// Keys whose copies here are from a backup, and have not been confirmed by other regions.
+    /// The keys whose copy came from a backup and has not been confirmed by another region.
     pub(crate) fn unconfirmed_keys(&self) -> impl Iterator<Item = &Arc<Key>> {
         self.derived.unconfirmed.iter().filter_map(|name| self.key(name))
     }

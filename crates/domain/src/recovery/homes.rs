@@ -16,26 +16,29 @@ use crate::vocabulary::{RegionName, Timestamp, first_counter};
 use crate::{Changes, State};
 
 impl State {
-    /// When `lost` was named lost, if that has given a row its present home and revision.
+    /// The time at which the region `lost` was declared lost, if that failover gave an identity its current
+    /// `home` and `revision`. Sessions that `lost` issued before then stay valid.
     pub fn taken_from(&self, lost: &RegionName, home: &RegionName, revision: u64) -> Option<Timestamp> {
         let motion = &self.resolution(revision / first_counter(1))?.motion;
         (motion.lost.contains(lost) && motion.order.first() == Some(home)).then_some(motion.time)
     }
 
-    /// Whether a region is the heir of lost homes, some of which it has not taken yet.
+    /// Whether `region` is the successor region, and some identities here still have a lost home.
     pub fn is_to_take_homes(&self, region: &RegionName) -> bool {
         let waits = |row: &dyn Homed| self.has_lost_home(row.home(), row.revision());
         self.heir() == Some(region) && self.home_rows().any(waits)
     }
 
-    /// Accounts and access keys of lost homes that this region is to take over, once all others have told it what they hold.
+    /// The identities that this region must take over. The leader does so once all other regions have
+    /// reported their copies.
     pub fn homes_to_take(&self) -> Vec<IdentityId> {
         let renewed = self.home_rows().filter(|row| self.is_renewed_here(*row));
         renewed.map(|row| row.id()).collect()
     }
 }
 
-/// After a resolution on a loss: rows whose home is lost have another one. Every region tells it once what it holds of them.
+/// Queues a report of every identity whose home `resolution` declares lost, or that still has an earlier lost
+/// home. Each report goes to that identity's successor region only.
 pub(crate) fn tell_heirs(state: &State, changes: &mut Changes, resolution: &Resolution) {
     let (Some(region), Some(successor)) = (state.region(), resolution.motion.order.first()) else {
         return;
@@ -52,7 +55,7 @@ pub(crate) fn tell_heirs(state: &State, changes: &mut Changes, resolution: &Reso
         let account = row.account().and_then(|id| state.account(id));
         let account = account.filter(|account| !is_lost(&account.home, account.revision));
         let successor = account.map_or(successor, |account| &account.home);
-        // A home that is its own heir knows more of it than anybody, unless it was restored.
+        // A region that succeeds itself already has the newest version, unless it was restored.
         let is_renewed = state.was_renewed(successor) || gets_new_life(state, resolution, successor);
         let must_report = *successor != region.name && (successor != row.home() || is_renewed);
         for peer in state
@@ -67,14 +70,15 @@ pub(crate) fn tell_heirs(state: &State, changes: &mut Changes, resolution: &Reso
     }
 }
 
-/// What another region holds of a row whose home was lost, told to its heir, which is this region: rights that were taken away stay
-/// away. `reported` names the lost home.
+/// Merges another region's copy of an identity into this successor region's, so that a revoked permission
+/// stays revoked. `reported` still names the lost home.
 fn merge_report<T: HomeRow + Clone>(state: &State, changes: &mut Changes, reported: T)
 where
     Row: From<T>,
 {
     let Some(held) = reported.held(state) else {
-        // Made shortly before the loss. Nobody can vouch for it, nor for the region that was lost.
+        // It was created shortly before the loss. Neither the reporter nor the lost region can be verified,
+        // so it grants no access until an operator enables it.
         return changes.put(Row::from(reported.without_permissions()));
     };
     if replaces(state, &**held, &reported) {
@@ -90,7 +94,7 @@ where
 
 macro_rules! take_homes {
     ($($(#[$doc:meta])* $kind:ident($id:ident) $called:literal in $rows:ident;)+) => {
-        /// Gives a row of a lost home this region for its home, and tells all others.
+        /// Makes this region the home of an identity that it inherits, and queues it for all peers.
         pub(crate) fn take_home(state: &State, changes: &mut Changes, id: IdentityId) {
             match id {
                 $(IdentityId::$kind(id) => {
@@ -106,14 +110,16 @@ macro_rules! take_homes {
 
 crate::every_home_row!(take_homes);
 
-/// Whether a resolution gives the place of a lost region to another life of it.
+/// Whether `resolution` replaces the council member `region` with a new incarnation.
 pub(crate) fn gets_new_life(state: &State, resolution: &Resolution, region: &RegionName) -> bool {
     let mut council = state.council().iter();
     let before = council.find(|member| member.region == *region);
     state.has_level(NEW_LIFE_LEVEL) && before != resolution.motion.member(region)
 }
 
-/// A report is for the heir, about what had its home in a lost region.
+/// Checks a report on an identity whose home was `lost_home`. Only the successor region accepts reports, only
+/// from council members, and only on identities that really failed over. A compromised region could otherwise
+/// use reports to change any identity.
 pub(crate) fn check_report<M>(
     state: &State,
     region: &Region,
@@ -143,14 +149,16 @@ pub(crate) fn check_report<M>(
         )));
     }
     let is_lost = |row: &dyn Homed| state.has_lost_home(row.home(), row.revision());
-    // What other regions have taken over before is to arrive first.
+    // Wait until this region has taken the identity over. A version that another region inherited in an
+    // earlier failover must arrive first.
     if held.is_some_and(is_lost) {
         return Err(refused(format!(
             "{} has not yet taken over the identities of {lost_home}",
             region.name
         )));
     }
-    // Perhaps as the heir of an earlier loss. Of what never had its home there, nobody but its home has a word to say.
+    // The identity must have failed over from `lost_home` to this region, possibly in an earlier failover.
+    // Any other identity is changed only by its home.
     let came_from_there = |row: &dyn Homed| {
         let is_here = *row.home() == region.name;
         is_here && state.was_heir(&region.name, row.revision(), lost_home, record.revision())
@@ -180,7 +188,7 @@ pub(crate) fn check_report<M>(
         IdentityRecord::IamResource(row) => row.check(),
     };
     checked.map_err(|error| refused(error.to_string()))?;
-    // Whoever is the account's home by now.
+    // The account may already have its new home.
     let account = account.and_then(|account| state.account(account));
     let home = account.map_or(lost_home, |account| &account.home);
     match record {
@@ -191,7 +199,7 @@ pub(crate) fn check_report<M>(
     }
 }
 
-/// Takes up what another region holds of a lost home's identity.
+/// Applies a report that [`check_report`] has accepted.
 pub(crate) fn take_report(
     state: &State,
     changes: &mut Changes,

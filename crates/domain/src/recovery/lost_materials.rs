@@ -11,7 +11,9 @@ use crate::state::copies::lacks_material;
 use crate::{Changes, State};
 use std::sync::Arc;
 
-/// Adds to a copy here what a lost primary, or a copy of its, alone had rotated to. Nothing else of that record counts any more.
+/// Stores the materials in a record from an ended epoch, and ignores the rest of that record. The lost
+/// primary may have rotated to them unseen, and ciphertexts under them must stay decryptable. A copy from
+/// before the key's first import also adopts the record's current material.
 pub(crate) fn add_lost_materials(
     state: &State,
     view: &RecordView<'_>,

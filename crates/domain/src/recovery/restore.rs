@@ -1,10 +1,12 @@
-//! A region that goes on from an older state than it has had: it was restored, or its disks were exchanged for old copies. What came
-//! after that state only others can know. Until they have told it, the region is **fenced**: it uses no key, decides nothing that
-//! others share, and does not vote.
+//! Restores a region's state as a new incarnation.
 //!
-//! A restored region begins a new life, which the others do not know. They readmit it by a resolution that names it lost, whatever it
-//! was before, and gives its place to the new life. So it is a region that returns from a loss ([`crate::recovery::failover`]), but that each
-//! of its copies of multi-Region keys has yet to be confirmed: one that was deleted since the backup is not wanted any more.
+//! Only the other regions know what happened after the backup. Until they have sent it, the restored region
+//! is *fenced*: it uses no key and changes no shared state. Until it is readmitted, it does not vote either.
+//!
+//! The council readmits it with a resolution that declares the region lost and replaces its old incarnation
+//! with the new one. From then on it behaves like any lost region that returns. In addition, each of its
+//! multi-Region keys must be confirmed by another region, because the copy may have been deleted since the
+//! backup.
 
 use crate::feature_level::{IAM_LEVEL, RESTORE_TIME_LEVEL};
 use crate::model::key::{Deletion, DeletionDeadline, Key};
@@ -15,28 +17,29 @@ use crate::vocabulary::{Incarnation, Timestamp};
 use crate::{Changes, State};
 use std::sync::Arc;
 
-/// What a region gets for a new life.
+/// The identity and keys of a restored region's new incarnation. The old keys may have leaked with the old
+/// disks.
 #[derive(Debug, Clone)]
 pub struct NewLife {
-    /// Random.
+    /// The new incarnation, chosen at random.
     pub incarnation: Incarnation,
-    /// The region's new signing key, public half.
+    /// The public half of the new signing key.
     pub signing_public: [u8; 32],
-    /// Its private half, wrapped by the root key.
+    /// The private half of the new signing key, wrapped by the root key.
     pub signing_private_wrapped: Arc<[u8]>,
-    /// A new HPKE key pair, with a counter above all earlier ones.
+    /// A new HPKE key pair, whose id is above all earlier ones.
     pub hpke_key: HpkeKeyRow,
-    /// The semantics to begin with. Only nodes that know them can join.
+    /// The feature level to start at, if the backup's is lower. Only nodes that support it can join.
     pub feature_level: u32,
-    /// The time by the clock of the node that begins it, shown where a date is.
+    /// The time of the restore, by the restoring node's clock.
     pub time: Timestamp,
 }
 
 impl State {
-    /// The same state as the beginning of a new life, behind the fence. `None` before bootstrap.
+    /// Returns this state as the fenced first state of a new incarnation. `None` before bootstrap.
     ///
-    /// Waiting periods of deletions begin anew: the time since the backup would end them at once, and nobody here knows whether a
-    /// deletion was cancelled since.
+    /// The waiting periods of scheduled deletions restart. The time since the backup would otherwise end them
+    /// at once, although a deletion may have been cancelled since.
     pub fn in_new_life(&self, fresh: &NewLife) -> Option<Self> {
         let region = self.region()?;
         let name = &region.name;
@@ -49,7 +52,8 @@ impl State {
             signing_private_wrapped: Arc::clone(&fresh.signing_private_wrapped),
             fenced: true,
             doubted_by: Default::default(),
-            // Its time goes on behind a fence, and what it knows does not.
+            // A backup of a still fenced restore keeps its `as_of`: log time advances behind the fence, but
+            // the data does not.
             as_of: region
                 .as_of
                 .filter(|_| region.fenced && region.doubted_by.is_empty())
@@ -65,9 +69,9 @@ impl State {
             RecordId::Identity(_) => false,
         };
         let rows = self.rows().filter_map(|row| match row {
-            // Opened by nobody any more, and promised by another life.
+            // The old keys are replaced, and the old incarnation's Paxos promises do not bind the new one.
             Row::Region(_) | Row::HpkeKey(_) | Row::Ballot(_) => None,
-            // Every copy asks anew.
+            // Drop the old incarnation's claims. Every copy claims again after readmission.
             Row::Outbox(row) if is_claim(&row.record) => None,
             Row::Key(key) => Some(Row::Key(Arc::new(restored_key(&key, fresh.time)))),
             other => Some(other),
@@ -77,7 +81,8 @@ impl State {
             Row::HpkeKey(Arc::new(fresh.hpke_key.clone())),
         ];
         let mut state = Self::from_rows(own.into_iter().chain(rows));
-        // The backup may be from before there were users. Where there are other regions, whoever takes its accounts over sees to that.
+        // The backup may predate IAM users. If there are other regions, the successor region creates the
+        // users when it takes over the accounts.
         if state.has_level(IAM_LEVEL) && state.peers().next().is_none() {
             let mut changes = Changes::none();
             give_access_keys_users(&state, &mut changes, name);

@@ -7,7 +7,7 @@ use crate::State;
 use crate::model::identity::{AccessKeyStatus, AccountStatus};
 use crate::vocabulary::{IamKind, Timestamp};
 
-/// Ids that are listed of each kind.
+/// Maximum ids listed for each kind.
 const IDS_MAX: usize = 100;
 
 /// The restored items of one kind that the region still has.
@@ -17,9 +17,9 @@ pub struct RestoredAccess {
     pub kind: &'static str,
     /// How such an item may have been revoked since the backup.
     pub risk: &'static str,
-    /// How many there are.
+    /// The number of items.
     pub count: usize,
-    /// The first of them.
+    /// The ids of the first 100 items.
     pub ids: Vec<String>,
     /// Whether peer regions bring this kind up to date when they readmit the region.
     pub corrected_by_peers: bool,
@@ -44,7 +44,7 @@ impl RestoredAccess {
 }
 
 impl State {
-    /// The kinds of which the region still has something from before its restore. Empty if it was never
+    /// Lists, by kind, the items that this region still has from before its restore. Empty if it was never
     /// restored.
     pub fn restored_access(&self) -> Vec<RestoredAccess> {
         let Some(region) = self.region().filter(|region| region.as_of.is_some()) else {

@@ -1,8 +1,9 @@
-//! What a lost region had changed of what copies share, and had told nobody: kept there when it follows the new primary, so that
-//! its operators can ask for it again.
+//! Changes to a key's shared state that a lost region had not replicated before failover.
 //!
-//! Materials are never among it: the new primary gets them. Neither is what any copy elsewhere had heard of when the role was
-//! taken: each taking of a role leaves a [`Taken`] in the shared record, which says how far the key was known then.
+//! The region saves them when it returns and follows the new primary, so that its operators can apply them
+//! again. Each failover leaves a [`Taken`] in the shared record, which shows what the survivors knew; only
+//! later changes are saved. Generated key materials are never rolled back, because the new primary receives
+//! them.
 
 use crate::feature_level::ASIDE_LEVEL;
 use crate::model::key::{Key, KeyName};
@@ -15,17 +16,17 @@ use crate::{Changes, State};
 use std::sync::Arc;
 
 impl State {
-    /// What is kept aside and not in force by now, in order of key.
+    /// The rolled-back changes that are not in force again by now, in order of key name.
     pub fn changes_aside(&self) -> impl Iterator<Item = ChangesAside> {
         self.asides.values().filter_map(|aside| self.still_aside(aside))
     }
 
-    /// That of one key.
+    /// The rolled-back changes of one key that are not in force again by now.
     pub fn change_aside(&self, key: &KeyName) -> Option<ChangesAside> {
         self.still_aside(self.asides.get(key)?)
     }
 
-    /// The part of it that is not in force.
+    /// The part of `aside` that differs from the key's current state. `None` if nothing does.
     pub(crate) fn still_aside(&self, aside: &ChangesAside) -> Option<ChangesAside> {
         let key = self.key(&aside.key)?;
         let copy = key.multi_region.as_ref()?;
@@ -38,7 +39,7 @@ impl State {
     }
 }
 
-/// Notes what is known of a key whose primary role its copy here takes now.
+/// Records in `copy` what is known about the key at the moment of a failover, and the region to fail back to.
 pub(super) fn record_takeover(state: &State, held: &Key, copy: &mut MultiRegion) {
     if !state.has_level(ASIDE_LEVEL) {
         return;
@@ -56,7 +57,8 @@ pub(super) fn record_takeover(state: &State, held: &Key, copy: &mut MultiRegion)
     }
 }
 
-/// Before a copy that had the primary role until its region was lost follows the new primary's record: keeps what that lacks.
+/// Saves the changes that a lost primary had made and the survivors never received. Called when `held` is
+/// about to follow the new primary's `record`.
 pub(crate) fn save_rolled_back_changes(
     state: &State,
     changes: &mut Changes,

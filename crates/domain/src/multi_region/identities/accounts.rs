@@ -71,7 +71,8 @@ impl HomeRow for AccessKey {
     }
 
     fn keeps_immutable_fields(&self, held: &Self) -> bool {
-        // Two regions that were apart may each have given it a user; the home's counts. Without one it would administer its account.
+        // The user may change, because two partitioned regions may each have generated one, and the home's
+        // counts. It must not be removed: an access key without a user administers its account.
         let has_user = held.user.is_none() || self.user.is_some() || self.is_deleted();
         self.principal == held.principal && self.creation_date == held.creation_date && has_user
     }
@@ -94,7 +95,8 @@ impl HomeRow for AccessKey {
         }
     }
 
-    /// Whose it is may be known to the other alone: without a user an access key would administer its account.
+    /// Also keeps a user that only `other` knows, because an access key without a user administers its
+    /// account.
     fn with_stricter_status(self, other: &Self) -> Self {
         let user = self.user.or(other.user);
         match (self.status, other.status) {

@@ -11,7 +11,8 @@ use crate::vocabulary::{AccountId, RegionName};
 use crate::{Changes, State};
 use std::sync::Arc;
 
-/// Takes over a record that [`crate::messages::identities::examine_identity`] found newer.
+/// Stores a record that [`crate::messages::identities::examine_identity`] has accepted. Refuses it if this
+/// region must first report its own copy to the new home.
 pub(crate) fn adopt_identity(
     state: &State,
     changes: &mut Changes,
@@ -27,7 +28,7 @@ pub(crate) fn adopt_identity(
         report_only_to(state, changes, home, shipment.record.id());
         return refused(report_pending(home));
     }
-    // What was to be told is out of date.
+    // Anything still queued about this identity is now out of date.
     let id = shipment.record.id().into();
     for peer in state
         .peers()
@@ -63,7 +64,7 @@ pub(crate) fn adopt_identity(
     }
 }
 
-/// What is held here of an account whose home is lost is for its new home to know.
+/// Redirects the reports on an account's access keys and IAM resources to the account's new home.
 fn report_to_new_home(state: &State, changes: &mut Changes, account: AccountId, home: &RegionName) {
     let owned = state.home_rows().filter(|row| row.account() == Some(account));
     for row in owned.filter(|row| state.has_lost_home(row.home(), row.revision())) {
@@ -71,7 +72,7 @@ fn report_to_new_home(state: &State, changes: &mut Changes, account: AccountId, 
     }
 }
 
-/// What is held here of a lost home is told to `home`, and to no other region.
+/// Queues the report on an identity for `home`, and removes it from every other peer's outbox.
 fn report_only_to(state: &State, changes: &mut Changes, home: &RegionName, id: IdentityId) {
     for peer in state.peers().filter(|peer| peer.name != *home) {
         changes.remove(RowKey::Outbox(peer.name.clone(), id.into()));

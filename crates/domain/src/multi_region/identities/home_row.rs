@@ -1,5 +1,5 @@
-//! Rows that have a home: one region changes them and counts their changes, all others follow. What holds for every kind of
-//! them stands here once; [`HomeRow`] is what a kind says of itself.
+//! The replication rules that all identities share. Only an identity's home region changes it and increments
+//! its revision; the other regions follow. [`HomeRow`] supplies what differs between kinds of identity.
 
 use crate::model::home_row::Homed;
 use crate::model::multi_region::IdentityOutcome;
@@ -10,37 +10,42 @@ use crate::vocabulary::{RegionName, first_counter};
 use crate::{Changes, KmsError, State};
 use std::sync::Arc;
 
-/// A kind of rows with a home.
+/// The replication rules that are specific to one kind of identity.
 pub(crate) trait HomeRow: Homed + PartialEq + Sized {
-    /// What may never change in a row, or come back to one, in words.
+    /// The refusal of a record that revives a deleted identity or changes an immutable field.
     const IMMUTABLE_MESSAGE: &'static str;
-    /// The row here of the same id.
+    /// This region's row with the same id.
     fn held<'a>(&self, state: &'a State) -> Option<&'a Arc<Self>>;
-    /// Whether it is there only so that nothing brings it back.
+    /// Whether the identity is deleted. Its row remains, so that no old record can revive it.
     fn is_deleted(&self) -> bool;
-    /// Whether `held` has the same in all that never changes.
+    /// Whether this record agrees with `held` in every immutable field.
     fn keeps_immutable_fields(&self, held: &Self) -> bool;
-    /// Whether it says of the same revision what `held` was not told yet.
+    /// Whether this record has the same revision as `held`, and only adds a field that was omitted while this
+    /// region's feature level was too low.
     fn completes(&self, _held: &Self) -> bool {
         false
     }
-    /// Whether it is another one than `held`, which was made under the same id where nobody knew of that any more.
+    /// Whether this is a different identity that reuses the id of `held`. That can happen only after all
+    /// regions were restored from backups that lack `held`.
     fn is_recreation_of(&self, _held: &Self) -> bool {
         false
     }
-    /// The same row, if nobody can vouch for it.
+    /// Returns the form in which to store a reported identity that the successor region does not know, and so
+    /// cannot verify.
     fn without_permissions(self) -> Self;
-    /// The same row with the stricter status of both: a right that was taken away stays away.
+    /// Merges two copies of an identity. The stricter status wins, so that a revoked permission stays
+    /// revoked.
     fn with_stricter_status(self, other: &Self) -> Self;
-    /// The row without what is sealed when it travels.
+    /// Returns the row without its secret, which each region wraps differently, so that rows can be compared.
     fn without_secret(&self) -> Self;
-    /// Refuses what no home may say.
+    /// Validates the fields, as if a local caller had supplied them.
     fn check(&self) -> Result<(), KmsError>;
-    /// Refuses a row that is new here: there are too many, or its home may not make it.
+    /// Refuses an identity that is new here if a limit is reached, or if its home is not its account's home.
     fn check_new(&self, state: &State) -> Result<(), IdentityOutcome>;
 }
 
-/// Holds a row, as the region says that it claims for its home, against the state: `Ok` when it is newer than what is held.
+/// Checks a record that its sender offers as the identity's home. Returns `Ok` if it is to be stored, and the
+/// response otherwise.
 pub(crate) fn check_row<T: HomeRow>(state: &State, offered: &T) -> Result<(), IdentityOutcome> {
     offered.check().map_err(|error| refused(error.to_string()))?;
     if state.has_lost_home(offered.home(), offered.revision()) {
@@ -55,7 +60,7 @@ pub(crate) fn check_row<T: HomeRow>(state: &State, offered: &T) -> Result<(), Id
     if !is_successor {
         check_home(offered.home(), held.home())?;
     } else if offered.home() != held.home() && state.outbox_row(offered.home(), &held.id().into()).is_some() {
-        // It may take a right away.
+        // This region's pending report may revoke a permission, so the new home must merge it first.
         return Err(refused(report_pending(offered.home())));
     }
     check_revision(&held.without_secret(), offered)?;
@@ -69,13 +74,15 @@ pub(crate) fn check_row<T: HomeRow>(state: &State, offered: &T) -> Result<(), Id
     Ok(())
 }
 
-/// Whether a row that was made anew takes the place of one that others have forgotten since they were restored.
+/// Whether `created` replaces `held`, an older identity with the same id that was forgotten when all regions
+/// were restored.
 pub(crate) fn replaces<T: HomeRow>(state: &State, created: &T, held: &T) -> bool {
     created.is_recreation_of(held) && state.was_lost_with_all(held.home())
 }
 
-/// Whether a new home is to learn what is held here of a lost one before this region follows it: that may take a right away. So is one
-/// that goes on as its own heir from an older state.
+/// Whether this region must report its copy of an identity before it follows the new home's record. The copy
+/// may hold a revocation that the new home lacks. This also applies if the home is the same region but was
+/// restored.
 pub(super) fn must_report_first<T: HomeRow>(state: &State, offered: &T) -> bool {
     let Some(held) = offered.held(state) else {
         return false;
@@ -93,7 +100,7 @@ pub(super) fn must_report_first<T: HomeRow>(state: &State, offered: &T) -> bool 
         && (is_due() || (held.is_deleted() && !offered.is_deleted()))
 }
 
-/// Refuses what `from` says about something that has its home elsewhere.
+/// Refuses a record from any region other than the identity's home.
 pub(super) fn check_home(from: &RegionName, home: &RegionName) -> Result<(), IdentityOutcome> {
     if from == home {
         return Ok(());
@@ -101,7 +108,7 @@ pub(super) fn check_home(from: &RegionName, home: &RegionName) -> Result<(), Ide
     Err(refused(format!("its home region is {home}, not {from}")))
 }
 
-/// One revision stands for one record.
+/// Accepts a record only if its revision is newer. Two different records must never share a revision.
 fn check_revision<T: HomeRow>(held: &T, offered: &T) -> Result<(), IdentityOutcome> {
     let revision = held.revision();
     if offered.revision() > revision {
@@ -121,7 +128,7 @@ fn check_revision<T: HomeRow>(held: &T, offered: &T) -> Result<(), IdentityOutco
     }
 }
 
-/// Writes a row that has its home here, and tells every pinned region.
+/// Writes an identity with this region as its home, and queues it for every peer.
 pub(crate) fn change_home_row<T: Homed>(state: &State, changes: &mut Changes, row: T)
 where
     Row: From<T>,
@@ -130,8 +137,10 @@ where
     let home = state
         .region()
         .map_or_else(|| row.home().clone(), |region| region.name.clone());
-    // Not ended by a loss that is over; of a row that is taken over, above all that its lost home can have counted to. So its
-    // generation tells for ever that it was.
+    // The upper bits of a revision hold a generation, like those of an epoch. A region that was lost once
+    // continues in the generation of that loss, so that the resolution does not invalidate its new revisions.
+    // An inherited identity jumps to the newest generation, which is above any revision that the lost home
+    // can have reached and permanently shows that it failed over.
     let over = state
         .loss(&home)
         .and_then(|loss| loss.resolutions.last())
@@ -151,7 +160,8 @@ where
     }
 }
 
-/// Whether a row is told to another region as a report on a lost home, or as what this home says; `None` if it is not told.
+/// How an identity is shipped to `peer`: `Some(true)` as a report on a lost home's identity, `Some(false)` as
+/// this home's own record, and `None` if it is not shipped.
 pub(crate) fn is_reported(
     state: &State,
     region: &Region,
@@ -161,7 +171,7 @@ pub(crate) fn is_reported(
     match state.has_lost_home(row.home(), row.revision()) {
         false => (*row.home() == region.name).then_some(false),
         true => {
-            // Its new home may be the heir of an earlier loss.
+            // A queued report may be for the successor of an earlier failover.
             let is_due = state.outbox_row(peer, &row.id().into()).is_some();
             let is_successor = state.heir_of(row) == Some(peer);
             let knows_less = peer != row.home() || state.was_renewed(peer);
@@ -170,7 +180,7 @@ pub(crate) fn is_reported(
     }
 }
 
-/// Makes dirty for `peer` every row of which this region has to tell it.
+/// Queues every identity that this region must ship or report to `peer`.
 pub(crate) fn mark_home_rows_dirty(state: &State, changes: &mut Changes, region: &Region, peer: &RegionName) {
     let must_send = |row: &&dyn Homed| is_reported(state, region, *row, peer).is_some();
     for row in state.home_rows().filter(must_send) {

@@ -1,4 +1,5 @@
-//! How users, groups, roles and managed policies follow their home: their whole present row, as that of an account does.
+//! The replication rules that are specific to IAM resources, such as users, groups, roles and managed
+//! policies.
 
 use super::home_row::{HomeRow, check_home, refused};
 use crate::limits::IAM_ROWS_MAX;
@@ -24,12 +25,13 @@ impl HomeRow for IamResource {
         self.account == held.account && self.creation_date == held.creation_date
     }
 
-    /// What it allows reaches only those who have an access key, and those come back inactive.
+    /// Needs no change: its permissions are usable only through an access key, and an unverified access key
+    /// is stored inactive.
     fn without_permissions(self) -> Self {
         self
     }
 
-    /// There is no stricter of two policies: the end of either counts, and else what was said last.
+    /// Policies cannot be ordered by strictness. A deletion wins, and otherwise the most recent change does.
     fn with_stricter_status(self, other: &Self) -> Self {
         let is_newer = other.deleted || other.changed > self.changed;
         match is_newer && !self.deleted {

@@ -1,5 +1,8 @@
-//! Access keys that operators make prove users by name. Before there were rows for users, each was an administrator of its account. It stays
-//! one: the user gets a row that says so, which the account's administrators can change.
+//! Generates IAM users for access keys that have none.
+//!
+//! An access key that an operator creates names its user only by ARN. Below the IAM feature level, every such
+//! key administers its account. To preserve that, the generated user gets the `AdministratorAccess` policy,
+//! which the account's administrators can then change.
 
 use super::home_row::change_home_row;
 use crate::model::iam::{ADMINISTRATOR_ACCESS, IamResource};
@@ -8,7 +11,8 @@ use crate::vocabulary::{AccessKeyId, AccountId, IamId, IamKind, Principal, Regio
 use crate::{Changes, State};
 use std::collections::BTreeMap;
 
-/// The users whom access keys prove, those included that are made by the same command.
+/// Finds or generates the users of access keys. It remembers those that the current command has generated,
+/// because they are not in the state yet.
 pub(crate) struct LegacyUsers<'a> {
     state: &'a State,
     home: &'a RegionName,
@@ -21,7 +25,7 @@ impl<'a> LegacyUsers<'a> {
         Self { state, home, created }
     }
 
-    /// The user of this name, made if there is none.
+    /// Returns the user that `principal` names, and generates it if it does not exist.
     pub(crate) fn of(
         &mut self,
         changes: &mut Changes,
@@ -51,7 +55,7 @@ impl<'a> LegacyUsers<'a> {
         id
     }
 
-    /// Writes an access key that has its home here from now on, with the user whom it proves.
+    /// Links an access key to its user, and writes it with this region as its home.
     pub(crate) fn give_to(&mut self, changes: &mut Changes, row: &AccessKey) {
         let user = self.of(changes, &row.principal, &row.id, row.creation_date);
         let row = AccessKey {
@@ -63,12 +67,13 @@ impl<'a> LegacyUsers<'a> {
     }
 }
 
-/// Whether it was made before users had rows, and still proves something.
+/// Whether an access key has no user and is not deleted.
 pub(crate) fn lacks_user(row: &AccessKey) -> bool {
     row.user.is_none() && row.status != AccessKeyStatus::Deleted
 }
 
-/// Gives every access key that has its home here its user. What a loss has taken from here is another region's to change.
+/// Links every access key whose home is this region to a user. Skips those that have failed over, because
+/// only their new home may change them.
 pub(crate) fn give_access_keys_users(state: &State, changes: &mut Changes, home: &RegionName) {
     let mut users = LegacyUsers::new(state, home);
     let is_home = |row: &AccessKey| row.home == *home && !state.has_lost_home(home, row.revision);

@@ -1,9 +1,9 @@
-//! When a change of what a key's copies have in common is safe from the loss of this region.
+//! Decides when a change to a key's shared state would survive the loss of this region.
 //!
-//! No resolution names more members lost than a minority. So when more copies hold a change than that, this region's included, one
-//! of them is left whatever is lost, and whoever takes the primary role then has asked it. With three or four members one other
-//! copy is enough. A region that was voted out, and does not know it yet, gets no such word from the others: they take nothing from
-//! it any more.
+//! A majority resolution can declare only a minority of the members lost. If more copies than that hold a
+//! change, counting this region's, then one of them survives, and the next primary must obtain its yield and
+//! therefore its record. With three or four members, one other copy is enough. A region that was declared
+//! lost without knowing it gets no confirmation, because the other regions refuse its records.
 
 use crate::State;
 use crate::fault_injection::{Fault, is_planted};
@@ -11,19 +11,19 @@ use crate::model::key::KeyName;
 use crate::model::multi_region::{RecordStamp, ReplicaPhase, Role};
 use crate::vocabulary::RegionName;
 
-/// Where a change stands.
+/// Whether a change would survive a failover.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Confirmation {
-    /// It stays, whatever single region is lost; or nobody is to be asked.
+    /// Enough regions have the change, or no other region has to confirm it.
     Safe,
-    /// So many of these regions have yet to say that they have it.
+    /// This many of the listed regions must still acknowledge the change.
     Waits(usize, Vec<RegionName>),
-    /// This region was named lost before enough others had it.
+    /// This region was declared lost, so the change may have been rolled back.
     Undone,
 }
 
 impl State {
-    /// How many regions a majority can name lost together with this one, this one included.
+    /// The most regions that one majority resolution can declare lost. Zero if this region is not a member.
     fn losses_max(&self) -> usize {
         match self.is_council_member() {
             true => self.council().len().saturating_sub(1) / 2,
@@ -31,8 +31,8 @@ impl State {
         }
     }
 
-    /// How safe a replica is that this region asked for under this stamp. Only its own region is told how to make it, so that nobody else
-    /// can confirm it.
+    /// Whether a replica that this region requested in the record `stamp` would survive a failover. Only the
+    /// replica's own region receives the creation parameters, so no other region can confirm it.
     pub fn confirmation_of_replica(
         &self,
         key: &KeyName,
@@ -50,13 +50,13 @@ impl State {
         }
     }
 
-    /// How safe the record of this stamp is, which this region made as a key's primary.
+    /// Whether the record `stamp`, which this region wrote as the key's primary, would survive a failover.
     pub fn confirmation(&self, key: &KeyName, stamp: &RecordStamp) -> Confirmation {
         if self.ended_by(&stamp.epoch).is_some() {
             return Confirmation::Undone;
         }
         let copy = self.key(key).and_then(|key| key.multi_region.as_ref());
-        // Whoever has the role now has taken it from here, with the record.
+        // After a handover, the new primary has received the record together with the role.
         let Some(copy) = copy.filter(|copy| copy.role == Role::Primary) else {
             return Confirmation::Safe;
         };

@@ -1,4 +1,4 @@
-//! What DescribeReplication shows: where each copy of a key stands, as this region knows it.
+//! The replication status of a key's copies as this region knows it, for DescribeReplication.
 
 use super::rotation::{is_protected, rotation_blocked_by};
 use crate::State;
@@ -7,45 +7,45 @@ use crate::model::multi_region::{Handover, RecordId, RecordStamp, ReplicaPhase, 
 use crate::model::rows::Refusal;
 use crate::vocabulary::{RegionName, Timestamp};
 
-/// One multi-Region key, seen from this region.
+/// The replication status of one multi-Region key.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct KeyReplication {
     /// The key.
     pub key: KeyName,
-    /// Role of this region's copy.
+    /// The role of this region's copy.
     pub role: Role,
-    /// The record held here.
+    /// The stamp of this copy's record.
     pub stamp: RecordStamp,
-    /// This copy has not received everything.
+    /// Whether this copy is still waiting for key materials.
     pub creating: bool,
-    /// A move of the primary role that began here.
+    /// The handover that this region has offered, if any.
     pub handover: Option<Handover>,
-    /// Another region has acknowledged all materials.
+    /// Whether another region is known to hold all of the key's materials.
     pub protected: bool,
-    /// Replicas for which a prepared rotation waits.
+    /// The replicas that a pending rotation is waiting for.
     pub rotation_blocked_by: Vec<RegionName>,
-    /// On the primary its replicas, on a replica its primary.
+    /// For a primary, its replicas. For a replica, its primary.
     pub peers: Vec<PeerReplication>,
 }
 
-/// One peer region's copy, as this region knows it.
+/// The status of a peer region's copy, as this region knows it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PeerReplication {
     /// The peer region.
     pub region: RegionName,
-    /// Role of its copy.
+    /// The role of the peer's copy.
     pub role: Role,
-    /// How far the replica is; none for a primary.
+    /// Whether the replica has been created. `None` for a primary.
     pub phase: Option<ReplicaPhase>,
-    /// The newest record it has acknowledged to this region.
+    /// The newest record that the peer has acknowledged to this region.
     pub acknowledged: Option<RecordStamp>,
-    /// Log time since which something is due to it; none when it is current.
+    /// The log time since which the peer has been behind. `None` if it is current.
     pub dirty_since: Option<Timestamp>,
-    /// Its last refusal of what is due.
+    /// The peer's last refusal of the pending record.
     pub refusal: Option<Refusal>,
 }
 
-/// Where the copies of `key` stand; `None` for a key that is unknown or not multi-Region.
+/// Describes the copies of `key`. `None` if the key is unknown or not multi-Region.
 pub fn describe(state: &State, key: &KeyName) -> Option<KeyReplication> {
     let multi_region = state.key(key)?.multi_region.as_ref()?;
     let peers = match multi_region.role {

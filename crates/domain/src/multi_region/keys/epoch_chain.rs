@@ -1,9 +1,13 @@
-//! Who may follow whom as the holder of a key's primary role.
+//! Decides whether a later epoch legitimately follows the one that a copy knows.
 //!
-//! A region believes in a higher epoch for three reasons only: the holder it knows says so itself, that holder signed the role
-//! away, or the council has named the holder's region lost and all who have a say have signed that they yield. Proofs arrive here with
-//! their signatures checked (see [`crate::messages::receive()`]); this module looks at what they link, again in apply, because the epoch known
-//! may have moved since the signatures were checked.
+//! A region accepts a later epoch for three reasons only:
+//!
+//! - The known primary raised its own epoch.
+//! - The known primary signed a handover to another region.
+//! - The council declared the primary's region lost, and every elector signed a yield.
+//!
+//! [`crate::messages::receive()`] has already verified the signatures. This module checks that the proofs
+//! form a chain. Apply checks that again, because the known epoch may have changed in between.
 
 use crate::State;
 use crate::council::electors::{electors_of, taken_epoch, yielded_epoch};
@@ -14,13 +18,13 @@ use crate::model::rows::Region;
 use crate::vocabulary::Epoch;
 use std::sync::Arc;
 
-/// Whether the holder of `known` may be at `next` by its own word: it may raise its epoch, it never lowers it.
+/// Whether `next` needs no proof: it is `known`, or a higher epoch of the same region.
 pub(crate) fn holder_may_be_at(known: &Epoch, next: &Epoch) -> bool {
     known == next || (known.region == next.region && known.counter < next.counter)
 }
 
-/// Whether `next` follows from `known` by the holders' own words, by resolutions, and by `proofs`, oldest first. Proofs of moves
-/// before `known` are passed over, and so is one of a move that `next` still only announces.
+/// Whether a chain of epochs leads from `known` to `next`, given the resolutions and `proofs`, oldest first.
+/// Ignores proofs from before `known`, and the proof of a handover that is only offered so far.
 pub(crate) fn links(state: &State, known: &Epoch, next: &Epoch, proofs: &[HandoverProof]) -> bool {
     match state.has_level(ALL_EPOCHS_LEVEL) {
         true => follows(state, known, next, proofs),
@@ -28,8 +32,8 @@ pub(crate) fn links(state: &State, known: &Epoch, next: &Epoch, proofs: &[Handov
     }
 }
 
-/// A move may never have been taken: a lost region may have signed its role away to one region, and another have got it by a
-/// resolution. So all epochs that may have been held are looked at.
+/// Follows the proofs from every epoch that may have been held. The chain can fork: a lost region may have
+/// signed a handover that was never accepted, while another region took the role by failover.
 fn follows(state: &State, known: &Epoch, next: &Epoch, proofs: &[HandoverProof]) -> bool {
     let mut held = vec![known.clone()];
     held.extend(taken_without_majority(state, known));
@@ -46,8 +50,8 @@ fn follows(state: &State, known: &Epoch, next: &Epoch, proofs: &[HandoverProof])
     held.iter().any(|held| holder_may_be_at(held, next))
 }
 
-/// The epochs of those who have named this region lost without a majority, where that has ended `known`. Nobody has to have yielded
-/// to them: an operator here has given way to their side, whatever this region has decided meanwhile.
+/// The epochs of the regions that declared this one lost by break-glass, at or after the end of `known`. They
+/// need no yields: by adopting those resolutions, an operator here has accepted that side of the split brain.
 fn taken_without_majority(state: &State, known: &Epoch) -> Vec<Epoch> {
     let own = state.region().map(|region| &region.name);
     let ended = state.ended_by(known).into_iter();
@@ -63,7 +67,7 @@ fn taken_without_majority(state: &State, known: &Epoch) -> Vec<Epoch> {
     epochs.collect()
 }
 
-/// As regions of earlier feature levels decide.
+/// Follows a single chain without forks. This is the rule below feature level 4.
 fn follows_one_by_one(state: &State, known: &Epoch, next: &Epoch, proofs: &[HandoverProof]) -> bool {
     let mut held = known;
     for proof in proofs {
@@ -78,7 +82,8 @@ fn follows_one_by_one(state: &State, known: &Epoch, next: &Epoch, proofs: &[Hand
     holder_may_be_at(held, next)
 }
 
-/// Whether a resolution has ended `held`, and everybody who has a say under the one of `next` has yielded to that region.
+/// Whether `next` took the role by failover: a resolution has ended `held`, and `proofs` contains the yield
+/// of every elector of `next`.
 fn is_succeeded_by(state: &State, held: &Epoch, next: &Epoch, proofs: &[HandoverProof]) -> bool {
     let is_ended = state
         .ended_by(held)
@@ -92,7 +97,8 @@ fn is_succeeded_by(state: &State, held: &Epoch, next: &Epoch, proofs: &[Handover
         let from = yielded_epoch(resolution, elector);
         proofs.iter().any(|proof| proof.to == *next && proof.from == from)
     };
-    // Those who had a say may all have got other lives since.
+    // All electors may have been replaced by new incarnations since. Still require at least one member's
+    // yield.
     let mut members = resolution.motion.members.iter();
     let has_any_yield = match state.has_level(NEW_LIFE_LEVEL) {
         true => members.any(has_yielded),
@@ -101,13 +107,15 @@ fn is_succeeded_by(state: &State, held: &Epoch, next: &Epoch, proofs: &[Handover
     *next == taken_epoch(resolution, taker) && has_any_yield && electors.all(has_yielded)
 }
 
-/// Whether a member has signed it after a loss. It gives away nothing that the member holds: every member signs one to whoever takes
-/// a role, and only all of them together count. No holder ever counts to where one begins.
+/// Whether a proof is a yield and not a handover. A yield steps from the last counter before a generation,
+/// which no real epoch reaches. It transfers nothing by itself, even if its signer is a primary: only the
+/// yields of all electors together count.
 pub(crate) fn is_yield(proof: &HandoverProof) -> bool {
     proof.to.begins_generation() && proof.from.counter.checked_add(1) == Some(proof.to.counter)
 }
 
-/// The key that a proof is to be signed with: of a region as it is pinned, or as it was a member when it yielded.
+/// The public key that must have signed `proof`. For a handover this is the paired region's key. For a yield
+/// it is the member's key in the resolution.
 pub(crate) fn signer_of<'a>(
     state: &'a State,
     region: &'a Region,
@@ -124,13 +132,16 @@ pub(crate) fn signer_of<'a>(
     }
 }
 
-/// The key with which a member has signed a move, in a life that may not be pinned any more. It may be in wrong hands since: once that
-/// life has lost its place, it counts only for epochs that a resolution has ended, and leads into no later generation.
+/// The public key of a council member's incarnation that signed a handover and may no longer be paired.
+///
+/// That key may have leaked with the old disks. Once the incarnation is replaced, the key is therefore valid
+/// only for handovers out of an ended epoch, and never into a generation after its membership.
 pub(crate) fn former_signer_of<'a>(state: &'a State, proof: &HandoverProof) -> Option<&'a [u8; 32]> {
     let from = &proof.from;
     let is_signer =
         |member: &CouncilMember| member.region == from.region && member.incarnation == from.incarnation;
-    // The new life is pinned before it is readmitted. A proof that is dropped meanwhile cannot be shown to others later.
+    // A new incarnation is paired before it is readmitted, and the old key must stay valid in between. A
+    // proof that is dropped then could not be passed on to other regions later.
     let has_its_place = state.peer(&from.region).is_some() && state.council().iter().any(is_signer);
     if is_yield(proof) || !(has_its_place || state.ended_by(from).is_some()) {
         return None;
@@ -141,8 +152,8 @@ pub(crate) fn former_signer_of<'a>(state: &'a State, proof: &HandoverProof) -> O
     Some(&signer.signing_public)
 }
 
-/// A hand-over names another region at the very next counter, or at the first one of a newer generation; the counter after that
-/// is the source's way back.
+/// Whether a proof has the form of a handover: to another region, at the next counter or at the first counter
+/// of a newer generation. The counter after that is reserved for the sender, in case the target declines.
 pub(crate) fn is_one_step(proof: &HandoverProof) -> bool {
     let next = proof.from.counter.checked_add(1) == Some(proof.to.counter);
     let begins = proof.from.generation() < proof.to.generation() && proof.to.begins_generation();

@@ -19,7 +19,7 @@ use crate::{Changes, State};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// Makes the replica that the record speaks of.
+/// Creates the replica that the record requests in this region.
 pub(crate) fn create_replica(
     state: &State,
     view: &RecordView<'_>,
@@ -75,7 +75,7 @@ pub(crate) fn create_replica(
     add_materials(state, changes, &mut key, cargo, view);
     follow(state, changes, &mut key, view, cargo.complete);
     if let Some(tombstone) = state.tombstone(&view.key) {
-        // Whoever ships a new life has learned of the end of the earlier one.
+        // A primary that ships a new incarnation already knows that the earlier one was deleted.
         changes.put(Row::Tombstone(Arc::new(Tombstone {
             tell: None,
             ..(**tombstone).clone()
@@ -87,7 +87,7 @@ pub(crate) fn create_replica(
     }
 }
 
-/// Follows the record on the copy that is here, and leaves the primary role if this copy had it.
+/// Updates an existing copy from the record. A former primary becomes a replica.
 pub(crate) fn follow_record(
     state: &State,
     view: &RecordView<'_>,
@@ -111,7 +111,7 @@ pub(crate) fn follow_record(
     }
 }
 
-/// Sets everything shared to the record's, and the copy's standing to that of a replica.
+/// Copies the record's shared state into `key`. `complete` means that no material is missing any more.
 pub(super) fn follow(
     state: &State,
     changes: &mut Changes,
@@ -165,7 +165,8 @@ pub(super) fn follow(
     }
 }
 
-/// That life of the replica does not begin any more. The primary takes it out, and it can be asked for again.
+/// Writes a tombstone for a replica that will not be created. The primary then removes that incarnation from
+/// its replica set, and a new replica can be requested.
 pub(crate) fn bury_unmade(state: &State, view: &RecordView<'_>, changes: &mut Changes) {
     if view.replica_incarnation != Incarnation::UNKNOWN {
         changes.put(Row::Tombstone(Arc::new(Tombstone {

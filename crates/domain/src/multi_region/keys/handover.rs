@@ -18,7 +18,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 impl State {
-    /// The counter of the epoch to which a primary hands its role over. What was begun after a resolution is not ended by it.
+    /// The epoch counter for a handover from `epoch`. It lies in the newest generation, so that an earlier
+    /// resolution cannot end it if the target was once lost.
     pub fn next_counter(&self, epoch: &Epoch) -> u64 {
         let next = epoch.counter.saturating_add(1);
         match is_planted(Fault::MovesKeepTheirGeneration) {
@@ -27,10 +28,11 @@ impl State {
         }
     }
 
-    /// The epoch that is left and the one that follows when the primary of a key hands its role to a region, which a proof names.
+    /// The current epoch and the next one for a handover of `key` to `target`. The handover proof signs this
+    /// pair.
     ///
     /// # Errors
-    /// Where there is no such role, or no such region.
+    /// If the key is not multi-Region, or `target` is not paired.
     pub fn next_epoch(
         &self,
         key: &Key,
@@ -97,11 +99,11 @@ fn classify_handover(
     decline.map_or(HandoverRule::Accept, HandoverRule::Decline)
 }
 
-/// Takes the primary role that the record hands to this region at `epoch`, or declines it for good.
+/// Takes the primary role that the record offers at `epoch`, or permanently declines that epoch.
 ///
-/// Either way the record itself is followed first. A promise above an epoch that was not followed would shut out its
-/// holder, whose answer may be lost and who must be able to ask again. The shared revision goes on counting from the
-/// record's, so that it never goes back in a key's life.
+/// In both cases the copy follows the record first. The receipt may be lost, and if this copy had promised
+/// `epoch` without following the sender's current epoch, it would refuse the sender's retry. The shared
+/// revision continues from the record's, so it never decreases.
 pub(crate) fn take_over(
     state: &State,
     region: &Region,
@@ -123,7 +125,8 @@ pub(crate) fn take_over(
     };
     let mut key = held.clone();
     add_materials(state, changes, &mut key, cargo, view);
-    // The role may come back to where it has not yet been seen to have left.
+    // This copy may still consider itself primary, if the role returns before it learned that its own
+    // handover succeeded.
     leave_primary_role(changes, &mut key, cargo.time);
     follow(state, changes, &mut key, view, cargo.complete);
     if let Some(multi_region) = &mut key.multi_region

@@ -17,7 +17,7 @@ use crate::rules::validation::{check_description, check_policy, check_tags};
 use crate::vocabulary::{Epoch, Incarnation, KeyOrigin, MaterialId, RegionName};
 use std::sync::Arc;
 
-/// A record without its materials.
+/// A shipped record without its key materials.
 pub(crate) struct RecordView<'a> {
     pub(crate) from: &'a RegionName,
     pub(crate) key: KeyName,
@@ -26,36 +26,37 @@ pub(crate) struct RecordView<'a> {
     pub(crate) creation: Option<&'a ReplicaCreation>,
     pub(crate) proofs: &'a [HandoverProof],
     pub(crate) known_materials: &'a [KnownMaterial],
-    /// The sender has shown that it has a copy.
+    /// Whether the shipment carries a proof of possession. In apply, only verified proofs remain.
     pub(crate) has_copy: bool,
 }
 
 impl RecordView<'_> {
-    /// Whether it is the record of a lost region, told by another one that has followed it.
+    /// Whether the sender is not the record's primary. An orphan forwards its lost primary's record like
+    /// this.
     pub(crate) fn is_reported(&self) -> bool {
         self.record.stamp.epoch.region != *self.from
     }
 
-    /// Whether a resolution has ended its epoch.
+    /// Whether a resolution has ended the record's epoch.
     pub(crate) fn is_of_lost_region(&self, state: &State) -> bool {
         state.ended_by(&self.record.stamp.epoch).is_some()
     }
 
-    /// The epoch at which it hands the primary role to this region, if it does.
+    /// The epoch at which the record offers the primary role to this region, if it does.
     pub(crate) fn offered_here(&self, state: &State) -> Option<&Epoch> {
         let own = &state.region()?.name;
         self.record.handover.as_ref().filter(|next| next.region == *own)
     }
 }
 
-/// A refusal with its reason cut to what a receipt may carry.
+/// Builds a refusal, with the reason truncated to the length that a receipt allows.
 pub(crate) fn refused(reason: impl Into<String>) -> AcceptOutcome {
     AcceptOutcome::Refused {
         reason: bounded_reason(&reason.into()),
     }
 }
 
-/// Whether the shipment is for this region and from the pinned life of a pinned region.
+/// Refuses a shipment unless it is addressed to this region and comes from the paired incarnation of a peer.
 pub(crate) fn check_addresses<M>(
     state: &State,
     region: &Region,
@@ -68,7 +69,7 @@ pub(crate) fn check_addresses<M>(
     }
 }
 
-/// The record of a shipment, with the parts that do not depend on state checked; `None` for other bodies.
+/// Extracts a shipment's record, and runs the checks that need no state. `None` if it carries no record.
 pub(crate) fn record_view<M>(shipment: &Shipment<M>) -> Result<Option<RecordView<'_>>, AcceptOutcome> {
     let ShipmentBody::Record {
         record,
@@ -146,7 +147,8 @@ fn check_form(view: &RecordView<'_>, to: &RegionName) -> Result<(), AcceptOutcom
     view.creation.map_or(Ok(()), check_creation)
 }
 
-/// An imported key rotates to imported material only, and its record names every material that it speaks of.
+/// Checks the record of an imported key: it must list every material that it refers to, and must not rotate
+/// to generated material.
 fn check_import_form(record: &SharedRecord) -> Result<(), AcceptOutcome> {
     let imported = record.origin == KeyOrigin::External;
     let Some(import) = record.import.as_ref().filter(|_| imported) else {
@@ -173,7 +175,7 @@ fn check_import_form(record: &SharedRecord) -> Result<(), AcceptOutcome> {
     Ok(())
 }
 
-/// What another region's caller gave is bounded as if it had been given here.
+/// Applies the same limits to a new replica's parameters as to those from a local caller.
 fn check_creation(creation: &ReplicaCreation) -> Result<(), AcceptOutcome> {
     check_description(&creation.description)
         .and_then(|()| check_policy(&creation.policy))
@@ -181,7 +183,7 @@ fn check_creation(creation: &ReplicaCreation) -> Result<(), AcceptOutcome> {
         .map_err(|error| refused(error.to_string()))
 }
 
-/// The refusal of an epoch that does not follow from the one that is known.
+/// The refusal of an epoch to which no chain of proofs leads from the known one.
 pub(crate) fn refused_as_unlinked(known: &Epoch, next: &Epoch) -> AcceptOutcome {
     refused(format!(
         "no chain of handover proofs leads from epoch {} of {} to epoch {} of {}",

@@ -1,7 +1,9 @@
-//! Linked keys: aliases, policy, tags and enabled state, which are each region's own otherwise, follow the primary's.
+//! Linked keys. Aliases, policy, tags and enabled state are normally regional; a linked replica takes them
+//! from its primary.
 //!
-//! Each copy is linked in its own region, so that no region sets anything in another one that was not asked for there. A linked
-//! replica may be stricter than its primary, by being disabled, and never laxer: whatever else is linked is changed at the primary.
+//! Each copy must be linked by an operator of its own region, so that a compromised region cannot grant
+//! itself access elsewhere. A linked replica can be disabled locally, but cannot be more permissive than its
+//! primary. All other linked settings are changed at the primary.
 
 use super::shared_change::shared_change;
 use crate::limits::ALIASES_PER_KEY_MAX;
@@ -15,7 +17,7 @@ use crate::{Changes, Command, Effect, KmsError, State};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-/// What a caller's command does to something that can be linked.
+/// How a command affects a key's linked settings.
 #[derive(Clone, Copy)]
 enum Touch<'a> {
     PolicyOrTags,
@@ -23,11 +25,12 @@ enum Touch<'a> {
     LosesAlias(&'a AliasName),
     Enables,
     Disables,
-    /// It comes back disabled, and only its own region enables it.
+    /// After a cancelled deletion the copy is disabled, and the link must not enable it.
     SchedulesDeletion,
 }
 
-/// Completes what a command has changed of linked keys: a primary tells its replicas, and a replica refuses to differ.
+/// Runs after every command. If the command changed a linked setting, a primary queues the change for its
+/// replicas, and a replica rejects the command.
 pub(crate) fn keep_linked(state: &State, command: &Command, changes: &mut Changes) -> Result<(), KmsError> {
     let mut touch = |name: &KeyName, how| touch(state, changes, name, how);
     match command {
@@ -86,11 +89,11 @@ fn touch(state: &State, changes: &mut Changes, name: &KeyName, how: Touch<'_>) -
     let (_, arn) = state.existing_key(name)?;
     if !decides {
         return Err(KmsError::UnsupportedOperation(format!(
-            "{arn} is linked: its aliases, policy, tags and enabled state follow its primary key. Change them there, or have an \
-             operator unlink this copy."
+            "{arn} is linked: its aliases, policy, tags and enabled state follow its primary key. Change \
+             them there, or have an operator unlink this copy."
         )));
     }
-    // Aliases that other keys have taken here count, too.
+    // The linked aliases include those that point to other keys in this region, so they can exceed the quota.
     if linked.is_some_and(|linked| !linked.is_well_formed()) {
         return Err(KmsError::LimitExceeded(format!(
             "{arn} has reached its quota of {ALIASES_PER_KEY_MAX} linked aliases"
@@ -101,7 +104,7 @@ fn touch(state: &State, changes: &mut Changes, name: &KeyName, how: Touch<'_>) -
     Ok(())
 }
 
-/// Gives a copy that was linked here what the record of its primary says.
+/// Applies the linked settings of the primary's record, if this copy is linked.
 pub(super) fn follow_link(state: &State, changes: &mut Changes, key: &mut Key, linked: Option<&Linked>) {
     let Some(mut link) = key.link().cloned() else {
         return;
@@ -134,7 +137,8 @@ pub(super) fn follow_link(state: &State, changes: &mut Changes, key: &mut Key, l
         enabled: linked.enabled,
         has_disabled: link.has_disabled && !linked.enabled,
     }));
-    // What has no room here is not followed, and operators see that the link is not in force.
+    // Settings that exceed this region's limits are not applied. Operators then see that the link is not in
+    // force.
     let mut has_new_names = false;
     if check_policy(&following.policy).is_ok() && check_text_bytes(&following).is_ok() {
         has_new_names = follow_aliases(state, changes, &key.name, &link.aliases, &linked.aliases);
@@ -150,7 +154,8 @@ pub(super) fn follow_link(state: &State, changes: &mut Changes, key: &mut Key, l
     }
 }
 
-/// A statement that names the key by its ARN in another region is about this copy here: a Deny would be lost otherwise.
+/// Replaces the key's ARNs in other regions with its ARN here. A Deny statement that names the key would
+/// otherwise not apply to this copy.
 pub(crate) fn with_own_arn(state: &State, name: &KeyName, policy: &str) -> String {
     let Some(own) = state.key_arn(name) else {
         return policy.to_owned();
@@ -164,8 +169,11 @@ pub(crate) fn with_own_arn(state: &State, name: &KeyName, policy: &str) -> Strin
     })
 }
 
-/// Makes the aliases that are free, and lets go of those that the primary has lost. None is taken from another key: of an alias
-/// that moves between linked keys two records tell, in any order, and the one that lets go hands it on. Says whether any changed.
+/// Creates the primary's aliases that are unused here, and removes those that it no longer has. Returns
+/// whether any changed.
+///
+/// An alias is never taken from another key. When it moves between two linked keys, their records may arrive
+/// in either order, so the key that loses the alias passes it to a linked key that wants it.
 fn follow_aliases(
     state: &State,
     changes: &mut Changes,
@@ -203,7 +211,7 @@ fn follow_aliases(
 }
 
 fn point(state: &State, changes: &mut Changes, account: AccountId, alias: &AliasName, key_id: KeyId) {
-    // There is a region where there is a key.
+    // This fails only before bootstrap, when there are no keys.
     let Ok(revision) = next_revision(state, changes) else {
         return;
     };
@@ -219,7 +227,7 @@ fn point(state: &State, changes: &mut Changes, account: AccountId, alias: &Alias
 }
 
 impl Linked {
-    /// Of a copy whose link is in force.
+    /// The linked settings of `key`. `None` unless its link is in force.
     pub(crate) fn of(key: &Key) -> Option<Box<Self>> {
         let link = key.link_in_force()?;
         Some(Box::new(Self {
@@ -230,7 +238,7 @@ impl Linked {
         }))
     }
 
-    /// Whether callers could have given a key all this.
+    /// Whether the settings are within the limits that apply to local callers.
     pub(crate) fn is_well_formed(&self) -> bool {
         check_policy(&self.policy).is_ok()
             && check_tags(&self.tags).is_ok()

@@ -10,18 +10,20 @@ use crate::{Changes, State};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-/// What travels with a record.
+/// The key materials that arrive with a record.
 pub(crate) struct Cargo<'a> {
-    /// Materials, wrapped by this region.
+    /// The materials, already wrapped with this region's wrapping key.
     pub(crate) materials: &'a [MaterialInRecord<WrappedMaterial>],
-    /// Nothing beyond them is missing here.
+    /// Whether the sender has no further materials for this region.
     pub(crate) complete: bool,
-    /// The proposer's clock, shown where a date is.
+    /// The proposer's clock. It is used only for dates that are displayed.
     pub(crate) time: Timestamp,
 }
 
-/// Adds what is not here yet. A material under an id that is here is left as it is, whatever it brings. Of an imported
-/// key commitments arrive, and only those that the record names are taken: one that it does not name was deleted.
+/// Stores the shipped materials that are new here. An existing material is never overwritten.
+///
+/// For an imported key only commitments arrive. Those that the record does not list were deleted, and are
+/// skipped.
 pub(crate) fn add_materials(
     state: &State,
     changes: &mut Changes,
@@ -55,7 +57,7 @@ pub(crate) fn add_materials(
     }
 }
 
-/// Material whose bytes nobody has imported here yet.
+/// An imported material whose commitment is known, but whose bytes have not been imported in this region.
 fn only_committed(commitment: &WrappedMaterial) -> Imported {
     Imported {
         commitment: commitment.clone(),
@@ -65,9 +67,11 @@ fn only_committed(commitment: &WrappedMaterial) -> Imported {
     }
 }
 
-/// Drops the imported material that waited here if the record does not name it any more, and sees anew which lack their
-/// bytes: the one that waited may be current now. Says whether bytes that were here are gone. Every other material was
-/// current once: no record takes it away.
+/// Applies the record's list of imported materials. Returns whether imported bytes were deleted here.
+///
+/// Deletes the pending material if the record no longer lists it. Every other material was current once, so
+/// no record may delete it. Then recomputes which materials lack their bytes, because the pending one may
+/// have become current.
 pub(crate) fn follow_import(
     state: &State,
     changes: &mut Changes,
@@ -102,7 +106,7 @@ pub(crate) fn follow_import(
     has_dropped_bytes
 }
 
-/// Materials may have arrived before they were current.
+/// Updates the rotation date and kind of stored materials, which may have arrived before they became current.
 pub(super) fn date_materials(state: &State, changes: &mut Changes, key: &KeyName, view: &RecordView<'_>) {
     let record = view.record;
     let current = record.current_material.map(|material_id| KnownMaterial {
@@ -125,8 +129,9 @@ pub(super) fn date_materials(state: &State, changes: &mut Changes, key: &KeyName
     }
 }
 
-/// What other replicas hold was told to the old primary, not to this region; beyond those that are `known` to hold everything,
-/// they are asked anew. Which imported bytes the old primary has, it will say as a replica.
+/// Resets which regions hold each material to `known`, when this copy becomes primary. The other replicas
+/// acknowledged their materials to the previous primary, so they must do so again. Every replica also reports
+/// its imported bytes again.
 pub(crate) fn reset_holders(state: &State, changes: &mut Changes, key: &Key, known: &BTreeSet<RegionName>) {
     let ids: Vec<MaterialId> = state
         .materials_of(key.name, 0)
@@ -151,13 +156,13 @@ pub(crate) fn reset_holders(state: &State, changes: &mut Changes, key: &Key, kno
 
 fn required_materials(record: &SharedRecord) -> impl Iterator<Item = MaterialId> + use<> {
     let pending = record.pending.as_ref().map(|pending| pending.material_id);
-    // Of an imported key all are needed: what lacks its bytes decides whether the key may be used.
+    // An imported key needs every commitment, because a material without bytes makes the key unusable.
     let imported = record.import.as_ref().map(|import| import.materials.clone());
     let imported = imported.into_iter().flatten();
     record.current_material.into_iter().chain(pending).chain(imported)
 }
 
-/// A material that the record cannot be followed without, and that is neither here nor brought.
+/// Finds a material that the record requires and that is neither stored here nor in the shipment.
 pub(crate) fn missing_material(
     state: &State,
     view: &RecordView<'_>,
@@ -168,8 +173,8 @@ pub(crate) fn missing_material(
     required_materials(view.record).find(|id| !is_here(id) && !brings(id))
 }
 
-/// Refuses the record until `missing` has come. Materials only grow: what did arrive is kept, but for commitments, which
-/// say nothing without the record that names them.
+/// Refuses the record until `missing` arrives. Keeps the generated materials that did arrive, so that retries
+/// make progress. Commitments are not kept, because they mean nothing without the record that lists them.
 pub(super) fn await_material(
     state: &State,
     changes: &mut Changes,
@@ -211,7 +216,7 @@ pub(crate) fn holds_all(state: &State, changes: &Changes, key: &Key, peer: &Regi
     })
 }
 
-/// Another life of the peer's replica holds nothing of what this one acknowledged or said it had imported.
+/// Forgets which materials `peer` has acknowledged or imported, because its copy may no longer hold them.
 pub(crate) fn forget_holdings(state: &State, changes: &mut Changes, key: &Key, peer: &RegionName) {
     let ids = state
         .materials_of(key.name, 0)

@@ -13,7 +13,7 @@ use crate::rules::materials::materials_with_bytes;
 use crate::vocabulary::{Incarnation, KeyOrigin, MaterialId, RegionName};
 use std::sync::Arc;
 
-/// The shared record as this copy holds it; `None` for a key that is not multi-Region.
+/// Builds the shared record from this region's copy. `None` if the key is not multi-Region.
 pub fn shared_record(state: &State, key: &Key) -> Option<SharedRecord> {
     let multi_region = key.multi_region.as_ref()?;
     let current = key.current_material.and_then(|id| state.material(&key.name, &id));
@@ -67,7 +67,8 @@ pub(crate) fn record_body<R: Reseal>(
         (Some(record), Some(replica)) => {
             let addressee = (replica.incarnation, replica.creation.clone());
             let body = record_for(state, region, peer, key, record, addressee, reseal)?;
-            // One that came from a backup believes whoever shows the key's material.
+            // A restored replica may lack the proofs for later handovers, and accepts a proof of possession
+            // instead.
             let may_be_restored = replica.acknowledged.is_none() && replica.creation.is_none();
             let newest = state.generation();
             let context = Said {
@@ -95,7 +96,8 @@ pub(crate) fn with_possession<S>(
     body
 }
 
-/// What is said of one material of a key; `None` if it is not here.
+/// Computes the proof of possession of one material. `None` if the material is not here or cannot be
+/// unwrapped.
 pub(crate) fn possession_of<R: Reseal>(
     state: &State,
     region: &Region,
@@ -135,7 +137,8 @@ pub(crate) fn record_for<R: Reseal>(
         return Ok(None);
     };
     let (chosen, complete) = match replica_incarnation {
-        // One that was lost, and has yet to say which life its copy has, or that there is none any more.
+        // The lost primary's region gets no materials until it reports its copy's incarnation. It may have no
+        // copy any more.
         Incarnation::UNKNOWN => (Vec::new(), false),
         _ => materials_for(state, key, &peer.name),
     };
@@ -143,7 +146,8 @@ pub(crate) fn record_for<R: Reseal>(
         .into_iter()
         .map(|material| encrypt_for_peer(region, peer, key, multi_region, material, reseal))
         .collect::<Result<_, _>>()?;
-    // Without losses and exclusions a replica has seen each of them become current.
+    // List all materials only if the replica may have missed a rotation, which requires a loss or an
+    // exclusion.
     let missed_some = state.generation() > 0
         || multi_region
             .replicas
@@ -170,10 +174,12 @@ fn known(material: &Material) -> KnownMaterial {
     }
 }
 
-/// Materials for one shipment in the order in which they were made, and whether they are all that the peer lacks. The
-/// current and the prepared one are among them before any other, because the record cannot be adopted without them.
+/// Selects the materials for one shipment, oldest first. Also returns whether they are all that the peer
+/// lacks. The current and the pending material have priority, because the peer cannot adopt the record
+/// without them.
 fn materials_for<'a>(state: &'a State, key: &'a Key, peer: &RegionName) -> (Vec<&'a Arc<Material>>, bool) {
-    // Who gets the role takes it that its giver has all. One that was lost may have imported material of its own from that time.
+    // Send all commitments until the replica has acknowledged a record. A new primary assumes that the
+    // previous one holds them all, but a region that was lost may have imported different material meanwhile.
     let replica = key.multi_region.as_ref().and_then(|copy| copy.replicas.get(peer));
     let is_unsure =
         key.origin == KeyOrigin::External && replica.is_some_and(|replica| replica.acknowledged.is_none());

@@ -96,7 +96,7 @@ pub(crate) fn note_answer(
     }
 }
 
-/// Only a primary ships records, and only the life it knows may answer for the replica.
+/// Whether this copy is the primary, and the receipt is from the recorded incarnation of one of its replicas.
 fn concerns_replica(key: &Key, receipt: &Receipt) -> bool {
     key.multi_region
         .as_ref()
@@ -118,8 +118,8 @@ fn take_back_handover(state: &State, region: &Region, receipt: &Receipt, held: &
     shared_change(state, changes, key);
 }
 
-/// Notes the materials that the replica holds, and whether it is current. `adopted` is the record it holds now, if it
-/// took the one that is answered.
+/// Records the materials that a replica holds, and whether it is now current. `adopted` is the stamp that it
+/// holds, if it adopted the record.
 fn record_holding(
     state: &State,
     proposal: &Proposal,
@@ -151,7 +151,8 @@ fn record_holding(
     }
 }
 
-/// Proofs are needed no longer once every replica has acknowledged a record of this epoch.
+/// Records a replica's acknowledgement. Drops the handover proofs once every replica has acknowledged the
+/// current epoch.
 fn record_acknowledgement(state: &State, key: &mut Key, peer: &RegionName, stamp: Option<&RecordStamp>) {
     let Some(multi_region) = &mut key.multi_region else {
         return;
@@ -164,9 +165,9 @@ fn record_acknowledgement(state: &State, key: &mut Key, peer: &RegionName, stamp
         .replicas
         .values()
         .all(|replica| replica.acknowledged.as_ref().is_some_and(|s| s.epoch == *epoch));
-    // Those that were given up have not acknowledged it; they are not waited for for ever.
-    // One that has received its notice may still claim the role. It is then counted again, and needs the
-    // proofs to follow.
+    // An abandoned replica has not acknowledged the epoch, and needs the proofs to verify its notice. Even
+    // after the notice it may claim the role, become a replica again, and need them to follow. Keep them up
+    // to half of the limit, so that they never block a handover.
     let may_return = !multi_region.lost_copies.is_empty() && state.has_level(KEPT_PROOFS_LEVEL);
     let are_needed = !multi_region.abandoned.is_empty() || may_return;
     let are_kept = are_needed && multi_region.proofs.len() < HANDOVER_PROOFS_MAX / 2;
@@ -175,7 +176,8 @@ fn record_acknowledgement(state: &State, key: &mut Key, peer: &RegionName, stamp
     }
 }
 
-/// The replica has all there is. Says whether rotations had gone on without it until now.
+/// Marks a replica that has the whole record as active, and ends its exclusion. Returns whether it was
+/// excluded.
 fn mark_current(key: &mut Key, peer: &RegionName) -> bool {
     let replica = key.multi_region.as_mut().and_then(|m| m.replicas.get_mut(peer));
     replica.is_some_and(|replica| {

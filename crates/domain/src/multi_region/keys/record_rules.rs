@@ -284,20 +284,21 @@ fn has_unlisted_material(state: &State, view: &RecordView<'_>) -> bool {
         .any(|held| !is_listed(held.material_id))
 }
 
-/// Whether this copy follows a primary only once that has got all materials from here: an orphan that had the role itself, and one from a
-/// backup, since that of the primary may have been older.
+/// Whether this copy must send its materials to the new primary before it follows. A former primary may have
+/// rotated unseen, and a restored copy may come from a newer backup than the primary's.
 fn must_send_materials_first(state: &State, view: &RecordView<'_>, copy: &MultiRegion) -> bool {
     let is_member = state.is_council_member();
     let had_role = state.is_orphan(copy) && copy.role == Role::Primary;
-    // A region behind the fence will be readmitted, and can tell it then.
+    // Only a member can send materials, through a claim. A fenced region can once it is readmitted.
     let can_tell = is_member || state.check_fence().is_err();
     let is_restored =
         state.copy_status(copy) == CopyStatus::RestoredPrimaryLost && state.has_level(FOUNDING_LEVEL);
     (had_role && is_member) || (is_restored && can_tell && !view.is_of_lost_region(state))
 }
 
-/// Whether a copy from a backup takes the sender's word for what came after: it shows the key's material. Where there was none then, it
-/// can only speak of later changes by the same primary.
+/// Whether a restored copy accepts the record without a chain of proofs. The sender must prove possession of
+/// the key's material. If the copy has no material to verify that with, only a forwarded record of the same
+/// primary is accepted.
 fn is_confirmed_by(view: &RecordView<'_>, key: &Key, copy: &MultiRegion) -> bool {
     let same_primary = view.is_reported() && view.record.stamp.epoch.region == copy.epoch.region;
     let is_same_history = key.current_material.is_none() && same_primary;

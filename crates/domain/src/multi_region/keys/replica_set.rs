@@ -1,4 +1,4 @@
-//! Changes of a primary's set of replicas, and the way back from a hand-over that did not happen.
+//! Changes to a primary's replica set, and the steps that end its role or cancel a handover.
 
 use super::materials::forget_holdings;
 use super::rotation::complete_rotation_if_held;
@@ -14,7 +14,8 @@ use crate::vocabulary::{Epoch, Incarnation, RegionName, Timestamp};
 use crate::{Changes, State};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Adds a replica that is to be made: its region is told, and it is Creating until then.
+/// Adds a replica in the phase Creating. The caller must write the key as a shared change, which ships the
+/// request.
 pub(crate) fn ask_for_replica(
     state: &State,
     copy: &mut MultiRegion,
@@ -36,9 +37,10 @@ pub(crate) fn ask_for_replica(
     copy.join_generation(state.generation());
 }
 
-/// Takes `gone` out of the replica set of the primary `key` and writes what follows from that: a rotation that waited
-/// for it may complete, a hand-over to it is taken back, a deletion that waited for the last replica may start.
-/// `time` is shown where a date is.
+/// Removes the replica in region `gone` from the primary `held`, and writes the key.
+///
+/// This may complete a rotation that waited for the replica, cancel a handover to it, or start the waiting
+/// period of the primary's own deletion. `time` is used only for dates that are displayed.
 pub(crate) fn remove_replica(
     state: &State,
     changes: &mut Changes,
@@ -56,7 +58,8 @@ pub(crate) fn remove_replica(
     };
     let removed = multi_region.replicas.remove(gone);
     let is_dismissed = state.loss_status(gone) == LossStatus::Dismissed && state.has_level(LOST_COPIES_LEVEL);
-    // Never heard of in the region's new life, it was lost with the one before.
+    // If the replica has acknowledged nothing since its region was lost, it was lost with that region and not
+    // deleted by its owner. Operators may then re-create it.
     let is_forgotten = |replica: &Replica| {
         replica.phase == ReplicaPhase::Active && replica.acknowledged.is_none() && state.loss(gone).is_some()
     };
@@ -77,8 +80,8 @@ pub(crate) fn remove_replica(
     shared_change(state, changes, key);
 }
 
-/// Takes back a hand-over whose target will never take it: this region is primary again, one epoch after the one offered, which
-/// is promised to nobody.
+/// Cancels a handover that its target will never accept. This region resumes one epoch above the offered one,
+/// because the target has promised to refuse everything up to that.
 pub(crate) fn resume_as_primary(key: &mut Key, region: &Region) {
     let Some(multi_region) = &mut key.multi_region else {
         return;
@@ -111,7 +114,8 @@ pub(crate) fn leave_primary_role(changes: &mut Changes, key: &mut Key, time: Tim
     start_waiting_period(key, time);
 }
 
-/// The replicas as a copy knows them that has not heard from any. A hand-over waits until all are Active, so they are.
+/// Builds replica entries that have acknowledged nothing yet. They start as Active, because a handover is
+/// allowed only when all replicas are.
 pub(crate) fn standing_of<'a>(
     incarnations: impl IntoIterator<Item = (&'a RegionName, Incarnation)>,
     excluded: &BTreeSet<RegionName>,

@@ -14,8 +14,9 @@ use crate::vocabulary::{Incarnation, KeyOrigin, MaterialId, RegionName, Timestam
 use crate::{Changes, Effect, State};
 use std::sync::Arc;
 
-/// Sees to it that the recorded primary is told which bytes are here, if `key` is a replica of an imported key. The
-/// revision is raised each time: a receipt that is still on its way then settles nothing of what is said from now on.
+/// Queues a report to the primary of which imported bytes are here. Does nothing unless `key` is a replica of
+/// an imported key. Increments the material revision, so that the receipt for an earlier report cannot
+/// acknowledge this one.
 pub(crate) fn report_imports(state: &State, changes: &mut Changes, key: &mut Key) {
     if key.origin != KeyOrigin::External {
         return;
@@ -23,14 +24,15 @@ pub(crate) fn report_imports(state: &State, changes: &mut Changes, key: &mut Key
     let Some(copy) = key.multi_region.as_ref().filter(|m| m.role == Role::Replica) else {
         return;
     };
-    // A region that was restored may be told what it had decided itself.
+    // A restored region may follow a record of its own former incarnation, and cannot report to itself.
     if state
         .region()
         .is_some_and(|region| region.name == copy.epoch.region)
     {
         return;
     }
-    // No primary counts a copy from a backup that was let go. Should one ship its record after all, it is told then.
+    // No primary lists a discarded restored copy. If a primary ships its record after all, the copy reports
+    // then.
     let has_claimed = copy
         .succession
         .as_ref()
@@ -77,14 +79,15 @@ pub(crate) fn note_replica_gone(
     AcceptOutcome::GoneNoted
 }
 
-/// What a replica's region says of the imported bytes it has.
+/// A replica's report of the imported materials whose bytes it holds.
 pub(crate) struct ImportsWord<'a> {
     pub(crate) incarnation: Incarnation,
     pub(crate) revision: u64,
     pub(crate) materials: &'a [MaterialId],
 }
 
-/// Notes it on the primary, unless a newer word of the same life has been noted. It speaks for that replica only.
+/// Stores a replica's report on the primary, unless a newer report from the same incarnation is already
+/// stored.
 pub(crate) fn note_imports(
     state: &State,
     shipment: &Shipment<WrappedMaterial>,
@@ -160,7 +163,8 @@ fn not_primary(held: &MultiRegion, shipment: &Shipment<WrappedMaterial>) -> Acce
     }
 }
 
-/// The recorded primary has been told that a replica's life ended here, or knows who is primary now.
+/// Applies the receipt for the report that a replica was deleted here. If the peer names another primary,
+/// redirects the report there.
 pub(crate) fn note_end_told(state: &State, region: &Region, receipt: &Receipt, changes: &mut Changes) {
     let Some(tombstone) = state
         .tombstone(&receipt.key)
@@ -171,7 +175,8 @@ pub(crate) fn note_end_told(state: &State, region: &Region, receipt: &Receipt, c
     let mut tombstone = (**tombstone).clone();
     match &receipt.outcome {
         AcceptOutcome::GoneNoted => tombstone.tell = None,
-        // It may never know who has the role. Whoever has got it since ships its record here, and hears of the end in the answer.
+        // A restored peer may never learn who the primary is, so stop reporting. The current primary will
+        // ship its record here, and learn of the deletion from the response.
         _ if state.may_have_forgotten(&receipt.from, &tombstone.stamp.epoch) => tombstone.tell = None,
         AcceptOutcome::NotPrimary { primary } if *primary != region.name && state.peer(primary).is_some() => {
             changes.effect(Effect::Ship {
@@ -184,7 +189,8 @@ pub(crate) fn note_end_told(state: &State, region: &Region, receipt: &Receipt, c
     changes.put(Row::Tombstone(Arc::new(tombstone)));
 }
 
-/// The recorded primary has been told which imported bytes are here, or does not take it now.
+/// Applies the receipt for a report of imported materials: clears the outbox row, or retries after a
+/// back-off.
 pub(crate) fn note_imports_told(state: &State, receipt: &Receipt, changes: &mut Changes) {
     let Some(key) = state.key(&receipt.key) else {
         return;

@@ -10,8 +10,8 @@ use crate::vocabulary::{KeyOrigin, RegionName};
 use crate::{Changes, State};
 use std::sync::Arc;
 
-/// A restored region counts from an older revision on; what it says is taken up anew, and what its former life had acknowledged does
-/// not count.
+/// Forgets what a restored peer's former incarnation acknowledged. Also resets the revision of its import
+/// reports, because the restored region continues from an older one.
 pub(crate) fn forget_receipts(state: &State, changes: &mut Changes, held: &Key, peer: &RegionName) {
     let mut key = held.clone();
     if let Some(replica) = key.multi_region.as_mut().and_then(|m| m.replicas.get_mut(peer)) {
@@ -25,8 +25,8 @@ pub(crate) fn forget_receipts(state: &State, changes: &mut Changes, held: &Key, 
     }
 }
 
-/// Makes dirty what `peer` may not have of `key`: the record, if it is a replica of a primary here; which bytes are here,
-/// if it is the primary of an imported key.
+/// Queues whatever this copy owes `peer`: a primary's record or notice, or an imported replica's report to
+/// its primary.
 pub(crate) fn mark_dirty_if_told(state: &State, changes: &mut Changes, key: &Key, peer: &RegionName) {
     let Some(copy) = &key.multi_region else {
         return;
@@ -44,7 +44,7 @@ pub(crate) fn mark_dirty_if_told(state: &State, changes: &mut Changes, key: &Key
     }
 }
 
-/// A region is paired again: it is told of the keys that go on, or have ended, without its replicas.
+/// Queues the unacknowledged abandonment and deletion notices for a peer that was paired again.
 pub(crate) fn tell_of_ends(state: &State, changes: &mut Changes, peer: &RegionName) {
     for key in state.keys() {
         let copy = key.multi_region.as_ref();

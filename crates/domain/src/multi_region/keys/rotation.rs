@@ -1,4 +1,5 @@
-//! Two-phase rotation: prepared material encrypts only once every replica has said that it holds it.
+//! Two-phase rotation: new material is used for encryption only after the replicas have acknowledged it, so
+//! that they can decrypt every ciphertext.
 
 use crate::fault_injection::{Fault, is_planted};
 use crate::model::key::{Key, KeyName, Material};
@@ -10,10 +11,11 @@ use crate::vocabulary::{KeyOrigin, RegionName, Timestamp};
 use crate::{Changes, State};
 use std::collections::BTreeSet;
 
-/// Makes the prepared material of `key` current if every replica, those still Creating included, holds it. Says
-/// whether it did; the caller then writes the key as a change of shared state.
+/// Makes the pending material current if every required replica holds it, including replicas that are still
+/// being created. Returns whether it did; the caller must then write the key as a shared change.
 ///
-/// `time` is shown as the rotation date. Called wherever a holding is acknowledged or a replica leaves the set.
+/// Call it whenever a replica acknowledges materials or stops being required. `time` becomes the rotation
+/// date.
 pub(crate) fn complete_rotation_if_held(
     state: &State,
     changes: &mut Changes,
@@ -35,8 +37,9 @@ pub(crate) fn complete_rotation_if_held(
     is_held
 }
 
-/// Whether every replica that a rotation waits for holds the material. Where one is excluded another must hold it: what encrypts
-/// is in two regions, unless one was lost.
+/// Whether every required replica holds the material. Replicas that are excluded or in a lost region are not
+/// required. If one is excluded, at least one replica must still hold it, so that an exclusion never leaves
+/// current material in a single region.
 pub(crate) fn is_held_where_needed(state: &State, copy: &MultiRegion, material: &Material) -> bool {
     let holds = |region: &RegionName| material.held_by.contains(region);
     let mut replicas = copy.replicas.iter();
@@ -51,8 +54,9 @@ fn is_not_waited_for(state: &State, region: &RegionName, replica: &Replica) -> b
     replica.excluded || state.is_away(region)
 }
 
-/// The regions that may hold material of a key which never came here: rotations go on without a copy that is excluded or named lost, and it
-/// may not know that yet. Only a primary that no council can replace is sure to have all.
+/// The regions that may hold a material of `key` that this region lacks. Rotations do not wait for a copy
+/// that is excluded or declared lost, and the copy may not know that yet. Only a primary outside any council
+/// is sure to have every material.
 pub fn may_hold_more<'a>(state: &'a State, key: &'a Key) -> BTreeSet<&'a RegionName> {
     let copy = key
         .multi_region
@@ -62,14 +66,15 @@ pub fn may_hold_more<'a>(state: &'a State, key: &'a Key) -> BTreeSet<&'a RegionN
     others.filter(|region| state.peer(region).is_some()).collect()
 }
 
-/// Whether another region has acknowledged holding all materials of the key, of an imported key their bytes. False for
-/// a key of one region, and on a replica of an imported key, which is not told what other regions have.
+/// Whether another region is known to hold all materials of the key; for an imported key, their bytes. False
+/// for a key without replicas, and on a replica of an imported key, which does not know what other regions
+/// hold.
 pub fn is_protected(state: &State, key: &KeyName) -> bool {
     let Some((held, multi_region)) = state.key(key).and_then(|k| Some((k, k.multi_region.as_ref()?))) else {
         return false;
     };
     match multi_region.role {
-        // Whatever a complete replica holds came from the primary's region.
+        // A complete replica received all its materials from the primary's region.
         Role::Replica => held.origin != KeyOrigin::External && !multi_region.creating,
         Role::Primary => multi_region
             .replicas
@@ -78,7 +83,7 @@ pub fn is_protected(state: &State, key: &KeyName) -> bool {
     }
 }
 
-/// Whether that region has said that it has the material itself.
+/// Whether `region` has acknowledged the material or, if the material is imported, reported its bytes.
 fn has_bytes_of(region: &RegionName, material: &Material) -> bool {
     match &material.imported {
         None => material.held_by.contains(region),
@@ -86,8 +91,8 @@ fn has_bytes_of(region: &RegionName, material: &Material) -> bool {
     }
 }
 
-/// The replicas that have not acknowledged the prepared material, on the primary; empty without a rotation under way. Of
-/// an imported key, those into which the waiting material has not been imported.
+/// The replicas that block a primary's pending rotation, because they have not acknowledged the new material
+/// or have not had it imported. Empty on a replica, and if no rotation is pending.
 pub fn rotation_blocked_by(state: &State, key: &KeyName) -> Vec<RegionName> {
     let Some(held) = state.key(key) else {
         return Vec::new();

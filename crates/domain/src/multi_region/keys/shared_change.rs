@@ -1,4 +1,4 @@
-//! The one way to change what a primary and its replicas have in common.
+//! The single function through which a primary changes a key's shared state.
 
 use crate::model::key::Key;
 use crate::model::rows::Row;
@@ -7,15 +7,16 @@ use crate::vocabulary::RegionName;
 use crate::{Changes, Reply, State};
 use std::sync::Arc;
 
-/// Writes `key` with its shared state changed: raises the shared revision and makes every replica's outbox row dirty.
+/// Writes `key` with an incremented shared revision, and queues it for every replica. Returns the new stamp
+/// as a reply. A key that is not multi-Region is only written.
 ///
-/// Answers the new stamp. On a key that is not multi-Region this only writes the key. The caller has checked that this copy may decide
-/// ([`crate::model::multi_region::MultiRegion::decides_shared_state`]), or is itself the step that moves the role.
+/// The caller must have checked that this copy may change shared state, unless it is itself moving the
+/// primary role.
 pub(crate) fn shared_change(state: &State, changes: &mut Changes, mut key: Key) -> Reply {
     let mut reply = Reply::Done;
     if let Some(multi_region) = &mut key.multi_region {
         multi_region.shared_revision = multi_region.shared_revision.saturating_add(1);
-        // One whose replica was given up may not be paired any more.
+        // The region of an abandoned replica may no longer be paired.
         let must_send =
             |peer: &&RegionName| multi_region.replicas.contains_key(*peer) || state.peer(peer).is_some();
         for peer in multi_region.told().filter(must_send) {

@@ -332,8 +332,9 @@ impl ClaimCase<'_> {
 }
 
 impl State {
-    /// Whether a key has ended everywhere: here as a primary, or where it had that role and has said so. A copy from an older backup, which
-    /// holds this record, does not bring it back.
+    /// Whether a tombstone here shows that the key was deleted everywhere: it was deleted here as the
+    /// primary, or its primary sent a deletion notice. A restored copy with the record `held` must not revive
+    /// such a key.
     fn was_destroyed(&self, key: &KeyName, held: &RecordStamp) -> bool {
         let Some((ended, own)) = self.tombstone(key).zip(self.region()) else {
             return false;
@@ -342,7 +343,8 @@ impl State {
         if !self.has_level(KNOWN_ENDS_LEVEL) {
             return was_primary && self.has_level(FOUNDING_LEVEL);
         }
-        // A copy from a backup that was let go still names this region, while the key may live on.
+        // The tombstone of a discarded restored copy also names this region as primary, although the key may
+        // still exist elsewhere. Such a tombstone is written after the loss.
         let loss = self
             .ended_by(&ended.stamp.epoch)
             .and_then(|number| self.resolution(number));

@@ -26,8 +26,8 @@ use crate::{Changes, State};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-/// Claims the primary role of an orphan here, and takes it at once where nobody is to be asked. The caller has seen that this
-/// copy may ([`crate::recovery::claims::eligibility::may_claim`]).
+/// Queues an orphan's claim for every elector, and takes the primary role at once if there are none. The
+/// caller must have checked [`may_claim`](super::eligibility::may_claim).
 pub(crate) fn start_claim(
     state: &State,
     region: &Region,
@@ -49,7 +49,8 @@ pub(crate) fn start_claim(
     advance_claim(state, region, held, succession, time, changes);
 }
 
-/// Sees to it that everybody who has not yielded is asked, after a copy that claims the role has followed a newer record.
+/// Queues the claim again for every elector that has not yielded. Called after the claimant has followed a
+/// newer record, which may remove the reason for their refusal.
 pub(crate) fn resend_claim(state: &State, changes: &mut Changes, key: &Key) {
     let Some(succession) = present_succession(state, key).filter(|succession| succession.claims) else {
         return;
@@ -135,8 +136,9 @@ pub(super) fn advance_claim(
     }
 }
 
-/// A copy from a backup that is not wanted any more: its key, or its replica here, was deleted since. It goes after a waiting
-/// period, its own if it has one: whoever says so may be wrong.
+/// Schedules the deletion of a restored copy that no primary wants, keeping any existing schedule. The
+/// waiting period protects against a peer that wrongly reports the copy as deleted. With `is_final`, the
+/// owner can cancel the deletion only after an operator's reprieve.
 pub(super) fn schedule_stale_copy_deletion(
     state: &State,
     held: &Key,
@@ -153,7 +155,7 @@ pub(super) fn schedule_stale_copy_deletion(
     let deletion = Deletion::after_days(PENDING_WINDOW_DAYS_DEFAULT, time);
     key.deletion.get_or_insert(deletion).is_final |= is_final;
     if is_final {
-        // A primary that was waiting for its replicas: they are gone.
+        // A restored primary may have been waiting for its replicas to be deleted. They are gone now.
         start_waiting_period(&mut key, time);
     }
     for peer in state.peers() {
@@ -205,12 +207,12 @@ fn take_primary_role(
     copy.handover = None;
     copy.succession = None;
     copy.unconfirmed = false;
-    // What has not come by now is nowhere.
+    // Every elector has yielded, so no further material can arrive.
     copy.creating = false;
     copy.proofs.extend(yields);
     let surplus = copy.proofs.len().saturating_sub(HANDOVER_PROOFS_MAX);
     copy.proofs.drain(..surplus);
-    // It was to be destroyed from here on, but not from when on it claimed the role.
+    // A primary must outlive its replicas, so a running waiting period is suspended until they are deleted.
     if let Some(deletion) = key.deletion.as_mut().filter(|_| !incarnations.is_empty()) {
         deletion.deadline = DeletionDeadline::AwaitingReplicas;
         deletion.shown_date = None;

@@ -13,7 +13,8 @@ use crate::vocabulary::{Incarnation, RegionName};
 use std::collections::{BTreeMap, BTreeSet};
 
 impl Succession {
-    /// Nothing claimed and nothing yielded yet under the newest resolution.
+    /// Starts the claim state for the newest loss, with no claims or yields. It remembers the last resolution
+    /// under which `copy` yielded, because another region may have taken the role then.
     pub(crate) fn begin(state: &State, copy: Option<&MultiRegion>) -> Self {
         let last = copy.and_then(|copy| copy.succession.as_ref());
         let yielded = last.map_or(0, |last| match last.yielded_to.is_empty() {
@@ -36,8 +37,10 @@ impl Succession {
     }
 }
 
-/// Whether the copy's state allows it the primary role. One that has the role already keeps it in any state. One from a backup only
-/// asks who has it, unless it is known to be lost.
+/// Whether the copy is eligible for the primary role.
+///
+/// A replica is eligible unless it is creating, pending deletion or pending import. A former primary is
+/// eligible in any key state. A restored copy is not eligible unless its recorded primary is lost.
 pub(crate) fn is_eligible(state: &State, key: &Key) -> bool {
     let copy = key.multi_region.as_ref();
     if copy.is_some_and(|copy| state.copy_status(copy) == CopyStatus::Restored) {
@@ -49,8 +52,8 @@ pub(crate) fn is_eligible(state: &State, key: &Key) -> bool {
 }
 
 /// Whether this copy may withdraw its yield to `other`, because both have yielded to each other and this
-/// region comes first in the order of succession. That is safe: `other` has yielded and comes later, so it
-/// cannot take the role.
+/// region comes first in the failover order. That is safe: `other` has yielded and comes later, so it cannot
+/// take the role.
 ///
 /// Only a copy that took the role on the losing side of a split brain yields out of order like this.
 pub(crate) fn may_withdraw_yield(state: &State, key: &Key, other: &RegionName) -> bool {
@@ -63,11 +66,11 @@ pub(crate) fn may_withdraw_yield(state: &State, key: &Key, other: &RegionName) -
     state.has_level(MUTUAL_YIELD_LEVEL) && is_mutual && lost_split_brain() && comes_first()
 }
 
-/// Whether this region is to ask for the primary role of this orphan, and has not yet.
+/// Whether this region must start a claim for this orphan, or can advance its existing claim.
 pub(crate) fn may_claim(state: &State, key: &Key) -> bool {
-    // One that could not take the role when it asked may be able to now.
+    // An existing claim is resumed when its conditions change, for example when the copy becomes eligible.
     let undecided = present_succession(state, key).is_none_or(|succession| {
-        // Those who have not yielded may have been dismissed since.
+        // The electors that had not yielded may have been dismissed since.
         let has_all = || {
             let mut electors = electors(state).into_iter();
             electors.all(|elector| succession.yielded_by.contains_key(elector))
@@ -88,8 +91,8 @@ pub(crate) fn may_claim(state: &State, key: &Key) -> bool {
     state.may_ask() && undecided && counts && state.is_council_member()
 }
 
-/// Whether a copy takes the role though its state does not allow that: every other copy that the key has left has yielded, and there would
-/// be no primary otherwise.
+/// Whether an ineligible copy takes the role anyway. It does when every other remaining copy has yielded to
+/// it, because the key would otherwise have no primary.
 pub(super) fn is_last_candidate(state: &State, region: &Region, held: &Key, succession: &Succession) -> bool {
     let copy = held.multi_region.as_ref();
     let is_wanted = copy.is_some_and(|copy| state.copy_status(copy) != CopyStatus::Restored);
@@ -101,7 +104,7 @@ pub(super) fn is_last_candidate(state: &State, region: &Region, held: &Key, succ
             .is_none()
 }
 
-/// Regions that may have a copy, and have not yielded. One that was dismissed while it was lost has none that counts.
+/// The regions that may have a copy and have not yielded, except those that were dismissed while lost.
 fn copies_yet_to_yield<'a>(
     state: &'a State,
     own: &RegionName,
@@ -115,7 +118,8 @@ fn copies_yet_to_yield<'a>(
     others.filter(move |region| !succession.yielded_by.contains_key(region) && !is_dismissed(region))
 }
 
-/// Whom a copy has yet to ask that takes the role only if it is the last: beyond the electors also lost regions that have returned.
+/// The regions to which an ineligible copy must still send its claim to find out whether it is the last
+/// candidate. Unlike the electors, they include lost regions that have returned.
 pub(crate) fn regions_to_query(state: &State, held: &Key, succession: &Succession) -> Vec<RegionName> {
     let waits = succession.abstains && succession.is_free() && state.has_level(FOUNDING_LEVEL);
     let Some(region) = state.region().filter(|_| waits) else {
@@ -128,13 +132,14 @@ pub(crate) fn regions_to_query(state: &State, held: &Key, succession: &Successio
         .collect()
 }
 
-/// The copies, each with its life as far as it is known; and the regions that should have one, and have said that they have none.
+/// Returns the key's other copies with their incarnations, and the regions that should have a copy but
+/// yielded without one.
 pub(super) fn remaining_copies(
     copy: &MultiRegion,
     own: &RegionName,
     succession: &Succession,
 ) -> (BTreeMap<RegionName, Incarnation>, Vec<RegionName>) {
-    // A primary's copy is not named to its replicas. When its region returns it says which life it has.
+    // Replicas do not store the incarnation of the primary's copy. Its region reports that when it returns.
     let holders = last_holders(copy).map(|region| (region.clone(), Incarnation::UNKNOWN));
     let replicas = copy
         .replicas

@@ -10,7 +10,8 @@ use crate::multi_region::peer_crypto::{Reseal, ResealError, Said};
 use crate::state::copies::present_succession;
 use std::collections::BTreeMap;
 
-/// Of an orphan: to a region that knows less, its record as it is known here; to another one that has not yielded yet, the claim.
+/// Builds an orphan's shipment for `peer`: its record if the peer is behind, and otherwise its claim if the
+/// peer has not yielded yet.
 pub(crate) fn orphan_body<R: Reseal>(
     state: &State,
     region: &Region,
@@ -26,15 +27,16 @@ pub(crate) fn orphan_body<R: Reseal>(
         asker: (&peer.name, peer.incarnation),
         resolution: succession.resolution,
     };
-    // The oldest is known wherever there is a copy.
+    // Prove possession of the oldest material, because every copy has that one.
     let oldest = state.materials_of(key.name, 0).next();
     let possession = oldest.and_then(|m| possession_of(state, region, key, &m.material_id, &context, reseal));
     if let Some(incarnation) = succession.behind.get(&peer.name)
         && let Some(mut record) = shared_record(state, key)
     {
-        // It may have been the primary, which is not among the replicas.
+        // A record must list its receiver as a replica, but the peer may be the former primary.
         record.replicas.insert(peer.name.clone(), *incarnation);
-        // Nor is this region in a record of its own former life, though it has followed that as a replica since its restore.
+        // A record must not list its own primary as a replica. That can happen when a restored region has
+        // followed a record of its former incarnation.
         if record.stamp.epoch.region == region.name {
             record.replicas.remove(&region.name);
         }

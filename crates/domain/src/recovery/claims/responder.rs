@@ -132,11 +132,12 @@ fn rejoin_replica(
 ) {
     let mut key = held.clone();
     if let Some(copy) = &mut key.multi_region {
-        // Those that a lost primary has asked for when nobody else heard it.
+        // Adopt the replicas that the lost primary had requested without the survivors' knowledge.
         let epoch = &claim.stamp.epoch;
         let was_primary = epoch.region == *from && state.ended_by(epoch).is_some();
         let reported = claim.replicas.iter().filter(|_| was_primary);
-        // A restored region could not say that such a life has ended since. What it has, it asks about itself.
+        // Skip restored regions: they cannot know whether that replica was deleted since, and they send their
+        // own claims for the copies that they have.
         let reported = reported.filter(|(region, _)| !state.may_have_forgotten(region, epoch));
         let mut incarnations: BTreeMap<RegionName, Incarnation> = reported
             .map(|(name, incarnation)| (name.clone(), *incarnation))
@@ -144,7 +145,8 @@ fn rejoin_replica(
         incarnations.insert(from.clone(), claim.incarnation);
         incarnations.retain(|region, _| {
             let held = copy.replicas.get(region);
-            // Asked for anew by somebody who did not know of the copy that is there.
+            // A new replica was requested in the claimant's region without knowledge of the copy that is
+            // already there.
             let is_uncreated = |replica: &Replica| {
                 region == from && replica.phase == ReplicaPhase::Creating && state.has_level(ASIDE_LEVEL)
             };
