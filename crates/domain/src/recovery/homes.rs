@@ -9,7 +9,7 @@ use crate::model::identity::{AccessKey, AccessKeyStatus, Account, IdentityId};
 use crate::model::key::WrappedMaterial;
 use crate::model::multi_region::{IdentityOutcome, IdentityRecord, IdentityShipment};
 use crate::model::rows::{Region, Row, RowKey};
-use crate::multi_region::identities::home_row::{HomeRow, change_home_row, refused, replaces};
+use crate::multi_region::identities::home_row::{ReplicatedIdentity, change_home_row, refused, replaces};
 use crate::multi_region::outbox::mark_dirty;
 use crate::rules::validation::{check_account_name, check_user};
 use crate::vocabulary::{RegionName, Timestamp, first_counter};
@@ -72,7 +72,7 @@ pub(crate) fn tell_heirs(state: &State, changes: &mut Changes, resolution: &Reso
 
 /// Merges another region's copy of an identity into this successor region's, so that a revoked permission
 /// stays revoked. `reported` still names the lost home.
-fn merge_report<T: HomeRow + Clone>(state: &State, changes: &mut Changes, reported: T)
+fn merge_report<T: ReplicatedIdentity + Clone>(state: &State, changes: &mut Changes, reported: T)
 where
     Row: From<T>,
 {

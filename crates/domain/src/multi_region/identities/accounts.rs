@@ -1,6 +1,6 @@
 //! The replication rules that are specific to accounts and access keys.
 
-use super::home_row::{HomeRow, check_home, refused};
+use super::home_row::{ReplicatedIdentity, check_home, refused};
 use crate::limits::{ACCESS_KEY_ROWS_MAX, ACCESS_KEYS_MAX, ACCOUNT_ROWS_MAX, ACCOUNTS_MAX};
 use crate::model::identity::{AccessKey, AccessKeyStatus, Account, AccountStatus};
 use crate::model::multi_region::IdentityOutcome;
@@ -8,7 +8,7 @@ use crate::rules::validation::{check_account_name, check_user};
 use crate::{KmsError, State};
 use std::sync::Arc;
 
-impl HomeRow for Account {
+impl ReplicatedIdentity for Account {
     const IMMUTABLE_MESSAGE: &'static str =
         "a deleted account stays deleted, and an account's creation date cannot change";
 
@@ -58,7 +58,7 @@ impl HomeRow for Account {
     }
 }
 
-impl HomeRow for AccessKey {
+impl ReplicatedIdentity for AccessKey {
     const IMMUTABLE_MESSAGE: &'static str =
         "a deleted access key stays deleted, and an access key's principal and creation date cannot change";
 

@@ -1,5 +1,5 @@
 //! The replication rules that all identities share. Only an identity's home region changes it and increments
-//! its revision; the other regions follow. [`HomeRow`] supplies what differs between kinds of identity.
+//! its revision; the other regions follow. [`ReplicatedIdentity`] supplies what differs between kinds of identity.
 
 use crate::model::home_row::Homed;
 use crate::model::multi_region::IdentityOutcome;
@@ -11,7 +11,7 @@ use crate::{Changes, KmsError, State};
 use std::sync::Arc;
 
 /// The replication rules that are specific to one kind of identity.
-pub(crate) trait HomeRow: Homed + PartialEq + Sized {
+pub(crate) trait ReplicatedIdentity: Homed + PartialEq + Sized {
     /// The refusal of a record that revives a deleted identity or changes an immutable field.
     const IMMUTABLE_MESSAGE: &'static str;
     /// This region's row with the same id.
@@ -46,7 +46,7 @@ pub(crate) trait HomeRow: Homed + PartialEq + Sized {
 
 /// Checks a record that its sender offers as the identity's home. Returns `Ok` if it is to be stored, and the
 /// response otherwise.
-pub(crate) fn check_row<T: HomeRow>(state: &State, offered: &T) -> Result<(), IdentityOutcome> {
+pub(crate) fn check_row<T: ReplicatedIdentity>(state: &State, offered: &T) -> Result<(), IdentityOutcome> {
     offered.check().map_err(|error| refused(error.to_string()))?;
     if state.has_lost_home(offered.home(), offered.revision()) {
         return Err(refused(format!("{} was declared lost", offered.home())));
@@ -76,14 +76,14 @@ pub(crate) fn check_row<T: HomeRow>(state: &State, offered: &T) -> Result<(), Id
 
 /// Whether `created` replaces `held`, an older identity with the same id that was forgotten when all regions
 /// were restored.
-pub(crate) fn replaces<T: HomeRow>(state: &State, created: &T, held: &T) -> bool {
+pub(crate) fn replaces<T: ReplicatedIdentity>(state: &State, created: &T, held: &T) -> bool {
     created.is_recreation_of(held) && state.was_lost_with_all(held.home())
 }
 
 /// Whether this region must report its copy of an identity before it follows the new home's record. The copy
 /// may hold a revocation that the new home lacks. This also applies if the home is the same region but was
 /// restored.
-pub(super) fn must_report_first<T: HomeRow>(state: &State, offered: &T) -> bool {
+pub(super) fn must_report_first<T: ReplicatedIdentity>(state: &State, offered: &T) -> bool {
     let Some(held) = offered.held(state) else {
         return false;
     };
@@ -109,7 +109,7 @@ pub(super) fn check_home(from: &RegionName, home: &RegionName) -> Result<(), Ide
 }
 
 /// Accepts a record only if its revision is newer. Two different records must never share a revision.
-fn check_revision<T: HomeRow>(held: &T, offered: &T) -> Result<(), IdentityOutcome> {
+fn check_revision<T: ReplicatedIdentity>(held: &T, offered: &T) -> Result<(), IdentityOutcome> {
     let revision = held.revision();
     if offered.revision() > revision {
         return Ok(());

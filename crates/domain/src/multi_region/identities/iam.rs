@@ -1,7 +1,7 @@
 //! The replication rules that are specific to IAM resources, such as users, groups, roles and managed
 //! policies.
 
-use super::home_row::{HomeRow, check_home, refused};
+use super::home_row::{ReplicatedIdentity, check_home, refused};
 use crate::limits::IAM_ROWS_MAX;
 use crate::model::iam::IamResource;
 use crate::model::multi_region::IdentityOutcome;
@@ -9,7 +9,7 @@ use crate::rules::iam::check_resource;
 use crate::{KmsError, State};
 use std::sync::Arc;
 
-impl HomeRow for IamResource {
+impl ReplicatedIdentity for IamResource {
     const IMMUTABLE_MESSAGE: &'static str =
         "a deleted IAM resource stays deleted, and a resource's account and creation date cannot change";
 
