@@ -4,6 +4,7 @@
 
 mod injected_faults;
 mod layers;
+mod recovery_page;
 mod replay;
 mod settings;
 mod simulation;

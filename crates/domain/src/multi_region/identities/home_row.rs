@@ -1,5 +1,6 @@
 //! The replication rules that all identities share. Only an identity's home region changes it and increments
-//! its revision; the other regions follow. [`ReplicatedIdentity`] supplies what differs between kinds of identity.
+//! its revision; the other regions follow. [`ReplicatedIdentity`] supplies what differs between kinds of
+//! identity.
 
 use crate::model::home_row::Homed;
 use crate::model::multi_region::IdentityOutcome;
