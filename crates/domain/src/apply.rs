@@ -99,11 +99,11 @@ impl State {
             && accounts_hold
             && iam_holds
             && wrapping_key_holds
-            && !self.blocks_anybody_of(guard)
+            && !self.guard_has_blocked_identity(guard)
     }
 
     /// Whether somebody who was read is blocked. Whoever decided before the block has to decide again.
-    fn blocks_anybody_of(&self, guard: &Guard) -> bool {
+    fn guard_has_blocked_identity(&self, guard: &Guard) -> bool {
         if self.blocks().len() == 0 {
             return false;
         }

@@ -32,7 +32,7 @@ use crate::vocabulary::{
     RegionName, WrappingKeyId,
 };
 use imbl::OrdMap;
-use indexes::Derived;
+use indexes::Indexes;
 use std::sync::Arc;
 
 /// What a row is held under: the one part of its name, or all of them.
@@ -48,7 +48,7 @@ macro_rules! state {
         pub struct State {
             pub(crate) region: Option<Arc<Region>>,
             $(pub(crate) $rows: OrdMap<parts!($($type),+), Arc<$($value)::+>>,)+
-            pub(crate) derived: Derived,
+            pub(crate) derived: Indexes,
         }
 
         impl State {
@@ -115,10 +115,10 @@ impl State {
     /// Replaces (or removes) one row and its traces in the indexes.
     pub(crate) fn write_row(&mut self, key: RowKey, after: Option<Row>) {
         if let Some(before) = self.row(&key) {
-            self.derived.forget(&before);
+            self.derived.remove_row(&before);
         }
         if let Some(row) = &after {
-            self.derived.learn(row);
+            self.derived.add_row(row);
         }
         match after {
             Some(row) => self.insert(row),

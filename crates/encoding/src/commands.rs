@@ -45,7 +45,7 @@ macro_rules! content {
 macro_rules! commands {
     ($(
         $(#[$doc:meta])* $level:literal $command:ident($content:ty) $(in $message:ident)? $({ $($field:ident),+ })?
-            by $module:ident::$handler:ident($($given:ident)?);
+            by $module:ident::$handler:ident($($proposal_argument:ident)?);
     )+) => {
         $($(messages! { command::$command => $command { $($field),+ }; })?)+
 
@@ -77,7 +77,7 @@ macro_rules! commands {
 
 every_command!(commands);
 
-fn speaks_of_loss<M>(body: &ShipmentBody<M>) -> bool {
+fn has_failover_fields<M>(body: &ShipmentBody<M>) -> bool {
     match body {
         ShipmentBody::Claim(_) => true,
         ShipmentBody::Record {
@@ -105,7 +105,7 @@ fn level_of_record<M>(body: &ShipmentBody<M>) -> u32 {
 }
 
 /// What speaks of users, groups, roles, managed policies and grants.
-fn speaks_of_iam(proposal: &Proposal) -> bool {
+fn has_iam_fields(proposal: &Proposal) -> bool {
     let is_iam = |id: &IdentityId| matches!(id, IdentityId::IamResource(_));
     let in_command = match &proposal.command {
         Command::CreateAccessKey(access_key) => access_key.user.is_some(),
@@ -126,11 +126,11 @@ fn speaks_of_iam(proposal: &Proposal) -> bool {
 pub fn feature_level_of(proposal: &Proposal) -> u32 {
     let command = &proposal.command;
     let names_lost_regions = |motion: &Motion| !(motion.lost.is_empty() && motion.order.is_empty());
-    let found_anew = |resolutions: &[Resolution]| resolutions.iter().any(|r| r.motion.founds_anew());
+    let any_reforms_council = |resolutions: &[Resolution]| resolutions.iter().any(|r| r.motion.founds_anew());
     let content = match command {
         Command::VoteForMotion(vote) if vote.motion.founds_anew() => FOUNDING_LEVEL,
         Command::AdoptResolution(resolution) if resolution.motion.founds_anew() => FOUNDING_LEVEL,
-        Command::JoinCouncil(joined) if found_anew(&joined.resolutions) => FOUNDING_LEVEL,
+        Command::JoinCouncil(joined) if any_reforms_council(&joined.resolutions) => FOUNDING_LEVEL,
         Command::VoteForMotion(vote) if vote.motion.is_unfenced() => GLASS_LEVEL,
         Command::AdoptResolution(resolution) if resolution.motion.is_unfenced() => GLASS_LEVEL,
         Command::VoteForMotion(vote) if names_lost_regions(&vote.motion) => LOSS_LEVEL,
@@ -138,7 +138,7 @@ pub fn feature_level_of(proposal: &Proposal) -> u32 {
         Command::AcceptShipment(shipment) if level_of_record(&shipment.body) > 0 => {
             level_of_record(&shipment.body)
         }
-        Command::AcceptShipment(shipment) if speaks_of_loss(&shipment.body) => LOSS_LEVEL,
+        Command::AcceptShipment(shipment) if has_failover_fields(&shipment.body) => LOSS_LEVEL,
         Command::AcceptIdentity(shipment) if shipment.lost_home.is_some() => LOSS_LEVEL,
         Command::NoteReceipt(receipt)
             if matches!(receipt.outcome, Yielded { .. } | MaterialsWanted { .. }) =>
@@ -147,7 +147,7 @@ pub fn feature_level_of(proposal: &Proposal) -> u32 {
         }
         _ => 0,
     };
-    let of_iam = if speaks_of_iam(proposal) { IAM_LEVEL } else { 0 };
+    let of_iam = if has_iam_fields(proposal) { IAM_LEVEL } else { 0 };
     level_of_name(command).max(content).max(of_iam)
 }
 

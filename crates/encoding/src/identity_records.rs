@@ -70,7 +70,7 @@ impl<M: CarriedMaterial> Wire for IdentityShipment<M> {
 }
 
 macro_rules! home_rows {
-    ($($(#[$doc:meta])* $kind:ident($id:ident) $called:literal in $rows:ident;)+) => {
+    ($($(#[$doc:meta])* $kind:ident($id:ident) $label:literal in $rows:ident;)+) => {
         impl Wire for IdentityId {
             type Message = pb::IdentityId;
             message_in_message!();
@@ -190,12 +190,12 @@ impl Wire for IdentityReceipt {
     }
 
     fn from_message(message: pb::Receipt, _: &'static str) -> Result<Self, DecodeError> {
-        let speaks_of_key = message.key.is_some()
+        let has_key_fields = message.key.is_some()
             || message.stamp.is_some()
             || message.outcome.is_some()
             || message.complete
             || !message.materials_held.is_empty();
-        let Some(identity) = message.identity.filter(|_| !speaks_of_key) else {
+        let Some(identity) = message.identity.filter(|_| !has_key_fields) else {
             return Err(DecodeError::Missing("identity of a receipt"));
         };
         Ok(Self {

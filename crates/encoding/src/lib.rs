@@ -12,15 +12,15 @@
 mod commands;
 mod council;
 mod error;
-mod errors;
 mod identity_records;
+mod kms_error;
 mod multi_region;
 mod proposals;
 mod replies;
 mod row_key;
 mod rows;
+mod vocabulary;
 mod wire;
-mod words;
 
 #[cfg(test)]
 mod tests;

@@ -109,7 +109,7 @@ impl<M: CarriedMaterial> Wire for Shipment<M> {
                 materials: materials.to_field(),
             }),
             ShipmentBody::Claim(claim) => Body::Claim(claim.to_message()),
-            ShipmentBody::Abandoned(told) => Body::Abandoned(told.to_message()),
+            ShipmentBody::Abandoned(notice) => Body::Abandoned(notice.to_message()),
         };
         pb::Shipment {
             from: self.from.to_field(),
@@ -142,7 +142,7 @@ impl<M: CarriedMaterial> Wire for Shipment<M> {
                 materials: Field::from_field(imported.materials, "imported material")?,
             },
             Body::Claim(claim) => ShipmentBody::Claim(Box::new(Wire::from_message(claim, name)?)),
-            Body::Abandoned(told) => ShipmentBody::Abandoned(Box::new(Wire::from_message(told, name)?)),
+            Body::Abandoned(notice) => ShipmentBody::Abandoned(Box::new(Wire::from_message(notice, name)?)),
             Body::Identity(_) => return Err(DecodeError::Missing("record of a key")),
         };
         Ok(Self {
@@ -191,9 +191,9 @@ impl Wire for (RegionName, Incarnation) {
         }
     }
 
-    fn from_message(life: pb::ReplicaLife, name: &'static str) -> Result<Self, DecodeError> {
-        let region = Field::from_field(life.region, name)?;
-        Ok((region, Field::from_field(life.incarnation, name)?))
+    fn from_message(message: pb::ReplicaLife, name: &'static str) -> Result<Self, DecodeError> {
+        let region = Field::from_field(message.region, name)?;
+        Ok((region, Field::from_field(message.incarnation, name)?))
     }
 }
 
@@ -209,9 +209,9 @@ impl Wire for (RegionName, ReplicaCreation) {
         }
     }
 
-    fn from_message(asked: pb::AskedReplica, name: &'static str) -> Result<Self, DecodeError> {
-        let region = Field::from_field(asked.region, name)?;
-        Ok((region, Field::from_field(asked.creation, name)?))
+    fn from_message(message: pb::AskedReplica, name: &'static str) -> Result<Self, DecodeError> {
+        let region = Field::from_field(message.region, name)?;
+        Ok((region, Field::from_field(message.creation, name)?))
     }
 }
 

@@ -23,27 +23,27 @@ pub(super) trait Wire: Sized {
     /// What stands for the value.
     type Message;
     /// What a message has where the value is always there: prost makes every message in a message optional.
-    type Always;
+    type Required;
 
     fn to_message(&self) -> Self::Message;
 
     fn from_message(message: Self::Message, name: &'static str) -> Result<Self, DecodeError>;
 
-    fn to_always(&self) -> Self::Always;
+    fn to_required(&self) -> Self::Required;
 
-    fn from_always(field: Self::Always, name: &'static str) -> Result<Self, DecodeError>;
+    fn from_required(field: Self::Required, name: &'static str) -> Result<Self, DecodeError>;
 }
 
 /// The rest of [`Wire`] for a value that a message stands for.
 macro_rules! message_in_message {
     () => {
-        type Always = Option<Self::Message>;
+        type Required = Option<Self::Message>;
 
-        fn to_always(&self) -> Self::Always {
+        fn to_required(&self) -> Self::Required {
             Some(self.to_message())
         }
 
-        fn from_always(field: Self::Always, name: &'static str) -> Result<Self, DecodeError> {
+        fn from_required(field: Self::Required, name: &'static str) -> Result<Self, DecodeError> {
             Self::from_message(field.ok_or(DecodeError::Missing(name))?, name)
         }
     };
@@ -52,13 +52,13 @@ macro_rules! message_in_message {
 /// The rest of [`Wire`] for a value that a number, a text or bytes stand for.
 macro_rules! scalar_in_message {
     () => {
-        type Always = Self::Message;
+        type Required = Self::Message;
 
-        fn to_always(&self) -> Self::Always {
+        fn to_required(&self) -> Self::Required {
             self.to_message()
         }
 
-        fn from_always(field: Self::Always, name: &'static str) -> Result<Self, DecodeError> {
+        fn from_required(field: Self::Required, name: &'static str) -> Result<Self, DecodeError> {
             Self::from_message(field, name)
         }
     };
@@ -261,7 +261,7 @@ impl Wire for Arc<[u8]> {
 /// A box is for the compiler alone.
 impl<T: Wire> Wire for Box<T> {
     type Message = T::Message;
-    type Always = T::Always;
+    type Required = T::Required;
 
     fn to_message(&self) -> T::Message {
         T::to_message(self)
@@ -271,12 +271,12 @@ impl<T: Wire> Wire for Box<T> {
         T::from_message(message, name).map(Self::new)
     }
 
-    fn to_always(&self) -> T::Always {
-        T::to_always(self)
+    fn to_required(&self) -> T::Required {
+        T::to_required(self)
     }
 
-    fn from_always(field: T::Always, name: &'static str) -> Result<Self, DecodeError> {
-        T::from_always(field, name).map(Self::new)
+    fn from_required(field: T::Required, name: &'static str) -> Result<Self, DecodeError> {
+        T::from_required(field, name).map(Self::new)
     }
 }
 
@@ -291,14 +291,14 @@ pub(super) trait Field: Sized {
 }
 
 impl<T: Wire> Field for T {
-    type Message = T::Always;
+    type Message = T::Required;
 
-    fn to_field(&self) -> T::Always {
-        self.to_always()
+    fn to_field(&self) -> T::Required {
+        self.to_required()
     }
 
-    fn from_field(field: T::Always, name: &'static str) -> Result<Self, DecodeError> {
-        T::from_always(field, name)
+    fn from_field(field: T::Required, name: &'static str) -> Result<Self, DecodeError> {
+        T::from_required(field, name)
     }
 }
 

@@ -30,7 +30,7 @@ use super::rotation::{
 use crate::{Command, Proposal, State};
 
 /// Calls a handler, which looks at the proposal around its command or does not.
-macro_rules! handled {
+macro_rules! call_handler {
     ($state:ident, $proposal:ident, $command:ident, $module:ident, $handler:ident, proposal) => {
         $module::$handler($state, $proposal, $command)
     };
@@ -42,13 +42,13 @@ macro_rules! handled {
 macro_rules! dispatch {
     ($(
         $(#[$doc:meta])* $level:literal $name:ident($content:ty) $(in $message:ident)? $({ $($field:ident),+ })?
-            by $module:ident::$handler:ident($($given:ident)?);
+            by $module:ident::$handler:ident($($proposal_argument:ident)?);
     )+) => {
         /// Calls the handler of the proposal's command.
         pub(crate) fn dispatch(state: &State, proposal: &Proposal) -> Outcome {
             match &proposal.command {
                 $(Command::$name(command) => {
-                    handled!(state, proposal, command, $module, $handler, $($given)?)
+                    call_handler!(state, proposal, command, $module, $handler, $($proposal_argument)?)
                 })+
             }
         }

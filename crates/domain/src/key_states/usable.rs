@@ -14,19 +14,19 @@ pub fn check_state(key: &Key, operation: Operation, arn: &KeyArn) -> Result<(), 
     match verdict(operation, key.state()) {
         None | Some(Verdict::Ok) => Ok(()),
         Some(Verdict::No(refusal)) => Err(refuse(refusal, key, arn)),
-        Some(Verdict::If(ability)) => must_be_able(ability, key, operation, arn),
+        Some(Verdict::If(ability)) => check_ability(ability, key, operation, arn),
         Some(Verdict::NoAndIf(refusal, ability)) => {
             // What a key cannot do by its spec is told only where its state would allow it.
             let by_spec = ability == Ability::Rotates && key.origin == KeyOrigin::AwsKms;
             if !by_spec {
-                must_be_able(ability, key, operation, arn)?;
+                check_ability(ability, key, operation, arn)?;
             }
             Err(refuse(refusal, key, arn))
         }
     }
 }
 
-fn must_be_able(ability: Ability, key: &Key, operation: Operation, arn: &KeyArn) -> Result<(), KmsError> {
+fn check_ability(ability: Ability, key: &Key, operation: Operation, arn: &KeyArn) -> Result<(), KmsError> {
     match ability {
         Ability::TakesImports if key.origin != KeyOrigin::External => Err(wrong_origin(key, arn)),
         Ability::Rotates if !may_rotate(key, operation) => Err(match key.spec {

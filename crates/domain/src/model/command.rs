@@ -20,7 +20,7 @@ use std::sync::Arc;
 macro_rules! commands {
     ($(
         $(#[$doc:meta])* $level:literal $name:ident($content:ty) $(in $message:ident)? $({ $($field:ident),+ })?
-            by $module:ident::$handler:ident($($given:ident)?);
+            by $module:ident::$handler:ident($($proposal_argument:ident)?);
     )+) => {
         /// A change of state. Ids, material and times were made by the proposer.
         #[derive(Debug, Clone, PartialEq, Eq)]

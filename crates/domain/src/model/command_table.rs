@@ -109,7 +109,7 @@ macro_rules! every_command {
             /// What a peer said to an account or an access key shipped to it.
             1 NoteIdentityReceipt(Box<IdentityReceipt>) by record_identity_receipt::handle();
             /// A region that wants a resolution asks this one to take part in no lower ballot.
-            2 PledgeBallot(PledgeBallot) by ballots::pledge();
+            2 PledgeBallot(PledgeBallot) by ballots::promise();
             /// It asks for this region's vote.
             2 VoteForMotion(Box<VoteForMotion>) by ballots::vote();
             /// A resolution of the council.

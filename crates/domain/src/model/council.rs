@@ -132,11 +132,11 @@ impl Motion {
 
     /// Whose votes count, given the members before. Without a majority those of all that are left are needed.
     pub fn electors<'a>(&'a self, before: &'a [CouncilMember]) -> impl Iterator<Item = &'a CouncilMember> {
-        let is_left =
+        let survives =
             |member: &CouncilMember| !self.lost.contains(&member.region) && self.members.contains(member);
         let counts = move |member: &&CouncilMember| match self.founds_anew() {
             true => self.founders.contains(&member.region),
-            false => !self.is_unfenced() || is_left(member),
+            false => !self.is_unfenced() || survives(member),
         };
         self.electorate(before).iter().filter(counts)
     }

@@ -64,23 +64,26 @@ impl GrantConstraint {
             .map(|(name, value)| (name.as_str(), value.as_str()))
     }
 
-    /// Whether each of its pairs has a counterpart of its own among `given`.
-    fn is_among<'a, I: Iterator<Item = (&'a str, &'a str)>>(&self, given: impl Fn() -> I) -> bool {
+    /// Whether each of its pairs has a counterpart of its own among `candidates`.
+    fn is_contained_in<'a, I: Iterator<Item = (&'a str, &'a str)>>(
+        &self,
+        candidates: impl Fn() -> I,
+    ) -> bool {
         self.pairs().all(|(name, value)| {
             let is_same = |pair: &(&str, &str)| pair.1 == value && folded(pair.0).eq(folded(name));
-            self.pairs().filter(is_same).count() <= given().filter(is_same).count()
+            self.pairs().filter(is_same).count() <= candidates().filter(is_same).count()
         })
     }
 
     /// Whether a request with this encryption context fits.
     pub fn fits(&self, context: &EncryptionContext) -> bool {
-        let has_all = self.is_among(|| context.pairs());
+        let has_all = self.is_contained_in(|| context.pairs());
         has_all && (self.is_subset || context.len() == self.context.len())
     }
 
     /// Whether all requests that fit it fit `other`, too.
     pub fn is_within(&self, other: &Self) -> bool {
-        let has_all = other.is_among(|| self.pairs());
+        let has_all = other.is_contained_in(|| self.pairs());
         match other.is_subset {
             true => has_all,
             false => !self.is_subset && has_all && self.context.len() == other.context.len(),
@@ -95,7 +98,7 @@ impl Grant {
     }
 
     /// Whether it says the same as `other`, but for what tells one grant from the next.
-    pub fn says_the_same(&self, other: &Self) -> bool {
+    pub fn has_same_terms(&self, other: &Self) -> bool {
         let as_other = Self {
             id: other.id,
             creation_date: other.creation_date,

@@ -23,7 +23,7 @@ pub(crate) trait Homed {
 }
 
 macro_rules! homed {
-    ($($(#[$doc:meta])* $kind:ident($id:ident) $called:literal in $rows:ident;)+) => {
+    ($($(#[$doc:meta])* $kind:ident($id:ident) $label:literal in $rows:ident;)+) => {
         $(
             impl Homed for $kind {
                 fn id(&self) -> IdentityId {

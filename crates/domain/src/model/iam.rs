@@ -96,9 +96,9 @@ pub struct PolicyVersion {
 impl IamResource {
     /// Whether it has the policy that makes administrators, and nothing that could take from that.
     pub fn administers(&self) -> bool {
-        let says_no_more =
+        let has_no_other_policy =
             self.inline_policies.is_empty() && self.groups.is_empty() && self.boundary.is_none();
-        says_no_more
+        has_no_other_policy
             && !self.deleted
             && self.attached_policies.len() == 1
             && self.attached_policies.first() == ADMINISTRATOR_ACCESS.id().as_ref()

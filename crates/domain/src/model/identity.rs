@@ -88,7 +88,7 @@ pub struct Block {
 }
 
 macro_rules! identity_id {
-    ($($(#[$doc:meta])* $kind:ident($id:ident) $called:literal in $rows:ident;)+) => {
+    ($($(#[$doc:meta])* $kind:ident($id:ident) $label:literal in $rows:ident;)+) => {
         /// Names a row that has a home.
         #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
         pub enum IdentityId {
@@ -112,7 +112,7 @@ macro_rules! identity_id {
         impl std::fmt::Display for IdentityId {
             fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
                 match self {
-                    $(Self::$kind(id) => write!(f, "{} {id}", $called),)+
+                    $(Self::$kind(id) => write!(f, "{} {id}", $label),)+
                 }
             }
         }

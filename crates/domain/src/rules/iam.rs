@@ -116,12 +116,12 @@ pub fn check_path(path: &str) -> Result<(), KmsError> {
 
 /// Each kind says only what it has.
 fn check_fields(row: &IamResource) -> Result<(), KmsError> {
-    let has_rights = !row.inline_policies.is_empty() || !row.attached_policies.is_empty();
+    let has_permissions = !row.inline_policies.is_empty() || !row.attached_policies.is_empty();
     let is_provider = row.provider.is_some() && row.path == "/";
-    let fits = match row.kind() {
+    let is_valid = match row.kind() {
         IamKind::Provider => {
             (row.deleted || is_provider)
-                && !has_rights
+                && !has_permissions
                 && row.trust.is_none()
                 && row.versions.is_empty()
                 && row.references().next().is_none()
@@ -135,10 +135,10 @@ fn check_fields(row: &IamResource) -> Result<(), KmsError> {
             (row.deleted || row.trust.is_some()) && row.versions.is_empty() && row.groups.is_empty()
         }
         IamKind::Policy => {
-            !has_rights && row.trust.is_none() && row.groups.is_empty() && row.boundary.is_none()
+            !has_permissions && row.trust.is_none() && row.groups.is_empty() && row.boundary.is_none()
         }
     };
-    match fits {
+    match is_valid {
         true => Ok(()),
         false => Err(KmsError::Validation(format!(
             "the {} lacks a required field, or has a field of another kind of IAM resource",

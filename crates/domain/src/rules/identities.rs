@@ -65,13 +65,13 @@ pub(crate) fn home_access_key<'a>(
 }
 
 fn check_home(state: &State, id: IdentityId, row: &dyn Homed, region: &Region) -> Result<(), KmsError> {
-    let (home, heir) = (row.home(), state.heir_of(row));
+    let (home, successor) = (row.home(), state.heir_of(row));
     match state.has_lost_home(home, row.revision()) {
-        true if heir == Some(&region.name) => Err(KmsError::IdentityConflict(format!(
+        true if successor == Some(&region.name) => Err(KmsError::IdentityConflict(format!(
             "the home region of {id}, {home}, was lost, and failover to this region is still in progress; \
              try again"
         ))),
-        true => Err(KmsError::NotHomeRegion(id, heir.unwrap_or(home).clone())),
+        true => Err(KmsError::NotHomeRegion(id, successor.unwrap_or(home).clone())),
         false if *home == region.name => Ok(()),
         false => Err(KmsError::NotHomeRegion(id, home.clone())),
     }

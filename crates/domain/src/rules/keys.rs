@@ -17,7 +17,7 @@ pub(crate) fn replace_key(changes: &mut Changes, key: &Key, change: impl FnOnce(
 
 /// The key of an operation that takes a right away, state checked. A hand-over refuses it for a while only: ending a
 /// right never waits for another region.
-pub(crate) fn key_whose_rights_end<'a>(
+pub(crate) fn key_for_revocation<'a>(
     state: &'a State,
     name: &KeyName,
     operation: Operation,

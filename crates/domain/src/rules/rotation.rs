@@ -46,7 +46,7 @@ pub(crate) fn check_new_material(state: &State, key: &Key, material: &NewMateria
 }
 
 /// Refuses material made here for a key whose material is imported.
-pub(crate) fn check_makes_material(key: &Key) -> Result<(), KmsError> {
+pub(crate) fn check_not_imported(key: &Key) -> Result<(), KmsError> {
     if key.origin == KeyOrigin::External {
         return Err(KmsError::Internal(
             "generated key material cannot be added to a key with origin EXTERNAL".into(),
@@ -55,12 +55,12 @@ pub(crate) fn check_makes_material(key: &Key) -> Result<(), KmsError> {
     Ok(())
 }
 
-/// Refuses one rotation on demand more than the `most` that a key may have.
+/// Refuses one rotation on demand more than the `limit` that a key may have.
 ///
 /// # Errors
 /// [`KmsError::LimitExceeded`].
-pub fn check_on_demand_quota(key: &Key, arn: &KeyArn, most: u32) -> Result<(), KmsError> {
-    if key.rotation.on_demand_count >= most {
+pub fn check_on_demand_quota(key: &Key, arn: &KeyArn, limit: u32) -> Result<(), KmsError> {
+    if key.rotation.on_demand_count >= limit {
         return Err(KmsError::LimitExceeded(format!(
             "The on-demand rotations limit has been reached for the given keyId. No more on-demand rotations can be \
              performed for this key: {arn}"

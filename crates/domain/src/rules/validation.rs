@@ -32,8 +32,8 @@ pub fn check_material_description(description: &str) -> Result<(), KmsError> {
     // White space beyond ASCII is refused: which characters it is differs between Unicode versions.
     let allowed =
         |c: char| c.is_ascii_alphanumeric() || matches!(c, ':' | '/' | '_' | '.' | '-' | ' ' | '\t'..='\r');
-    let fits = (1..=MATERIAL_DESCRIPTION_CHARS_MAX).contains(&description.chars().count());
-    if fits && description.chars().all(allowed) {
+    let has_valid_length = (1..=MATERIAL_DESCRIPTION_CHARS_MAX).contains(&description.chars().count());
+    if has_valid_length && description.chars().all(allowed) {
         return Ok(());
     }
     Err(KmsError::Validation(format!(
@@ -48,8 +48,8 @@ pub fn check_material_description(description: &str) -> Result<(), KmsError> {
 /// [`KmsError::Validation`].
 pub fn check_account_name(name: &str) -> Result<(), KmsError> {
     let allowed = |c: char| c == ' ' || c.is_ascii_graphic() || c >= '\u{a0}';
-    let fits = (1..=ACCOUNT_NAME_CHARS_MAX).contains(&name.chars().count());
-    if fits && name.chars().all(allowed) {
+    let has_valid_length = (1..=ACCOUNT_NAME_CHARS_MAX).contains(&name.chars().count());
+    if has_valid_length && name.chars().all(allowed) {
         return Ok(());
     }
     Err(KmsError::Validation(format!(

@@ -10,8 +10,9 @@ use crate::vocabulary::{Epoch, Incarnation, KeyOrigin, RegionName};
 impl State {
     /// Whether a resolution has ended the copy's epoch, or the one to which its role was on its way.
     pub(crate) fn has_lost_primary(&self, copy: &MultiRegion) -> bool {
-        let on_its_way = copy.handover.as_ref().map(|handover| &handover.epoch);
-        self.ended_by(&copy.epoch).is_some() || on_its_way.is_some_and(|epoch| self.ended_by(epoch).is_some())
+        let offered_epoch = copy.handover.as_ref().map(|handover| &handover.epoch);
+        self.ended_by(&copy.epoch).is_some()
+            || offered_epoch.is_some_and(|epoch| self.ended_by(epoch).is_some())
     }
 
     /// Whether this copy took the primary role under a resolution that is not held here any more: operators have settled for that of

@@ -53,9 +53,9 @@ impl State {
 
     /// Whether a region was lost when a council was founded anew: nobody may have remembered since then what had its home there.
     pub(crate) fn was_lost_with_all(&self, region: &RegionName) -> bool {
-        let losing = self.loss(region).into_iter().flat_map(|loss| &loss.resolutions);
-        let mut losing = losing.filter_map(|number| self.resolution(*number));
-        losing.any(|resolution| resolution.motion.founds_anew())
+        let loss_resolutions = self.loss(region).into_iter().flat_map(|loss| &loss.resolutions);
+        let mut loss_resolutions = loss_resolutions.filter_map(|number| self.resolution(*number));
+        loss_resolutions.any(|resolution| resolution.motion.founds_anew())
     }
 
     /// Whether this life of the region has founded the council anew. Nobody knows more than the founders then, so that what each decides
@@ -64,7 +64,7 @@ impl State {
         let Some((own, loss)) = self.region().and_then(|own| Some((own, self.loss(&own.name)?))) else {
             return false;
         };
-        let mut losing = loss
+        let mut loss_resolutions = loss
             .resolutions
             .iter()
             .filter_map(|number| self.resolution(*number));
@@ -73,6 +73,6 @@ impl State {
             motion.founders.contains(&own.name)
                 && member.is_some_and(|member| member.incarnation == own.incarnation)
         };
-        losing.any(|resolution| is_founder(&resolution.motion)) && self.is_readmitted()
+        loss_resolutions.any(|resolution| is_founder(&resolution.motion)) && self.is_readmitted()
     }
 }

@@ -12,19 +12,19 @@ const PAIRS_LOOKED_UP_MAX: usize = 8;
 
 /// Outlines by the key that their grants are on and whom they are for.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(crate) struct GrantIndex(OrdMap<KeyName, OrdMap<String, Outlines>>);
+pub(crate) struct GrantIndex(OrdMap<KeyName, OrdMap<String, GrantSummaries>>);
 
 /// By the sum of their marks.
-type Outlines = OrdMap<(u64, GrantId), Outline>;
+type GrantSummaries = OrdMap<(u64, GrantId), GrantSummary>;
 
 /// Enough of a grant to pass it over without fetching it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-struct Outline {
+struct GrantSummary {
     operations: u32,
     /// A request may have no other pairs.
     is_exact: bool,
     pairs: usize,
-    marks: [u64; GRANT_CONSTRAINT_PAIRS_MAX],
+    hashes: [u64; GRANT_CONSTRAINT_PAIRS_MAX],
 }
 
 /// What a grant has to allow.
@@ -32,7 +32,7 @@ struct Outline {
 pub struct Sought {
     operations: u32,
     /// Of the pairs that its constraint is held against, in order; `None` where no constraint counts.
-    marks: Option<Vec<u64>>,
+    hashes: Option<Vec<u64>>,
     is_exact: bool,
 }
 
@@ -41,37 +41,37 @@ impl Sought {
     pub fn new(operations: impl Iterator<Item = GrantOperation>) -> Self {
         Self {
             operations: bits_of(operations),
-            marks: None,
+            hashes: None,
             is_exact: false,
         }
     }
 
     /// With these pairs of an encryption context; unless `is_exact`, with any others beside them.
     pub fn with_pairs<'a>(self, pairs: impl Iterator<Item = (&'a str, &'a str)>, is_exact: bool) -> Self {
-        let mut marks: Vec<u64> = pairs.map(mark_of).collect();
-        marks.sort_unstable();
+        let mut hashes: Vec<u64> = pairs.map(hash_pair).collect();
+        hashes.sort_unstable();
         Self {
-            marks: Some(marks),
+            hashes: Some(hashes),
             is_exact,
             ..self
         }
     }
 
-    fn may_be(&self, outline: &Outline) -> bool {
-        let fits = |marks: &Vec<u64>| {
-            let mut needed = outline.marks.iter().take(outline.pairs);
-            (!outline.is_exact || (self.is_exact && outline.pairs == marks.len()))
-                && needed.all(|mark| marks.binary_search(mark).is_ok())
+    fn may_match(&self, summary: &GrantSummary) -> bool {
+        let fits = |hashes: &Vec<u64>| {
+            let mut needed = summary.hashes.iter().take(summary.pairs);
+            (!summary.is_exact || (self.is_exact && summary.pairs == hashes.len()))
+                && needed.all(|hash| hashes.binary_search(hash).is_ok())
         };
-        outline.operations & self.operations == self.operations && self.marks.as_ref().is_none_or(fits)
+        summary.operations & self.operations == self.operations && self.hashes.as_ref().is_none_or(fits)
     }
 }
 
-impl Outline {
+impl GrantSummary {
     fn of(grant: &Grant) -> Self {
-        let mut marks = [0; GRANT_CONSTRAINT_PAIRS_MAX];
-        for (mark, pair) in marks.iter_mut().zip(grant.pairs()) {
-            *mark = mark_of(pair);
+        let mut hashes = [0; GRANT_CONSTRAINT_PAIRS_MAX];
+        for (hash, pair) in hashes.iter_mut().zip(grant.pairs()) {
+            *hash = hash_pair(pair);
         }
         Self {
             operations: bits_of(grant.operations.iter().copied()),
@@ -80,29 +80,29 @@ impl Outline {
                 .as_ref()
                 .is_some_and(|constraint| !constraint.is_subset),
             pairs: grant.pairs().count(),
-            marks,
+            hashes,
         }
     }
 
     fn sum(&self) -> u64 {
-        self.marks.into_iter().fold(0, u64::wrapping_add)
+        self.hashes.into_iter().fold(0, u64::wrapping_add)
     }
 }
 
 impl GrantIndex {
     pub(crate) fn insert(&mut self, grant: &Grant) {
-        let (grantees, outline) = (self.0.entry(grant.key).or_default(), Outline::of(grant));
-        let outlines = grantees.entry(grant.grantee.key().to_owned()).or_default();
-        outlines.insert((outline.sum(), grant.id), outline);
+        let (grantees, summary) = (self.0.entry(grant.key).or_default(), GrantSummary::of(grant));
+        let summaries = grantees.entry(grant.grantee.key().to_owned()).or_default();
+        summaries.insert((summary.sum(), grant.id), summary);
     }
 
     pub(crate) fn remove(&mut self, grant: &Grant) {
         let Some(grantees) = self.0.get_mut(&grant.key) else {
             return;
         };
-        if let Some(outlines) = grantees.get_mut(grant.grantee.key()) {
-            outlines.remove(&(Outline::of(grant).sum(), grant.id));
-            if outlines.is_empty() {
+        if let Some(summaries) = grantees.get_mut(grant.grantee.key()) {
+            summaries.remove(&(GrantSummary::of(grant).sum(), grant.id));
+            if summaries.is_empty() {
                 grantees.remove(grant.grantee.key());
             }
         }
@@ -111,34 +111,35 @@ impl GrantIndex {
         }
     }
 
-    /// Whether `allows` accepts one of the grantee's grants on the key whose outline matches `sought`.
+    /// Whether `allows` accepts one of the grantee's grants on the key whose outline matches `query`.
     pub(super) fn any(
         &self,
         grantee: &str,
         key: KeyName,
-        sought: impl FnOnce() -> Sought,
+        query: impl FnOnce() -> Sought,
         allows: impl Fn(&GrantId) -> bool,
     ) -> bool {
         let grantees = self.0.get(&key);
-        let Some(outlines) = grantees.and_then(|grantees| grantees.get(grantee)) else {
+        let Some(summaries) = grantees.and_then(|grantees| grantees.get(grantee)) else {
             return false;
         };
-        let sought = sought();
-        let is_it = |((_, id), outline): (&(u64, GrantId), &Outline)| sought.may_be(outline) && allows(id);
+        let query = query();
+        let is_match =
+            |((_, id), summary): (&(u64, GrantId), &GrantSummary)| query.may_match(summary) && allows(id);
         // A constraint that fits consists of some of the pairs: each choice of them is looked up, unless there are fewer grants.
         let are_few =
-            |marks: &&Vec<u64>| marks.len() <= PAIRS_LOOKED_UP_MAX && 1 << marks.len() < outlines.len();
-        let Some(marks) = sought.marks.as_ref().filter(are_few) else {
-            return outlines.iter().any(is_it);
+            |hashes: &&Vec<u64>| hashes.len() <= PAIRS_LOOKED_UP_MAX && 1 << hashes.len() < summaries.len();
+        let Some(hashes) = query.hashes.as_ref().filter(are_few) else {
+            return summaries.iter().any(is_match);
         };
-        let is_among = |choice: usize| {
-            let chosen = marks.iter().enumerate().filter(|(at, _)| choice >> at & 1 == 1);
-            let sum = chosen.map(|(_, mark)| *mark).fold(0, u64::wrapping_add);
-            outlines
+        let subset_matches = |choice: usize| {
+            let chosen = hashes.iter().enumerate().filter(|(at, _)| choice >> at & 1 == 1);
+            let sum = chosen.map(|(_, hash)| *hash).fold(0, u64::wrapping_add);
+            summaries
                 .range((sum, GrantId([0; 32]))..=(sum, GrantId([0xff; 32])))
-                .any(is_it)
+                .any(is_match)
         };
-        (0..1 << marks.len()).any(is_among)
+        (0..1 << hashes.len()).any(subset_matches)
     }
 }
 
@@ -147,7 +148,7 @@ fn bits_of(operations: impl Iterator<Item = GrantOperation>) -> u32 {
 }
 
 /// A number that other pairs hardly ever have. It never leaves the process.
-fn mark_of((name, value): (&str, &str)) -> u64 {
+fn hash_pair((name, value): (&str, &str)) -> u64 {
     let mut hasher = DefaultHasher::new();
     folded(name).for_each(|letter| letter.hash(&mut hasher));
     value.hash(&mut hasher);

@@ -7,7 +7,7 @@ use crate::model::identity::IdentityId;
 use crate::vocabulary::{RegionName, first_counter};
 
 macro_rules! home_rows {
-    ($($(#[$doc:meta])* $kind:ident($id:ident) $called:literal in $rows:ident;)+) => {
+    ($($(#[$doc:meta])* $kind:ident($id:ident) $label:literal in $rows:ident;)+) => {
         impl State {
             /// A row that has a home.
             pub(crate) fn home_row(&self, id: IdentityId) -> Option<&dyn Homed> {
@@ -72,14 +72,14 @@ impl State {
             true => self.heir_of(row) == Some(own),
             false => {
                 let is_older = row.home() == own && row.revision() < first_counter(self.generation());
-                is_older && (self.is_unfenced() || self.may_be_made_twice(row))
+                is_older && (self.is_unfenced() || self.may_be_duplicate_user(row))
             }
         }
     }
 
     /// Whether a row is a user that was made here for an access key which a lost region had: that one may have made it, too, and gives way
     /// only to a revision that says "taken over".
-    fn may_be_made_twice(&self, row: &dyn Homed) -> bool {
+    fn may_be_duplicate_user(&self, row: &dyn Homed) -> bool {
         let IdentityId::IamResource(user) = row.id() else {
             return false;
         };

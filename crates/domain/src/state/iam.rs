@@ -110,11 +110,11 @@ impl State {
         &self,
         grantee: &str,
         key: KeyName,
-        sought: impl FnOnce() -> Sought,
+        query: impl FnOnce() -> Sought,
         allows: impl Fn(&Grant) -> bool,
     ) -> bool {
         let allows = |id: &GrantId| self.grant(&key, id).is_some_and(|grant| allows(grant));
-        self.derived.grants_by_grantee.any(grantee, key, sought, allows)
+        self.derived.grants_by_grantee.any(grantee, key, query, allows)
     }
 
     /// All grants on a key, by id.

@@ -16,7 +16,7 @@ use std::sync::Arc;
 
 /// Indexes that follow from the rows; never persisted, rebuilt as rows are written.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(crate) struct Derived {
+pub(crate) struct Indexes {
     pub(crate) aliases_by_key: OrdMap<KeyName, OrdSet<AliasName>>,
     pub(crate) materials_by_sequence: OrdMap<(KeyName, u64), MaterialId>,
     pub(crate) keys_per_account: OrdMap<AccountId, u64>,
@@ -31,8 +31,8 @@ pub(crate) struct Derived {
     pub(crate) answers_by_principal: OrdMap<(Principal, u64), Arc<Answer>>,
     pub(crate) answers_per_principal: OrdMap<Principal, u64>,
     pub(crate) tombstones_to_tell: OrdSet<KeyName>,
-    pub(crate) accounts_kept: u64,
-    pub(crate) access_keys_kept: u64,
+    pub(crate) live_accounts: u64,
+    pub(crate) live_access_keys: u64,
     pub(crate) access_keys_per_principal: OrdMap<Principal, u64>,
     pub(crate) active_access_keys_per_account: OrdMap<AccountId, u64>,
     /// Access keys that are not deleted, by the user whom they prove.
@@ -63,8 +63,8 @@ pub enum Deadline {
     ImportParametersExpiry(KeyName, ImportTokenId),
 }
 
-impl Derived {
-    pub(crate) fn learn(&mut self, row: &Row) {
+impl Indexes {
+    pub(crate) fn add_row(&mut self, row: &Row) {
         match row {
             Row::Key(key) => {
                 *self.keys_per_account.entry(key.name.account).or_insert(0) += 1;
@@ -82,7 +82,7 @@ impl Derived {
                     .insert((row.key, row.sequence), row.material_id);
                 self.deadlines.extend(expiry_of(row));
             }
-            Row::ImportParameters(row) => drop(self.deadlines.insert(end_of(row))),
+            Row::ImportParameters(row) => drop(self.deadlines.insert(token_expiry_of(row))),
             Row::Alias(row) => {
                 let key = crate::model::key::KeyName {
                     account: row.account,
@@ -105,15 +105,15 @@ impl Derived {
                     .entry(answer.principal.clone())
                     .or_insert(0) += 1;
             }
-            Row::Account(row) if row.status != AccountStatus::Deleted => self.accounts_kept += 1,
-            Row::AccessKey(row) => self.learn_access_key(row),
-            Row::IamResource(row) => self.learn_iam_resource(row),
-            Row::Grant(row) => self.learn_grant(row),
+            Row::Account(row) if row.status != AccountStatus::Deleted => self.live_accounts += 1,
+            Row::AccessKey(row) => self.add_access_key(row),
+            Row::IamResource(row) => self.add_iam_resource(row),
+            Row::Grant(row) => self.add_grant(row),
             _ => {}
         }
     }
 
-    pub(crate) fn forget(&mut self, row: &Row) {
+    pub(crate) fn remove_row(&mut self, row: &Row) {
         match row {
             Row::Key(key) => {
                 decrement(&mut self.keys_per_account, &key.name.account);
@@ -132,7 +132,7 @@ impl Derived {
                     self.deadlines.remove(&deadline);
                 }
             }
-            Row::ImportParameters(row) => drop(self.deadlines.remove(&end_of(row))),
+            Row::ImportParameters(row) => drop(self.deadlines.remove(&token_expiry_of(row))),
             Row::Alias(row) => {
                 let key = crate::model::key::KeyName {
                     account: row.account,
@@ -154,20 +154,20 @@ impl Derived {
                 decrement(&mut self.answers_per_principal, &answer.principal);
             }
             Row::Account(row) if row.status != AccountStatus::Deleted => {
-                self.accounts_kept = self.accounts_kept.saturating_sub(1);
+                self.live_accounts = self.live_accounts.saturating_sub(1);
             }
-            Row::AccessKey(row) => self.forget_access_key(row),
-            Row::IamResource(row) => self.forget_iam_resource(row),
-            Row::Grant(row) => self.forget_grant(row),
+            Row::AccessKey(row) => self.remove_access_key(row),
+            Row::IamResource(row) => self.remove_iam_resource(row),
+            Row::Grant(row) => self.remove_grant(row),
             _ => {}
         }
     }
 
-    fn learn_access_key(&mut self, row: &AccessKey) {
+    fn add_access_key(&mut self, row: &AccessKey) {
         if row.status == AccessKeyStatus::Deleted {
             return;
         }
-        self.access_keys_kept += 1;
+        self.live_access_keys += 1;
         self.access_keys_by_user
             .extend(row.user.map(|user| (user, row.id)));
         *self
@@ -182,11 +182,11 @@ impl Derived {
         }
     }
 
-    fn forget_access_key(&mut self, row: &AccessKey) {
+    fn remove_access_key(&mut self, row: &AccessKey) {
         if row.status == AccessKeyStatus::Deleted {
             return;
         }
-        self.access_keys_kept = self.access_keys_kept.saturating_sub(1);
+        self.live_access_keys = self.live_access_keys.saturating_sub(1);
         if let Some(user) = row.user {
             self.access_keys_by_user.remove(&(user, row.id));
         }
@@ -196,7 +196,7 @@ impl Derived {
         }
     }
 
-    fn learn_iam_resource(&mut self, row: &IamResource) {
+    fn add_iam_resource(&mut self, row: &IamResource) {
         if !row.deleted {
             self.iam_names.insert(iam_name(row));
             self.iam_references
@@ -204,14 +204,14 @@ impl Derived {
         }
     }
 
-    fn forget_iam_resource(&mut self, row: &IamResource) {
+    fn remove_iam_resource(&mut self, row: &IamResource) {
         self.iam_names.remove(&iam_name(row));
         for named in row.references() {
             self.iam_references.remove(&(named, row.id));
         }
     }
 
-    fn learn_grant(&mut self, row: &Grant) {
+    fn add_grant(&mut self, row: &Grant) {
         let by = |principal: &GrantPrincipal| (principal.key().to_owned(), row.key, row.id);
         self.grants_by_grantee.insert(row);
         self.grants_by_retiring.extend(row.retiring.as_ref().map(by));
@@ -219,7 +219,7 @@ impl Derived {
         *self.grants_per_key.entry(row.key).or_insert(0) += 1;
     }
 
-    fn forget_grant(&mut self, row: &Grant) {
+    fn remove_grant(&mut self, row: &Grant) {
         let by = |principal: &GrantPrincipal| (principal.key().to_owned(), row.key, row.id);
         self.grants_by_grantee.remove(row);
         if let Some(retiring) = &row.retiring {
@@ -256,7 +256,7 @@ fn expiry_of(row: &Material) -> Option<(Timestamp, Deadline)> {
     imported.expires.map(|at| (at, what))
 }
 
-fn end_of(row: &ImportParameters) -> (Timestamp, Deadline) {
+fn token_expiry_of(row: &ImportParameters) -> (Timestamp, Deadline) {
     (row.expires, Deadline::ImportParametersExpiry(row.key, row.id))
 }
 

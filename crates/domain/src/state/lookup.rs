@@ -235,7 +235,7 @@ impl State {
 
     /// How many accounts have a row and are not deleted.
     pub fn account_count(&self) -> u64 {
-        self.derived.accounts_kept
+        self.derived.live_accounts
     }
 
     /// An access key, deleted ones included.
@@ -250,7 +250,7 @@ impl State {
 
     /// How many access keys there are that are not deleted.
     pub fn access_key_count(&self) -> u64 {
-        self.derived.access_keys_kept
+        self.derived.live_access_keys
     }
 
     /// How many access keys a principal has that are not deleted.

@@ -1,6 +1,6 @@
 //! Ids of access keys.
 
-use super::base32::{BASE32, PREFIX_CHARS, parsed, spelled_in_base32};
+use super::base32::{BASE32, PREFIX_CHARS, impl_base32_id, parse_id};
 use super::{Malformed, malformed};
 use std::str::FromStr;
 
@@ -44,7 +44,7 @@ impl AccessKeyId {
     }
 }
 
-spelled_in_base32!(AccessKeyId);
+impl_base32_id!(AccessKeyId);
 
 impl FromStr for AccessKeyId {
     type Err = Malformed;
@@ -52,7 +52,9 @@ impl FromStr for AccessKeyId {
     fn from_str(text: &str) -> Result<Self, Malformed> {
         const REASON: Malformed =
             malformed("an access key id must be AKIA or ASIA followed by 16 characters from A-Z and 2-7");
-        parsed(text, &[PREFIX, TEMPORARY_PREFIX]).map(Self).ok_or(REASON)
+        parse_id(text, &[PREFIX, TEMPORARY_PREFIX])
+            .map(Self)
+            .ok_or(REASON)
     }
 }
 
@@ -62,7 +64,7 @@ mod tests {
     use super::AccessKeyId;
 
     #[test]
-    fn random_bytes_are_spelled_in_base32_behind_akia() {
+    fn id_is_akia_followed_by_base32_of_random_bytes() {
         assert_eq!(AccessKeyId::from_random([0; 10]).as_str(), "AKIAAAAAAAAAAAAAAAAA");
         assert_eq!(
             AccessKeyId::from_random([0xff; 10]).as_str(),
@@ -75,7 +77,7 @@ mod tests {
     }
 
     #[test]
-    fn anything_else_is_malformed() {
+    fn malformed_ids_are_rejected() {
         let malformed = [
             "",
             "AKIA",

@@ -7,14 +7,14 @@ pub(super) const BASE32: &[u8; 32] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZ234567";
 pub(super) const PREFIX_CHARS: usize = 4;
 
 /// The characters of an id that begins in one of these ways.
-pub(super) fn parsed<const N: usize>(text: &str, prefixes: &[&[u8; PREFIX_CHARS]]) -> Option<[u8; N]> {
+pub(super) fn parse_id<const N: usize>(text: &str, prefixes: &[&[u8; PREFIX_CHARS]]) -> Option<[u8; N]> {
     let id: [u8; N] = text.as_bytes().try_into().ok()?;
     let (prefix, digits) = id.split_first_chunk()?;
     (prefixes.contains(&prefix) && digits.iter().all(|digit| BASE32.contains(digit))).then_some(id)
 }
 
 /// What such an id is beside its characters.
-macro_rules! spelled_in_base32 {
+macro_rules! impl_base32_id {
     ($id:ident) => {
         impl $id {
             /// Sorts before every id; a bound for ranges.
@@ -40,4 +40,4 @@ macro_rules! spelled_in_base32 {
     };
 }
 
-pub(super) use spelled_in_base32;
+pub(super) use impl_base32_id;

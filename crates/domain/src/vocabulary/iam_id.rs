@@ -1,6 +1,6 @@
 //! Unique ids of users, groups, roles, managed policies and providers of web identities.
 
-use super::base32::{BASE32, PREFIX_CHARS, parsed, spelled_in_base32};
+use super::base32::{BASE32, PREFIX_CHARS, impl_base32_id, parse_id};
 use super::{AccessKeyId, Malformed, malformed};
 use std::cmp::Ordering;
 use std::str::FromStr;
@@ -108,7 +108,7 @@ impl IamId {
     }
 }
 
-spelled_in_base32!(IamId);
+impl_base32_id!(IamId);
 
 impl FromStr for IamId {
     type Err = Malformed;
@@ -118,7 +118,7 @@ impl FromStr for IamId {
             "a unique id must be AIDA, AGPA, AROA, ANPA or AOIP followed by 17 characters from A-Z and 2-7",
         );
         let prefixes: Vec<_> = IamKind::ALL.iter().map(|kind| kind.prefix()).collect();
-        parsed(text, &prefixes).map(Self).ok_or(REASON)
+        parse_id(text, &prefixes).map(Self).ok_or(REASON)
     }
 }
 
@@ -129,7 +129,7 @@ mod tests {
     use crate::vocabulary::AccessKeyId;
 
     #[test]
-    fn an_id_says_of_what_it_is_and_comes_back_from_its_text() {
+    fn id_encodes_its_kind_and_round_trips_as_text() {
         for kind in IamKind::ALL {
             let id = IamId::from_random(*kind, [0xff; 17]);
             assert_eq!(id.kind(), *kind);
@@ -140,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn anything_else_is_malformed() {
+    fn malformed_ids_are_rejected() {
         for text in [
             "",
             "AIDA",

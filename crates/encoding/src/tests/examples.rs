@@ -556,7 +556,7 @@ fn region_row() -> Region {
     }
 }
 
-fn debt_rows() -> [(&'static str, Row); 3] {
+fn bookkeeping_rows() -> [(&'static str, Row); 3] {
     let tombstone = Tombstone {
         key: key(),
         incarnation: incarnation(),
@@ -616,7 +616,7 @@ pub(super) fn rows() -> Vec<(&'static str, Row)> {
         ("material", Row::Material(Arc::new(material_row()))),
         ("alias", Row::Alias(Arc::new(alias))),
     ];
-    rows.extend(debt_rows());
+    rows.extend(bookkeeping_rows());
     rows.extend(import_rows());
     rows.extend(identity_rows());
     rows.extend(iam_rows());

@@ -83,7 +83,7 @@ fn old_rows_still_decode() {
 }
 
 #[test]
-fn rows_are_still_held_under_the_same_keys() {
+fn row_keys_match_golden_file() {
     let committed = golden("row_keys.txt");
     for (name, row) in rows() {
         let encoded = encode_string(&encode_row_key(&row.key()));

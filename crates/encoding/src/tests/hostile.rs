@@ -23,7 +23,7 @@ fn decode_as_everything(bytes: &[u8]) {
 }
 
 #[test]
-fn random_bytes_are_refused_without_panic() {
+fn random_bytes_never_cause_a_panic() {
     let mut source = Source(7);
     for _ in 0..20_000 {
         let length = source.below(64);
@@ -33,7 +33,7 @@ fn random_bytes_are_refused_without_panic() {
 }
 
 #[test]
-fn every_truncation_is_refused_or_is_another_value() {
+fn truncated_entry_never_decodes_to_the_original() {
     for seed in 0..200 {
         let proposal: Proposal = Source(seed).draw();
         let bytes = encode_proposal(&proposal);
@@ -45,7 +45,7 @@ fn every_truncation_is_refused_or_is_another_value() {
 }
 
 #[test]
-fn a_flipped_bit_never_passes_for_the_original() {
+fn flipped_bit_never_decodes_to_the_original() {
     for seed in 0..60 {
         let row: Row = Source(seed).draw();
         let bytes = encode_row(&row);
@@ -59,7 +59,7 @@ fn a_flipped_bit_never_passes_for_the_original() {
 }
 
 #[test]
-fn a_command_of_a_later_version_is_told_from_damage() {
+fn newer_command_is_reported_as_unknown() {
     // Field 200, length-delimited, empty: a command that nobody has invented yet.
     let later = [0x22, 0x00, 0xc2, 0x0c, 0x00];
     assert_eq!(decode_proposal(&later), Err(DecodeError::UnknownCommand));
@@ -67,7 +67,7 @@ fn a_command_of_a_later_version_is_told_from_damage() {
 }
 
 #[test]
-fn a_field_of_a_later_version_is_refused_and_not_dropped() {
+fn unknown_field_is_rejected_not_dropped() {
     for seed in 0..50 {
         let mut entry = encode_proposal(&Source(seed).draw());
         entry.extend_from_slice(&[0xc2, 0x0c, 0x00]);
@@ -79,7 +79,7 @@ fn a_field_of_a_later_version_is_refused_and_not_dropped() {
 }
 
 #[test]
-fn longer_bytes_than_ever_written_are_refused_unread() {
+fn oversized_input_is_rejected_before_parsing() {
     let refusals = [
         (
             PROPOSAL_BYTES_MAX,

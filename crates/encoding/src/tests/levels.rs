@@ -107,7 +107,7 @@ fn newest(message: &DynamicMessage, levels: &BTreeMap<String, u32>) -> u32 {
 }
 
 #[test]
-fn no_command_says_that_it_needs_a_lower_level_than_what_it_holds() {
+fn proposal_level_covers_every_field_it_contains() {
     let (levels, pool) = (levels(), pool());
     let descriptor: MessageDescriptor = pool.get_message_by_name(&format!("{PACKAGE}Proposal")).unwrap();
     for seed in 0..SAMPLES {

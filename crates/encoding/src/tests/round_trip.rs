@@ -22,7 +22,7 @@ use crate::{
 const SAMPLES: u64 = 1_000;
 
 /// Round trips many values; answers how many kinds there were.
-fn kinds_that_return<T: Sample + PartialEq + Debug>(
+fn count_round_tripped_kinds<T: Sample + PartialEq + Debug>(
     encode: impl Fn(&T) -> Vec<u8>,
     decode: impl Fn(&[u8]) -> Result<T, DecodeError>,
     kind: impl Fn(&T) -> usize,
@@ -41,7 +41,7 @@ fn kinds_that_return<T: Sample + PartialEq + Debug>(
 
 #[test]
 fn every_log_entry_decodes_to_itself() {
-    let kinds = kinds_that_return(encode_proposal, decode_proposal, |proposal: &Proposal| {
+    let kinds = count_round_tripped_kinds(encode_proposal, decode_proposal, |proposal: &Proposal| {
         command_kind(&proposal.command)
     });
     assert_eq!(kinds, COMMAND_KINDS);
@@ -49,21 +49,24 @@ fn every_log_entry_decodes_to_itself() {
 
 #[test]
 fn every_row_decodes_to_itself() {
-    assert_eq!(kinds_that_return(encode_row, decode_row, row_kind), ROW_KINDS);
+    assert_eq!(
+        count_round_tripped_kinds(encode_row, decode_row, row_kind),
+        ROW_KINDS
+    );
 }
 
 #[test]
 fn every_reply_decodes_to_itself() {
     assert_eq!(
-        kinds_that_return(encode_reply, decode_reply, reply_kind),
+        count_round_tripped_kinds(encode_reply, decode_reply, reply_kind),
         REPLY_KINDS
     );
 }
 
 #[test]
-fn every_refusal_decodes_to_itself() {
+fn every_error_decodes_to_itself() {
     assert_eq!(
-        kinds_that_return(encode_error, decode_error, error_kind),
+        count_round_tripped_kinds(encode_error, decode_error, error_kind),
         ERROR_KINDS
     );
 }
@@ -71,7 +74,7 @@ fn every_refusal_decodes_to_itself() {
 #[test]
 fn every_outcome_of_a_shipment_decodes_to_itself() {
     // Those of identities are one kind more.
-    let kinds = kinds_that_return(
+    let kinds = count_round_tripped_kinds(
         encode_receipt,
         decode_receipt,
         |receipt: &AnyReceipt| match receipt {
@@ -86,20 +89,20 @@ fn every_outcome_of_a_shipment_decodes_to_itself() {
         other => panic!("{other:?}"),
     };
     assert_eq!(
-        kinds_that_return(as_reply, from_reply, outcome_kind),
+        count_round_tripped_kinds(as_reply, from_reply, outcome_kind),
         OUTCOME_KINDS
     );
 }
 
 #[test]
-fn a_sealed_shipment_decodes_to_itself() {
+fn encrypted_shipment_decodes_to_itself() {
     let kind = |shipment: &AnyShipment<Arc<[u8]>>| usize::from(matches!(shipment, AnyShipment::Key(_)));
-    let kinds = kinds_that_return(encode_sealed_shipment, decode_sealed_shipment, kind);
+    let kinds = count_round_tripped_kinds(encode_sealed_shipment, decode_sealed_shipment, kind);
     assert_eq!(kinds, 2);
 }
 
 #[test]
-fn wrapped_material_never_passes_for_sealed_material() {
+fn peer_shipment_with_wrapped_material_is_rejected() {
     let mut carried = 0;
     for seed in 0..SAMPLES {
         let shipment: AnyShipment<kms_domain::model::key::WrappedMaterial> = Source(seed).draw();
@@ -133,7 +136,7 @@ fn carries_material<M>(shipment: &AnyShipment<M>) -> bool {
 
 /// What each of two messages means alone, one message of both must not.
 #[test]
-fn a_message_about_a_key_and_an_identity_at_once_is_refused() {
+fn message_with_both_key_and_identity_is_rejected() {
     use crate::wire::Wire;
     use prost::Message;
     let receipts = (0..SAMPLES).map(|seed| Source(seed).draw::<AnyReceipt>());
@@ -180,7 +183,7 @@ fn row_keys_sort_as_their_bytes_do() {
 }
 
 #[test]
-fn refusals_and_replies_are_not_mistaken_for_one_another() {
+fn encoded_error_does_not_decode_as_a_reply() {
     let refusal = encode_error(&KmsError::Validation("x".to_owned()));
     assert!(decode_reply(&refusal).is_err());
 }

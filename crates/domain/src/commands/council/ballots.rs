@@ -13,10 +13,10 @@ use std::sync::Arc;
 const ROUNDS_AHEAD_MAX: u64 = 1 << 20;
 
 /// Pledges to take part in no lower ballot.
-pub(crate) fn pledge(state: &State, command: &PledgeBallot) -> Outcome {
-    let voted = match standing(state, command.number, &command.ballot)? {
+pub(crate) fn promise(state: &State, command: &PledgeBallot) -> Outcome {
+    let voted = match check_ballot(state, command.number, &command.ballot)? {
         Ok(voted) => voted,
-        Err(answer) => return answered(answer, Changes::none()),
+        Err(answer) => return respond(answer, Changes::none()),
     };
     let mut changes = Changes::none();
     changes.put(Row::Ballot(Arc::new(BallotRow {
@@ -24,14 +24,14 @@ pub(crate) fn pledge(state: &State, command: &PledgeBallot) -> Outcome {
         pledged: command.ballot.clone(),
         voted: voted.clone(),
     })));
-    answered(CouncilAnswer::Pledged(voted.map(Box::new)), changes)
+    respond(CouncilAnswer::Pledged(voted.map(Box::new)), changes)
 }
 
 /// Votes for a motion, once in a ballot.
 pub(crate) fn vote(state: &State, command: &VoteForMotion) -> Outcome {
-    let voted = match standing(state, command.number, &command.ballot)? {
+    let voted = match check_ballot(state, command.number, &command.ballot)? {
         Ok(voted) => voted,
-        Err(answer) => return answered(answer, Changes::none()),
+        Err(answer) => return respond(answer, Changes::none()),
     };
     if voted.is_some_and(|voted| voted.ballot == command.ballot && !voted.motion.is_same(&command.motion)) {
         return refuse("this region has already voted for a different proposal in this ballot");
@@ -51,10 +51,10 @@ pub(crate) fn vote(state: &State, command: &VoteForMotion) -> Outcome {
             motion: command.motion.clone(),
         }),
     })));
-    answered(CouncilAnswer::Voted, changes)
+    respond(CouncilAnswer::Voted, changes)
 }
 
-fn answered(answer: CouncilAnswer, changes: Changes) -> Outcome {
+fn respond(answer: CouncilAnswer, changes: Changes) -> Outcome {
     Ok((Reply::Council(answer), changes))
 }
 
@@ -64,7 +64,7 @@ fn refuse<T>(text: &str) -> Result<T, KmsError> {
 
 /// What this region has voted for, if it may take part in this ballot; its answer otherwise.
 #[allow(clippy::type_complexity)]
-fn standing(
+fn check_ballot(
     state: &State,
     number: u64,
     ballot: &BallotId,
@@ -74,8 +74,8 @@ fn standing(
     // yet that could be forgotten.
     let is_first = number == 1 && state.council().is_empty() && region.doubted_by.is_empty();
     // What is to be voted for is known only with the vote.
-    let may_found = state.may_found_council();
-    if !state.may_ask() && !is_first && !may_found {
+    let may_reform = state.may_found_council();
+    if !state.may_ask() && !is_first && !may_reform {
         return refuse("the region is fenced: it was restored or rolled back, and cannot vote");
     }
     let newest = state.newest_resolution().map_or(0, |newest| newest.number);
@@ -83,16 +83,16 @@ fn standing(
         return Ok(Err(CouncilAnswer::Newest(newest)));
     }
     let council = state.council();
-    let may_stand = match council.is_empty() || may_found {
+    let may_propose = match council.is_empty() || may_reform {
         true => ballot.region == region.name || state.peer(&ballot.region).is_some(),
         false => council.iter().any(|member| member.region == ballot.region),
     };
-    if !may_stand || !(council.is_empty() || may_found || state.is_council_member()) {
+    if !may_propose || !(council.is_empty() || may_reform || state.is_council_member()) {
         return refuse("only council members can propose resolutions and vote");
     }
     let row = state.ballot(number);
-    let heard = row.map_or(0, |row| row.pledged.round);
-    if ballot.round > heard.saturating_add(ROUNDS_AHEAD_MAX) {
+    let promised_round = row.map_or(0, |row| row.pledged.round);
+    if ballot.round > promised_round.saturating_add(ROUNDS_AHEAD_MAX) {
         return refuse("the ballot's round is too far ahead");
     }
     if let Some(row) = row.filter(|row| row.pledged > *ballot) {

@@ -13,11 +13,11 @@ pub(crate) fn handle(state: &State, grant: &Grant) -> Outcome {
     UsableKey::check(state, &grant.key, Operation::CreateGrant)?;
     check(grant)?;
     if !grant.name.is_empty()
-        && let Some(made) = state
+        && let Some(existing) = state
             .grants_named(grant.key, &grant.name)
-            .find(|made| made.says_the_same(grant))
+            .find(|existing| existing.has_same_terms(grant))
     {
-        return Ok((Reply::GrantCreated { id: made.id }, Changes::none()));
+        return Ok((Reply::GrantCreated { id: existing.id }, Changes::none()));
     }
     if state.grant_count_on(&grant.key) >= GRANTS_PER_KEY_MAX {
         return Err(KmsError::LimitExceeded(format!(
@@ -38,10 +38,10 @@ fn check(grant: &Grant) -> Result<(), KmsError> {
         .constraint
         .as_ref()
         .map_or(0, |constraint| constraint.context.len());
-    let fits = grant.name.chars().count() <= GRANT_NAME_CHARS_MAX
+    let is_valid = grant.name.chars().count() <= GRANT_NAME_CHARS_MAX
         && pairs <= GRANT_CONSTRAINT_PAIRS_MAX
         && !grant.operations.is_empty();
-    match fits {
+    match is_valid {
         true => Ok(()),
         false => Err(KmsError::Validation(format!(
             "a grant must have at least one operation, a name of at most {GRANT_NAME_CHARS_MAX} characters, \

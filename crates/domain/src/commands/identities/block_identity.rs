@@ -13,11 +13,11 @@ use std::sync::Arc;
 /// Blocks somebody who is known here. Blocking again says why anew.
 pub(crate) fn block(state: &State, block: &Block) -> Outcome {
     current_region(state)?;
-    let acts = match block.of {
+    let can_be_blocked = match block.of {
         IdentityId::IamResource(id) => matches!(id.kind(), IamKind::User | IamKind::Role),
         IdentityId::Account(_) | IdentityId::AccessKey(_) => true,
     };
-    if !acts || block.reason.chars().count() > REASON_CHARS_MAX {
+    if !can_be_blocked || block.reason.chars().count() > REASON_CHARS_MAX {
         let text = format!(
             "only accounts, access keys, users and roles can be blocked, and the reason must not exceed \
              {REASON_CHARS_MAX} characters"

@@ -16,13 +16,13 @@ use crate::vocabulary::{IamId, IamKind};
 use crate::{Changes, KmsError, Reply, State};
 
 /// Says what the command changes.
-pub(crate) fn handle(state: &State, wanted: &IamResource) -> Outcome {
+pub(crate) fn handle(state: &State, requested: &IamResource) -> Outcome {
     let region = deciding_region(state)?;
-    active_home_account(state, wanted.account)?;
-    let held = state.iam_resource(&wanted.id);
+    active_home_account(state, requested.account)?;
+    let held = state.iam_resource(&requested.id);
     let read = held.map_or(0, |held| held.revision);
-    let lasts = held.is_none_or(|held| held.account == wanted.account && !held.deleted);
-    if wanted.revision != read || !lasts {
+    let is_changeable = held.is_none_or(|held| held.account == requested.account && !held.deleted);
+    if requested.revision != read || !is_changeable {
         return Err(KmsError::StaleGuard);
     }
     // After a split brain, this region may be the account's home while the other side still holds one of its
@@ -34,17 +34,17 @@ pub(crate) fn handle(state: &State, wanted: &IamResource) -> Outcome {
         let id = IdentityId::IamResource(held.id);
         return Err(KmsError::NotHomeRegion(id, held.home.clone()));
     }
-    check_resource(wanted)?;
-    match wanted.deleted {
-        true => check_unused(state, wanted)?,
+    check_resource(requested)?;
+    match requested.deleted {
+        true => check_unused(state, requested)?,
         false => {
-            check_references(state, wanted)?;
-            let is_named = held.is_some_and(|held| held.name == wanted.name);
+            check_references(state, requested)?;
+            let is_named = held.is_some_and(|held| held.name == requested.name);
             if !is_named {
-                check_name_is_free(state, wanted)?;
+                check_name_is_free(state, requested)?;
             }
             if held.is_none() {
-                check_quota(state, wanted)?;
+                check_quota(state, requested)?;
             }
         }
     }
@@ -53,8 +53,8 @@ pub(crate) fn handle(state: &State, wanted: &IamResource) -> Outcome {
         home: region.name.clone(),
         revision,
         changed: revision,
-        creation_date: held.map_or(wanted.creation_date, |held| held.creation_date),
-        ..wanted.clone()
+        creation_date: held.map_or(requested.creation_date, |held| held.creation_date),
+        ..requested.clone()
     };
     let mut changes = Changes::none();
     change_home_row(state, &mut changes, row);
@@ -62,14 +62,14 @@ pub(crate) fn handle(state: &State, wanted: &IamResource) -> Outcome {
 }
 
 /// What is deleted must be named by nobody, and prove nobody.
-fn check_unused(state: &State, wanted: &IamResource) -> Result<(), KmsError> {
-    if state.access_keys_of_user(wanted.id).next().is_some() {
+fn check_unused(state: &State, requested: &IamResource) -> Result<(), KmsError> {
+    if state.access_keys_of_user(requested.id).next().is_some() {
         return Err(KmsError::IdentityConflict(
             "Cannot delete entity, must delete access keys first.".into(),
         ));
     }
-    if state.iam_referring_to(wanted.id).next().is_some() {
-        let text = match wanted.kind() {
+    if state.iam_referring_to(requested.id).next().is_some() {
+        let text = match requested.kind() {
             IamKind::Group => "Cannot delete entity, must remove users from group first.",
             _ => "Cannot delete a policy attached to entities.",
         };
@@ -79,11 +79,11 @@ fn check_unused(state: &State, wanted: &IamResource) -> Result<(), KmsError> {
 }
 
 /// Whatever it names is there, in the same account. What it named before may be gone meanwhile only where another region decided so.
-fn check_references(state: &State, wanted: &IamResource) -> Result<(), KmsError> {
+fn check_references(state: &State, requested: &IamResource) -> Result<(), KmsError> {
     let check = |id: &IamId, kind: IamKind| {
         let row = state.iam_resource(id);
-        let is_there = row.is_some_and(|row| !row.deleted && row.account == wanted.account);
-        match id.kind() == kind && (is_there || is_built_in(state, id)) {
+        let exists = row.is_some_and(|row| !row.deleted && row.account == requested.account);
+        match id.kind() == kind && (exists || is_built_in(state, id)) {
             true => Ok(()),
             false => Err(KmsError::NotFound(format!(
                 "The {} with id {id} cannot be found.",
@@ -91,24 +91,24 @@ fn check_references(state: &State, wanted: &IamResource) -> Result<(), KmsError>
             ))),
         }
     };
-    let policies = wanted.attached_policies.iter().chain(&wanted.boundary);
+    let policies = requested.attached_policies.iter().chain(&requested.boundary);
     policies
         .map(|id| check(id, IamKind::Policy))
-        .chain(wanted.groups.iter().map(|id| check(id, IamKind::Group)))
+        .chain(requested.groups.iter().map(|id| check(id, IamKind::Group)))
         .collect()
 }
 
-fn check_name_is_free(state: &State, wanted: &IamResource) -> Result<(), KmsError> {
-    let (kind, name) = (wanted.kind(), &wanted.name);
-    let mut alike = state.iam_named_alike(wanted.account, kind, name);
-    match alike.any(|row| row.id != wanted.id) {
+fn check_name_is_free(state: &State, requested: &IamResource) -> Result<(), KmsError> {
+    let (kind, name) = (requested.kind(), &requested.name);
+    let mut alike = state.iam_named_alike(requested.account, kind, name);
+    match alike.any(|row| row.id != requested.id) {
         true => Err(name_taken(kind, name)),
         false => Ok(()),
     }
 }
 
-fn check_quota(state: &State, wanted: &IamResource) -> Result<(), KmsError> {
-    let kind = wanted.kind();
+fn check_quota(state: &State, requested: &IamResource) -> Result<(), KmsError> {
+    let kind = requested.kind();
     let (quota, max) = match kind {
         IamKind::User => ("UsersPerAccount", USERS_PER_ACCOUNT_MAX),
         IamKind::Group => ("GroupsPerAccount", GROUPS_PER_ACCOUNT_MAX),
@@ -116,7 +116,7 @@ fn check_quota(state: &State, wanted: &IamResource) -> Result<(), KmsError> {
         IamKind::Policy => ("PoliciesPerAccount", POLICIES_PER_ACCOUNT_MAX),
         IamKind::Provider => ("OpenIdConnectProvidersPerAccount", PROVIDERS_PER_ACCOUNT_MAX),
     };
-    if state.iam_of(wanted.account, kind).count() >= max {
+    if state.iam_of(requested.account, kind).count() >= max {
         return Err(KmsError::LimitExceeded(format!(
             "Cannot exceed quota for {quota}: {max}"
         )));

@@ -11,24 +11,24 @@ use crate::{Changes, KmsError, Reply, State};
 use std::sync::Arc;
 
 /// Keeps the newest keys of each provider that there is.
-pub(crate) fn handle(state: &State, heard: &ProviderKeys) -> Outcome {
+pub(crate) fn handle(state: &State, fetched: &ProviderKeys) -> Outcome {
     current_region(state)?;
-    let is_there = |id: &IamId| state.iam_resource(id).is_some_and(|row| !row.deleted);
-    if heard.id.kind() != IamKind::Provider || !is_there(&heard.id) {
+    let exists = |id: &IamId| state.iam_resource(id).is_some_and(|row| !row.deleted);
+    if fetched.id.kind() != IamKind::Provider || !exists(&fetched.id) {
         return Err(KmsError::NotFound(format!(
             "The provider with id {} cannot be found.",
-            heard.id
+            fetched.id
         )));
     }
-    if heard.key_set.len() > KEY_SET_BYTES_MAX {
+    if fetched.key_set.len() > KEY_SET_BYTES_MAX {
         return Err(KmsError::LimitExceeded(format!(
             "Cannot exceed quota for BytesPerKeySet: {KEY_SET_BYTES_MAX}"
         )));
     }
     let mut changes = Changes::none();
-    for gone in state.provider_keys.keys().filter(|id| !is_there(id)) {
+    for gone in state.provider_keys.keys().filter(|id| !exists(id)) {
         changes.remove(RowKey::ProviderKeys(*gone));
     }
-    changes.put(Row::ProviderKeys(Arc::new(heard.clone())));
+    changes.put(Row::ProviderKeys(Arc::new(fetched.clone())));
     Ok((Reply::Done, changes))
 }

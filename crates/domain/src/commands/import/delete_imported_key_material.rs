@@ -4,7 +4,7 @@ use super::deletion::delete_materials;
 use crate::commands::Outcome;
 use crate::key_states::usable::wrong_origin;
 use crate::model::command::DeleteImportedKeyMaterial;
-use crate::rules::keys::key_whose_rights_end;
+use crate::rules::keys::key_for_revocation;
 use crate::vocabulary::KeyOrigin;
 use crate::{Changes, KmsError, Operation, Reply, State};
 
@@ -12,7 +12,7 @@ use crate::{Changes, KmsError, Operation, Reply, State};
 /// row, and its replicas with it; while its role is being moved the bytes go at once and the row stays, because taking a
 /// right away waits for no other region. Bytes that are not here are no error.
 pub(crate) fn handle(state: &State, command: &DeleteImportedKeyMaterial) -> Outcome {
-    let key = key_whose_rights_end(state, &command.key, Operation::DeleteImportedKeyMaterial)?;
+    let key = key_for_revocation(state, &command.key, Operation::DeleteImportedKeyMaterial)?;
     let (_, arn) = state.existing_key(&command.key)?;
     if key.origin != KeyOrigin::External {
         return Err(wrong_origin(key, &arn));

@@ -28,15 +28,15 @@ pub(crate) fn delete_materials(state: &State, changes: &mut Changes, name: &KeyN
         let Some(material) = material_after(state, changes, name, id).filter(|m| m.imported.is_some()) else {
             continue;
         };
-        let waits = key.imported_pending() == Some(*id);
-        if waits && drops_row {
+        let is_pending = key.imported_pending() == Some(*id);
+        if is_pending && drops_row {
             remove_material(changes, &material);
             import_of(&mut key).pending = None;
             shared = true;
         } else if material.wrapped.is_some() {
             remove_bytes(changes, &material);
             // A key that imports nothing has nothing absent, whatever a damaged row says.
-            if let Some(import) = key.import.as_mut().filter(|_| !waits) {
+            if let Some(import) = key.import.as_mut().filter(|_| !is_pending) {
                 import.absent.insert(*id);
             }
             changed = true;

@@ -23,7 +23,7 @@ pub(crate) fn handle(state: &State, command: &ImportKeyMaterial) -> Outcome {
     let (key, arn) = (usable.key(), usable.arn());
     let parameters = valid_parameters(state, command)?;
     if let Some(used) = &parameters.used {
-        return repeated(state, used, command);
+        return handle_retry(state, used, command);
     }
     check_request(state, command)?;
     let mut changes = Changes::none();
@@ -58,11 +58,11 @@ fn valid_parameters<'a>(
 
 /// A repetition is answered as the first request was while what it did still stands. Bytes that have gone since want a
 /// token of their own.
-fn repeated(state: &State, used: &UsedFor, command: &ImportKeyMaterial) -> Outcome {
+fn handle_retry(state: &State, used: &UsedFor, command: &ImportKeyMaterial) -> Outcome {
     let material_id = used.material_id;
     let material = state.material(&command.key, &material_id);
-    let stands = material.is_some_and(|material| material.wrapped.is_some());
-    if used.request_sha256 != command.request_sha256 || !stands {
+    let is_still_imported = material.is_some_and(|material| material.wrapped.is_some());
+    if used.request_sha256 != command.request_sha256 || !is_still_imported {
         return Err(KmsError::InvalidImportToken);
     }
     Ok((Reply::KeyMaterialImported { material_id }, Changes::none()))
@@ -109,7 +109,7 @@ fn import_again(
         ..material.as_ref().clone()
     })));
     evict(changes, material);
-    let mut key = changed(held);
+    let mut key = with_raised_revisions(held);
     import_of(&mut key).absent.remove(&id);
     report_imports(state, changes, &mut key);
     changes.put(Row::Key(Arc::new(key)));
@@ -127,9 +127,9 @@ fn import_new(
     if command.matched.is_some() {
         return Err(incorrect(arn, "is already"));
     }
-    check_may_have_more(state, held, arn)?;
+    check_accepts_new_material(state, held, arn)?;
     check_new_material(state, held, &command.material)?;
-    let mut key = changed(held);
+    let mut key = with_raised_revisions(held);
     let id = command.material.material_id;
     if key.current_material.is_none() {
         key.current_material = Some(id);
@@ -160,7 +160,7 @@ fn import_new(
 }
 
 /// Only the primary's region adds material, one that waits at a time, and only where a key can rotate.
-fn check_may_have_more(state: &State, key: &Key, arn: &KeyArn) -> Result<(), KmsError> {
+fn check_accepts_new_material(state: &State, key: &Key, arn: &KeyArn) -> Result<(), KmsError> {
     if key.is_replica() {
         return Err(KmsError::UnsupportedOperation(format!(
             "{arn} is a multi-Region replica key; new key material must be imported into its primary key first."
@@ -205,7 +205,7 @@ fn incorrect(arn: &KeyArn, relation: &str) -> KmsError {
 }
 
 /// The key with what every import changes: a decision on other materials is stale from now on.
-fn changed(held: &Key) -> Key {
+fn with_raised_revisions(held: &Key) -> Key {
     let mut key = held.clone();
     key.raise_authz_revision();
     key.revisions.material = key.revisions.material.saturating_add(1);

@@ -124,7 +124,7 @@ fn new_key(state: &State, region: &Region, proposal: &Proposal, command: &Create
         next_material_sequence: u64::from(command.material.is_some()),
         multi_region: command
             .multi_region
-            .map(|life| first_primary(state, region, life)),
+            .map(|incarnation| first_primary(state, region, incarnation)),
         revisions: Revisions::default(),
     }
 }

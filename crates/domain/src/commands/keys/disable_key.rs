@@ -2,12 +2,12 @@
 
 use crate::commands::Outcome;
 use crate::model::key::KeyName;
-use crate::rules::keys::{key_whose_rights_end, replace_key};
+use crate::rules::keys::{key_for_revocation, replace_key};
 use crate::{Changes, Effect, Operation, Reply, State};
 
 /// Switches the key off; a disabled key stays as it is. Works during a hand-over once callers have waited long enough.
 pub(crate) fn handle(state: &State, name: &KeyName) -> Outcome {
-    let key = key_whose_rights_end(state, name, Operation::DisableKey)?;
+    let key = key_for_revocation(state, name, Operation::DisableKey)?;
     let mut changes = Changes::none();
     if key.enabled {
         replace_key(&mut changes, key, |key| {

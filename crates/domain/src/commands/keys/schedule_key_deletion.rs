@@ -4,12 +4,12 @@ use crate::commands::Outcome;
 use crate::limits::PENDING_WINDOW_DAYS;
 use crate::model::command::ScheduleKeyDeletion;
 use crate::model::key::{Deletion, DeletionDeadline};
-use crate::rules::keys::{key_whose_rights_end, replace_key};
+use crate::rules::keys::{key_for_revocation, replace_key};
 use crate::{Changes, Effect, KmsError, Operation, Proposal, Reply, State};
 
 /// Starts the waiting period, or, on a primary with replicas, the wait for them to go.
 pub(crate) fn handle(state: &State, proposal: &Proposal, command: &ScheduleKeyDeletion) -> Outcome {
-    let key = key_whose_rights_end(state, &command.key, Operation::ScheduleKeyDeletion)?;
+    let key = key_for_revocation(state, &command.key, Operation::ScheduleKeyDeletion)?;
     let days = command.pending_window_days;
     if !PENDING_WINDOW_DAYS.contains(&days) {
         return Err(KmsError::Validation(format!(

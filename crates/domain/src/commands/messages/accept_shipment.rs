@@ -34,18 +34,18 @@ pub(crate) fn handle(state: &State, proposal: &Proposal, shipment: &Shipment<Wra
                 revision,
                 materials,
             } => {
-                let word = ImportsWord {
+                let report = ImportsWord {
                     incarnation: *incarnation,
                     revision: *revision,
                     materials,
                 };
-                note_imports(state, shipment, &word, &mut changes)
+                note_imports(state, shipment, &report, &mut changes)
             }
-            ShipmentBody::Abandoned(told) => accept_abandonment(
+            ShipmentBody::Abandoned(notice) => accept_abandonment(
                 state,
                 &shipment.from,
                 &shipment.key,
-                told,
+                notice,
                 proposal.time,
                 &mut changes,
             ),
@@ -72,8 +72,8 @@ fn check_wrapping(region: &Region, shipment: &Shipment<WrappedMaterial>) -> Resu
     let ShipmentBody::Record { materials, .. } = &shipment.body else {
         return Ok(());
     };
-    let is_present = |m: &MaterialInRecord<WrappedMaterial>| m.material.wrapping_key == region.wrapping_key;
-    if materials.iter().all(is_present) {
+    let is_current = |m: &MaterialInRecord<WrappedMaterial>| m.material.wrapping_key == region.wrapping_key;
+    if materials.iter().all(is_current) {
         Ok(())
     } else {
         Err(KmsError::StaleGuard)

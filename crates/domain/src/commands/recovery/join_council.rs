@@ -43,17 +43,19 @@ pub(crate) fn handle(state: &State, command: &JoinCouncil) -> Outcome {
         before = Some(resolution);
     }
     // Only after one without a majority does the region that stays go on above all that others may have taken.
-    let names_own =
+    let declares_own_loss =
         |resolution: &&Resolution| resolution.motion.lost.contains(own) && resolution.motion.is_unfenced();
-    let losing = command.resolutions.iter().rev().find(names_own);
-    let Some(losing) = losing.filter(|losing| losing.number > state.generation()) else {
-        let keeper = newest
+    let loss_resolution = command.resolutions.iter().rev().find(declares_own_loss);
+    let Some(loss_resolution) =
+        loss_resolution.filter(|loss_resolution| loss_resolution.number > state.generation())
+    else {
+        let kept_region = newest
             .votes
             .first()
             .map_or("the other side", |vote| vote.region.as_str());
         return refuse(format!(
-            "{keeper} has not declared {own} lost by break-glass since the latest failover in {own}. Two \
-             operators must first run this in {keeper}: `kmsctl disaster promote --lost {own} \
+            "{kept_region} has not declared {own} lost by break-glass since the latest failover in {own}. Two \
+             operators must first run this in {kept_region}: `kmsctl disaster promote --lost {own} \
              --although-it-answers --break-glass`"
         ));
     };
@@ -73,7 +75,7 @@ pub(crate) fn handle(state: &State, command: &JoinCouncil) -> Outcome {
         .filter(|kept| kept.number < first.number);
     let all: Vec<&Resolution> = kept.map(|kept| &**kept).chain(&command.resolutions).collect();
     write_losses(state, own, &all, &mut changes);
-    tell_heirs(state, &mut changes, losing);
+    tell_heirs(state, &mut changes, loss_resolution);
     Ok((Reply::Done, changes))
 }
 

@@ -20,12 +20,12 @@ pub(crate) fn handle(state: &State, by: &RegionName) -> Outcome {
     let mut doubted_by = region.doubted_by.clone();
     doubted_by.insert(by.clone());
     let others = state.peers().count();
-    let doubting = state
+    let reporting_peers = state
         .peers()
         .filter(|peer| doubted_by.contains(&peer.name))
         .count();
     changes.put(Row::Region(Arc::new(Region {
-        fenced: region.fenced || is_proved || doubting * 2 > others,
+        fenced: region.fenced || is_proved || reporting_peers * 2 > others,
         doubted_by,
         ..region.clone()
     })));

@@ -37,21 +37,21 @@ pub(crate) fn handle(state: &State, _: &Proposal, command: &SettleAside) -> Outc
              Make the changes there, or fail back with `kmsctl disaster give-back` and try again"
         )));
     }
-    let mut left = state.still_aside(kept).unwrap_or_else(|| kept.as_ref().clone());
+    let mut remaining = state.still_aside(kept).unwrap_or_else(|| kept.as_ref().clone());
     let mut key = held.as_ref().clone();
-    set_rotation(state, &mut left, &mut key)?;
-    for (target, life) in &command.lives {
-        let Some(creation) = left.replicas.remove(target) else {
+    set_rotation(state, &mut remaining, &mut key)?;
+    for (target, incarnation) in &command.lives {
+        let Some(creation) = remaining.replicas.remove(target) else {
             continue;
         };
         if let Some(copy) = &mut key.multi_region {
             check_target(state, held, &arn, copy, target)?;
-            ask_for_replica(state, copy, target, *life, creation);
+            ask_for_replica(state, copy, target, *incarnation, creation);
         }
     }
     changes.remove(RowKey::Aside(name));
-    if !left.is_empty() {
-        changes.put(Row::Aside(Arc::new(left)));
+    if !remaining.is_empty() {
+        changes.put(Row::Aside(Arc::new(remaining)));
     }
     let reply = match key == **held {
         true => Reply::Done,
@@ -60,8 +60,8 @@ pub(crate) fn handle(state: &State, _: &Proposal, command: &SettleAside) -> Outc
     Ok((reply, changes))
 }
 
-fn set_rotation(state: &State, left: &mut ChangesAside, key: &mut Key) -> Result<(), KmsError> {
-    let Some(wanted) = left.rotation.take() else {
+fn set_rotation(state: &State, remaining: &mut ChangesAside, key: &mut Key) -> Result<(), KmsError> {
+    let Some(requested) = remaining.rotation.take() else {
         return Ok(());
     };
     if state.log_time() == Timestamp::default() {
@@ -69,10 +69,10 @@ fn set_rotation(state: &State, left: &mut ChangesAside, key: &mut Key) -> Result
             "the region's nodes have not agreed on the time yet; try again".into(),
         ));
     }
-    let next_date = state.log_time().plus_days(wanted.period_days);
-    key.rotation.automatic = wanted.automatic;
-    key.rotation.period_days = wanted.period_days;
-    key.rotation.next_date = wanted.automatic.then_some(next_date);
+    let next_date = state.log_time().plus_days(requested.period_days);
+    key.rotation.automatic = requested.automatic;
+    key.rotation.period_days = requested.period_days;
+    key.rotation.next_date = requested.automatic.then_some(next_date);
     key.revisions.material = key.revisions.material.saturating_add(1);
     Ok(())
 }

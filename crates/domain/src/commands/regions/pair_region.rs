@@ -27,17 +27,17 @@ const HPKE_PUBLIC_BYTES: usize = 1_216;
 pub(crate) fn handle(state: &State, _proposal: &Proposal, peer: &PeerRegion) -> Outcome {
     check(state, peer)?;
     let mut changes = Changes::none();
-    let is_new_life = state
+    let is_new_incarnation = state
         .peer(&peer.name)
         .is_some_and(|pinned| pinned.incarnation != peer.incarnation);
-    if is_new_life {
+    if is_new_incarnation {
         for key in state.keys() {
             forget_holdings(state, &mut changes, key, &peer.name);
             forget_receipts(state, &mut changes, key, &peer.name);
             mark_dirty_if_told(state, &mut changes, key, &peer.name);
         }
     }
-    if is_new_life || state.peer(&peer.name).is_none() {
+    if is_new_incarnation || state.peer(&peer.name).is_none() {
         tell_of_ends(state, &mut changes, &peer.name);
         mark_home_rows_dirty(state, &mut changes, current_region(state)?, &peer.name);
     }

@@ -49,8 +49,8 @@ pub(crate) fn advance(state: &State, readings: &[(NodeId, Timestamp)]) -> Result
         delete_expired_materials(state, &mut changes, log_time);
     }
     drop_expired_import_parameters(state, &mut changes, log_time);
-    ask_for_rotations(state, &mut changes, log_time);
-    forget_answers(state, &mut changes, log_time);
+    request_rotations(state, &mut changes, log_time);
+    drop_expired_answers(state, &mut changes, log_time);
     Ok((Reply::Pulsed { log_time }, changes))
 }
 
@@ -213,7 +213,7 @@ fn expired_import_parameters(
 }
 
 /// Changes nothing: a rotation stays due until its material arrives, so a lost effect is asked for again.
-fn ask_for_rotations(state: &State, changes: &mut Changes, log_time: Timestamp) {
+fn request_rotations(state: &State, changes: &mut Changes, log_time: Timestamp) {
     let due = state.due(log_time).filter_map(|deadline| match deadline {
         Deadline::Rotation(name) => Some(*name),
         _ => None,
@@ -223,7 +223,7 @@ fn ask_for_rotations(state: &State, changes: &mut Changes, log_time: Timestamp) 
     }
 }
 
-fn forget_answers(state: &State, changes: &mut Changes, log_time: Timestamp) {
+fn drop_expired_answers(state: &State, changes: &mut Changes, log_time: Timestamp) {
     for answer in expired_answers(state, log_time).take(ANSWERS_PER_PULSE_MAX) {
         changes.remove(Row::Answer(Arc::clone(answer)).key());
     }

@@ -21,8 +21,8 @@ pub(crate) fn handle(state: &State, _proposal: &Proposal, peer: &RegionName) -> 
         )));
     }
     // A region that is lost and gone is never told.
-    let mut to_tell = state.tombstones_to_tell().filter(|_| !state.is_away(peer));
-    if let Some(tombstone) = to_tell.find(|t| t.tell.as_ref() == Some(peer)) {
+    let mut unacknowledged = state.tombstones_to_tell().filter(|_| !state.is_away(peer));
+    if let Some(tombstone) = unacknowledged.find(|t| t.tell.as_ref() == Some(peer)) {
         return Err(KmsError::Validation(format!(
             "cannot unpair {peer}: it has not yet acknowledged the deletion of this region's replica of key {}",
             tombstone.key.key_id

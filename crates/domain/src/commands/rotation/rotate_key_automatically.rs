@@ -4,7 +4,7 @@ use super::start::begin;
 use crate::commands::Outcome;
 use crate::model::command::RotateKey;
 use crate::model::key::{Key, RotationKind};
-use crate::rules::rotation::{check_decides, check_makes_material, check_new_material};
+use crate::rules::rotation::{check_decides, check_new_material, check_not_imported};
 use crate::{Changes, Operation, Proposal, Reply, State, UsableKey};
 
 /// Rotates a key whose date has come. Two leaders may both have made material: the second changes nothing.
@@ -12,7 +12,7 @@ pub(crate) fn handle(state: &State, proposal: &Proposal, command: &RotateKey) ->
     // The states that forbid a rotation are the same, whoever asks for it.
     let usable = UsableKey::check(state, &command.key, Operation::RotateKeyOnDemand)?;
     check_decides(state, usable.key(), usable.arn())?;
-    check_makes_material(usable.key())?;
+    check_not_imported(usable.key())?;
     let key = usable.key();
     if !is_due(state, key) {
         return Ok((Reply::Done, Changes::none()));

@@ -6,9 +6,7 @@ use crate::limits::ON_DEMAND_ROTATIONS_MAX;
 use crate::model::command::RotateKey;
 use crate::model::error::StateProblem;
 use crate::model::key::RotationKind;
-use crate::rules::rotation::{
-    check_decides, check_makes_material, check_new_material, check_on_demand_quota,
-};
+use crate::rules::rotation::{check_decides, check_new_material, check_not_imported, check_on_demand_quota};
 use crate::{KmsError, Operation, Proposal, State, UsableKey};
 
 /// Rotates now. The date of the next automatic rotation stays.
@@ -16,7 +14,7 @@ pub(crate) fn handle(state: &State, proposal: &Proposal, command: &RotateKey) ->
     let usable = UsableKey::check(state, &command.key, Operation::RotateKeyOnDemand)?;
     let (key, arn) = (usable.key(), usable.arn());
     check_decides(state, key, arn)?;
-    check_makes_material(key)?;
+    check_not_imported(key)?;
     if key.rotation.pending.is_some() {
         return Err(KmsError::InvalidState(arn.clone(), StateProblem::RotationPending));
     }

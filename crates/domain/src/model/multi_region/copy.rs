@@ -117,10 +117,10 @@ impl MultiRegion {
 
     /// Regions that hear of each change of the key's record: those with a replica, and those whose replica was given up.
     pub(crate) fn told(&self) -> impl Iterator<Item = &RegionName> {
-        let given_up = self
+        let abandoned = self
             .abandoned
             .keys()
             .filter(|region| !self.replicas.contains_key(*region));
-        self.replicas.keys().chain(given_up)
+        self.replicas.keys().chain(abandoned)
     }
 }

@@ -65,8 +65,9 @@ pub struct SharedRecord {
 impl SharedRecord {
     /// The feature level that a region needs to read what it says of losses and of excluded replicas.
     pub fn feature_level(&self) -> u32 {
-        let speaks = !self.excluded.is_empty() || !self.taken.is_empty() || self.lost_home.is_some();
-        match (self.lost_copies.is_empty(), speaks) {
+        let has_recovery_fields =
+            !self.excluded.is_empty() || !self.taken.is_empty() || self.lost_home.is_some();
+        match (self.lost_copies.is_empty(), has_recovery_fields) {
             _ if self.linked.is_some() => LINKING_LEVEL,
             _ if !self.abandoned.is_empty() => ABANDONMENT_LEVEL,
             (false, _) => LOST_COPIES_LEVEL,

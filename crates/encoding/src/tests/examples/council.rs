@@ -100,15 +100,15 @@ fn claim(unconfirmed: bool) -> Shipment<WrappedMaterial> {
 }
 
 /// One that was decided without a majority.
-fn resolution_by_two() -> Resolution {
+fn break_glass_resolution() -> Resolution {
     let mut resolution = loss();
     resolution.motion.second_operator = Some("bob".to_owned());
     resolution
 }
 
 /// One by which restored regions have founded the council anew.
-fn resolution_of_founders() -> Resolution {
-    let mut resolution = resolution_by_two();
+fn reforming_resolution() -> Resolution {
+    let mut resolution = break_glass_resolution();
     resolution.motion.founders = vec![other_region()];
     resolution
 }
@@ -118,7 +118,7 @@ const SETTING: RotationSetting = RotationSetting {
     period_days: 200,
 };
 
-fn changes_aside() -> ChangesAside {
+fn rolled_back_changes() -> ChangesAside {
     ChangesAside {
         key: key(),
         since: NOW,
@@ -173,19 +173,19 @@ fn key_without_replica() -> Key {
 
 /// What that replica is told.
 fn abandonment() -> Shipment<WrappedMaterial> {
-    let told = Abandonment {
+    let notice = Abandonment {
         incarnation: incarnation(),
         stamp: stamp(),
         proofs: vec![proof()],
     };
     Shipment {
-        body: ShipmentBody::Abandoned(Box::new(told)),
+        body: ShipmentBody::Abandoned(Box::new(notice)),
         ..shipment()
     }
 }
 
 /// What is left of such a key.
-fn tombstone_to_tell() -> Tombstone {
+fn tombstone_with_notice() -> Tombstone {
     Tombstone {
         key: key(),
         incarnation: incarnation(),
@@ -238,16 +238,19 @@ pub(super) fn council_rows() -> Vec<(&'static str, Row)> {
         ("resolution-on-a-loss", Row::Resolution(Arc::new(loss()))),
         (
             "resolution-of-founders",
-            Row::Resolution(Arc::new(resolution_of_founders())),
+            Row::Resolution(Arc::new(reforming_resolution())),
         ),
         ("loss", Row::Loss(Arc::new(row_of_loss(false)))),
         ("loss-of-a-life", Row::Loss(Arc::new(row_of_loss(true)))),
         ("key-from-a-backup", Row::Key(Arc::new(restored))),
         ("doubted-region", Row::Region(Arc::new(doubted))),
-        ("aside", Row::Aside(Arc::new(changes_aside()))),
+        ("aside", Row::Aside(Arc::new(rolled_back_changes()))),
         ("taken-key", Row::Key(Arc::new(taken_key(None)))),
         ("key-without-replica", Row::Key(Arc::new(key_without_replica()))),
-        ("tombstone-to-tell", Row::Tombstone(Arc::new(tombstone_to_tell()))),
+        (
+            "tombstone-to-tell",
+            Row::Tombstone(Arc::new(tombstone_with_notice())),
+        ),
         ("key-taken-alone", Row::Key(Arc::new(taken_key(Some([0x83; 32]))))),
     ]
 }
@@ -307,7 +310,7 @@ pub(super) fn council_commands() -> Vec<(&'static str, Command)> {
         (
             "join-council",
             Command::JoinCouncil(Box::new(JoinCouncil {
-                resolutions: vec![resolution_by_two()],
+                resolutions: vec![break_glass_resolution()],
             })),
         ),
         ("claim", Command::AcceptShipment(Box::new(claim(false)))),

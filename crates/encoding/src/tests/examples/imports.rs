@@ -73,7 +73,7 @@ fn imported_record() -> Shipment<kms_domain::model::key::WrappedMaterial> {
     shipment
 }
 
-fn word() -> Shipment<kms_domain::model::key::WrappedMaterial> {
+fn import_report() -> Shipment<kms_domain::model::key::WrappedMaterial> {
     Shipment {
         from: other_region(),
         from_incarnation: incarnation(),
@@ -137,7 +137,7 @@ pub(super) fn import_commands() -> Vec<(&'static str, Command)> {
         ),
         (
             "accept-shipment-materials-imported",
-            Command::AcceptShipment(Box::new(word())),
+            Command::AcceptShipment(Box::new(import_report())),
         ),
         ("note-receipt-imports", Command::NoteReceipt(Box::new(noted))),
     ]
