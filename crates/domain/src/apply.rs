@@ -1,7 +1,12 @@
-//! Applying a proposal: total, synchronous, deterministic.
+//! Applies a log entry to the state. Apply is synchronous and deterministic, and accepts any input.
 //!
-//! The order is fixed: the region must exist; a repeated request gets its remembered answer; a stale decision is
-//! refused; then the command's handler looks, and one write follows. A handler never writes.
+//! The steps run in a fixed order:
+//!
+//! 1. Check that the region is bootstrapped.
+//! 2. If the request is a retry, return its cached reply.
+//! 3. Reject the proposal if its guard is stale.
+//! 4. Call the command's handler, which reads the state and returns the changes.
+//! 5. Write those changes in one step.
 
 use crate::commands::dispatch::dispatch;
 use crate::limits::{ANSWERS_PER_PRINCIPAL_MAX, OPERATION_NAME_BYTES_MAX, REQUEST_ID_BYTES_MAX};
@@ -14,11 +19,12 @@ use crate::vocabulary::Principal;
 use crate::{Applied, Changes, Command, Guard, KmsError, Proposal, Reply, RequestKey, State};
 use std::sync::Arc;
 
-/// Answers evicted at most by one command, so that a lowered bound cannot make one command slow.
+/// Maximum number of cached replies that one command evicts, so that lowering the cache limit cannot make a
+/// single command slow.
 const EVICTIONS_PER_COMMAND_MAX: usize = 16;
 
 impl State {
-    /// Applies the proposal committed at `log_index`. Never panics; a refused proposal changes no row that a caller can see.
+    /// Applies the proposal committed at `log_index`. Never panics. A rejected proposal changes no rows.
     pub fn apply(&mut self, log_index: u64, proposal: &Proposal) -> Applied {
         match self.decide(log_index, proposal) {
             Err(refusal) => Applied {
@@ -37,9 +43,11 @@ impl State {
         }
     }
 
-    /// The answer given before to the same request of the same principal, or [`KmsError::RequestIdReused`] when its
-    /// parameters differ. `None` when the request is new. A server asks this before it decides, and authorizes the
-    /// caller again before it repeats the answer.
+    /// Returns the cached reply if this principal has sent the same request before, and `None` if the request
+    /// is new. Returns [`KmsError::RequestIdReused`] if the request id was used with different parameters.
+    ///
+    /// The server calls this before it processes a request, and authorizes the caller again before it repeats
+    /// the reply.
     pub fn remembered(&self, principal: &Principal, request: &RequestKey) -> Option<Result<Reply, KmsError>> {
         let answer = self.answer(principal, &request.operation, &request.id)?;
         if answer.parameters_hash == request.parameters_hash {
@@ -49,7 +57,8 @@ impl State {
         }
     }
 
-    /// Whether a command would change what the copies of a linked key have in common: what it asks for is not in force.
+    /// Whether `command` would change the settings that the linked copies of `key` share. If so, the change
+    /// that it requests is not currently in effect.
     pub fn would_change_linked(&self, key: &KeyName, command: Command) -> bool {
         let proposal = Proposal {
             time: self.log_time(),
@@ -61,14 +70,14 @@ impl State {
         let Ok((_, mut changes)) = dispatch(self, &proposal) else {
             return false;
         };
-        // A replica refuses what would change them.
+        // On a replica, `keep_linked` rejects any command that would change the linked settings.
         let is_refused = keep_linked(self, &proposal.command, &mut changes).is_err();
         let stamp = |key: &Arc<Key>| key.multi_region.as_ref().map(MultiRegion::stamp);
         is_refused
             || matches!(changes.pending(&RowKey::Key(*key)), Some(Some(Row::Key(changed))) if stamp(changed) != self.key(key).and_then(stamp))
     }
 
-    /// Whether everything the guard names is still as it was read.
+    /// Whether every row that the guard names is unchanged, and none of its identities is blocked.
     pub fn guard_holds(&self, guard: &Guard) -> bool {
         let keys_hold = guard
             .keys
@@ -102,7 +111,8 @@ impl State {
             && !self.guard_has_blocked_identity(guard)
     }
 
-    /// Whether somebody who was read is blocked. Whoever decided before the block has to decide again.
+    /// Whether the guard names a blocked identity. A block does not change the identity's revision, so this
+    /// check is what invalidates an authorization that was made before the block.
     fn guard_has_blocked_identity(&self, guard: &Guard) -> bool {
         if self.blocks().len() == 0 {
             return false;
@@ -168,7 +178,7 @@ impl State {
     }
 }
 
-/// Bounds what a caller can make the region remember.
+/// Limits the size of a request key, which is stored with the cached reply.
 fn check_request(request: &RequestKey) -> Result<(), KmsError> {
     if !(1..=REQUEST_ID_BYTES_MAX).contains(&request.id.len()) {
         return Err(KmsError::Validation(format!(

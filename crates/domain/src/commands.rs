@@ -16,5 +16,5 @@ mod rotation;
 
 use crate::{Changes, KmsError, Reply};
 
-/// What a handler answers: the reply and the rows to write, or a refusal.
+/// A handler's result: the reply and the changes to write, or an error.
 pub(crate) type Outcome = Result<(Reply, Changes), KmsError>;

@@ -1,36 +1,37 @@
-//! Faults that tests plant, one at a time, to see that each would be found. They are the rules of the protocol between regions, left
-//! out. Only a build with the feature `planted` can leave one out.
+//! Faults that tests inject into the protocol between regions. Each fault disables one rule, so that a test
+//! can verify that the simulation detects the violation. Faults can be injected only in builds with the
+//! feature `planted`.
 
-/// A rule that is left out.
+/// A protocol rule to disable.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Fault {
-    /// Records of an epoch that a resolution has ended are taken as before.
+    /// A region accepts records from an epoch that a resolution has ended.
     EndedEpochsGoOn,
-    /// One other region's word is enough to take a role.
+    /// A claimant takes the primary role after a single yield.
     OneYieldIsEnough,
-    /// A region does not write down to whom it has yielded.
+    /// A region does not record to which claimants it has yielded.
     YieldsAreForgotten,
-    /// A region yields although it knows something newer of the key.
+    /// A region yields although it has a newer record of the key than the claimant.
     NewerChangesAreIgnored,
-    /// A role that is moved after a loss stays in the generation before it.
+    /// A handover after a failover keeps the generation from before the failover.
     MovesKeepTheirGeneration,
-    /// What a returned region alone had encrypted with is not asked for.
+    /// The primary does not request key material that only a returning region has.
     ReturnedMaterialsAreLeft,
-    /// A shared change is called done when nobody else has it.
+    /// A change to shared state counts as confirmed before any other region has it.
     NobodyConfirms,
-    /// Prepared material encrypts at once.
+    /// Prepared key material becomes current without waiting for the replicas.
     RotationsWaitForNobody,
-    /// Without an excluded replica, material may encrypt that no other region has.
+    /// Excluding a replica lets key material become current that no other region holds.
     ExclusionsLeaveOneHolder,
-    /// What one life of a replica has acknowledged counts for the next.
+    /// Acknowledgements from one incarnation of a replica count for the next incarnation.
     OldLivesCount,
-    /// A region that has declined a role may still take it at that epoch.
+    /// A replica that declined a handover can still accept it in the same epoch.
     PromisesAreForgotten,
-    /// A key that was destroyed is made again by an old record.
+    /// A delayed record re-creates a key that was deleted.
     TombstonesAreIgnored,
     /// An older record replaces a newer one.
     OlderRecordsReplaceNewer,
-    /// A region sends no claim on to those who have not answered it.
+    /// A claimant does not resend its claim to regions that have not responded.
     ClaimsAreSentOnce,
 }
 
@@ -39,7 +40,7 @@ thread_local! {
     static PLANTED: std::cell::Cell<Option<Fault>> = const { std::cell::Cell::new(None) };
 }
 
-/// Plants a fault into this thread, instead of the one before.
+/// Injects a fault in the current thread, replacing any previous one. `None` removes the fault.
 #[cfg(feature = "planted")]
 pub fn plant(fault: Option<Fault>) {
     PLANTED.set(fault);
@@ -59,19 +60,20 @@ pub(crate) const fn is_planted(_: Fault) -> bool {
 static KEYS_PER_ACCOUNT: std::sync::atomic::AtomicU64 =
     std::sync::atomic::AtomicU64::new(crate::limits::KEYS_PER_ACCOUNT_MAX as u64);
 
-/// Lets an account have so many keys here; a test that wants a full one does not make a million. All nodes of a region need the same.
+/// Overrides the quota of keys per account in this process, so that a test can reach it without creating a
+/// million keys. All nodes of a region must use the same value.
 #[cfg(feature = "planted")]
 pub fn limit_keys_per_account(keys: u64) {
     KEYS_PER_ACCOUNT.store(keys, std::sync::atomic::Ordering::Relaxed);
 }
 
-/// How many keys an account may have in a region.
+/// The quota of keys per account in a region.
 #[cfg(feature = "planted")]
 pub(crate) fn keys_per_account() -> u64 {
     KEYS_PER_ACCOUNT.load(std::sync::atomic::Ordering::Relaxed)
 }
 
-/// How many keys an account may have in a region.
+/// The quota of keys per account in a region.
 #[cfg(not(feature = "planted"))]
 pub(crate) const fn keys_per_account() -> u64 {
     crate::limits::KEYS_PER_ACCOUNT_MAX as u64

@@ -1,7 +1,7 @@
-//! Key states, and what each operation may do in them.
+//! Key states, and the operations that each state allows.
 //!
-//! The table is in `table.rs`. `usable.rs` turns a cell into a permission or into the exact refusal, and holds the proof that
-//! a key was checked ([`UsableKey`]).
+//! `table.rs` holds the table of operations by state. `usable.rs` turns a cell of that table into an error,
+//! or into a [`UsableKey`], which proves that the key's state was checked.
 
 mod table;
 pub(crate) mod usable;
@@ -14,21 +14,22 @@ use crate::model::key::{DeletionDeadline, Key};
 /// The state of a key, as DescribeKey shows it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum KeyState {
-    /// Usable.
+    /// The key can be used.
     Enabled,
-    /// Switched off by its owner.
+    /// The owner has disabled the key.
     Disabled,
-    /// Waits to be destroyed.
+    /// The key is deleted when its waiting period ends.
     PendingDeletion,
-    /// A primary waits for its replicas to go, and is destroyed after its own waiting period.
+    /// The key is a primary that is scheduled for deletion. Its waiting period starts when its last replica
+    /// is gone.
     PendingReplicaDeletion,
-    /// Imported key without its material.
+    /// The key has origin EXTERNAL and lacks imported key material.
     PendingImport,
-    /// Its custom key store is disconnected.
+    /// The key's custom key store is disconnected.
     Unavailable,
-    /// A replica that has not received everything.
+    /// The key is a new replica that has not received all key material yet.
     Creating,
-    /// Its primary role is being moved.
+    /// A handover of the key's primary role is in progress.
     Updating,
 }
 
@@ -45,7 +46,7 @@ impl KeyState {
         Self::Updating,
     ];
 
-    /// The spelling of the service model.
+    /// The name that the AWS API uses.
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Enabled => "Enabled",
@@ -61,10 +62,10 @@ impl KeyState {
 }
 
 impl Key {
-    /// The state that callers are shown and operations are checked against.
+    /// The state that DescribeKey reports and that operations are checked against.
     ///
-    /// Where several conditions hold, the one that takes more rights away is the state. Disabled therefore comes
-    /// before Updating: a key disabled during a hand-over that drags on must not encrypt.
+    /// If several conditions apply, the most restrictive one wins. Disabled therefore takes precedence over
+    /// Updating: a key that is disabled during a slow handover must not encrypt.
     pub fn state(&self) -> KeyState {
         if let Some(deletion) = self.deletion {
             return match deletion.deadline {

@@ -1,8 +1,9 @@
 //! The key-management state machine and its vocabulary.
 //!
-//! This crate is pure: no clock, no randomness, no files, no threads. Whatever is non-deterministic arrives
-//! inside a [`Proposal`], so that every node of a region that applies the same log holds the same [`State`].
-//! It knows nothing of Raft, storage, wire formats or cryptography: key material is opaque wrapped bytes here.
+//! This crate is pure: it uses no clock, randomness, files or threads. Every non-deterministic input arrives
+//! inside a [`Proposal`], so all nodes of a region that apply the same log hold the same [`State`]. The crate
+//! does not depend on Raft, storage, wire formats or cryptography, and treats key material as opaque wrapped
+//! bytes.
 //!
 //! # Layers
 //!

@@ -1,234 +1,245 @@
-//! Every bound on what callers may give or keep, with its unit in its name. Bounds are AWS KMS's where it has one.
+//! Limits on requests and on stored data. Each name includes its unit. Where AWS has a limit, the same value
+//! is used.
 
-/// Plaintext of one symmetric Encrypt, in bytes.
+/// Maximum plaintext size for a symmetric Encrypt, in bytes.
 pub const PLAINTEXT_BYTES_MAX: usize = 4_096;
 
-/// Ciphertext of one Decrypt, in bytes.
+/// Maximum ciphertext size for Decrypt, in bytes.
 pub const CIPHERTEXT_BYTES_MAX: usize = 6_144;
 
-/// Message, digest or message representative of one Sign, Verify, GenerateMac or VerifyMac, in bytes.
+/// Maximum size of the message or digest for Sign, Verify, GenerateMac and VerifyMac, in bytes.
 pub const MESSAGE_BYTES_MAX: usize = 4_096;
 
-/// Signature of one Verify, or code of one VerifyMac, in bytes.
+/// Maximum size of the signature for Verify and of the MAC for VerifyMac, in bytes.
 pub const SIGNATURE_BYTES_MAX: usize = 6_144;
 
-/// Public key of one DeriveSharedSecret, in bytes.
+/// Maximum size of the public key for DeriveSharedSecret, in bytes.
 pub const PUBLIC_KEY_BYTES_MAX: usize = 8_192;
 
-/// How long import parameters are good for, in milliseconds.
+/// How long an import token is valid, in milliseconds.
 pub const IMPORT_TOKEN_VALIDITY_MS: u64 = 86_400_000;
 
-/// Farthest end of imported material, in days.
+/// How far in the future imported key material may expire, in days.
 pub const IMPORTED_MATERIAL_VALIDITY_DAYS_MAX: u32 = 365;
 
-/// Bytes of one GenerateRandom or GenerateDataKey.
+/// Maximum number of bytes that GenerateRandom and GenerateDataKey return.
 pub const RANDOM_BYTES_MAX: u32 = 1_024;
 
-/// A key's description, in characters.
+/// Maximum length of a key's description, in characters.
 pub const DESCRIPTION_CHARS_MAX: usize = 8_192;
 
-/// A key policy document, in bytes.
+/// Maximum size of a key policy, in bytes.
 pub const POLICY_BYTES_MAX: usize = 32_768;
 
-/// Description, policy, tags and what is kept for replicas being made, of one key together, in bytes. Above what AWS
-/// KMS's single bounds allow in ASCII (60,160), and low enough that a key's row stays below what the image can hold.
+/// Maximum combined size of a key's description, policy and tags, including those of replicas that are still
+/// being created, in bytes. It exceeds what AWS KMS's individual limits allow in ASCII (60,160), and is low
+/// enough for the key's row to fit in the image.
 pub const KEY_TEXT_BYTES_MAX: usize = 73_728;
 
-/// Tags on one key.
+/// Maximum number of tags on a key.
 pub const TAGS_PER_KEY_MAX: usize = 50;
 
-/// A tag key, in characters.
+/// Maximum length of a tag key, in characters.
 pub const TAG_KEY_CHARS_MAX: usize = 128;
 
-/// A tag value, in characters.
+/// Maximum length of a tag value, in characters.
 pub const TAG_VALUE_CHARS_MAX: usize = 256;
 
-/// Aliases of one key.
+/// Maximum number of aliases per key.
 pub const ALIASES_PER_KEY_MAX: usize = 50;
 
-/// Aliases of one account in one region. AWS bounds them by 50 for each of 100,000 keys.
+/// Maximum number of aliases per account and region. AWS allows 50 for each of 100,000 keys.
 pub const ALIASES_PER_ACCOUNT_MAX: usize = 500_000;
 
-/// Customer managed keys of one account in one region.
+/// Maximum number of keys per account and region.
 pub const KEYS_PER_ACCOUNT_MAX: usize = 1_000_000;
 
 /// Shortest and longest waiting period before deletion, in days.
 pub const PENDING_WINDOW_DAYS: std::ops::RangeInclusive<u32> = 7..=30;
 
-/// Waiting period when the caller names none, in days.
+/// Default waiting period before deletion, in days.
 pub const PENDING_WINDOW_DAYS_DEFAULT: u32 = 30;
 
 /// Shortest and longest automatic rotation period, in days.
 pub const ROTATION_PERIOD_DAYS: std::ops::RangeInclusive<u32> = 90..=2_560;
 
-/// Rotation period when the caller names none, in days.
+/// Default rotation period, in days.
 pub const ROTATION_PERIOD_DAYS_DEFAULT: u32 = 365;
 
-/// On-demand rotations in a key's life.
+/// Maximum number of on-demand rotations over a key's lifetime.
 pub const ON_DEMAND_ROTATIONS_MAX: u32 = 25;
 
-/// Replicas of one multi-Region key.
+/// Maximum number of replicas of a multi-Region key.
 pub const REPLICAS_PER_KEY_MAX: usize = 32;
 
-/// Regions pinned by one region.
+/// Maximum number of peers with which a region can be paired.
 pub const PEER_REGIONS_MAX: usize = 32;
 
-/// Members of the council: a region and those that it pins.
+/// Maximum size of the council: one region and all of its peers.
 pub const COUNCIL_MEMBERS_MAX: usize = PEER_REGIONS_MAX + 1;
 
-/// Why an operator asks for a resolution, in characters.
+/// Maximum length of an operator's reason for a resolution or a block, in characters.
 pub const REASON_CHARS_MAX: usize = 256;
 
-/// Grant tokens in one request.
+/// Maximum number of grant tokens in a request.
 pub const GRANT_TOKENS_MAX: usize = 10;
 
-/// Remembered answers of one principal; the oldest go first.
+/// Maximum number of cached replies per principal. The oldest are evicted first.
 pub const ANSWERS_PER_PRINCIPAL_MAX: usize = 10_000;
 
-/// How long an answer is remembered, in milliseconds of log time.
+/// How long a reply stays cached for retries, in milliseconds of log time.
 pub const ANSWER_MEMORY_MS: u64 = 600_000;
 
-/// A request id from a caller, in bytes.
+/// Maximum length of a caller's request id, in bytes.
 pub const REQUEST_ID_BYTES_MAX: usize = 128;
 
-/// How long a hand-over may hold back DisableKey and ScheduleKeyDeletion, in milliseconds of log time.
+/// How long a handover may block DisableKey, ScheduleKeyDeletion and DeleteImportedKeyMaterial, in
+/// milliseconds of log time.
 pub const UPDATING_PATIENCE_MS: u64 = 30_000;
 
-/// Keys that one Pulse may change; the rest wait for the next.
+/// Maximum number of keys that one Pulse changes. The rest wait for the next Pulse.
 pub const KEYS_PER_PULSE_MAX: usize = 100;
 
-/// Materials carried by one shipment; more follow in the next.
+/// Maximum number of key materials in a shipment. The rest follow in the next shipment.
 pub const MATERIALS_PER_SHIPMENT_MAX: usize = 64;
 
-/// Hand-over proofs kept with one key before a further planned move must wait for the peers to catch up.
+/// Maximum number of handover proofs stored with a key. At this limit, the next handover must wait for the
+/// replicas to catch up.
 pub const HANDOVER_PROOFS_MAX: usize = 64;
 
-/// An operation's name in a request key, in bytes; the longest of AWS KMS has 36.
+/// Maximum length of the operation name in a request key, in bytes. AWS KMS's longest has 36.
 pub const OPERATION_NAME_BYTES_MAX: usize = 64;
 
-/// Expired answers that one Pulse drops; the rest wait for the next.
+/// Maximum number of expired cached replies that one Pulse removes. The rest wait for the next Pulse.
 pub const ANSWERS_PER_PULSE_MAX: usize = 2_000;
 
-/// Clock readings in one Pulse.
+/// Maximum number of clock readings in a Pulse.
 pub const READINGS_PER_PULSE_MAX: usize = 64;
 
-/// How far log time may lag behind a node's clock before it asks for a Pulse, in milliseconds. Kept well below
-/// [`UPDATING_PATIENCE_MS`], which is measured in log time.
+/// How far log time may lag behind a node's clock before the node proposes a Pulse, in milliseconds. Must be
+/// well below [`UPDATING_PATIENCE_MS`], which is measured in log time.
 pub const LOG_TIME_LAG_MS_MAX: u64 = 10_000;
 
-/// Tags in one TagResource or UntagResource.
+/// Maximum number of tags in a TagResource or UntagResource request.
 pub const TAGS_PER_REQUEST_MAX: usize = 50;
 
-/// A description of imported key material, in characters.
+/// Maximum length of the description of imported key material, in characters.
 pub const MATERIAL_DESCRIPTION_CHARS_MAX: usize = 256;
 
-/// Import tokens of one key; the oldest go first.
+/// Maximum number of import tokens per key. The oldest are removed first.
 pub const IMPORT_TOKENS_PER_KEY_MAX: usize = 16;
 
-/// Imported materials of one key: the first, one for each on-demand rotation, and one that waits.
+/// Maximum number of imported materials per key: the first, one per on-demand rotation, and one that is
+/// pending rotation.
 pub const IMPORTED_MATERIALS_PER_KEY_MAX: usize = ON_DEMAND_ROTATIONS_MAX as usize + 2;
 
-/// Imported materials that one Pulse deletes because their time is over; the rest wait for the next.
+/// Maximum number of expired imported materials that one Pulse deletes. The rest wait for the next Pulse.
 pub const EXPIRIES_PER_PULSE_MAX: usize = 100;
 
-/// Import tokens that one Pulse drops because their time is over; the rest wait for the next.
+/// Maximum number of expired import tokens that one Pulse removes. The rest wait for the next Pulse.
 pub const IMPORT_TOKENS_PER_PULSE_MAX: usize = 2_000;
 
-/// Last usages in one command.
+/// Maximum number of key usages that one command records.
 pub const KEY_USAGES_PER_COMMAND_MAX: usize = 1_000;
 
-/// Accounts that have a row in one region and are not deleted, other regions' included.
+/// Maximum number of accounts in a region, including those replicated from other regions but not deleted
+/// ones.
 pub const ACCOUNTS_MAX: u64 = 10_000;
 
-/// Accounts that have a row in one region, deleted ones included: their ids are never used again.
+/// Maximum number of account rows in a region. Deleted accounts keep their rows, so that ids are not reused.
 pub const ACCOUNT_ROWS_MAX: usize = 100_000;
 
-/// An account's name, in characters.
+/// Maximum length of an account's name, in characters.
 pub const ACCOUNT_NAME_CHARS_MAX: usize = 50;
 
-/// Access keys of one principal that are not deleted, as in AWS IAM.
+/// Maximum number of access keys per user, not counting deleted ones. AWS IAM has the same limit.
 pub const ACCESS_KEYS_PER_PRINCIPAL_MAX: u64 = 2;
 
-/// Access keys in one region that are not deleted, other regions' included.
+/// Maximum number of access keys in a region, including those replicated from other regions but not deleted
+/// ones.
 pub const ACCESS_KEYS_MAX: u64 = 100_000;
 
-/// Access keys that have a row in one region, deleted ones included: they must not come back.
+/// Maximum number of access key rows in a region. Deleted access keys keep their rows, so that a delayed
+/// record cannot restore them.
 pub const ACCESS_KEY_ROWS_MAX: usize = 1_000_000;
 
-/// The name of a principal that has access keys, in characters, as AWS IAM bounds a user's name.
+/// Maximum length of a user or role name, in characters, as in AWS IAM.
 pub const USER_NAME_CHARS_MAX: usize = 64;
 
-/// Users, groups, roles and managed policies of one account, as AWS IAM bounds them.
+/// Maximum number of users per account, as in AWS IAM.
 pub const USERS_PER_ACCOUNT_MAX: usize = 5_000;
 
-/// See [`USERS_PER_ACCOUNT_MAX`].
+/// Maximum number of groups per account, as in AWS IAM.
 pub const GROUPS_PER_ACCOUNT_MAX: usize = 300;
 
-/// See [`USERS_PER_ACCOUNT_MAX`].
+/// Maximum number of roles per account, as in AWS IAM.
 pub const ROLES_PER_ACCOUNT_MAX: usize = 1_000;
 
-/// See [`USERS_PER_ACCOUNT_MAX`].
+/// Maximum number of managed policies per account, as in AWS IAM.
 pub const POLICIES_PER_ACCOUNT_MAX: usize = 1_500;
 
-/// Users, groups, roles and managed policies that have a row in one region, deleted ones included: they must not come back.
+/// Maximum number of IAM resource rows in a region. Deleted resources keep their rows, so that a delayed
+/// record cannot restore them.
 pub const IAM_ROWS_MAX: usize = 1_000_000;
 
-/// The name of a group or managed policy, and of an inline policy, in characters.
+/// Maximum length of the name of a group, managed policy or inline policy, in characters.
 pub const IAM_NAME_CHARS_MAX: usize = 128;
 
-/// A path, in characters.
+/// Maximum length of an IAM path, in characters.
 pub const IAM_PATH_CHARS_MAX: usize = 512;
 
-/// Managed policies attached to one user, group or role.
+/// Maximum number of managed policies attached to a user, group or role.
 pub const ATTACHED_POLICIES_MAX: usize = 10;
 
-/// Groups of one user.
+/// Maximum number of groups to which a user belongs.
 pub const GROUPS_PER_USER_MAX: usize = 10;
 
-/// Versions of one managed policy.
+/// Maximum number of versions of a managed policy.
 pub const POLICY_VERSIONS_MAX: usize = 5;
 
-/// Providers of web identities of one account, as AWS IAM bounds them, and what one of them says.
+/// Maximum number of OIDC providers per account, as in AWS IAM.
 pub const PROVIDERS_PER_ACCOUNT_MAX: usize = 100;
 
-/// The address of a provider, without its scheme, in characters.
+/// Maximum length of an OIDC provider's URL without `https://`, in characters.
 pub const PROVIDER_ADDRESS_CHARS_MAX: usize = 255;
 
-/// For whom a provider's tokens may be meant.
+/// Maximum number of client ids (audiences) per OIDC provider.
 pub const CLIENT_IDS_MAX: usize = 100;
 
-/// A client id, in characters.
+/// Maximum length of a client id, in characters.
 pub const CLIENT_ID_CHARS_MAX: usize = 255;
 
-/// Thumbprints of a provider.
+/// Maximum number of certificate thumbprints per OIDC provider.
 pub const THUMBPRINTS_MAX: usize = 5;
 
-/// The keys with which a provider signs, in bytes of JSON.
+/// Maximum size of an OIDC provider's JSON Web Key Set, in bytes.
 pub const KEY_SET_BYTES_MAX: usize = 65_536;
 
-/// Everything that is written in one user, group, role or managed policy, white space included, in bytes.
+/// Maximum combined size of the documents and description of an IAM resource, including white space, in
+/// bytes.
 pub const IAM_TEXT_BYTES_MAX: usize = 262_144;
 
-/// Grants on one key, as AWS KMS bounds them.
+/// Maximum number of grants per key, as in AWS KMS.
 pub const GRANTS_PER_KEY_MAX: u64 = 50_000;
 
-/// Pairs in a grant's constraint.
+/// Maximum number of encryption context pairs in a grant constraint.
 pub const GRANT_CONSTRAINT_PAIRS_MAX: usize = 8;
 
-/// A grant's name, in characters.
+/// Maximum length of a grant's name, in characters.
 pub const GRANT_NAME_CHARS_MAX: usize = 256;
 
-/// Accounts, access keys, users and roles that a region has blocked by itself.
+/// Maximum number of entries in a region's deny list.
 pub const BLOCKS_MAX: usize = 10_000;
 
-/// Copies of blocks from one incarnation of a peer region: those of its backup, and those that it got back.
+/// Maximum number of blocks stored for one incarnation of a peer. It allows for a full deny list from the
+/// peer's backup plus a full one that the peer recovered afterwards.
 pub const PEER_BLOCKS_MAX: usize = 2 * BLOCKS_MAX;
 
-/// Reason and operator name of a copied block together, in bytes.
+/// Maximum combined size of the reason and operator name in a copy of a block, in bytes.
 pub const PEER_BLOCK_TEXT_BYTES_MAX: usize = 2_048;
 
-/// Blocks that one command stores, discards or restores.
+/// Maximum number of blocks that one command stores, discards or restores.
 pub const BLOCKS_PER_COMMAND_MAX: usize = 128;
 
-/// Keys that one command settles after the loss of a region.
+/// Maximum number of keys or identities that one recovery command processes.
 pub const KEYS_PER_SETTLEMENT_MAX: usize = 100;

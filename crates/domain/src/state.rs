@@ -35,7 +35,7 @@ use imbl::OrdMap;
 use indexes::Indexes;
 use std::sync::Arc;
 
-/// What a row is held under: the one part of its name, or all of them.
+/// The key type of a row map: the single key field's type, or a tuple if there are several.
 macro_rules! parts {
     ($part:ty) => { $part };
     ($($part:ty),+) => { ($($part),+) };
@@ -43,7 +43,7 @@ macro_rules! parts {
 
 macro_rules! state {
     ($($(#[$doc:meta])* $number:literal $kind:ident($($part:ident: $type:ty),+) $($value:ident)::+ in $rows:ident wraps [$($wrapped:ident)?];)+) => {
-        /// Everything a region knows. Equal logs give equal states.
+        /// The complete replicated state of a region. Applying the same log always produces the same state.
         #[derive(Debug, Clone, Default, PartialEq, Eq)]
         pub struct State {
             pub(crate) region: Option<Arc<Region>>,
@@ -59,7 +59,7 @@ macro_rules! state {
                 rows
             }
 
-            /// The row under `key`.
+            /// Returns the row stored under `key`.
             pub fn row(&self, key: &RowKey) -> Option<Row> {
                 match key {
                     RowKey::Region => self.region.clone().map(Row::Region),
@@ -89,7 +89,7 @@ macro_rules! state {
 crate::every_row_kind!(state);
 
 impl State {
-    /// A state from rows, as an image or a snapshot holds them, in any order.
+    /// Builds a state from the rows of an image or a snapshot, which may come in any order.
     pub fn from_rows(rows: impl IntoIterator<Item = Row>) -> Self {
         let mut state = Self::default();
         for row in rows {
@@ -98,7 +98,8 @@ impl State {
         state
     }
 
-    /// Writes rows and says what changed. The only writer beside [`State::from_rows`].
+    /// Writes rows and returns those that changed. Apart from [`State::from_rows`], this is the only function
+    /// that writes to the state.
     pub(crate) fn write(&mut self, rows: std::collections::BTreeMap<RowKey, Option<Row>>) -> Vec<RowChange> {
         let mut changes = Vec::with_capacity(rows.len());
         for (key, after) in rows {
@@ -112,7 +113,7 @@ impl State {
         changes
     }
 
-    /// Replaces (or removes) one row and its traces in the indexes.
+    /// Replaces or removes one row, and updates the indexes.
     pub(crate) fn write_row(&mut self, key: RowKey, after: Option<Row>) {
         if let Some(before) = self.row(&key) {
             self.derived.remove_row(&before);

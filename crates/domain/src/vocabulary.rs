@@ -1,4 +1,4 @@
-//! Words of the field as types: once a value has one of these types, it is well formed.
+//! Basic value types, such as ids, ARNs and algorithm names. They are validated on construction.
 
 pub mod access_key_id;
 pub mod algorithms;
@@ -41,11 +41,11 @@ pub use region::RegionName;
 pub use spec::{KeyOrigin, KeySpec, KeyUsage};
 pub use time::Timestamp;
 
-/// A text that is not a well-formed value of the type it was parsed as.
+/// The error for a string that cannot be parsed as the requested type.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{reason}")]
 pub struct Malformed {
-    /// What is wrong, without the offending text.
+    /// What is wrong. It never quotes the input.
     pub reason: &'static str,
 }
 

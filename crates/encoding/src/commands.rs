@@ -1,4 +1,4 @@
-//! Commands and what they carry.
+//! The encoding of commands, and the feature level that each proposal needs.
 
 use kms_domain::feature_level::{
     ABANDONMENT_LEVEL, FOUNDING_LEVEL, GLASS_LEVEL, IAM_LEVEL, LOSS_LEVEL, LOST_COPIES_LEVEL, NEW_LIFE_LEVEL,
@@ -23,7 +23,7 @@ messages! {
     RotateKey => RotateKey { key, material };
 }
 
-/// A command's content as its message has it: some have a message around a region's name.
+/// Converts a command's payload. A bare region name is wrapped in a message.
 macro_rules! content {
     (write $content:ident) => {
         $content.to_message()
@@ -41,7 +41,7 @@ macro_rules! content {
     };
 }
 
-/// One message for each command, of the same name.
+/// Maps each command to the protobuf variant of the same name.
 macro_rules! commands {
     ($(
         $(#[$doc:meta])* $level:literal $command:ident($content:ty) $(in $message:ident)? $({ $($field:ident),+ })?
@@ -49,7 +49,7 @@ macro_rules! commands {
     )+) => {
         $($(messages! { command::$command => $command { $($field),+ }; })?)+
 
-        /// The feature level that a region must have for a command of this name.
+        /// The feature level that this kind of command needs, regardless of its content.
         const fn level_of_name(command: &Command) -> u32 {
             match command {
                 $(Command::$command(_) => $level,)+
@@ -89,7 +89,7 @@ fn has_failover_fields<M>(body: &ShipmentBody<M>) -> bool {
     }
 }
 
-/// What a record says of losses, and of a replica that begins disabled; a claim of a copy from a backup.
+/// The feature level that a shipment needs for the optional fields that it sets, or 0 if it sets none.
 fn level_of_record<M>(body: &ShipmentBody<M>) -> u32 {
     match body {
         ShipmentBody::Record { record, creation, .. } => {
@@ -104,7 +104,7 @@ fn level_of_record<M>(body: &ShipmentBody<M>) -> u32 {
     }
 }
 
-/// What speaks of users, groups, roles, managed policies and grants.
+/// Whether the proposal refers to an IAM resource or comes from a session.
 fn has_iam_fields(proposal: &Proposal) -> bool {
     let is_iam = |id: &IdentityId| matches!(id, IdentityId::IamResource(_));
     let in_command = match &proposal.command {
@@ -151,7 +151,7 @@ pub fn feature_level_of(proposal: &Proposal) -> u32 {
     level_of_name(command).max(content).max(of_iam)
 }
 
-/// What a node's clock said.
+/// A node's clock reading in a Pulse.
 impl Wire for (NodeId, Timestamp) {
     type Message = pb::pulse::Reading;
     message_in_message!();

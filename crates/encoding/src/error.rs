@@ -1,39 +1,41 @@
-//! Why bytes are not what they should be.
+//! Decoding errors.
 
 use kms_domain::vocabulary::Malformed;
 
-/// Bytes that do not decode. Names the field and never its content, which may be private.
+/// Why a message cannot be decoded. The error names the field but never quotes its content, which may be
+/// confidential.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum DecodeError {
-    /// A log entry with a command that this version does not know: a node that meets one stops rather than guess.
+    /// The log entry has a command that this version does not know. The node must stop rather than skip it.
     #[error("the log entry contains a command that this version does not support")]
     UnknownCommand,
-    /// Longer than anything this version writes.
+    /// The message is longer than any that this version writes.
     #[error("the message is {bytes} bytes long, but the limit is {bytes_max}")]
     TooLong {
-        /// Length found.
+        /// The actual length.
         bytes: usize,
-        /// Length allowed.
+        /// The maximum length.
         bytes_max: usize,
     },
-    /// Not Protocol Buffers at all.
+    /// The bytes are not a valid protobuf message.
     #[error("not a protobuf message: {0}")]
     NotProtobuf(String),
-    /// Other bytes than this version would write for the same value, an unknown field for instance.
+    /// This version would encode the decoded value differently, for example because the message has an
+    /// unknown field.
     #[error("the message has an unknown field or is not canonically encoded")]
     NotCanonical,
-    /// A field that is always there is absent.
+    /// A required field is missing.
     #[error("{0} is missing")]
     Missing(&'static str),
-    /// An enum's number that is zero or unknown.
+    /// An enum field is unspecified or has an unknown value.
     #[error("{field} has the unknown enum value {number}")]
     UnknownNumber {
         /// The field.
         field: &'static str,
-        /// What it holds.
+        /// The value.
         number: i32,
     },
-    /// A text that is not a well-formed value of its type.
+    /// A string field cannot be parsed as its type.
     #[error("{field}: {malformed}")]
     Malformed {
         /// The field.
@@ -46,12 +48,12 @@ pub enum DecodeError {
     WrongLength {
         /// The field.
         field: &'static str,
-        /// Length found.
+        /// The actual length.
         bytes: usize,
-        /// Length required.
+        /// The required length.
         bytes_expected: usize,
     },
-    /// A list that stands for a set or a map is not strictly ascending.
+    /// A list that encodes a set or a map is not strictly ascending.
     #[error("{0} is not in ascending order")]
     NotAscending(&'static str),
 }

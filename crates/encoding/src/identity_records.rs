@@ -1,5 +1,5 @@
-//! The encoding of what regions tell each other about accounts and access keys. It shares the messages of keys, whose
-//! parts that speak of a key are absent then.
+//! The encoding of shipments and receipts about identities. They use the same protobuf messages as those
+//! about keys, with the key fields left unset.
 
 use kms_domain::every_home_row;
 use kms_domain::messages::{AnyReceipt, AnyShipment};
@@ -232,7 +232,7 @@ impl Wire for IdentityOutcome {
     }
 }
 
-/// What an outbox row is about, as its message has it: the key, or the identity.
+/// Encodes the subject of an outbox entry as its two message fields, of which exactly one is set.
 pub(super) fn record_to_messages(record: &RecordId) -> (Option<pb::KeyName>, Option<pb::IdentityId>) {
     match record {
         RecordId::Key(key) => (Some(key.to_message()), None),
@@ -240,7 +240,7 @@ pub(super) fn record_to_messages(record: &RecordId) -> (Option<pb::KeyName>, Opt
     }
 }
 
-/// The opposite of [`record_to_messages`].
+/// The inverse of [`record_to_messages`].
 pub(super) fn record_from_messages(
     key: Option<pb::KeyName>,
     identity: Option<pb::IdentityId>,

@@ -1,4 +1,4 @@
-//! The encoding of refusals, which a leader returns to the follower that forwarded a proposal.
+//! The encoding of `KmsError`, which a leader returns to the follower that forwarded a proposal.
 
 use kms_domain::KmsError;
 use kms_proto::internal::state::v1 as pb;

@@ -1,12 +1,14 @@
-//! The encoding of what is kept and forwarded: log entries, rows, row keys, replies and refusals.
+//! Encodes log entries, rows, row keys, replies, errors and the messages between regions.
 //!
-//! Equal values have equal bytes, since the bytes of rows are hashed to compare nodes; and only those bytes decode,
-//! so that a field this version does not know is refused rather than dropped. Decoding is total and its input is
-//! bounded. The messages are those of `proto/kms/internal/v1/state.proto`, whose field numbers only grow. Nothing
-//! here knows what a command does or where bytes are kept.
+//! The encoding is canonical: equal values have equal bytes, because nodes compare their states by hashing
+//! encoded rows. Only canonical bytes decode, so a field that this version does not know is rejected rather
+//! than dropped. Decoding limits the size of its input and never panics.
+//!
+//! The messages are defined in `proto/kms/internal/v1/state.proto`, where field numbers are never reused.
+//! This crate neither applies commands nor stores bytes.
 
 #![forbid(unsafe_code)]
-// In tests a panic is how an expectation fails.
+// Tests report failures by panicking.
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 mod commands;
@@ -38,26 +40,28 @@ pub use kms_domain::feature_level::FEATURE_LEVEL;
 pub use row_key::encode_row_key;
 use wire::{Wire, canonical_message_from, check_canonical, message_from};
 
-/// Longest log entry, in bytes. The longest command, a shipment with 64 materials and everything a replica is
-/// created with, is below half of it.
+/// Maximum size of a log entry, in bytes. The largest command, a shipment with 64 materials and the settings
+/// of a new replica, needs less than half of it.
 pub const PROPOSAL_BYTES_MAX: usize = 1 << 20;
 
-/// Longest row, in bytes. The longest, a key with 32 replicas that are all still to be created, is below 6 MiB.
+/// Maximum size of a row, in bytes. The largest, a key with 32 replicas that are all still being created, is
+/// below 6 MiB.
 pub const ROW_BYTES_MAX: usize = 8 << 20;
 
-/// Longest reply or refusal, in bytes: a few ids and a sentence that may quote the caller.
+/// Maximum size of a reply, error, receipt or council message, in bytes. An error may quote the caller's
+/// input.
 pub const OUTCOME_BYTES_MAX: usize = 64 << 10;
 
-/// Longest shipment between regions, in bytes. Sealing adds 1.2 KiB to each of at most 64 materials.
+/// Maximum size of a shipment, in bytes. HPKE adds 1.2 KiB to each of at most 64 materials.
 pub const SHIPMENT_BYTES_MAX: usize = 1 << 20;
 
-/// The bytes of a log entry.
+/// Encodes a log entry.
 pub fn encode_proposal(proposal: &Proposal) -> Vec<u8> {
     proposal.to_message().encode_to_vec()
 }
 
-/// The log entry of [`encode_proposal`]. An entry with a command of a later version is
-/// [`DecodeError::UnknownCommand`]: the node must stop.
+/// Decodes a log entry. Returns [`DecodeError::UnknownCommand`] for a command from a newer version, and the
+/// node must then stop.
 pub fn decode_proposal(bytes: &[u8]) -> Result<Proposal, DecodeError> {
     let message: kms_proto::internal::state::v1::Proposal = message_from(bytes, PROPOSAL_BYTES_MAX)?;
     if message.command.is_none() {
@@ -67,82 +71,82 @@ pub fn decode_proposal(bytes: &[u8]) -> Result<Proposal, DecodeError> {
     Proposal::from_message(message, "log entry")
 }
 
-/// The bytes of a row; they include its key.
+/// Encodes a row, including the fields that form its key.
 pub fn encode_row(row: &Row) -> Vec<u8> {
     row.to_message().encode_to_vec()
 }
 
-/// The row of [`encode_row`].
+/// Decodes a row.
 pub fn decode_row(bytes: &[u8]) -> Result<Row, DecodeError> {
     Row::from_message(canonical_message_from(bytes, ROW_BYTES_MAX)?, "row")
 }
 
-/// The bytes of a reply.
+/// Encodes a reply.
 pub fn encode_reply(reply: &Reply) -> Vec<u8> {
     reply.to_message().encode_to_vec()
 }
 
-/// The reply of [`encode_reply`].
+/// Decodes a reply.
 pub fn decode_reply(bytes: &[u8]) -> Result<Reply, DecodeError> {
     Reply::from_message(canonical_message_from(bytes, OUTCOME_BYTES_MAX)?, "reply")
 }
 
-/// The bytes of a refusal.
+/// Encodes an error.
 pub fn encode_error(error: &KmsError) -> Vec<u8> {
     error.to_message().encode_to_vec()
 }
 
-/// The refusal of [`encode_error`].
+/// Decodes an error.
 pub fn decode_error(bytes: &[u8]) -> Result<KmsError, DecodeError> {
     KmsError::from_message(canonical_message_from(bytes, OUTCOME_BYTES_MAX)?, "refusal")
 }
 
-/// The bytes of a shipment as it travels between regions, each secret sealed to the addressee.
+/// Encodes a shipment for another region. Its secrets are already HPKE-encrypted to the receiver.
 pub fn encode_sealed_shipment(shipment: &AnyShipment<Arc<[u8]>>) -> Vec<u8> {
     shipment.to_message().encode_to_vec()
 }
 
-/// The shipment of [`encode_sealed_shipment`]; one with wrapped material is refused.
+/// Decodes a shipment from another region. Rejects secrets that are wrapped rather than HPKE-encrypted.
 pub fn decode_sealed_shipment(bytes: &[u8]) -> Result<AnyShipment<Arc<[u8]>>, DecodeError> {
     AnyShipment::from_message(canonical_message_from(bytes, SHIPMENT_BYTES_MAX)?, "shipment")
 }
 
-/// The bytes of a receipt.
+/// Encodes a receipt.
 pub fn encode_receipt(receipt: &AnyReceipt) -> Vec<u8> {
     receipt.to_message().encode_to_vec()
 }
 
-/// The receipt of [`encode_receipt`].
+/// Decodes a receipt.
 pub fn decode_receipt(bytes: &[u8]) -> Result<AnyReceipt, DecodeError> {
     AnyReceipt::from_message(canonical_message_from(bytes, OUTCOME_BYTES_MAX)?, "receipt")
 }
 
-/// The bytes of a motion that regions ask each other to vote for.
+/// Encodes a proposed resolution.
 pub fn encode_motion(motion: &Motion) -> Vec<u8> {
     motion.to_message().encode_to_vec()
 }
 
-/// The motion of [`encode_motion`].
+/// Decodes a proposed resolution.
 pub fn decode_motion(bytes: &[u8]) -> Result<Motion, DecodeError> {
     Motion::from_message(canonical_message_from(bytes, OUTCOME_BYTES_MAX)?, "motion")
 }
 
-/// The bytes of a region's answer to one that wants a resolution.
+/// Encodes a region's response to a proposer in the council.
 pub fn encode_council_answer(answer: &CouncilAnswer) -> Vec<u8> {
     answer.to_message().encode_to_vec()
 }
 
-/// The answer of [`encode_council_answer`].
+/// Decodes a region's response to a proposer in the council.
 pub fn decode_council_answer(bytes: &[u8]) -> Result<CouncilAnswer, DecodeError> {
     CouncilAnswer::from_message(canonical_message_from(bytes, OUTCOME_BYTES_MAX)?, "answer")
 }
 
-/// The bytes of a resolution.
+/// Encodes a resolution.
 pub fn encode_resolution(resolution: &Resolution) -> Vec<u8> {
     resolution.to_message().encode_to_vec()
 }
 
-/// The resolution of [`encode_resolution`].
+/// Decodes a resolution.
 pub fn decode_resolution(bytes: &[u8]) -> Result<Resolution, DecodeError> {
     Resolution::from_message(canonical_message_from(bytes, OUTCOME_BYTES_MAX)?, "resolution")
 }

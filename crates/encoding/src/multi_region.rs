@@ -1,4 +1,4 @@
-//! The encoding of what regions tell each other about a key, and of a copy's role.
+//! The encoding of shipments and receipts about keys.
 
 use std::sync::Arc;
 
@@ -39,8 +39,8 @@ messages! {
     KnownMaterial => KnownMaterial { material_id, rotation_date, rotation_kind };
 }
 
-/// The two forms in which material travels: wrapped inside a region, sealed between regions. A message with the
-/// wrong one does not decode.
+/// The form of the key material in a shipment: wrapped within a region, and HPKE-encrypted between regions. A
+/// message with the wrong form fails to decode.
 pub(super) trait CarriedMaterial: Sized {
     fn to_carried(&self) -> Material;
 

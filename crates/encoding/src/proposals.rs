@@ -1,4 +1,4 @@
-//! The encoding of log entries: the command, and who asked for it, when, and on what grounds.
+//! The encoding of log entries and their guards.
 
 use kms_domain::model::identity::IdentityId;
 use kms_domain::vocabulary::{AccessKeyId, AccountId, IamId, Timestamp};
@@ -81,7 +81,8 @@ type GuardedIdentities = (
     Vec<(IamId, Option<u64>)>,
 );
 
-/// Access keys, then accounts, then IAM resources: another order would be other bytes for the same guard.
+/// Decodes a guard's identities. To keep the encoding canonical, they must be in this order: access keys,
+/// accounts, IAM resources.
 fn guarded_identities(messages: Vec<pb::guard::GuardedIdentity>) -> Result<GuardedIdentities, DecodeError> {
     let (mut access_keys, mut accounts, mut iam) = (Vec::new(), Vec::new(), Vec::new());
     for guarded in messages {

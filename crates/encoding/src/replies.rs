@@ -1,4 +1,4 @@
-//! The encoding of what a proposer is told, also as remembered answers hold it.
+//! The encoding of replies, which are returned to the proposer and cached in rows.
 
 use kms_domain::Reply;
 use kms_domain::vocabulary::Timestamp;

@@ -1,5 +1,5 @@
-//! The bytes under which a row is held: they sort as [`RowKey`] does, so that an image read in byte order is in the
-//! order of a snapshot.
+//! The encoding of row keys. It preserves the order of [`RowKey`], so reading the image in byte order yields
+//! the rows in snapshot order.
 
 use kms_domain::model::identity::IdentityId;
 use kms_domain::model::key::KeyName;
@@ -11,13 +11,13 @@ use kms_domain::vocabulary::{
 };
 use kms_domain::{RowKey, every_row_kind};
 
-/// The number of the one row about the region itself.
+/// The kind number of the region's own row.
 const REGION: u8 = 1;
 
 macro_rules! row_key {
     ($($(#[$doc:meta])* $number:literal $kind:ident($($part:ident: $type:ty),+) $($value:ident)::+ in $rows:ident wraps [$($wrapped:ident)?];)+) => {
-        /// The bytes under which a row is held: the number of its kind, and the parts of its name. Equal keys have equal
-        /// bytes, and bytes compare as the keys do. Never decoded: a row says its own key.
+        /// Encodes a row key as the number of its kind followed by its fields. The bytes compare in the same
+        /// order as the keys. There is no decoder, because each row contains its own key.
         pub fn encode_row_key(key: &RowKey) -> Vec<u8> {
             let mut bytes = Vec::with_capacity(80);
             match key {
@@ -34,12 +34,12 @@ macro_rules! row_key {
 
 every_row_kind!(row_key);
 
-/// A part of a row's name, as bytes that sort as it does.
+/// A field of a row key, with an order-preserving encoding.
 trait Part {
     fn push_to(&self, bytes: &mut Vec<u8>);
 }
 
-/// Ids of wrapping keys and HPKE keys.
+/// The ids of wrapping keys and HPKE keys, and the numbers of resolutions.
 impl Part for u64 {
     fn push_to(&self, bytes: &mut Vec<u8>) {
         bytes.extend_from_slice(&self.to_be_bytes());
@@ -99,7 +99,7 @@ impl Part for KeyName {
     }
 }
 
-/// A key begins with a digit of its account; what tells the other kinds sorts behind all digits.
+/// A key name begins with a digit of its account id, and an identity with a letter, so keys sort first.
 impl Part for RecordId {
     fn push_to(&self, bytes: &mut Vec<u8>) {
         match self {
@@ -128,8 +128,8 @@ impl Part for IdentityId {
     }
 }
 
-/// Text, ended so that a shorter text sorts before every longer one that begins with it. A zero byte inside is
-/// escaped, or it would look like the end.
+/// A string ends with a terminator, so that it sorts before any longer string that begins with it. Zero bytes
+/// are escaped to distinguish them from the terminator.
 impl Part for str {
     fn push_to(&self, bytes: &mut Vec<u8>) {
         for byte in self.bytes() {

@@ -1,4 +1,4 @@
-//! Rows, and what they are made of.
+//! The encoding of rows and their fields.
 
 use std::sync::Arc;
 
@@ -110,14 +110,14 @@ macro_rules! row {
 
 every_row_kind!(row);
 
-/// Keys that were made before material could be imported say nothing of it, and neither do those of which there is
-/// nothing to say: equal keys have equal bytes.
+/// Omits an empty import status. Rows from before imports were supported have none, and equal keys must have
+/// equal bytes.
 fn without_default_import(message: pb::KeyRow) -> pb::KeyRow {
     let import = message.import.filter(|import| *import != pb::Import::default());
     pb::KeyRow { import, ..message }
 }
 
-/// The opposite of [`without_default_import`].
+/// The inverse of [`without_default_import`].
 fn with_default_import(key: Key) -> Result<Key, DecodeError> {
     let import = match (key.origin, key.import) {
         (KeyOrigin::External, None) => Some(Import::default()),

@@ -1,4 +1,4 @@
-//! What the encoding promises, on arbitrary values, on hostile bytes, and on bytes written by earlier versions.
+//! Tests of the encoding with random values, malformed input, and bytes written by earlier versions.
 
 mod examples;
 mod golden;

@@ -1,4 +1,4 @@
-//! The field's words: ids, ARNs, specs, tags, epochs.
+//! The encoding of basic values: ids, ARNs, specs, tags and epochs.
 
 use kms_domain::model::error::StateProblem;
 use kms_domain::model::identity::{AccessKeyStatus, AccountStatus};
@@ -72,7 +72,7 @@ impl Wire for KeyArn {
     }
 }
 
-/// A tag, as a key has it and as a request lists it.
+/// A tag, in a key or in a request.
 impl Wire for (String, String) {
     type Message = pb::Tag;
     message_in_message!();

@@ -1,5 +1,4 @@
-//! How a value and what stands for it in a message correspond: scalars, lists, and the two macros that make a message of a
-//! struct and a number of an enum.
+//! The traits and macros that convert between domain values and protobuf messages.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
@@ -17,12 +16,13 @@ use prost::Message;
 
 use super::DecodeError;
 
-/// A value of the domain and the message, number, text or bytes that stand for it. Decoding is total: whatever is there gives
-/// a value or an error, which calls it by its `name`.
+/// Converts a domain value to and from its protobuf form. Decoding never panics; `name` identifies the field
+/// in errors.
 pub(super) trait Wire: Sized {
-    /// What stands for the value.
+    /// The protobuf form: a message, number, string or bytes.
     type Message;
-    /// What a message has where the value is always there: prost makes every message in a message optional.
+    /// The type of a required field with this value. For a nested message it is an `Option`, because prost
+    /// makes all of those optional.
     type Required;
 
     fn to_message(&self) -> Self::Message;
@@ -34,7 +34,7 @@ pub(super) trait Wire: Sized {
     fn from_required(field: Self::Required, name: &'static str) -> Result<Self, DecodeError>;
 }
 
-/// The rest of [`Wire`] for a value that a message stands for.
+/// Completes a [`Wire`] implementation for a value that is encoded as a message.
 macro_rules! message_in_message {
     () => {
         type Required = Option<Self::Message>;
@@ -49,7 +49,7 @@ macro_rules! message_in_message {
     };
 }
 
-/// The rest of [`Wire`] for a value that a number, a text or bytes stand for.
+/// Completes a [`Wire`] implementation for a value that is encoded as a number, string or bytes.
 macro_rules! scalar_in_message {
     () => {
         type Required = Self::Message;
@@ -64,8 +64,8 @@ macro_rules! scalar_in_message {
     };
 }
 
-/// Structs and their messages, by the names of their fields, which are the same. What is `written by` a function or `read by`
-/// one passes it last.
+/// Implements [`Wire`] for structs whose fields have the same names as those of their messages. A function
+/// after `written by` post-processes the encoded message, and one after `read by` the decoded value.
 macro_rules! messages {
     ($($value:ty => $message:ident { $($field:ident),+ $(,)? } $(written by $written:ident)? $(read by $read:ident)?;)+) => {$(
         impl Wire for $value {
@@ -92,7 +92,7 @@ macro_rules! messages {
     )+};
 }
 
-/// Enums and their numbers, by the names of their variants, which are the same.
+/// Implements [`Wire`] for enums whose variants have the same names as those of their protobuf enums.
 macro_rules! numbers {
     ($($value:ident { $($variant:ident),+ $(,)? })+) => {$(
         impl Wire for $value {
@@ -115,7 +115,7 @@ macro_rules! numbers {
 
 pub(super) use {message_in_message, messages, numbers, scalar_in_message};
 
-/// What stands for itself.
+/// Implements [`Wire`] for types that protobuf supports directly.
 macro_rules! plain {
     ($($value:ty),+) => {$(
         impl Wire for $value {
@@ -135,7 +135,7 @@ macro_rules! plain {
 
 plain!(bool, u32, u64, String);
 
-/// What a text stands for.
+/// Implements [`Wire`] for types that are encoded as strings.
 macro_rules! texts {
     ($($value:ty),+) => {$(
         impl Wire for $value {
@@ -225,7 +225,7 @@ impl<const N: usize> Wire for [u8; N] {
     }
 }
 
-/// Ids that are random bytes.
+/// Implements [`Wire`] for ids that wrap a byte array.
 macro_rules! random_ids {
     ($($value:ident),+) => {$(
         impl Wire for $value {
@@ -258,7 +258,7 @@ impl Wire for Arc<[u8]> {
     }
 }
 
-/// A box is for the compiler alone.
+/// A `Box` is encoded like its content.
 impl<T: Wire> Wire for Box<T> {
     type Message = T::Message;
     type Required = T::Required;
@@ -280,9 +280,9 @@ impl<T: Wire> Wire for Box<T> {
     }
 }
 
-/// A field of a struct and that of its message: one value, one that may be absent, or many.
+/// Converts a struct field to and from a required, optional or repeated protobuf field.
 pub(super) trait Field: Sized {
-    /// What the message has.
+    /// The type of the protobuf field.
     type Message;
 
     fn to_field(&self) -> Self::Message;
@@ -327,7 +327,7 @@ impl<T: Wire> Field for Vec<T> {
     }
 }
 
-/// Ascending, so that equal sets have equal bytes.
+/// A set is encoded in ascending order, so that equal sets have equal bytes.
 impl<T: Wire + Ord> Field for BTreeSet<T> {
     type Message = Vec<T::Message>;
 
@@ -348,7 +348,7 @@ impl<T: Wire + Ord> Field for BTreeSet<T> {
     }
 }
 
-/// Ascending by key, so that equal maps have equal bytes.
+/// A map is encoded in ascending key order, so that equal maps have equal bytes.
 impl<K: Ord + Clone, V: Clone> Field for BTreeMap<K, V>
 where
     (K, V): Wire,
@@ -375,7 +375,7 @@ where
     }
 }
 
-/// Decodes `bytes`. What this version would have written differently is refused by [`check_canonical`].
+/// Checks the length of `bytes` and parses them. The caller must also call [`check_canonical`].
 pub(super) fn message_from<M: Message + Default>(bytes: &[u8], bytes_max: usize) -> Result<M, DecodeError> {
     if bytes.len() > bytes_max {
         return Err(DecodeError::TooLong {
@@ -386,8 +386,9 @@ pub(super) fn message_from<M: Message + Default>(bytes: &[u8], bytes_max: usize)
     M::decode(bytes).map_err(|error| DecodeError::NotProtobuf(error.to_string()))
 }
 
-/// Refuses what this version would have written differently: an unknown field that was dropped here would make nodes disagree
-/// about the state. Apart from [`message_from`], so that an unknown command is told from other unknown fields.
+/// Checks that `message` encodes back to exactly `bytes`. Silently dropping an unknown field would make the
+/// nodes' states diverge. This is separate from [`message_from`], so that an unknown command can be
+/// distinguished from other unknown fields.
 pub(super) fn check_canonical(message: &impl Message, bytes: &[u8]) -> Result<(), DecodeError> {
     if message.encoded_len() == bytes.len() && message.encode_to_vec() == bytes {
         Ok(())
@@ -396,7 +397,7 @@ pub(super) fn check_canonical(message: &impl Message, bytes: &[u8]) -> Result<()
     }
 }
 
-/// [`message_from`] and [`check_canonical`] for everything that is not a log entry.
+/// Combines [`message_from`] and [`check_canonical`]. Used for everything except log entries.
 pub(super) fn canonical_message_from<M: Message + Default>(
     bytes: &[u8],
     bytes_max: usize,

@@ -29,7 +29,7 @@ use super::rotation::{
 };
 use crate::{Command, Proposal, State};
 
-/// Calls a handler, which looks at the proposal around its command or does not.
+/// Calls a handler, passing the whole proposal if the command table specifies that.
 macro_rules! call_handler {
     ($state:ident, $proposal:ident, $command:ident, $module:ident, $handler:ident, proposal) => {
         $module::$handler($state, $proposal, $command)

@@ -1,12 +1,13 @@
-//! Imported key material: whose bytes are where.
+//! Handlers for imported key material.
 //!
-//! A key of origin EXTERNAL has a row for each material that was ever current, as any other key has, and for one more
-//! that waits to be. What differs is that the bytes come and go: they are deleted by their owner or when their time is
-//! over, and only the same bytes come back. A key that lacks the bytes of any material but the waiting one is
-//! PendingImport.
+//! A key with origin EXTERNAL has a row for each material that was ever current, and for at most one that is
+//! pending rotation. Unlike generated material, the bytes can be deleted, by the owner or on expiry. Only the
+//! same bytes can then be imported again. The key is PendingImport while it lacks the bytes of any material
+//! other than the pending one.
 //!
-//! Bytes never travel between regions. The primary's record names the materials and carries commitments to them; each
-//! region imports by itself, and each replica tells the primary which bytes it has, because a rotation waits for them.
+//! The bytes are never replicated: the owner imports them in each region. The primary's record lists the
+//! materials and carries commitments to them. Each replica reports to the primary which materials it has
+//! imported, because a rotation requires the new material in every region.
 
 pub(super) mod delete_imported_key_material;
 pub(crate) mod deletion;

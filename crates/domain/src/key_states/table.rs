@@ -1,5 +1,5 @@
-//! The table: operation x state -> verdict. Operations with equal rows stand together. docs/reference/semantics.md shows it, and a test
-//! compares the two.
+//! The table of which operations each key state allows. Operations with identical rows are grouped. A test
+//! checks that the table in docs/reference/semantics.md matches this one.
 
 use super::KeyState;
 use crate::Operation;
@@ -9,45 +9,45 @@ use crate::Operation;
 pub enum Verdict {
     /// Allowed.
     Ok,
-    /// Refused, and the answer names the state.
+    /// Rejected, with an error that names the state.
     No(Refusal),
-    /// Allowed for keys that can do it.
+    /// Allowed if the key has this ability.
     If(Ability),
-    /// Refused. Keys that cannot do it in any state are told that instead.
+    /// Rejected. A key that lacks the ability gets an error about that instead of its state.
     NoAndIf(Refusal, Ability),
 }
 
-/// What a refusal says of the key.
+/// Why a key's state rejects an operation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Refusal {
-    /// It is disabled.
+    /// The key is disabled.
     Disabled,
-    /// It awaits its deletion, or that of its replicas.
+    /// The key is pending deletion or pending replica deletion.
     PendingDeletion,
-    /// It does not await its deletion.
+    /// The key is not pending deletion.
     NotPendingDeletion,
-    /// It awaits the import of its material.
+    /// The key is pending import.
     PendingImport,
-    /// Its custom key store is disconnected.
+    /// The key's custom key store is disconnected.
     Unavailable,
-    /// It is a replica that has not received everything.
+    /// The key is a replica that is still being created.
     Creating,
-    /// Its primary role is being moved.
+    /// A handover of the primary role is in progress.
     Updating,
-    /// Its material comes from elsewhere than the operation needs.
+    /// The key's origin does not support the operation.
     Origin,
 }
 
-/// What some keys can do and others cannot, in any state.
+/// A capability that depends on a key's spec and origin, not on its state.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Ability {
-    /// Symmetric keys whose material is made here rotate; imported ones on demand only.
+    /// Symmetric encryption keys can rotate. If their material is imported, they rotate only on demand.
     Rotates,
-    /// Keys of origin EXTERNAL take imported material.
+    /// Keys with origin EXTERNAL accept imported material.
     TakesImports,
 }
 
-/// What `operation` may do to a key in `state`; `None` for operations that name no key.
+/// Looks up `operation` for a key in `state`. Returns `None` for operations that do not act on a key.
 pub const fn verdict(operation: Operation, state: KeyState) -> Option<Verdict> {
     let Some(row) = row(operation) else {
         return None;
@@ -85,7 +85,7 @@ const fn row(operation: Operation) -> Option<[Verdict; 7]> {
         | O::TagResource
         | O::UntagResource
         | O::UpdateKeyDescription
-        // The key is the one that the alias is moved to.
+        // UpdateAlias checks the state of the new target key.
         | O::UpdateAlias =>
             [Ok, Ok, No(PendingDeletion), Ok, Ok, Ok, Ok],
         O::CreateGrant =>

@@ -1,4 +1,4 @@
-//! From a cell of the table to a permission or a refusal.
+//! Checks an operation against the key state table, and builds the matching error.
 
 use super::KeyState;
 use super::table::{Ability, Refusal, Verdict, verdict};
@@ -8,15 +8,16 @@ use crate::vocabulary::{KeyArn, KeyOrigin, KeySpec};
 use crate::{KmsError, Operation, State};
 use std::sync::Arc;
 
-/// Whether the key's state allows `operation`. For UpdateAlias the key is the one that the alias is moved **to**. Says
-/// nothing of usage, algorithms or the caller's rights.
+/// Checks that the key's state allows `operation`. For UpdateAlias, pass the **new** target key. Does not
+/// check key usage, algorithms or the caller's permissions.
 pub fn check_state(key: &Key, operation: Operation, arn: &KeyArn) -> Result<(), KmsError> {
     match verdict(operation, key.state()) {
         None | Some(Verdict::Ok) => Ok(()),
         Some(Verdict::No(refusal)) => Err(refuse(refusal, key, arn)),
         Some(Verdict::If(ability)) => check_ability(ability, key, operation, arn),
         Some(Verdict::NoAndIf(refusal, ability)) => {
-            // What a key cannot do by its spec is told only where its state would allow it.
+            // A spec that cannot rotate is reported only in states that allow rotation. Otherwise the state
+            // error wins.
             let by_spec = ability == Ability::Rotates && key.origin == KeyOrigin::AwsKms;
             if !by_spec {
                 check_ability(ability, key, operation, arn)?;
@@ -31,14 +32,15 @@ fn check_ability(ability: Ability, key: &Key, operation: Operation, arn: &KeyArn
         Ability::TakesImports if key.origin != KeyOrigin::External => Err(wrong_origin(key, arn)),
         Ability::Rotates if !may_rotate(key, operation) => Err(match key.spec {
             KeySpec::SymmetricDefault => wrong_origin(key, arn),
-            // AWS KMS says nothing more of a key whose spec does not rotate.
+            // AWS KMS returns an empty message for a key whose spec cannot rotate.
             _ => KmsError::UnsupportedOperation(String::new()),
         }),
         _ => Ok(()),
     }
 }
 
-/// Imported keys rotate on demand only; RotateKeyOnDemand itself asks whether new material was imported.
+/// Whether the key supports this rotation operation. For an imported key, the handler of RotateKeyOnDemand
+/// also checks that new material is imported.
 fn may_rotate(key: &Key, operation: Operation) -> bool {
     let origin_fits = match key.origin {
         KeyOrigin::AwsKms => true,
@@ -65,7 +67,7 @@ fn refuse(refusal: Refusal, key: &Key, arn: &KeyArn) -> KmsError {
     KmsError::InvalidState(arn.clone(), problem)
 }
 
-/// The refusal of an operation that is not for keys of this origin.
+/// The error for an operation that the key's origin does not support.
 pub(crate) fn wrong_origin(key: &Key, arn: &KeyArn) -> KmsError {
     KmsError::UnsupportedOperation(format!(
         "{arn} origin is {} which is not valid for this operation.",
@@ -73,8 +75,8 @@ pub(crate) fn wrong_origin(key: &Key, arn: &KeyArn) -> KmsError {
     ))
 }
 
-/// Proof that a key's state allows one operation. Only [`UsableKey::check`] makes it, so that cryptography which asks
-/// for it cannot forget the check.
+/// Proof that a key's state allows one operation. Only [`UsableKey::check`] creates it, so code that requires
+/// one cannot skip the check.
 #[derive(Debug, Clone)]
 pub struct UsableKey<'a> {
     key: &'a Arc<Key>,
@@ -83,10 +85,10 @@ pub struct UsableKey<'a> {
 }
 
 impl<'a> UsableKey<'a> {
-    /// Looks the key up and checks its state for `operation`.
+    /// Looks up the key and checks its state for `operation`.
     ///
     /// # Errors
-    /// [`KmsError::KeyNotFound`], [`KmsError::Fenced`], or the refusal of the state table.
+    /// [`KmsError::KeyNotFound`], [`KmsError::Fenced`], or the error from the key state table.
     pub fn check(state: &'a State, name: &KeyName, operation: Operation) -> Result<Self, KmsError> {
         let (key, arn) = state.existing_key(name)?;
         state.check_fence()?;

@@ -1,5 +1,5 @@
-//! What a command handler wants changed: rows to put and to remove, and effects. Handlers only describe; one function
-//! writes ([`crate::State::apply`]).
+//! The changes that a command handler returns: rows to write or remove, and effects. Only
+//! [`crate::State::apply`] writes them to the state.
 
 use super::effect::Effect;
 use super::rows::{Row, RowKey};
@@ -7,7 +7,7 @@ use crate::model::key::KeyName;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// Rows to write, later ones winning, and effects.
+/// The row changes and effects of one command. A later change to a row replaces an earlier one.
 #[derive(Debug, Clone, Default)]
 pub struct Changes {
     rows: BTreeMap<RowKey, Option<Row>>,
@@ -15,12 +15,12 @@ pub struct Changes {
 }
 
 impl Changes {
-    /// No change.
+    /// Returns an empty set of changes.
     pub fn none() -> Self {
         Self::default()
     }
 
-    /// Writes a row.
+    /// Adds or replaces a row.
     pub fn put(&mut self, row: Row) {
         self.rows.insert(row.key(), Some(row));
     }
@@ -30,21 +30,22 @@ impl Changes {
         self.rows.insert(key, None);
     }
 
-    /// Asks the leader for work after commit.
+    /// Adds an effect to run after the commit, unless the same effect is already listed.
     pub fn effect(&mut self, effect: Effect) {
         if !self.effects.contains(&effect) {
             self.effects.push(effect);
         }
     }
 
-    /// The row as it will be: `Some(None)` when it is to be removed, `None` when it is untouched.
+    /// Returns the pending change to a row: `Some(None)` if it will be removed, and `None` if it is
+    /// untouched.
     pub fn pending(&self, key: &RowKey) -> Option<Option<&Row>> {
         self.rows.get(key).map(Option::as_ref)
     }
 
-    /// Gives keys that are made by this command an `authz` revision that no earlier key of the same name can have
-    /// had: revisions grow by at most one a log entry, so none exceeds the log index. Without this, a decision made
-    /// on a destroyed replica could hold for the one made again in its place.
+    /// Starts the `authz` revision of each newly created key at the log index. A revision grows by at most
+    /// one per log entry, so no earlier key of the same name can have had this value. Otherwise a guard that
+    /// was built for a deleted replica could still hold for the replica that replaces it.
     pub(crate) fn start_authz_revisions_at(&mut self, log_index: u64, is_new: impl Fn(&KeyName) -> bool) {
         for row in self.rows.values_mut() {
             if let Some(Row::Key(key)) = row

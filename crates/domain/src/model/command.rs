@@ -1,4 +1,4 @@
-//! Every change the log can carry. A closed enum: a node that meets a command it does not know stops.
+//! The commands that the log can carry. A node that reads an unknown command stops.
 
 use super::council::{BallotId, Motion, Resolution};
 use super::grant::Grant;
@@ -22,7 +22,7 @@ macro_rules! commands {
         $(#[$doc:meta])* $level:literal $name:ident($content:ty) $(in $message:ident)? $({ $($field:ident),+ })?
             by $module:ident::$handler:ident($($proposal_argument:ident)?);
     )+) => {
-        /// A change of state. Ids, material and times were made by the proposer.
+        /// A change to the state. The proposer supplies all ids, key material and times.
         #[derive(Debug, Clone, PartialEq, Eq)]
         pub enum Command {
             $($(#[$doc])* $name($content),)+
@@ -32,126 +32,126 @@ macro_rules! commands {
 
 crate::every_command!(commands);
 
-/// A region stands for deciding a resolution.
+/// Asks this region to promise a ballot: Paxos phase 1 (prepare).
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PledgeBallot {
-    /// The number of the resolution.
+    /// The number of the resolution being decided.
     pub number: u64,
-    /// The ballot in which it stands.
+    /// The proposer's ballot.
     pub ballot: BallotId,
 }
 
-/// A region wants votes for a motion.
+/// Asks this region to vote for a proposed resolution: Paxos phase 2 (accept).
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct VoteForMotion {
-    /// The number of the resolution.
+    /// The number of the resolution being decided.
     pub number: u64,
-    /// The ballot in which it stands.
+    /// The proposer's ballot.
     pub ballot: BallotId,
-    /// What is to be decided.
+    /// The proposed resolution.
     pub motion: Motion,
 }
 
-/// First command of a region's life; refused when the region exists.
+/// Creates the region. It is the first command in the log, and fails if the region already exists.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Bootstrap {
-    /// Names the whole installation.
+    /// The cluster name, which all regions of an installation share.
     pub cluster: String,
-    /// This region.
+    /// The region's name.
     pub region: RegionName,
-    /// Random.
+    /// The random id of the region's first incarnation.
     pub incarnation: Incarnation,
-    /// Wrapping key 1.
+    /// The first wrapping key.
     pub wrapping_key: WrappingKeyRow,
-    /// HPKE key pair 1.
+    /// The first HPKE key pair.
     pub hpke_key: HpkeKeyRow,
-    /// The region's signing key, public half.
+    /// The region's public signing key.
     pub signing_public: [u8; 32],
-    /// Its private half, wrapped by the root key.
+    /// The region's private signing key, wrapped by the root key.
     pub signing_private_wrapped: Arc<[u8]>,
-    /// Semantics to start with.
+    /// The initial feature level.
     pub feature_level: u32,
 }
 
-/// Clock readings of a majority of nodes. Log time becomes their lower median, never goes back.
+/// Advances log time to the lower median of a majority's clock readings. Log time never goes back.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Pulse {
-    /// One reading a node, the proposer's included.
+    /// One reading per node, including the proposer.
     pub readings: Vec<(NodeId, Timestamp)>,
 }
 
-/// The HPKE key to which material for a pinned region is sealed from now on. Nothing else that is pinned changes.
+/// Replaces the HPKE key to which this region encrypts secrets for a peer. The rest of the peer's pinned
+/// identity is unchanged.
 ///
-/// Its proposer has verified that the pinned signing key vouches for it, as the proposer of a shipment has verified
-/// the shipment.
+/// The proposer has verified the new key's signature against the peer's pinned signing key.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RenewPeerHpkeKey {
-    /// The pinned region.
+    /// The peer.
     pub peer: RegionName,
-    /// The life in which it is pinned.
+    /// The peer's incarnation, which must be the pinned one.
     pub incarnation: Incarnation,
-    /// The key's counter, which only grows.
+    /// The new key's id. Ids only increase.
     pub hpke_key: HpkeKeyId,
-    /// The key.
+    /// The new public key.
     pub hpke_public: Arc<[u8]>,
-    /// Nothing is sealed to it after this.
+    /// When the new key expires.
     pub hpke_valid_until: Timestamp,
 }
 
-/// Raises the feature level; lower or equal changes nothing.
+/// Raises the region's feature level. A lower or equal level has no effect.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RaiseFeatureLevel {
     /// The new level.
     pub level: u32,
 }
 
-/// Material made by the proposer.
+/// Key material that the proposer generated.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NewMaterial {
     /// Random id.
     pub material_id: MaterialId,
-    /// The secret, wrapped under the wrapping key that the guard names.
+    /// The material, wrapped under the wrapping key that the guard names.
     pub wrapped: WrappedMaterial,
 }
 
 /// CreateKey.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CreateKey {
-    /// Owner and random id.
+    /// The owning account and the random key id.
     pub name: KeyName,
-    /// Kind of material.
+    /// The key spec.
     pub spec: KeySpec,
-    /// What it is for.
+    /// The key usage.
     pub usage: KeyUsage,
-    /// Where its material comes from.
+    /// The origin of the key material.
     pub origin: KeyOrigin,
-    /// Free text.
+    /// The key's description.
     pub description: String,
     /// Key policy document; empty means the default policy.
     pub policy: String,
-    /// Tags.
+    /// The key's tags.
     pub tags: Tags,
     /// For a multi-Region key: the random incarnation of this region's copy.
     pub multi_region: Option<Incarnation>,
-    /// First material; none when the origin is EXTERNAL.
+    /// The first key material. `None` if the origin is EXTERNAL.
     pub material: Option<NewMaterial>,
 }
 
-/// A service's key of an account, which the service makes when it first needs one.
+/// Creates a service key, the equivalent of an AWS managed key, when a service first needs one in an account.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CreateServiceKey {
-    /// The key.
+    /// The key to create.
     pub key: CreateKey,
     /// `alias/aws/SERVICE`.
     pub alias: AliasName,
 }
 
-/// An operator links a copy of a multi-Region key, or unlinks it.
+/// Links or unlinks this region's copy of a multi-Region key.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LinkKey {
     /// The key.
     pub key: KeyName,
-    /// Whether it is linked from now on.
+    /// `true` to link the copy, and `false` to unlink it.
     pub links: bool,
 }
 
@@ -169,7 +169,7 @@ pub struct PutKeyPolicy {
 pub struct UpdateKeyDescription {
     /// The key.
     pub key: KeyName,
-    /// The new text.
+    /// The new description.
     pub description: String,
 }
 
@@ -185,31 +185,31 @@ pub struct ScheduleKeyDeletion {
 /// CreateAlias and UpdateAlias.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SetAlias {
-    /// The alias; its account is the key's.
+    /// The alias, which belongs to the key's account.
     pub alias: AliasName,
-    /// The key it points to from now on.
+    /// The alias's new target.
     pub key: KeyName,
 }
 
 /// DeleteAlias.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DeleteAlias {
-    /// Owner.
+    /// The account that owns the alias.
     pub account: AccountId,
     /// The alias.
     pub alias: AliasName,
 }
 
-/// TagResource: adds or replaces.
+/// TagResource. Adds tags or replaces their values.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TagResource {
     /// The key.
     pub key: KeyName,
-    /// Tags to set, in the caller's order, so that repetitions are seen.
+    /// The tags to set. This is a list rather than a map, so that the handler can reject duplicate keys.
     pub tags: Vec<(String, String)>,
 }
 
-/// UntagResource: absent tags are no error.
+/// UntagResource. Tags that do not exist are ignored.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct UntagResource {
     /// The key.
@@ -218,7 +218,7 @@ pub struct UntagResource {
     pub tag_keys: Vec<String>,
 }
 
-/// EnableKeyRotation; on an already rotating key it changes the period.
+/// EnableKeyRotation. If rotation is already enabled, it changes the period.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct EnableKeyRotation {
     /// The key.
@@ -227,7 +227,7 @@ pub struct EnableKeyRotation {
     pub period_days: u32,
 }
 
-/// A rotation to new material.
+/// Rotates a key to newly generated material.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RotateKey {
     /// The key.
@@ -236,27 +236,28 @@ pub struct RotateKey {
     pub material: NewMaterial,
 }
 
-/// ImportKeyMaterial. The deciding node has opened the caller's bytes, checked that they are material of the key's
-/// spec, and compared them with the commitments of the key's materials.
+/// ImportKeyMaterial. The proposer has already unwrapped the caller's bytes, validated them for the key's
+/// spec, and compared them with the commitments to the key's existing materials.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ImportKeyMaterial {
     /// The key.
     pub key: KeyName,
-    /// The token under which the bytes came.
+    /// The import token in the request.
     pub token: ImportTokenId,
-    /// SHA-256 over the token, the encrypted bytes and the other parameters; tells a retry from another import.
+    /// SHA-256 of the token, the encrypted bytes and the other parameters. Distinguishes a retry from a
+    /// different import.
     pub request_sha256: [u8; 32],
-    /// What the caller says the bytes are.
+    /// Whether the caller declares the material as new or existing.
     pub import_type: ImportType,
-    /// The material of the key that the bytes are; none when they are those of no material.
+    /// The existing material that the bytes match, if any.
     pub matched: Option<MaterialId>,
-    /// The bytes, under the id that matched or else a fresh one.
+    /// The imported bytes, with the id of the matching material or else a new id.
     pub material: NewMaterial,
-    /// The commitment to them, wrapped as they are.
+    /// The commitment to the bytes, wrapped in the same way.
     pub commitment: WrappedMaterial,
-    /// Log time at which they are to be deleted.
+    /// The log time at which the material expires.
     pub expires: Option<Timestamp>,
-    /// Free text; none keeps the text that is there.
+    /// The material's description. `None` keeps the existing one.
     pub description: Option<String>,
 }
 
@@ -265,11 +266,12 @@ pub struct ImportKeyMaterial {
 pub struct DeleteImportedKeyMaterial {
     /// The key.
     pub key: KeyName,
-    /// Which material; none means the current one.
+    /// The material to delete. `None` means the current one.
     pub material_id: Option<MaterialId>,
 }
 
-/// Last usages that a node gathered; the newest of each key counts, keys that are gone are passed over.
+/// Records a batch of key usages that a node has collected. The newest usage of each key is kept, and deleted
+/// keys are skipped.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NoteKeyUsage {
     /// At most [`crate::limits::KEY_USAGES_PER_COMMAND_MAX`].
@@ -279,9 +281,9 @@ pub struct NoteKeyUsage {
 /// ReplicateKey.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ReplicateKey {
-    /// The primary.
+    /// The primary key.
     pub key: KeyName,
-    /// Where the replica goes.
+    /// The region of the new replica.
     pub region: RegionName,
     /// Random incarnation of the replica.
     pub incarnation: Incarnation,
@@ -296,46 +298,47 @@ pub struct ReplicateKey {
 /// UpdatePrimaryRegion.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct UpdatePrimaryRegion {
-    /// The primary.
+    /// The primary key.
     pub key: KeyName,
     /// The region whose replica becomes primary.
     pub target: RegionName,
-    /// Signed by this region's key when the move was decided.
+    /// The handover proof, which the proposer signed with this region's signing key.
     pub proof: HandoverProof,
 }
 
-/// Makes an account, whose home is the region that applies this.
+/// Creates an account. The region that applies the command becomes its home region.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CreateAccount {
-    /// Its id.
+    /// The account id.
     pub id: AccountId,
-    /// What operators call it.
+    /// The account's display name.
     pub name: String,
 }
 
-/// Disables an account or enables it again.
+/// Enables or disables an account.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SetAccountStatus {
     /// The account.
     pub id: AccountId,
-    /// Active, or disabled.
+    /// `true` for Active, and `false` for Disabled.
     pub enabled: bool,
 }
 
-/// Makes an access key. The proposer has shown the secret to nobody yet.
+/// Creates an access key. The proposer has not yet returned the secret to the caller.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CreateAccessKey {
-    /// Random.
+    /// The random access key id.
     pub id: AccessKeyId,
-    /// Whom it proves.
+    /// The principal that the access key authenticates.
     pub principal: Principal,
-    /// The secret half, wrapped under the region's present wrapping key.
+    /// The secret access key, wrapped under the region's current wrapping key.
     pub secret: WrappedMaterial,
-    /// The user whom it proves; none where an operator names one that may not exist yet.
+    /// The user who owns the access key. `None` if an operator named the user only by ARN; the user is then
+    /// created if necessary.
     pub user: Option<IamId>,
 }
 
-/// Ends a grant, whoever is asked to: it is retired by those for whom it was, and revoked by those who administer the key.
+/// Removes a grant, for both RetireGrant and RevokeGrant. The proposer has authorized the caller.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct EndGrant {
     /// The key.
@@ -344,57 +347,60 @@ pub struct EndGrant {
     pub id: GrantId,
 }
 
-/// Disables an access key or enables it again.
+/// Enables or disables an access key.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SetAccessKeyStatus {
     /// The access key.
     pub id: AccessKeyId,
-    /// Active, or inactive.
+    /// `true` for Active, and `false` for Inactive.
     pub enabled: bool,
 }
 
-/// Keys whose replica in a region is given up for good.
+/// Permanently removes the replicas in one region from these keys.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AbandonReplicas {
-    /// Where the replicas are.
+    /// The region of the replicas.
     pub region: RegionName,
     /// At most [`crate::limits::KEYS_PER_SETTLEMENT_MAX`].
     pub keys: Vec<KeyName>,
 }
 
-/// Keys whose replica in a region is not waited for any more, until it has caught up.
+/// Lets these keys rotate without waiting for their replicas in one region, until those have caught up.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ExcludeReplicas {
-    /// Where the replicas are.
+    /// The region of the replicas.
     pub region: RegionName,
     /// At most [`crate::limits::KEYS_PER_SETTLEMENT_MAX`].
     pub keys: Vec<KeyName>,
 }
 
-/// The other side's resolutions, from the first that is not held here. Whoever proposes it has verified their signatures.
+/// Resolves a split brain by adopting the other side's resolutions. The proposer has verified their
+/// signatures.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct JoinCouncil {
-    /// In order of their numbers.
+    /// The other side's resolutions in ascending order, starting with the first that this region lacks.
     pub resolutions: Vec<Resolution>,
 }
 
-/// Ends the fence.
+/// Lifts the fence of a restored region, so that it serves requests again.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LiftFence {
-    /// Operators go on without what other regions know. What has not been confirmed stays so.
+    /// Lifts the fence without waiting for the other regions. Unconfirmed copies stay unconfirmed, unless the
+    /// region has no peers.
     pub alone: bool,
 }
 
-/// Keys that had a replica in a region.
+/// Re-creates the replicas of these keys in a region where they were permanently lost.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RemakeReplicas {
-    /// The region.
+    /// The region of the new replicas.
     pub region: RegionName,
     /// At most [`crate::limits::KEYS_PER_SETTLEMENT_MAX`].
     pub keys: Vec<KeyName>,
-    /// The life of each new replica.
+    /// The incarnation that every new replica gets.
     pub incarnation: Incarnation,
-    /// They are enabled where their primary is. Otherwise they begin disabled: whoever had disabled one must not find it open.
+    /// Enables each replica if its primary is enabled. Otherwise the replicas start disabled, because the
+    /// owner may have disabled the lost ones.
     pub as_primary: bool,
 }
 
@@ -405,41 +411,42 @@ pub struct RestoreBlocks {
     pub blocks: Vec<Block>,
 }
 
-/// What becomes of the changes of one key.
+/// Reapplies or discards the changes to one key that a failover rolled back.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SettleAside {
     /// The key.
     pub key: KeyName,
-    /// Settings and replicas are asked for again. Otherwise all is forgotten.
+    /// `true` reapplies the rotation settings and requests the replicas again. `false` discards the changes.
     pub adopts: bool,
-    /// The replicas that are made again, each with its new life.
+    /// The replicas to request again, each with its new incarnation.
     pub lives: BTreeMap<RegionName, Incarnation>,
 }
 
-/// Keys to be looked at.
+/// Starts or advances the failover of these keys.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SettleLoss {
     /// At most [`crate::limits::KEYS_PER_SETTLEMENT_MAX`].
     pub keys: Vec<KeyName>,
 }
 
-/// The heir takes them over. Its proposer has seen that every region that is not lost has told what it holds of them.
+/// Makes this region the home of identities whose home region was lost. The proposer has verified that every
+/// surviving region has reported its copies of them.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TakeHomes {
-    /// The newest resolution on a loss.
+    /// The number of the newest resolution that declares a region lost.
     pub resolution: u64,
     /// At most [`crate::limits::KEYS_PER_SETTLEMENT_MAX`].
     pub identities: Vec<IdentityId>,
 }
 
-/// Copies to store and to discard.
+/// Updates this region's copy of a peer's deny list.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct UpdatePeerBlocks {
     /// The peer region that sent the update.
     pub region: RegionName,
-    /// Blocks of its pinned incarnation.
+    /// The blocks to store, all from the peer's pinned incarnation.
     pub store: Vec<PeerBlock>,
-    /// Copies from any of its incarnations.
+    /// The copies to discard, from any of the peer's incarnations.
     pub discard: Vec<BlockTag>,
 }
 

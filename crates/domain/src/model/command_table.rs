@@ -1,22 +1,25 @@
 //! The table of all commands. The `Command` enum, its encoding and the dispatch to handlers are generated
 //! from it.
 
-/// Hands the macro `$adapter` every command: the feature level that a region must have before it may enter its log; its name,
-/// with what it carries, and the message around that, if there is one; the fields of what it carries, where that has its name;
-/// and its handler, with whether it looks at the proposal around it. The enum, its encoding and what calls the handlers are
-/// made of it.
+/// Invokes the macro `$adapter` with the table of all commands. Each entry has, in order:
+///
+/// - the feature level that a region needs before the command may enter its log;
+/// - the command's name and payload type;
+/// - after `in`, the protobuf message that wraps the payload, if there is one;
+/// - in braces, the payload's fields, if its struct and its message are named after the command;
+/// - after `by`, the handler, with `proposal` if the handler also receives the whole proposal.
 #[macro_export]
 macro_rules! every_command {
     ($adapter:ident) => {
         $adapter! {
-            /// First command of a region's life.
+            /// Creates the region.
             0 Bootstrap(Bootstrap) {
                 cluster, region, incarnation, wrapping_key, hpke_key, signing_public, signing_private_wrapped,
                 feature_level
             } by bootstrap::handle();
-            /// Moves log time.
+            /// Advances log time.
             1 Pulse(Pulse) { readings } by pulse::handle();
-            /// All nodes support these semantics.
+            /// Raises the feature level to one that all nodes support.
             0 RaiseFeatureLevel(RaiseFeatureLevel) { level } by raise_feature_level::handle();
             /// CreateKey.
             1 CreateKey(Box<CreateKey>) {
@@ -52,7 +55,7 @@ macro_rules! every_command {
             1 DisableKeyRotation(KeyName) by disable_key_rotation::handle();
             /// RotateKeyOnDemand.
             1 RotateKeyOnDemand(RotateKey) by rotate_key_on_demand::handle(proposal);
-            /// The rotation period ended and the leader made material.
+            /// Rotates a key whose rotation period has ended, to material that the leader generated.
             1 RotateKeyAutomatically(RotateKey) by rotate_key_automatically::handle(proposal);
             /// ReplicateKey, on the primary.
             1 ReplicateKey(Box<ReplicateKey>) {
@@ -62,23 +65,23 @@ macro_rules! every_command {
             1 UpdatePrimaryRegion(UpdatePrimaryRegion) {
                 key, target, proof
             } by update_primary_region::handle(proposal);
-            /// A record from another region.
+            /// Applies a shipment about a key from another region.
             1 AcceptShipment(Box<Shipment<WrappedMaterial>>) by accept_shipment::handle(proposal);
-            /// What a peer said to a record shipped to it.
+            /// Records a peer's receipt for a shipment about a key.
             1 NoteReceipt(Box<Receipt>) by record_receipt::handle(proposal);
-            /// An administrator pins a region, or renews what is pinned.
+            /// Pins a peer region's identity, or updates the pinned identity.
             1 PairRegion(Box<PeerRegion>) by pair_region::handle(proposal);
-            /// An administrator unpins a region that holds no replica and no primary of a key here.
+            /// Removes a peer that holds no copy of any key in this region.
             1 UnpairRegion(RegionName) in RegionRef by unpair_region::handle(proposal);
-            /// Ships everything to this peer again; resynchronizes after a restore.
+            /// Queues every record for a peer again, for example to resynchronize it after a restore.
             1 MarkAllDirty(RegionName) in RegionRef by mark_all_dirty::handle(proposal);
-            /// A new HPKE key pair of this region becomes the one peers seal to.
+            /// Adds an HPKE key pair, to which peers encrypt secrets for this region from now on.
             1 AddHpkeKey(Box<HpkeKeyRow>) by add_hpke_key::handle(proposal);
-            /// A pinned region has a new HPKE key, signed by its pinned signing key.
+            /// Records a peer's new HPKE key, which its pinned signing key has signed.
             1 RenewPeerHpkeKey(Box<RenewPeerHpkeKey>) {
                 peer, incarnation, hpke_key, hpke_public, hpke_valid_until
             } by renew_peer_hpke_key::handle();
-            /// GetParametersForImport made a key pair.
+            /// Stores the key pair that GetParametersForImport generated.
             1 PutImportParameters(Box<ImportParameters>) by put_import_parameters::handle();
             /// ImportKeyMaterial.
             1 ImportKeyMaterial(Box<ImportKeyMaterial>) {
@@ -90,67 +93,67 @@ macro_rules! every_command {
             } by delete_imported_key_material::handle();
             /// RotateKeyOnDemand of an imported key.
             1 RotateToImportedMaterial(KeyName) by rotate_to_imported_material::handle(proposal);
-            /// Nodes say when keys were last used.
+            /// Records when keys were last used.
             1 NoteKeyUsage(NoteKeyUsage) { usages } by record_key_usage::handle();
-            /// An operator makes an account.
+            /// Creates an account.
             1 CreateAccount(CreateAccount) { id, name } by create_account::handle(proposal);
-            /// An operator disables an account or enables it again.
+            /// Enables or disables an account.
             1 SetAccountStatus(SetAccountStatus) { id, enabled } by set_account_status::handle();
-            /// An operator deletes an account.
+            /// Deletes an account.
             1 DeleteAccount(AccountId) by delete_account::handle();
-            /// An operator makes an access key.
+            /// Creates an access key.
             1 CreateAccessKey(Box<CreateAccessKey>) { id, principal, secret, user } by create_access_key::handle(proposal);
-            /// An operator disables an access key or enables it again.
+            /// Enables or disables an access key.
             1 SetAccessKeyStatus(SetAccessKeyStatus) { id, enabled } by set_access_key_status::handle();
-            /// An operator deletes an access key.
+            /// Deletes an access key.
             1 DeleteAccessKey(AccessKeyId) by delete_access_key::handle();
-            /// An account or an access key from its home region.
+            /// Applies a shipment about an identity from another region.
             1 AcceptIdentity(Box<IdentityShipment<WrappedMaterial>>) by accept_identity::handle();
-            /// What a peer said to an account or an access key shipped to it.
+            /// Records a peer's receipt for a shipment about an identity.
             1 NoteIdentityReceipt(Box<IdentityReceipt>) by record_identity_receipt::handle();
-            /// A region that wants a resolution asks this one to take part in no lower ballot.
+            /// Promises a proposer to reject lower ballots (Paxos phase 1).
             2 PledgeBallot(PledgeBallot) by ballots::promise();
-            /// It asks for this region's vote.
+            /// Votes for a proposed resolution (Paxos phase 2).
             2 VoteForMotion(Box<VoteForMotion>) by ballots::vote();
-            /// A resolution of the council.
+            /// Stores a resolution that the council has decided.
             2 AdoptResolution(Box<Resolution>) by adopt_resolution::handle();
-            /// The leader has found keys to which a lost region matters.
+            /// Starts or advances the failover of keys that the loss of a region affects.
             3 SettleLoss(SettleLoss) { keys } by settle_loss::handle(proposal);
-            /// The heir of lost homes takes them over.
+            /// Takes over identities whose home region was lost.
             3 TakeHomes(TakeHomes) { resolution, identities } by take_homes::handle();
-            /// A lost region has returned.
+            /// Records that a lost region has returned.
             3 NoteReturn(RegionName) in RegionRef by record_return::handle();
-            /// An operator lets rotations go on without the replicas in a region that does not answer.
+            /// Lets rotations proceed without the replicas in an unreachable region.
             4 ExcludeReplicas(ExcludeReplicas) { region, keys } by exclude_replicas::handle(proposal);
-            /// An operator asks for what the loss of this region has undone again, or lets it go.
+            /// Reapplies or discards changes that a failover rolled back.
             4 SettleAside(SettleAside) { key, adopts, lives } by settle_rolled_back::handle(proposal);
-            /// An operator ends what regions have decided without each other.
+            /// Resolves a split brain by adopting the other side's resolutions.
             4 JoinCouncil(Box<JoinCouncil>) { resolutions } by join_council::handle();
-            /// An operator has replicas made again in a region that was lost for good.
+            /// Re-creates replicas that were permanently lost with their region.
             5 RemakeReplicas(RemakeReplicas) { region, keys, incarnation, as_primary } by remake_replicas::handle();
-            /// A restored region has been told what it missed, or operators go on without that.
+            /// Lifts the fence after a restored region has caught up, or when operators force it.
             6 LiftFence(LiftFence) { alone } by lift_fence::handle();
-            /// Another region has seen a newer state of this one.
+            /// Records that a peer has seen a newer state of this region, which indicates a rollback.
             6 NoteDoubt(RegionName) in RegionRef by record_rollback::handle();
-            /// A user, a group, a role or a managed policy is made, changed or deleted.
+            /// Creates, updates or deletes an IAM resource.
             7 PutIamResource(Box<IamResource>) by put_iam_resource::handle();
             /// CreateGrant.
             7 CreateGrant(Box<Grant>) by create_grant::handle();
             /// RetireGrant and RevokeGrant.
             7 EndGrant(EndGrant) { key, id } by end_grant::handle();
-            /// An operator gives up replicas that will never return.
+            /// Permanently removes replicas that will never return.
             7 AbandonReplicas(AbandonReplicas) { region, keys } by abandon_replicas::handle(proposal);
-            /// A provider of web identities has told its keys.
+            /// Stores the signing keys that a node fetched from an OIDC provider.
             7 PutProviderKeys(Box<ProviderKeys>) by put_provider_keys::handle();
-            /// An operator blocks somebody in this region.
+            /// Adds an identity to this region's deny list.
             7 BlockIdentity(Box<Block>) by block_identity::block();
-            /// An operator ends a block.
+            /// Removes an identity from this region's deny list.
             7 UnblockIdentity(IdentityId) by block_identity::unblock();
-            /// A service's key of an account.
+            /// Creates a service key and its alias.
             8 CreateServiceKey(Box<CreateServiceKey>) { key, alias } by create_service_key::handle(proposal);
-            /// An operator links a copy of a multi-Region key, or unlinks it.
+            /// Links or unlinks this region's copy of a multi-Region key.
             8 LinkKey(LinkKey) { key, links } by link_key::handle();
-            /// An operator lets the owner of a key that came back with a backup cancel its deletion.
+            /// Lets the owner cancel the deletion of a key that was deleted and then restored from a backup.
             10 ReprieveKey(KeyName) by cancel_key_deletion::reprieve();
             /// Records when access keys and roles were last used.
             11 RecordLastUses(RecordLastUses) { uses } by record_last_uses::handle();

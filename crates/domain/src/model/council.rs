@@ -3,117 +3,124 @@
 
 use crate::vocabulary::{Incarnation, RegionName, Timestamp};
 
-/// A region of the council, in one life.
+/// A member of the council: one incarnation of a region.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CouncilMember {
-    /// Its name.
+    /// The region's name.
     pub region: RegionName,
-    /// Its life. Made anew, it is no member until it is admitted.
+    /// The region's incarnation. A new incarnation is not a member until the council admits it.
     pub incarnation: Incarnation,
-    /// Ed25519 public key that signs its votes, 32 bytes.
+    /// The Ed25519 public key that verifies the region's votes.
     pub signing_public: [u8; 32],
 }
 
-/// Orders those who want to decide one number: by round, then by region.
+/// A Paxos ballot number. It orders competing proposals for one resolution by round, then by region.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct BallotId {
-    /// Above every round that the region has heard of.
+    /// The round, which the proposer chooses above every round that it has seen.
     pub round: u64,
-    /// The region that stands.
+    /// The proposing region.
     pub region: RegionName,
 }
 
-/// What is to be decided.
+/// A proposed resolution.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Motion {
-    /// Digest of the resolution before; zeros where there is none.
+    /// The digest of the preceding resolution, or all zeros for the first.
     pub previous: [u8; 32],
-    /// The members afterwards, in order of region name.
+    /// The members once the resolution is adopted, sorted by region name.
     pub members: Vec<CouncilMember>,
-    /// Why, as the operator said.
+    /// The reason that the operator gave.
     pub reason: String,
-    /// Who asked for it.
+    /// The operator who requested the resolution.
     pub operator: String,
-    /// When, by the clock of the node that was asked.
+    /// The time of the request, by the clock of the node that received it.
     pub time: Timestamp,
-    /// Regions that are lost, in order of name; all that are down, those of earlier resolutions, too.
+    /// The regions declared lost, sorted by name. Includes those that are still down from earlier
+    /// resolutions.
     pub lost: Vec<RegionName>,
-    /// Where a region is lost: who is asked first to take its primary roles. All members, the lost ones last.
+    /// The order of succession: the priority in which regions take over primary roles. It lists all members,
+    /// with the lost ones last, and is empty if no region is declared lost.
     pub order: Vec<RegionName>,
-    /// Signed by each region that it admits to a council that exists, in order of region name. Not part of its digest.
+    /// The signed consent of each region that joins an existing council, sorted by region name. Consents are
+    /// not covered by the digest.
     pub consents: Vec<Vote>,
-    /// Where those that are not lost are no majority: the other operator who wanted it, too. Lost regions may decide otherwise
-    /// meanwhile, and do not believe it from the wire.
+    /// The second operator who approved the resolution, required if the surviving regions are not a majority.
+    /// The lost regions may decide differently in the meantime, and do not adopt such a resolution
+    /// automatically.
     pub second_operator: Option<String>,
-    /// Where most members were restored at once: those of them that found the council anew, in order of region name. All members are
-    /// lost then.
+    /// The restored regions that re-form the council, sorted by name. Set only if most members were restored
+    /// at once; the resolution then declares every member lost.
     pub founders: Vec<RegionName>,
 }
 
-/// A motion that a region has voted for.
+/// A region's most recent vote (the accepted proposal in Paxos).
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct VotedFor {
-    /// In which ballot.
+    /// The ballot of the vote.
     pub ballot: BallotId,
-    /// The motion.
+    /// The proposed resolution.
     pub motion: Motion,
 }
 
-/// Where this region stands in deciding one number. Gone once the number is decided.
+/// This region's Paxos acceptor state for one resolution. The row is removed once that resolution is decided.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct BallotRow {
     /// The number of the resolution.
     pub number: u64,
-    /// It takes part in no lower ballot.
+    /// The highest ballot that this region has promised. It rejects lower ballots.
     pub pledged: BallotId,
-    /// What it has voted for last, if anything.
+    /// This region's most recent vote, if any.
     pub voted: Option<VotedFor>,
 }
 
-/// A region's signature under a motion: a vote in one ballot, or a consent.
+/// A region's signature on a proposed resolution: either a vote in one ballot, or a consent to join.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Vote {
-    /// The region.
+    /// The signing region.
     pub region: RegionName,
-    /// Its signature, 64 bytes.
+    /// The Ed25519 signature.
     pub signature: [u8; 64],
 }
 
-/// What was decided.
+/// A decision of the council.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Resolution {
-    /// Its number, from 1 without gaps.
+    /// The resolution's number. Numbers start at 1 and have no gaps.
     pub number: u64,
-    /// SHA-256 over its number and motion, which the next one names.
+    /// SHA-256 of the number and the motion. The next resolution refers to it, which forms a hash chain.
     pub digest: [u8; 32],
-    /// The ballot in which the votes were given.
+    /// The ballot in which the votes were cast.
     pub ballot: BallotId,
-    /// The motion.
+    /// The content of the decision.
     pub motion: Motion,
     /// The votes, in order of region name.
     pub votes: Vec<Vote>,
 }
 
-/// What a region answers to a candidate.
+/// A region's response to a proposer.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum CouncilAnswer {
-    /// It takes part in no lower ballot, and has voted for this motion before.
+    /// The region promises to reject lower ballots, and reports its most recent vote, if any.
     Pledged(Option<Box<VotedFor>>),
-    /// It has voted for the motion.
+    /// The region has voted for the proposed resolution.
     Voted,
-    /// It has pledged itself to this higher ballot.
+    /// The region has already promised this higher ballot.
     Outbid(BallotId),
-    /// It is not about to decide this number: its newest resolution is this one.
+    /// The proposed number is not the region's next. Contains the number of its newest resolution.
     Newest(u64),
 }
 
 impl Motion {
-    /// Whether a region of this name is a member afterwards.
+    /// Returns the member with this name in the proposed membership.
     pub fn member(&self, region: &RegionName) -> Option<&CouncilMember> {
         self.members.iter().find(|member| member.region == *region)
     }
 
-    /// Whether the votes of these regions decide it, given the members before.
+    /// Whether the votes of `voters` are enough to adopt this motion. `before` is the previous membership.
+    ///
+    /// An ordinary resolution needs a majority of `before`. The first resolution needs all proposed members,
+    /// a break-glass resolution all surviving members, and re-forming the council all founders.
     pub fn is_decided_by(&self, before: &[CouncilMember], voters: &[&RegionName]) -> bool {
         if self.is_unfenced() {
             let mut electors = self.electors(before);
@@ -130,7 +137,7 @@ impl Motion {
         }
     }
 
-    /// Whose votes count, given the members before. Without a majority those of all that are left are needed.
+    /// The members whose votes count. `before` is the previous membership.
     pub fn electors<'a>(&'a self, before: &'a [CouncilMember]) -> impl Iterator<Item = &'a CouncilMember> {
         let survives =
             |member: &CouncilMember| !self.lost.contains(&member.region) && self.members.contains(member);
@@ -141,17 +148,18 @@ impl Motion {
         self.electorate(before).iter().filter(counts)
     }
 
-    /// Whether it was decided without a majority, while others may decide otherwise.
+    /// Whether this is a break-glass resolution: one decided without a majority, so that the other regions
+    /// may decide differently (split brain).
     pub const fn is_unfenced(&self) -> bool {
         self.second_operator.is_some() && !self.founds_anew()
     }
 
-    /// Whom it makes members that were none.
+    /// The members that this motion adds to `before`.
     pub fn admitted<'a>(&'a self, before: &'a [CouncilMember]) -> impl Iterator<Item = &'a CouncilMember> {
         self.members.iter().filter(|member| !before.contains(member))
     }
 
-    /// The same without what is not part of its digest.
+    /// Whether both motions are equal in every field that the digest covers, which excludes the consents.
     pub(crate) fn is_same(&self, other: &Self) -> bool {
         (
             &self.previous,
@@ -174,17 +182,19 @@ impl Motion {
         )
     }
 
-    /// Whether restored regions found the council anew with it.
+    /// Whether this motion re-forms the council from restored regions.
     pub const fn founds_anew(&self) -> bool {
         !self.founders.is_empty()
     }
 
-    /// Whether it names a region lost that has not founded the council anew with it: nothing waits for what that one holds.
+    /// Whether this motion declares `region` lost, other than as a founder of a re-formed council. The other
+    /// regions stop waiting for such a region.
     pub fn leaves_out(&self, region: &RegionName) -> bool {
         self.lost.contains(region) && !self.founders.contains(region)
     }
 
-    /// Among whom the votes are counted, given the members before: where the council is new, or founded anew, those afterwards.
+    /// The membership among which votes are counted. This is `before`, except that a new or re-formed council
+    /// uses the proposed members.
     pub fn electorate<'a>(&'a self, before: &'a [CouncilMember]) -> &'a [CouncilMember] {
         match before.is_empty() || self.founds_anew() {
             true => &self.members,

@@ -1,27 +1,27 @@
-//! What the leader does after a command has committed. Effects are hints: whatever they ask for is also visible in
-//! the state, so a lost effect is found again by looking.
+//! Work that follows a committed command. Effects are only hints: the pending work is also visible in the
+//! state, so the leader finds it again if an effect is lost.
 
 use crate::model::key::KeyName;
 use crate::vocabulary::{MaterialId, RegionName};
 
-/// Work for the leader, or for every node where said.
+/// A task for the leader, unless the variant says that every node runs it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Effect {
-    /// Something is dirty for this peer region.
+    /// Send the outbox entries that are queued for a peer.
     Ship {
         /// The peer.
         peer: RegionName,
     },
-    /// An automatic rotation is due: make material and propose `RotateKeyAutomatically`.
+    /// Generate key material and propose `RotateKeyAutomatically`, because a rotation is due.
     MakeRotationMaterial {
         /// The key.
         key: KeyName,
     },
-    /// Every node: drop cached material of this key, or one material of it.
+    /// On every node, evict a key's material from the cache.
     Evict {
         /// The key.
         key: KeyName,
-        /// One material, or all.
+        /// The material to evict, or `None` for all.
         material: Option<MaterialId>,
     },
 }

@@ -1,4 +1,4 @@
-//! Refusals a caller may see, one variant per meaning. Each has exactly one AWS exception name.
+//! The errors that callers can receive. Each variant maps to exactly one AWS exception.
 
 use super::identity::IdentityId;
 use crate::vocabulary::{AliasArn, KeyArn, RegionName};
@@ -20,17 +20,19 @@ pub enum StateProblem {
     Creating,
     /// `is updating.`
     Updating,
-    /// A rotation has begun and is not yet held by every replica.
+    /// A rotation is in progress, and some replica does not have the new material yet.
     RotationPending,
-    /// RotateKeyOnDemand of an imported key for which no new material was imported.
+    /// RotateKeyOnDemand was called on an imported key, but no new material is imported in all of its
+    /// regions.
     NoImportedMaterialToRotateTo,
-    /// New material was imported already, and the key has not been rotated to it.
+    /// New material is already imported, and the key has not been rotated to it yet.
     ImportedMaterialPending,
-    /// It was destroyed after the backup from which its region was restored.
+    /// The key was deleted after the backup from which its region was restored.
     Destroyed,
 }
 
-/// A refusal. Its text names ids and limits, never key material, plaintext or credentials.
+/// An error for a caller. Its message may contain ids and limits, but never key material, plaintext or
+/// credentials.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum KmsError {
     /// The key does not exist in this region.
@@ -39,14 +41,14 @@ pub enum KmsError {
     /// The alias does not exist in this region.
     #[error("Alias {0} is not found.")]
     AliasNotFound(AliasArn),
-    /// A `KeyId` parameter that has none of the four forms.
+    /// The `KeyId` parameter is not a key id, key ARN, alias or alias ARN.
     #[error("Invalid keyId '{0}'")]
     InvalidKeyId(String),
-    /// An ARN that cannot be read.
+    /// The ARN cannot be parsed.
     #[error("Invalid arn {0}")]
     InvalidArn(String),
-    /// An ARN of something that cannot be here: of another region, whose name AWS KMS tells, or one that cannot be
-    /// read where an operation has no InvalidArnException.
+    /// The ARN names another region; as in AWS KMS, the message then contains only the region's name. Also
+    /// used for a malformed ARN in operations that have no InvalidArnException.
     #[error("Invalid arn {0}")]
     ArnNotFound(String),
     /// The key is disabled.
@@ -58,100 +60,100 @@ pub enum KmsError {
     /// The operation is valid but not for this key or parameter.
     #[error("{0}")]
     UnsupportedOperation(String),
-    /// The thing to be made exists already.
+    /// The resource to create already exists.
     #[error("{0}")]
     AlreadyExists(String),
-    /// An alias name that a caller may not use.
+    /// The alias name is reserved or otherwise not allowed.
     #[error("{0}")]
     InvalidAliasName(String),
-    /// A quota is used up.
+    /// A quota has been reached.
     #[error("{0}")]
     LimitExceeded(String),
     /// Tags that are malformed, repeated, reserved or too many.
     #[error("{0}")]
     Tag(String),
-    /// A parameter outside its bounds or form.
+    /// A parameter is malformed or out of range.
     #[error("{0}")]
     Validation(String),
     /// A policy document that is malformed or too long.
     #[error("{0}")]
     MalformedPolicyDocument(String),
-    /// A pagination marker that was not made here or was altered.
+    /// The pagination marker was not issued by this service, or was altered.
     #[error(
         "The request was rejected because the marker that specifies where pagination should next begin is not valid."
     )]
     InvalidMarker,
-    /// A ciphertext that does not open. One variant for every cause, on purpose without detail.
+    /// The ciphertext cannot be decrypted. The error deliberately does not reveal why.
     #[error("")]
     InvalidCiphertext,
-    /// The key named is not the key of the ciphertext.
+    /// The ciphertext was encrypted under a different key than the request names.
     #[error("The key ID in the request does not identify a CMK that can perform this operation.")]
     IncorrectKey,
-    /// The bytes to be imported are not those that the request or the key allows.
+    /// The imported bytes do not match the request or are not valid for the key.
     #[error("{0}")]
     IncorrectKeyMaterial(String),
-    /// An import token that was not made here for this key, or was used for another import.
+    /// The import token was not issued for this key, or was already used for a different import.
     #[error("The import token is not valid for this KMS key.")]
     InvalidImportToken,
-    /// An import token whose time is over.
+    /// The import token has expired.
     #[error("The import token has expired.")]
     ExpiredImportToken,
-    /// A signature that does not verify. One variant for every cause, on purpose without detail.
+    /// The signature is not valid. The error deliberately does not reveal why.
     #[error("")]
     InvalidSignature,
-    /// A message authentication code that does not verify. One variant for every cause, on purpose without detail.
+    /// The MAC is not valid. The error deliberately does not reveal why.
     #[error("")]
     InvalidMac,
-    /// The key's usage or spec does not fit the operation or algorithm.
+    /// The key's usage or spec does not support the operation or algorithm.
     #[error("{0}")]
     InvalidKeyUsage(String),
-    /// The key's material cannot be reached now; try again.
+    /// The key is temporarily unavailable for this operation. The caller can retry.
     #[error("{0} is unavailable.")]
     KeyUnavailable(KeyArn),
-    /// The region went on from an older state and does not know yet what it has missed.
+    /// The region was restored or rolled back, and has not caught up with its peers.
     #[error(
         "{0} was restored from an older state, and is fenced until it has caught up with the other regions. \
          Use another region, or run `kmsctl status` to see what this one is waiting for"
     )]
     Fenced(RegionName),
-    /// The caller may not do this, or may not know whether the thing exists.
+    /// The caller is not authorized. The error does not reveal whether the resource exists.
     #[error("{0}")]
     AccessDenied(String),
-    /// The access key that signed the request, or its account, is unknown here, disabled or deleted. One variant for
-    /// every cause, on purpose without detail.
+    /// The access key that signed the request, or its account, is unknown, disabled or deleted. The error
+    /// deliberately does not reveal which.
     #[error("The security token included in the request is invalid.")]
     AccessKeyEnded,
-    /// An operator named an account or an access key that is not here.
+    /// The identity that an operator named does not exist in this region.
     #[error("{0} does not exist")]
     IdentityNotFound(IdentityId),
-    /// An account or access key that another region made; only that region changes it.
+    /// The identity can be changed only in its home region, which is another region.
     #[error("{0} can be changed only in its home region, {1}")]
     NotHomeRegion(IdentityId, RegionName),
     /// The state of an account, of an access key or of the region forbids the change.
     #[error("{0}")]
     IdentityConflict(String),
-    /// `DryRun` was asked for and the request would have succeeded.
+    /// The request set `DryRun`, and would have succeeded.
     #[error("The request would have succeeded, but the DryRun option is set.")]
     DryRun,
     /// The request id was used before with other parameters.
     #[error("the request id was used before with different parameters")]
     RequestIdReused,
-    /// A region is not pinned here, or not as the message says.
+    /// The region is not paired with this one, or its pinned identity differs from the one in the message.
     #[error("region {0} is not paired with this region")]
     RegionNotPaired(RegionName),
-    /// Something that an account has under a name of its own is not there.
+    /// Another kind of resource, such as a grant or an IAM resource, does not exist.
     #[error("{0}")]
     NotFound(String),
-    /// The decision that led to this command rests on rows that have changed since; decide again.
+    /// A row in the proposal's guard has changed. The proposer must evaluate the request again.
     #[error("the state changed while the request was being processed; try again")]
     StaleGuard,
-    /// The region has not been bootstrapped, or bootstrap was asked for twice.
+    /// The region is not bootstrapped, or was bootstrapped twice.
     #[error("{0}")]
     Bootstrap(String),
-    /// The service cannot answer in time.
+    /// The service cannot respond in time.
     #[error("{0}")]
     DependencyTimeout(String),
-    /// A defect or a broken dependency of the service; the text is safe to show.
+    /// A bug, or a failed dependency of the service. The message is safe to show to callers.
     #[error("{0}")]
     Internal(String),
 }
@@ -183,7 +185,7 @@ impl StateProblem {
 }
 
 impl KmsError {
-    /// The AWS KMS exception that carries this refusal.
+    /// The name of the AWS exception for this error.
     pub const fn exception(&self) -> &'static str {
         match self {
             Self::KeyNotFound(_)

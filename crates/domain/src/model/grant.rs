@@ -1,58 +1,62 @@
-//! Grants: what the owner of a key lets somebody do with it, beside its policy. Regional, as key policies are.
+//! Grants, which allow a principal to use a key in addition to what the key policy allows. Like key policies,
+//! they are regional.
 
 use crate::model::key::KeyName;
 use crate::vocabulary::{AccountId, EncryptionContext, GrantId, GrantOperation, IamId, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// A grant.
+/// A grant on a key.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Grant {
     /// The key.
     pub key: KeyName,
-    /// Random.
+    /// The random grant id.
     pub id: GrantId,
-    /// Tells a repeated request from another one; may be empty.
+    /// An optional name, which makes CreateGrant idempotent. Empty if there is none.
     pub name: String,
-    /// When it was made, as shown.
+    /// The creation time that callers see.
     pub creation_date: Timestamp,
-    /// Whom it lets use the key.
+    /// The principal that may use the key.
     pub grantee: GrantPrincipal,
-    /// Who may retire it, if anybody but those who may anyway.
+    /// An additional principal that may retire the grant.
     pub retiring: Option<GrantPrincipal>,
-    /// The account whose caller made it.
+    /// The account of the caller who created the grant.
     pub issuing_account: AccountId,
-    /// What it allows.
+    /// The allowed operations.
     pub operations: BTreeSet<GrantOperation>,
-    /// What encryption context it wants.
+    /// The encryption context that requests must have.
     pub constraint: Option<GrantConstraint>,
 }
 
-/// A user, a role, a session, an account or a service, as a grant names it.
+/// A grantee or retiring principal: a user, role, session, account or service.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct GrantPrincipal {
-    /// As it was named, which is how it is shown.
+    /// The principal as the caller wrote it and as ListGrants shows it.
     pub arn: String,
-    /// The unique id that this stood for, if it is a user's or role's: one made again under the same name inherits nothing.
+    /// The unique id of the user or role. A principal that is re-created under the same name gets a new id,
+    /// and so does not inherit the grant.
     pub id: Option<IamId>,
 }
 
-/// What the encryption context of a request has to be.
+/// A grant's condition on the encryption context of a request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct GrantConstraint {
-    /// It may have other pairs as well.
+    /// `true` for EncryptionContextSubset, which allows additional pairs. `false` for
+    /// EncryptionContextEquals.
     pub is_subset: bool,
-    /// The pairs that it has to have.
+    /// The required pairs.
     pub context: BTreeMap<String, String>,
 }
 
 impl GrantPrincipal {
-    /// What it is looked up by.
+    /// The index key of this principal: its unique id if it has one, and otherwise its ARN.
     pub fn key(&self) -> &str {
         self.id.as_ref().map_or(&self.arn, IamId::as_str)
     }
 }
 
-/// The key of a constraint's pair as it is compared. Keys ignore case; values do not.
+/// Lowercases the key of an encryption context pair for comparison. Constraints ignore case in keys, but not
+/// in values.
 pub(crate) fn folded(name: &str) -> impl Iterator<Item = char> {
     name.chars().flat_map(char::to_lowercase)
 }
@@ -64,7 +68,7 @@ impl GrantConstraint {
             .map(|(name, value)| (name.as_str(), value.as_str()))
     }
 
-    /// Whether each of its pairs has a counterpart of its own among `candidates`.
+    /// Whether each pair of this constraint matches a distinct pair in `candidates`.
     fn is_contained_in<'a, I: Iterator<Item = (&'a str, &'a str)>>(
         &self,
         candidates: impl Fn() -> I,
@@ -75,13 +79,14 @@ impl GrantConstraint {
         })
     }
 
-    /// Whether a request with this encryption context fits.
+    /// Whether a request with this encryption context satisfies the constraint.
     pub fn fits(&self, context: &EncryptionContext) -> bool {
         let has_all = self.is_contained_in(|| context.pairs());
         has_all && (self.is_subset || context.len() == self.context.len())
     }
 
-    /// Whether all requests that fit it fit `other`, too.
+    /// Whether this constraint is at least as strict as `other`: every context that satisfies it also
+    /// satisfies `other`.
     pub fn is_within(&self, other: &Self) -> bool {
         let has_all = other.is_contained_in(|| self.pairs());
         match other.is_subset {
@@ -92,12 +97,12 @@ impl GrantConstraint {
 }
 
 impl Grant {
-    /// Those of its constraint.
+    /// The pairs of the grant's constraint, if it has one.
     pub fn pairs(&self) -> impl Iterator<Item = (&str, &str)> {
         self.constraint.iter().flat_map(GrantConstraint::pairs)
     }
 
-    /// Whether it says the same as `other`, but for what tells one grant from the next.
+    /// Whether both grants are equal apart from their ids and creation dates.
     pub fn has_same_terms(&self, other: &Self) -> bool {
         let as_other = Self {
             id: other.id,

@@ -6,17 +6,17 @@ use crate::model::iam::IamResource;
 use crate::vocabulary::{AccountId, RegionName};
 use std::sync::Arc;
 
-/// A row with a home, of whatever kind.
+/// A row that only its home region may change.
 pub(crate) trait Homed {
-    /// Which row.
+    /// The row's id.
     fn id(&self) -> IdentityId;
-    /// The one region that changes it.
+    /// The row's home region.
     fn home(&self) -> &RegionName;
-    /// The account whose home it has to have, if it belongs to one.
+    /// The account that the row belongs to, if any. The row must have the same home region as that account.
     fn account(&self) -> Option<AccountId>;
-    /// Counts its changes.
+    /// The revision, which increases with every change.
     fn revision(&self) -> u64;
-    /// The same row, changed by that region.
+    /// Returns the row with a new home region and revision.
     fn changed_by(self, home: RegionName, revision: u64) -> Self
     where
         Self: Sized;

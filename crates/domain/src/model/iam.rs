@@ -1,5 +1,6 @@
-//! Who there is in an account and what they are allowed: users, groups, roles, managed policies and providers of web identities, as AWS
-//! IAM has them. Each has its account's region for its home, and every other region holds a copy, by which it decides alone.
+//! IAM resources: users, groups, roles, managed policies and OIDC providers. Only the account's home region
+//! changes them. Every other region holds a copy, and authorizes requests from that copy without contacting
+//! the home region.
 
 mod built_in_policies;
 
@@ -13,88 +14,92 @@ use crate::vocabulary::{AccountId, IamId, IamKind, RegionName, Timestamp};
 use kms_policy::SessionArn;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// A user, a group, a role, a managed policy or a provider of web identities: which one its id tells, and with it which fields say anything. A deleted one stays as a
-/// row that says nothing, so that nothing said about it before can bring it back.
+/// A user, group, role, managed policy or OIDC provider. The id determines the kind, and with it which fields
+/// are used. A deleted resource keeps an empty row, so that a delayed record cannot restore it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct IamResource {
-    /// Its unique id.
+    /// The unique id.
     pub id: IamId,
-    /// The account that it is in.
+    /// The owning account.
     pub account: AccountId,
-    /// `/`, or names between slashes.
+    /// The IAM path, which begins and ends with `/`.
     pub path: String,
-    /// Its name, of which no other of its kind in the account differs in case only. A provider's is its address without `https://`.
+    /// The name, which is unique per kind and account when case is ignored. For a provider, it is the URL
+    /// without `https://`.
     pub name: String,
-    /// When it was made, as shown.
+    /// The creation time that callers see.
     pub creation_date: Timestamp,
-    /// The one region that changes it: its account's.
+    /// The only region that may change the resource: its account's home region.
     pub home: RegionName,
-    /// Counts its changes.
+    /// The revision, which increases with every change and at failover.
     pub revision: u64,
-    /// The revision that its home gave it when somebody changed it last. Of two copies whose home was lost, the one with the higher
-    /// is newer.
+    /// The revision of the last change to the content. Failover does not raise it, so it shows which of two
+    /// copies is newer after the home region was lost.
     pub changed: u64,
-    /// It exists no more.
+    /// Whether the resource is deleted.
     pub deleted: bool,
-    /// Of roles and policies.
+    /// The description of a role or policy.
     pub description: String,
-    /// Of all but groups.
+    /// The tags. Groups have none.
     pub tags: Tags,
-    /// Policies of its own, by name: of users, groups and roles.
+    /// The inline policies of a user, group or role, by name.
     pub inline_policies: BTreeMap<String, PolicyText>,
-    /// Managed policies: of users, groups and roles.
+    /// The managed policies attached to a user, group or role.
     pub attached_policies: BTreeSet<IamId>,
-    /// The managed policy that bounds what all others allow: of users and roles.
+    /// The permissions boundary of a user or role.
     pub boundary: Option<IamId>,
-    /// The groups of a user.
+    /// The groups to which a user belongs.
     pub groups: BTreeSet<IamId>,
-    /// Who may assume a role.
+    /// The trust policy of a role.
     pub trust: Option<PolicyText>,
-    /// How long a session of a role may last, in seconds.
+    /// The maximum session duration of a role, in seconds.
     pub session_seconds_max: u32,
-    /// What a managed policy has said and says, by number.
+    /// The versions of a managed policy, by number.
     pub versions: BTreeMap<u32, PolicyVersion>,
-    /// The version that counts; its document is empty where there is none.
+    /// The number of the policy version that is in effect.
     pub default_version: u32,
-    /// The number of the newest version that there ever was.
+    /// The highest version number ever assigned, including deleted versions.
     pub last_version: u32,
-    /// What a provider of web identities is known by.
+    /// The settings of an OIDC provider.
     pub provider: Option<Provider>,
 }
 
-/// Whose tokens are believed, and which of them.
+/// The settings that determine which of an OIDC provider's tokens are accepted.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Provider {
-    /// For whom a token has to be meant: its audience.
+    /// The accepted audiences.
     pub client_ids: BTreeSet<String>,
-    /// Of certificates, as tools give them. They are kept and shown; a provider proves itself by the authorities that a node trusts.
+    /// Certificate thumbprints. They are stored and returned but not used: nodes verify a provider's
+    /// certificate against their trusted CAs.
     pub thumbprints: Vec<String>,
-    /// The keys with which it signs, as JSON, where an administrator has given them by hand; else empty, and nodes ask the provider.
+    /// The provider's JSON Web Key Set, if an administrator supplied it. If empty, nodes fetch it from the
+    /// provider.
     pub key_set: String,
 }
 
-/// The keys with which a provider signs, as a node of this region heard them from the provider.
+/// The signing keys that a node of this region fetched from an OIDC provider.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ProviderKeys {
-    /// Whose.
+    /// The provider.
     pub id: IamId,
-    /// The key set, as JSON.
+    /// The JSON Web Key Set.
     pub key_set: String,
-    /// When.
+    /// When the keys were fetched.
     pub fetched: Timestamp,
 }
 
 /// A version of a managed policy.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PolicyVersion {
-    /// What it says.
+    /// The policy document.
     pub document: PolicyText,
-    /// When it was made, as shown.
+    /// The creation time that callers see.
     pub creation_date: Timestamp,
 }
 
 impl IamResource {
-    /// Whether it has the policy that makes administrators, and nothing that could take from that.
+    /// Whether AdministratorAccess is this resource's only policy, with no group or permissions boundary that
+    /// could restrict it.
     pub fn administers(&self) -> bool {
         let has_no_other_policy =
             self.inline_policies.is_empty() && self.groups.is_empty() && self.boundary.is_none();
@@ -104,7 +109,7 @@ impl IamResource {
             && self.attached_policies.first() == ADMINISTRATOR_ACCESS.id().as_ref()
     }
 
-    /// A resource of which nothing is said yet, as a request for a new one carries it: no region is its home, and revision 0 was read.
+    /// Creates an empty resource with revision 0, as the starting point for a create request.
     pub fn new(
         id: IamId,
         account: AccountId,
@@ -137,12 +142,12 @@ impl IamResource {
         }
     }
 
-    /// What it is.
+    /// The kind of resource.
     pub fn kind(&self) -> IamKind {
         self.id.kind()
     }
 
-    /// Its ARN.
+    /// The resource's ARN.
     pub fn arn(&self) -> String {
         let (account, kind) = (self.account, self.kind().as_str());
         format!("arn:aws:iam::{account}:{kind}{}{}", self.path, self.name)
@@ -154,13 +159,14 @@ impl IamResource {
         SessionArn { account, role, name }.to_string()
     }
 
-    /// What a managed policy says.
+    /// The document of a managed policy's default version.
     pub fn document(&self) -> Option<&PolicyText> {
         let version = self.versions.get(&self.default_version);
         version.map(|version| &version.document)
     }
 
-    /// The same row after its end: it says nothing but that.
+    /// Returns the row that remains after deletion. It keeps the identifying fields and revisions, and clears
+    /// the rest.
     #[must_use]
     pub fn ended(&self) -> Self {
         let (name, home) = (&self.name, self.home.clone());
@@ -173,7 +179,7 @@ impl IamResource {
         }
     }
 
-    /// Every other resource that it names.
+    /// The ids of the managed policies, permissions boundary and groups that this resource refers to.
     pub fn references(&self) -> impl Iterator<Item = IamId> + '_ {
         let policies = self.attached_policies.iter().chain(&self.boundary);
         policies.chain(&self.groups).copied()

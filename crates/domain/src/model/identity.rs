@@ -1,58 +1,60 @@
-//! Who may call: accounts and their access keys; [`crate::model::iam`] has what they may do. They are shared records: each is made and changed in its home region
-//! only, and every other region holds a copy, by which it decides alone.
+//! Accounts, access keys and blocks. [`crate::model::iam`] has the resources that define their permissions.
 //!
-//! A deleted one stays as a row without a secret, so that nothing said about it before can bring it back.
+//! Only its home region creates or changes an account or access key. Every other region holds a copy, and
+//! authenticates requests from that copy without contacting the home region. A deleted identity keeps its
+//! row, without a secret, so that a delayed record cannot restore it.
 
 use crate::model::iam::IamResource;
 use crate::model::key::WrappedMaterial;
 use crate::vocabulary::{AccessKeyId, AccountId, IamId, Principal, RegionName, Timestamp};
 
-/// An account, where it has a row: one that was never made here has none, and is administered by certificates alone.
+/// An account. An account that was never created has no row, and can be used only with client certificates.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Account {
-    /// Its id; never used again.
+    /// The account id, which is never reused.
     pub id: AccountId,
-    /// What operators call it.
+    /// The display name.
     pub name: String,
-    /// Whether its callers may do anything.
+    /// Whether the account's principals may make requests.
     pub status: AccountStatus,
-    /// When it was made, as shown.
+    /// The creation time that callers see.
     pub creation_date: Timestamp,
-    /// The one region that changes it.
+    /// The only region that may change the account.
     pub home: RegionName,
-    /// Counts its changes.
+    /// The revision, which increases with every change.
     pub revision: u64,
 }
 
-/// What may be done in an account's name.
+/// Whether an account's principals may make requests.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum AccountStatus {
-    /// Everything.
+    /// Requests are allowed.
     Active,
-    /// Nothing, until it is enabled again.
+    /// Requests are rejected until the account is enabled again.
     Disabled,
-    /// Nothing, for ever.
+    /// Requests are rejected permanently.
     Deleted,
 }
 
-/// An access key: what a caller signs requests with.
+/// An access key, with which a caller signs requests.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AccessKey {
-    /// Its public half.
+    /// The access key id.
     pub id: AccessKeyId,
-    /// Whom it proves, `arn:aws:iam::ACCOUNT:user/NAME`.
+    /// The principal that the access key authenticates: `arn:aws:iam::ACCOUNT:user/NAME`.
     pub principal: Principal,
-    /// Whether it proves anything.
+    /// Whether the access key is accepted.
     pub status: AccessKeyStatus,
-    /// When it was made, as shown.
+    /// The creation time that callers see.
     pub creation_date: Timestamp,
-    /// The one region that changes it: its account's.
+    /// The only region that may change the access key: its account's home region.
     pub home: RegionName,
-    /// Counts its changes.
+    /// The revision, which increases with every change.
     pub revision: u64,
-    /// The secret half, wrapped under this region's wrapping key; none when deleted.
+    /// The secret access key, wrapped under this region's wrapping key. `None` after deletion.
     pub secret: Option<WrappedMaterial>,
-    /// The user whom it proves. One without was made before there were users, and proves an administrator of its account.
+    /// The user who owns the access key. `None` if the access key was created at a feature level without IAM
+    /// users; it then authenticates an administrator of its account.
     pub user: Option<IamId>,
 }
 
@@ -62,34 +64,36 @@ impl AccessKey {
     }
 }
 
-/// Whether an access key proves its principal.
+/// Whether an access key is accepted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum AccessKeyStatus {
-    /// It does.
+    /// The access key is accepted.
     Active,
-    /// It does not, until it is enabled again.
+    /// The access key is rejected until it is enabled again.
     Inactive,
-    /// It does not, for ever.
+    /// The access key is rejected permanently.
     Deleted,
 }
 
-/// Somebody whom this region lets do nothing, whatever its home says: taken away at once, also while that cannot be reached. No other region
-/// enforces it, but peer regions store a copy ([`crate::model::peer_blocks`]).
+/// An entry in this region's deny list. The region rejects all requests of the identity, regardless of its
+/// status in its home region. A block takes effect at once, even while the home region is unreachable.
+///
+/// No other region enforces it, but peers store a copy ([`crate::model::peer_blocks`]).
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Block {
-    /// An account, an access key, a user or a role.
+    /// The blocked account, access key, user or role.
     pub of: IdentityId,
-    /// Why, in the words of who asked for it.
+    /// The reason that the operator gave.
     pub reason: String,
-    /// The operator.
+    /// The operator who added the block.
     pub operator: String,
-    /// When it was made, as shown.
+    /// When the block was added.
     pub since: Timestamp,
 }
 
 macro_rules! identity_id {
     ($($(#[$doc:meta])* $kind:ident($id:ident) $label:literal in $rows:ident;)+) => {
-        /// Names a row that has a home.
+        /// The id of an identity: a row that has a home region.
         #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
         pub enum IdentityId {
             $($(#[$doc])* $kind($id),)+
@@ -122,7 +126,7 @@ macro_rules! identity_id {
 crate::every_home_row!(identity_id);
 
 impl Account {
-    /// An account belongs to none.
+    /// Returns `None`, because an account does not belong to another account.
     #[allow(clippy::unused_self, reason = "the `homed!` macro needs one signature")]
     pub(crate) const fn owner(&self) -> Option<AccountId> {
         None
@@ -130,7 +134,7 @@ impl Account {
 }
 
 impl IamResource {
-    /// The account that it is in.
+    /// The owning account.
     #[allow(clippy::unnecessary_wraps, reason = "the `homed!` macro needs one signature")]
     pub(crate) const fn owner(&self) -> Option<AccountId> {
         Some(self.account)
@@ -138,7 +142,7 @@ impl IamResource {
 }
 
 impl AccessKey {
-    /// The account whose callers it proves.
+    /// The owning account.
     #[allow(clippy::unnecessary_wraps, reason = "the `homed!` macro needs one signature")]
     pub(crate) fn owner(&self) -> Option<AccountId> {
         Some(self.principal.account())

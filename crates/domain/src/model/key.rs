@@ -1,4 +1,4 @@
-//! A KMS key as a region holds it, and the rows that belong to it.
+//! A region's copy of a KMS key, and the rows that belong to it.
 
 mod material;
 mod name;
@@ -13,55 +13,58 @@ use crate::model::multi_region::{Link, MultiRegion, Role};
 use crate::vocabulary::tags::Tags;
 use crate::vocabulary::{AccountId, KeyId, KeyOrigin, KeySpec, KeyUsage, MaterialId, Timestamp};
 
-/// One key of one region: what is regional, and this region's copy of what is shared.
+/// A key in one region. For a multi-Region key, the fields marked "shared" are replicated from the primary,
+/// and those marked "regional" are set in each region.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Key {
-    /// Owner and id.
+    /// The owning account and key id.
     pub name: KeyName,
-    /// Kind of material. Shared.
+    /// The key spec. Shared.
     pub spec: KeySpec,
-    /// What the key may be used for. Shared.
+    /// The key usage. Shared.
     pub usage: KeyUsage,
-    /// Where the material comes from. Shared.
+    /// The origin of the key material. Shared.
     pub origin: KeyOrigin,
-    /// The time its creator's node read; shown, never compared with a deadline.
+    /// The creation time, by the proposing node's clock. It is only displayed, never compared with a
+    /// deadline.
     pub creation_date: Timestamp,
-    /// Free text. Regional.
+    /// The description. Regional.
     pub description: String,
     /// Key policy document; empty means the default policy. Regional.
     pub policy: PolicyText,
-    /// Regional.
+    /// The tags. Regional.
     pub tags: Tags,
-    /// What the owner asked for with EnableKey and DisableKey. Regional.
+    /// The setting of EnableKey and DisableKey. Regional.
     pub enabled: bool,
-    /// A waiting period before destruction. Regional.
+    /// The scheduled deletion, if any. Regional.
     pub deletion: Option<Deletion>,
     /// Rotation settings and progress. Shared.
     pub rotation: Rotation,
-    /// The material that encrypts; none while an imported key waits for its first. Shared.
+    /// The material used for encryption. `None` until an imported key gets its first material. Shared.
     pub current_material: Option<MaterialId>,
-    /// Where the import of its materials stands; present exactly on keys of origin EXTERNAL.
+    /// The import status. Set if and only if the origin is EXTERNAL.
     pub import: Option<Import>,
-    /// Sequence number that the next material of this key gets here.
+    /// The sequence number of the next material that this region stores for the key.
     pub next_material_sequence: u64,
-    /// Present on multi-Region keys.
+    /// The replication state of a multi-Region key.
     pub multi_region: Option<MultiRegion>,
-    /// What decisions depend on, counted per aspect.
+    /// Change counters for different parts of the key.
     pub revisions: Revisions,
 }
 
 impl Key {
-    /// Whether it is here only because a backup had it ([`Deletion::is_final`]).
+    /// Whether the key was already deleted, and exists only because a backup contained it
+    /// ([`Deletion::is_final`]).
     pub fn was_destroyed(&self) -> bool {
         self.deletion.is_some_and(|deletion| deletion.is_final)
     }
 
-    /// Makes decisions that read this key stale.
+    /// Invalidates every guard that read this key.
     pub fn raise_authz_revision(&mut self) {
         self.revisions.authz = self.revisions.authz.saturating_add(1);
     }
 
-    /// Whether an imported key lacks the bytes of a material that ciphertexts may have been made under.
+    /// Whether an imported key lacks its first material, or any material that was ever current.
     pub fn awaits_import(&self) -> bool {
         let lacks_bytes = self
             .import
@@ -70,7 +73,7 @@ impl Key {
         self.origin == KeyOrigin::External && (self.current_material.is_none() || lacks_bytes)
     }
 
-    /// The imported material that waits for RotateKeyOnDemand.
+    /// The imported material that is pending rotation by RotateKeyOnDemand.
     pub fn imported_pending(&self) -> Option<MaterialId> {
         self.import.as_ref()?.pending
     }
@@ -82,41 +85,45 @@ impl Key {
             .is_some_and(|m| m.role == Role::Replica)
     }
 
-    /// Whether this is the primary of a multi-Region key with replicas, Creating ones included.
+    /// Whether this is a primary with at least one replica, including replicas in state Creating.
     pub fn has_replicas(&self) -> bool {
         let primary = self.multi_region.as_ref().filter(|m| m.role == Role::Primary);
         primary.is_some_and(|m| !m.replicas.is_empty())
     }
 }
 
-/// Counters that a guard names, so that a decision on old rows is refused. Each only grows.
+/// Change counters of a key, which only increase. Guards use them to detect stale reads.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Revisions {
-    /// Policy, enabled state, deletion, role: everything authorization and state checks read.
+    /// Counts changes to anything that authorization or state checks read, such as the policy, enabled state,
+    /// deletion and role.
     pub authz: u64,
-    /// Tags.
+    /// Counts changes to the tags.
     pub tags: u64,
-    /// Description.
+    /// Counts changes to the description.
     pub description: u64,
-    /// Rotation settings and materials.
+    /// Counts changes to the rotation settings and key material.
     pub material: u64,
 }
 
-/// A key waits to be destroyed.
+/// A scheduled deletion of a key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Deletion {
     /// The waiting period, in days.
     pub pending_window_days: u32,
-    /// What callers are shown: the command's own time plus the period; none while replicas remain.
+    /// The deletion date that callers see: the command's time plus the waiting period. `None` while replicas
+    /// remain.
     pub shown_date: Option<Timestamp>,
-    /// When in log time the key is destroyed.
+    /// When the key is actually deleted, in log time.
     pub deadline: DeletionDeadline,
-    /// The key was destroyed once already, and is here only because a backup had it: its owner cannot cancel this.
+    /// Whether the key was already deleted, and exists only because a backup contained it. The owner cannot
+    /// cancel such a deletion.
     pub is_final: bool,
 }
 
 impl Deletion {
-    /// One whose period starts at the next Pulse; `time` is shown as its beginning.
+    /// Schedules a deletion whose waiting period starts at the next Pulse. The displayed date is counted from
+    /// `time`.
     pub(crate) fn after_days(pending_window_days: u32, time: Timestamp) -> Self {
         Self {
             pending_window_days,
@@ -127,41 +134,43 @@ impl Deletion {
     }
 }
 
-/// Log time may lag while nothing happens, so a waiting period starts at the first Pulse **after** it was asked for.
+/// When a scheduled deletion happens. The waiting period starts at the first Pulse **after** the request,
+/// because log time can lag in an idle region, and a period counted from a stale time would end early.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum DeletionDeadline {
-    /// A primary with replicas: its period starts when the last replica is gone.
+    /// The key is a primary whose waiting period starts when its last replica is gone.
     AwaitingReplicas,
     /// The next Pulse sets the deadline.
     StartsAtNextPulse,
-    /// Destroyed by the first Pulse at or after this log time.
+    /// The first Pulse at or after this log time deletes the key.
     At(Timestamp),
 }
 
 /// An alias row.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Alias {
-    /// Owner.
+    /// The owning account.
     pub account: AccountId,
     /// The name, with its `alias/` prefix.
     pub alias: crate::vocabulary::AliasName,
-    /// The key it points to.
+    /// The target key.
     pub key_id: KeyId,
-    /// When it was made, as shown.
+    /// The creation time that callers see.
     pub creation_date: Timestamp,
-    /// When it was last pointed elsewhere, as shown.
+    /// The time of the last UpdateAlias, as callers see it.
     pub last_updated_date: Timestamp,
-    /// The region-wide alias revision at its last change, so a re-made alias never repeats an earlier one.
+    /// The value of the region's alias counter at the last change. A re-created alias therefore never repeats
+    /// an earlier revision.
     pub revision: u64,
 }
 
 impl Key {
-    /// Its link, if it was linked in this region.
+    /// The link, if an operator has linked this copy.
     pub fn link(&self) -> Option<&Link> {
         self.multi_region.as_ref()?.link.as_deref()
     }
 
-    /// The same, if its primary is linked, too.
+    /// The link, if both this copy and its primary are linked.
     pub fn link_in_force(&self) -> Option<&Link> {
         self.link().filter(|link| link.in_force)
     }

@@ -4,7 +4,7 @@
 use crate::model::key::{KeyName, RotationKind};
 use crate::vocabulary::{MaterialId, Timestamp};
 
-/// Something that happened to a key.
+/// An automatic change to a key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct KeyEvent {
     /// The key.
@@ -24,7 +24,7 @@ pub enum KeyEventKind {
     Rotated(MaterialId, Option<RotationKind>),
     /// Imported material expired and was deleted.
     MaterialExpired(MaterialId),
-    /// A multi-Region key took over a setting or a role from another region.
+    /// A multi-Region key received a changed setting or a new primary from another region.
     Synchronized,
     /// The waiting period ended, and the key was destroyed.
     Deleted,

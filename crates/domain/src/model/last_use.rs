@@ -3,10 +3,10 @@
 use super::identity::IdentityId;
 use crate::vocabulary::{RegionName, Timestamp};
 
-/// Uses in one [`crate::model::command::RecordLastUses`] command.
+/// Maximum number of uses in a [`crate::model::command::RecordLastUses`] command.
 pub const LAST_USES_PER_COMMAND_MAX: usize = 1_000;
 
-/// Length of [`LastUse::service`].
+/// Maximum length of [`LastUse::service`], in bytes.
 pub const SERVICE_NAME_BYTES_MAX: usize = 256;
 
 /// The most recent request that was made with an access key or a role, in any region.

@@ -1,12 +1,12 @@
-//! A policy document as it was given, and what the evaluator makes of it. It is compiled when somebody first needs it, once for
-//! all copies of the row that holds it, and goes with them.
+//! A stored policy document with its parsed form. The text is parsed on first use, and all clones share the
+//! result.
 
 use kms_policy::{Document, Kind};
 use std::fmt;
 use std::ops::Deref;
 use std::sync::{Arc, OnceLock};
 
-/// A policy document. Equal texts are equal.
+/// A policy document. Two documents are equal if their texts are equal.
 #[derive(Clone, Default)]
 pub struct PolicyText(Arc<Inner>);
 
@@ -17,8 +17,8 @@ struct Inner {
 }
 
 impl PolicyText {
-    /// What it says, read as a document of the kind that its place wants, which is always the same. `None` if it is none: whoever
-    /// asks is to deny then.
+    /// Returns the parsed document, or `None` if the text is invalid, in which case the caller must deny the
+    /// request. The result is cached, so `kind` must be the same on every call.
     pub fn document(&self, kind: Kind) -> Option<&Document> {
         let document = self
             .0

@@ -1,4 +1,4 @@
-//! What enters the log, and what comes out of applying it.
+//! A log entry, and the result of applying it.
 
 use super::command::Command;
 use super::effect::Effect;
@@ -8,38 +8,39 @@ use super::reply::Reply;
 use super::rows::RowChange;
 use crate::vocabulary::{Principal, Timestamp};
 
-/// One log entry: a command with everything non-deterministic it needs.
+/// One log entry: a command with all the non-deterministic inputs that it needs.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Proposal {
-    /// The proposing node's clock; shown to callers, never compared with a deadline.
+    /// The proposing node's clock. It is only displayed to callers, never compared with a deadline.
     pub time: Timestamp,
-    /// Who asked; `None` for the service's own commands.
+    /// The caller. `None` for the service's internal commands.
     pub principal: Option<Principal>,
-    /// Identifies a retry; `None` for the service's own commands, which are idempotent by themselves.
+    /// Identifies retries of the request. `None` for the service's internal commands, which are idempotent.
     pub request: Option<RequestKey>,
-    /// What the decision depended on.
+    /// The preconditions of the command.
     pub guard: Guard,
-    /// The change.
+    /// The command to apply.
     pub command: Command,
 }
 
-/// Identifies a caller's request across retries, within its principal.
+/// Identifies a request across retries. Unique per principal.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct RequestKey {
     /// The AWS operation name.
     pub operation: String,
-    /// From the caller, or from `amz-sdk-invocation-id`; bounded by [`crate::limits::REQUEST_ID_BYTES_MAX`].
+    /// The request id from the caller or from `amz-sdk-invocation-id`, of at most
+    /// [`crate::limits::REQUEST_ID_BYTES_MAX`] bytes.
     pub id: String,
-    /// SHA-256 of the canonical parameters: the same id with another hash is an error.
+    /// SHA-256 of the canonical parameters. Reusing an id with a different hash is an error.
     pub parameters_hash: [u8; 32],
 }
 
 /// The outcome of applying one proposal.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Applied {
-    /// What the proposer is told.
+    /// The result that the proposer receives.
     pub result: Result<Reply, KmsError>,
-    /// What the leader does next. Empty when refused.
+    /// The follow-up work. Empty if the proposal was rejected.
     pub effects: Vec<Effect>,
     /// Every row that changed, with its value before and after, in row key order.
     pub changes: Vec<RowChange>,

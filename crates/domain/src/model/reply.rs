@@ -1,58 +1,58 @@
-//! What the proposer of a command is told when it succeeds.
+//! The reply to a successful command.
 
 use super::council::CouncilAnswer;
 use crate::model::multi_region::{AcceptOutcome, IdentityOutcome, RecordStamp};
 use crate::vocabulary::{AccessKeyId, GrantId, KeyId, MaterialId, Timestamp};
 
-/// Facts that only apply knows. Everything else a response shows is read from the state.
+/// The results that only apply can determine. The server reads the rest of a response from the state.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Reply {
-    /// Done, with nothing more to say.
+    /// The command succeeded and has no result.
     Done,
-    /// CreateKey made this key.
+    /// The result of CreateKey.
     KeyCreated {
         /// The new key.
         key_id: KeyId,
     },
-    /// ScheduleKeyDeletion.
+    /// The result of ScheduleKeyDeletion.
     DeletionScheduled {
-        /// What the caller is shown; none while replicas remain.
+        /// The deletion date that the caller sees. `None` while replicas remain.
         deletion_date: Option<Timestamp>,
     },
-    /// ImportKeyMaterial.
+    /// The result of ImportKeyMaterial.
     KeyMaterialImported {
-        /// The material that the bytes are.
+        /// The id of the imported material.
         material_id: MaterialId,
     },
-    /// DeleteImportedKeyMaterial; also when there was nothing to delete.
+    /// The result of DeleteImportedKeyMaterial, even if there was nothing to delete.
     KeyMaterialDeleted {
-        /// The material; none when the current one was meant and nothing was ever imported.
+        /// The deleted material. `None` if the request named none and the key never had any.
         material_id: Option<MaterialId>,
     },
-    /// CreateAccessKey made this access key. Its secret is not here: replies are remembered.
+    /// The result of CreateAccessKey. It omits the secret, because replies are cached in the state.
     AccessKeyCreated {
         /// The new access key.
         id: AccessKeyId,
     },
-    /// CreateGrant made this grant, or found it.
+    /// The result of CreateGrant.
     GrantCreated {
-        /// The grant.
+        /// The new grant, or the identical one that already existed.
         id: GrantId,
     },
-    /// What became of an account or an access key from its home region.
+    /// The outcome of a shipment about an identity.
     IdentityAccepted(IdentityOutcome),
-    /// What became of a record from another region.
+    /// The outcome of a shipment about a key.
     RecordAccepted(AcceptOutcome),
-    /// An acknowledgement was noted; `settled` when nothing more is due to that peer.
+    /// A receipt was recorded.
     AcknowledgementNoted {
-        /// The outbox row is gone.
+        /// Whether the outbox entry is gone, so that this record need not be sent to the peer again.
         settled: bool,
     },
-    /// The stamp after a change of shared state.
+    /// The record's stamp after a change to a key's shared state.
     SharedChanged(RecordStamp),
-    /// What this region answers to one that wants a resolution.
+    /// This region's response to a proposer in the council.
     Council(CouncilAnswer),
-    /// A Pulse moved log time to here.
+    /// The result of a Pulse.
     Pulsed {
         /// Log time after the Pulse.
         log_time: Timestamp,

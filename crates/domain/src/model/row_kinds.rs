@@ -1,9 +1,13 @@
-//! The kinds of rows, in one table. Names and values of rows, the maps of the state that hold them, their encoding and the
-//! bytes of their keys are made of it.
+//! The table of all kinds of rows. `Row`, `RowKey`, the maps in `State` and the row encoding are generated
+//! from it.
 
-/// Hands the macro `$adapter` every kind of row but the one about the region itself: its number, which orders the kinds and is
-/// never used again; its name, with the fields of its value that tell it from others of its kind; its value; where a
-/// state holds it; and the method that says what of it a wrapping key of the region opens, if anything.
+/// Invokes the macro `$adapter` with every kind of row except the region's own. Each entry has, in order:
+///
+/// - the kind's number, which determines its sort order and is never reused;
+/// - its name, and the fields that form its key;
+/// - its value type;
+/// - after `in`, the field of `State` that holds the rows;
+/// - after `wraps`, the method that returns the row's wrapped secrets, if it has any.
 #[macro_export]
 macro_rules! every_row_kind {
     ($adapter:ident) => {
@@ -20,13 +24,13 @@ macro_rules! every_row_kind {
             6 Material(key: KeyName, material_id: MaterialId) Material in materials wraps [wrapped_parts];
             /// An alias.
             7 Alias(account: AccountId, alias: AliasName) Alias in aliases wraps [];
-            /// A multi-Region key that was here and must not come back.
+            /// A deleted multi-Region key, which a delayed record must not re-create.
             8 Tombstone(key: KeyName) Tombstone in tombstones wraps [];
-            /// Something a peer region has not acknowledged.
+            /// A record that a peer has not acknowledged.
             9 Outbox(peer: RegionName, record: RecordId) OutboxRow in outbox wraps [];
-            /// A remembered answer.
+            /// A cached reply, for retries.
             10 Answer(principal: Principal, operation: String, request_id: String) Answer in answers wraps [];
-            /// A key pair under which material of a key may be imported.
+            /// An import token with its key pair.
             11 ImportParameters(key: KeyName, id: ImportTokenId) ImportParameters in import_parameters wraps [wrapped_parts];
             /// When a key was last used.
             12 KeyUsage(key: KeyName) KeyUsageRow in key_usages wraps [];
@@ -34,21 +38,21 @@ macro_rules! every_row_kind {
             13 Account(id: AccountId) Account in accounts wraps [];
             /// An access key.
             14 AccessKey(id: AccessKeyId) AccessKey in access_keys wraps [wrapped_parts];
-            /// Where this region stands in deciding a resolution.
+            /// This region's Paxos acceptor state for a resolution.
             15 Ballot(number: u64) $crate::model::council::BallotRow in ballots wraps [];
             /// A resolution of the council.
             16 Resolution(number: u64) $crate::model::council::Resolution in resolutions wraps [];
-            /// A region that was lost once.
+            /// A region that the council has declared lost at least once.
             17 Loss(region: RegionName) $crate::model::recovery::Loss in losses wraps [];
-            /// Changes of a key that the loss of this region has undone.
+            /// Changes to a key that a failover away from this region rolled back.
             18 Aside(key: KeyName) $crate::model::recovery::ChangesAside in asides wraps [];
-            /// A user, a group, a role, a managed policy or a provider of web identities.
+            /// A user, group, role, managed policy or OIDC provider.
             19 IamResource(id: IamId) $crate::model::iam::IamResource in iam_resources wraps [];
-            /// What somebody may do with a key beside its policy.
+            /// A grant on a key.
             20 Grant(key: KeyName, id: GrantId) $crate::model::grant::Grant in grants wraps [];
-            /// The keys with which a provider of web identities signs.
+            /// The signing keys of an OIDC provider.
             21 ProviderKeys(id: IamId) $crate::model::iam::ProviderKeys in provider_keys wraps [];
-            /// Somebody whom this region lets do nothing.
+            /// An entry in this region's deny list.
             22 Block(of: IdentityId) $crate::model::identity::Block in blocks wraps [];
             /// A copy of a peer region's block.
             23 PeerBlock(region: RegionName, tag: BlockTag) $crate::model::peer_blocks::PeerBlock in peer_blocks wraps [];
@@ -58,8 +62,8 @@ macro_rules! every_row_kind {
     };
 }
 
-/// Hands the macro `$adapter` the kinds of rows that have a home, the one region that changes them, and that all others follow:
-/// the name of the kind, what its rows are told apart by, how the kind is called, and where a state holds it.
+/// Invokes the macro `$adapter` with every kind of row that has a home region. Each entry has the kind's
+/// name, its id type, its label in messages, and the field of `State` that holds the rows.
 #[macro_export]
 macro_rules! every_home_row {
     ($adapter:ident) => {
@@ -68,7 +72,7 @@ macro_rules! every_home_row {
             Account(AccountId) "account" in accounts;
             /// An access key.
             AccessKey(AccessKeyId) "access key" in access_keys;
-            /// A user, a group, a role or a managed policy.
+            /// A user, group, role, managed policy or OIDC provider.
             IamResource(IamId) "IAM resource" in iam_resources;
         }
     };

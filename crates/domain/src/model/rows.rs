@@ -1,4 +1,4 @@
-//! The rows a region's state consists of. Storage persists rows and knows nothing else of the state.
+//! The rows that make up a region's state. The storage layer persists rows without interpreting them.
 
 use super::identity::{AccessKey, Account, IdentityId};
 use super::peer_blocks::BlockTag;
@@ -13,24 +13,26 @@ use crate::vocabulary::{
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-/// The encoding of materials' rows. Wrapped key material is bound to it, so that it opens in no row of another encoding: all who
-/// wrap and unwrap must agree.
+/// The format version of key material rows. It is authenticated when material is wrapped, so the material
+/// cannot be unwrapped from a row of another format. All code that wraps or unwraps material must use this
+/// value.
 pub const MATERIAL_ROW_FORMAT: u64 = 1;
 
-/// The same of access keys' rows and their wrapped secrets.
+/// Like [`MATERIAL_ROW_FORMAT`], for access key rows and their wrapped secrets.
 pub const ACCESS_KEY_ROW_FORMAT: u64 = 1;
 
 macro_rules! rows {
     ($($(#[$doc:meta])* $number:literal $kind:ident($($part:ident: $type:ty),+) $($value:ident)::+ in $rows:ident wraps [$($wrapped:ident)?];)+) => {
-        /// Names a row. The order of variants and fields is the order of rows in a snapshot.
+        /// The key of a row. The order of the variants and their fields determines the order of rows in a
+        /// snapshot.
         #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
         pub enum RowKey {
-            /// The one row about the region itself.
+            /// The single row that describes the region.
             Region,
             $($(#[$doc])* $kind($($type),+),)+
         }
 
-        /// A row's value. Shared pointers, so that a copy of the state costs nothing.
+        /// The value of a row. It is reference-counted, so that copying the state is cheap.
         #[derive(Debug, Clone, PartialEq, Eq)]
         pub enum Row {
             /// The region itself.
@@ -39,7 +41,7 @@ macro_rules! rows {
         }
 
         impl Row {
-            /// The key under which this row is held.
+            /// The key under which this row is stored.
             pub fn key(&self) -> RowKey {
                 match self {
                     Self::Region(_) => RowKey::Region,
@@ -47,7 +49,7 @@ macro_rules! rows {
                 }
             }
 
-            /// What it holds that a wrapping key of the region opens.
+            /// The secrets in this row that are wrapped under one of the region's wrapping keys.
             pub fn wrapped(&self) -> Vec<&WrappedMaterial> {
                 match self {
                     $($(Self::$kind(row) => row.$wrapped(),)?)+
@@ -60,127 +62,131 @@ macro_rules! rows {
 
 crate::every_row_kind!(rows);
 
-/// A row that changed: absent before when it is new, absent after when it is gone.
+/// A change to one row.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RowChange {
-    /// Which row.
+    /// The row's key.
     pub key: RowKey,
-    /// Its value before.
+    /// The previous value. `None` if the row is new.
     pub before: Option<Row>,
-    /// Its value after.
+    /// The new value. `None` if the row was removed.
     pub after: Option<Row>,
 }
 
-/// What a region is.
+/// The region's own identity, settings and counters.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Region {
-    /// Names the whole installation; 1 to 64 characters of `a-z`, `0-9` and `-`.
+    /// The cluster name, which all regions of an installation share: 1 to 64 characters from `a-z`, `0-9` and
+    /// `-`.
     pub cluster: String,
-    /// This region.
+    /// The region's name.
     pub name: RegionName,
-    /// Its present life.
+    /// The region's current incarnation.
     pub incarnation: Incarnation,
-    /// Semantics that all nodes support; new ones branch on it.
+    /// The feature level, which every node of the region supports. See [`crate::feature_level`].
     pub feature_level: u32,
-    /// Moved by Pulse only; never goes back.
+    /// The time that deadlines use. Only a Pulse advances it, and it never goes back.
     pub log_time: Timestamp,
     /// The wrapping key that wraps new material.
     pub wrapping_key: WrappingKeyId,
-    /// The HPKE key pair that peers seal to.
+    /// The HPKE key pair to which peers encrypt secrets for this region.
     pub hpke_key: HpkeKeyId,
-    /// Ed25519 public key that signs records and hand-overs, 32 bytes.
+    /// The Ed25519 public key that verifies this region's records and handovers.
     pub signing_public: [u8; 32],
-    /// Its private half, wrapped by the root key.
+    /// The private signing key, wrapped by the root key.
     pub signing_private_wrapped: Arc<[u8]>,
-    /// Grows with each change of an alias, so that a re-made alias has a revision of its own.
+    /// A counter that increases whenever an alias is created or updated, so that a re-created alias gets a
+    /// new revision.
     pub alias_revision: u64,
-    /// A restored region serves no crypto and no shared change until its peers have told it what it missed.
+    /// Whether the region is fenced. After a restore or rollback, it neither uses keys nor changes shared
+    /// state until it has caught up with its peers.
     pub fenced: bool,
-    /// Regions that have seen a newer state of this one.
+    /// The regions that have seen a newer state of this region, which indicates a rollback.
     pub doubted_by: BTreeSet<RegionName>,
-    /// Of a restored region: the log time of the state with which its life began.
+    /// For a restored region, the log time of the state from which it was restored.
     pub as_of: Option<Timestamp>,
-    /// Of a restored region: when it was restored. What was created later did not come from the backup.
+    /// For a restored region, the time of the restore. Anything created later did not come from the backup.
     pub restored_at: Option<Timestamp>,
 }
 
 /// A wrapping key.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct WrappingKeyRow {
-    /// Its id.
+    /// The wrapping key's id.
     pub id: WrappingKeyId,
-    /// The root key that wraps it, by its id.
+    /// The id of the root key that wraps it.
     pub root_key_id: [u8; 16],
     /// The wrapped bytes.
     pub wrapped: Arc<[u8]>,
-    /// No longer wraps new material.
+    /// Whether the key is no longer used to wrap new material.
     pub retired: bool,
 }
 
 /// An HPKE key pair of this region.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct HpkeKeyRow {
-    /// Its counter.
+    /// The key pair's id, which increases with each renewal.
     pub id: HpkeKeyId,
-    /// The public half, X-Wing encoding.
+    /// The public key, in X-Wing encoding.
     pub public: Arc<[u8]>,
-    /// The private half, wrapped by the root key.
+    /// The private key, wrapped by the root key.
     pub private_wrapped: Arc<[u8]>,
-    /// End of its validity, by the clock of the node that made it.
+    /// The expiry time, by the clock of the node that generated the key pair.
     pub valid_until: Timestamp,
-    /// The region signing key's signature over id, validity and public half.
+    /// The region's signature over the id, expiry time and public key.
     pub signature: Arc<[u8]>,
 }
 
-/// A region pinned by an administrator. Nothing here is ever learned from the wire.
+/// The identity of a peer region, as an administrator pinned it. Only the HPKE key is ever updated over the
+/// network, and only with a valid signature from the pinned signing key.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PeerRegion {
-    /// Its name.
+    /// The peer's name.
     pub name: RegionName,
-    /// Its life when it was pinned.
+    /// The pinned incarnation.
     pub incarnation: Incarnation,
-    /// Ed25519 public key of the region, 32 bytes.
+    /// The peer's Ed25519 public key.
     pub signing_public: [u8; 32],
-    /// Counter of the HPKE key below; a lower one is refused.
+    /// The id of the peer's HPKE key. A key with a lower id is rejected.
     pub hpke_key: HpkeKeyId,
-    /// Its HPKE public key, X-Wing encoding.
+    /// The peer's HPKE public key, in X-Wing encoding.
     pub hpke_public: Arc<[u8]>,
-    /// End of the HPKE key's validity.
+    /// When the HPKE key expires.
     pub hpke_valid_until: Timestamp,
     /// SHA-256 of the SubjectPublicKeyInfo of the CA that issues its nodes' replication certificates.
     pub issuing_ca_spki_sha256: [u8; 32],
-    /// Replication listeners of its nodes, `https://host:port`, tried in turn.
+    /// The replication endpoints of the peer's nodes, as `https://host:port`. They are tried in turn.
     pub endpoints: Vec<String>,
 }
 
-/// A record, as it is now, has not been acknowledged by a peer.
+/// An outbox entry: a peer has not acknowledged the current version of a record.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct OutboxRow {
     /// The peer.
     pub peer: RegionName,
-    /// What is to be shipped.
+    /// The record to ship.
     pub record: RecordId,
-    /// Log time at which it became dirty.
+    /// The log time at which the entry was queued.
     pub since: Timestamp,
-    /// Why the peer refused it last, until it accepts.
+    /// The peer's most recent rejection of the record, if any.
     pub refusal: Option<Refusal>,
 }
 
-/// A peer's refusal: a state with a back-off, not a loss.
+/// A peer's rejection of a record. The record stays in the outbox, and is sent again after a backoff.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Refusal {
     /// Why the record is shipped again, in at most 256 characters.
     pub reason: StoredReason,
-    /// Refusals in a row.
+    /// The number of consecutive rejections.
     pub count: u32,
-    /// Log time before which it is not shipped again.
+    /// The log time at which the backoff ends.
     pub retry_after: Timestamp,
 }
 
-/// A remembered answer. Holds no secret: responses with plaintext are never remembered.
+/// A cached reply, which is returned again when the request is retried. Replies never contain secrets.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Answer {
-    /// Who asked.
+    /// The caller.
     pub principal: Principal,
     /// AWS operation name.
     pub operation: String,
@@ -188,32 +194,32 @@ pub struct Answer {
     pub request_id: String,
     /// SHA-256 of the canonical parameters.
     pub parameters_hash: [u8; 32],
-    /// What was answered.
+    /// The reply.
     pub reply: Reply,
-    /// Log time at which it was remembered.
+    /// The log time at which the reply was cached.
     pub remembered_at: Timestamp,
-    /// Log index of the command, which orders answers remembered at one log time.
+    /// The log index of the command, which orders replies that were cached at the same log time.
     pub sequence: u64,
 }
 
-/// What GetParametersForImport answered: a key pair for one import, and the token that names it.
+/// The result of GetParametersForImport: a key pair for one import, and the id of its import token.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ImportParameters {
-    /// Random; the import token carries it.
+    /// The random id, which the import token contains.
     pub id: ImportTokenId,
     /// The key whose material is to be imported.
     pub key: KeyName,
-    /// How the caller is to wrap the material.
+    /// The algorithm with which the caller must wrap the material.
     pub algorithm: WrappingAlgorithm,
-    /// Kind of the key pair.
+    /// The spec of the key pair.
     pub wrapping_key_spec: WrappingKeySpec,
-    /// SHA-256 of the public half, as SubjectPublicKeyInfo in DER.
+    /// SHA-256 of the public key's DER-encoded SubjectPublicKeyInfo.
     pub public_sha256: [u8; 32],
-    /// The private half, wrapped under this region's wrapping key.
+    /// The private key, wrapped under this region's wrapping key.
     pub private_wrapped: WrappedMaterial,
-    /// Log time at which pair and token are worth nothing more: the proposer's clock and 24 hours.
+    /// The log time at which the token expires: the proposer's clock plus 24 hours.
     pub expires: Timestamp,
-    /// The import that they were used for. A token serves one import, and its retries.
+    /// The import for which the token was used. A token is valid for one import and its retries.
     pub used: Option<UsedFor>,
 }
 
@@ -228,19 +234,19 @@ impl ImportParameters {
 pub struct UsedFor {
     /// SHA-256 over the token, the encrypted bytes and the other parameters.
     pub request_sha256: [u8; 32],
-    /// What was imported.
+    /// The imported material.
     pub material_id: MaterialId,
 }
 
-/// The last time a key was used for cryptography, as far as this region's log knows.
+/// The most recent cryptographic use of a key that this region's log has recorded.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct KeyUsageRow {
     /// The key.
     pub key: KeyName,
-    /// What it was used for.
+    /// The operation.
     pub operation: Operation,
-    /// By the clock of the node that used it; shown only.
+    /// The time of the use, by the clock of the node that served it. It is only displayed.
     pub at: Timestamp,
-    /// The caller's request, if it is known.
+    /// The request id, if known.
     pub request_id: Option<String>,
 }

@@ -1,4 +1,4 @@
-//! What the alias commands have in common: who may hold a name, quotas, and revisions that never repeat.
+//! Logic that the alias commands share: reserved names, quotas and revisions.
 
 use super::keys::replace_key;
 use super::region::current_region;
@@ -10,8 +10,8 @@ use crate::vocabulary::{AccountId, AliasName};
 use crate::{Changes, KmsError, State};
 use std::sync::Arc;
 
-/// Callers do not hold, move or delete service aliases. The service model has InvalidAliasNameException for CreateAlias alone,
-/// so the caller says what the `refusal` is.
+/// Rejects a service alias, which callers cannot create, update or delete. `refusal` builds the error,
+/// because only CreateAlias has InvalidAliasNameException in the AWS API.
 pub(crate) fn check_not_reserved(
     alias: &AliasName,
     refusal: impl FnOnce(String) -> KmsError,
@@ -23,7 +23,7 @@ pub(crate) fn check_not_reserved(
     Ok(())
 }
 
-/// The key may have one more alias.
+/// Checks that the key is below its alias quota.
 pub(crate) fn check_key_quota(state: &State, key: &KeyName) -> Result<(), KmsError> {
     if state.aliases_of_key(key).count() >= ALIASES_PER_KEY_MAX {
         return Err(KmsError::LimitExceeded(format!(
@@ -34,7 +34,7 @@ pub(crate) fn check_key_quota(state: &State, key: &KeyName) -> Result<(), KmsErr
     Ok(())
 }
 
-/// The account may have one more alias.
+/// Checks that the account is below its alias quota.
 pub(crate) fn check_account_quota(state: &State, account: AccountId) -> Result<(), KmsError> {
     let quota = u64::try_from(ALIASES_PER_ACCOUNT_MAX).unwrap_or(u64::MAX);
     if state.alias_count_of(account) >= quota {
@@ -45,7 +45,7 @@ pub(crate) fn check_account_quota(state: &State, account: AccountId) -> Result<(
     Ok(())
 }
 
-/// Takes the next alias revision of the region.
+/// Allocates the region's next alias revision.
 pub(crate) fn next_revision(state: &State, changes: &mut Changes) -> Result<u64, KmsError> {
     let mut region = current_region(state)?.clone();
     region.alias_revision = region.alias_revision.saturating_add(1);
@@ -54,7 +54,8 @@ pub(crate) fn next_revision(state: &State, changes: &mut Changes) -> Result<u64,
     Ok(revision)
 }
 
-/// A key has other names from now on, which conditions of policies may read.
+/// Invalidates the guards that read a key whose aliases changed, because policy conditions can depend on
+/// aliases.
 pub(crate) fn note_new_names(state: &State, changes: &mut Changes, key: &KeyName) {
     if let Some(key) = state.key(key).filter(|_| state.has_level(IAM_LEVEL)) {
         replace_key(changes, key, Key::raise_authz_revision);

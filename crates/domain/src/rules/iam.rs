@@ -1,5 +1,5 @@
-//! What may stand in a user, a group, a role, a managed policy or a provider of web identities, whoever says it. Lengths of documents without their white space, and
-//! what they say, are judged by whoever proposes them.
+//! Validates IAM resources, both in local commands and in records from other regions. The proposer, not this
+//! module, checks the content of policy documents and their length without white space.
 
 use super::validation::check_tags;
 use crate::limits::{
@@ -11,7 +11,7 @@ use crate::model::iam::{BuiltInPolicy, IamResource, Provider};
 use crate::vocabulary::IamKind;
 use crate::{KmsError, State};
 
-/// Refuses what no home may say of a resource.
+/// Validates a resource's name, path, tags, fields and size limits.
 ///
 /// # Errors
 /// [`KmsError::Validation`], [`KmsError::LimitExceeded`], [`KmsError::Tag`].
@@ -47,7 +47,7 @@ pub(crate) fn check_resource(row: &IamResource) -> Result<(), KmsError> {
     over("BytesPerResource", text_bytes(row), IAM_TEXT_BYTES_MAX)
 }
 
-/// A name of a user, group, role, managed policy or inline policy, or a provider's address.
+/// Validates the name of a user, group, role or policy, or the URL of a provider.
 ///
 /// # Errors
 /// [`KmsError::Validation`].
@@ -68,7 +68,7 @@ pub fn check_name(kind: IamKind, name: &str) -> Result<(), KmsError> {
     )))
 }
 
-/// A provider's address, as its tokens name it: a host, and what follows it but a query.
+/// Validates a provider's issuer URL without `https://`: a host and an optional path, but no query.
 fn check_address(address: &str) -> Result<(), KmsError> {
     let allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"-._~:/".contains(&byte);
     let begins = address
@@ -99,7 +99,7 @@ fn check_provider(provider: &Provider) -> Result<(), KmsError> {
     }
 }
 
-/// A path.
+/// Validates an IAM path.
 ///
 /// # Errors
 /// [`KmsError::Validation`].
@@ -114,7 +114,7 @@ pub fn check_path(path: &str) -> Result<(), KmsError> {
     ))
 }
 
-/// Each kind says only what it has.
+/// Checks that the resource has the fields that its kind requires, and none that belong to another kind.
 fn check_fields(row: &IamResource) -> Result<(), KmsError> {
     let has_permissions = !row.inline_policies.is_empty() || !row.attached_policies.is_empty();
     let is_provider = row.provider.is_some() && row.path == "/";
@@ -155,7 +155,7 @@ fn text_bytes(row: &IamResource) -> usize {
     inline.chain(versions).chain(trust).chain(key_set).sum::<usize>() + row.description.len()
 }
 
-/// The refusal of a name that another one has.
+/// The error for a name that is already in use.
 pub fn name_taken(kind: IamKind, name: &str) -> KmsError {
     let (first, rest) = kind.as_str().split_at(1);
     KmsError::AlreadyExists(match kind {

@@ -1,4 +1,4 @@
-//! What the commands on accounts and access keys share: they change only what has its home here.
+//! Checks that the identity commands share. A region may change only identities whose home region it is.
 
 use super::region::current_region;
 use crate::model::home_row::Homed;
@@ -8,10 +8,10 @@ use crate::vocabulary::{AccessKeyId, AccountId};
 use crate::{KmsError, State};
 use std::sync::Arc;
 
-/// The region, if it may change what other regions follow.
+/// Returns this region if it may change identities.
 ///
 /// # Errors
-/// [`KmsError::IdentityConflict`] in a fenced region, which may not know the newest record.
+/// [`KmsError::IdentityConflict`] if the region is fenced, because it may lack the newest records.
 pub(crate) fn deciding_region(state: &State) -> Result<&Region, KmsError> {
     let region = current_region(state)?;
     if region.fenced {
@@ -24,7 +24,7 @@ pub(crate) fn deciding_region(state: &State) -> Result<&Region, KmsError> {
     Ok(region)
 }
 
-/// An account that this region may change; a deleted one is there.
+/// Returns an account that this region may change, even if it is deleted.
 ///
 /// # Errors
 /// [`KmsError::IdentityNotFound`], [`KmsError::NotHomeRegion`].
@@ -36,10 +36,10 @@ pub(crate) fn home_account(state: &State, id: AccountId) -> Result<&Arc<Account>
     Ok(row)
 }
 
-/// An account in which access keys may be made.
+/// Returns an active account that this region may change.
 ///
 /// # Errors
-/// As [`home_account`]; [`KmsError::IdentityConflict`] when it is disabled.
+/// Those of [`home_account`], and [`KmsError::IdentityConflict`] if the account is disabled.
 pub(crate) fn active_home_account(state: &State, id: AccountId) -> Result<&Arc<Account>, KmsError> {
     let row = home_account(state, id)?;
     match row.status {
@@ -49,7 +49,7 @@ pub(crate) fn active_home_account(state: &State, id: AccountId) -> Result<&Arc<A
     }
 }
 
-/// An access key that this region may change; a deleted one is there.
+/// Returns an access key that this region may change, even if it is deleted.
 ///
 /// # Errors
 /// [`KmsError::IdentityNotFound`], [`KmsError::NotHomeRegion`].

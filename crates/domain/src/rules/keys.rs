@@ -8,15 +8,16 @@ use crate::vocabulary::Timestamp;
 use crate::{Changes, KeyState, KmsError, Operation, State};
 use std::sync::Arc;
 
-/// Writes a changed copy of a key.
+/// Applies `change` to a clone of the key, and adds the result to `changes`.
 pub(crate) fn replace_key(changes: &mut Changes, key: &Key, change: impl FnOnce(&mut Key)) {
     let mut key = key.clone();
     change(&mut key);
     changes.put(Row::Key(Arc::new(key)));
 }
 
-/// The key of an operation that takes a right away, state checked. A hand-over refuses it for a while only: ending a
-/// right never waits for another region.
+/// Looks up a key and checks its state for an operation that revokes access, such as DisableKey. A handover
+/// blocks such an operation only for [`UPDATING_PATIENCE_MS`], because revoking access must not depend on
+/// another region.
 pub(crate) fn key_for_revocation<'a>(
     state: &'a State,
     name: &KeyName,
@@ -32,7 +33,7 @@ pub(crate) fn key_for_revocation<'a>(
     Ok(key)
 }
 
-/// A key as it will be once `changes` are written.
+/// Returns the key as it will be once `changes` are written.
 pub(crate) fn key_after(state: &State, changes: &Changes, name: &KeyName) -> Option<Arc<Key>> {
     match changes.pending(&RowKey::Key(*name)) {
         Some(Some(Row::Key(key))) => Some(Arc::clone(key)),
@@ -41,8 +42,8 @@ pub(crate) fn key_after(state: &State, changes: &Changes, name: &KeyName) -> Opt
     }
 }
 
-/// Raises the `authz` revision, by one whatever changed, when something that state checks read has changed. A log entry
-/// raises it once at most: that keeps the revisions of a key's lives apart.
+/// Raises the `authz` revision if anything that state checks read has changed. A log entry raises it by at
+/// most one, which keeps the revisions of a re-created key above those of its predecessor.
 pub(crate) fn count_authz_change(before: &Key, after: &mut Key) {
     let checked = |key: &Key| {
         let copy = key.multi_region.as_ref();
@@ -55,7 +56,7 @@ pub(crate) fn count_authz_change(before: &Key, after: &mut Key) {
     }
 }
 
-/// A deletion that waited for replicas waits its own period from the next Pulse on.
+/// Starts the waiting period at the next Pulse, if the key's deletion was waiting for its replicas.
 pub(crate) fn start_waiting_period(key: &mut Key, time: Timestamp) {
     if let Some(deletion) = &mut key.deletion
         && deletion.deadline == DeletionDeadline::AwaitingReplicas

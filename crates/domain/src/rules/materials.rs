@@ -6,7 +6,7 @@ use crate::vocabulary::MaterialId;
 use crate::{Changes, Effect, State};
 use std::sync::Arc;
 
-/// A material as it will be once `changes` are written.
+/// Returns the material as it will be once `changes` are written.
 pub(crate) fn material_after(
     state: &State,
     changes: &Changes,
@@ -20,7 +20,7 @@ pub(crate) fn material_after(
     }
 }
 
-/// Removes the row of a material, and its bytes wherever a node keeps them.
+/// Removes a material's row, and evicts the material from every node's cache.
 pub(crate) fn remove_material(changes: &mut Changes, material: &Material) {
     changes.remove(RowKey::Material(material.key, material.material_id));
     evict(changes, material);
@@ -33,12 +33,12 @@ pub(crate) fn evict(changes: &mut Changes, material: &Material) {
     });
 }
 
-/// Where the import of the key's materials stands, to be changed.
+/// Returns the key's import status for modification, creating it if necessary.
 pub(crate) fn import_of(key: &mut Key) -> &mut Import {
     key.import.get_or_insert_with(Import::default)
 }
 
-/// The imported materials of a key whose bytes are here, ascending.
+/// The ids of the key's materials whose bytes are in this region, in ascending order.
 pub(crate) fn materials_with_bytes(state: &State, key: &KeyName) -> Vec<MaterialId> {
     let with_bytes = |m: &&Arc<Material>| m.wrapped.is_some();
     let mut ids: Vec<MaterialId> = state

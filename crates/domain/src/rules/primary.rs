@@ -8,11 +8,11 @@ use crate::model::rows::Region;
 use crate::vocabulary::{KeyArn, KeyOrigin, RegionName};
 use crate::{KmsError, State};
 
-/// The copy of a key whose primary role is here and is not being moved, in a region that may decide.
+/// Returns the key's multi-Region state if this copy is the primary and may change shared state now.
 ///
 /// # Errors
-/// [`KmsError::UnsupportedOperation`] for any other key, [`KmsError::InvalidState`] while Updating,
-/// [`KmsError::KeyUnavailable`] in a fenced region, and of an orphan.
+/// [`KmsError::UnsupportedOperation`] if the key is not a multi-Region primary, [`KmsError::InvalidState`]
+/// during a handover, and [`KmsError::KeyUnavailable`] if the region is fenced or the copy is an orphan.
 pub(crate) fn deciding_primary<'a>(
     state: &State,
     region: &Region,
@@ -33,7 +33,7 @@ pub(crate) fn deciding_primary<'a>(
     Ok(multi_region)
 }
 
-/// Refuses a region in which no replica of the key can be made now.
+/// Checks that a replica of the key can be created in `target`.
 pub(crate) fn check_target(
     state: &State,
     key: &Key,

@@ -1,8 +1,8 @@
-//! Rotating a key to new material.
+//! Checks and steps that the rotation commands share.
 //!
-//! A key that nobody else holds changes its material at once. Where replicas exist (Creating ones included), new
-//! material is first prepared: it is offered to all, and becomes current when all have acknowledged holding it, so
-//! that no region ever meets a ciphertext it cannot open.
+//! A key without replicas switches to new material at once. If it has replicas, including any in state
+//! Creating, the new material is first prepared: it is shipped to all of them, and becomes current once they
+//! have acknowledged it. No region therefore receives a ciphertext that it cannot decrypt.
 
 use super::region::check_wrapping_key;
 use crate::model::command::NewMaterial;
@@ -13,7 +13,8 @@ use crate::vocabulary::{KeyArn, KeyOrigin, Timestamp};
 use crate::{Changes, KmsError, State};
 use std::sync::Arc;
 
-/// Refuses what is true of automatic rotation settings and rotations alike: only the primary decides them.
+/// Checks that this copy may rotate the key or change its rotation settings: it must not be a replica, an
+/// orphan or in a handover.
 pub(crate) fn check_decides(state: &State, key: &Key, arn: &KeyArn) -> Result<(), KmsError> {
     if key.is_replica() {
         return Err(KmsError::UnsupportedOperation(format!(
@@ -34,7 +35,7 @@ pub(crate) fn check_decides(state: &State, key: &Key, arn: &KeyArn) -> Result<()
     Ok(())
 }
 
-/// Checks that the material can become one of this key's, and is wrapped under the present wrapping key.
+/// Checks that the material's id is unused, and that it is wrapped under the current wrapping key.
 pub(crate) fn check_new_material(state: &State, key: &Key, material: &NewMaterial) -> Result<(), KmsError> {
     check_wrapping_key(state, &material.wrapped)?;
     if state.material(&key.name, &material.material_id).is_some() {
@@ -45,7 +46,7 @@ pub(crate) fn check_new_material(state: &State, key: &Key, material: &NewMateria
     Ok(())
 }
 
-/// Refuses material made here for a key whose material is imported.
+/// Rejects generated material for a key whose origin is EXTERNAL.
 pub(crate) fn check_not_imported(key: &Key) -> Result<(), KmsError> {
     if key.origin == KeyOrigin::External {
         return Err(KmsError::Internal(
@@ -55,7 +56,7 @@ pub(crate) fn check_not_imported(key: &Key) -> Result<(), KmsError> {
     Ok(())
 }
 
-/// Refuses one rotation on demand more than the `limit` that a key may have.
+/// Checks that the key has had fewer than `limit` on-demand rotations.
 ///
 /// # Errors
 /// [`KmsError::LimitExceeded`].
@@ -69,8 +70,10 @@ pub fn check_on_demand_quota(key: &Key, arn: &KeyArn, limit: u32) -> Result<(), 
     Ok(())
 }
 
-/// Makes the prepared material current. The caller has seen that every replica holds it, writes the key, and makes
-/// the change known ([`crate::multi_region::keys::shared_change::shared_change`]). Without a rotation under way nothing changes.
+/// Makes the prepared material current. Does nothing if no rotation is in progress.
+///
+/// The caller must first verify that the replicas have the material, and afterwards write and replicate the
+/// key with [`crate::multi_region::keys::shared_change::shared_change`].
 pub(crate) fn complete_pending(state: &State, changes: &mut Changes, key: &mut Key, time: Timestamp) {
     let Some(pending) = key.rotation.pending.take() else {
         return;
@@ -82,8 +85,8 @@ pub(crate) fn complete_pending(state: &State, changes: &mut Changes, key: &mut K
         None => state.material(&key.name, &pending.material_id).cloned(),
     };
     key.revisions.material = key.revisions.material.saturating_add(1);
-    // Materials are never removed before their key; a pending one without a row would be a defect, and then the
-    // old material goes on encrypting.
+    // Prepared material is never removed before its key, so a missing row would be a bug. The old material
+    // then stays current.
     let Some(mut row) = row else {
         return;
     };

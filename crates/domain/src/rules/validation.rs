@@ -1,4 +1,4 @@
-//! Rules on what callers may write into a key, shared by the commands that carry it.
+//! Validates text from callers: descriptions, names, policies and tags.
 
 use crate::KmsError;
 use crate::limits::{
@@ -11,7 +11,7 @@ use crate::vocabulary::Principal;
 use crate::vocabulary::tags::Tags;
 use std::collections::BTreeSet;
 
-/// Bounds a description.
+/// Checks the length of a key's description.
 ///
 /// # Errors
 /// [`KmsError::Validation`].
@@ -24,12 +24,12 @@ pub fn check_description(description: &str) -> Result<(), KmsError> {
     Ok(())
 }
 
-/// Bounds a description of imported key material: the service model's pattern is `[a-zA-Z0-9:/_\s.-]+`.
+/// Validates the description of imported key material. AWS's pattern is `[a-zA-Z0-9:/_\s.-]+`.
 ///
 /// # Errors
 /// [`KmsError::Validation`].
 pub fn check_material_description(description: &str) -> Result<(), KmsError> {
-    // White space beyond ASCII is refused: which characters it is differs between Unicode versions.
+    // Only ASCII white space is allowed, because the full set differs between Unicode versions.
     let allowed =
         |c: char| c.is_ascii_alphanumeric() || matches!(c, ':' | '/' | '_' | '.' | '-' | ' ' | '\t'..='\r');
     let has_valid_length = (1..=MATERIAL_DESCRIPTION_CHARS_MAX).contains(&description.chars().count());
@@ -42,7 +42,8 @@ pub fn check_material_description(description: &str) -> Result<(), KmsError> {
     )))
 }
 
-/// Bounds an account's name: it is shown in tables and files, so that it holds no controls.
+/// Validates an account's name. Control characters are rejected, because the name appears in tables and
+/// files.
 ///
 /// # Errors
 /// [`KmsError::Validation`].
@@ -57,7 +58,8 @@ pub fn check_account_name(name: &str) -> Result<(), KmsError> {
     )))
 }
 
-/// Whether a principal is a user, the only kind that has access keys: `arn:aws:iam::ACCOUNT:user/NAME`, without a path.
+/// Checks that a principal is a user without a path, `arn:aws:iam::ACCOUNT:user/NAME`. Only users have access
+/// keys.
 ///
 /// # Errors
 /// [`KmsError::Validation`].
@@ -77,10 +79,10 @@ pub fn check_user(principal: &Principal) -> Result<(), KmsError> {
     )))
 }
 
-/// Bounds a key policy document; its language is checked by the evaluator.
+/// Checks the size of a key policy. The policy evaluator checks its syntax.
 ///
 /// # Errors
-/// [`KmsError::LimitExceeded`]: AWS KMS counts the document's size among its resource quotas.
+/// [`KmsError::LimitExceeded`], because AWS KMS treats the size as a resource quota.
 pub fn check_policy(policy: &str) -> Result<(), KmsError> {
     if policy.len() > POLICY_BYTES_MAX {
         return Err(KmsError::LimitExceeded(format!(
@@ -90,7 +92,8 @@ pub fn check_policy(policy: &str) -> Result<(), KmsError> {
     Ok(())
 }
 
-/// Bounds everything a key's callers wrote, together: single bounds count characters, storage counts bytes.
+/// Checks the combined size of all caller-supplied text in a key. The individual limits count characters, but
+/// storage is limited in bytes.
 ///
 /// # Errors
 /// [`KmsError::LimitExceeded`].
@@ -128,10 +131,10 @@ pub fn check_tags(tags: &Tags) -> Result<(), KmsError> {
     tags.iter().try_for_each(|(key, value)| check_tag(key, value))
 }
 
-/// Tags as a caller lists them, made into a set.
+/// Validates the tags in a request and converts them to a map.
 ///
 /// # Errors
-/// [`KmsError::Tag`] when one is malformed or reserved, a key is repeated, or there are too many.
+/// [`KmsError::Tag`] if a tag is malformed or reserved, a key is repeated, or there are too many.
 pub fn tags_from_list(list: &[(String, String)]) -> Result<Tags, KmsError> {
     check_request_length(list.len())?;
     let mut tags = Tags::new();
@@ -144,10 +147,10 @@ pub fn tags_from_list(list: &[(String, String)]) -> Result<Tags, KmsError> {
     Ok(tags)
 }
 
-/// Tag keys as a caller lists them for removal, made into a set.
+/// Validates the tag keys in an UntagResource request and converts them to a set.
 ///
 /// # Errors
-/// [`KmsError::Tag`] when one is malformed or reserved, or there are too many.
+/// [`KmsError::Tag`] if a key is malformed or reserved, or there are too many.
 pub fn tag_keys_from_list(list: &[String]) -> Result<BTreeSet<String>, KmsError> {
     check_request_length(list.len())?;
     list.iter().try_for_each(|key| check_tag_key(key))?;
@@ -186,9 +189,9 @@ fn check_tag_key(key: &str) -> Result<(), KmsError> {
     check_characters(key)
 }
 
-/// AWS allows letters, digits, spaces and `_ . : / = + - @`. Beyond ASCII everything but controls is allowed here:
-/// which characters are letters differs between Unicode versions, hence between compilers, and every node of a region
-/// must decide alike.
+/// Checks the characters of a tag. AWS allows letters, digits, spaces and `_ . : / = + - @`. Outside ASCII
+/// this function allows everything except control characters: the set of letters depends on the compiler's
+/// Unicode version, and all nodes must reach the same result.
 fn check_characters(text: &str) -> Result<(), KmsError> {
     let allowed = |c: char| {
         if c.is_ascii() {

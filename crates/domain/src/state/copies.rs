@@ -8,21 +8,22 @@ use crate::model::recovery::Succession;
 use crate::vocabulary::{Epoch, Incarnation, KeyOrigin, RegionName};
 
 impl State {
-    /// Whether a resolution has ended the copy's epoch, or the one to which its role was on its way.
+    /// Whether a resolution has ended the copy's epoch, or the epoch that it offered in a handover.
     pub(crate) fn has_lost_primary(&self, copy: &MultiRegion) -> bool {
         let offered_epoch = copy.handover.as_ref().map(|handover| &handover.epoch);
         self.ended_by(&copy.epoch).is_some()
             || offered_epoch.is_some_and(|epoch| self.ended_by(epoch).is_some())
     }
 
-    /// Whether this copy took the primary role under a resolution that is not held here any more: operators have settled for that of
-    /// another region, which went on without it.
+    /// Whether this copy became primary under a break-glass resolution that this region has since discarded,
+    /// because operators resolved the split brain in favour of the other side.
     pub(crate) fn has_given_up(&self, copy: &MultiRegion) -> bool {
         let is_held = |digest: &[u8; 32]| self.resolutions.values().any(|held| held.digest == *digest);
         copy.taken_alone.is_some_and(|digest| !is_held(&digest))
     }
 
-    /// The newest epoch of this copy that others can know of: what it has given up led to none.
+    /// The newest epoch of this copy that other regions can recognize. If its takeover was revoked, this is
+    /// the epoch before the takeover.
     pub(crate) fn believed_epoch<'a>(&self, copy: &'a MultiRegion) -> &'a Epoch {
         let before = copy.taken.last().filter(|_| self.has_given_up(copy));
         before.map_or(&copy.epoch, |taken| &taken.stamp.epoch)
@@ -44,27 +45,30 @@ impl State {
     }
 }
 
-/// What this copy has claimed and yielded under the newest resolution.
+/// The copy's failover progress, if it belongs to the newest resolution that declared a region lost.
 pub(crate) fn present_succession<'a>(state: &State, key: &'a Key) -> Option<&'a Succession> {
     let succession = key.multi_region.as_ref()?.succession.as_ref();
     succession.filter(|succession| succession.resolution == state.generation())
 }
 
-/// Whether a region has a copy of the key, as far as this one is known to say. Nobody else is told of its material.
+/// Whether this copy's record shows that `region` has a copy of the key. Only such a region may learn about
+/// the key's material without proof of possession.
 pub(crate) fn is_known_to_hold(copy: &MultiRegion, region: &RegionName) -> bool {
     copy.replicas.contains_key(region) || last_holders(copy).any(|holder| holder == region)
 }
 
-/// The regions that may have had the primary role last, as far as an orphaned copy knows.
+/// The regions that may have been the last primary: the recorded primary, and the target of a handover in
+/// progress.
 pub(crate) fn last_holders(copy: &MultiRegion) -> impl Iterator<Item = &RegionName> {
     let target = copy.handover.as_ref().map(|handover| &handover.target);
     std::iter::once(&copy.epoch.region).chain(target)
 }
 
-/// Whether a copy from a backup has a record of a lost primary that was not known here when the role was taken. Then it is no proof that it
-/// was deleted that this region does not count it.
+/// Whether a restored copy's record, `held`, is from a lost primary and newer than the record from which the
+/// failover started. If so, the copy's absence from this region's replica set does not prove that it was
+/// deleted.
 pub(crate) fn knows_more(state: &State, copy: &MultiRegion, held: &RecordStamp) -> bool {
-    // The role may have been moved since, to that copy, before the loss.
+    // A handover before the loss may have moved the role to the restored copy, in a later epoch.
     let is_before_loss = |known: &RecordStamp| {
         let loss = state
             .ended_by(&known.epoch)
@@ -76,13 +80,13 @@ pub(crate) fn knows_more(state: &State, copy: &MultiRegion, held: &RecordStamp) 
     state.has_level(FOUNDING_LEVEL) && copy.taken.iter().any(|taken| is_before(&taken.stamp))
 }
 
-/// Whether materials that a returned region alone has are added to the key's. Of imported ones there would be commitments only, and
-/// the key would wait for an import; as it does anyway while it has none.
+/// Whether the key accepts material that only a returning region has. An imported key does so only while it
+/// has no material at all: it would receive only commitments, which would put it into PendingImport.
 pub(crate) fn takes_materials(state: &State, key: &Key) -> bool {
     key.origin != KeyOrigin::External || lacks_material(state, key)
 }
 
-/// Whether this copy is from before the first import into its key.
+/// Whether this copy predates the first import into its key.
 pub(crate) fn lacks_material(state: &State, key: &Key) -> bool {
     state.materials_of(key.name, 0).next().is_none() && state.has_level(FOUNDING_LEVEL)
 }

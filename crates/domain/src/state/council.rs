@@ -7,12 +7,12 @@ use crate::vocabulary::RegionName;
 use std::sync::Arc;
 
 impl State {
-    /// A resolution.
+    /// Returns the resolution with this number.
     pub fn resolution(&self, number: u64) -> Option<&Arc<Resolution>> {
         self.resolutions.get(&number)
     }
 
-    /// The newest resolution, which says who the members are.
+    /// The newest resolution, which defines the current membership.
     pub fn newest_resolution(&self) -> Option<&Arc<Resolution>> {
         self.resolutions.get_max().map(|(_, row)| row)
     }
@@ -23,17 +23,17 @@ impl State {
             .map_or(&[], |resolution| &resolution.motion.members)
     }
 
-    /// Where this region stands in deciding a number.
+    /// This region's Paxos acceptor state for the resolution with this number.
     pub fn ballot(&self, number: u64) -> Option<&Arc<BallotRow>> {
         self.ballots.get(&number)
     }
 
-    /// Whether a region of this name is a member.
+    /// Whether any incarnation of `region` is a council member.
     pub fn is_member(&self, region: &RegionName) -> bool {
         self.council().iter().any(|member| member.region == *region)
     }
 
-    /// Whether this region's present life is a member.
+    /// Whether this region's current incarnation is a council member.
     pub fn is_council_member(&self) -> bool {
         let Some(region) = self.region() else {
             return false;
@@ -43,7 +43,8 @@ impl State {
         own.any(|member| member.incarnation == region.incarnation)
     }
 
-    /// Whether this region can found the council anew with others: it was restored, and has not got back its place.
+    /// Whether this region may take part in re-forming the council: it was restored, has not been readmitted,
+    /// and no peer has reported a rollback.
     pub fn may_found_council(&self) -> bool {
         let is_restored =
             |region: &crate::model::rows::Region| region.as_of.is_some() && region.doubted_by.is_empty();
@@ -51,15 +52,19 @@ impl State {
         restored && !self.is_council_member() && self.has_level(FOUNDING_LEVEL)
     }
 
-    /// Whether a region was lost when a council was founded anew: nobody may have remembered since then what had its home there.
+    /// Whether `region` was declared lost by a resolution that re-formed the council. If so, every region may
+    /// have forgotten identities whose home it was.
     pub(crate) fn was_lost_with_all(&self, region: &RegionName) -> bool {
         let loss_resolutions = self.loss(region).into_iter().flat_map(|loss| &loss.resolutions);
         let mut loss_resolutions = loss_resolutions.filter_map(|number| self.resolution(*number));
         loss_resolutions.any(|resolution| resolution.motion.founds_anew())
     }
 
-    /// Whether this life of the region has founded the council anew. Nobody knows more than the founders then, so that what each decides
-    /// counts, behind the fence, too: they would wait for each other otherwise. So it stays if one is named lost before its fence falls.
+    /// Whether this incarnation of the region helped to re-form the council.
+    ///
+    /// No region has newer state than the founders, so their decisions count even while they are fenced.
+    /// Otherwise they would wait for each other. This stays true if the region is declared lost again before
+    /// its fence is lifted.
     pub fn has_founded_council(&self) -> bool {
         let Some((own, loss)) = self.region().and_then(|own| Some((own, self.loss(&own.name)?))) else {
             return false;

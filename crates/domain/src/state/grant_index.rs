@@ -1,4 +1,5 @@
-//! Finding the grant that allows a request among tens of thousands: a service has one for each of its volumes.
+//! An index that finds the grant for a request among tens of thousands. A service may hold one grant per
+//! volume on the same key.
 
 use crate::limits::GRANT_CONSTRAINT_PAIRS_MAX;
 use crate::model::grant::{Grant, folded};
@@ -7,37 +8,38 @@ use crate::vocabulary::{GrantId, GrantOperation};
 use imbl::OrdMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
 
-/// Pairs of a request by which grants are looked up; with more, all outlines are gone through.
+/// Maximum number of encryption context pairs for an indexed lookup. With more pairs, all of the grantee's
+/// summaries are scanned.
 const PAIRS_LOOKED_UP_MAX: usize = 8;
 
-/// Outlines by the key that their grants are on and whom they are for.
+/// Grant summaries, by key and grantee.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct GrantIndex(OrdMap<KeyName, OrdMap<String, GrantSummaries>>);
 
-/// By the sum of their marks.
+/// Grant summaries, ordered by the sum of their pair hashes.
 type GrantSummaries = OrdMap<(u64, GrantId), GrantSummary>;
 
-/// Enough of a grant to pass it over without fetching it.
+/// The parts of a grant that are needed to rule it out without loading its row.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct GrantSummary {
     operations: u32,
-    /// A request may have no other pairs.
+    /// Whether the constraint forbids additional pairs.
     is_exact: bool,
     pairs: usize,
     hashes: [u64; GRANT_CONSTRAINT_PAIRS_MAX],
 }
 
-/// What a grant has to allow.
+/// Describes what a grant must allow.
 #[derive(Debug, Clone)]
 pub struct Sought {
     operations: u32,
-    /// Of the pairs that its constraint is held against, in order; `None` where no constraint counts.
+    /// The sorted hashes of the request's pairs. `None` if constraints do not apply.
     hashes: Option<Vec<u64>>,
     is_exact: bool,
 }
 
 impl Sought {
-    /// All of these operations.
+    /// Matches grants that allow all of these operations.
     pub fn new(operations: impl Iterator<Item = GrantOperation>) -> Self {
         Self {
             operations: bits_of(operations),
@@ -46,7 +48,8 @@ impl Sought {
         }
     }
 
-    /// With these pairs of an encryption context; unless `is_exact`, with any others beside them.
+    /// Also requires the grant's constraint to allow these encryption context pairs. If `is_exact` is false,
+    /// it must allow additional pairs too.
     pub fn with_pairs<'a>(self, pairs: impl Iterator<Item = (&'a str, &'a str)>, is_exact: bool) -> Self {
         let mut hashes: Vec<u64> = pairs.map(hash_pair).collect();
         hashes.sort_unstable();
@@ -111,7 +114,7 @@ impl GrantIndex {
         }
     }
 
-    /// Whether `allows` accepts one of the grantee's grants on the key whose outline matches `query`.
+    /// Whether `allows` accepts one of the grantee's grants on the key whose summary matches `query`.
     pub(super) fn any(
         &self,
         grantee: &str,
@@ -126,7 +129,8 @@ impl GrantIndex {
         let query = query();
         let is_match =
             |((_, id), summary): (&(u64, GrantId), &GrantSummary)| query.may_match(summary) && allows(id);
-        // A constraint that fits consists of some of the pairs: each choice of them is looked up, unless there are fewer grants.
+        // A matching constraint is a subset of the request's pairs. Look up each subset by its hash sum,
+        // unless scanning the grants is cheaper.
         let are_few =
             |hashes: &&Vec<u64>| hashes.len() <= PAIRS_LOOKED_UP_MAX && 1 << hashes.len() < summaries.len();
         let Some(hashes) = query.hashes.as_ref().filter(are_few) else {
@@ -147,7 +151,7 @@ fn bits_of(operations: impl Iterator<Item = GrantOperation>) -> u32 {
     operations.fold(0, |bits, operation| bits | 1 << operation as u32)
 }
 
-/// A number that other pairs hardly ever have. It never leaves the process.
+/// Hashes an encryption context pair. The hash need not be stable, because it never leaves the process.
 fn hash_pair((name, value): (&str, &str)) -> u64 {
     let mut hasher = DefaultHasher::new();
     folded(name).for_each(|letter| letter.hash(&mut hasher));

@@ -9,14 +9,14 @@ use crate::vocabulary::{RegionName, first_counter};
 macro_rules! home_rows {
     ($($(#[$doc:meta])* $kind:ident($id:ident) $label:literal in $rows:ident;)+) => {
         impl State {
-            /// A row that has a home.
+            /// Returns the row of an identity of any kind.
             pub(crate) fn home_row(&self, id: IdentityId) -> Option<&dyn Homed> {
                 match id {
                     $(IdentityId::$kind(id) => self.$rows.get(&id).map(|row| &**row as &dyn Homed),)+
                 }
             }
 
-            /// All rows that have a home.
+            /// The rows of all identities.
             pub(crate) fn home_rows(&self) -> impl Iterator<Item = &dyn Homed> {
                 let rows = std::iter::empty();
                 $(let rows = rows.chain(self.$rows.values().map(|row| &**row as &dyn Homed));)+
@@ -29,26 +29,28 @@ macro_rules! home_rows {
 crate::every_home_row!(home_rows);
 
 impl State {
-    /// The region that takes over the accounts and access keys of lost homes: the first in the order of succession.
+    /// The region that takes over identities whose home region was lost: the first in the order of
+    /// succession.
     pub fn heir(&self) -> Option<&RegionName> {
         self.newest_loss()?.motion.order.first()
     }
 
-    /// The region that takes over a row of a lost home: access keys go where their account has its home by now.
+    /// The region that takes over this row after its home region was lost. A row follows its account if that
+    /// already has a new home region.
     pub(crate) fn heir_of(&self, row: &dyn Homed) -> Option<&RegionName> {
         let account = row.account().and_then(|id| self.account(id));
         let account = account.filter(|account| !self.has_lost_home(&account.home, account.revision));
         account.map(|account| &account.home).or(self.heir())
     }
 
-    /// Whether a resolution has named a row's home lost since the row was changed last.
+    /// Whether a resolution has declared `home` lost since a row got this revision.
     pub fn has_lost_home(&self, home: &RegionName, revision: u64) -> bool {
         let newest = self.loss(home).and_then(|loss| loss.resolutions.last());
         newest.is_some_and(|number| revision < first_counter(*number))
     }
 
-    /// Whether a region was the heir of a lost home at some time up to the generation of this revision, but not before the home was
-    /// lost.
+    /// Whether `region` was first in the order of succession in any resolution from the loss of `home` up to
+    /// the generation of `revision`. The loss in question is the first one after the stored revision, `held`.
     pub(crate) fn was_heir(&self, region: &RegionName, revision: u64, home: &RegionName, held: u64) -> bool {
         let Some(loss) = self.loss(home) else {
             return false;
@@ -63,7 +65,9 @@ impl State {
         })
     }
 
-    /// Whether this region gives a row a new revision, because its home is lost or because a lost region may have taken it.
+    /// Whether this region must give the row a revision in the current generation. That is the case if it
+    /// succeeds the row's lost home region, or if it is the home region and a lost region may have taken the
+    /// row over as well.
     pub(crate) fn is_renewed_here(&self, row: &dyn Homed) -> bool {
         let Some(own) = self.region().map(|region| &region.name) else {
             return false;
@@ -77,8 +81,9 @@ impl State {
         }
     }
 
-    /// Whether a row is a user that was made here for an access key which a lost region had: that one may have made it, too, and gives way
-    /// only to a revision that says "taken over".
+    /// Whether the row is a user that this region generated for an access key that it took over. The lost
+    /// region may have generated the same user, and replaces its own only with a revision from a newer
+    /// generation.
     fn may_be_duplicate_user(&self, row: &dyn Homed) -> bool {
         let IdentityId::IamResource(user) = row.id() else {
             return false;

@@ -1,4 +1,4 @@
-//! Looking up users, groups, roles, managed policies and grants.
+//! Queries about IAM resources, blocks and grants.
 
 use super::State;
 use super::grant_index::Sought;
@@ -11,17 +11,17 @@ use crate::vocabulary::{AccessKeyId, AccountId, GrantId, IamId, IamKind, Princip
 use std::sync::Arc;
 
 impl State {
-    /// A user, group, role or managed policy, deleted ones included.
+    /// Returns an IAM resource, even if it is deleted.
     pub fn iam_resource(&self, id: &IamId) -> Option<&Arc<IamResource>> {
         self.iam_resources.get(id)
     }
 
-    /// How many have a row, deleted ones included.
+    /// The number of IAM resources, including deleted ones.
     pub fn iam_row_count(&self) -> usize {
         self.iam_resources.len()
     }
 
-    /// What there is of a kind in an account, in the order of names, whatever their case.
+    /// An account's IAM resources of one kind, sorted by name without regard to case.
     pub fn iam_of(&self, account: AccountId, kind: IamKind) -> impl Iterator<Item = &Arc<IamResource>> {
         let first = (account, kind, String::new(), FIRST);
         let rows = self.derived.iam_names.range(first..);
@@ -29,15 +29,15 @@ impl State {
         own.filter_map(|(.., id)| self.iam_resources.get(id))
     }
 
-    /// The one of this name. Names differ in more than case, but for those of users who were there before users had rows: then
-    /// the exact one is meant.
+    /// Finds an IAM resource by name, ignoring case. Users that were generated for older access keys can have
+    /// names that differ only in case, so an exact match is preferred.
     pub fn iam_named(&self, account: AccountId, kind: IamKind, name: &str) -> Option<&Arc<IamResource>> {
         let mut alike = self.iam_named_alike(account, kind, name).peekable();
         let first = alike.peek().copied();
         alike.find(|row| row.name == name).or(first)
     }
 
-    /// Those whose names differ from this one in case only.
+    /// The IAM resources whose names equal `name` when case is ignored.
     pub(crate) fn iam_named_alike(
         &self,
         account: AccountId,
@@ -55,14 +55,15 @@ impl State {
         alike.filter_map(|(.., id)| self.iam_resources.get(id))
     }
 
-    /// Who names this one: the members of a group, or who has a policy attached or for a boundary.
+    /// The IAM resources that refer to `id`: a group's members, or those that use a policy as an attachment
+    /// or permissions boundary.
     pub fn iam_referring_to(&self, id: IamId) -> impl Iterator<Item = &Arc<IamResource>> {
         let rows = self.derived.iam_references.range((id, FIRST)..);
         let referring = rows.take_while(move |(named, _)| *named == id);
         referring.filter_map(|(_, by)| self.iam_resources.get(by))
     }
 
-    /// Access keys that prove a user and are not deleted.
+    /// A user's access keys, excluding deleted ones.
     pub fn access_keys_of_user(&self, user: IamId) -> impl Iterator<Item = &Arc<AccessKey>> {
         let rows = self
             .derived
@@ -72,7 +73,7 @@ impl State {
         own.filter_map(|(_, id)| self.access_keys.get(id))
     }
 
-    /// Whom an access key proves: its user as that is called now.
+    /// The principal that an access key authenticates, with the user's current name and path.
     pub fn principal_of(&self, access_key: &AccessKey) -> Principal {
         let named = &access_key.principal;
         let user = access_key.user.and_then(|user| self.iam_resource(&user));
@@ -84,17 +85,17 @@ impl State {
         renamed.unwrap_or_else(|| named.clone())
     }
 
-    /// What a provider of web identities has told.
+    /// The signing keys that were fetched from an OIDC provider.
     pub fn provider_keys(&self, id: &IamId) -> Option<&Arc<ProviderKeys>> {
         self.provider_keys.get(id)
     }
 
-    /// Whether and why this region lets somebody do nothing.
+    /// Returns the deny list entry for an identity, if it is blocked.
     pub fn block(&self, of: &IdentityId) -> Option<&Arc<Block>> {
         self.blocks.get(of)
     }
 
-    /// Everybody whom this region has blocked.
+    /// All entries of this region's deny list.
     pub fn blocks(&self) -> impl ExactSizeIterator<Item = &Arc<Block>> {
         self.blocks.values()
     }
@@ -104,8 +105,11 @@ impl State {
         self.grants.get(&(*key, *id))
     }
 
-    /// Whether a grant on a key for one grantee, who is named as [`crate::model::grant::GrantPrincipal::key`] has it, `allows` something. Those
-    /// that cannot be what is sought are not asked, and most callers have none: nor is it worked out then what is sought.
+    /// Whether `allows` accepts any of the grantee's grants on the key. `grantee` is a
+    /// [`crate::model::grant::GrantPrincipal::key`].
+    ///
+    /// `allows` is called only for grants that may match `query`. The query is built lazily, because most
+    /// callers have no grants.
     pub fn has_grant(
         &self,
         grantee: &str,
@@ -123,12 +127,12 @@ impl State {
         self.grants.range(all).map(|(_, grant)| grant)
     }
 
-    /// How many grants there are on a key.
+    /// The number of grants on a key.
     pub fn grant_count_on(&self, key: &KeyName) -> u64 {
         self.derived.grants_per_key.get(key).copied().unwrap_or(0)
     }
 
-    /// The grants that somebody may retire because they say so, on keys of any account.
+    /// The grants that name `retiring` as their retiring principal, on keys of any account.
     pub fn grants_retired_by(&self, retiring: &str) -> impl Iterator<Item = &Arc<Grant>> {
         let wanted = retiring.to_owned();
         let first = (wanted.clone(), KeyName::FIRST, GrantId([0; 32]));

@@ -14,16 +14,16 @@ use crate::vocabulary::{
 use imbl::{OrdMap, OrdSet};
 use std::sync::Arc;
 
-/// Indexes that follow from the rows; never persisted, rebuilt as rows are written.
+/// Indexes over the rows. They are never persisted, and are updated whenever a row is written.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Indexes {
     pub(crate) aliases_by_key: OrdMap<KeyName, OrdSet<AliasName>>,
     pub(crate) materials_by_sequence: OrdMap<(KeyName, u64), MaterialId>,
     pub(crate) keys_per_account: OrdMap<AccountId, u64>,
     pub(crate) aliases_per_account: OrdMap<AccountId, u64>,
-    /// Multi-Region keys by the region and the counter of the epoch that is held, and of one that is on its way.
+    /// Multi-Region keys by the region and counter of their epoch, and of the epoch offered in a handover.
     pub(crate) keys_by_holder: OrdSet<(RegionName, u64, KeyName)>,
-    /// Copies that came from a backup and that nobody has confirmed.
+    /// Copies that came from a backup and are not yet confirmed.
     pub(crate) unconfirmed: OrdSet<KeyName>,
     pub(crate) deadlines: OrdSet<(Timestamp, Deadline)>,
     pub(crate) deletions_to_start: OrdSet<KeyName>,
@@ -35,31 +35,31 @@ pub(crate) struct Indexes {
     pub(crate) live_access_keys: u64,
     pub(crate) access_keys_per_principal: OrdMap<Principal, u64>,
     pub(crate) active_access_keys_per_account: OrdMap<AccountId, u64>,
-    /// Access keys that are not deleted, by the user whom they prove.
+    /// Access keys by user, excluding deleted ones.
     pub(crate) access_keys_by_user: OrdSet<(IamId, AccessKeyId)>,
-    /// IAM resources that are not deleted, by their names in lower case.
+    /// IAM resources by lowercase name, excluding deleted ones.
     pub(crate) iam_names: OrdSet<(AccountId, IamKind, String, IamId)>,
-    /// IAM resources that are named by others, each with those.
+    /// Pairs of a referenced IAM resource and a resource that refers to it.
     pub(crate) iam_references: OrdSet<(IamId, IamId)>,
-    /// Grants by whom they are for and the mark of their constraint, by who may retire them, and by their names.
+    /// Grants by key, grantee and the hash of their constraint.
     pub(crate) grants_by_grantee: GrantIndex,
     pub(crate) grants_by_retiring: OrdSet<(String, KeyName, GrantId)>,
     pub(crate) grants_by_name: OrdSet<(KeyName, String, GrantId)>,
     pub(crate) grants_per_key: OrdMap<KeyName, u64>,
 }
 
-/// What is due at a deadline.
+/// An event that is scheduled for a log time.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Deadline {
     /// The key's waiting period ends.
     Deletion(KeyName),
     /// The key's rotation period ends.
     Rotation(KeyName),
-    /// A hand-over has lasted as long as callers must wait for it.
+    /// A handover has blocked DisableKey and similar operations for the maximum time.
     HandoverPatience(KeyName),
-    /// Imported material is to be deleted.
+    /// Imported material expires.
     MaterialExpiry(KeyName, MaterialId),
-    /// An import token is worth nothing more.
+    /// An import token expires.
     ImportParametersExpiry(KeyName, ImportTokenId),
 }
 
@@ -234,7 +234,7 @@ fn iam_name(row: &IamResource) -> (AccountId, IamKind, String, IamId) {
     (row.account, row.kind(), row.name.to_ascii_lowercase(), row.id)
 }
 
-/// Counts reach zero by removal, so that equal rows always give equal indexes.
+/// Decrements a count and removes it at zero, so that equal rows always produce equal indexes.
 fn decrement<K: Ord + Clone>(counts: &mut OrdMap<K, u64>, key: &K) {
     let left = counts.get(key).copied().unwrap_or(0).saturating_sub(1);
     if left == 0 {
@@ -249,7 +249,7 @@ fn starts_at_next_pulse(key: &Key) -> bool {
         .is_some_and(|d| d.deadline == DeletionDeadline::StartsAtNextPulse)
 }
 
-/// Bytes that are here and do not stay.
+/// The expiry deadline of imported material, if it has one and its bytes are in this region.
 fn expiry_of(row: &Material) -> Option<(Timestamp, Deadline)> {
     let imported = row.imported.as_ref().filter(|_| row.wrapped.is_some())?;
     let what = Deadline::MaterialExpiry(row.key, row.material_id);

@@ -21,12 +21,12 @@ impl State {
         self.region.as_ref()
     }
 
-    /// Whether all nodes of the region have the semantics of this feature level.
+    /// Whether the region is at this feature level or a higher one.
     pub fn has_level(&self, level: u32) -> bool {
         self.region().is_some_and(|region| region.feature_level >= level)
     }
 
-    /// Log time: moved by Pulse only.
+    /// The time that deadlines use. Only a Pulse advances it.
     pub fn log_time(&self) -> Timestamp {
         self.region.as_ref().map(|r| r.log_time).unwrap_or_default()
     }
@@ -46,12 +46,12 @@ impl State {
         self.hpke_keys.get(&id)
     }
 
-    /// A pinned region.
+    /// Returns a paired region.
     pub fn peer(&self, name: &RegionName) -> Option<&Arc<PeerRegion>> {
         self.peers.get(name)
     }
 
-    /// All pinned regions, by name.
+    /// All paired regions, sorted by name.
     pub fn peers(&self) -> impl Iterator<Item = &Arc<PeerRegion>> {
         self.peers.values()
     }
@@ -82,7 +82,7 @@ impl State {
             .take_while(move |k| k.name.account == account)
     }
 
-    /// The key with this id, whoever owns it. Looks once into each account that has keys.
+    /// Finds a key by id in any account. This takes one lookup per account that has keys.
     pub fn key_of_any_account(&self, key_id: crate::vocabulary::KeyId) -> Option<&Arc<Key>> {
         let mut accounts = self.derived.keys_per_account.keys();
         accounts.find_map(|account| {
@@ -98,12 +98,12 @@ impl State {
         self.keys.values()
     }
 
-    /// How many keys there are in all accounts.
+    /// The number of keys in all accounts.
     pub fn key_count(&self) -> usize {
         self.keys.len()
     }
 
-    /// How many keys an account has.
+    /// The number of keys in an account.
     pub fn key_count_of(&self, account: AccountId) -> u64 {
         self.derived.keys_per_account.get(&account).copied().unwrap_or(0)
     }
@@ -113,7 +113,7 @@ impl State {
         self.materials.get(&(*key, *id))
     }
 
-    /// A key's materials, in the order in which this region learned of them, from sequence `from`.
+    /// A key's materials from sequence number `from`, in the order in which this region received them.
     pub fn materials_of(&self, key: KeyName, from: u64) -> impl Iterator<Item = &Arc<Material>> {
         self.derived
             .materials_by_sequence
@@ -143,7 +143,7 @@ impl State {
             .map(|(_, alias)| alias)
     }
 
-    /// How many aliases an account has.
+    /// The number of aliases in an account.
     pub fn alias_count_of(&self, account: AccountId) -> u64 {
         self.derived
             .aliases_per_account
@@ -157,17 +157,17 @@ impl State {
         self.derived.aliases_by_key.get(key).into_iter().flatten()
     }
 
-    /// Whether a key is a service's own in its account.
+    /// Whether the key is a service key, that is, has an alias under `alias/aws/`.
     pub fn is_of_service(&self, key: &KeyName) -> bool {
         self.aliases_of_key(key).any(AliasName::is_reserved)
     }
 
-    /// A tombstone.
+    /// Returns the tombstone of a deleted multi-Region key.
     pub fn tombstone(&self, key: &KeyName) -> Option<&Arc<Tombstone>> {
         self.tombstones.get(key)
     }
 
-    /// Tombstones whose end the recorded primary has not been told.
+    /// The tombstones of replicas whose deletion the recorded primary has not acknowledged.
     pub fn tombstones_to_tell(&self) -> impl Iterator<Item = &Arc<Tombstone>> {
         self.derived
             .tombstones_to_tell
@@ -175,7 +175,7 @@ impl State {
             .filter_map(|key| self.tombstones.get(key))
     }
 
-    /// Dirty rows of one peer, in the order of records, from `after` (exclusive).
+    /// A peer's outbox entries in record order, starting after `after`.
     pub fn outbox_of(
         &self,
         peer: &RegionName,
@@ -197,48 +197,48 @@ impl State {
             .map(|(_, row)| row)
     }
 
-    /// One dirty row.
+    /// Returns the outbox entry for one peer and record.
     pub fn outbox_row(&self, peer: &RegionName, record: &RecordId) -> Option<&Arc<OutboxRow>> {
         self.outbox.get(&(peer.clone(), *record))
     }
 
-    /// How many dirty rows there are for all peers.
+    /// The number of outbox entries for all peers.
     pub fn outbox_len(&self) -> usize {
         self.outbox.len()
     }
 
-    /// What GetParametersForImport made for a key, by its import token.
+    /// Returns a key's import parameters for an import token.
     pub fn import_parameters(&self, key: &KeyName, id: &ImportTokenId) -> Option<&Arc<ImportParameters>> {
         self.import_parameters.get(&(*key, *id))
     }
 
-    /// Everything that GetParametersForImport made for a key and that is still worth something, used ones included.
+    /// All stored import parameters of a key, including used ones.
     pub fn import_parameters_of(&self, key: KeyName) -> impl Iterator<Item = &Arc<ImportParameters>> {
         let range = (key, ImportTokenId([0; 32]))..=(key, ImportTokenId([0xff; 32]));
         self.import_parameters.range(range).map(|(_, row)| row)
     }
 
-    /// When a key was last used, as far as the log knows.
+    /// The last recorded use of a key.
     pub fn key_usage(&self, key: &KeyName) -> Option<&Arc<KeyUsageRow>> {
         self.key_usages.get(key)
     }
 
-    /// An account that has a row, deleted ones included.
+    /// Returns an account, even if it is deleted.
     pub fn account(&self, id: AccountId) -> Option<&Arc<Account>> {
         self.accounts.get(&id)
     }
 
-    /// All accounts that have a row, by id, deleted ones included.
+    /// All accounts sorted by id, including deleted ones.
     pub fn accounts(&self) -> impl ExactSizeIterator<Item = &Arc<Account>> {
         self.accounts.values()
     }
 
-    /// How many accounts have a row and are not deleted.
+    /// The number of accounts, excluding deleted ones.
     pub fn account_count(&self) -> u64 {
         self.derived.live_accounts
     }
 
-    /// An access key, deleted ones included.
+    /// Returns an access key, even if it is deleted.
     pub fn access_key(&self, id: &AccessKeyId) -> Option<&Arc<AccessKey>> {
         self.access_keys.get(id)
     }
@@ -248,36 +248,36 @@ impl State {
         self.access_keys.values()
     }
 
-    /// How many access keys there are that are not deleted.
+    /// The number of access keys, excluding deleted ones.
     pub fn access_key_count(&self) -> u64 {
         self.derived.live_access_keys
     }
 
-    /// How many access keys a principal has that are not deleted.
+    /// The number of a principal's access keys, excluding deleted ones.
     pub fn access_key_count_of(&self, principal: &Principal) -> u64 {
         let count = self.derived.access_keys_per_principal.get(principal).copied();
         count.unwrap_or(0)
     }
 
-    /// How many active access keys the principals of an account have together.
+    /// The number of active access keys in an account.
     pub fn active_access_key_count_of(&self, account: AccountId) -> u64 {
         let count = self.derived.active_access_keys_per_account.get(&account).copied();
         count.unwrap_or(0)
     }
 
-    /// A remembered answer.
+    /// Returns the cached reply to a request.
     pub fn answer(&self, principal: &Principal, operation: &str, id: &str) -> Option<&Arc<Answer>> {
         self.answers
             .get(&(principal.clone(), operation.to_owned(), id.to_owned()))
     }
 
-    /// How many answers to a principal are remembered.
+    /// The number of cached replies for a principal.
     pub fn answer_count_of(&self, principal: &Principal) -> usize {
         let count = self.derived.answers_per_principal.get(principal).copied();
         usize::try_from(count.unwrap_or(0)).unwrap_or(usize::MAX)
     }
 
-    /// Remembered answers of a principal, oldest first.
+    /// The cached replies for a principal, oldest first.
     pub(crate) fn answers_of(&self, principal: &Principal) -> impl Iterator<Item = &Arc<Answer>> {
         let range = (principal.clone(), 0)..=(principal.clone(), u64::MAX);
         self.derived
@@ -286,7 +286,7 @@ impl State {
             .map(|(_, answer)| answer)
     }
 
-    /// Answers remembered at `limit` or before, oldest first.
+    /// The replies that were cached at or before `limit`, oldest first.
     pub(crate) fn answers_until(&self, limit: Timestamp) -> impl Iterator<Item = &Arc<Answer>> {
         self.derived
             .answers_by_age
@@ -304,12 +304,12 @@ impl State {
         })
     }
 
-    /// The log time at which a Pulse has something to do, if anything is scheduled.
+    /// The log time of the earliest deadline, if any.
     pub fn next_deadline(&self) -> Option<Timestamp> {
         self.derived.deadlines.get_min().map(|(at, _)| *at)
     }
 
-    /// What is due at or before `now`, earliest first.
+    /// The deadlines at or before `now`, earliest first.
     pub fn due(&self, now: Timestamp) -> impl Iterator<Item = &Deadline> {
         self.derived
             .deadlines
@@ -318,7 +318,7 @@ impl State {
             .map(|(_, what)| what)
     }
 
-    /// Whether something falls due after `from` and no later than `to`.
+    /// Whether any deadline is after `from` and no later than `to`.
     pub(crate) fn deadline_between(&self, from: Timestamp, to: Timestamp) -> bool {
         let first = match from.0.checked_add(1) {
             Some(next) => Timestamp(next),

@@ -10,52 +10,57 @@ use crate::vocabulary::{Epoch, RegionName};
 use std::sync::Arc;
 
 impl State {
-    /// What the council has decided about a region that was lost once.
+    /// Returns the history of a region that has ever been declared lost.
     pub fn loss(&self, region: &RegionName) -> Option<&Arc<Loss>> {
         self.losses.get(region)
     }
 
-    /// All of them, in order of region name.
+    /// The histories of all regions that have ever been declared lost, sorted by region name.
     pub fn losses(&self) -> impl Iterator<Item = &Arc<Loss>> {
         self.losses.values()
     }
 
-    /// The newest resolution that names a region lost. It names all that were lost then.
+    /// The newest resolution that declares a region lost. It lists every region that was lost at that time.
     pub fn newest_loss(&self) -> Option<&Arc<Resolution>> {
         self.resolution(self.generation())
     }
 
-    /// Its number, which new epochs carry; zero while no region was ever lost.
+    /// The number of the newest resolution that declares a region lost, or zero if there is none. New epochs
+    /// carry it in the upper half of their counter.
     pub fn generation(&self) -> u64 {
         let newest = self.losses().filter_map(|loss| loss.resolutions.last());
         newest.max().copied().unwrap_or(0)
     }
 
-    /// The first resolution that has ended this epoch, if one has.
+    /// The number of the first resolution that ended this epoch by declaring its region lost, if any.
     pub fn ended_by(&self, epoch: &Epoch) -> Option<u64> {
         let loss = self.loss(&epoch.region)?;
         let mut ending = loss.resolutions.iter();
         ending.find(|number| **number > epoch.generation()).copied()
     }
 
-    /// Whether the newest loss was decided without a majority, so that regions named lost may have taken roles meanwhile. What is
-    /// decided here then goes on in the generation of that loss, above all that they did.
+    /// Whether the newest failover was decided without a majority (break-glass), so that the lost regions may
+    /// have taken primary roles too. This region then moves its own keys and identities into the new
+    /// generation, which supersedes whatever the lost regions did.
     pub(crate) fn is_unfenced(&self) -> bool {
         self.newest_loss()
             .is_some_and(|newest| newest.motion.is_unfenced())
     }
 
-    /// Whether a region may have forgotten what it had decided before it was lost.
+    /// Whether `region` was readmitted as a new incarnation, and so may have forgotten decisions from before
+    /// its loss.
     pub(crate) fn was_renewed(&self, region: &RegionName) -> bool {
         self.loss(region).is_some_and(|loss| loss.renewed)
     }
 
-    /// Whether nothing waits for what that region holds.
+    /// Whether `region` was declared lost and has not returned. Rotations and confirmations do not wait for
+    /// it.
     pub fn is_away(&self, region: &RegionName) -> bool {
         self.loss(region).is_some_and(|loss| loss.away)
     }
 
-    /// Whether the council has given the region's place to its present life, and named it lost with that.
+    /// Whether the council has readmitted this region's current incarnation. The readmitting resolution also
+    /// declares the region lost.
     pub fn is_readmitted(&self) -> bool {
         let Some(region) = self.region() else {
             return false;
@@ -74,7 +79,7 @@ impl State {
         is_later && self.was_renewed(region) && self.has_level(FORGOTTEN_LEVEL)
     }
 
-    /// Refuses what a fenced region does not do.
+    /// Checks that the region is not fenced.
     ///
     /// # Errors
     /// [`KmsError::Fenced`].

@@ -1,4 +1,4 @@
-//! From what a caller writes in a `KeyId` parameter to the key it means.
+//! Resolves a `KeyId` parameter to a key.
 
 use super::State;
 use crate::model::error::KmsError;
@@ -24,7 +24,7 @@ impl Resolved {
         self.key.name
     }
 
-    /// Adds what this resolution read to a guard.
+    /// Adds the key, and the alias if one was used, to a guard.
     pub fn add_to(&self, guard: &mut Guard) {
         let revision = Some(self.key.revisions.authz);
         guard.keys.push((self.key.name, revision));
@@ -36,12 +36,12 @@ impl Resolved {
 }
 
 impl State {
-    /// The key that `reference` means to a caller of `account`. An ARN may name another account: whether the caller
-    /// may know what is there is decided after this.
+    /// Resolves `reference` for a caller in `account`. An ARN may name another account, so the caller must be
+    /// authorized before it sees the result.
     ///
     /// # Errors
-    /// [`KmsError::ArnNotFound`] for an ARN of another region, [`KmsError::KeyNotFound`], [`KmsError::AliasNotFound`];
-    /// [`KmsError::Bootstrap`] before the region exists.
+    /// [`KmsError::ArnNotFound`] for an ARN of another region, [`KmsError::KeyNotFound`],
+    /// [`KmsError::AliasNotFound`], or [`KmsError::Bootstrap`] if the region is not bootstrapped.
     pub fn resolve(&self, account: AccountId, reference: &KeyReference) -> Result<Resolved, KmsError> {
         match reference {
             KeyReference::KeyId(key_id) => self.resolved(account, *key_id, None),

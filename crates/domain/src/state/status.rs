@@ -125,24 +125,26 @@ impl State {
         }
     }
 
-    /// Whether nobody decides for the key of this copy, as far as this region knows: its primary's region is lost, or one to
-    /// which the role was on its way; or nobody has said so since the copy came from a backup.
+    /// Whether the copy has no primary that it can follow: its primary's region or a handover's target is
+    /// lost, or it came from a backup and is not yet confirmed.
     pub fn is_orphan(&self, copy: &MultiRegion) -> bool {
         self.copy_status(copy).is_orphan()
     }
 
-    /// Whether it is this region's copy that decides, even if the region is fenced and does not do so now.
+    /// Whether the key is a single-Region key, or this copy has the status [`CopyStatus::Primary`]. Ignores
+    /// whether the region is fenced.
     pub(crate) fn has_role(&self, key: &Key) -> bool {
         let copy = key.multi_region.as_ref();
         copy.is_none_or(|copy| self.copy_status(copy) == CopyStatus::Primary)
     }
 
-    /// Whether this region's copy of a key may change now what its copies have in common.
+    /// Whether this region may change the key's shared state now: it has the primary role and is not fenced.
     pub fn decides(&self, key: &Key) -> bool {
         self.region_status() == Some(RegionStatus::Serving) && self.has_role(key)
     }
 
-    /// Whether this region may ask others what it has missed, and tell them what it has: one that is fenced only once it is readmitted.
+    /// Whether this region may exchange records and claims with its peers. A fenced region may do so only
+    /// after readmission.
     pub(crate) fn may_ask(&self) -> bool {
         matches!(
             self.region_status(),

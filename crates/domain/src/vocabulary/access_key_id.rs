@@ -4,8 +4,8 @@ use super::base32::{BASE32, PREFIX_CHARS, impl_base32_id, parse_id};
 use super::{Malformed, malformed};
 use std::str::FromStr;
 
-/// An access key's id, as AWS IAM spells it: `AKIA`, or `ASIA` for one of a session, and 16 characters of `A-Z` and `2-7`. It is public and
-/// no secret.
+/// An access key id in AWS's format: `AKIA`, or `ASIA` for temporary credentials, followed by 16 characters
+/// from `A-Z` and `2-7`. It is not secret.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct AccessKeyId([u8; AccessKeyId::CHARS]);
 
@@ -16,7 +16,7 @@ impl AccessKeyId {
     /// Length in characters.
     pub const CHARS: usize = 20;
 
-    /// The id that stands for 10 random bytes, five bits a character.
+    /// Builds an id from 10 random bytes by encoding them in base32.
     pub fn from_random(bytes: [u8; 10]) -> Self {
         let mut id = [0; Self::CHARS];
         let (prefix, digits) = id.split_at_mut(PREFIX.len());
@@ -31,14 +31,14 @@ impl AccessKeyId {
         Self(id)
     }
 
-    /// The id of a session's access key that stands for 10 random bytes.
+    /// Builds the id of a temporary access key from 10 random bytes.
     pub fn temporary(bytes: [u8; 10]) -> Self {
         let mut id = Self::from_random(bytes);
         id.0[..TEMPORARY_PREFIX.len()].copy_from_slice(TEMPORARY_PREFIX);
         id
     }
 
-    /// Whether it is a session's, of which no row tells.
+    /// Whether this id belongs to temporary credentials, which are not stored in the state.
     pub fn is_temporary(&self) -> bool {
         self.0.starts_with(TEMPORARY_PREFIX)
     }

@@ -1,4 +1,4 @@
-//! Algorithms of the AWS KMS service model, and which key may use which.
+//! The algorithms of the AWS KMS API, and which keys support them.
 
 use super::names::names;
 use super::{KeySpec, KeyUsage, Malformed, malformed};
@@ -6,7 +6,7 @@ use std::fmt;
 use std::str::FromStr;
 
 names!(
-    /// How a key encrypts.
+    /// An encryption algorithm.
     EncryptionAlgorithm {
         /// AES-256-GCM in the service's envelope.
         SymmetricDefault = "SYMMETRIC_DEFAULT",
@@ -19,7 +19,7 @@ names!(
 );
 
 names!(
-    /// How a key signs.
+    /// A signing algorithm.
     SigningAlgorithm {
         /// RSASSA-PSS (RFC 8017) with SHA-256, MGF1 with the same digest, salt as long as the digest.
         RsassaPssSha256 = "RSASSA_PSS_SHA_256",
@@ -43,18 +43,19 @@ names!(
         MlDsaShake256 = "ML_DSA_SHAKE_256",
         /// Ed25519 (RFC 8032), of the whole message.
         Ed25519Sha512 = "ED25519_SHA_512",
-        /// Ed25519ph (RFC 8032), empty context, of a SHA-512 digest as the message: hashed twice, as with AWS KMS.
+        /// Ed25519ph (RFC 8032) with an empty context. The message is a SHA-512 digest, which is hashed
+        /// again, as in AWS KMS.
         Ed25519PhSha512 = "ED25519_PH_SHA_512",
     }
     "not a signing algorithm"
 );
 
 names!(
-    /// What the `Message` of Sign and Verify is.
+    /// The form of the `Message` parameter of Sign and Verify.
     MessageType {
         /// The message itself.
         Raw = "RAW",
-        /// Its digest by the algorithm's hash function.
+        /// The message's digest under the algorithm's hash function.
         Digest = "DIGEST",
         /// The 64-byte message representative mu of ML-DSA (FIPS 204, Algorithm 7, line 6).
         ExternalMu = "EXTERNAL_MU",
@@ -63,7 +64,7 @@ names!(
 );
 
 names!(
-    /// How a key makes message authentication codes (FIPS 198-1).
+    /// A MAC algorithm (FIPS 198-1).
     MacAlgorithm {
         /// HMAC with SHA-224.
         HmacSha224 = "HMAC_SHA_224",
@@ -78,7 +79,7 @@ names!(
 );
 
 names!(
-    /// How a shared secret is derived.
+    /// A key agreement algorithm.
     KeyAgreementAlgorithm {
         /// Elliptic curve Diffie-Hellman, cofactor variant of SP 800-56A; the x coordinate, unhashed.
         Ecdh = "ECDH",
@@ -87,7 +88,7 @@ names!(
 );
 
 names!(
-    /// How a shared secret is encapsulated.
+    /// A key encapsulation algorithm.
     EncapsulationAlgorithm {
         /// ML-KEM (FIPS 203).
         MlKem = "ML_KEM",
@@ -96,7 +97,7 @@ names!(
 );
 
 names!(
-    /// What kind of data key pair is made.
+    /// The spec of a data key pair.
     DataKeyPairSpec {
         /// RSA, 2,048-bit modulus.
         Rsa2048 = "RSA_2048",
@@ -140,7 +141,7 @@ names!(
 );
 
 names!(
-    /// Which RSA key wraps key material for import.
+    /// The spec of the RSA key that wraps key material for import.
     WrappingKeySpec {
         /// RSA, 2,048-bit modulus.
         Rsa2048 = "RSA_2048",
@@ -153,14 +154,14 @@ names!(
 );
 
 impl DataKeyPairSpec {
-    /// Whether the pair is an RSA key, which takes long to make.
+    /// Whether this is an RSA key pair, which is slow to generate.
     pub const fn is_rsa(self) -> bool {
         matches!(self, Self::Rsa2048 | Self::Rsa3072 | Self::Rsa4096)
     }
 }
 
 impl KeySpec {
-    /// Algorithms by which a key of this spec and usage encrypts, as the service model states them.
+    /// The encryption algorithms that a key of this spec and usage supports.
     pub const fn encryption_algorithms(self, usage: KeyUsage) -> &'static [EncryptionAlgorithm] {
         use EncryptionAlgorithm::{RsaesOaepSha1, RsaesOaepSha256, SymmetricDefault};
         match (usage, self) {
@@ -172,7 +173,7 @@ impl KeySpec {
         }
     }
 
-    /// Algorithms by which a key of this spec and usage signs.
+    /// The signing algorithms that a key of this spec and usage supports.
     pub const fn signing_algorithms(self, usage: KeyUsage) -> &'static [SigningAlgorithm] {
         use SigningAlgorithm as A;
         match (usage, self) {
@@ -193,7 +194,7 @@ impl KeySpec {
         }
     }
 
-    /// Algorithms by which a key of this spec and usage makes message authentication codes.
+    /// The MAC algorithms that a key of this spec and usage supports.
     pub const fn mac_algorithms(self, usage: KeyUsage) -> &'static [MacAlgorithm] {
         match (usage, self) {
             (KeyUsage::GenerateVerifyMac, Self::Hmac224) => &[MacAlgorithm::HmacSha224],
@@ -204,7 +205,7 @@ impl KeySpec {
         }
     }
 
-    /// Algorithms by which a key of this spec and usage derives shared secrets.
+    /// The key agreement algorithms that a key of this spec and usage supports.
     pub const fn key_agreement_algorithms(self, usage: KeyUsage) -> &'static [KeyAgreementAlgorithm] {
         match (usage, self) {
             (KeyUsage::KeyAgreement, Self::EccNistP256 | Self::EccNistP384 | Self::EccNistP521) => {
@@ -214,7 +215,7 @@ impl KeySpec {
         }
     }
 
-    /// Algorithms by which a key of this spec and usage encapsulates shared secrets.
+    /// The encapsulation algorithms that a key of this spec and usage supports.
     pub const fn encapsulation_algorithms(self, usage: KeyUsage) -> &'static [EncapsulationAlgorithm] {
         match (usage, self) {
             (KeyUsage::EncapsulateDecapsulate, Self::MlKem512 | Self::MlKem768 | Self::MlKem1024) => {
@@ -224,7 +225,7 @@ impl KeySpec {
         }
     }
 
-    /// Whether the key is an RSA key, which takes long to make and to use.
+    /// Whether this is an RSA key, which is slow to generate and to use.
     pub const fn is_rsa(self) -> bool {
         matches!(self, Self::Rsa2048 | Self::Rsa3072 | Self::Rsa4096)
     }
@@ -247,7 +248,7 @@ impl KeySpec {
 }
 
 impl SigningAlgorithm {
-    /// Length in bytes of what a DIGEST message must be; `None` for algorithms that take no digest.
+    /// The required length of a DIGEST message, in bytes. `None` if the algorithm does not accept digests.
     pub const fn digest_bytes(self) -> Option<usize> {
         match self {
             Self::RsassaPssSha256 | Self::RsassaPkcs1V15Sha256 | Self::EcdsaSha256 => Some(32),
@@ -260,7 +261,7 @@ impl SigningAlgorithm {
         }
     }
 
-    /// Whether `Message` may be of this type.
+    /// Whether the algorithm accepts this message type.
     pub const fn takes(self, message_type: MessageType) -> bool {
         match self {
             Self::Ed25519Sha512 => matches!(message_type, MessageType::Raw),

@@ -16,12 +16,12 @@ impl AliasName {
         &self.0
     }
 
-    /// Sorts before every alias; not an alias itself, and never leaves this crate.
+    /// A range bound that sorts before every alias. It is not a valid alias itself.
     pub(crate) fn lower_bound() -> Self {
         Self("alias/".into())
     }
 
-    /// Whether the name is under `alias/aws/`, which only services may hold.
+    /// Whether the name begins with `alias/aws/`, which is reserved for service keys.
     pub fn is_reserved(&self) -> bool {
         self.0.starts_with("alias/aws/")
     }

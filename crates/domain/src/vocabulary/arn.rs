@@ -4,13 +4,13 @@ use super::{AccountId, AliasName, KeyId, Malformed, RegionName, malformed};
 use std::fmt;
 use std::str::FromStr;
 
-/// The partition of every ARN made here; existing clients expect it.
+/// The partition in every ARN. Existing AWS clients expect this value.
 pub const PARTITION: &str = "aws";
 
 /// `arn:aws:kms:<region>:<account>:key/<key id>`.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct KeyArn {
-    /// The region in which the key is named.
+    /// The key's region.
     pub region: RegionName,
     /// The account that owns the key.
     pub account: AccountId,
@@ -29,7 +29,7 @@ pub struct AliasArn {
     pub alias: AliasName,
 }
 
-/// What a caller may write in a `KeyId` parameter.
+/// A parsed `KeyId` parameter.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum KeyReference {
     /// A bare key id of the caller's account and this region.

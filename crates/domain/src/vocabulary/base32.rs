@@ -1,23 +1,24 @@
-//! Ids as AWS IAM spells them: four letters that say of what, and characters of `A-Z` and `2-7`.
+//! Helpers for ids in AWS IAM's format: a four-letter type prefix followed by base32 characters.
 
-/// RFC 4648, section 6.
+/// The base32 alphabet of RFC 4648, section 6.
 pub(super) const BASE32: &[u8; 32] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZ234567";
 
-/// Length of what says of what an id is, in characters.
+/// The length of the type prefix, in characters.
 pub(super) const PREFIX_CHARS: usize = 4;
 
-/// The characters of an id that begins in one of these ways.
+/// Returns the bytes of `text` if it has length `N` and consists of one of `prefixes` followed by base32
+/// characters.
 pub(super) fn parse_id<const N: usize>(text: &str, prefixes: &[&[u8; PREFIX_CHARS]]) -> Option<[u8; N]> {
     let id: [u8; N] = text.as_bytes().try_into().ok()?;
     let (prefix, digits) = id.split_first_chunk()?;
     (prefixes.contains(&prefix) && digits.iter().all(|digit| BASE32.contains(digit))).then_some(id)
 }
 
-/// What such an id is beside its characters.
+/// Implements `FIRST`, `as_str`, `Display` and `Debug` for an id type.
 macro_rules! impl_base32_id {
     ($id:ident) => {
         impl $id {
-            /// Sorts before every id; a bound for ranges.
+            /// A range bound that sorts before every id.
             pub(crate) const FIRST: Self = Self([0; Self::CHARS]);
 
             /// The id as text.

@@ -1,4 +1,4 @@
-//! Encryption contexts: authenticated, never stored, public names and values.
+//! Encryption contexts: non-secret key-value pairs that a ciphertext authenticates but does not contain.
 
 use super::{Malformed, malformed};
 use std::collections::BTreeMap;
@@ -6,12 +6,14 @@ use std::collections::BTreeMap;
 /// Longest canonical encoding of an encryption context, in bytes.
 pub const ENCRYPTION_CONTEXT_BYTES_MAX: usize = 8_192;
 
-/// Pairs that must be presented again to decrypt. Order does not matter: they are kept sorted by raw UTF-8 key.
+/// The pairs that a caller must supply again to decrypt. They are sorted by the UTF-8 bytes of their keys, so
+/// the caller's order does not matter.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct EncryptionContext(BTreeMap<String, String>);
 
 impl EncryptionContext {
-    /// Takes pairs that hold no empty key and fit [`ENCRYPTION_CONTEXT_BYTES_MAX`] when encoded.
+    /// Validates the pairs: no key may be empty, and the encoding must not exceed
+    /// [`ENCRYPTION_CONTEXT_BYTES_MAX`].
     pub fn new(pairs: BTreeMap<String, String>) -> Result<Self, Malformed> {
         if pairs.keys().any(String::is_empty) {
             return Err(malformed("an encryption context key must not be empty"));
@@ -28,12 +30,12 @@ impl EncryptionContext {
         self.0.iter().map(|(k, v)| (k.as_str(), v.as_str()))
     }
 
-    /// The value of a pair.
+    /// Returns the value for `key`.
     pub fn get(&self, key: &str) -> Option<&String> {
         self.0.get(key)
     }
 
-    /// How many pairs there are.
+    /// The number of pairs.
     pub fn len(&self) -> usize {
         self.0.len()
     }
@@ -43,7 +45,8 @@ impl EncryptionContext {
         self.0.is_empty()
     }
 
-    /// The canonical bytes that docs/reference/formats.md calls EC: u32be count, then each key and value after its u32be length.
+    /// The canonical encoding, called EC in docs/reference/formats.md: the number of pairs, then each key and
+    /// value prefixed with its length. All numbers are big-endian `u32`.
     pub fn canonical_bytes(&self) -> Vec<u8> {
         let mut bytes = Vec::with_capacity(self.encoded_len_bytes());
         bytes.extend_from_slice(&length_u32(self.0.len()));
@@ -59,7 +62,7 @@ impl EncryptionContext {
     }
 }
 
-/// Lengths here are bounded far below `u32::MAX` by [`ENCRYPTION_CONTEXT_BYTES_MAX`].
+/// Encodes a length. [`ENCRYPTION_CONTEXT_BYTES_MAX`] keeps all lengths far below `u32::MAX`.
 fn length_u32(length: usize) -> [u8; 4] {
     u32::try_from(length).unwrap_or(u32::MAX).to_be_bytes()
 }

@@ -1,29 +1,29 @@
-//! The fencing number of a multi-Region key's primary role.
+//! The fencing token of a multi-Region key's primary role.
 
 use super::{Incarnation, RegionName};
 
-/// Orders the holders of a key's primary role. Compared by counter, then region, then incarnation; it only grows.
+/// Identifies one tenure of a key's primary role. Epochs are ordered by counter, region and incarnation, and
+/// a key's epoch only increases.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Epoch {
-    /// Raised by each change of the primary role; the first is 1.
+    /// Increases whenever the primary role moves. The upper 32 bits are the generation.
     pub counter: u64,
     /// The region that is primary in this epoch.
     pub region: RegionName,
-    /// The life of that region in which it became primary.
+    /// The incarnation of that region when it became primary.
     pub incarnation: Incarnation,
 }
 
-/// Bits of an epoch's counter that count planned moves; those above are its generation.
+/// The number of low bits of an epoch counter that count planned handovers.
 const MOVES_BITS: u32 = 32;
 
 impl Epoch {
-    /// The resolution of the council from which this epoch, or the moves before it, came; zero before the first loss of a
-    /// region.
+    /// The number of the failover resolution that this epoch descends from. Zero before the first failover.
     pub const fn generation(&self) -> u64 {
         self.counter >> MOVES_BITS
     }
 
-    /// Whether it is the first of its generation.
+    /// Whether this is the first epoch of its generation.
     pub const fn begins_generation(&self) -> bool {
         self.counter == first_counter(self.generation())
     }

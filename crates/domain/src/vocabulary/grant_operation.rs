@@ -1,4 +1,4 @@
-//! What a grant can allow.
+//! The operations that a grant can allow.
 
 use super::names::names;
 use super::{Malformed, malformed};
@@ -16,9 +16,9 @@ names! {
         GenerateDataKey = "GenerateDataKey",
         /// GenerateDataKeyWithoutPlaintext.
         GenerateDataKeyWithoutPlaintext = "GenerateDataKeyWithoutPlaintext",
-        /// ReEncrypt, as the key of the ciphertext.
+        /// ReEncrypt, with this key as the source.
         ReEncryptFrom = "ReEncryptFrom",
-        /// ReEncrypt, as the key of the new ciphertext.
+        /// ReEncrypt, with this key as the destination.
         ReEncryptTo = "ReEncryptTo",
         /// Sign.
         Sign = "Sign",
@@ -26,9 +26,9 @@ names! {
         Verify = "Verify",
         /// GetPublicKey.
         GetPublicKey = "GetPublicKey",
-        /// CreateGrant, of what this grant allows.
+        /// CreateGrant, for grants that allow no more than this one.
         CreateGrant = "CreateGrant",
-        /// RetireGrant, of this grant.
+        /// RetireGrant, for this grant.
         RetireGrant = "RetireGrant",
         /// DescribeKey.
         DescribeKey = "DescribeKey",

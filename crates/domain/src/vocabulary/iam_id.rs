@@ -1,17 +1,18 @@
-//! Unique ids of users, groups, roles, managed policies and providers of web identities.
+//! The unique ids of users, groups, roles, managed policies and OIDC providers.
 
 use super::base32::{BASE32, PREFIX_CHARS, impl_base32_id, parse_id};
 use super::{AccessKeyId, Malformed, malformed};
 use std::cmp::Ordering;
 use std::str::FromStr;
 
-/// A unique id as AWS IAM spells it: four letters that say of what, and 17 characters of `A-Z` and `2-7`. It is never given
-/// twice, so that whoever is made again under an old name inherits nothing.
+/// A unique id in AWS IAM's format: a four-letter type prefix and 17 characters from `A-Z` and `2-7`. Ids are
+/// never reused, so a resource that is re-created under an old name inherits no permissions.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub struct IamId([u8; IamId::CHARS]);
 
 impl Ord for IamId {
-    /// In the order of their bytes. A decision looks up dozens, and the first eight nearly always tell without a call of `memcmp`.
+    /// Compares the bytes. Authorizing a request looks up dozens of ids, and comparing the first eight bytes
+    /// as an integer nearly always avoids a call to `memcmp`.
     fn cmp(&self, other: &Self) -> Ordering {
         let head = |id: &Self| id.0.first_chunk().copied().map(u64::from_be_bytes);
         head(self).cmp(&head(other)).then_with(|| self.0.cmp(&other.0))
@@ -24,7 +25,7 @@ impl PartialOrd for IamId {
     }
 }
 
-/// What a unique id is of.
+/// The kind of an IAM resource.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum IamKind {
     /// `AIDA…`
@@ -35,7 +36,7 @@ pub enum IamKind {
     Role,
     /// `ANPA…`
     Policy,
-    /// `AOIP…`, which nobody but this service sees: AWS IAM knows these by their ARNs alone.
+    /// `AOIP…`. This prefix is internal: AWS IAM identifies providers only by ARN.
     Provider,
 }
 
@@ -43,7 +44,7 @@ impl IamKind {
     /// Every kind.
     pub const ALL: &[Self] = &[Self::User, Self::Group, Self::Role, Self::Policy, Self::Provider];
 
-    /// How ARNs and messages call it.
+    /// The name of the kind in ARNs and messages.
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::User => "user",
@@ -69,12 +70,13 @@ impl IamId {
     /// Length in characters.
     pub const CHARS: usize = 21;
 
-    /// The id of this kind that stands for random bytes, of each of which five bits count.
+    /// Builds an id of this kind from random bytes, using the low five bits of each.
     pub fn from_random(kind: IamKind, bytes: [u8; Self::CHARS - PREFIX_CHARS]) -> Self {
         Self::of(kind, bytes.map(|byte| BASE32[usize::from(byte & 31)]))
     }
 
-    /// The user that an access key brings with it where nobody has made one: the same on every node, and no other access key's.
+    /// The id of the user that is generated for an access key that has none. It is derived from the access
+    /// key id, so it is unique and every node computes the same one.
     pub fn of_access_key(id: &AccessKeyId) -> Self {
         let mut digits = [b'A'; Self::CHARS - PREFIX_CHARS];
         for (digit, of_key) in digits.iter_mut().zip(id.as_str().bytes().skip(PREFIX_CHARS)) {
@@ -83,7 +85,7 @@ impl IamId {
         Self::of(IamKind::User, digits)
     }
 
-    /// The access key that would have brought this user.
+    /// The inverse of [`Self::of_access_key`]. Returns `None` if this id does not have that form.
     pub(crate) fn access_key(&self) -> Option<AccessKeyId> {
         let id = format!("AKIA{}", self.as_str().get(PREFIX_CHARS..Self::CHARS - 1)?);
         id.parse().ok().filter(|id| Self::of_access_key(id) == *self)
@@ -97,7 +99,7 @@ impl IamId {
         Self(id)
     }
 
-    /// What it is of.
+    /// The kind of resource, according to the prefix.
     pub fn kind(&self) -> IamKind {
         let is_of = |kind: &&IamKind| self.0.starts_with(kind.prefix());
         IamKind::ALL

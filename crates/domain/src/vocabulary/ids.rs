@@ -1,16 +1,16 @@
-//! Identifiers of accounts, keys, materials, nodes and lives of regions.
+//! The ids of accounts, keys, key materials, nodes and incarnations.
 
 use super::{Malformed, malformed};
 use std::fmt;
 use std::str::FromStr;
 
-/// A Raft member of one region.
+/// The id of a node in a region's Raft group.
 pub type NodeId = u64;
 
-/// A wrapping key of one region; grows with each rotation, the first is 1.
+/// The id of a region's wrapping key. Ids start at 1 and increase with each rotation.
 pub type WrappingKeyId = u64;
 
-/// A region's HPKE key pair, by its counter; a lower counter is never accepted after a higher one.
+/// The id of a region's HPKE key pair. Peers never accept a lower id after a higher one.
 pub type HpkeKeyId = u64;
 
 /// An AWS account id: exactly 12 decimal digits.
@@ -18,7 +18,7 @@ pub type HpkeKeyId = u64;
 pub struct AccountId([u8; 12]);
 
 impl AccountId {
-    /// The account id that sorts first; a bound for ranges.
+    /// The account id that sorts first, for use as a range bound.
     pub const FIRST: Self = Self(*b"000000000000");
 
     /// The 12 ASCII digits.
@@ -73,7 +73,7 @@ pub enum KeyIdKind {
 pub struct KeyId {
     /// Ordinary or multi-Region.
     pub kind: KeyIdKind,
-    /// The 128 bits behind the text.
+    /// The 128 bits of the id.
     pub bytes: [u8; 16],
 }
 
@@ -183,15 +183,17 @@ random_id!(
     MaterialId, 32, "a key material id must be 64 hexadecimal digits"
 );
 random_id!(
-    /// The id of a region's or a replica's present life; renewed by restore or re-creation.
+    /// The random id of one lifetime of a region or a replica. A restored region and a re-created replica
+    /// each get a new one.
     Incarnation, 16, "an incarnation must be 32 hexadecimal digits"
 );
 
 impl Incarnation {
-    /// A life that nobody here has been told yet.
+    /// A placeholder for an incarnation that this region does not know, or for a copy that does not exist.
     pub const UNKNOWN: Self = Self([0; 16]);
 
-    /// Stands for every life of every copy where the end of a whole key is told. Programs that do not know it take it for one that they never had.
+    /// In a deletion notice, stands for every copy of the key. Older versions treat it as an incarnation that
+    /// they never had.
     pub const ALL: Self = Self([0xff; 16]);
 }
 random_id!(
@@ -203,7 +205,7 @@ random_id!(
     GrantId, 32, "a grant id must be 64 hexadecimal digits"
 );
 random_id!(
-    /// The id of one formatted disk.
+    /// The id of a node's data folder, generated when the folder is initialized.
     StoreId, 16, "a store id must be 32 hexadecimal digits"
 );
 

@@ -1,4 +1,4 @@
-//! Words of importing key material that are no algorithms.
+//! The `ImportType` parameter of ImportKeyMaterial.
 
 use super::names::names;
 use super::{Malformed, malformed};
@@ -6,11 +6,11 @@ use std::fmt;
 use std::str::FromStr;
 
 names!(
-    /// Whether the key material is one that the key knows already.
+    /// Whether the imported material is new to the key.
     ImportType {
-        /// Other bytes than any that the key has, or its first.
+        /// Material that the key has never had.
         New = "NEW_KEY_MATERIAL",
-        /// The same bytes again, or in another region.
+        /// Material that the key already has, imported again or in another region.
         Existing = "EXISTING_KEY_MATERIAL",
     }
     "not an import type"

@@ -1,6 +1,6 @@
-//! Closed sets of names, spelled as the service model spells them.
+//! A macro for the string enums of the AWS API.
 
-/// Defines an enum whose values have one spelling each.
+/// Defines an enum that converts to and from one fixed string per variant.
 macro_rules! names {
     ($(#[$doc:meta])* $name:ident { $($(#[$vdoc:meta])* $variant:ident = $text:literal),+ $(,)? } $reason:literal) => {
         $(#[$doc])*
@@ -11,7 +11,7 @@ macro_rules! names {
             /// Every value, in the order of the service model.
             pub const ALL: &[Self] = &[$(Self::$variant),+];
 
-            /// The spelling of the service model.
+            /// The name that the AWS API uses.
             pub const fn as_str(self) -> &'static str {
                 match self { $(Self::$variant => $text),+ }
             }

@@ -63,7 +63,7 @@ pub enum Operation {
 }
 
 impl Operation {
-    /// Whether it encrypts, decrypts, signs, verifies or agrees with a key.
+    /// Whether this is a cryptographic operation that uses a key's material.
     pub const fn uses_keys(self) -> bool {
         matches!(
             self,
@@ -144,7 +144,7 @@ impl Operation {
         Self::DisconnectCustomKeyStore,
     ];
 
-    /// The spelling of the service model.
+    /// The name that the AWS API uses.
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::CreateKey => "CreateKey",

@@ -1,12 +1,12 @@
-//! Who makes a request, after authentication.
+//! The authenticated caller of a request.
 
 use super::{AccountId, Malformed, malformed};
 use std::fmt;
 use std::str::FromStr;
 use std::sync::Arc;
 
-/// An authenticated caller: an account and the ARN of the caller in it, such as
-/// `arn:aws:iam::123456789012:user/alice` or, in a session, `arn:aws:sts::123456789012:assumed-role/job/1`. At most 2,048 bytes.
+/// An authenticated caller, identified by an ARN of at most 2,048 bytes. Examples are
+/// `arn:aws:iam::123456789012:user/alice` and, for a session, `arn:aws:sts::123456789012:assumed-role/job/1`.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Principal {
     account: AccountId,

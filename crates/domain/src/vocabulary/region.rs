@@ -5,7 +5,7 @@ use std::fmt;
 use std::str::FromStr;
 use std::sync::Arc;
 
-/// A region's name, such as `us-east-1`: 1 to 32 characters of `a-z`, `0-9` and `-`, as AWS KMS bounds it.
+/// A region's name, such as `us-east-1`. As in AWS KMS, it has 1 to 32 characters from `a-z`, `0-9` and `-`.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct RegionName(Arc<str>);
 

@@ -1,4 +1,4 @@
-//! Points in time as the log carries them.
+//! Timestamps in log entries and rows.
 
 use std::fmt;
 
@@ -10,12 +10,12 @@ pub struct Timestamp(pub u64);
 pub const DAY_MS: u64 = 86_400_000;
 
 impl Timestamp {
-    /// This time plus `duration_ms`, held at the end of the range.
+    /// Adds `duration_ms`, saturating on overflow.
     pub const fn plus_ms(self, duration_ms: u64) -> Self {
         Self(self.0.saturating_add(duration_ms))
     }
 
-    /// This time plus whole days, held at the end of the range.
+    /// Adds whole days, saturating on overflow.
     pub const fn plus_days(self, days: u32) -> Self {
         self.plus_ms(DAY_MS.saturating_mul(days as u64))
     }

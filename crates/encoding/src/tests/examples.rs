@@ -1,5 +1,5 @@
-//! One fixed value of every kind, with every field set. Their bytes are committed under tests/golden: change a value
-//! here and its bytes no longer fit. A field that is added later gets here what decoding gives it when it is absent.
+//! Fixed example values of every kind. Their bytes are committed in tests/golden, so the values must not
+//! change. When you add a field, set it here to the value that decoding gives it when it is absent.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -273,7 +273,7 @@ fn proposal(command: Command) -> Proposal {
     }
 }
 
-/// One log entry of every command, by a name for its line.
+/// An example log entry for every command, with the name of its line in the golden file.
 pub(super) fn proposals() -> Vec<(&'static str, Proposal)> {
     let mut commands = region_commands();
     commands.extend(key_commands());
@@ -594,7 +594,7 @@ fn bookkeeping_rows() -> [(&'static str, Row); 3] {
     ]
 }
 
-/// One row of every kind, by a name for its line.
+/// An example row of every kind, with the name of its line in the golden file.
 pub(super) fn rows() -> Vec<(&'static str, Row)> {
     let alias = Alias {
         account: account(),

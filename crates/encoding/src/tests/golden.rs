@@ -1,5 +1,5 @@
-//! Bytes written by earlier versions still mean what they meant. tests/golden holds a line a value: its name and its
-//! bytes in hexadecimal.
+//! Checks that bytes written by earlier versions still decode to the same values. Each line in tests/golden
+//! has the name of a value and its bytes in hexadecimal.
 
 use std::collections::BTreeSet;
 use std::fmt::Debug;
@@ -12,7 +12,7 @@ use super::sample_commands::{COMMAND_KINDS, command_kind};
 use super::sample_rows::{ROW_KINDS, row_kind};
 use crate::{DecodeError, decode_proposal, decode_row, encode_proposal, encode_row, encode_row_key};
 
-/// The committed lines of one file. A new kind of value has no line yet: add those that the failing test prints.
+/// Reads a golden file. For a new kind of value, add the lines that the failing test prints.
 fn golden(file: &str) -> Vec<(String, String)> {
     let path = PathBuf::from(env!("CARGO_MANIFEST_DIR"))
         .join("tests/golden")

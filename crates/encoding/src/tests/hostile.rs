@@ -1,4 +1,4 @@
-//! Bytes that nobody here wrote: an error each, never a panic, never a guess.
+//! Checks that malformed input never causes a panic and is never silently accepted.
 
 use kms_domain::{Proposal, Row};
 
@@ -8,7 +8,7 @@ use crate::{
     decode_receipt, decode_reply, decode_row, decode_sealed_shipment, encode_proposal, encode_row,
 };
 
-/// Decodes as everything. Whatever does decode is written back as the same bytes.
+/// Runs every decoder on `bytes`. A log entry or row that decodes must encode back to the same bytes.
 fn decode_as_everything(bytes: &[u8]) {
     if let Ok(proposal) = decode_proposal(bytes) {
         assert_eq!(encode_proposal(&proposal), bytes);
@@ -60,7 +60,7 @@ fn flipped_bit_never_decodes_to_the_original() {
 
 #[test]
 fn newer_command_is_reported_as_unknown() {
-    // Field 200, length-delimited, empty: a command that nobody has invented yet.
+    // Ends with an empty length-delimited field 200, which no command uses.
     let later = [0x22, 0x00, 0xc2, 0x0c, 0x00];
     assert_eq!(decode_proposal(&later), Err(DecodeError::UnknownCommand));
     assert_eq!(decode_proposal(&[]), Err(DecodeError::UnknownCommand));

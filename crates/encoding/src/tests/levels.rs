@@ -1,5 +1,5 @@
-//! Every field and value that may enter a log or a row has the feature level that brought it. tests/golden/levels.txt holds a
-//! line for each: the level, and the name.
+//! Checks that every field and enum value in a log entry or row has a feature level. Each line of
+//! tests/golden/levels.txt has a level and a name.
 
 use std::collections::BTreeMap;
 
@@ -17,7 +17,7 @@ const SAMPLES: u64 = 1_000;
 /// Digest of the lines up to `NEWEST_RELEASED_LEVEL`, sorted by name. Only a release may change it.
 const RELEASED_LINES_SHA256: &str = "ea8803fade8ea6d29d6538bc65984963d605f25036ee0a54f66c23cce2aefb3f";
 
-/// What the messages of state.proto have, without the package's name.
+/// The names of all fields and enum values in state.proto, without the package prefix.
 fn declared(pool: &DescriptorPool) -> Vec<String> {
     let own = |name: &str| name.strip_prefix(PACKAGE).map(str::to_owned);
     let fields = pool
@@ -88,7 +88,7 @@ fn fields_and_values_of_released_levels_are_unchanged() {
     );
 }
 
-/// The newest level of what a message holds.
+/// The highest feature level of any field or enum value in a message.
 fn newest(message: &DynamicMessage, levels: &BTreeMap<String, u32>) -> u32 {
     let level_of = |name: &str| name.strip_prefix(PACKAGE).map_or(0, |name| levels[name]);
     let mut newest = 0;
@@ -114,7 +114,7 @@ fn proposal_level_covers_every_field_it_contains() {
         let proposal: Proposal = Source(seed).draw();
         let message =
             DynamicMessage::decode(descriptor.clone(), encode_proposal(&proposal).as_slice()).unwrap();
-        // The first program of a region reads all of level 1, before the region has any.
+        // Every version can read level 1, even before the region is bootstrapped.
         let needed = feature_level_of(&proposal).max(1);
         assert!(
             newest(&message, &levels) <= needed,

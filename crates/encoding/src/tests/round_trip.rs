@@ -1,4 +1,4 @@
-//! Whatever is encoded decodes to the same value and the same bytes.
+//! Checks that every value decodes to itself and encodes to the same bytes again.
 
 use std::collections::BTreeSet;
 use std::fmt::Debug;
@@ -21,7 +21,7 @@ use crate::{
 
 const SAMPLES: u64 = 1_000;
 
-/// Round trips many values; answers how many kinds there were.
+/// Round-trips many random values, and returns the number of distinct kinds among them.
 fn count_round_tripped_kinds<T: Sample + PartialEq + Debug>(
     encode: impl Fn(&T) -> Vec<u8>,
     decode: impl Fn(&[u8]) -> Result<T, DecodeError>,
@@ -73,7 +73,7 @@ fn every_error_decodes_to_itself() {
 
 #[test]
 fn every_outcome_of_a_shipment_decodes_to_itself() {
-    // Those of identities are one kind more.
+    // Identity receipts count as one more kind.
     let kinds = count_round_tripped_kinds(
         encode_receipt,
         decode_receipt,
@@ -134,7 +134,7 @@ fn carries_material<M>(shipment: &AnyShipment<M>) -> bool {
     }
 }
 
-/// What each of two messages means alone, one message of both must not.
+/// Merges a valid message about a key with a valid message about an identity. The result must not decode.
 #[test]
 fn message_with_both_key_and_identity_is_rejected() {
     use crate::wire::Wire;
@@ -162,7 +162,7 @@ fn row_keys_sort_as_their_bytes_do() {
     let mut keys: Vec<_> = (0..SAMPLES)
         .map(|seed| Source(seed).draw::<Row>().key())
         .collect();
-    // Neighbours that differ in the last place only, where a careless encoding goes wrong.
+    // Add keys that differ only in their last bytes, where a naive encoding would break the order.
     let principal: kms_domain::vocabulary::Principal = Source(1).draw();
     for id in [
         "", "\0", "\0\0", "\0a", "a", "a\0", "a\0b", "ab", "a\u{1}", "\u{1}",

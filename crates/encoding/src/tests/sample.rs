@@ -1,5 +1,5 @@
-//! Arbitrary values of everything that is encoded, from a seed. Every choice of a variant goes through a number that
-//! an exhaustive match gives it, so a new variant does not compile until it is sampled.
+//! Generates random values of every encoded type from a seed. Variants are numbered by exhaustive matches, so
+//! adding a variant causes a compile error here as a reminder to sample it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
@@ -22,7 +22,7 @@ use kms_domain::vocabulary::{
 /// A stream of numbers from a seed (SplitMix64).
 pub(super) struct Source(pub(super) u64);
 
-/// Values that can be drawn.
+/// A type of which random values can be generated.
 pub(super) trait Sample: Sized {
     fn sample(source: &mut Source) -> Self;
 }
@@ -41,12 +41,12 @@ impl Source {
         (self.next() % bound as u64) as usize
     }
 
-    /// A value of any type that can be drawn.
+    /// Generates a random value.
     pub(super) fn draw<T: Sample>(&mut self) -> T {
         T::sample(self)
     }
 
-    /// One of these.
+    /// Picks a random element.
     pub(super) fn one_of<T: Copy>(&mut self, all: &[T]) -> T {
         all[self.below(all.len())]
     }
@@ -68,7 +68,7 @@ impl Sample for bool {
 }
 
 impl Sample for u64 {
-    /// Every length of number comes up, zero and the largest too.
+    /// Produces numbers of every bit length, including zero.
     fn sample(source: &mut Source) -> Self {
         let shift = source.below(65) as u32;
         source.next().checked_shr(shift).unwrap_or(0)
@@ -344,7 +344,7 @@ impl Sample for RotationKind {
     }
 }
 
-/// `sampled!(Type { field, ... })`: a struct all of whose fields are drawn.
+/// Implements [`Sample`] for structs by generating each field: `sampled!(Type { field, ... })`.
 macro_rules! sampled {
     ($($type:ident { $($field:ident),+ $(,)? })+) => {
         $(impl $crate::tests::sample::Sample for $type {

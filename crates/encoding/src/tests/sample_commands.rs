@@ -184,7 +184,7 @@ impl<M: Sample> Sample for AccessKeyRecord<M> {
     }
 }
 
-/// How many commands there are.
+/// The number of `Command` variants.
 pub(super) const COMMAND_KINDS: usize = 66;
 
 /// The number of a command's kind, below [`COMMAND_KINDS`].

@@ -1,4 +1,4 @@
-//! Arbitrary rows, replies and refusals.
+//! Random rows, replies and errors.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -97,7 +97,7 @@ sampled! {
 }
 
 impl Sample for Key {
-    /// An imported key, and no other, says where its import stands.
+    /// A key has an import status if and only if its origin is EXTERNAL.
     fn sample(source: &mut Source) -> Self {
         let origin = source.draw();
         Self {
@@ -205,7 +205,7 @@ impl Sample for StateProblem {
     }
 }
 
-/// How many kinds of row there are.
+/// The number of `Row` variants.
 pub(super) const ROW_KINDS: usize = 24;
 
 /// The number of a row's kind, below [`ROW_KINDS`].
@@ -269,7 +269,7 @@ impl Sample for Row {
     }
 }
 
-/// How many replies there are.
+/// The number of `Reply` variants.
 pub(super) const REPLY_KINDS: usize = 13;
 
 /// The number of a reply's kind, below [`REPLY_KINDS`].
@@ -350,7 +350,7 @@ impl Sample for IdentityOutcome {
     }
 }
 
-/// How many outcomes of a shipment there are.
+/// The number of `AcceptOutcome` variants.
 pub(super) const OUTCOME_KINDS: usize = 10;
 
 /// The number of an outcome's kind, below [`OUTCOME_KINDS`].
@@ -403,10 +403,10 @@ impl Sample for AcceptOutcome {
     }
 }
 
-/// How many refusals there are.
+/// The number of `KmsError` variants.
 pub(super) const ERROR_KINDS: usize = 38;
 
-/// The number of a refusal's kind, below [`ERROR_KINDS`].
+/// The number of an error's kind, below [`ERROR_KINDS`].
 pub(super) const fn error_kind(error: &KmsError) -> usize {
     match error {
         KmsError::KeyNotFound(_) => 0,

@@ -10,7 +10,7 @@ use crate::rules::aliases::{
 use crate::{Changes, KmsError, Operation, Proposal, Reply, State, UsableKey};
 use std::sync::Arc;
 
-/// Makes an alias of the key's account.
+/// Creates an alias in the key's account.
 pub(crate) fn handle(state: &State, proposal: &Proposal, command: &SetAlias) -> Outcome {
     check_not_reserved(&command.alias, KmsError::InvalidAliasName)?;
     UsableKey::check(state, &command.key, Operation::CreateAlias)?;

@@ -36,7 +36,7 @@ pub(crate) fn handle(state: &State, proposal: &Proposal, command: &SetAlias) -> 
     Ok((Reply::Done, changes))
 }
 
-/// What callers do through an alias must go on working, so type and usage stay.
+/// Requires the same key type and usage, so that applications that use the alias keep working.
 fn check_interchangeable(old: &Key, new: &Key) -> Result<(), KmsError> {
     if key_type(old.spec) == key_type(new.spec) && old.usage == new.usage {
         return Ok(());

@@ -1,5 +1,5 @@
-//! A resolution, as the council has decided it. Whoever proposes it has verified the votes' signatures; what they are worth
-//! is judged here.
+//! Adopts a resolution that the council has decided. The proposer has verified the signatures on the votes;
+//! this handler checks that the votes are sufficient.
 
 use crate::commands::Outcome;
 use crate::model::council::Resolution;
@@ -11,7 +11,8 @@ use crate::vocabulary::RegionName;
 use crate::{Changes, KmsError, Reply, State};
 use std::sync::Arc;
 
-/// Keeps it. One that is kept already changes nothing.
+/// Stores the resolution and records the regions that it declares lost. Adopting the same resolution again
+/// has no effect.
 pub(crate) fn handle(state: &State, resolution: &Resolution) -> Outcome {
     current_region(state)?;
     if let Some(held) = state.resolution(resolution.number) {

@@ -1,4 +1,4 @@
-//! What a region promises to those who want a resolution: a pledge, and a vote.
+//! The Paxos acceptor of the council: promises and votes.
 
 use crate::commands::Outcome;
 use crate::council::validation::examine_motion;
@@ -9,10 +9,11 @@ use crate::rules::region::current_region;
 use crate::{Changes, KmsError, Reply, State};
 use std::sync::Arc;
 
-/// How far a ballot may be above the one before it: rounds never run out, whatever a region asks for.
+/// How far a ballot's round may exceed the last promised round. This prevents a faulty region from exhausting
+/// the round numbers.
 const ROUNDS_AHEAD_MAX: u64 = 1 << 20;
 
-/// Pledges to take part in no lower ballot.
+/// Promises to reject lower ballots, and returns this region's most recent vote.
 pub(crate) fn promise(state: &State, command: &PledgeBallot) -> Outcome {
     let voted = match check_ballot(state, command.number, &command.ballot)? {
         Ok(voted) => voted,
@@ -27,7 +28,7 @@ pub(crate) fn promise(state: &State, command: &PledgeBallot) -> Outcome {
     respond(CouncilAnswer::Pledged(voted.map(Box::new)), changes)
 }
 
-/// Votes for a motion, once in a ballot.
+/// Votes for a proposed resolution. A region votes for at most one proposal per ballot.
 pub(crate) fn vote(state: &State, command: &VoteForMotion) -> Outcome {
     let voted = match check_ballot(state, command.number, &command.ballot)? {
         Ok(voted) => voted,
@@ -62,7 +63,8 @@ fn refuse<T>(text: &str) -> Result<T, KmsError> {
     Err(KmsError::Validation(text.to_owned()))
 }
 
-/// What this region has voted for, if it may take part in this ballot; its answer otherwise.
+/// Checks whether this region may take part in a ballot. The inner result is its most recent vote if it may,
+/// and otherwise the response for the proposer.
 #[allow(clippy::type_complexity)]
 fn check_ballot(
     state: &State,
@@ -70,10 +72,10 @@ fn check_ballot(
     ballot: &BallotId,
 ) -> Result<Result<Option<VotedFor>, CouncilAnswer>, KmsError> {
     let region = current_region(state)?;
-    // What it promised before the council gave it its place again counts no longer. The first council takes all, and has decided nothing
-    // yet that could be forgotten.
+    // A fenced region may have forgotten its promises, so it cannot vote until it is readmitted. The first
+    // resolution is an exception: it needs every region's vote, and there is no earlier decision to forget.
     let is_first = number == 1 && state.council().is_empty() && region.doubted_by.is_empty();
-    // What is to be voted for is known only with the vote.
+    // The promise phase does not show whether the proposal re-forms the council, so `vote` checks that.
     let may_reform = state.may_found_council();
     if !state.may_ask() && !is_first && !may_reform {
         return refuse("the region is fenced: it was restored or rolled back, and cannot vote");

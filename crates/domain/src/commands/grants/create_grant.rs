@@ -7,8 +7,8 @@ use crate::model::rows::Row;
 use crate::{Changes, KmsError, Operation, Reply, State, UsableKey};
 use std::sync::Arc;
 
-/// Makes a grant. One that has a name is made once, however often it is asked for in the same words. A grant takes nothing from anybody, so that
-/// no decision becomes stale by it.
+/// Creates a grant. Repeating a request for a named grant with the same parameters returns the existing
+/// grant. A grant only adds permissions, so it does not invalidate any guard.
 pub(crate) fn handle(state: &State, grant: &Grant) -> Outcome {
     UsableKey::check(state, &grant.key, Operation::CreateGrant)?;
     check(grant)?;

@@ -6,7 +6,7 @@ use crate::model::rows::RowKey;
 use crate::rules::keys::replace_key;
 use crate::{Changes, KmsError, Reply, State};
 
-/// Removes a grant. What somebody was allowed by it, and has not done yet, is decided again.
+/// Removes a grant, and invalidates the key's guards so that requests in flight are authorized again.
 pub(crate) fn handle(state: &State, command: &EndGrant) -> Outcome {
     if state.grant(&command.key, &command.id).is_none() {
         return Err(KmsError::NotFound(format!("Grant ID {} not found", command.id)));

@@ -1,5 +1,5 @@
-//! An operator takes everything away from somebody in this region, or gives it back: what can be done at once, wherever the home of that
-//! somebody is, and whether it can be reached.
+//! Adds identities to this region's deny list and removes them. A block takes effect at once, even if the
+//! identity's home region is unreachable.
 
 use crate::commands::Outcome;
 use crate::limits::{BLOCKS_MAX, REASON_CHARS_MAX};
@@ -10,7 +10,7 @@ use crate::vocabulary::IamKind;
 use crate::{Changes, KmsError, Reply, State};
 use std::sync::Arc;
 
-/// Blocks somebody who is known here. Blocking again says why anew.
+/// Blocks an identity that exists in this region. Blocking it again replaces the entry.
 pub(crate) fn block(state: &State, block: &Block) -> Outcome {
     current_region(state)?;
     let can_be_blocked = match block.of {
@@ -37,7 +37,7 @@ pub(crate) fn block(state: &State, block: &Block) -> Outcome {
     Ok((Reply::Done, changes))
 }
 
-/// Lets somebody do again what the home says.
+/// Removes a block, so that the identity's own status and policies apply again.
 pub(crate) fn unblock(state: &State, of: &IdentityId) -> Outcome {
     current_region(state)?;
     if state.block(of).is_none() {

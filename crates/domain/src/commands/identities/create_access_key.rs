@@ -1,4 +1,4 @@
-//! An operator makes an access key.
+//! CreateAccessKey.
 
 use crate::commands::Outcome;
 use crate::feature_level::IAM_LEVEL;
@@ -12,8 +12,8 @@ use crate::rules::validation::check_user;
 use crate::vocabulary::IamId;
 use crate::{Changes, KmsError, Proposal, Reply, State};
 
-/// Makes it in its account's home region, so that whoever decides about an account decides about its callers. The
-/// proposer made the id and wrapped the secret.
+/// Creates an access key. Only the account's home region may do so, which ensures that one region controls
+/// both the account and its credentials. The proposer generated the id and wrapped the secret.
 pub(crate) fn handle(state: &State, proposal: &Proposal, command: &CreateAccessKey) -> Outcome {
     let region = deciding_region(state)?;
     check_user(&command.principal)?;
@@ -57,7 +57,7 @@ pub(crate) fn handle(state: &State, proposal: &Proposal, command: &CreateAccessK
     Ok((Reply::AccessKeyCreated { id: command.id }, changes))
 }
 
-/// A user who was deleted meanwhile gets no access key.
+/// Checks that the user has not been deleted since the proposer read it.
 fn existing_user(state: &State, command: &CreateAccessKey, user: IamId) -> Result<IamId, KmsError> {
     let row = state.iam_resource(&user);
     match row.is_some_and(|row| !row.deleted && row.account == command.principal.account()) {
@@ -74,7 +74,8 @@ fn too_many(command: &CreateAccessKey) -> KmsError {
 }
 
 fn check_limits(state: &State, command: &CreateAccessKey) -> Result<(), KmsError> {
-    // Since users have rows, theirs are counted: a name may have been another user's.
+    // From `IAM_LEVEL` on, `handle` counts access keys by user id, because a name may have belonged to
+    // another user.
     let is_counted_by_name = !state.has_level(IAM_LEVEL);
     if is_counted_by_name && state.access_key_count_of(&command.principal) >= ACCESS_KEYS_PER_PRINCIPAL_MAX {
         return Err(too_many(command));

@@ -1,4 +1,4 @@
-//! An operator makes an account.
+//! Creates an account.
 
 use crate::commands::Outcome;
 use crate::limits::{ACCOUNT_ROWS_MAX, ACCOUNTS_MAX};
@@ -9,7 +9,7 @@ use crate::rules::identities::deciding_region;
 use crate::rules::validation::check_account_name;
 use crate::{Changes, KmsError, Proposal, Reply, State};
 
-/// Makes it here: this region is its home. An id is never used twice, not even after deletion.
+/// Creates the account with this region as its home. An id is never reused, even after deletion.
 pub(crate) fn handle(state: &State, proposal: &Proposal, command: &CreateAccount) -> Outcome {
     let region = deciding_region(state)?;
     check_account_name(&command.name)?;

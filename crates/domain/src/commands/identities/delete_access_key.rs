@@ -1,4 +1,4 @@
-//! An operator deletes an access key.
+//! DeleteAccessKey.
 
 use crate::commands::Outcome;
 use crate::model::identity::{AccessKey, AccessKeyStatus};
@@ -7,7 +7,7 @@ use crate::rules::identities::home_access_key;
 use crate::vocabulary::AccessKeyId;
 use crate::{Changes, Reply, State};
 
-/// Says what the command changes: nothing, when the access key is deleted already. The row stays without its secret.
+/// Marks the access key as deleted and erases its secret. Does nothing if it is already deleted.
 pub(crate) fn handle(state: &State, id: &AccessKeyId) -> Outcome {
     let held = home_access_key(state, id)?;
     let mut changes = Changes::none();

@@ -1,4 +1,4 @@
-//! An operator deletes an account.
+//! Deletes an account.
 
 use crate::commands::Outcome;
 use crate::model::identity::{Account, AccountStatus};
@@ -7,8 +7,8 @@ use crate::rules::identities::home_account;
 use crate::vocabulary::AccountId;
 use crate::{Changes, KmsError, Reply, State};
 
-/// Says what the command changes: nothing, when the account is deleted already. One that owns keys or active access
-/// keys here is kept. Keys that it owns in other regions stay there, and nobody may use them any more.
+/// Marks the account as deleted, unless it already is. Fails if it has keys or active access keys in this
+/// region. Its keys in other regions remain, but can no longer be used.
 pub(crate) fn handle(state: &State, id: &AccountId) -> Outcome {
     let held = home_account(state, *id)?;
     let mut changes = Changes::none();

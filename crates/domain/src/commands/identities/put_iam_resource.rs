@@ -1,5 +1,6 @@
-//! A user, a group, a role or a managed policy is made, changed or deleted. The proposer says what it is to be from now on, and which
-//! revision it has read; all that rows promise each other is looked at here.
+//! Creates, updates or deletes an IAM resource. The command carries the complete new row and the revision
+//! that the proposer read. This handler enforces the constraints between rows: references, unique names and
+//! quotas.
 
 use crate::commands::Outcome;
 use crate::feature_level::IAM_HOME_LEVEL;
@@ -15,7 +16,7 @@ use crate::rules::identities::{active_home_account, deciding_region};
 use crate::vocabulary::{IamId, IamKind};
 use crate::{Changes, KmsError, Reply, State};
 
-/// Says what the command changes.
+/// Validates the row and stores it with the next revision.
 pub(crate) fn handle(state: &State, requested: &IamResource) -> Outcome {
     let region = deciding_region(state)?;
     active_home_account(state, requested.account)?;
@@ -61,7 +62,7 @@ pub(crate) fn handle(state: &State, requested: &IamResource) -> Outcome {
     Ok((Reply::Done, changes))
 }
 
-/// What is deleted must be named by nobody, and prove nobody.
+/// Checks that a resource to be deleted has no access keys, and that no other resource refers to it.
 fn check_unused(state: &State, requested: &IamResource) -> Result<(), KmsError> {
     if state.access_keys_of_user(requested.id).next().is_some() {
         return Err(KmsError::IdentityConflict(
@@ -78,7 +79,8 @@ fn check_unused(state: &State, requested: &IamResource) -> Result<(), KmsError> 
     Ok(())
 }
 
-/// Whatever it names is there, in the same account. What it named before may be gone meanwhile only where another region decided so.
+/// Checks that every referenced policy and group exists in the same account or is built in. An existing
+/// reference can dangle only if another region deleted its target.
 fn check_references(state: &State, requested: &IamResource) -> Result<(), KmsError> {
     let check = |id: &IamId, kind: IamKind| {
         let row = state.iam_resource(id);

@@ -1,5 +1,5 @@
-//! A node has heard from a provider of web identities with which keys it signs. All nodes of the region know them from then on, also while the
-//! provider is out of reach.
+//! Stores the signing keys that a node fetched from an OIDC provider, so that all nodes of the region can
+//! verify its tokens even while it is unreachable.
 
 use crate::commands::Outcome;
 use crate::limits::KEY_SET_BYTES_MAX;
@@ -10,7 +10,7 @@ use crate::vocabulary::{IamId, IamKind};
 use crate::{Changes, KmsError, Reply, State};
 use std::sync::Arc;
 
-/// Keeps the newest keys of each provider that there is.
+/// Replaces the provider's keys, and removes the keys of deleted providers.
 pub(crate) fn handle(state: &State, fetched: &ProviderKeys) -> Outcome {
     current_region(state)?;
     let exists = |id: &IamId| state.iam_resource(id).is_some_and(|row| !row.deleted);

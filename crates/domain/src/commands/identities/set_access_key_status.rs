@@ -1,4 +1,4 @@
-//! An operator disables an access key, or enables it again.
+//! Enables or disables an access key.
 
 use crate::commands::Outcome;
 use crate::model::command::SetAccessKeyStatus;
@@ -7,7 +7,7 @@ use crate::multi_region::identities::home_row::change_home_row;
 use crate::rules::identities::home_access_key;
 use crate::{Changes, KmsError, Reply, State};
 
-/// Says what the command changes: nothing, when the access key is so already.
+/// Sets the status. Does nothing if the access key already has it.
 pub(crate) fn handle(state: &State, command: &SetAccessKeyStatus) -> Outcome {
     let held = home_access_key(state, &command.id)?;
     if held.status == AccessKeyStatus::Deleted {

@@ -1,4 +1,4 @@
-//! An operator disables an account, or enables it again.
+//! Enables or disables an account.
 
 use crate::commands::Outcome;
 use crate::model::command::SetAccountStatus;
@@ -7,7 +7,7 @@ use crate::multi_region::identities::home_row::change_home_row;
 use crate::rules::identities::home_account;
 use crate::{Changes, KmsError, Reply, State};
 
-/// Says what the command changes: nothing, when the account is so already.
+/// Sets the status. Does nothing if the account already has it.
 pub(crate) fn handle(state: &State, command: &SetAccountStatus) -> Outcome {
     let held = home_account(state, command.id)?;
     if held.status == AccountStatus::Deleted {

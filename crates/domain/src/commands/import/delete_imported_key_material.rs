@@ -8,9 +8,10 @@ use crate::rules::keys::key_for_revocation;
 use crate::vocabulary::KeyOrigin;
 use crate::{Changes, KmsError, Operation, Reply, State};
 
-/// Deletes the bytes of one material in this region. Of material that was never current the primary also forgets the
-/// row, and its replicas with it; while its role is being moved the bytes go at once and the row stays, because taking a
-/// right away waits for no other region. Bytes that are not here are no error.
+/// Deletes the bytes of one material in this region. Succeeds if they are already absent.
+///
+/// If the material was never current, the primary also removes its row, here and in the replicas. During a
+/// handover it deletes only the bytes, because revoking access must not wait for another region.
 pub(crate) fn handle(state: &State, command: &DeleteImportedKeyMaterial) -> Outcome {
     let key = key_for_revocation(state, &command.key, Operation::DeleteImportedKeyMaterial)?;
     let (_, arn) = state.existing_key(&command.key)?;

@@ -10,13 +10,13 @@ use crate::vocabulary::MaterialId;
 use crate::{Changes, State};
 use std::sync::Arc;
 
-/// Whether this copy may change what the key's copies have in common.
+/// Whether this copy may change the key's shared state.
 pub(crate) fn may_change_shared_state(state: &State, key: &Key) -> bool {
     state.decides(key)
 }
 
-/// Deletes the bytes of imported materials of a key, and of the waiting material also the row where this copy may: it
-/// was never current, so nobody needs it back. Materials whose bytes are not here stay as they are.
+/// Deletes the bytes of these imported materials. If this copy may change shared state, it also removes the
+/// row of a pending material, because no ciphertext depends on it.
 pub(crate) fn delete_materials(state: &State, changes: &mut Changes, name: &KeyName, ids: &[MaterialId]) {
     let (Some(before), Some(key)) = (state.key(name), key_after(state, changes, name)) else {
         return;
@@ -35,7 +35,8 @@ pub(crate) fn delete_materials(state: &State, changes: &mut Changes, name: &KeyN
             shared = true;
         } else if material.wrapped.is_some() {
             remove_bytes(changes, &material);
-            // A key that imports nothing has nothing absent, whatever a damaged row says.
+            // Only a key with an import status tracks absent materials, even if a damaged row claims to be
+            // imported.
             if let Some(import) = key.import.as_mut().filter(|_| !is_pending) {
                 import.absent.insert(*id);
             }
@@ -45,7 +46,7 @@ pub(crate) fn delete_materials(state: &State, changes: &mut Changes, name: &KeyN
     if !(changed || shared) {
         return;
     }
-    // One log entry raises it once, whatever else in this entry did.
+    // Count from the stored revision, so that one log entry raises it only once.
     key.revisions.authz = before.revisions.authz.saturating_add(1);
     key.revisions.material = key.revisions.material.saturating_add(1);
     if shared {

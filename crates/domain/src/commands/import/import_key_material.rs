@@ -16,8 +16,8 @@ use crate::{Changes, KmsError, Operation, Reply, State, UsableKey};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-/// Takes the bytes over: as the key's first material, as one that waits for a rotation, or as those of a material that
-/// the key has. A token serves one import; the same request again gets the same answer.
+/// Stores the bytes as the key's first material, as material pending rotation, or as a reimport of existing
+/// material. A token is valid for one import, and a retry of that request gets the same reply.
 pub(crate) fn handle(state: &State, command: &ImportKeyMaterial) -> Outcome {
     let usable = UsableKey::check(state, &command.key, Operation::ImportKeyMaterial)?;
     let (key, arn) = (usable.key(), usable.arn());
@@ -42,7 +42,8 @@ pub(crate) fn handle(state: &State, command: &ImportKeyMaterial) -> Outcome {
     Ok((Reply::KeyMaterialImported { material_id }, changes))
 }
 
-/// What the token names. Log time decides when it is worth nothing more; the server's clock has asked before.
+/// Returns the parameters of the import token, unless it has expired in log time. The server has already
+/// checked the expiry against its own clock.
 fn valid_parameters<'a>(
     state: &'a State,
     command: &ImportKeyMaterial,
@@ -56,8 +57,8 @@ fn valid_parameters<'a>(
     Ok(row)
 }
 
-/// A repetition is answered as the first request was while what it did still stands. Bytes that have gone since want a
-/// token of their own.
+/// Repeats the reply to a retried request, as long as the material is still imported. Reimporting material
+/// that has since been deleted needs a new token.
 fn handle_retry(state: &State, used: &UsedFor, command: &ImportKeyMaterial) -> Outcome {
     let material_id = used.material_id;
     let material = state.material(&command.key, &material_id);
@@ -79,7 +80,8 @@ fn check_request(state: &State, command: &ImportKeyMaterial) -> Result<(), KmsEr
     check_wrapping_key(state, &command.commitment)
 }
 
-/// The bytes of a material that the key has, whether they are here still or not. Only this region changes.
+/// Reimports existing material, whether or not its bytes are still present. This does not change shared
+/// state.
 fn import_again(
     state: &State,
     held: &Key,
@@ -90,7 +92,7 @@ fn import_again(
     let id = command
         .matched
         .ok_or_else(|| incorrect(arn, "does not match any"))?;
-    // It was there when the decision was made.
+    // The material existed when the proposer matched it.
     let material = state.material(&held.name, &id).ok_or(KmsError::StaleGuard)?;
     let Some(imported) = &material.imported else {
         return Err(KmsError::Internal("the key material is not imported".into()));
@@ -116,7 +118,8 @@ fn import_again(
     Ok(())
 }
 
-/// Bytes that the key has not had. The first become current; others wait for a rotation.
+/// Imports material that the key has never had. The first becomes current, and any later one is pending
+/// rotation.
 fn import_new(
     state: &State,
     held: &Key,
@@ -133,7 +136,7 @@ fn import_new(
     let id = command.material.material_id;
     if key.current_material.is_none() {
         key.current_material = Some(id);
-        // A deletion that was cancelled meanwhile has left the key disabled; its first material enables it.
+        // A cancelled deletion leaves the key disabled. Importing its first material enables it.
         key.enabled = true;
     } else {
         import_of(&mut key).pending = Some(id);
@@ -159,7 +162,8 @@ fn import_new(
     Ok(())
 }
 
-/// Only the primary's region adds material, one that waits at a time, and only where a key can rotate.
+/// Checks that the key accepts new material. It must be the primary, have no material pending rotation, and
+/// be able to rotate unless this is its first material.
 fn check_accepts_new_material(state: &State, key: &Key, arn: &KeyArn) -> Result<(), KmsError> {
     if key.is_replica() {
         return Err(KmsError::UnsupportedOperation(format!(
@@ -188,7 +192,7 @@ fn check_accepts_new_material(state: &State, key: &Key, arn: &KeyArn) -> Result<
     Ok(())
 }
 
-/// The deciding node gives bytes that it recognized the id that they have.
+/// Checks that the proposer gave reimported bytes the id of the material that they matched.
 fn check_id(command: &ImportKeyMaterial, matched: MaterialId) -> Result<(), KmsError> {
     if command.material.material_id == matched {
         return Ok(());
@@ -204,7 +208,8 @@ fn incorrect(arn: &KeyArn, relation: &str) -> KmsError {
     ))
 }
 
-/// The key with what every import changes: a decision on other materials is stale from now on.
+/// Returns a clone of the key with raised revisions, which invalidates guards that were based on its previous
+/// materials.
 fn with_raised_revisions(held: &Key) -> Key {
     let mut key = held.clone();
     key.raise_authz_revision();

@@ -1,4 +1,4 @@
-//! GetParametersForImport made a key pair under which the caller may wrap key material.
+//! Stores the key pair that GetParametersForImport generated.
 
 use crate::commands::Outcome;
 use crate::limits::IMPORT_TOKENS_PER_KEY_MAX;
@@ -7,7 +7,7 @@ use crate::rules::region::check_wrapping_key;
 use crate::{Changes, KmsError, Operation, Reply, State, UsableKey};
 use std::sync::Arc;
 
-/// Keeps the pair until its time is over. A key has a bounded number of them: the ones that end first go.
+/// Stores the key pair until it expires. If the key has too many, removes those that expire first.
 pub(crate) fn handle(state: &State, parameters: &ImportParameters) -> Outcome {
     UsableKey::check(state, &parameters.key, Operation::GetParametersForImport)?;
     check_wrapping_key(state, &parameters.private_wrapped)?;

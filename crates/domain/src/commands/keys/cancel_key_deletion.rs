@@ -1,4 +1,4 @@
-//! CancelKeyDeletion, and the operator's word without which a key that was destroyed once stays so.
+//! CancelKeyDeletion, and the reprieve that allows it for a deleted key that came back with a backup.
 
 use crate::commands::Outcome;
 use crate::model::error::StateProblem;
@@ -6,7 +6,7 @@ use crate::model::key::{Deletion, KeyName};
 use crate::rules::keys::replace_key;
 use crate::{Changes, KmsError, Operation, Reply, State, UsableKey};
 
-/// Ends the wait; the key comes back switched off.
+/// Cancels the deletion and leaves the key disabled.
 pub(crate) fn handle(state: &State, name: &KeyName) -> Outcome {
     let usable = UsableKey::check(state, name, Operation::CancelKeyDeletion)?;
     if usable.key().was_destroyed() {
@@ -24,7 +24,8 @@ pub(crate) fn handle(state: &State, name: &KeyName) -> Outcome {
     Ok((Reply::Done, changes))
 }
 
-/// Lets the key's owner cancel. The period goes on: an operator brings no key back, as none deletes one.
+/// Allows the key's owner to cancel the deletion. The waiting period keeps running, because operators may
+/// neither delete keys nor bring them back.
 pub(crate) fn reprieve(state: &State, name: &KeyName) -> Outcome {
     let key = UsableKey::check(state, name, Operation::CancelKeyDeletion)?.key();
     let mut changes = Changes::none();

@@ -14,12 +14,12 @@ use crate::{Changes, KmsError, Proposal, Reply, State};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// Makes the key, and its first material unless that is to be imported.
+/// Creates the key and, unless its origin is EXTERNAL, its first material.
 pub(crate) fn handle(state: &State, proposal: &Proposal, command: &CreateKey) -> Outcome {
     create(state, proposal, command, Rotation::default())
 }
 
-/// The same for a key that rotates from the beginning.
+/// Creates a key with these initial rotation settings.
 pub(super) fn create(state: &State, proposal: &Proposal, command: &CreateKey, rotation: Rotation) -> Outcome {
     let region = current_region(state)?;
     check_shape(command)?;
@@ -53,7 +53,7 @@ pub(super) fn create(state: &State, proposal: &Proposal, command: &CreateKey, ro
     Ok((Reply::KeyCreated { key_id }, changes))
 }
 
-/// Spec, usage, origin, kind of id and presence of material fit each other.
+/// Checks that the spec, usage, origin, id format and presence of material are consistent.
 fn check_shape(command: &CreateKey) -> Result<(), KmsError> {
     let CreateKey {
         spec, usage, origin, ..
@@ -96,7 +96,7 @@ fn check_free(state: &State, name: &KeyName) -> Result<(), KmsError> {
             name.account
         )));
     }
-    // A destroyed multi-Region key's id stays taken: old records of it may still be on their way.
+    // The id of a deleted multi-Region key stays reserved, because old records of it may still be in flight.
     if state.key(name).is_some() || state.tombstone(name).is_some() {
         return Err(KmsError::AlreadyExists(format!(
             "key id {} is already in use",
@@ -130,7 +130,7 @@ fn new_key(state: &State, region: &Region, proposal: &Proposal, command: &Create
 }
 
 fn first_primary(state: &State, region: &Region, incarnation: Incarnation) -> MultiRegion {
-    // Not ended by a loss of this region that is long over.
+    // Start in the current generation, so that an earlier loss of this region does not end the new epoch.
     let counter = first_counter(state.generation()).max(1);
     MultiRegion {
         role: Role::Primary,

@@ -1,4 +1,4 @@
-//! A service needs a key of its own in an account.
+//! Creates a service key, the equivalent of an AWS managed key.
 
 use super::create_key;
 use crate::commands::Outcome;
@@ -10,10 +10,10 @@ use crate::vocabulary::Timestamp;
 use crate::{KmsError, Proposal, Reply, State};
 use std::sync::Arc;
 
-/// How often the keys of services rotate, in days.
+/// The rotation period of service keys, in days.
 const PERIOD_DAYS: u32 = 365;
 
-/// Makes the key and its alias, unless the account has them: then it is answered with that key.
+/// Creates the key and its alias. If the alias already exists, returns its key instead.
 pub(crate) fn handle(state: &State, proposal: &Proposal, command: &CreateServiceKey) -> Outcome {
     let (account, alias) = (command.key.name.account, &command.alias);
     if !alias.is_reserved() {
@@ -24,7 +24,7 @@ pub(crate) fn handle(state: &State, proposal: &Proposal, command: &CreateService
         let key_id = known.key_id;
         return Ok((Reply::KeyCreated { key_id }, crate::Changes::none()));
     }
-    // A period that begins before the first Pulse would be over at once.
+    // Log time is zero before the first Pulse, so a period that started now would end at once.
     if state.log_time() == Timestamp::default() {
         return Err(KmsError::DependencyTimeout(
             "the region's nodes have not agreed on the time yet; try again".into(),

@@ -5,7 +5,7 @@ use crate::model::key::KeyName;
 use crate::rules::keys::{key_for_revocation, replace_key};
 use crate::{Changes, Effect, Operation, Reply, State};
 
-/// Switches the key off; a disabled key stays as it is. Works during a hand-over once callers have waited long enough.
+/// Disables the key, unless it already is. A handover blocks this only for a limited time.
 pub(crate) fn handle(state: &State, name: &KeyName) -> Outcome {
     let key = key_for_revocation(state, name, Operation::DisableKey)?;
     let mut changes = Changes::none();

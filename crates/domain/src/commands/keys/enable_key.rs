@@ -5,7 +5,7 @@ use crate::model::key::KeyName;
 use crate::rules::keys::replace_key;
 use crate::{Changes, Operation, Reply, State, UsableKey};
 
-/// Switches the key on; an enabled key stays as it is.
+/// Enables the key, unless it already is.
 pub(crate) fn handle(state: &State, name: &KeyName) -> Outcome {
     let key = UsableKey::check(state, name, Operation::EnableKey)?.key();
     let mut changes = Changes::none();

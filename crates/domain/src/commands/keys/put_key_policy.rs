@@ -6,7 +6,7 @@ use crate::rules::keys::replace_key;
 use crate::rules::validation::{check_policy, check_text_bytes};
 use crate::{Changes, Operation, Reply, State, UsableKey};
 
-/// Replaces the policy document. What it says has been judged by whoever proposes it.
+/// Replaces the key policy. The proposer has validated its content.
 pub(crate) fn handle(state: &State, command: &PutKeyPolicy) -> Outcome {
     let key = UsableKey::check(state, &command.key, Operation::PutKeyPolicy)?.key();
     check_policy(&command.policy)?;

@@ -1,4 +1,4 @@
-//! Nodes say when keys were last used.
+//! Records when keys were last used.
 
 use crate::commands::Outcome;
 use crate::limits::{KEY_USAGES_PER_COMMAND_MAX, REQUEST_ID_BYTES_MAX};
@@ -9,7 +9,7 @@ use crate::{Changes, KmsError, Reply, State};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// Keeps the newest usage of each key. Nothing that is decided depends on it, so no decision becomes stale.
+/// Keeps the newest usage of each key. Authorization does not depend on it, so no guard is invalidated.
 pub(crate) fn handle(state: &State, command: &NoteKeyUsage) -> Outcome {
     check(command)?;
     let mut newest: BTreeMap<KeyName, &KeyUsageRow> = BTreeMap::new();

@@ -7,7 +7,7 @@ use crate::model::key::{Deletion, DeletionDeadline};
 use crate::rules::keys::{key_for_revocation, replace_key};
 use crate::{Changes, Effect, KmsError, Operation, Proposal, Reply, State};
 
-/// Starts the waiting period, or, on a primary with replicas, the wait for them to go.
+/// Schedules the deletion. For a primary with replicas, the waiting period starts only when they are gone.
 pub(crate) fn handle(state: &State, proposal: &Proposal, command: &ScheduleKeyDeletion) -> Outcome {
     let key = key_for_revocation(state, &command.key, Operation::ScheduleKeyDeletion)?;
     let days = command.pending_window_days;

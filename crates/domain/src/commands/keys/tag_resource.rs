@@ -7,7 +7,7 @@ use crate::rules::validation::{check_tags, check_text_bytes, tags_from_list};
 use crate::{Changes, Operation, Reply, State, UsableKey};
 use std::sync::Arc;
 
-/// Adds tags, or gives those that are there new values.
+/// Adds tags, or replaces the values of existing ones.
 pub(crate) fn handle(state: &State, command: &TagResource) -> Outcome {
     let key = UsableKey::check(state, &command.key, Operation::TagResource)?.key();
     let mut tags = key.tags.clone();
@@ -19,7 +19,7 @@ pub(crate) fn handle(state: &State, command: &TagResource) -> Outcome {
     let mut key = key.as_ref().clone();
     key.tags = tags;
     key.revisions.tags = key.revisions.tags.saturating_add(1);
-    // Conditions of policies may read tags.
+    // Policy conditions can depend on tags.
     key.raise_authz_revision();
     check_text_bytes(&key)?;
     let mut changes = Changes::none();

@@ -6,7 +6,7 @@ use crate::rules::keys::replace_key;
 use crate::rules::validation::tag_keys_from_list;
 use crate::{Changes, Operation, Reply, State, UsableKey};
 
-/// Removes tags; absent ones are no error.
+/// Removes tags, ignoring those that do not exist.
 pub(crate) fn handle(state: &State, command: &UntagResource) -> Outcome {
     let key = UsableKey::check(state, &command.key, Operation::UntagResource)?.key();
     let removed = tag_keys_from_list(&command.tag_keys)?;
@@ -17,7 +17,7 @@ pub(crate) fn handle(state: &State, command: &UntagResource) -> Outcome {
         replace_key(&mut changes, key, |key| {
             key.tags = tags;
             key.revisions.tags = key.revisions.tags.saturating_add(1);
-            // Conditions of policies may read tags.
+            // Policy conditions can depend on tags.
             key.raise_authz_revision();
         });
     }

@@ -1,4 +1,5 @@
-//! An account or an access key, as its home region has it. Refusals are answers, not errors: the sender is told.
+//! Applies a shipment about an identity. A rejection is a successful reply rather than an error, because it
+//! is returned to the sender in a receipt.
 
 use crate::commands::Outcome;
 use crate::messages::identities::examine_identity;
@@ -10,7 +11,7 @@ use crate::recovery::homes::take_report;
 use crate::rules::region::current_region;
 use crate::{Changes, KmsError, Reply, State};
 
-/// Says what the command changes.
+/// Adopts a record from the identity's home region, or merges a report about an identity whose home was lost.
 pub(crate) fn handle(state: &State, shipment: &IdentityShipment<WrappedMaterial>) -> Outcome {
     let region = current_region(state)?;
     check_wrapping(region, shipment)?;
@@ -25,7 +26,7 @@ pub(crate) fn handle(state: &State, shipment: &IdentityShipment<WrappedMaterial>
     Ok((Reply::IdentityAccepted(outcome), changes))
 }
 
-/// A secret that was wrapped before the wrapping key changed is to be wrapped again.
+/// Checks that the secret uses the current wrapping key. If not, the proposer must wrap it again.
 fn check_wrapping(region: &Region, shipment: &IdentityShipment<WrappedMaterial>) -> Result<(), KmsError> {
     let secret = match &shipment.record {
         IdentityRecord::Account(_) | IdentityRecord::IamResource(_) => None,

@@ -1,6 +1,7 @@
-//! A record from another region.
+//! Applies a shipment about a key.
 //!
-//! Refusals are answers, not errors: the sender is told, and `epoch_promised` may move with them.
+//! A rejection is a successful reply rather than an error, because it is returned to the sender in a receipt
+//! and may change the state, such as `epoch_promised`.
 
 use crate::commands::Outcome;
 use crate::model::key::WrappedMaterial;
@@ -18,7 +19,7 @@ use crate::recovery::lost_materials::add_lost_materials;
 use crate::rules::region::current_region;
 use crate::{Changes, KmsError, Proposal, Reply, State};
 
-/// Says what the command changes.
+/// Checks the sender and receiver, and routes the shipment by its content.
 pub(crate) fn handle(state: &State, proposal: &Proposal, shipment: &Shipment<WrappedMaterial>) -> Outcome {
     let region = current_region(state)?;
     check_wrapping(region, shipment)?;
@@ -67,7 +68,7 @@ pub(crate) fn handle(state: &State, proposal: &Proposal, shipment: &Shipment<Wra
     Ok((Reply::RecordAccepted(outcome), changes))
 }
 
-/// Material that was wrapped before the wrapping key changed is to be wrapped again.
+/// Checks that all materials use the current wrapping key. If not, the proposer must wrap them again.
 fn check_wrapping(region: &Region, shipment: &Shipment<WrappedMaterial>) -> Result<(), KmsError> {
     let ShipmentBody::Record { materials, .. } = &shipment.body else {
         return Ok(());
@@ -101,7 +102,7 @@ fn accept_record(
                 incarnation: view.replica_incarnation,
             }
         }
-        // Asked again, it says that this life has ended.
+        // The tombstone makes the next shipment for this replica return `Gone`.
         Ok(Acceptable::Unwanted(reason)) => {
             bury_unmade(state, &view, changes);
             refused(reason)

@@ -1,5 +1,5 @@
-//! What a peer said to an identity shipped to it. It settles what is due only while the revision that it names is the
-//! present one, and only if the life that says so is the pinned one.
+//! Records a peer's receipt for an identity. The receipt counts only if it comes from the pinned incarnation
+//! and is for the identity's current revision.
 
 use crate::commands::Outcome;
 use crate::model::multi_region::{IdentityOutcome, IdentityReceipt, RecordId};
@@ -9,7 +9,7 @@ use crate::multi_region::outbox::push_back;
 use crate::rules::region::current_region;
 use crate::{Changes, Effect, KmsError, Reply, State};
 
-/// Says what the command changes.
+/// Removes the outbox entry if the peer adopted the record, and otherwise schedules a retry.
 pub(crate) fn handle(state: &State, receipt: &IdentityReceipt) -> Outcome {
     current_region(state)?;
     let peer = state.peer(&receipt.from);

@@ -1,5 +1,5 @@
-//! What a peer said to a record shipped to it. A receipt has effect only for the life of the replica that it names,
-//! and moves the state on only as far as what it acknowledges is still what is current.
+//! Records a peer's receipt for a key. The receipt counts only for the replica incarnation that it names, and
+//! only as far as what it acknowledges is still current.
 
 use crate::commands::Outcome;
 use crate::model::multi_region::Receipt;
@@ -11,7 +11,7 @@ use crate::recovery::claims::receipts::note_claim_answer;
 use crate::rules::region::current_region;
 use crate::{Changes, Effect, KmsError, Proposal, Reply, State};
 
-/// Says what the command changes.
+/// Routes the receipt by the kind of shipment that it acknowledges: a notice, claim, report or record.
 pub(crate) fn handle(state: &State, proposal: &Proposal, receipt: &Receipt) -> Outcome {
     let region = current_region(state)?;
     if state.peer(&receipt.from).is_none() {

@@ -1,4 +1,4 @@
-//! An operator links this region's copy of a multi-Region key to its other copies, or ends that.
+//! Links or unlinks this region's copy of a multi-Region key.
 
 use crate::commands::Outcome;
 use crate::limits::ALIASES_PER_KEY_MAX;
@@ -12,7 +12,8 @@ use crate::rules::validation::check_text_bytes;
 use crate::{Changes, KmsError, Reply, State};
 use std::sync::Arc;
 
-/// A replica follows from its primary's next record on. A primary sends one, also if it was linked already.
+/// Sets the link. A linked replica follows its primary from the next record on. A primary ships a new record,
+/// even if it was already linked.
 pub(crate) fn handle(state: &State, command: &LinkKey) -> Outcome {
     let (held, arn) = state.existing_key(&command.key)?;
     if held.multi_region.is_none() {
@@ -22,7 +23,7 @@ pub(crate) fn handle(state: &State, command: &LinkKey) -> Outcome {
     }
     let mut key = Key::clone(held);
     let mut changes = Changes::none();
-    // A copy that waits for other regions can still be made its own region's again.
+    // Unlinking is always possible locally, even while the copy cannot change shared state.
     if held.is_replica() || !(command.links || state.decides(held)) {
         key.set_link(command.links.then(|| held.link().cloned().unwrap_or_default()));
         changes.put(Row::Key(Arc::new(key)));

@@ -10,7 +10,7 @@ use crate::rules::region::current_region;
 use crate::rules::validation::{check_description, check_policy, check_tags, check_text_bytes};
 use crate::{Changes, KmsError, Operation, Proposal, State, UsableKey};
 
-/// Says what the command changes: the replica is Creating from now on, and its region is to be told.
+/// Adds the replica in state Creating, and queues the key's record for its region.
 pub(crate) fn handle(state: &State, proposal: &Proposal, command: &ReplicateKey) -> Outcome {
     let region = current_region(state)?;
     let usable = UsableKey::check(state, &command.key, Operation::ReplicateKey)?;

@@ -1,4 +1,5 @@
-//! UpdatePrimaryRegion, on the primary: the first step of a planned move. The others are records and receipts.
+//! UpdatePrimaryRegion, on the primary. It starts a handover, which then completes through shipments and
+//! receipts.
 
 use crate::commands::Outcome;
 use crate::limits::HANDOVER_PROOFS_MAX;
@@ -13,7 +14,7 @@ use crate::rules::region::current_region;
 use crate::vocabulary::{Epoch, KeyArn, RegionName};
 use crate::{Changes, KmsError, Operation, Proposal, State, UsableKey};
 
-/// Says what the command changes: the key is Updating, and its record names the target at the next epoch.
+/// Puts the key into state Updating, and offers the next epoch to the target in its record.
 pub(crate) fn handle(state: &State, _proposal: &Proposal, command: &UpdatePrimaryRegion) -> Outcome {
     let region = current_region(state)?;
     let usable = UsableKey::check(state, &command.key, Operation::UpdatePrimaryRegion)?;
@@ -42,8 +43,8 @@ pub(crate) fn handle(state: &State, _proposal: &Proposal, command: &UpdatePrimar
     Ok((reply, changes))
 }
 
-/// The target holds all there is of the key. Another replica that is Creating must be there first, because only this
-/// primary knows how it is to be made.
+/// Checks that the target has all of the key's materials, and that no replica is still being created. Only
+/// this primary has the settings for creating such a replica.
 fn check_target(
     state: &State,
     key: &Key,
@@ -94,7 +95,8 @@ fn first_creating_replica(multi_region: &MultiRegion) -> Option<&RegionName> {
         .map(|(name, _)| name)
 }
 
-/// The proof must be about this very step; a decision on an earlier epoch is made again.
+/// Checks that the proof covers exactly this change of epoch. If the epoch has moved, the proposer must sign
+/// a new proof.
 fn check_proof(
     state: &State,
     multi_region: &MultiRegion,

@@ -1,4 +1,4 @@
-//! Keys go on without replicas that will never return.
+//! Permanently removes replicas that will never return.
 
 use crate::commands::Outcome;
 use crate::feature_level::ABANDONMENT_LEVEL;
@@ -11,7 +11,7 @@ use crate::rules::region::current_region;
 use crate::vocabulary::RegionName;
 use crate::{Changes, KmsError, Proposal, Reply, State};
 
-/// Takes them out where that is possible ([`State::check_abandonment`]); of other keys nothing changes.
+/// Abandons the replica of each key that passes [`State::check_abandonment`], and skips the other keys.
 pub(crate) fn handle(state: &State, proposal: &Proposal, command: &AbandonReplicas) -> Outcome {
     let region = current_region(state)?;
     if command.keys.len() > KEYS_PER_SETTLEMENT_MAX {
@@ -29,10 +29,10 @@ pub(crate) fn handle(state: &State, proposal: &Proposal, command: &AbandonReplic
 }
 
 impl State {
-    /// Refuses to give up the replica of a key in a region, where this one does not decide that.
+    /// Checks that this region may abandon the key's replica in `region`.
     ///
     /// # Errors
-    /// Why not.
+    /// The reason why it may not, as a message for the operator.
     pub fn check_abandonment(&self, key: &Key, region: &RegionName) -> Result<(), String> {
         if !self.has_level(ABANDONMENT_LEVEL) {
             return Err(format!(

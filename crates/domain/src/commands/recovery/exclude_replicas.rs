@@ -1,4 +1,4 @@
-//! Rotations go on without replicas that cannot be reached, while no region is named lost.
+//! Lets rotations proceed without unreachable replicas, when their region has not been declared lost.
 
 use crate::commands::Outcome;
 use crate::limits::KEYS_PER_SETTLEMENT_MAX;
@@ -11,7 +11,7 @@ use crate::rules::region::current_region;
 use crate::vocabulary::{KeyOrigin, RegionName};
 use crate::{Changes, KmsError, Proposal, Reply, State};
 
-/// Excludes them where that is possible ([`State::check_exclusion`]); of other keys nothing changes.
+/// Excludes the replica of each key that passes [`State::check_exclusion`], and skips the other keys.
 pub(crate) fn handle(state: &State, proposal: &Proposal, command: &ExcludeReplicas) -> Outcome {
     current_region(state)?;
     if command.keys.len() > KEYS_PER_SETTLEMENT_MAX {
@@ -36,10 +36,11 @@ pub(crate) fn handle(state: &State, proposal: &Proposal, command: &ExcludeReplic
 }
 
 impl State {
-    /// Refuses to exclude the replica of a key in a region, where another copy would not be left that holds what encrypts.
+    /// Checks that this region may exclude the key's replica in `region`. Enough other replicas must remain
+    /// to hold new material.
     ///
     /// # Errors
-    /// Why not.
+    /// The reason why it may not, as a message for the operator.
     pub fn check_exclusion(&self, key: &Key, region: &RegionName) -> Result<(), String> {
         let copy = key
             .multi_region
@@ -70,7 +71,8 @@ impl State {
     }
 }
 
-/// Copies elsewhere that have to hold what encrypts: one, or more than may be lost together with this region.
+/// The number of other regions that must hold the current material. It is at least one, and high enough that
+/// a copy survives any failover that a majority can decide.
 fn copies_needed(state: &State) -> usize {
     match state.is_council_member() {
         true => state.council().len().div_ceil(2).saturating_sub(1).max(1),
@@ -78,7 +80,7 @@ fn copies_needed(state: &State) -> usize {
     }
 }
 
-/// How many replicas take part in rotations without that one.
+/// The number of replicas, other than `without`, that take part in rotations.
 fn copies_without(state: &State, copy: &MultiRegion, without: &RegionName) -> usize {
     let others = copy.replicas.iter().filter(|(region, _)| *region != without);
     let takes_part = |(region, replica): &(&RegionName, &Replica)| {

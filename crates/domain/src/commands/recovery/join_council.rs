@@ -1,4 +1,5 @@
-//! Two sides have decided without each other who is lost. An operator of the side that gives way takes over what the other decided.
+//! Resolves a split brain, in which two sides have each declared the other lost. The side that gives way
+//! adopts the other side's resolutions.
 
 use crate::commands::Outcome;
 use crate::model::command::JoinCouncil;
@@ -12,8 +13,9 @@ use crate::{Changes, KmsError, Reply, State};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// Holds them instead of this region's own. They must have named it lost after all that it has decided for others: what it holds of
-/// keys and identities ends then, and follows.
+/// Replaces this region's resolutions with the other side's, from the point where they diverge. The other
+/// side must have declared this region lost in a later generation than any that this region reached. That
+/// ends this region's epochs, so that its keys and identities follow the other side.
 pub(crate) fn handle(state: &State, command: &JoinCouncil) -> Outcome {
     let own = &current_region(state)?.name;
     let Some((first, newest)) = command.resolutions.first().zip(command.resolutions.last()) else {
@@ -42,7 +44,8 @@ pub(crate) fn handle(state: &State, command: &JoinCouncil) -> Outcome {
         }
         before = Some(resolution);
     }
-    // Only after one without a majority does the region that stays go on above all that others may have taken.
+    // Only a break-glass resolution moves the surviving side into a generation above every role that this
+    // side may have taken.
     let declares_own_loss =
         |resolution: &&Resolution| resolution.motion.lost.contains(own) && resolution.motion.is_unfenced();
     let loss_resolution = command.resolutions.iter().rev().find(declares_own_loss);
@@ -79,7 +82,7 @@ pub(crate) fn handle(state: &State, command: &JoinCouncil) -> Outcome {
     Ok((Reply::Done, changes))
 }
 
-/// Who was lost when, by these resolutions alone.
+/// Rebuilds the loss rows from these resolutions alone.
 fn write_losses(state: &State, own: &RegionName, all: &[&Resolution], changes: &mut Changes) {
     let mut losses: BTreeMap<&RegionName, Vec<u64>> = BTreeMap::new();
     for resolution in all {

@@ -1,4 +1,4 @@
-//! A region that was restored serves again.
+//! Lifts the fence of a restored region, so that it serves requests again.
 
 use crate::commands::Outcome;
 use crate::model::command::LiftFence;
@@ -8,7 +8,8 @@ use crate::rules::region::current_region;
 use crate::{Changes, KmsError, Reply, State};
 use std::sync::Arc;
 
-/// Says what the command changes: nothing, where there is no fence.
+/// Lifts the fence if the region has caught up or an operator forces it. The fence of a rolled-back region
+/// cannot be forced. Does nothing if the region is not fenced.
 pub(crate) fn handle(state: &State, command: &LiftFence) -> Outcome {
     let region = current_region(state)?;
     let mut changes = Changes::none();
@@ -27,7 +28,8 @@ pub(crate) fn handle(state: &State, command: &LiftFence) -> Outcome {
         fenced: false,
         ..region.clone()
     })));
-    // Alone, it decides for all that it has. A region that is paired later has a say only where it shows that it knows more.
+    // Without peers, no other region can confirm the restored copies, so confirm them here. A region that is
+    // paired later overrides them only if it proves that it has newer state.
     if state.peers().next().is_none() {
         for key in state.unconfirmed_keys() {
             let mut key = key.as_ref().clone();

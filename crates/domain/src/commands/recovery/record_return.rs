@@ -1,4 +1,4 @@
-//! A lost region has been heard of again, and knows that it was lost.
+//! Records that a lost region is reachable again and has learned that it was declared lost.
 
 use crate::commands::Outcome;
 use crate::feature_level::DISMISSED_STAY_LEVEL;
@@ -8,7 +8,8 @@ use crate::vocabulary::RegionName;
 use crate::{Changes, Reply, State};
 use std::sync::Arc;
 
-/// From now on rotations wait for it again. One that was dismissed meanwhile stays away.
+/// Marks the region as returned, so that rotations wait for it again. A region that was dismissed in the
+/// meantime stays lost.
 pub(crate) fn handle(state: &State, region: &RegionName) -> Outcome {
     let mut changes = Changes::none();
     let returns = state.is_member(region) || !state.has_level(DISMISSED_STAY_LEVEL);

@@ -1,4 +1,5 @@
-//! Another region says that this one is not what it was: its disks are old copies, or its place was given to a newer life.
+//! Records a report that this region runs on old copies of its disks, or that a newer incarnation has
+//! replaced it.
 
 use crate::commands::Outcome;
 use crate::feature_level::OWN_DOUBT_LEVEL;
@@ -8,8 +9,9 @@ use crate::vocabulary::RegionName;
 use crate::{Changes, KmsError, Reply, State};
 use std::sync::Arc;
 
-/// Notes it. When most of the others say so, the region is fenced: one alone may lie. So it is when it doubts itself, because it was shown its own
-/// signature under a log that it does not have.
+/// Records the report, and fences the region once a majority of its peers agree, because a single peer could
+/// lie. A report from the region itself fences it at once: it means that a peer has shown this region's own
+/// signature on a log position that it does not have.
 pub(crate) fn handle(state: &State, by: &RegionName) -> Outcome {
     let region = current_region(state)?;
     let is_proved = *by == region.name && state.has_level(OWN_DOUBT_LEVEL);

@@ -1,4 +1,4 @@
-//! Replicas are made again where they were lost for good, once that region has been made anew.
+//! Re-creates permanently lost replicas after their region has been rebuilt.
 
 use crate::commands::Outcome;
 use crate::limits::KEYS_PER_SETTLEMENT_MAX;
@@ -13,7 +13,7 @@ use crate::rules::validation::check_text_bytes;
 use crate::vocabulary::{Incarnation, Malformed, Principal, RegionName};
 use crate::{Changes, KmsError, Operation, Reply, State, UsableKey};
 
-/// Asks for them where that is possible ([`State::check_remake`]); of other keys nothing changes.
+/// Requests a new replica of each key that passes [`State::check_remake`], and skips the other keys.
 pub(crate) fn handle(state: &State, command: &RemakeReplicas) -> Outcome {
     current_region(state)?;
     if command.keys.len() > KEYS_PER_SETTLEMENT_MAX {
@@ -32,7 +32,7 @@ pub(crate) fn handle(state: &State, command: &RemakeReplicas) -> Outcome {
     Ok((Reply::Done, changes))
 }
 
-/// What the lost replica had of its own went with its region: the new one has what the primary has.
+/// Builds the new replica's settings from the primary's, because the replica's own were lost with its region.
 fn creation(key: &Key, as_primary: bool) -> Result<ReplicaCreation, Malformed> {
     let principal: Principal = format!("arn:aws:iam::{}:root", key.name.account).parse()?;
     Ok(ReplicaCreation {
@@ -45,7 +45,7 @@ fn creation(key: &Key, as_primary: bool) -> Result<ReplicaCreation, Malformed> {
 }
 
 impl State {
-    /// Keys of which a replica in that region was lost for good, and this region decides.
+    /// The primary keys in this region that permanently lost a replica in `region`.
     pub fn lost_copies_in(&self, region: &RegionName) -> impl Iterator<Item = &std::sync::Arc<Key>> {
         self.keys().filter(move |key| {
             let copy = key.multi_region.as_ref();
@@ -53,10 +53,10 @@ impl State {
         })
     }
 
-    /// Refuses to make the replica of a key again in a region.
+    /// Checks that the key's lost replica in `region` can be re-created.
     ///
     /// # Errors
-    /// Why not.
+    /// The errors of ReplicateKey, and [`KmsError::Validation`] if the key lost no replica there.
     pub fn check_remake(&self, key: &Key, region: &RegionName) -> Result<(), KmsError> {
         self.with_replica_again(key, region, Incarnation::UNKNOWN, false)
             .map(drop)

@@ -1,4 +1,4 @@
-//! What follows from the loss of a region for keys that are here, a bounded number at a time: the leader names them.
+//! Fails over a batch of keys after the loss of a region. The leader selects the keys.
 
 use crate::commands::Outcome;
 use crate::limits::KEYS_PER_SETTLEMENT_MAX;
@@ -7,8 +7,8 @@ use crate::recovery::failover::fail_over_key;
 use crate::rules::region::current_region;
 use crate::{Changes, KmsError, Proposal, Reply, State};
 
-/// Claims the primary role of orphans, and goes on with what the loss holds up. Of a key with which there is nothing to do nothing
-/// changes.
+/// Starts or advances the claims for orphans, and resumes work that was waiting for a lost region. Keys that
+/// need neither are unchanged.
 pub(crate) fn handle(state: &State, proposal: &Proposal, command: &SettleLoss) -> Outcome {
     let region = current_region(state)?;
     if command.keys.len() > KEYS_PER_SETTLEMENT_MAX {

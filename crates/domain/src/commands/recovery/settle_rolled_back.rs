@@ -1,4 +1,4 @@
-//! What the loss of this region has undone is asked for again, or let go.
+//! Reapplies or discards the changes to a key that a failover rolled back.
 
 use crate::commands::Outcome;
 use crate::model::command::SettleAside;
@@ -13,7 +13,8 @@ use crate::vocabulary::Timestamp;
 use crate::{Changes, KmsError, Proposal, Reply, State};
 use std::sync::Arc;
 
-/// Only the key's primary can ask again: a region that could set another one's keys would be worth taking over.
+/// Any copy can discard its rolled-back changes, but only the primary can reapply them. Otherwise a
+/// compromised region could change keys whose primary is elsewhere.
 pub(crate) fn handle(state: &State, _: &Proposal, command: &SettleAside) -> Outcome {
     let name = command.key;
     let region = current_region(state)?;

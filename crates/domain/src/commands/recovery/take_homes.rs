@@ -1,4 +1,4 @@
-//! Accounts and access keys of lost regions get another home.
+//! Makes this region the home of identities whose home region was lost.
 
 use crate::commands::Outcome;
 use crate::feature_level::IAM_LEVEL;
@@ -10,7 +10,8 @@ use crate::recovery::homes::take_home;
 use crate::rules::region::current_region;
 use crate::{Changes, KmsError, Reply, State};
 
-/// Says what the command changes: nothing, when another region is the heir by now.
+/// Takes over each identity for which this region is the successor. Does nothing if a newer failover has
+/// superseded the command's resolution.
 pub(crate) fn handle(state: &State, command: &TakeHomes) -> Outcome {
     let region = current_region(state)?;
     if command.identities.len() > KEYS_PER_SETTLEMENT_MAX {

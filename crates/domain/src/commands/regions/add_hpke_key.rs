@@ -1,4 +1,4 @@
-//! A new HPKE key pair of this region.
+//! Adds an HPKE key pair to this region.
 
 use crate::commands::Outcome;
 use crate::model::rows::{HpkeKeyRow, Region, Row};
@@ -6,7 +6,8 @@ use crate::rules::region::current_region;
 use crate::{Changes, KmsError, Proposal, Reply, State};
 use std::sync::Arc;
 
-/// Says what the command changes. Earlier pairs stay, because messages in flight may name them.
+/// Makes the new key pair current. Earlier pairs are kept, because shipments in flight may be encrypted to
+/// them.
 pub(crate) fn handle(state: &State, _proposal: &Proposal, hpke_key: &HpkeKeyRow) -> Outcome {
     let region = current_region(state)?;
     if let Some(known) = state.hpke_key(hpke_key.id)

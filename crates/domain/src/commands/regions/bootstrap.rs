@@ -1,4 +1,4 @@
-//! Bootstrap: the first command of a region's life.
+//! Bootstrap: the first command in a region's log.
 
 use crate::commands::Outcome;
 use crate::model::command::Bootstrap;
@@ -7,8 +7,8 @@ use crate::vocabulary::Timestamp;
 use crate::{Changes, KmsError, Reply, State};
 use std::sync::Arc;
 
-/// Makes the region, its first wrapping key and its first HPKE key pair. Log time starts at zero, so that no clock is
-/// believed before the first Pulse has heard a majority.
+/// Creates the region with its first wrapping key and HPKE key pair. Log time starts at zero, so that no
+/// single clock is trusted before the first Pulse has readings from a majority.
 pub(crate) fn handle(state: &State, command: &Bootstrap) -> Outcome {
     if state.region().is_some() {
         return Err(KmsError::Bootstrap("the region is already bootstrapped".into()));

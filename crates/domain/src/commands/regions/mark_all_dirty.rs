@@ -7,7 +7,7 @@ use crate::rules::region::current_region;
 use crate::vocabulary::RegionName;
 use crate::{Changes, KmsError, Proposal, Reply, State};
 
-/// Says what the command changes. Materials that the peer has acknowledged are not sent again.
+/// Queues every record that the peer should have. Materials that it has acknowledged are not sent again.
 pub(crate) fn handle(state: &State, _proposal: &Proposal, peer: &RegionName) -> Outcome {
     if state.peer(peer).is_none() {
         return Err(KmsError::RegionNotPaired(peer.clone()));

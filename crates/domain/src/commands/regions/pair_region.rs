@@ -1,4 +1,4 @@
-//! An administrator pins a region, or renews what is pinned.
+//! Pins a peer region's identity, or updates the pinned identity.
 
 use crate::commands::Outcome;
 use crate::limits::PEER_REGIONS_MAX;
@@ -11,19 +11,19 @@ use crate::vocabulary::HpkeKeyId;
 use crate::{Changes, Effect, KmsError, Proposal, Reply, State};
 use std::sync::Arc;
 
-/// Replication endpoints pinned for one region.
+/// Maximum number of replication endpoints per peer.
 const ENDPOINTS_MAX: usize = 32;
 
-/// Characters of one endpoint.
+/// Maximum length of an endpoint, in characters.
 const ENDPOINT_CHARS_MAX: usize = 256;
 
-/// Bytes of an X-Wing public key.
+/// The size of an X-Wing public key, in bytes.
 const HPKE_PUBLIC_BYTES: usize = 1_216;
 
-/// Says what the command changes.
+/// Stores the peer's identity.
 ///
-/// A region pinned for the first time is told of every account and access key that has its home here. One pinned in a
-/// new life is asked anew for everything: what its former life acknowledged counts no longer.
+/// For a new peer, this queues every identity whose home is this region. For a new incarnation of a peer, it
+/// also queues the keys, and discards the acknowledgements of the previous incarnation.
 pub(crate) fn handle(state: &State, _proposal: &Proposal, peer: &PeerRegion) -> Outcome {
     check(state, peer)?;
     let mut changes = Changes::none();
@@ -77,7 +77,7 @@ fn check(state: &State, peer: &PeerRegion) -> Result<(), KmsError> {
     }
 }
 
-/// An HPKE public key has the length of its suite.
+/// Checks the length of an HPKE public key.
 pub(super) fn check_hpke_bytes(public: &[u8]) -> Result<(), KmsError> {
     if public.len() == HPKE_PUBLIC_BYTES {
         return Ok(());
@@ -87,7 +87,8 @@ pub(super) fn check_hpke_bytes(public: &[u8]) -> Result<(), KmsError> {
     )))
 }
 
-/// Within one life of a region its HPKE keys only go forward, and one counter names one key.
+/// Checks that a peer's HPKE key id does not decrease within one incarnation, and is not reused for a
+/// different key.
 pub(super) fn check_hpke_key(pinned: &PeerRegion, id: HpkeKeyId, public: &[u8]) -> Result<(), KmsError> {
     let goes_back = id < pinned.hpke_key;
     let differs = id == pinned.hpke_key && *public != *pinned.hpke_public;

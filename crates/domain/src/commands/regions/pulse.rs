@@ -1,11 +1,11 @@
-//! Log time: how Pulse moves it and what falls due.
+//! The Pulse command, which advances log time and processes the deadlines that have passed.
 //!
-//! Only a Pulse moves log time, to the lower median of the clock readings of a majority of nodes, and never back. So a
-//! clock that runs ahead cannot end a waiting period: with two of three readings the earlier one counts, with three of
-//! five the middle one. A clock that lags only delays. Waiting periods start at the first Pulse after they were asked
-//! for, because log time may lag behind while nothing happens.
+//! Log time moves to the lower median of the clock readings of a majority of nodes, and never goes back. A
+//! single fast clock therefore cannot end a waiting period early: of two readings the earlier counts, and of
+//! three the middle one. A slow clock only causes delay. A waiting period starts at the first Pulse after its
+//! request, because log time can lag in an idle region.
 //!
-//! That the readings are a majority's is the proposer's duty; this module knows no membership.
+//! The proposer must ensure that the readings come from a majority. This module does not know the membership.
 
 use crate::commands::Outcome;
 use crate::commands::import::deletion::delete_materials;
@@ -25,7 +25,7 @@ use crate::{Changes, Effect, KmsError, Reply, State};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// Moves log time and does, within bounds, what has fallen due.
+/// Advances log time, and processes a limited number of due deadlines.
 pub(crate) fn advance(state: &State, readings: &[(NodeId, Timestamp)]) -> Result<(Reply, Changes), KmsError> {
     let median = lower_median(readings)?;
     let mut region = state
@@ -37,7 +37,8 @@ pub(crate) fn advance(state: &State, readings: &[(NodeId, Timestamp)]) -> Result
     let log_time = region.log_time;
     let mut changes = Changes::none();
     changes.put(Row::Region(Arc::new(region)));
-    // Nobody can cancel a deletion behind the fence, and others may know that somebody has.
+    // A fenced region deletes nothing: owners cannot cancel a deletion while it is fenced, and it may have
+    // missed a cancellation.
     if state.check_fence().is_ok() {
         let started = start_waiting_periods(state, &mut changes, log_time);
         destroy_due_keys(
@@ -54,7 +55,8 @@ pub(crate) fn advance(state: &State, readings: &[(NodeId, Timestamp)]) -> Result
     Ok((Reply::Pulsed { log_time }, changes))
 }
 
-/// The lower median of one reading a node: of an even number, the earlier of the middle two.
+/// The median of the readings, counting each node once. Of an even number, it returns the earlier of the
+/// middle two.
 fn lower_median(readings: &[(NodeId, Timestamp)]) -> Result<Timestamp, KmsError> {
     if readings.is_empty() || readings.len() > READINGS_PER_PULSE_MAX {
         return Err(KmsError::Validation(format!(
@@ -71,7 +73,7 @@ fn lower_median(readings: &[(NodeId, Timestamp)]) -> Result<Timestamp, KmsError>
     Ok(sorted[(sorted.len() - 1) / 2])
 }
 
-/// Gives waiting periods that were asked for their end; answers how many.
+/// Sets the deadlines of newly scheduled deletions, and returns how many it set.
 fn start_waiting_periods(state: &State, changes: &mut Changes, log_time: Timestamp) -> usize {
     let keys = state.deletions_to_start().filter_map(|name| state.key(name));
     let mut started = 0;
@@ -101,7 +103,8 @@ fn due_deletions(state: &State, log_time: Timestamp) -> impl Iterator<Item = &Ke
     })
 }
 
-/// Removes every row of the key. A multi-Region key leaves a tombstone, so that no delayed record brings it back.
+/// Removes all of the key's rows. A multi-Region key leaves a tombstone, so that a delayed record cannot
+/// re-create it.
 fn destroy(state: &State, changes: &mut Changes, key: &Key, log_time: Timestamp) {
     let name = key.name;
     changes.remove(RowKey::Key(name));
@@ -125,7 +128,8 @@ fn destroy(state: &State, changes: &mut Changes, key: &Key, log_time: Timestamp)
         }
     }
     if let Some(mut tombstone) = tombstone(key, log_time) {
-        // The key has ended everywhere. Other members remember that for the day on which this region comes back from a backup.
+        // The last copy of the key is gone. Notify the other members, so that they can report the deletion if
+        // this region is later restored from a backup.
         if state.has_role(key) && state.has_level(KNOWN_ENDS_LEVEL) {
             let others = state.peers().filter(|peer| state.is_member(&peer.name));
             for peer in others {
@@ -153,7 +157,8 @@ fn destroy(state: &State, changes: &mut Changes, key: &Key, log_time: Timestamp)
     });
 }
 
-/// The recorded primary learns of the end of a replica; those of a primary are gone, or were given up.
+/// Builds the tombstone of a multi-Region key. A replica must report its deletion to the recorded primary. A
+/// primary has no replicas left, but may still owe notices to abandoned ones.
 fn tombstone(key: &Key, log_time: Timestamp) -> Option<Tombstone> {
     let multi_region = key.multi_region.as_ref()?;
     let tell: Option<RegionName> = match multi_region.role {
@@ -177,8 +182,8 @@ fn tombstone(key: &Key, log_time: Timestamp) -> Option<Tombstone> {
     })
 }
 
-/// Does what DeleteImportedKeyMaterial does, as far as this copy may: of material that waits, a replica deletes the
-/// bytes only, and so does a primary whose role is being moved.
+/// Deletes expired material in the same way as DeleteImportedKeyMaterial. A replica, or a primary in a
+/// handover, deletes only the bytes of pending material and keeps its row.
 fn delete_expired_materials(state: &State, changes: &mut Changes, log_time: Timestamp) {
     let mut by_key: BTreeMap<KeyName, Vec<MaterialId>> = BTreeMap::new();
     for (key, material) in expired_materials(state, log_time).take(EXPIRIES_PER_PULSE_MAX) {
@@ -212,7 +217,8 @@ fn expired_import_parameters(
     })
 }
 
-/// Changes nothing: a rotation stays due until its material arrives, so a lost effect is asked for again.
+/// Asks the leader to generate material for due rotations. A rotation stays due until its material arrives,
+/// so the next Pulse repeats a lost effect.
 fn request_rotations(state: &State, changes: &mut Changes, log_time: Timestamp) {
     let due = state.due(log_time).filter_map(|deadline| match deadline {
         Deadline::Rotation(name) => Some(*name),
@@ -229,16 +235,16 @@ fn drop_expired_answers(state: &State, changes: &mut Changes, log_time: Timestam
     }
 }
 
-/// Answers older than their memory at `log_time`, oldest first.
+/// The cached replies that have expired at `log_time`, oldest first.
 fn expired_answers(state: &State, log_time: Timestamp) -> impl Iterator<Item = &Arc<Answer>> {
     let limit = log_time.0.checked_sub(ANSWER_MEMORY_MS).map(Timestamp);
     limit.into_iter().flat_map(|limit| state.answers_until(limit))
 }
 
 impl State {
-    /// Whether a Pulse would find something to do, by a node's clock `now`: a waiting period to start, a deadline
-    /// reached, work left over from a bounded Pulse, or log time that lags. A clock far ahead only makes its node
-    /// propose Pulses in vain, so the proposer asks at most once a second.
+    /// Whether a node whose clock reads `now` should propose a Pulse: a waiting period must start, a deadline
+    /// has passed, the last Pulse left work over, or log time lags. A node whose clock is far ahead would
+    /// propose Pulses that have no effect, so the caller checks at most once a second.
     pub fn wants_pulse(&self, now: Timestamp) -> bool {
         if self.region().is_none() {
             return false;
@@ -254,7 +260,7 @@ impl State {
     }
 }
 
-/// Moves log time and does what has fallen due.
+/// Advances log time and processes the due deadlines.
 pub(crate) fn handle(state: &State, command: &Pulse) -> Outcome {
     advance(state, &command.readings)
 }

@@ -1,4 +1,4 @@
-//! RaiseFeatureLevel: all nodes support these semantics.
+//! Raises the region's feature level. The proposer has checked that all nodes support it.
 
 use crate::commands::Outcome;
 use crate::feature_level::IAM_LEVEL;

@@ -1,4 +1,4 @@
-//! A pinned region has renewed the key to which material is sealed for it.
+//! Records a peer's renewed HPKE key.
 
 use super::pair_region::{check_hpke_bytes, check_hpke_key};
 use crate::commands::Outcome;
@@ -7,8 +7,7 @@ use crate::model::rows::{PeerRegion, Row};
 use crate::{Changes, Effect, KmsError, Reply, State};
 use std::sync::Arc;
 
-/// Says what the command changes: the pinned HPKE key and nothing beside it. What could not be shipped because the
-/// former key had expired is shipped again.
+/// Replaces the pinned HPKE key, and resumes the shipments that were waiting because the old key had expired.
 pub(crate) fn handle(state: &State, renewal: &RenewPeerHpkeKey) -> Outcome {
     let pinned = state
         .peer(&renewal.peer)

@@ -1,4 +1,4 @@
-//! An administrator unpins a region that nothing here depends on.
+//! Removes a peer on which nothing in this region depends.
 
 use crate::commands::Outcome;
 use crate::model::identity::AccountStatus;
@@ -7,8 +7,8 @@ use crate::model::rows::RowKey;
 use crate::vocabulary::RegionName;
 use crate::{Changes, KmsError, Proposal, Reply, State};
 
-/// Says what the command changes. Unpinning an unknown region changes nothing. What accounts and access keys of this
-/// region it was still to be told is dropped; pinned again, it is told all of them.
+/// Removes the peer, its outbox entries and the copies of its blocks. Does nothing if it is not paired. If it
+/// is paired again later, it receives all identities again.
 pub(crate) fn handle(state: &State, _proposal: &Proposal, peer: &RegionName) -> Outcome {
     let mut changes = Changes::none();
     if state.peer(peer).is_none() {
@@ -20,7 +20,7 @@ pub(crate) fn handle(state: &State, _proposal: &Proposal, peer: &RegionName) -> 
             key.name.key_id
         )));
     }
-    // A region that is lost and gone is never told.
+    // A lost region cannot acknowledge a deletion, so do not wait for it.
     let mut unacknowledged = state.tombstones_to_tell().filter(|_| !state.is_away(peer));
     if let Some(tombstone) = unacknowledged.find(|t| t.tell.as_ref() == Some(peer)) {
         return Err(KmsError::Validation(format!(

@@ -6,7 +6,7 @@ use crate::multi_region::keys::shared_change::shared_change;
 use crate::rules::rotation::check_decides;
 use crate::{Changes, Operation, Reply, State, UsableKey};
 
-/// Switches automatic rotation off; a rotation under way completes.
+/// Disables automatic rotation. A rotation that is in progress still completes.
 pub(crate) fn handle(state: &State, name: &KeyName) -> Outcome {
     let usable = UsableKey::check(state, name, Operation::DisableKeyRotation)?;
     check_decides(state, usable.key(), usable.arn())?;

@@ -8,7 +8,7 @@ use crate::rules::rotation::check_decides;
 use crate::vocabulary::Timestamp;
 use crate::{Changes, KmsError, Operation, Reply, State, UsableKey};
 
-/// Switches automatic rotation on, or changes its period, which then starts anew.
+/// Enables automatic rotation, or changes its period. The new period starts now.
 pub(crate) fn handle(state: &State, command: &EnableKeyRotation) -> Outcome {
     let usable = UsableKey::check(state, &command.key, Operation::EnableKeyRotation)?;
     check_decides(state, usable.key(), usable.arn())?;
@@ -20,7 +20,7 @@ pub(crate) fn handle(state: &State, command: &EnableKeyRotation) -> Outcome {
             ROTATION_PERIOD_DAYS.end()
         )));
     }
-    // Before the first Pulse log time is zero; a period that starts there would be over at once.
+    // Log time is zero before the first Pulse, so a period that started now would end at once.
     if state.log_time() == Timestamp::default() {
         return Err(KmsError::DependencyTimeout(
             "the region's nodes have not agreed on the time yet; try again".into(),

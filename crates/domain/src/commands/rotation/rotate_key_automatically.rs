@@ -1,4 +1,4 @@
-//! RotateKeyAutomatically: the rotation period ended and the leader made material.
+//! Rotates a key whose rotation period has ended, to material that the leader generated.
 
 use super::start::begin;
 use crate::commands::Outcome;
@@ -7,9 +7,10 @@ use crate::model::key::{Key, RotationKind};
 use crate::rules::rotation::{check_decides, check_new_material, check_not_imported};
 use crate::{Changes, Operation, Proposal, Reply, State, UsableKey};
 
-/// Rotates a key whose date has come. Two leaders may both have made material: the second changes nothing.
+/// Rotates the key if its rotation is due. If two successive leaders both propose material, the second
+/// command has no effect.
 pub(crate) fn handle(state: &State, proposal: &Proposal, command: &RotateKey) -> Outcome {
-    // The states that forbid a rotation are the same, whoever asks for it.
+    // Automatic rotation is allowed in the same key states as on-demand rotation.
     let usable = UsableKey::check(state, &command.key, Operation::RotateKeyOnDemand)?;
     check_decides(state, usable.key(), usable.arn())?;
     check_not_imported(usable.key())?;

@@ -1,4 +1,4 @@
-//! RotateKeyOnDemand of a key whose material is made here.
+//! RotateKeyOnDemand for a key with generated material.
 
 use super::start::begin;
 use crate::commands::Outcome;
@@ -9,7 +9,7 @@ use crate::model::key::RotationKind;
 use crate::rules::rotation::{check_decides, check_new_material, check_not_imported, check_on_demand_quota};
 use crate::{KmsError, Operation, Proposal, State, UsableKey};
 
-/// Rotates now. The date of the next automatic rotation stays.
+/// Starts a rotation now. The date of the next automatic rotation is unchanged.
 pub(crate) fn handle(state: &State, proposal: &Proposal, command: &RotateKey) -> Outcome {
     let usable = UsableKey::check(state, &command.key, Operation::RotateKeyOnDemand)?;
     let (key, arn) = (usable.key(), usable.arn());

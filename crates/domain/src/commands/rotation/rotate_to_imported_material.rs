@@ -12,9 +12,9 @@ use crate::vocabulary::KeyOrigin;
 use crate::{Changes, KmsError, Operation, Proposal, State, UsableKey};
 use std::sync::Arc;
 
-/// Rotates at once to the material that waits: its bytes are here, and in every replica's region, so that no region
-/// ever meets a ciphertext for which its owner has not imported the material there. Regions that are lost count: what one of them
-/// alone had rotated to could not be given to the others.
+/// Rotates at once to the pending material. It must be imported here and in every replica's region, so that
+/// no region receives a ciphertext that it cannot decrypt. This includes lost regions, because imported
+/// material cannot be replicated to them or from them later.
 pub(crate) fn handle(state: &State, proposal: &Proposal, name: &KeyName) -> Outcome {
     let usable = UsableKey::check(state, name, Operation::RotateKeyOnDemand)?;
     let (held, arn) = (usable.key(), usable.arn());
@@ -42,13 +42,13 @@ pub(crate) fn handle(state: &State, proposal: &Proposal, name: &KeyName) -> Outc
     import_of(&mut key).pending = None;
     key.rotation.on_demand_count = key.rotation.on_demand_count.saturating_add(1);
     key.revisions.material = key.revisions.material.saturating_add(1);
-    // Which material is the current one decides what a deletion that names none deletes.
+    // DeleteImportedKeyMaterial defaults to the current material, so guards that read the old one are stale.
     key.raise_authz_revision();
     let reply = shared_change(state, &mut changes, key);
     Ok((reply, changes))
 }
 
-/// The material that waits, if its bytes are wherever the key is.
+/// Returns the pending material if it is imported in every region that has a copy of the key.
 fn material_held_everywhere<'a>(state: &'a State, key: &Key) -> Option<&'a Material> {
     let material = state.material(&key.name, &key.imported_pending()?)?;
     let imported = material.imported.as_ref()?;

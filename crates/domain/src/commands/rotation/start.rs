@@ -9,7 +9,8 @@ use crate::{Changes, Proposal, Reply, State};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-/// Rotates `key`, already checked, to `material`: at once without replicas, else by preparing it.
+/// Starts rotating `key` to `material`; the caller has validated both. Without replicas the rotation
+/// completes at once. Otherwise the material stays prepared until they have acknowledged it.
 pub(crate) fn begin(
     state: &State,
     proposal: &Proposal,

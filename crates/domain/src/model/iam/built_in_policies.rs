@@ -153,12 +153,12 @@ impl BuiltInPolicy {
         format!("arn:aws:iam::aws:policy{}{}", self.path, self.name)
     }
 
-    /// The one with this id.
+    /// Returns the built-in policy with this id.
     pub fn of(id: &IamId) -> Option<&'static Self> {
         BUILT_IN_POLICIES.iter().find(|policy| policy.id == id.as_str())
     }
 
-    /// The one with this ARN.
+    /// Returns the built-in policy with this ARN.
     pub fn with_arn(arn: &str) -> Option<&'static Self> {
         BUILT_IN_POLICIES.iter().find(|policy| policy.arn() == arn)
     }

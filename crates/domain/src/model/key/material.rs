@@ -6,10 +6,10 @@ use crate::vocabulary::{MaterialId, RegionName, Timestamp, WrappingKeyId};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-/// Where the import of a key's materials stands.
+/// The import status of a key with origin EXTERNAL.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Import {
-    /// Imported beside the current material, it waits for RotateKeyOnDemand. Shared.
+    /// Material that is imported but not yet current, until RotateKeyOnDemand is called. Shared.
     pub pending: Option<MaterialId>,
     /// Materials other than `pending` whose bytes are not in this region. Regional.
     pub absent: BTreeSet<MaterialId>,
@@ -18,9 +18,9 @@ pub struct Import {
 /// Key material, or a commitment to it, wrapped under this region's wrapping key; opaque here.
 #[derive(Clone, PartialEq, Eq)]
 pub struct WrappedMaterial {
-    /// The wrapping key that opens it.
+    /// The wrapping key that unwraps it.
     pub wrapping_key: WrappingKeyId,
-    /// The envelope of docs/reference/formats.md.
+    /// The envelope, as specified in docs/reference/formats.md.
     pub bytes: Arc<[u8]>,
 }
 
@@ -35,27 +35,28 @@ impl std::fmt::Debug for WrappedMaterial {
     }
 }
 
-/// One key material of a key. Grow-only: a material that is or was current or prepared is kept as long as the key. Of
-/// imported material the row is kept; its bytes come and go as its owner says.
+/// One version of a key's material. Material that is prepared, is current or was current is kept as long as
+/// the key. For imported material only the row is kept: its owner can delete and reimport the bytes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Material {
     /// The key it belongs to.
     pub key: KeyName,
     /// Random id, the same in every region.
     pub material_id: MaterialId,
-    /// Order in which this region learned of the key's materials, from 0.
+    /// The position, from 0, in the order in which this region received the key's materials.
     pub sequence: u64,
-    /// The secret, wrapped; none only for imported material whose bytes are not in this region.
+    /// The wrapped bytes. `None` only for imported material whose bytes are not in this region.
     pub wrapped: Option<WrappedMaterial>,
-    /// Raised whenever `wrapped` changes, so that caches notice.
+    /// Increases whenever `wrapped` changes, which invalidates cached copies.
     pub revision: u64,
-    /// When it became current, as shown; none for the first material and while prepared.
+    /// When the material became current, as callers see it. `None` for the first material and for prepared
+    /// material.
     pub rotation_date: Option<Timestamp>,
-    /// What made it current; none for the first material.
+    /// The kind of rotation that made it current. `None` for the first material.
     pub rotation_kind: Option<RotationKind>,
-    /// Other regions that have acknowledged holding it; of imported material, holding its commitment.
+    /// The other regions that have acknowledged the material or, if it is imported, its commitment.
     pub held_by: BTreeSet<RegionName>,
-    /// Present exactly on imported material.
+    /// Set if and only if the material is imported.
     pub imported: Option<Imported>,
 }
 
@@ -66,16 +67,16 @@ impl Material {
     }
 }
 
-/// What imported material has beyond other material.
+/// The additional fields of imported material.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Imported {
-    /// The 32-byte commitment to the bytes, wrapped: it recognizes the same bytes, here after they were deleted and in
-    /// other regions, to which the bytes themselves never travel.
+    /// The wrapped 32-byte commitment to the material. It is used to recognize the same bytes when they are
+    /// reimported here or imported in another region. The bytes themselves are never replicated.
     pub commitment: WrappedMaterial,
-    /// Log time at which the bytes are deleted here. Regional.
+    /// The log time at which the bytes expire. Regional.
     pub expires: Option<Timestamp>,
-    /// Free text. Regional, kept when the bytes are deleted.
+    /// The description. Regional, and kept when the bytes are deleted.
     pub description: String,
-    /// Other regions that said they hold the bytes; on the primary only.
+    /// On the primary, the other regions that have reported importing the bytes.
     pub imported_in: BTreeSet<RegionName>,
 }

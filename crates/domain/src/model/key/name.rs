@@ -4,24 +4,24 @@ use crate::vocabulary::{AccountId, KeyId, Malformed, malformed};
 use std::fmt;
 use std::str::FromStr;
 
-/// Names a key within one region: key ids are unique in an account only.
+/// Identifies a key within a region. It includes the account, because key ids are unique only per account.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct KeyName {
-    /// The owner.
+    /// The owning account.
     pub account: AccountId,
-    /// The key in it.
+    /// The key id.
     pub key_id: KeyId,
 }
 
 impl KeyName {
-    /// The name that sorts first; a bound for ranges.
+    /// The name that sorts first, for use as a range bound.
     pub const FIRST: Self = Self {
         account: AccountId::FIRST,
         key_id: KeyId::uuid([0; 16]),
     };
 }
 
-/// As operators name a key: `ACCOUNT/KEY-ID`.
+/// Formats the name as `ACCOUNT/KEY-ID`, the form that operators use.
 impl fmt::Display for KeyName {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}/{}", self.account, self.key_id)

@@ -2,18 +2,18 @@
 
 use crate::vocabulary::{MaterialId, Timestamp};
 
-/// Rotation settings of a key, and the rotation under way.
+/// A key's rotation settings, and any rotation in progress.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Rotation {
-    /// Automatic rotation is on.
+    /// Whether automatic rotation is enabled.
     pub automatic: bool,
-    /// Period of automatic rotation, in days; zero when it was never on.
+    /// The automatic rotation period, in days. Zero if automatic rotation was never enabled.
     pub period_days: u32,
     /// Log time of the next automatic rotation.
     pub next_date: Option<Timestamp>,
-    /// On-demand rotations so far.
+    /// The number of on-demand rotations so far.
     pub on_demand_count: u32,
-    /// Prepared material that is not current yet, and when it was prepared.
+    /// The rotation in progress, if any.
     pub pending: Option<PendingRotation>,
 }
 
@@ -22,9 +22,9 @@ pub struct Rotation {
 pub struct PendingRotation {
     /// The prepared material.
     pub material_id: MaterialId,
-    /// What asked for it.
+    /// What caused the rotation.
     pub kind: RotationKind,
-    /// When it was asked for, as shown.
+    /// When the rotation was requested, as callers see it.
     pub started: Timestamp,
 }
 

@@ -1,4 +1,4 @@
-//! A region's copy of what makes a key multi-Region: its role, and on the primary, its replicas.
+//! The replication state of this region's copy of a multi-Region key.
 
 use super::link::Link;
 use super::proofs::{HandoverProof, RecordStamp};
@@ -11,103 +11,110 @@ use std::collections::{BTreeMap, BTreeSet};
 /// Role of this region's copy.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Role {
-    /// Decides shared state.
+    /// The only copy that may change the key's shared state.
     Primary,
     /// Follows the primary's record.
     Replica,
 }
 
-/// What a multi-Region key has beyond an ordinary one.
+/// The additional state of a multi-Region key.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct MultiRegion {
     /// Role of this copy.
     pub role: Role,
-    /// The epoch of the record held here; its region is the recorded primary.
+    /// The epoch of this copy's record. Its region is the "recorded primary".
     pub epoch: Epoch,
     /// Orders records within an epoch.
     pub shared_revision: u64,
-    /// No epoch with a counter at or below this is voted for or accepted from anyone but its recorded holder.
+    /// The highest epoch counter that this copy has promised. Up to this counter, it accepts an epoch only
+    /// from the recorded primary.
     pub epoch_promised: u64,
-    /// Random life of this copy; renewed when a replica is deleted and made again.
+    /// The random incarnation of this copy. A replica that is deleted and re-created gets a new one.
     pub incarnation: Incarnation,
-    /// Every replica and its standing. On a replica, its copy of the primary's set (without standings).
+    /// The key's replicas. The primary tracks the progress of each; a replica has only the list.
     pub replicas: BTreeMap<RegionName, Replica>,
-    /// The copy has not received everything yet (state Creating).
+    /// Whether this copy is a new replica that still lacks material (key state Creating).
     pub creating: bool,
-    /// A hand-over is under way (state Updating).
+    /// The handover in progress, if any (key state Updating).
     pub handover: Option<Handover>,
-    /// Signed hand-overs since the epoch that every replica has acknowledged, oldest first. On a replica those that came
-    /// with the record.
+    /// The proofs of all handovers since the last epoch that every replica acknowledged, oldest first. A
+    /// replica stores those that came with its record.
     pub proofs: Vec<HandoverProof>,
-    /// On an orphan, where it stands in finding a new primary.
+    /// On an orphan, the progress of the search for a new primary.
     pub succession: Option<Succession>,
-    /// What was known of the key each time that its role was taken after a loss, oldest first.
+    /// The key's shared state at each recent failover, oldest first.
     pub taken: Vec<Taken>,
-    /// The region whose loss has brought the role to another one, until it is moved in plan.
+    /// The region that was the primary before a failover, and so the target of a failback. A planned handover
+    /// clears it.
     pub lost_home: Option<RegionName>,
-    /// The digest of the resolution under which this copy took the role, if its region went on alone by that one.
+    /// If this copy became primary under a break-glass resolution, the digest of that resolution.
     pub taken_alone: Option<[u8; 32]>,
-    /// Regions that had a replica until they were dismissed. Shared.
+    /// The regions whose replicas were removed when the council dismissed them. Shared.
     pub lost_copies: BTreeSet<RegionName>,
-    /// The copy came from a backup, and no other region has said since that it is still wanted.
+    /// Whether this copy came from a backup, and no other region has yet confirmed that it should still
+    /// exist.
     pub unconfirmed: bool,
-    /// Replicas that were given up and have yet to be told, each with its life. Shared.
+    /// The abandoned replicas that have not acknowledged their notice, each with its incarnation. Shared.
     pub abandoned: BTreeMap<RegionName, Incarnation>,
-    /// Present where an operator of this region has linked the copy.
+    /// Set if an operator of this region has linked the copy.
     pub link: Option<Box<Link>>,
 }
 
-/// A planned move of the primary role that has begun here.
+/// A planned move of the primary role that this region has started.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Handover {
-    /// The region that is to be primary.
+    /// The region that will become primary.
     pub target: RegionName,
-    /// The epoch it will hold.
+    /// The epoch offered to the target.
     pub epoch: Epoch,
-    /// Log time at which the move began.
+    /// The log time at which the handover began.
     pub since: Timestamp,
 }
 
-/// A multi-Region key that was here. Never expires: without it a delayed record would bring the key back.
+/// The record of a deleted copy of a multi-Region key. It never expires, because a delayed record could
+/// otherwise re-create the key.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Tombstone {
     /// The key.
     pub key: KeyName,
-    /// The life that ended.
+    /// The incarnation of the deleted copy.
     pub incarnation: Incarnation,
-    /// The newest record that life had seen; only a newer one may create the key here again.
+    /// The stamp of the copy's last record. Only a newer record may create the key here again.
     pub stamp: RecordStamp,
-    /// The recorded primary is to be told; none once it knows.
+    /// The recorded primary, until it has acknowledged the deletion of this replica.
     pub tell: Option<RegionName>,
-    /// Log time of the end.
+    /// The log time of the deletion.
     pub deleted_at: Timestamp,
-    /// Of a primary: replicas that were given up and have yet to be told, each with its life; with [`Incarnation::ALL`], other members of the
-    /// council that have yet to hear of the key's end.
+    /// For a deleted primary, the regions that have not acknowledged a notice: abandoned replicas, each with
+    /// its incarnation, and other council members, with [`Incarnation::ALL`], that must learn of the
+    /// deletion.
     pub abandoned: BTreeMap<RegionName, Incarnation>,
-    /// Hand-overs that lead to the epoch in which it ended, for those.
+    /// The handover proofs that lead to the copy's last epoch. They accompany those notices.
     pub proofs: Vec<HandoverProof>,
 }
 
 impl MultiRegion {
-    /// Whether this copy may change shared state now: it is the primary and no hand-over is under way.
+    /// Whether this copy is the primary and has no handover in progress. Only then may it change shared
+    /// state.
     pub fn decides_shared_state(&self) -> bool {
         self.role == Role::Primary && self.handover.is_none()
     }
 
-    /// A primary goes on in the first epoch of this generation, unless it is there. A region that has yielded to others of a key
-    /// that it does not have takes no replica that was asked for earlier.
+    /// Advances a primary's epoch to the start of `generation`, unless it is already there. This is necessary
+    /// because a region that has yielded for a key that it lacks rejects replicas requested in an earlier
+    /// generation.
     pub(crate) fn join_generation(&mut self, generation: u64) {
         self.epoch.counter = self.epoch.counter.max(first_counter(generation));
         self.epoch_promised = self.epoch_promised.max(self.epoch.counter);
     }
 
-    /// Replicas for which no rotation waits. Shared.
+    /// The regions of the replicas that rotations do not wait for. Shared.
     pub fn excluded(&self) -> BTreeSet<RegionName> {
         let excluded = self.replicas.iter().filter(|(_, replica)| replica.excluded);
         excluded.map(|(region, _)| region.clone()).collect()
     }
 
-    /// The stamp of the record held here.
+    /// The stamp of this copy's record.
     pub fn stamp(&self) -> RecordStamp {
         RecordStamp {
             epoch: self.epoch.clone(),
@@ -115,7 +122,8 @@ impl MultiRegion {
         }
     }
 
-    /// Regions that hear of each change of the key's record: those with a replica, and those whose replica was given up.
+    /// The regions to notify when the key's record changes: its replicas, and its abandoned replicas with a
+    /// pending notice.
     pub(crate) fn told(&self) -> impl Iterator<Item = &RegionName> {
         let abandoned = self
             .abandoned

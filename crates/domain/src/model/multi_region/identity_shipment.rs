@@ -1,19 +1,19 @@
-//! What regions tell each other about an account or an access key: its whole present record, from its home region.
+//! The shipments that replicate identities. Each carries the complete current record of one identity.
 //!
-//! Revisions order the records of one identity, because only its home makes them. The sender is the home, so that no
-//! message can speak for another region.
+//! Only the home region assigns revisions, so they order the records of an identity. The receiver treats the
+//! sender as the home region, so no region can send a change on behalf of another.
 
 use crate::model::iam::IamResource;
 use crate::model::identity::{AccessKey, AccessKeyStatus, Account, AccountStatus, IdentityId};
 use crate::model::key::{KeyName, WrappedMaterial};
 use crate::vocabulary::{AccessKeyId, AccountId, IamId, Incarnation, Principal, RegionName, Timestamp};
 
-/// What an outbox row, and one message between regions, is about.
+/// Identifies the subject of an outbox entry or a shipment.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum RecordId {
     /// A key.
     Key(KeyName),
-    /// An account or an access key.
+    /// An account, access key or IAM resource.
     Identity(IdentityId),
 }
 
@@ -29,69 +29,70 @@ impl From<IdentityId> for RecordId {
     }
 }
 
-/// One message about one identity, from its home. `M` is [`crate::model::key::WrappedMaterial`] inside a region and the
-/// sealed form between regions.
+/// A replication message about one identity. `M` is the form of its secret:
+/// [`crate::model::key::WrappedMaterial`] within a region, and HPKE ciphertext between regions.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct IdentityShipment<M> {
-    /// The sender, and the identity's home if nothing is reported.
+    /// The sending region. Unless `lost_home` is set, it is the identity's home region.
     pub from: RegionName,
-    /// The sender's life; must be the pinned one.
+    /// The sender's incarnation, which must be the pinned one.
     pub from_incarnation: Incarnation,
-    /// The addressee.
+    /// The receiving region.
     pub to: RegionName,
-    /// Where the sender is not its home, but tells the heir of a lost home what it holds: that home.
+    /// The identity's lost home region, if this shipment reports the sender's copy to the successor region.
     pub lost_home: Option<RegionName>,
-    /// What is said.
+    /// The identity's record.
     pub record: IdentityRecord<M>,
 }
 
-/// An identity as its home has it.
+/// The replicated form of an identity.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum IdentityRecord<M> {
     /// An account.
     Account(AccountRecord),
     /// An access key.
     AccessKey(AccessKeyRecord<M>),
-    /// A user, a group, a role or a managed policy. The home that stands in it says nothing: the sender is it.
+    /// An IAM resource. The receiver ignores its `home` field and uses the sender instead.
     IamResource(Box<IamResource>),
 }
 
-/// An account as it travels.
+/// The replicated form of an account.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AccountRecord {
-    /// Its id.
+    /// The account id.
     pub id: AccountId,
-    /// What operators call it.
+    /// The display name.
     pub name: String,
-    /// Whether its callers may do anything.
+    /// Whether the account's principals may make requests.
     pub status: AccountStatus,
-    /// When it was made, as shown.
+    /// The creation time that callers see.
     pub creation_date: Timestamp,
-    /// Orders its records.
+    /// The revision, which orders the account's records.
     pub revision: u64,
 }
 
-/// An access key as it travels.
+/// The replicated form of an access key.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AccessKeyRecord<M> {
-    /// Its public half.
+    /// The access key id.
     pub id: AccessKeyId,
-    /// Whom it proves.
+    /// The principal that the access key authenticates.
     pub principal: Principal,
-    /// Whether it proves anything.
+    /// Whether the access key is accepted.
     pub status: AccessKeyStatus,
-    /// When it was made, as shown.
+    /// The creation time that callers see.
     pub creation_date: Timestamp,
-    /// Orders its records.
+    /// The revision, which orders the access key's records.
     pub revision: u64,
-    /// The secret half; none when deleted, and inside a region that holds it already.
+    /// The secret access key. `None` if the access key is deleted, and in the log entry of a region that
+    /// already has the secret.
     pub secret: Option<M>,
-    /// The user whom it proves.
+    /// The user who owns the access key.
     pub user: Option<IamId>,
 }
 
 impl<M> IdentityRecord<M> {
-    /// Which identity it is about.
+    /// The id of the identity.
     pub fn id(&self) -> IdentityId {
         match self {
             Self::Account(record) => IdentityId::Account(record.id),
@@ -100,7 +101,7 @@ impl<M> IdentityRecord<M> {
         }
     }
 
-    /// Its place among the records of the identity.
+    /// The revision of this record.
     pub fn revision(&self) -> u64 {
         match self {
             Self::Account(record) => record.revision,
@@ -111,7 +112,7 @@ impl<M> IdentityRecord<M> {
 }
 
 impl AccountRecord {
-    /// The row that a region holds whose `home` says this.
+    /// Converts the record to a row whose home region is `home`.
     pub(crate) fn row(&self, home: &RegionName) -> Account {
         Account {
             id: self.id,
@@ -125,7 +126,7 @@ impl AccountRecord {
 }
 
 impl AccessKeyRecord<WrappedMaterial> {
-    /// The row that a region holds whose `home` says this.
+    /// Converts the record to a row whose home region is `home`.
     pub(crate) fn row(&self, home: &RegionName) -> AccessKey {
         AccessKey {
             id: self.id,
@@ -153,7 +154,7 @@ impl From<&Account> for AccountRecord {
 }
 
 impl<M> AccessKeyRecord<M> {
-    /// The row's record, with the secret in the form in which it is to travel.
+    /// Builds the record of a row, with `secret` already in the form that the shipment needs.
     pub(crate) fn of(row: &AccessKey, secret: Option<M>) -> Self {
         Self {
             id: row.id,
@@ -166,7 +167,7 @@ impl<M> AccessKeyRecord<M> {
         }
     }
 
-    /// The same record with the secret in another form.
+    /// Returns the same record with the secret in another form.
     pub(crate) fn with_secret<N>(&self, secret: Option<N>) -> AccessKeyRecord<N> {
         AccessKeyRecord {
             id: self.id,
@@ -181,7 +182,7 @@ impl<M> AccessKeyRecord<M> {
 }
 
 impl IamResource {
-    /// The row that a region holds whose `home` says this.
+    /// Returns a copy whose home region is `home`.
     pub(crate) fn at_home(&self, home: &RegionName) -> Self {
         Self {
             home: home.clone(),

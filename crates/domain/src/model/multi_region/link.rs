@@ -4,20 +4,22 @@ use crate::vocabulary::AliasName;
 use crate::vocabulary::tags::Tags;
 use std::collections::BTreeSet;
 
-/// What a copy has that was linked in its region. While that is in force its policy and tags are the primary's.
+/// The state of a copy that an operator has linked. While the link is in force, the copy's policy and tags
+/// follow the primary's.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Link {
-    /// The primary is linked, too. Otherwise the copy keeps what it has, and is its region's to change.
+    /// Whether the primary is also linked. If not, the copy keeps its settings, and its own region can change
+    /// them.
     pub in_force: bool,
-    /// The primary's aliases. One whose name another key has here is that key's.
+    /// The primary's aliases. An alias that points to another key in this region is not taken from that key.
     pub aliases: BTreeSet<AliasName>,
-    /// Whether the primary lets its copies be enabled.
+    /// Whether the primary allows its linked copies to be enabled.
     pub enabled: bool,
-    /// This copy is disabled because the primary is, and for no reason of its own.
+    /// Whether this copy is disabled only because the primary is.
     pub has_disabled: bool,
 }
 
-/// What the record of a linked key says beyond that of another one.
+/// The additional settings in the record of a linked primary.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Linked {
     /// The key policy; empty means the default policy.
@@ -26,6 +28,6 @@ pub struct Linked {
     pub tags: Tags,
     /// The aliases.
     pub aliases: BTreeSet<AliasName>,
-    /// Whether copies may be enabled.
+    /// Whether linked copies may be enabled.
     pub enabled: bool,
 }

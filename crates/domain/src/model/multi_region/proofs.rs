@@ -3,31 +3,32 @@
 use crate::vocabulary::{Epoch, MaterialId};
 use std::sync::Arc;
 
-/// Orders shared records of one key: by epoch, then by revision within it.
+/// The version of a key's shared record. Stamps are ordered by epoch, then by revision.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct RecordStamp {
-    /// Who decides.
+    /// The epoch of the primary that wrote the record.
     pub epoch: Epoch,
-    /// Its count of changes.
+    /// The revision, which increases with every change to shared state.
     pub shared_revision: u64,
 }
 
-/// Shows that the sender holds a material of the key. Nobody else is told of its material.
+/// Proves that the sender has one of the key's materials. A region does not disclose a key's material to a
+/// region that is neither known nor proven to have a copy.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Possession {
     /// The material.
     pub material_id: MaterialId,
-    /// What only its holders can say: [`crate::multi_region::Reseal::possession`].
+    /// A tag that only a holder of the material can compute. See [`crate::multi_region::Reseal::possession`].
     pub tag: [u8; 32],
 }
 
-/// The holder of an epoch says who holds the next. Signed by the region key of `from`'s region over
-/// (cluster, account, key id, from, to).
+/// A primary's signed statement of which region holds the next epoch. The region of `from` signs the cluster
+/// name, account, key id and both epochs.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct HandoverProof {
-    /// The epoch that is left.
+    /// The old epoch.
     pub from: Epoch,
-    /// The epoch that follows.
+    /// The new epoch.
     pub to: Epoch,
     /// Ed25519 signature.
     pub signature: Arc<[u8]>,

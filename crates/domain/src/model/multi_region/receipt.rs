@@ -9,111 +9,117 @@ use std::sync::Arc;
 /// What the receiver did with a shipment.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum AcceptOutcome {
-    /// Taken over, or held already.
+    /// The receiver applied the record, or already had it.
     Adopted {
-        /// The stamp held now.
+        /// The receiver's current stamp.
         stamp: RecordStamp,
     },
-    /// Something newer is held; the sender is no longer the primary or the record is old.
+    /// The receiver has a newer record. The shipment was delayed, or the sender is no longer the primary.
     Stale {
-        /// The stamp held now.
+        /// The receiver's current stamp.
         stamp: RecordStamp,
     },
-    /// The replica's life that the sender knows has ended here.
+    /// The replica that the shipment addresses has been deleted.
     Gone {
-        /// The life that ended.
+        /// The incarnation of the deleted replica.
         incarnation: Incarnation,
     },
-    /// ReplicaGone was noted, or there was nothing to note.
+    /// The receiver recorded a `ReplicaGone` report, or had nothing to record.
     GoneNoted,
-    /// MaterialsImported was noted, or a newer one had been.
+    /// The receiver recorded a `MaterialsImported` report, or already had a newer one.
     ImportsNoted {
-        /// The revision that is answered.
+        /// The revision of the acknowledged report.
         revision: u64,
     },
-    /// ReplicaGone or MaterialsImported reached a region that is not the primary; try this one.
+    /// A `ReplicaGone` or `MaterialsImported` report reached a region that is not the primary.
     NotPrimary {
-        /// The recorded primary.
+        /// The receiver's recorded primary, which the sender should try next.
         primary: RegionName,
     },
-    /// This region knows nothing newer than the claim says, and does not take the role itself under this resolution.
+    /// The receiver votes for the claim. It has no newer record than the claimant, and will not take the
+    /// primary role under this resolution.
     Yielded {
         /// The resolution of the claim.
         resolution: u64,
-        /// The life of its copy; [`Incarnation::UNKNOWN`] where there is none.
+        /// The incarnation of the receiver's copy, or [`Incarnation::UNKNOWN`] if it has none.
         incarnation: Incarnation,
-        /// This region's, which travels with the claimant's records. Empty until the answer is sent.
+        /// The receiver's signature, which the claimant attaches to its records as proof. It is empty until
+        /// the leader sends the receipt.
         signature: Arc<[u8]>,
     },
-    /// The claim names materials that are not here. They are to be sent first: something may be encrypted under them.
+    /// The claim lists materials that the receiver lacks. The claimant must send them first, because
+    /// ciphertexts may depend on them.
     MaterialsWanted {
-        /// The life of the copy that answers.
+        /// The incarnation of the receiver's copy.
         incarnation: Incarnation,
     },
-    /// Not possible now or not allowed; shown to operators, tried again after a back-off.
+    /// The receiver rejected the shipment. The sender shows the reason to operators, and retries after a
+    /// backoff.
     Refused {
-        /// Why, at most 256 characters, without secrets.
+        /// The reason, in at most 256 characters and without secrets.
         reason: String,
     },
-    /// A hand-over was declined: the epoch is promised to nobody, the sender resumes one above it.
+    /// The receiver declined a handover, and will never accept the offered epoch. The sender resumes as
+    /// primary in the epoch after that one.
     HandoverDeclined {
         /// The epoch counter that was offered.
         epoch_counter: u64,
-        /// Why.
+        /// The reason; see [`crate::model::protocol_text::DeclineReason`].
         reason: String,
     },
 }
 
-/// The answer to a shipment: exactly what it acknowledges.
+/// The response to a shipment about a key. It identifies exactly what it acknowledges.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Receipt {
-    /// The region that answers; authenticated by the transport before it is proposed.
+    /// The responding region. The transport authenticates it before the receipt is proposed.
     pub from: RegionName,
     /// The key.
     pub key: KeyName,
-    /// The record's stamp that is answered; none for ReplicaGone and MaterialsImported.
+    /// The stamp of the acknowledged record. `None` for `ReplicaGone` and `MaterialsImported`.
     pub stamp: Option<RecordStamp>,
-    /// The replica's life there.
+    /// The incarnation of the replica that the receipt is about.
     pub incarnation: Incarnation,
-    /// Materials of that shipment that are held there now.
+    /// The shipment's materials that the receiver now has.
     pub materials_held: Vec<MaterialId>,
-    /// That life of the replica has received everything and is no longer Creating.
+    /// Whether that replica has all materials and has left the state Creating.
     pub complete: bool,
-    /// What became of it.
+    /// What the receiver did with the shipment.
     pub outcome: AcceptOutcome,
 }
 
 /// What the receiver did with an identity's record.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum IdentityOutcome {
-    /// Taken over, or held already.
+    /// The receiver applied the record, or already had it.
     Adopted {
-        /// The revision held now.
+        /// The receiver's current revision.
         revision: u64,
     },
-    /// Something newer is held.
+    /// The receiver has a newer record.
     Stale {
-        /// The revision held now.
+        /// The receiver's current revision.
         revision: u64,
     },
-    /// Not possible now or not allowed; shown to operators, tried again after a back-off.
+    /// The receiver rejected the shipment. The sender shows the reason to operators, and retries after a
+    /// backoff.
     Refused {
-        /// Why, at most 256 characters, without secrets.
+        /// The reason, in at most 256 characters and without secrets.
         reason: String,
     },
 }
 
-/// The answer to an identity's shipment: exactly what it acknowledges.
+/// The response to a shipment about an identity. It identifies exactly what it acknowledges.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct IdentityReceipt {
-    /// The region that answers; authenticated by the transport before it is proposed.
+    /// The responding region. The transport authenticates it before the receipt is proposed.
     pub from: RegionName,
-    /// Its life, so that what a former one acknowledged counts no longer.
+    /// The responding region's incarnation. Receipts from an earlier incarnation are ignored.
     pub from_incarnation: Incarnation,
     /// The identity.
     pub id: IdentityId,
-    /// The revision that is answered.
+    /// The revision of the acknowledged record.
     pub revision: u64,
-    /// What became of it.
+    /// What the receiver did with the shipment.
     pub outcome: IdentityOutcome,
 }

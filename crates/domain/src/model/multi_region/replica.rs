@@ -5,38 +5,40 @@ use crate::model::protocol_text::StoredReason;
 use crate::vocabulary::tags::Tags;
 use crate::vocabulary::{Incarnation, Principal};
 
-/// A replica as the primary sees it.
+/// The primary's view of one replica.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Replica {
-    /// Its life.
+    /// The replica's incarnation.
     pub incarnation: Incarnation,
-    /// How far it is.
+    /// Whether the replica has been fully created.
     pub phase: ReplicaPhase,
-    /// The newest record it has acknowledged.
+    /// The newest record that the replica has acknowledged.
     pub acknowledged: Option<RecordStamp>,
-    /// What the peer needs to create it; kept until it says it has.
+    /// The settings with which the peer must create the replica. Kept until the peer acknowledges the
+    /// creation.
     pub creation: Option<ReplicaCreation>,
-    /// The newest word of this life about imported bytes that was noted here; zero before the first.
+    /// The revision of the newest import report from this incarnation. Zero before the first report.
     pub imports_revision: u64,
-    /// Why it has declined the primary role when that was offered to it last, if it did.
+    /// Why the replica declined the most recent handover, if it did.
     pub declined: Option<StoredReason>,
-    /// Rotations do not wait for it, until it has caught up.
+    /// Whether rotations proceed without this replica until it has caught up.
     pub excluded: bool,
 }
 
-/// How far a replica is.
+/// Whether a replica has been fully created.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ReplicaPhase {
-    /// Asked for, not yet acknowledged complete.
+    /// The replica was requested, but has not acknowledged all materials yet.
     Creating,
-    /// Holds the key.
+    /// The replica has acknowledged the complete key.
     Active,
 }
 
-/// What ReplicateKey's caller gave for the replica.
+/// The settings of a new replica, from the ReplicateKey request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ReplicaCreation {
-    /// The authenticated caller; the target region decides kms:CreateKey for them itself.
+    /// The authenticated caller. The replica's region checks this principal's `kms:CreateKey` permission
+    /// itself.
     pub principal: Principal,
     /// Description of the replica.
     pub description: String,
@@ -44,6 +46,6 @@ pub struct ReplicaCreation {
     pub policy: String,
     /// Tags of the replica.
     pub tags: Tags,
-    /// It begins disabled.
+    /// Whether the replica starts disabled.
     pub disabled: bool,
 }

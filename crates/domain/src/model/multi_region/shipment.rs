@@ -1,4 +1,4 @@
-//! What regions tell each other about one key.
+//! The shipments that replicate a multi-Region key.
 
 use super::link::Linked;
 use super::proofs::{HandoverProof, Possession, RecordStamp};
@@ -11,44 +11,45 @@ use crate::vocabulary::{
 };
 use std::collections::{BTreeMap, BTreeSet};
 
-/// What primary and replicas of a key have in common.
+/// The state that a primary shares with its replicas.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SharedRecord {
-    /// Orders this record.
+    /// The version of this record.
     pub stamp: RecordStamp,
-    /// Kind of material.
+    /// The key spec.
     pub spec: KeySpec,
-    /// What the key is for.
+    /// The key usage.
     pub usage: KeyUsage,
-    /// Where the material comes from.
+    /// The origin of the key material.
     pub origin: KeyOrigin,
-    /// When the key was made, as shown.
+    /// The creation time that callers see.
     pub creation_date: Timestamp,
-    /// The material that encrypts.
+    /// The material used for encryption.
     pub current_material: Option<MaterialId>,
-    /// When that material became current, as shown; the addressee may have received it before it was.
+    /// When that material became current. The record carries this because the receiver may have got the
+    /// material while it was still only prepared.
     pub current_rotation_date: Option<Timestamp>,
-    /// What made it current.
+    /// The kind of rotation that made that material current.
     pub current_rotation_kind: Option<RotationKind>,
-    /// Automatic rotation is on.
+    /// Whether automatic rotation is enabled.
     pub rotation_automatic: bool,
-    /// Its period, in days.
+    /// The automatic rotation period, in days.
     pub rotation_period_days: u32,
-    /// Its next date.
+    /// The time of the next automatic rotation.
     pub rotation_next_date: Option<Timestamp>,
-    /// On-demand rotations so far.
+    /// The number of on-demand rotations so far.
     pub on_demand_count: u32,
-    /// A rotation under way: material that is held but does not encrypt yet.
+    /// The rotation in progress, whose material is not used for encryption yet.
     pub pending: Option<PendingRotation>,
-    /// Replicas and their lives, without the primary.
+    /// The replicas, each with its incarnation. Does not include the primary.
     pub replicas: BTreeMap<RegionName, Incarnation>,
-    /// The life of the primary's own copy, by which it is known once it is a replica.
+    /// The incarnation of the primary's own copy, which identifies that copy if it later becomes a replica.
     pub primary_incarnation: Incarnation,
-    /// The primary role is being handed to this region at this epoch.
+    /// The epoch offered in a handover that is in progress. Its region is the handover's target.
     pub handover: Option<Epoch>,
-    /// What is shared of an imported key's materials; present exactly when the origin is EXTERNAL.
+    /// The shared import state. Set if and only if the origin is EXTERNAL.
     pub import: Option<SharedImport>,
-    /// Replicas for which no rotation waits.
+    /// The replicas that rotations do not wait for.
     pub excluded: BTreeSet<RegionName>,
     /// See [`crate::model::multi_region::MultiRegion::taken`].
     pub taken: Vec<Taken>,
@@ -58,12 +59,12 @@ pub struct SharedRecord {
     pub lost_copies: BTreeSet<RegionName>,
     /// See [`crate::model::multi_region::MultiRegion::abandoned`].
     pub abandoned: BTreeMap<RegionName, Incarnation>,
-    /// What linked copies follow, if the primary is linked.
+    /// The settings that linked copies follow. Set if the primary is linked.
     pub linked: Option<Box<Linked>>,
 }
 
 impl SharedRecord {
-    /// The feature level that a region needs to read what it says of losses and of excluded replicas.
+    /// The lowest feature level that can read every field that is set in this record, or 0 if any level can.
     pub fn feature_level(&self) -> u32 {
         let has_recovery_fields =
             !self.excluded.is_empty() || !self.taken.is_empty() || self.lost_home.is_some();
@@ -76,7 +77,7 @@ impl SharedRecord {
         }
     }
 
-    /// Leaves out what a region of this feature level does not know.
+    /// Clears the fields that a region at this feature level cannot read.
     pub(crate) fn fit_level(&mut self, level: u32) {
         if level < ASIDE_LEVEL {
             self.excluded.clear();
@@ -95,94 +96,96 @@ impl SharedRecord {
     }
 }
 
-/// What primary and replicas of an imported key have in common beside its settings. Bytes never travel.
+/// The shared import state of a key with origin EXTERNAL. The imported bytes are never replicated.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct SharedImport {
-    /// The material that waits for RotateKeyOnDemand.
+    /// The material that is pending rotation by RotateKeyOnDemand.
     pub pending: Option<MaterialId>,
-    /// All materials, `pending` included; a material that is not named here was deleted before it was ever current.
+    /// All of the key's materials, including `pending`. Any other material was deleted before it became
+    /// current.
     pub materials: BTreeSet<MaterialId>,
 }
 
-/// One message about one key, from its recorded primary. `M` is [`crate::model::key::WrappedMaterial`] inside a region and
-/// the sealed form between regions.
+/// A replication message about one key. `M` is the form of its key material:
+/// [`crate::model::key::WrappedMaterial`] within a region, and HPKE ciphertext between regions.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Shipment<M> {
-    /// The sender.
+    /// The sending region.
     pub from: RegionName,
-    /// The sender's life; must be the pinned one.
+    /// The sender's incarnation, which must be the pinned one.
     pub from_incarnation: Incarnation,
-    /// The addressee.
+    /// The receiving region.
     pub to: RegionName,
     /// The key.
     pub key: KeyName,
-    /// What is said.
+    /// The content.
     pub body: ShipmentBody<M>,
 }
 
-/// What a shipment says.
+/// The content of a shipment.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ShipmentBody<M> {
     /// The key's current shared record.
     Record {
         /// The record.
         record: Box<SharedRecord>,
-        /// The life of the replica that the sender believes is there.
+        /// The incarnation of the receiver's replica, as far as the sender knows.
         replica_incarnation: Incarnation,
-        /// Materials that the addressee is not known to hold, current and pending first.
+        /// Materials that the receiver has not acknowledged, with the current and pending ones first.
         materials: Vec<MaterialInRecord<M>>,
-        /// No material beyond these is missing at the addressee.
+        /// Whether the receiver has all of the key's materials once it has these.
         complete: bool,
-        /// Of an orphan: that the sender has a copy.
+        /// In a record from an orphan, proof that the sender has a copy of the key.
         possession: Option<Box<Possession>>,
-        /// After a loss, and to an excluded replica, all materials that the primary holds: a lost one that returns may have
-        /// others.
+        /// All of the primary's materials. Sent after a failover, because a returning region may have others,
+        /// and to an excluded replica.
         known_materials: Vec<KnownMaterial>,
-        /// What the addressee needs to create the replica, until it has said that it did.
+        /// The settings with which to create the replica. Sent until the receiver acknowledges the creation.
         creation: Option<ReplicaCreation>,
-        /// Links the epochs from one the addressee may know to the record's.
+        /// The handover proofs that lead from an epoch that the receiver may know to the record's epoch.
         proofs: Vec<HandoverProof>,
     },
-    /// From a replica's region to the recorded primary: that life of the replica has ended.
+    /// A replica's region reports to the recorded primary that the replica was deleted.
     ReplicaGone {
-        /// The life that ended.
+        /// The incarnation of the deleted replica.
         incarnation: Incarnation,
     },
-    /// From a replica's region to the recorded primary: these imported materials' bytes are here.
+    /// A replica's region reports to the recorded primary which materials are imported there.
     MaterialsImported {
-        /// The replica's life.
+        /// The replica's incarnation.
         incarnation: Incarnation,
-        /// Orders what this life says; an older word never counts after a newer one.
+        /// Orders the reports of this incarnation, so that a delayed report cannot replace a newer one.
         revision: u64,
-        /// Materials whose bytes are here, ascending.
+        /// The materials whose bytes the sender has, in ascending order.
         materials: Vec<MaterialId>,
     },
-    /// From a region with an orphan to the others: it claims the primary role.
+    /// A region with an orphaned copy claims the primary role.
     Claim(Box<Claim>),
-    /// From the primary's region, also after the key's end, to one whose replica it has given up.
+    /// The primary's region notifies a region that its replica was abandoned, or that the key was deleted.
     Abandoned(Box<Abandonment>),
 }
 
-/// A material that the addressee may hold already. It may have been current for a while without that region's knowledge.
+/// The rotation history of a material that the receiver may already have. The material may have been current
+/// for a while without the receiver's knowledge.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct KnownMaterial {
     /// The material.
     pub material_id: MaterialId,
-    /// When it became current. `None` for the first one, and before.
+    /// When the material became current. `None` for the first material and for prepared material.
     pub rotation_date: Option<Timestamp>,
-    /// How it did.
+    /// The kind of rotation that made it current.
     pub rotation_kind: Option<RotationKind>,
 }
 
-/// A material as it travels.
+/// A key material in a shipment.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct MaterialInRecord<M> {
-    /// Its id.
+    /// The material's id.
     pub material_id: MaterialId,
-    /// When it became current, as shown.
+    /// When the material became current, as callers see it.
     pub rotation_date: Option<Timestamp>,
-    /// What made it current.
+    /// The kind of rotation that made it current.
     pub rotation_kind: Option<RotationKind>,
-    /// The secret, sealed or wrapped; of imported material, the commitment to it.
+    /// The encrypted material or, for imported material, the encrypted commitment to it.
     pub material: M,
 }

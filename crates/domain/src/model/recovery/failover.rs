@@ -4,56 +4,59 @@ use crate::vocabulary::{Incarnation, RegionName};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// A region that the council has named lost.
+/// The history of a region that the council has declared lost.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Loss {
-    /// Its name.
+    /// The region's name.
     pub region: RegionName,
-    /// The resolutions that did, ascending.
+    /// The numbers of the resolutions that declared it lost, in ascending order.
     pub resolutions: Vec<u64>,
-    /// It has not been heard of since. Nothing waits for what it holds.
+    /// Whether the region has not returned yet. Rotations and confirmations do not wait for it.
     pub away: bool,
-    /// Its place was given to another life, which does not know all that the former one did.
+    /// Whether the region was readmitted as a new incarnation, which may not know everything that the
+    /// previous one did.
     pub renewed: bool,
 }
 
-/// Where an orphaned copy stands in finding a new primary for its key.
+/// An orphan's progress in finding a new primary for its key.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Succession {
-    /// The resolution under which the rest counts; under a newer one it begins anew.
+    /// The resolution to which this progress applies. A newer resolution restarts the process.
     pub resolution: u64,
-    /// This copy asks the others for the role. One that does not take it finds out so who has it.
+    /// Whether this copy sends claims. A copy that will not take the role sends them to find the new primary.
     pub claims: bool,
-    /// Its state did not allow it the role when it began to ask.
+    /// Whether the copy's key state made it ineligible for the role when it began its claim.
     pub abstains: bool,
-    /// Regions to which it has yielded.
+    /// The regions to which this copy has yielded.
     pub yielded_to: BTreeSet<RegionName>,
-    /// Regions that have yielded to it.
+    /// The regions that have yielded to this copy.
     pub yielded_by: BTreeMap<RegionName, Yield>,
-    /// Regions that have claimed the role and know less of the key than this copy, each with the life of its copy: they are
-    /// shipped its record.
+    /// The claimants that have an older record than this copy, each with its copy's incarnation. This region
+    /// ships its record to them.
     pub behind: BTreeMap<RegionName, Incarnation>,
-    /// The newest earlier resolution under which it has yielded, to one that may have taken the role then; zero if there is none.
+    /// The newest earlier resolution under which this copy yielded to a region that may then have taken the
+    /// role. Zero if there is none.
     pub yielded_before: u64,
 }
 
-/// A region's word that it does not take the role.
+/// A region's signed vote for a claim, with which it renounces the primary role.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Yield {
-    /// The life of its copy; [`Incarnation::UNKNOWN`] where there is none.
+    /// The incarnation of that region's copy, or [`Incarnation::UNKNOWN`] if it has none.
     pub incarnation: Incarnation,
-    /// Under the step to the claimant's epoch, as under a hand-over.
+    /// The signature over the transition to the claimant's epoch, in the same format as a handover proof.
     pub signature: Arc<[u8]>,
 }
 
 impl Succession {
-    /// Whether this copy would take the role. It does not once it has yielded to another one, unless that is gone: a copy that is
-    /// destroyed does not come back under the same resolution.
+    /// Whether this copy would take the primary role: it is eligible, and has not yielded to a copy that
+    /// still exists. A yield to a deleted copy is not binding, because that copy cannot come back under the
+    /// same resolution.
     pub fn would_take(&self) -> bool {
         !self.abstains && self.is_free()
     }
 
-    /// Whether nobody to whom this copy has yielded has one.
+    /// Whether every region to which this copy has yielded has since reported that it has no copy.
     pub(crate) fn is_free(&self) -> bool {
         let is_gone = |region| {
             let yielded = self.yielded_by.get(region);

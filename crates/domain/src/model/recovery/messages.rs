@@ -4,36 +4,41 @@ use crate::model::multi_region::{HandoverProof, Possession, RecordStamp};
 use crate::vocabulary::{Incarnation, MaterialId, RegionName};
 use std::collections::BTreeMap;
 
-/// A region wants the primary role of an orphan, or has returned and looks for who has it.
+/// A request for an orphan's primary role. A returning or restored region also sends it to find the current
+/// primary.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Claim {
-    /// The newest resolution that names lost regions.
+    /// The number of the newest resolution that declares a region lost.
     pub resolution: u64,
-    /// It would take the role. Otherwise it only asks who has it.
+    /// Whether the sender would take the role. If not, it is only looking for the primary.
     pub takes_role: bool,
-    /// The life of the copy there.
+    /// The incarnation of the sender's copy.
     pub incarnation: Incarnation,
-    /// The record that it holds.
+    /// The stamp of the sender's record.
     pub stamp: RecordStamp,
-    /// The materials that it holds, in the order in which they came.
+    /// The sender's materials, in the order in which it received them.
     pub materials: Vec<MaterialId>,
-    /// From a copy that had the role: replicas, with their lives. Some may have been asked for when nobody else knew.
+    /// If the sender was the primary, its replicas with their incarnations. The other regions may not know
+    /// all of them.
     pub replicas: BTreeMap<RegionName, Incarnation>,
-    /// Shows that the sender has a copy.
+    /// Proof that the sender has a copy of the key.
     pub possession: Option<Box<Possession>>,
-    /// Signed hand-overs that lead to the epoch of that record, oldest first.
+    /// The handover proofs that lead to the epoch of `stamp`, oldest first.
     pub proofs: Vec<HandoverProof>,
-    /// The copy came from a backup: whoever decides for the key is to say whether it is still wanted.
+    /// Whether the sender's copy came from a backup. The primary must then confirm that it should still
+    /// exist.
     pub unconfirmed: bool,
 }
 
-/// Who decides for a key, or decided last, has given a replica up.
+/// A notice from a key's current or last primary that it has abandoned a replica or deleted the key.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Abandonment {
-    /// The life of the replica; [`Incarnation::UNKNOWN`] where it was never told.
+    /// The incarnation of the abandoned replica. It is [`Incarnation::UNKNOWN`] if the primary never learned
+    /// it, and [`Incarnation::ALL`] if the whole key was deleted.
     pub incarnation: Incarnation,
-    /// The newest record of the key.
+    /// The stamp of the key's newest record.
     pub stamp: RecordStamp,
-    /// Signed hand-overs that lead to its epoch from one that the replica may know, oldest first.
+    /// The handover proofs that lead from an epoch that the replica may know to the epoch of `stamp`, oldest
+    /// first.
     pub proofs: Vec<HandoverProof>,
 }

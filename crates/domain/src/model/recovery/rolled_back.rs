@@ -5,45 +5,46 @@ use crate::model::multi_region::{RecordStamp, ReplicaCreation};
 use crate::vocabulary::{MaterialId, RegionName, Timestamp};
 use std::collections::BTreeMap;
 
-/// Takings that a key remembers, the newest.
+/// The number of most recent failovers that a key records.
 pub(crate) const TAKEN_MAX: usize = 8;
 
-/// What was known of a key when a copy took the primary role after a loss.
+/// A key's shared state at the moment when a copy took the primary role in a failover.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Taken {
-    /// The newest record of a lost primary that was known.
+    /// The stamp of the lost primary's newest record that the new primary had.
     pub stamp: RecordStamp,
-    /// Its settings.
+    /// The rotation settings in that record.
     pub rotation: RotationSetting,
-    /// Rotations on demand so far.
+    /// The number of on-demand rotations in that record.
     pub on_demand_count: u32,
 }
 
-/// What a key's owner has set of automatic rotation.
+/// The automatic rotation settings of a key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct RotationSetting {
-    /// It is on.
+    /// Whether automatic rotation is enabled.
     pub automatic: bool,
-    /// Its period; zero when it was never on.
+    /// The rotation period, in days. Zero if automatic rotation was never enabled.
     pub period_days: u32,
 }
 
-/// Changes of one key that the loss of this region has undone.
+/// Changes to one key that this region had not replicated when it was lost, and that the failover therefore
+/// rolled back.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ChangesAside {
     /// The key.
     pub key: KeyName,
-    /// Log time at which this region followed the new primary.
+    /// The log time at which this region began to follow the new primary.
     pub since: Timestamp,
-    /// The setting that was made here.
+    /// The rolled-back rotation settings.
     pub rotation: Option<RotationSetting>,
-    /// Rotations on demand that were asked for here. Their material decrypts.
+    /// The number of rolled-back on-demand rotations. Their material can still decrypt.
     pub on_demand_rotations: u32,
-    /// Replicas that were asked for here and may not have been made.
+    /// The replicas that this region requested, and that may not have been created.
     pub replicas: BTreeMap<RegionName, ReplicaCreation>,
-    /// The region to which the primary role was being moved.
+    /// The target of a handover that was in progress.
     pub moved_to: Option<RegionName>,
-    /// Material that was imported here to rotate to.
+    /// Imported material that was pending rotation.
     pub imported: Option<MaterialId>,
 }
 
@@ -60,7 +61,7 @@ impl ChangesAside {
         }
     }
 
-    /// Whether nothing is left of it.
+    /// Whether no rolled-back change remains.
     pub fn is_empty(&self) -> bool {
         *self == Self::none(self.key, self.since)
     }

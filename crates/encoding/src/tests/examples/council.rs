@@ -47,7 +47,7 @@ fn motion() -> Motion {
     }
 }
 
-/// What a resolution has that names a lost region.
+/// A resolution that declares a region lost.
 fn loss() -> Resolution {
     Resolution {
         motion: Motion {
@@ -99,14 +99,14 @@ fn claim(unconfirmed: bool) -> Shipment<WrappedMaterial> {
     }
 }
 
-/// One that was decided without a majority.
+/// A resolution that was decided without a majority.
 fn break_glass_resolution() -> Resolution {
     let mut resolution = loss();
     resolution.motion.second_operator = Some("bob".to_owned());
     resolution
 }
 
-/// One by which restored regions have founded the council anew.
+/// A resolution with which restored regions re-formed the council.
 fn reforming_resolution() -> Resolution {
     let mut resolution = break_glass_resolution();
     resolution.motion.founders = vec![other_region()];
@@ -138,7 +138,7 @@ fn taken() -> Taken {
     }
 }
 
-/// A key whose role was taken after a loss, and one of whose replicas nobody waits for.
+/// A key that has failed over, and whose replica is excluded.
 fn taken_key(alone: Option<[u8; 32]>) -> Key {
     let mut key = key_row();
     if let Some(copy) = &mut key.multi_region {
@@ -162,7 +162,7 @@ fn taken_key(alone: Option<[u8; 32]>) -> Key {
     key
 }
 
-/// A key one of whose replicas was given up.
+/// A key with an abandoned replica.
 fn key_without_replica() -> Key {
     let mut key = key_row();
     if let Some(copy) = &mut key.multi_region {
@@ -171,7 +171,7 @@ fn key_without_replica() -> Key {
     key
 }
 
-/// What that replica is told.
+/// The notice to that abandoned replica.
 fn abandonment() -> Shipment<WrappedMaterial> {
     let notice = Abandonment {
         incarnation: incarnation(),
@@ -184,7 +184,7 @@ fn abandonment() -> Shipment<WrappedMaterial> {
     }
 }
 
-/// What is left of such a key.
+/// The tombstone of a key whose abandoned replica has not acknowledged its notice.
 fn tombstone_with_notice() -> Tombstone {
     Tombstone {
         key: key(),
@@ -197,7 +197,7 @@ fn tombstone_with_notice() -> Tombstone {
     }
 }
 
-/// Its record.
+/// The record of a key that has failed over.
 fn taken_record() -> Shipment<WrappedMaterial> {
     let mut shipment = shipment();
     if let ShipmentBody::Record { record, .. } = &mut shipment.body {

@@ -1,4 +1,4 @@
-//! Values of everything about users, groups, roles, managed policies and grants.
+//! Example values for IAM resources, grants and blocks.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -207,7 +207,7 @@ pub(super) fn iam_commands() -> Vec<(&'static str, Command)> {
     ]
 }
 
-/// A log entry whose decision read policies.
+/// A log entry whose guard names IAM resources.
 pub(super) fn guarded_by_policies() -> (&'static str, Proposal) {
     let end = proposal(Command::DeleteAccount(account()));
     let guard = Guard {

@@ -1,4 +1,4 @@
-//! Values of everything about accounts and access keys.
+//! Example values for accounts and access keys.
 
 use std::sync::Arc;
 
@@ -143,7 +143,7 @@ pub(super) fn identity_commands() -> Vec<(&'static str, Command)> {
     ]
 }
 
-/// A log entry whose decision read access keys and accounts.
+/// A log entry whose guard names access keys and accounts.
 pub(super) fn guarded_by_identities() -> (&'static str, Proposal) {
     let create = proposal(Command::DeleteAccount(account()));
     let guard = Guard {

@@ -1,4 +1,4 @@
-//! Values of everything about importing key material and last usage.
+//! Example values for imported key material and key usage.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
