@@ -21,8 +21,8 @@
 //! Every level stays supported: `kmsctl region raise-feature-level --to N` can leave a region at any of them.
 //! The rules of a released level never change, because stored logs are replayed with them.
 //!
-//! Every new command, stored field and changed rule belongs to the one unreleased level, [`FEATURE_LEVEL`]. Add
-//! a constant for it at the end of this file. That level's rules and golden files may change until it is
+//! Every new command, stored field and changed rule belongs to the one unreleased level, [`FEATURE_LEVEL`].
+//! Add a constant for it at the end of this file. That level's rules and golden files may change until it is
 //! released; the release then sets [`NEWEST_RELEASED_LEVEL`] to it.
 //!
 //! Two other tables refer to these numbers: [`every_command!`](crate::every_command) gives the level of each

@@ -67,7 +67,8 @@ const fn column(state: KeyState) -> usize {
     }
 }
 
-/// Columns: Enabled, Disabled, PendingDeletion or PendingReplicaDeletion, PendingImport, Unavailable, Creating, Updating.
+/// Columns: Enabled, Disabled, PendingDeletion or PendingReplicaDeletion, PendingImport, Unavailable,
+/// Creating, Updating.
 #[rustfmt::skip]
 const fn row(operation: Operation) -> Option<[Verdict; 7]> {
     use Ability::{Rotates, TakesImports};

@@ -6,7 +6,8 @@ use std::str::FromStr;
 use std::sync::Arc;
 
 /// An alias with its prefix, such as `alias/payroll`: at most 256 characters, after `alias/` at least one of
-/// `a-z`, `A-Z`, `0-9`, `/`, `_`, `-`. Names under `alias/aws/` belong to services; see [`AliasName::is_reserved`].
+/// `a-z`, `A-Z`, `0-9`, `/`, `_`, `-`. Names under `alias/aws/` belong to services; see
+/// [`AliasName::is_reserved`].
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct AliasName(Arc<str>);
 

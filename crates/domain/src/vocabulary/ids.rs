@@ -179,7 +179,8 @@ macro_rules! random_id {
 }
 
 random_id!(
-    /// The id of one key material, as AWS KMS shows it: 64 hexadecimal digits. Random, never derived from the bytes.
+    /// The id of one key material, as AWS KMS shows it: 64 hexadecimal digits. It is random, not
+    /// derived from the material.
     MaterialId, 32, "a key material id must be 64 hexadecimal digits"
 );
 random_id!(

@@ -84,7 +84,7 @@ impl Operation {
         )
     }
 
-    /// Every operation: keys, cryptography, rotation, import, multi-Region, aliases, tags, policies, grants, custom key stores.
+    /// Every operation, grouped by subject.
     pub const ALL: &[Self] = &[
         Self::CreateKey,
         Self::DescribeKey,
