@@ -1,11 +1,11 @@
-//! The specification of this crate, as tests on whole states.
+//! Unit tests that specify the state machine by applying commands to the state of one region.
 
-mod aim;
 mod aliases;
 mod any_command;
 mod any_identity;
 mod any_message;
 mod deletion;
+mod fit_to_state;
 mod grants;
 mod iam;
 mod identities;

@@ -1,5 +1,5 @@
-//! The encoding of what regions tell each other about accounts and access keys. It shares the messages of keys, whose
-//! parts that speak of a key are absent then.
+//! The encoding of shipments and receipts about identities. They use the same protobuf messages as those
+//! about keys, with the key fields left unset.
 
 use kms_domain::every_home_row;
 use kms_domain::messages::{AnyReceipt, AnyShipment};
@@ -70,7 +70,7 @@ impl<M: CarriedMaterial> Wire for IdentityShipment<M> {
 }
 
 macro_rules! home_rows {
-    ($($(#[$doc:meta])* $kind:ident($id:ident) $called:literal in $rows:ident;)+) => {
+    ($($(#[$doc:meta])* $kind:ident($id:ident) $label:literal in $rows:ident;)+) => {
         impl Wire for IdentityId {
             type Message = pb::IdentityId;
             message_in_message!();
@@ -190,12 +190,12 @@ impl Wire for IdentityReceipt {
     }
 
     fn from_message(message: pb::Receipt, _: &'static str) -> Result<Self, DecodeError> {
-        let speaks_of_key = message.key.is_some()
+        let has_key_fields = message.key.is_some()
             || message.stamp.is_some()
             || message.outcome.is_some()
             || message.complete
             || !message.materials_held.is_empty();
-        let Some(identity) = message.identity.filter(|_| !speaks_of_key) else {
+        let Some(identity) = message.identity.filter(|_| !has_key_fields) else {
             return Err(DecodeError::Missing("identity of a receipt"));
         };
         Ok(Self {
@@ -232,7 +232,7 @@ impl Wire for IdentityOutcome {
     }
 }
 
-/// What an outbox row is about, as its message has it: the key, or the identity.
+/// Encodes the subject of an outbox entry as its two message fields, of which exactly one is set.
 pub(super) fn record_to_messages(record: &RecordId) -> (Option<pb::KeyName>, Option<pb::IdentityId>) {
     match record {
         RecordId::Key(key) => (Some(key.to_message()), None),
@@ -240,7 +240,7 @@ pub(super) fn record_to_messages(record: &RecordId) -> (Option<pb::KeyName>, Opt
     }
 }
 
-/// The opposite of [`record_to_messages`].
+/// The inverse of [`record_to_messages`].
 pub(super) fn record_from_messages(
     key: Option<pb::KeyName>,
     identity: Option<pb::IdentityId>,

@@ -10,14 +10,17 @@ use crate::model::multi_region::{
 };
 use crate::model::rows::{PeerRegion, Region};
 use crate::multi_region::addresses::address_problem;
-use crate::multi_region::identities::home_row::{examine_row, is_reported, refused};
+use crate::multi_region::identities::home_row::{check_row, is_reported, refused};
 use crate::multi_region::peer_crypto::{Reseal, ResealError, SecretBinding};
-use crate::recovery::homes::examine_report;
+use crate::recovery::homes::check_report;
 use crate::state::RegionStatus;
 use crate::vocabulary::{AccessKeyId, Principal};
 
-/// The shipment due to `peer` about `id`; `None` when this is not its home. A fenced region only tells what it holds of lost homes. Errors are
-/// those of sealing.
+/// Builds the shipment of the identity `id` for `peer`: this home region's record, or a report if the home is
+/// lost. `None` if neither applies. A fenced region sends only reports, unless it re-formed the council.
+///
+/// # Errors
+/// If an access key's secret cannot be encrypted for the peer.
 pub fn ship_identity<R: Reseal>(
     state: &State,
     peer: &PeerRegion,
@@ -31,8 +34,8 @@ pub fn ship_identity<R: Reseal>(
         return Ok(None);
     };
     let reported = is_reported(state, region, row, &peer.name);
-    let speaks = state.region_status() != Some(RegionStatus::CatchingUp);
-    let Some(reported) = reported.filter(|reported| *reported || speaks) else {
+    let ships_own = state.region_status() != Some(RegionStatus::CatchingUp);
+    let Some(reported) = reported.filter(|reported| *reported || ships_own) else {
         return Ok(None);
     };
     let record = match id {
@@ -41,7 +44,7 @@ pub fn ship_identity<R: Reseal>(
             .map(|row| IdentityRecord::Account(AccountRecord::from(&**row))),
         IdentityId::AccessKey(id) => {
             let row = state.access_key(&id);
-            row.map(|row| sealed_record(region, peer, row, reseal))
+            row.map(|row| encrypted_record(region, peer, row, reseal))
                 .transpose()?
                 .map(IdentityRecord::AccessKey)
         }
@@ -59,17 +62,17 @@ pub fn ship_identity<R: Reseal>(
     }))
 }
 
-fn sealed_record<R: Reseal>(
+fn encrypted_record<R: Reseal>(
     region: &Region,
     peer: &PeerRegion,
     row: &AccessKey,
     reseal: &R,
 ) -> Result<AccessKeyRecord<R::Sealed>, ResealError> {
     let binding = binding_of(&row.principal, row.id, row.revision);
-    let seal = |secret| reseal.seal_secret(region, peer, &binding, secret);
+    let encrypt = |secret| reseal.seal_secret(region, peer, &binding, secret);
     Ok(AccessKeyRecord::of(
         row,
-        row.secret.as_ref().map(seal).transpose()?,
+        row.secret.as_ref().map(encrypt).transpose()?,
     ))
 }
 
@@ -81,10 +84,11 @@ fn binding_of(principal: &Principal, id: AccessKeyId, revision: u64) -> SecretBi
     }
 }
 
-/// Turns a shipment from `peer` into the one to propose as [`crate::Command::AcceptIdentity`], or answers it at once.
+/// Verifies a shipment and rewraps its secret, for proposal as [`crate::Command::AcceptIdentity`]. Returns
+/// the outcome as `Err` if the shipment needs no log entry.
 ///
-/// `peer` is the pinned region that the transport has authenticated. A secret that is held already is left out.
-/// Nothing is decided for good here: apply judges again.
+/// `peer` is the region that the transport has authenticated. A secret that is already stored here is
+/// omitted. Acceptance is not final, because apply checks the record again.
 pub fn receive_identity<R: Reseal>(
     state: &State,
     peer: &PeerRegion,
@@ -95,7 +99,10 @@ pub fn receive_identity<R: Reseal>(
         return Err(refused("this region has not been bootstrapped"));
     };
     if shipment.from != peer.name {
-        return Err(refused(format!("{} speaks for {}", peer.name, shipment.from)));
+        return Err(refused(format!(
+            "{} sent a shipment in the name of {}",
+            peer.name, shipment.from
+        )));
     }
     examine_identity(state, region, shipment)?;
     let record = match &shipment.record {
@@ -123,20 +130,22 @@ fn wrapped_secret<R: Reseal>(
     reseal: &R,
 ) -> Result<Option<WrappedMaterial>, IdentityOutcome> {
     if record.secret.is_some() != (record.status != AccessKeyStatus::Deleted) {
-        return Err(refused("an access key has a secret until it is deleted"));
+        return Err(refused(
+            "an access key must have a secret if and only if it is not deleted",
+        ));
     }
     let held = state.access_key(&record.id).and_then(|row| row.secret.as_ref());
-    let Some(sealed) = record.secret.as_ref().filter(|_| held.is_none()) else {
+    let Some(encrypted) = record.secret.as_ref().filter(|_| held.is_none()) else {
         return Ok(None);
     };
     let binding = binding_of(&record.principal, record.id, record.revision);
     reseal
-        .open_and_wrap_secret(region, peer, &binding, sealed)
+        .open_and_wrap_secret(region, peer, &binding, encrypted)
         .map(Some)
         .map_err(|error| refused(error.0))
 }
 
-/// The answer to send back for `shipment` after `outcome`; `None` before bootstrap, when there is nobody to answer.
+/// Builds the receipt for `shipment`. `None` before bootstrap.
 pub fn identity_receipt<M>(
     state: &State,
     shipment: &IdentityShipment<M>,
@@ -152,7 +161,8 @@ pub fn identity_receipt<M>(
     })
 }
 
-/// Holds a record against the state: `Ok` when it is newer than what is held.
+/// Checks an identity's record or report against the state. Returns `Ok` if it is to be applied, and the
+/// response otherwise.
 pub(crate) fn examine_identity<M>(
     state: &State,
     region: &Region,
@@ -168,13 +178,11 @@ pub(crate) fn examine_identity<M>(
         return Err(refused(problem));
     }
     if let Some(home) = &shipment.lost_home {
-        return examine_report(state, region, shipment, home);
+        return check_report(state, region, shipment, home);
     }
     match &shipment.record {
-        IdentityRecord::Account(record) => examine_row(state, &record.row(&shipment.from)),
-        IdentityRecord::AccessKey(record) => {
-            examine_row(state, &record.with_secret(None).row(&shipment.from))
-        }
-        IdentityRecord::IamResource(row) => examine_row(state, &row.at_home(&shipment.from)),
+        IdentityRecord::Account(record) => check_row(state, &record.row(&shipment.from)),
+        IdentityRecord::AccessKey(record) => check_row(state, &record.with_secret(None).row(&shipment.from)),
+        IdentityRecord::IamResource(row) => check_row(state, &row.at_home(&shipment.from)),
     }
 }

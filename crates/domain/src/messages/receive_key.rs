@@ -1,5 +1,5 @@
-//! The receiving leader's part: judge, check signatures, open, and re-wrap, so that what enters the log is this
-//! region's own.
+//! Prepares a shipment about a key for this region's log. The leader checks it, verifies its signatures and
+//! rewraps its materials, so that apply needs no cryptography.
 
 use crate::State;
 use crate::feature_level::{ABANDONMENT_LEVEL, LOST_COPIES_LEVEL, SUCCESSION_LEVEL};
@@ -18,11 +18,12 @@ use crate::multi_region::keys::outgoing::possession_of;
 use crate::multi_region::peer_crypto::{MaterialBinding, Reseal, Said};
 use std::sync::Arc;
 
-/// Turns a shipment from `peer` into the one to propose as [`crate::Command::AcceptShipment`], or answers it at once.
+/// Verifies a shipment and rewraps its materials, for proposal as [`crate::Command::AcceptShipment`]. Returns
+/// the outcome as `Err` if the shipment needs no log entry.
 ///
-/// `peer` is the pinned region that the transport has authenticated. Materials held already are left out; proofs
-/// whose signature does not verify are left out with all before them. Nothing is decided for good here: apply judges
-/// again.
+/// `peer` is the region that the transport has authenticated. Materials that are already stored here are
+/// omitted. So is a proof with an invalid signature, together with all proofs before it. Acceptance is not
+/// final, because apply checks the record again.
 pub fn receive<R: Reseal>(
     state: &State,
     peer: &PeerRegion,
@@ -33,7 +34,10 @@ pub fn receive<R: Reseal>(
         return Err(refused("this region has not been bootstrapped"));
     };
     if shipment.from != peer.name {
-        return Err(refused(format!("{} speaks for {}", peer.name, shipment.from)));
+        return Err(refused(format!(
+            "{} sent a shipment in the name of {}",
+            peer.name, shipment.from
+        )));
     }
     check_addresses(state, region, shipment)?;
     let body = match &shipment.body {
@@ -49,25 +53,34 @@ pub fn receive<R: Reseal>(
             revision: *revision,
             materials: materials.clone(),
         },
-        ShipmentBody::Abandoned(told) => {
+        ShipmentBody::Abandoned(notice) => {
             if !state.has_level(ABANDONMENT_LEVEL) {
                 return Err(refused(format!(
-                    "that needs feature level {ABANDONMENT_LEVEL} here"
+                    "an abandonment notice needs feature level {ABANDONMENT_LEVEL} here"
                 )));
             }
-            let proofs = verified_suffix(state, region, &shipment.key, &told.proofs, reseal);
+            let proofs = verified_suffix(state, region, &shipment.key, &notice.proofs, reseal);
             ShipmentBody::Abandoned(Box::new(Abandonment {
                 proofs: proofs.to_vec(),
-                ..told.as_ref().clone()
+                ..notice.as_ref().clone()
             }))
         }
         ShipmentBody::Claim(claim) => {
-            // A copy is shown under one resolution. Were that adopted between here and apply, the claimant would seem to have none.
+            // A proof of possession is bound to the claim's resolution. If this region adopted that
+            // resolution only between here and apply, the proof would have been dropped and the claimant
+            // would appear to have no copy.
             claim.check_resolution(state)?;
             let proofs = verified_suffix(state, region, &shipment.key, &claim.proofs, reseal);
             ShipmentBody::Claim(Box::new(Claim {
                 proofs: proofs.to_vec(),
-                possession: shown(state, region, peer, &shipment.key, &claim.possession, reseal),
+                possession: verified_possession(
+                    state,
+                    region,
+                    peer,
+                    &shipment.key,
+                    &claim.possession,
+                    reseal,
+                ),
                 ..claim.as_ref().clone()
             }))
         }
@@ -81,29 +94,30 @@ pub fn receive<R: Reseal>(
             creation,
             proofs,
         } => {
-            let mut view = record_view(shipment)?.ok_or_else(|| refused("not a record"))?;
+            let mut view =
+                record_view(shipment)?.ok_or_else(|| refused("the shipment contains no record"))?;
             let verified = verified_suffix(state, region, &shipment.key, proofs, reseal);
             view.proofs = verified;
             examine(state, &view)?;
             let begins_disabled = creation.as_ref().is_some_and(|creation| creation.disabled);
             if begins_disabled && !state.has_level(LOST_COPIES_LEVEL) {
                 return Err(refused(format!(
-                    "a replica that begins disabled needs feature level {LOST_COPIES_LEVEL} here"
+                    "creating a disabled replica needs feature level {LOST_COPIES_LEVEL} here"
                 )));
             }
             let mut record = record.clone();
-            // A higher one may not enter this region's log yet.
+            // Fields of a higher feature level must not enter this region's log.
             record.fit_level(region.feature_level);
             ShipmentBody::Record {
                 replica_incarnation: *replica_incarnation,
-                materials: open(state, region, peer, &shipment.key, &record, materials, reseal)?,
+                materials: rewrap_materials(state, region, peer, &shipment.key, &record, materials, reseal)?,
                 record,
                 complete: *complete,
                 known_materials: match state.has_level(SUCCESSION_LEVEL) {
                     true => known_materials.clone(),
                     false => Vec::new(),
                 },
-                possession: shown(state, region, peer, &shipment.key, possession, reseal),
+                possession: verified_possession(state, region, peer, &shipment.key, possession, reseal),
                 creation: creation
                     .as_ref()
                     .map(|creation| for_this_region(state, &shipment.key, creation)),
@@ -120,15 +134,15 @@ pub fn receive<R: Reseal>(
     })
 }
 
-/// The answer to send back for `shipment` after `outcome`. `state` is one in which the outcome's command has been
-/// applied, or for an answer given at once, the one it was given from; a later one is as good.
+/// Builds the receipt for `shipment`. `state` must include the shipment's command, or be the state that
+/// `outcome` was derived from if no command was proposed. Any later state works too.
 pub fn receipt<M>(state: &State, shipment: &Shipment<M>, outcome: AcceptOutcome) -> Receipt {
     let (stamp, incarnation, materials): (_, _, &[MaterialInRecord<M>]) = match &shipment.body {
         ShipmentBody::ReplicaGone { incarnation } | ShipmentBody::MaterialsImported { incarnation, .. } => {
             (None, *incarnation, &[])
         }
         ShipmentBody::Claim(claim) => (Some(claim.stamp.clone()), claim.incarnation, &[]),
-        ShipmentBody::Abandoned(told) => (Some(told.stamp.clone()), told.incarnation, &[]),
+        ShipmentBody::Abandoned(notice) => (Some(notice.stamp.clone()), notice.incarnation, &[]),
         ShipmentBody::Record {
             record,
             replica_incarnation,
@@ -155,8 +169,8 @@ pub fn receipt<M>(state: &State, shipment: &Shipment<M>, outcome: AcceptOutcome)
     }
 }
 
-/// The longest run of proofs, up to the newest, whose signatures verify under signing keys that are pinned, or were
-/// members'. An older one that does not only matters to a region that is still behind it.
+/// The longest suffix of `proofs` whose signatures verify under the keys of paired regions or former members.
+/// An older invalid proof matters only to a copy that is still behind it.
 fn verified_suffix<'a, R: Reseal>(
     state: &State,
     region: &Region,
@@ -173,8 +187,8 @@ fn verified_suffix<'a, R: Reseal>(
     &proofs[unverified.map_or(0, |position| position + 1)..]
 }
 
-/// A sender's word that it has a copy, if it is true.
-fn shown<R: Reseal>(
+/// Returns the sender's proof of possession if it verifies against this region's copy of the material.
+fn verified_possession<R: Reseal>(
     state: &State,
     region: &Region,
     peer: &PeerRegion,
@@ -182,18 +196,18 @@ fn shown<R: Reseal>(
     possession: &Option<Box<Possession>>,
     reseal: &R,
 ) -> Option<Box<Possession>> {
-    let shown = possession.as_ref()?;
+    let proof = possession.as_ref()?;
     let held = state.key(key)?;
-    let said = Said {
+    let context = Said {
         holder: (&peer.name, peer.incarnation),
         asker: (&region.name, region.incarnation),
         resolution: state.generation(),
     };
-    let known = possession_of(state, region, held, &shown.material_id, &said, reseal);
-    known.filter(|known| known.tag == shown.tag)
+    let known = possession_of(state, region, held, &proof.material_id, &context, reseal);
+    known.filter(|known| known.tag == proof.tag)
 }
 
-fn open<R: Reseal>(
+fn rewrap_materials<R: Reseal>(
     state: &State,
     region: &Arc<Region>,
     peer: &PeerRegion,
@@ -204,30 +218,31 @@ fn open<R: Reseal>(
 ) -> Result<Vec<MaterialInRecord<WrappedMaterial>>, AcceptOutcome> {
     materials
         .iter()
-        .filter(|sealed| state.material(key, &sealed.material_id).is_none())
-        .map(|sealed| {
+        .filter(|encrypted| state.material(key, &encrypted.material_id).is_none())
+        .map(|encrypted| {
             let binding = MaterialBinding {
                 key: *key,
-                material_id: sealed.material_id,
+                material_id: encrypted.material_id,
                 spec: record.spec,
                 origin: record.origin,
                 epoch: record.stamp.epoch.clone(),
                 shared_revision: record.stamp.shared_revision,
             };
             let material = reseal
-                .open_and_wrap(region, peer, &binding, &sealed.material)
+                .open_and_wrap(region, peer, &binding, &encrypted.material)
                 .map_err(|error| refused(error.0))?;
             Ok(MaterialInRecord {
-                material_id: sealed.material_id,
-                rotation_date: sealed.rotation_date,
-                rotation_kind: sealed.rotation_kind,
+                material_id: encrypted.material_id,
+                rotation_date: encrypted.rotation_date,
+                rotation_kind: encrypted.rotation_kind,
                 material,
             })
         })
         .collect()
 }
 
-/// A replica that is made again, in the name of the account itself, has its primary's policy. One that a caller has given stays as it is.
+/// Adapts the policy of a re-created replica, which is a copy of its primary's, to this region's ARN. Such a
+/// replica is requested in the name of the account's root. A policy from any other caller stays unchanged.
 fn for_this_region(state: &State, key: &KeyName, creation: &ReplicaCreation) -> ReplicaCreation {
     let mut creation = creation.clone();
     if creation.principal.arn().ends_with(":root") {

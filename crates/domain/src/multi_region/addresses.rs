@@ -4,7 +4,8 @@ use crate::State;
 use crate::model::rows::Region;
 use crate::vocabulary::{Incarnation, RegionName};
 
-/// What is wrong with a message's addresses: it must be for this region and from the pinned life of a pinned region.
+/// Returns the reason to refuse a shipment unless it is addressed to this region and comes from the paired
+/// incarnation of a peer.
 pub(crate) fn address_problem(
     state: &State,
     region: &Region,
@@ -12,10 +13,13 @@ pub(crate) fn address_problem(
     to: &RegionName,
 ) -> Option<String> {
     if *to != region.name {
-        return Some(format!("addressed to {to}, not to {}", region.name));
+        return Some(format!(
+            "the shipment is addressed to {to}, not to {}",
+            region.name
+        ));
     }
     let pinned = state
         .peer(from)
         .is_some_and(|peer| peer.incarnation == from_incarnation);
-    (!pinned).then(|| format!("region {from} is not pinned in its present life"))
+    (!pinned).then(|| format!("the current incarnation of {from} is not paired with this region"))
 }

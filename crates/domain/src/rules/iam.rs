@@ -1,5 +1,5 @@
-//! What may stand in a user, a group, a role, a managed policy or a provider of web identities, whoever says it. Lengths of documents without their white space, and
-//! what they say, are judged by whoever proposes them.
+//! Validates IAM resources, both in local commands and in records from other regions. The proposer, not this
+//! module, checks the content of policy documents and their length without white space.
 
 use super::validation::check_tags;
 use crate::limits::{
@@ -11,7 +11,7 @@ use crate::model::iam::{BuiltInPolicy, IamResource, Provider};
 use crate::vocabulary::IamKind;
 use crate::{KmsError, State};
 
-/// Refuses what no home may say of a resource.
+/// Validates a resource's name, path, tags, fields and size limits.
 ///
 /// # Errors
 /// [`KmsError::Validation`], [`KmsError::LimitExceeded`], [`KmsError::Tag`].
@@ -47,7 +47,7 @@ pub(crate) fn check_resource(row: &IamResource) -> Result<(), KmsError> {
     over("BytesPerResource", text_bytes(row), IAM_TEXT_BYTES_MAX)
 }
 
-/// A name of a user, group, role, managed policy or inline policy, or a provider's address.
+/// Validates the name of a user, group, role or policy, or the URL of a provider.
 ///
 /// # Errors
 /// [`KmsError::Validation`].
@@ -63,12 +63,12 @@ pub fn check_name(kind: IamKind, name: &str) -> Result<(), KmsError> {
     }
     Err(KmsError::Validation(format!(
         "The specified value for {}Name is invalid. It must contain only alphanumeric characters and/or the following: \
-         +=,.@_- and be 1 to {chars_max} of them",
+         +=,.@_- and be 1 to {chars_max} characters long",
         kind.as_str()
     )))
 }
 
-/// A provider's address, as its tokens name it: a host, and what follows it but a query.
+/// Validates a provider's issuer URL without `https://`: a host and an optional path, but no query.
 fn check_address(address: &str) -> Result<(), KmsError> {
     let allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"-._~:/".contains(&byte);
     let begins = address
@@ -78,7 +78,8 @@ fn check_address(address: &str) -> Result<(), KmsError> {
     match begins && address.len() <= PROVIDER_ADDRESS_CHARS_MAX && address.bytes().all(allowed) {
         true => Ok(()),
         false => Err(KmsError::Validation(format!(
-            "Invalid Open ID Connect Provider URL: it is https://, a host, and a path of letters, digits and -._~/, {PROVIDER_ADDRESS_CHARS_MAX} characters at most"
+            "Invalid Open ID Connect Provider URL: it must be https:// followed by a host and an optional \
+             path, in at most {PROVIDER_ADDRESS_CHARS_MAX} letters, digits and -._~:/ characters"
         ))),
     }
 }
@@ -86,19 +87,19 @@ fn check_address(address: &str) -> Result<(), KmsError> {
 fn check_provider(provider: &Provider) -> Result<(), KmsError> {
     let is_id = |id: &String| (1..=CLIENT_ID_CHARS_MAX).contains(&id.chars().count());
     if !provider.client_ids.iter().all(is_id) {
-        let text = format!("A client id has 1 to {CLIENT_ID_CHARS_MAX} characters");
+        let text = format!("A client id must be 1 to {CLIENT_ID_CHARS_MAX} characters long");
         return Err(KmsError::Validation(text));
     }
     let is_thumbprint = |text: &String| text.len() == 40 && text.bytes().all(|byte| byte.is_ascii_hexdigit());
     match provider.thumbprints.iter().all(is_thumbprint) {
         true => Ok(()),
         false => Err(KmsError::Validation(
-            "A thumbprint has 40 hexadecimal digits".into(),
+            "A thumbprint must be 40 hexadecimal digits".into(),
         )),
     }
 }
 
-/// A path.
+/// Validates an IAM path.
 ///
 /// # Errors
 /// [`KmsError::Validation`].
@@ -113,14 +114,14 @@ pub fn check_path(path: &str) -> Result<(), KmsError> {
     ))
 }
 
-/// Each kind says only what it has.
+/// Checks that the resource has the fields that its kind requires, and none that belong to another kind.
 fn check_fields(row: &IamResource) -> Result<(), KmsError> {
-    let has_rights = !row.inline_policies.is_empty() || !row.attached_policies.is_empty();
+    let has_permissions = !row.inline_policies.is_empty() || !row.attached_policies.is_empty();
     let is_provider = row.provider.is_some() && row.path == "/";
-    let fits = match row.kind() {
+    let is_valid = match row.kind() {
         IamKind::Provider => {
             (row.deleted || is_provider)
-                && !has_rights
+                && !has_permissions
                 && row.trust.is_none()
                 && row.versions.is_empty()
                 && row.references().next().is_none()
@@ -134,13 +135,13 @@ fn check_fields(row: &IamResource) -> Result<(), KmsError> {
             (row.deleted || row.trust.is_some()) && row.versions.is_empty() && row.groups.is_empty()
         }
         IamKind::Policy => {
-            !has_rights && row.trust.is_none() && row.groups.is_empty() && row.boundary.is_none()
+            !has_permissions && row.trust.is_none() && row.groups.is_empty() && row.boundary.is_none()
         }
     };
-    match fits {
+    match is_valid {
         true => Ok(()),
         false => Err(KmsError::Validation(format!(
-            "a {} does not have all that it is said to",
+            "the {} lacks a required field, or has a field of another kind of IAM resource",
             row.kind().as_str()
         ))),
     }
@@ -154,7 +155,7 @@ fn text_bytes(row: &IamResource) -> usize {
     inline.chain(versions).chain(trust).chain(key_set).sum::<usize>() + row.description.len()
 }
 
-/// The refusal of a name that another one has.
+/// The error for a name that is already in use.
 pub fn name_taken(kind: IamKind, name: &str) -> KmsError {
     let (first, rest) = kind.as_str().split_at(1);
     KmsError::AlreadyExists(match kind {

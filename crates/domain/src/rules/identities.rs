@@ -1,4 +1,4 @@
-//! What the commands on accounts and access keys share: they change only what has its home here.
+//! Checks that the identity commands share. A region may change only identities whose home region it is.
 
 use super::region::current_region;
 use crate::model::home_row::Homed;
@@ -8,21 +8,23 @@ use crate::vocabulary::{AccessKeyId, AccountId};
 use crate::{KmsError, State};
 use std::sync::Arc;
 
-/// The region, if it may change what other regions follow.
+/// Returns this region if it may change identities.
 ///
 /// # Errors
-/// [`KmsError::IdentityConflict`] in a fenced region, which may not know the newest record.
+/// [`KmsError::IdentityConflict`] if the region is fenced, because it may lack the newest records.
 pub(crate) fn deciding_region(state: &State) -> Result<&Region, KmsError> {
     let region = current_region(state)?;
     if region.fenced {
         return Err(KmsError::IdentityConflict(
-            "the region is fenced: it was restored and its peers have not yet told it what it missed".into(),
+            "the region is fenced: it was restored and has not caught up with its peers yet. Run `kmsctl \
+             status` to see what it is waiting for"
+                .into(),
         ));
     }
     Ok(region)
 }
 
-/// An account that this region may change; a deleted one is there.
+/// Returns an account that this region may change, even if it is deleted.
 ///
 /// # Errors
 /// [`KmsError::IdentityNotFound`], [`KmsError::NotHomeRegion`].
@@ -34,10 +36,10 @@ pub(crate) fn home_account(state: &State, id: AccountId) -> Result<&Arc<Account>
     Ok(row)
 }
 
-/// An account in which access keys may be made.
+/// Returns an active account that this region may change.
 ///
 /// # Errors
-/// As [`home_account`]; [`KmsError::IdentityConflict`] when it is disabled.
+/// Those of [`home_account`], and [`KmsError::IdentityConflict`] if the account is disabled.
 pub(crate) fn active_home_account(state: &State, id: AccountId) -> Result<&Arc<Account>, KmsError> {
     let row = home_account(state, id)?;
     match row.status {
@@ -47,7 +49,7 @@ pub(crate) fn active_home_account(state: &State, id: AccountId) -> Result<&Arc<A
     }
 }
 
-/// An access key that this region may change; a deleted one is there.
+/// Returns an access key that this region may change, even if it is deleted.
 ///
 /// # Errors
 /// [`KmsError::IdentityNotFound`], [`KmsError::NotHomeRegion`].
@@ -63,12 +65,13 @@ pub(crate) fn home_access_key<'a>(
 }
 
 fn check_home(state: &State, id: IdentityId, row: &dyn Homed, region: &Region) -> Result<(), KmsError> {
-    let (home, heir) = (row.home(), state.heir_of(row));
+    let (home, successor) = (row.home(), state.heir_of(row));
     match state.has_lost_home(home, row.revision()) {
-        true if heir == Some(&region.name) => Err(KmsError::IdentityConflict(format!(
-            "{home}, the home of {id}, was lost: this region is about to take it over, try again"
+        true if successor == Some(&region.name) => Err(KmsError::IdentityConflict(format!(
+            "the home region of {id}, {home}, was lost, and failover to this region is still in progress; \
+             try again"
         ))),
-        true => Err(KmsError::NotHomeRegion(id, heir.unwrap_or(home).clone())),
+        true => Err(KmsError::NotHomeRegion(id, successor.unwrap_or(home).clone())),
         false if *home == region.name => Ok(()),
         false => Err(KmsError::NotHomeRegion(id, home.clone())),
     }

@@ -8,11 +8,11 @@ use crate::model::rows::Region;
 use crate::vocabulary::{KeyArn, KeyOrigin, RegionName};
 use crate::{KmsError, State};
 
-/// The copy of a key whose primary role is here and is not being moved, in a region that may decide.
+/// Returns the key's multi-Region state if this copy is the primary and may change shared state now.
 ///
 /// # Errors
-/// [`KmsError::UnsupportedOperation`] for any other key, [`KmsError::InvalidState`] while Updating,
-/// [`KmsError::KeyUnavailable`] in a fenced region, and of an orphan.
+/// [`KmsError::UnsupportedOperation`] if the key is not a multi-Region primary, [`KmsError::InvalidState`]
+/// during a handover, and [`KmsError::KeyUnavailable`] if the region is fenced or the copy is an orphan.
 pub(crate) fn deciding_primary<'a>(
     state: &State,
     region: &Region,
@@ -33,7 +33,7 @@ pub(crate) fn deciding_primary<'a>(
     Ok(multi_region)
 }
 
-/// Refuses a region in which no replica of the key can be made now.
+/// Checks that a replica of the key can be created in `target`.
 pub(crate) fn check_target(
     state: &State,
     key: &Key,
@@ -58,13 +58,13 @@ pub(crate) fn check_target(
     }
     if state.generation() > 0 && !state.is_member(target) {
         return Err(KmsError::Validation(format!(
-            "{target} is no member of the council, and does not know who decides after the loss of a region: an operator has to \
-             admit it (`kmsctl council admit {target}`)"
+            "cannot replicate to {target}: it is not a member of the council, so it cannot verify the primary \
+             after a failover. An operator must run `kmsctl council admit {target}` first"
         )));
     }
     if multi_region.replicas.len() >= REPLICAS_PER_KEY_MAX {
         return Err(KmsError::LimitExceeded(format!(
-            "{arn} has {REPLICAS_PER_KEY_MAX} replicas, as many as it may have"
+            "{arn} has reached its quota of {REPLICAS_PER_KEY_MAX} replicas"
         )));
     }
     Ok(())

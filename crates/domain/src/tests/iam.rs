@@ -1,4 +1,4 @@
-//! Users, groups, roles, managed policies and grants: what rows promise each other.
+//! The integrity rules of users, groups, roles, managed policies and grants.
 
 use super::test_region::{START, TestRegion, material};
 use crate::feature_level::IAM_LEVEL;
@@ -14,7 +14,7 @@ fn account() -> AccountId {
     "111122223333".parse().expect("account")
 }
 
-/// A region with an account, at this feature level.
+/// Creates a region at this feature level, with one account.
 fn region_at(level: u32) -> TestRegion {
     let mut region = TestRegion::new();
     raise(&mut region, level);
@@ -22,7 +22,7 @@ fn region_at(level: u32) -> TestRegion {
     let id = account();
     region
         .run(Command::CreateAccount(CreateAccount { id, name }))
-        .expect("made");
+        .expect("created");
     region
 }
 
@@ -81,9 +81,9 @@ fn access_key(number: u8, name: &str) -> Command {
 }
 
 #[test]
-fn one_name_has_one_meaning_whatever_its_case() {
+fn iam_names_are_unique_ignoring_case() {
     let mut region = region_at(IAM_LEVEL);
-    let alice = put(&mut region, &new(IamKind::User, 1, "Alice")).expect("made");
+    let alice = put(&mut region, &new(IamKind::User, 1, "Alice")).expect("created");
     let taken = put(&mut region, &new(IamKind::User, 2, "aLICE")).expect_err("refused");
     assert_eq!(
         taken,
@@ -95,7 +95,7 @@ fn one_name_has_one_meaning_whatever_its_case() {
         .iam_named(account(), IamKind::User, "ALICE")
         .expect("found");
     assert_eq!(**found, alice);
-    // Made again under its name it is somebody else.
+    // A user that is recreated under the same name needs a new id.
     put(&mut region, &alice.ended()).expect("deleted");
     assert!(
         region
@@ -107,13 +107,13 @@ fn one_name_has_one_meaning_whatever_its_case() {
         put(&mut region, &new(IamKind::User, 1, "Alice")),
         Err(KmsError::StaleGuard)
     );
-    put(&mut region, &new(IamKind::User, 3, "alice")).expect("made again");
+    put(&mut region, &new(IamKind::User, 3, "alice")).expect("recreated");
 }
 
 #[test]
-fn a_change_that_was_decided_on_an_older_row_is_not_made() {
+fn change_based_on_an_older_iam_row_is_stale() {
     let mut region = region_at(IAM_LEVEL);
-    let read = put(&mut region, &new(IamKind::User, 1, "alice")).expect("made");
+    let read = put(&mut region, &new(IamKind::User, 1, "alice")).expect("created");
     let changed = IamResource {
         path: "/a/".into(),
         ..read.clone()
@@ -123,9 +123,9 @@ fn a_change_that_was_decided_on_an_older_row_is_not_made() {
 }
 
 #[test]
-fn what_others_name_is_not_deleted_and_nobody_names_what_is_not_there() {
+fn iam_references_never_dangle() {
     let mut region = region_at(IAM_LEVEL);
-    let mut alice = put(&mut region, &new(IamKind::User, 1, "alice")).expect("made");
+    let mut alice = put(&mut region, &new(IamKind::User, 1, "alice")).expect("created");
     for kind in [IamKind::Group, IamKind::Policy] {
         let other = new(kind, 1, "other");
         let named = |alice: &IamResource, is_named: bool| {
@@ -143,15 +143,15 @@ fn what_others_name_is_not_deleted_and_nobody_names_what_is_not_there() {
         };
         let absent = put(&mut region, &named(&alice, true)).expect_err("refused");
         assert_eq!(absent.exception(), "NotFoundException");
-        let other = put(&mut region, &other).expect("made");
-        alice = put(&mut region, &named(&alice, true)).expect("named");
+        let other = put(&mut region, &other).expect("created");
+        alice = put(&mut region, &named(&alice, true)).expect("reference added");
         assert_eq!(region.state.iam_referring_to(other.id).count(), 1);
         let used = put(&mut region, &other.ended()).expect_err("refused");
         assert_eq!(used.exception(), "ConflictException");
-        alice = put(&mut region, &named(&alice, false)).expect("named no more");
+        alice = put(&mut region, &named(&alice, false)).expect("reference removed");
         put(&mut region, &other.ended()).expect("deleted");
     }
-    region.run(access_key(1, "alice")).expect("made");
+    region.run(access_key(1, "alice")).expect("created");
     assert_eq!(
         put(&mut region, &alice.ended()).expect_err("refused").exception(),
         "ConflictException"
@@ -163,10 +163,10 @@ fn what_others_name_is_not_deleted_and_nobody_names_what_is_not_there() {
 }
 
 #[test]
-fn whoever_had_an_access_key_before_there_were_users_stays_an_administrator() {
+fn access_keys_from_before_iam_get_administrator_users() {
     let mut region = region_at(1);
     for (number, name) in [(1, "app"), (2, "app"), (3, "App")] {
-        region.run(access_key(number, name)).expect("made");
+        region.run(access_key(number, name)).expect("created");
     }
     raise(&mut region, IAM_LEVEL);
     let user_of = |region: &TestRegion, number: u8| {
@@ -176,29 +176,30 @@ fn whoever_had_an_access_key_before_there_were_users_stays_an_administrator() {
     };
     let (app, other) = (user_of(&region, 1), user_of(&region, 3));
     assert_eq!(user_of(&region, 2), app);
-    // Two users whose names differ in case only stay two.
+    // Two users whose names differ only in case stay separate.
     assert_eq!((app.name.as_str(), other.name.as_str()), ("app", "App"));
     for user in [&app, &other] {
         assert!(user.attached_policies.iter().eq(ADMINISTRATOR_ACCESS.id().iter()));
     }
-    // So does whoever gets one from an operator later; a user who is there keeps what it may do.
-    region.run(access_key(4, "new")).expect("made");
+    // A user that an operator's CreateAccessKey creates later is an administrator too. An existing user keeps
+    // its permissions.
+    region.run(access_key(4, "new")).expect("created");
     assert!(!user_of(&region, 4).attached_policies.is_empty());
-    let bob = put(&mut region, &new(IamKind::User, 9, "bob")).expect("made");
-    // Its id begins with a digit, which sorts before all letters.
-    region.run(access_key(0xff, "bob")).expect("made");
+    let bob = put(&mut region, &new(IamKind::User, 9, "bob")).expect("created");
+    // This access key's id begins with a digit, which sorts before all letters.
+    region.run(access_key(0xff, "bob")).expect("created");
     assert_eq!(user_of(&region, 0xff), bob);
     assert_eq!(region.state.access_keys_of_user(bob.id).count(), 1);
     for number in [6, 7] {
-        let made = region.run(access_key(number, "bob"));
-        assert_eq!(made.is_ok(), number == 6, "a user has two access keys");
+        let created = region.run(access_key(number, "bob"));
+        assert_eq!(created.is_ok(), number == 6, "a user has two access keys");
     }
 }
 
 #[test]
-fn access_keys_in_a_backup_from_before_there_were_users_get_theirs() {
+fn restore_creates_users_for_access_keys_from_before_iam() {
     let mut region = region_at(IAM_LEVEL - 1);
-    region.run(access_key(1, "app")).expect("made");
+    region.run(access_key(1, "app")).expect("created");
     super::restore::restore(&mut region);
     let user = region
         .state
@@ -226,7 +227,7 @@ fn grant(key: KeyName, number: u8, name: &str) -> Grant {
 }
 
 #[test]
-fn a_named_grant_is_made_once_and_its_end_makes_decisions_stale_but_not_its_beginning() {
+fn named_grant_is_idempotent_and_only_ending_it_stales_guards() {
     let mut region = region_at(IAM_LEVEL);
     let key = region.create(1);
     let revision = |region: &TestRegion| region.state.key(&key).expect("a key").revisions.authz;
@@ -259,7 +260,7 @@ fn a_named_grant_is_made_once_and_its_end_makes_decisions_stale_but_not_its_begi
 }
 
 #[test]
-fn a_constraint_wants_its_pairs_exactly_or_at_least() {
+fn grant_constraint_matches_an_equal_or_larger_context() {
     let pairs = |names: &[&str]| -> BTreeMap<String, String> {
         names
             .iter()

@@ -1,4 +1,4 @@
-//! Accounts and access keys: made, changed and deleted in their home region, followed everywhere else.
+//! Accounts and access keys, which change only in their home region and are replicated to all others.
 
 use super::any_message::pairing;
 use super::test_region::{START, TestRegion, account, make_multi_region, material};
@@ -60,13 +60,13 @@ fn set_access_key(number: u8, enabled: bool) -> Command {
     Command::SetAccessKeyStatus(SetAccessKeyStatus { id, enabled })
 }
 
-/// A region with an account and two peers.
+/// Creates a region that has two peers and is the home of one account.
 fn home() -> TestRegion {
     let mut region = TestRegion::new();
     for peer in [DUBLIN, SINGAPORE] {
         region.run(pairing(at(peer), 1, 1)).expect("paired");
     }
-    region.run(create_account()).expect("made");
+    region.run(create_account()).expect("created");
     region
 }
 
@@ -119,7 +119,7 @@ fn access_key_record(number: u8, status: AccessKeyStatus, revision: u64) -> Iden
     })
 }
 
-/// What becomes of a record that Dublin, or whoever is named, ships here.
+/// Applies an identity record shipped by the region `from`, and returns the outcome.
 fn accept_from(
     region: &mut TestRegion,
     from: &str,
@@ -146,7 +146,7 @@ fn refused(outcome: &IdentityOutcome) -> &str {
     }
 }
 
-/// A region that follows an account of Dublin's.
+/// Creates a region that holds a copy of an account whose home region is Dublin.
 fn follower() -> TestRegion {
     let mut region = TestRegion::new();
     for peer in [DUBLIN, SINGAPORE] {
@@ -158,9 +158,9 @@ fn follower() -> TestRegion {
 }
 
 #[test]
-fn a_change_is_due_to_every_pinned_region_and_counts_one() {
+fn identity_change_raises_revision_and_is_due_to_every_peer() {
     let mut region = home();
-    region.run(create_access_key(1, "app")).expect("made");
+    region.run(create_access_key(1, "app")).expect("created");
     for peer in [DUBLIN, SINGAPORE] {
         assert!(outbox(&region, peer, IdentityId::Account(account())).is_some());
         assert!(outbox(&region, peer, IdentityId::AccessKey(access_key_id(1))).is_some());
@@ -169,12 +169,12 @@ fn a_change_is_due_to_every_pinned_region_and_counts_one() {
     let row = region.state.account(account()).expect("a row").clone();
     assert_eq!((row.status, row.revision), (AccountStatus::Disabled, 2));
     let before = region.state.clone();
-    region.run(set_account(false)).expect("it is so already");
+    region.run(set_account(false)).expect("already disabled");
     assert_eq!(region.state, before);
 }
 
 #[test]
-fn an_account_id_is_made_once_and_never_again() {
+fn account_id_cannot_be_reused() {
     let mut region = home();
     let (exception, _) = region.refusal(create_account());
     assert_eq!(exception, "AlreadyExistsException");
@@ -188,9 +188,9 @@ fn an_account_id_is_made_once_and_never_again() {
 }
 
 #[test]
-fn an_account_that_owns_keys_or_active_access_keys_is_not_deleted() {
+fn account_with_keys_or_active_access_keys_cannot_be_deleted() {
     let mut region = home();
-    region.run(create_access_key(1, "app")).expect("made");
+    region.run(create_access_key(1, "app")).expect("created");
     let (exception, text) = region.refusal(Command::DeleteAccount(account()));
     assert_eq!(exception, "ConflictException");
     assert!(text.contains("0 keys and 1 active access keys"), "{text}");
@@ -202,12 +202,12 @@ fn an_account_that_owns_keys_or_active_access_keys_is_not_deleted() {
 }
 
 #[test]
-fn an_access_key_needs_an_active_account_that_has_its_home_here() {
+fn access_key_needs_an_active_account() {
     let mut region = TestRegion::new();
     let (exception, text) = region.refusal(create_access_key(1, "app"));
     assert_eq!(exception, "NotFoundException");
     assert_eq!(text, "account 111122223333 does not exist");
-    region.run(create_account()).expect("made");
+    region.run(create_account()).expect("created");
     region.run(set_account(false)).expect("disabled");
     let (exception, text) = region.refusal(create_access_key(1, "app"));
     assert_eq!(
@@ -222,19 +222,23 @@ fn an_access_key_needs_an_active_account_that_has_its_home_here() {
 }
 
 #[test]
-fn a_principal_has_two_access_keys_that_are_not_deleted() {
+fn principal_has_at_most_two_access_keys() {
     let mut region = home();
     for number in [1, 2] {
-        region.run(create_access_key(number, "app")).expect("made");
+        region.run(create_access_key(number, "app")).expect("created");
     }
     region.run(set_access_key(1, false)).expect("disabled");
     let (exception, _) = region.refusal(create_access_key(3, "app"));
     assert_eq!(exception, "LimitExceededException");
-    region.run(create_access_key(3, "other")).expect("another's");
+    region
+        .run(create_access_key(3, "other"))
+        .expect("a different user");
     region
         .run(Command::DeleteAccessKey(access_key_id(1)))
         .expect("deleted");
-    region.run(create_access_key(4, "app")).expect("one is gone");
+    region
+        .run(create_access_key(4, "app"))
+        .expect("a deleted key does not count");
     assert_eq!(region.state.access_key_count(), 3);
     assert_eq!(region.state.access_key_count_of(&user("app")), 2);
     assert_eq!(region.state.active_access_key_count_of(account()), 3);
@@ -256,9 +260,9 @@ fn only_users_without_a_path_have_access_keys() {
 }
 
 #[test]
-fn a_deleted_access_key_leaves_a_row_without_a_secret() {
+fn deleted_access_key_leaves_a_row_without_a_secret() {
     let mut region = home();
-    region.run(create_access_key(1, "app")).expect("made");
+    region.run(create_access_key(1, "app")).expect("created");
     region
         .run(Command::DeleteAccessKey(access_key_id(1)))
         .expect("deleted");
@@ -272,7 +276,7 @@ fn a_deleted_access_key_leaves_a_row_without_a_secret() {
 }
 
 #[test]
-fn a_secret_that_was_wrapped_under_another_wrapping_key_is_to_be_wrapped_again() {
+fn secret_under_another_wrapping_key_is_stale() {
     let mut region = home();
     let mut command = create_access_key(1, "app");
     if let Command::CreateAccessKey(create) = &mut command {
@@ -282,7 +286,7 @@ fn a_secret_that_was_wrapped_under_another_wrapping_key_is_to_be_wrapped_again()
 }
 
 #[test]
-fn another_region_changes_nothing_and_names_the_home() {
+fn change_outside_the_home_region_is_refused_and_names_it() {
     let mut region = follower();
     let shipped = accept_from(
         &mut region,
@@ -304,11 +308,15 @@ fn another_region_changes_nothing_and_names_the_home() {
     let (exception, text) = region.refusal(create_account());
     assert_eq!(exception, "AlreadyExistsException");
     assert!(text.contains("eu-west-1"), "{text}");
-    assert_eq!(region.state.outbox_len(), 0, "a follower tells nobody");
+    assert_eq!(
+        region.state.outbox_len(),
+        0,
+        "only the home region ships identities"
+    );
 }
 
 #[test]
-fn records_count_by_revision_whatever_their_order() {
+fn highest_identity_revision_wins_in_any_order() {
     let mut region = follower();
     let record = |status, revision| access_key_record(1, status, revision);
     let disabled = accept_from(&mut region, DUBLIN, record(AccessKeyStatus::Inactive, 2));
@@ -323,7 +331,7 @@ fn records_count_by_revision_whatever_their_order() {
 }
 
 #[test]
-fn what_is_deleted_never_comes_back() {
+fn deleted_identity_stays_deleted() {
     let mut region = follower();
     let deleted = accept_from(
         &mut region,
@@ -349,9 +357,9 @@ fn what_is_deleted_never_comes_back() {
     assert_eq!(account_status(&region), AccountStatus::Deleted);
 }
 
-/// A compromised region speaks for what is not its own, or makes callers of another region's account.
+/// A compromised region tries to change another region's account, or to add an access key to it.
 #[test]
-fn only_the_home_region_speaks_for_an_account_and_its_access_keys() {
+fn identity_records_are_accepted_only_from_the_home_region() {
     let mut region = follower();
     accept_from(
         &mut region,
@@ -370,14 +378,14 @@ fn only_the_home_region_speaks_for_an_account_and_its_access_keys() {
     }
 }
 
-/// A replica that Dublin offers of a key of the account.
+/// Applies a shipment in which Dublin requests a replica of one of the account's keys.
 fn accept_replica(region: &mut TestRegion) -> AcceptOutcome {
     let mut dublin = TestRegion::new();
     let key = dublin.create_with(1, make_multi_region);
     let mut record = shared_record(&dublin.state, &dublin.key(key)).expect("multi-Region");
-    let (here, life) = (at("us-east-1"), Incarnation([8; 16]));
+    let (here, incarnation) = (at("us-east-1"), Incarnation([8; 16]));
     record.stamp.epoch.region = at(DUBLIN);
-    record.replicas.insert(here.clone(), life);
+    record.replicas.insert(here.clone(), incarnation);
     let shipment = Shipment {
         from: at(DUBLIN),
         from_incarnation: Incarnation([1; 16]),
@@ -385,7 +393,7 @@ fn accept_replica(region: &mut TestRegion) -> AcceptOutcome {
         key,
         body: ShipmentBody::Record {
             record: Box::new(record),
-            replica_incarnation: life,
+            replica_incarnation: incarnation,
             materials: vec![MaterialInRecord {
                 material_id: material(1).material_id,
                 rotation_date: None,
@@ -412,11 +420,11 @@ fn accept_replica(region: &mut TestRegion) -> AcceptOutcome {
 }
 
 #[test]
-fn no_replica_is_made_for_an_account_that_is_not_active_here() {
+fn replica_is_refused_for_an_inactive_account() {
     let mut region = follower();
     accept_from(&mut region, DUBLIN, account_record(AccountStatus::Disabled, 2));
     let AcceptOutcome::Refused { reason } = accept_replica(&mut region) else {
-        panic!("a disabled account makes no keys");
+        panic!("a replica was accepted for a disabled account");
     };
     assert_eq!(reason, "account 111122223333 is not active here");
     accept_from(&mut region, DUBLIN, account_record(AccountStatus::Active, 3));
@@ -425,7 +433,7 @@ fn no_replica_is_made_for_an_account_that_is_not_active_here() {
 }
 
 #[test]
-fn an_access_key_waits_for_its_account() {
+fn access_key_is_replicated_only_after_its_account() {
     let mut region = TestRegion::new();
     region.run(pairing(at(DUBLIN), 1, 1)).expect("paired");
     let early = accept_from(
@@ -435,7 +443,7 @@ fn an_access_key_waits_for_its_account() {
     );
     assert_eq!(refused(&early), "account 111122223333 is not known here");
     let mut home = home();
-    home.run(create_access_key(1, "app")).expect("made");
+    home.run(create_access_key(1, "app")).expect("created");
     let due_now = |home: &TestRegion| -> Vec<RecordId> {
         due(&home.state, &at(DUBLIN), home.state.log_time()).collect()
     };
@@ -447,13 +455,13 @@ fn an_access_key_waits_for_its_account() {
         1,
         IdentityOutcome::Adopted { revision: 1 },
     ))
-    .expect("noted");
+    .expect("recorded");
     let access_key = IdentityId::AccessKey(access_key_id(1));
     assert_eq!(due_now(&home), [RecordId::Identity(access_key)]);
 }
 
 #[test]
-fn a_record_from_another_life_of_a_region_is_refused() {
+fn record_from_another_region_incarnation_is_refused() {
     let mut region = follower();
     region.run(pairing(at(DUBLIN), 2, 1)).expect("paired again");
     let outcome = accept_from(&mut region, DUBLIN, account_record(AccountStatus::Disabled, 2));
@@ -464,7 +472,7 @@ fn a_record_from_another_life_of_a_region_is_refused() {
 }
 
 #[test]
-fn the_secret_that_is_held_is_kept() {
+fn record_without_a_secret_keeps_the_stored_secret() {
     let mut region = follower();
     accept_from(
         &mut region,
@@ -491,7 +499,7 @@ fn the_secret_that_is_held_is_kept() {
 }
 
 #[test]
-fn a_receipt_settles_the_revision_it_names_and_no_newer_one() {
+fn receipt_settles_only_the_revision_that_it_names() {
     let mut region = home();
     let id = IdentityId::Account(account());
     region.run(set_account(false)).expect("disabled");
@@ -503,23 +511,23 @@ fn a_receipt_settles_the_revision_it_names_and_no_newer_one() {
     assert_eq!(outbox(&region, DUBLIN, id), None);
     assert!(
         outbox(&region, SINGAPORE, id).is_some(),
-        "another region's word is its own"
+        "a receipt settles only its sender's outbox row"
     );
 }
 
 #[test]
-fn a_receipt_of_a_former_life_settles_nothing() {
+fn receipt_from_a_former_incarnation_settles_nothing() {
     let mut region = home();
     let id = IdentityId::Account(account());
     region.run(pairing(at(DUBLIN), 2, 1)).expect("paired again");
     region
         .run(receipt(DUBLIN, id, 1, IdentityOutcome::Adopted { revision: 1 }))
-        .expect("noted");
+        .expect("recorded");
     assert!(outbox(&region, DUBLIN, id).is_some());
 }
 
 #[test]
-fn a_refusal_is_a_state_with_a_back_off_that_a_newer_record_ends() {
+fn refused_identity_backs_off_until_it_changes() {
     let mut region = home();
     let id = IdentityId::Account(account());
     let reason = "its home is eu-west-1";
@@ -527,7 +535,7 @@ fn a_refusal_is_a_state_with_a_back_off_that_a_newer_record_ends() {
         reason: reason.into(),
     };
     for count in [1, 2] {
-        region.run(receipt(DUBLIN, id, 1, refusal())).expect("noted");
+        region.run(receipt(DUBLIN, id, 1, refusal())).expect("recorded");
         let refusal = outbox(&region, DUBLIN, id)
             .and_then(|row| row.refusal)
             .expect("kept");
@@ -541,10 +549,10 @@ fn a_refusal_is_a_state_with_a_back_off_that_a_newer_record_ends() {
 }
 
 #[test]
-fn a_region_that_is_paired_later_or_lives_anew_is_told_everything() {
+fn new_or_restored_peer_is_sent_every_identity() {
     let mut region = TestRegion::new();
-    region.run(create_account()).expect("made");
-    region.run(create_access_key(1, "app")).expect("made");
+    region.run(create_account()).expect("created");
+    region.run(create_access_key(1, "app")).expect("created");
     assert_eq!(region.state.outbox_len(), 0);
     region.run(pairing(at(DUBLIN), 1, 1)).expect("paired");
     assert_eq!(region.state.outbox_len(), 2);
@@ -554,18 +562,24 @@ fn a_region_that_is_paired_later_or_lives_anew_is_told_everything() {
     ] {
         region
             .run(receipt(DUBLIN, id, 1, IdentityOutcome::Adopted { revision: 1 }))
-            .expect("noted");
+            .expect("recorded");
     }
     region.run(pairing(at(DUBLIN), 1, 2)).expect("renewed");
-    assert_eq!(region.state.outbox_len(), 0, "the same life has it all");
-    region.run(pairing(at(DUBLIN), 2, 1)).expect("a new life");
+    assert_eq!(
+        region.state.outbox_len(),
+        0,
+        "the same incarnation needs nothing again"
+    );
+    region
+        .run(pairing(at(DUBLIN), 2, 1))
+        .expect("paired with a new incarnation");
     assert_eq!(region.state.outbox_len(), 2);
     region.run(Command::MarkAllDirty(at(DUBLIN))).expect("marked");
     assert_eq!(region.state.outbox_len(), 2);
 }
 
 #[test]
-fn the_home_of_an_account_stays_pinned_and_unpinning_another_region_leaves_nothing_due() {
+fn unpairing_refuses_a_home_region_and_clears_the_outbox() {
     let mut region = follower();
     let (_, text) = region.refusal(Command::UnpairRegion(at(DUBLIN)));
     assert!(text.contains("is the home of account 111122223333"), "{text}");
@@ -579,9 +593,9 @@ fn the_home_of_an_account_stays_pinned_and_unpinning_another_region_leaves_nothi
 }
 
 #[test]
-fn a_decision_that_read_an_access_key_or_an_account_goes_stale_with_it() {
+fn guard_is_stale_after_its_access_key_or_account_changes() {
     let mut region = home();
-    region.run(create_access_key(1, "app")).expect("made");
+    region.run(create_access_key(1, "app")).expect("created");
     let key = region.create(1);
     let guards = |access_key, account_revision| Guard {
         access_keys: vec![(access_key_id(1), access_key)],
@@ -610,9 +624,9 @@ fn a_decision_that_read_an_access_key_or_an_account_goes_stale_with_it() {
 }
 
 #[test]
-fn a_repeated_request_makes_one_access_key_and_its_memory_holds_no_secret() {
+fn retried_request_creates_one_access_key() {
     let mut region = home();
-    let ask = |region: &mut TestRegion, number: u8| {
+    let send = |region: &mut TestRegion, number: u8| {
         let mut proposal = region.proposal(create_access_key(number, "app"));
         proposal.principal = Some(user("operator"));
         proposal.request = Some(RequestKey {
@@ -622,18 +636,18 @@ fn a_repeated_request_makes_one_access_key_and_its_memory_holds_no_secret() {
         });
         region.apply(&proposal).result
     };
-    let made = Ok(Reply::AccessKeyCreated { id: access_key_id(1) });
-    assert_eq!(ask(&mut region, 1), made);
+    let created = Ok(Reply::AccessKeyCreated { id: access_key_id(1) });
+    assert_eq!(send(&mut region, 1), created);
     assert_eq!(
-        ask(&mut region, 2),
-        made,
-        "the first one, whatever the second brings"
+        send(&mut region, 2),
+        created,
+        "the retry returns the first access key"
     );
     assert_eq!(region.state.access_key_count(), 1);
 }
 
 #[test]
-fn a_fenced_region_changes_no_identity() {
+fn fenced_region_refuses_identity_changes() {
     let mut region = home();
     let rows = region.state.rows().map(|row| match row {
         crate::Row::Region(mut row) => {

@@ -6,7 +6,8 @@ use std::str::FromStr;
 use std::sync::Arc;
 
 /// An alias with its prefix, such as `alias/payroll`: at most 256 characters, after `alias/` at least one of
-/// `a-z`, `A-Z`, `0-9`, `/`, `_`, `-`. Names under `alias/aws/` belong to services; see [`AliasName::is_reserved`].
+/// `a-z`, `A-Z`, `0-9`, `/`, `_`, `-`. Names under `alias/aws/` belong to services; see
+/// [`AliasName::is_reserved`].
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct AliasName(Arc<str>);
 
@@ -16,12 +17,12 @@ impl AliasName {
         &self.0
     }
 
-    /// Sorts before every alias; not an alias itself, and never leaves this crate.
+    /// A range bound that sorts before every alias. It is not a valid alias itself.
     pub(crate) fn lower_bound() -> Self {
         Self("alias/".into())
     }
 
-    /// Whether the name is under `alias/aws/`, which only services may hold.
+    /// Whether the name begins with `alias/aws/`, which is reserved for service keys.
     pub fn is_reserved(&self) -> bool {
         self.0.starts_with("alias/aws/")
     }
@@ -33,16 +34,16 @@ impl FromStr for AliasName {
     fn from_str(text: &str) -> Result<Self, Malformed> {
         let name = text
             .strip_prefix("alias/")
-            .ok_or(malformed("an alias begins with alias/"))?;
+            .ok_or(malformed("an alias must begin with alias/"))?;
         if name.is_empty() || text.len() > 256 {
-            return Err(malformed("an alias is 1 to 250 characters after alias/"));
+            return Err(malformed("an alias must have 1 to 250 characters after alias/"));
         }
         if !name
             .bytes()
             .all(|b| b.is_ascii_alphanumeric() || matches!(b, b'/' | b'_' | b'-'))
         {
             return Err(malformed(
-                "an alias holds letters, digits, slash, underscore and hyphen only",
+                "an alias may contain only letters, digits, slashes, underscores and hyphens",
             ));
         }
         Ok(Self(text.into()))

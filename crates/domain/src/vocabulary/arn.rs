@@ -4,13 +4,13 @@ use super::{AccountId, AliasName, KeyId, Malformed, RegionName, malformed};
 use std::fmt;
 use std::str::FromStr;
 
-/// The partition of every ARN made here; existing clients expect it.
+/// The partition in every ARN. Existing AWS clients expect this value.
 pub const PARTITION: &str = "aws";
 
 /// `arn:aws:kms:<region>:<account>:key/<key id>`.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct KeyArn {
-    /// The region in which the key is named.
+    /// The key's region.
     pub region: RegionName,
     /// The account that owns the key.
     pub account: AccountId,
@@ -29,7 +29,7 @@ pub struct AliasArn {
     pub alias: AliasName,
 }
 
-/// What a caller may write in a `KeyId` parameter.
+/// A parsed `KeyId` parameter.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum KeyReference {
     /// A bare key id of the caller's account and this region.
@@ -84,10 +84,14 @@ impl FromStr for KeyReference {
             return Ok(Self::KeyId(text.parse()?));
         }
         let mut parts = text.splitn(6, ':').skip(1);
-        let mut part = || parts.next().ok_or(malformed("an ARN has six parts"));
+        let mut part = || {
+            parts
+                .next()
+                .ok_or(malformed("an ARN must have six parts, separated by colons"))
+        };
         let (partition, service, region, account, resource) = (part()?, part()?, part()?, part()?, part()?);
         if partition != PARTITION || service != "kms" {
-            return Err(malformed("an ARN here begins with arn:aws:kms:"));
+            return Err(malformed("the ARN must begin with arn:aws:kms:"));
         }
         let region: RegionName = region.parse()?;
         let account: AccountId = account.parse()?;

@@ -1,12 +1,12 @@
-//! Who makes a request, after authentication.
+//! The authenticated caller of a request.
 
 use super::{AccountId, Malformed, malformed};
 use std::fmt;
 use std::str::FromStr;
 use std::sync::Arc;
 
-/// An authenticated caller: an account and the ARN of the caller in it, such as
-/// `arn:aws:iam::123456789012:user/alice` or, in a session, `arn:aws:sts::123456789012:assumed-role/job/1`. At most 2,048 bytes.
+/// An authenticated caller, identified by an ARN of at most 2,048 bytes. Examples are
+/// `arn:aws:iam::123456789012:user/alice` and, for a session, `arn:aws:sts::123456789012:assumed-role/job/1`.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Principal {
     account: AccountId,
@@ -29,7 +29,8 @@ impl FromStr for Principal {
     type Err = Malformed;
 
     fn from_str(text: &str) -> Result<Self, Malformed> {
-        const REASON: Malformed = malformed("a principal is arn:aws:iam::<account>:<user, role or root>");
+        const REASON: Malformed =
+            malformed("a principal must have the form arn:aws:iam::<account>:<user, role or root>");
         let session = || text.strip_prefix("arn:aws:sts::");
         let rest = text
             .strip_prefix("arn:aws:iam::")

@@ -1,4 +1,4 @@
-//! What a region promises to those who want a resolution: a pledge, and a vote.
+//! The Paxos acceptor of the council: promises and votes.
 
 use crate::commands::Outcome;
 use crate::council::validation::examine_motion;
@@ -9,14 +9,15 @@ use crate::rules::region::current_region;
 use crate::{Changes, KmsError, Reply, State};
 use std::sync::Arc;
 
-/// How far a ballot may be above the one before it: rounds never run out, whatever a region asks for.
+/// How far a ballot's round may exceed the last promised round. This prevents a faulty region from exhausting
+/// the round numbers.
 const ROUNDS_AHEAD_MAX: u64 = 1 << 20;
 
-/// Pledges to take part in no lower ballot.
-pub(crate) fn pledge(state: &State, command: &PledgeBallot) -> Outcome {
-    let voted = match standing(state, command.number, &command.ballot)? {
+/// Promises to reject lower ballots, and returns this region's most recent vote.
+pub(crate) fn promise(state: &State, command: &PledgeBallot) -> Outcome {
+    let voted = match check_ballot(state, command.number, &command.ballot)? {
         Ok(voted) => voted,
-        Err(answer) => return answered(answer, Changes::none()),
+        Err(answer) => return respond(answer, Changes::none()),
     };
     let mut changes = Changes::none();
     changes.put(Row::Ballot(Arc::new(BallotRow {
@@ -24,20 +25,22 @@ pub(crate) fn pledge(state: &State, command: &PledgeBallot) -> Outcome {
         pledged: command.ballot.clone(),
         voted: voted.clone(),
     })));
-    answered(CouncilAnswer::Pledged(voted.map(Box::new)), changes)
+    respond(CouncilAnswer::Pledged(voted.map(Box::new)), changes)
 }
 
-/// Votes for a motion, once in a ballot.
+/// Votes for a proposed resolution. A region votes for at most one proposal per ballot.
 pub(crate) fn vote(state: &State, command: &VoteForMotion) -> Outcome {
-    let voted = match standing(state, command.number, &command.ballot)? {
+    let voted = match check_ballot(state, command.number, &command.ballot)? {
         Ok(voted) => voted,
-        Err(answer) => return answered(answer, Changes::none()),
+        Err(answer) => return respond(answer, Changes::none()),
     };
     if voted.is_some_and(|voted| voted.ballot == command.ballot && !voted.motion.is_same(&command.motion)) {
-        return refuse("this region has voted for another motion in the same ballot");
+        return refuse("this region has already voted for a different proposal in this ballot");
     }
     if !command.motion.founds_anew() && state.may_found_council() && !state.council().is_empty() {
-        return refuse("the region was restored, and votes on founding the council anew alone");
+        return refuse(
+            "the region was restored and is not readmitted, so it can vote only to re-form the council",
+        );
     }
     examine_motion(state, &command.motion)?;
     let mut changes = Changes::none();
@@ -49,10 +52,10 @@ pub(crate) fn vote(state: &State, command: &VoteForMotion) -> Outcome {
             motion: command.motion.clone(),
         }),
     })));
-    answered(CouncilAnswer::Voted, changes)
+    respond(CouncilAnswer::Voted, changes)
 }
 
-fn answered(answer: CouncilAnswer, changes: Changes) -> Outcome {
+fn respond(answer: CouncilAnswer, changes: Changes) -> Outcome {
     Ok((Reply::Council(answer), changes))
 }
 
@@ -60,37 +63,38 @@ fn refuse<T>(text: &str) -> Result<T, KmsError> {
     Err(KmsError::Validation(text.to_owned()))
 }
 
-/// What this region has voted for, if it may take part in this ballot; its answer otherwise.
+/// Checks whether this region may take part in a ballot. The inner result is its most recent vote if it may,
+/// and otherwise the response for the proposer.
 #[allow(clippy::type_complexity)]
-fn standing(
+fn check_ballot(
     state: &State,
     number: u64,
     ballot: &BallotId,
 ) -> Result<Result<Option<VotedFor>, CouncilAnswer>, KmsError> {
     let region = current_region(state)?;
-    // What it promised before the council gave it its place again counts no longer. The first council takes all, and has decided nothing
-    // yet that could be forgotten.
+    // A fenced region may have forgotten its promises, so it cannot vote until it is readmitted. The first
+    // resolution is an exception: it needs every region's vote, and there is no earlier decision to forget.
     let is_first = number == 1 && state.council().is_empty() && region.doubted_by.is_empty();
-    // What is to be voted for is known only with the vote.
-    let may_found = state.may_found_council();
-    if !state.may_ask() && !is_first && !may_found {
-        return refuse("the region is fenced: it was restored and does not vote");
+    // The promise phase does not show whether the proposal re-forms the council, so `vote` checks that.
+    let may_reform = state.may_found_council();
+    if !state.may_ask() && !is_first && !may_reform {
+        return refuse("the region is fenced: it was restored or rolled back, and cannot vote");
     }
     let newest = state.newest_resolution().map_or(0, |newest| newest.number);
     if number != newest + 1 {
         return Ok(Err(CouncilAnswer::Newest(newest)));
     }
     let council = state.council();
-    let may_stand = match council.is_empty() || may_found {
+    let may_propose = match council.is_empty() || may_reform {
         true => ballot.region == region.name || state.peer(&ballot.region).is_some(),
         false => council.iter().any(|member| member.region == ballot.region),
     };
-    if !may_stand || !(council.is_empty() || may_found || state.is_council_member()) {
-        return refuse("only members of the council stand and vote");
+    if !may_propose || !(council.is_empty() || may_reform || state.is_council_member()) {
+        return refuse("only council members can propose resolutions and vote");
     }
     let row = state.ballot(number);
-    let heard = row.map_or(0, |row| row.pledged.round);
-    if ballot.round > heard.saturating_add(ROUNDS_AHEAD_MAX) {
+    let promised_round = row.map_or(0, |row| row.pledged.round);
+    if ballot.round > promised_round.saturating_add(ROUNDS_AHEAD_MAX) {
         return refuse("the ballot's round is too far ahead");
     }
     if let Some(row) = row.filter(|row| row.pledged > *ballot) {

@@ -7,17 +7,17 @@ use crate::model::rows::Row;
 use crate::{Changes, KmsError, Operation, Reply, State, UsableKey};
 use std::sync::Arc;
 
-/// Makes a grant. One that has a name is made once, however often it is asked for in the same words. A grant takes nothing from anybody, so that
-/// no decision becomes stale by it.
+/// Creates a grant. Repeating a request for a named grant with the same parameters returns the existing
+/// grant. A grant only adds permissions, so it does not invalidate any guard.
 pub(crate) fn handle(state: &State, grant: &Grant) -> Outcome {
     UsableKey::check(state, &grant.key, Operation::CreateGrant)?;
     check(grant)?;
     if !grant.name.is_empty()
-        && let Some(made) = state
+        && let Some(existing) = state
             .grants_named(grant.key, &grant.name)
-            .find(|made| made.says_the_same(grant))
+            .find(|existing| existing.has_same_terms(grant))
     {
-        return Ok((Reply::GrantCreated { id: made.id }, Changes::none()));
+        return Ok((Reply::GrantCreated { id: existing.id }, Changes::none()));
     }
     if state.grant_count_on(&grant.key) >= GRANTS_PER_KEY_MAX {
         return Err(KmsError::LimitExceeded(format!(
@@ -38,14 +38,14 @@ fn check(grant: &Grant) -> Result<(), KmsError> {
         .constraint
         .as_ref()
         .map_or(0, |constraint| constraint.context.len());
-    let fits = grant.name.chars().count() <= GRANT_NAME_CHARS_MAX
+    let is_valid = grant.name.chars().count() <= GRANT_NAME_CHARS_MAX
         && pairs <= GRANT_CONSTRAINT_PAIRS_MAX
         && !grant.operations.is_empty();
-    match fits {
+    match is_valid {
         true => Ok(()),
         false => Err(KmsError::Validation(format!(
-            "a grant has operations, a name of at most {GRANT_NAME_CHARS_MAX} characters, and a constraint of at most \
-             {GRANT_CONSTRAINT_PAIRS_MAX} pairs"
+            "a grant must have at least one operation, a name of at most {GRANT_NAME_CHARS_MAX} characters, \
+             and at most {GRANT_CONSTRAINT_PAIRS_MAX} pairs in its constraint"
         ))),
     }
 }

@@ -1,5 +1,5 @@
-//! An operator takes everything away from somebody in this region, or gives it back: what can be done at once, wherever the home of that
-//! somebody is, and whether it can be reached.
+//! Adds identities to this region's deny list and removes them. A block takes effect at once, even if the
+//! identity's home region is unreachable.
 
 use crate::commands::Outcome;
 use crate::limits::{BLOCKS_MAX, REASON_CHARS_MAX};
@@ -10,16 +10,17 @@ use crate::vocabulary::IamKind;
 use crate::{Changes, KmsError, Reply, State};
 use std::sync::Arc;
 
-/// Blocks somebody who is known here. Blocking again says why anew.
+/// Blocks an identity that exists in this region. Blocking it again replaces the entry.
 pub(crate) fn block(state: &State, block: &Block) -> Outcome {
     current_region(state)?;
-    let acts = match block.of {
+    let can_be_blocked = match block.of {
         IdentityId::IamResource(id) => matches!(id.kind(), IamKind::User | IamKind::Role),
         IdentityId::Account(_) | IdentityId::AccessKey(_) => true,
     };
-    if !acts || block.reason.chars().count() > REASON_CHARS_MAX {
+    if !can_be_blocked || block.reason.chars().count() > REASON_CHARS_MAX {
         let text = format!(
-            "accounts, access keys, users and roles are blocked, for a reason of at most {REASON_CHARS_MAX} characters"
+            "only accounts, access keys, users and roles can be blocked, and the reason must not exceed \
+             {REASON_CHARS_MAX} characters"
         );
         return Err(KmsError::Validation(text));
     }
@@ -28,7 +29,7 @@ pub(crate) fn block(state: &State, block: &Block) -> Outcome {
     }
     if state.blocks.len() >= BLOCKS_MAX && state.block(&block.of).is_none() {
         return Err(KmsError::LimitExceeded(format!(
-            "a region has at most {BLOCKS_MAX} blocks"
+            "this region's deny list has reached its limit of {BLOCKS_MAX} entries; remove one first"
         )));
     }
     let mut changes = Changes::none();
@@ -36,7 +37,7 @@ pub(crate) fn block(state: &State, block: &Block) -> Outcome {
     Ok((Reply::Done, changes))
 }
 
-/// Lets somebody do again what the home says.
+/// Removes a block, so that the identity's own status and policies apply again.
 pub(crate) fn unblock(state: &State, of: &IdentityId) -> Outcome {
     current_region(state)?;
     if state.block(of).is_none() {

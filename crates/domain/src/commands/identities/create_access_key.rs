@@ -1,4 +1,4 @@
-//! An operator makes an access key.
+//! CreateAccessKey.
 
 use crate::commands::Outcome;
 use crate::feature_level::IAM_LEVEL;
@@ -12,8 +12,8 @@ use crate::rules::validation::check_user;
 use crate::vocabulary::IamId;
 use crate::{Changes, KmsError, Proposal, Reply, State};
 
-/// Makes it in its account's home region, so that whoever decides about an account decides about its callers. The
-/// proposer made the id and wrapped the secret.
+/// Creates an access key. Only the account's home region may do so, which ensures that one region controls
+/// both the account and its credentials. The proposer generated the id and wrapped the secret.
 pub(crate) fn handle(state: &State, proposal: &Proposal, command: &CreateAccessKey) -> Outcome {
     let region = deciding_region(state)?;
     check_user(&command.principal)?;
@@ -21,7 +21,7 @@ pub(crate) fn handle(state: &State, proposal: &Proposal, command: &CreateAccessK
     check_limits(state, command)?;
     if command.id.is_temporary() || state.access_key(&command.id).is_some() {
         return Err(KmsError::AlreadyExists(format!(
-            "access key {} exists already",
+            "access key {} already exists",
             command.id
         )));
     }
@@ -57,7 +57,7 @@ pub(crate) fn handle(state: &State, proposal: &Proposal, command: &CreateAccessK
     Ok((Reply::AccessKeyCreated { id: command.id }, changes))
 }
 
-/// A user who was deleted meanwhile gets no access key.
+/// Checks that the user has not been deleted since the proposer read it.
 fn existing_user(state: &State, command: &CreateAccessKey, user: IamId) -> Result<IamId, KmsError> {
     let row = state.iam_resource(&user);
     match row.is_some_and(|row| !row.deleted && row.account == command.principal.account()) {
@@ -68,20 +68,22 @@ fn existing_user(state: &State, command: &CreateAccessKey, user: IamId) -> Resul
 
 fn too_many(command: &CreateAccessKey) -> KmsError {
     KmsError::LimitExceeded(format!(
-        "{} has {ACCESS_KEYS_PER_PRINCIPAL_MAX} access keys, as many as it may have",
+        "{} has reached its quota of {ACCESS_KEYS_PER_PRINCIPAL_MAX} access keys; delete one first",
         command.principal
     ))
 }
 
 fn check_limits(state: &State, command: &CreateAccessKey) -> Result<(), KmsError> {
-    // Since users have rows, theirs are counted: a name may have been another user's.
+    // From `IAM_LEVEL` on, `handle` counts access keys by user id, because a name may have belonged to
+    // another user.
     let is_counted_by_name = !state.has_level(IAM_LEVEL);
     if is_counted_by_name && state.access_key_count_of(&command.principal) >= ACCESS_KEYS_PER_PRINCIPAL_MAX {
         return Err(too_many(command));
     }
     if state.access_key_count() >= ACCESS_KEYS_MAX || state.access_keys().len() >= ACCESS_KEY_ROWS_MAX {
         return Err(KmsError::LimitExceeded(format!(
-            "a region knows at most {ACCESS_KEYS_MAX} access keys, and {ACCESS_KEY_ROWS_MAX} with deleted ones"
+            "the region has reached its limit of {ACCESS_KEYS_MAX} access keys, or of {ACCESS_KEY_ROWS_MAX} \
+             including deleted ones"
         )));
     }
     Ok(())

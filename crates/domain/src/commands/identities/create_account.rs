@@ -1,4 +1,4 @@
-//! An operator makes an account.
+//! Creates an account.
 
 use crate::commands::Outcome;
 use crate::limits::{ACCOUNT_ROWS_MAX, ACCOUNTS_MAX};
@@ -9,24 +9,25 @@ use crate::rules::identities::deciding_region;
 use crate::rules::validation::check_account_name;
 use crate::{Changes, KmsError, Proposal, Reply, State};
 
-/// Makes it here: this region is its home. An id is never used twice, not even after deletion.
+/// Creates the account with this region as its home. An id is never reused, even after deletion.
 pub(crate) fn handle(state: &State, proposal: &Proposal, command: &CreateAccount) -> Outcome {
     let region = deciding_region(state)?;
     check_account_name(&command.name)?;
     if let Some(held) = state.account(command.id) {
         return Err(KmsError::AlreadyExists(match held.status {
             AccountStatus::Deleted => {
-                format!("account {} was deleted, and its id is not used again", held.id)
+                format!("account {} was deleted, and its id cannot be reused", held.id)
             }
             _ => format!(
-                "account {} exists already, with its home in region {}",
+                "account {} already exists; its home region is {}",
                 held.id, held.home
             ),
         }));
     }
     if state.account_count() >= ACCOUNTS_MAX || state.accounts().len() >= ACCOUNT_ROWS_MAX {
         return Err(KmsError::LimitExceeded(format!(
-            "a region knows at most {ACCOUNTS_MAX} accounts, and {ACCOUNT_ROWS_MAX} with deleted ones"
+            "the region has reached its limit of {ACCOUNTS_MAX} accounts, or of {ACCOUNT_ROWS_MAX} including \
+             deleted ones"
         )));
     }
     let mut changes = Changes::none();

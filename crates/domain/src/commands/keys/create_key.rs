@@ -14,12 +14,12 @@ use crate::{Changes, KmsError, Proposal, Reply, State};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// Makes the key, and its first material unless that is to be imported.
+/// Creates the key and, unless its origin is EXTERNAL, its first material.
 pub(crate) fn handle(state: &State, proposal: &Proposal, command: &CreateKey) -> Outcome {
     create(state, proposal, command, Rotation::default())
 }
 
-/// The same for a key that rotates from the beginning.
+/// Creates a key with these initial rotation settings.
 pub(super) fn create(state: &State, proposal: &Proposal, command: &CreateKey, rotation: Rotation) -> Outcome {
     let region = current_region(state)?;
     check_shape(command)?;
@@ -53,7 +53,7 @@ pub(super) fn create(state: &State, proposal: &Proposal, command: &CreateKey, ro
     Ok((Reply::KeyCreated { key_id }, changes))
 }
 
-/// Spec, usage, origin, kind of id and presence of material fit each other.
+/// Checks that the spec, usage, origin, id format and presence of material are consistent.
 fn check_shape(command: &CreateKey) -> Result<(), KmsError> {
     let CreateKey {
         spec, usage, origin, ..
@@ -65,7 +65,7 @@ fn check_shape(command: &CreateKey) -> Result<(), KmsError> {
     }
     if matches!(origin, KeyOrigin::AwsCloudHsm | KeyOrigin::ExternalKeyStore) {
         return Err(KmsError::UnsupportedOperation(format!(
-            "Origin {origin} needs a custom key store; this service has none."
+            "Origin {origin} requires a custom key store, which this service does not support."
         )));
     }
     let imported = *origin == KeyOrigin::External;
@@ -76,12 +76,13 @@ fn check_shape(command: &CreateKey) -> Result<(), KmsError> {
     }
     if command.name.key_id.is_multi_region() != command.multi_region.is_some() {
         return Err(KmsError::Internal(
-            "the key id's kind does not fit the key".into(),
+            "the format of the key id does not match the key's MultiRegion setting".into(),
         ));
     }
     if command.material.is_some() == imported {
         return Err(KmsError::Internal(
-            "key material was made for an imported key, or not made".into(),
+            "a new key must have generated key material unless its origin is EXTERNAL, and none otherwise"
+                .into(),
         ));
     }
     Ok(())
@@ -95,10 +96,10 @@ fn check_free(state: &State, name: &KeyName) -> Result<(), KmsError> {
             name.account
         )));
     }
-    // A destroyed multi-Region key's id stays taken: old records of it may still be on their way.
+    // The id of a deleted multi-Region key stays reserved, because old records of it may still be in flight.
     if state.key(name).is_some() || state.tombstone(name).is_some() {
         return Err(KmsError::AlreadyExists(format!(
-            "key id {} is taken",
+            "key id {} is already in use",
             name.key_id
         )));
     }
@@ -123,13 +124,13 @@ fn new_key(state: &State, region: &Region, proposal: &Proposal, command: &Create
         next_material_sequence: u64::from(command.material.is_some()),
         multi_region: command
             .multi_region
-            .map(|life| first_primary(state, region, life)),
+            .map(|incarnation| first_primary(state, region, incarnation)),
         revisions: Revisions::default(),
     }
 }
 
 fn first_primary(state: &State, region: &Region, incarnation: Incarnation) -> MultiRegion {
-    // Not ended by a loss of this region that is long over.
+    // Start in the current generation, so that an earlier loss of this region does not end the new epoch.
     let counter = first_counter(state.generation()).max(1);
     MultiRegion {
         role: Role::Primary,

@@ -1,6 +1,7 @@
-//! A record from another region.
+//! Applies a shipment about a key.
 //!
-//! Refusals are answers, not errors: the sender is told, and `epoch_promised` may move with them.
+//! A rejection is a successful reply rather than an error, because it is returned to the sender in a receipt
+//! and may change the state, such as `epoch_promised`.
 
 use crate::commands::Outcome;
 use crate::model::key::WrappedMaterial;
@@ -18,7 +19,7 @@ use crate::recovery::lost_materials::add_lost_materials;
 use crate::rules::region::current_region;
 use crate::{Changes, KmsError, Proposal, Reply, State};
 
-/// Says what the command changes.
+/// Checks the sender and receiver, and routes the shipment by its content.
 pub(crate) fn handle(state: &State, proposal: &Proposal, shipment: &Shipment<WrappedMaterial>) -> Outcome {
     let region = current_region(state)?;
     check_wrapping(region, shipment)?;
@@ -34,18 +35,18 @@ pub(crate) fn handle(state: &State, proposal: &Proposal, shipment: &Shipment<Wra
                 revision,
                 materials,
             } => {
-                let word = ImportsWord {
+                let report = ImportsWord {
                     incarnation: *incarnation,
                     revision: *revision,
                     materials,
                 };
-                note_imports(state, shipment, &word, &mut changes)
+                note_imports(state, shipment, &report, &mut changes)
             }
-            ShipmentBody::Abandoned(told) => accept_abandonment(
+            ShipmentBody::Abandoned(notice) => accept_abandonment(
                 state,
                 &shipment.from,
                 &shipment.key,
-                told,
+                notice,
                 proposal.time,
                 &mut changes,
             ),
@@ -67,13 +68,13 @@ pub(crate) fn handle(state: &State, proposal: &Proposal, shipment: &Shipment<Wra
     Ok((Reply::RecordAccepted(outcome), changes))
 }
 
-/// Material that was wrapped before the wrapping key changed is to be wrapped again.
+/// Checks that all materials use the current wrapping key. If not, the proposer must wrap them again.
 fn check_wrapping(region: &Region, shipment: &Shipment<WrappedMaterial>) -> Result<(), KmsError> {
     let ShipmentBody::Record { materials, .. } = &shipment.body else {
         return Ok(());
     };
-    let is_present = |m: &MaterialInRecord<WrappedMaterial>| m.material.wrapping_key == region.wrapping_key;
-    if materials.iter().all(is_present) {
+    let is_current = |m: &MaterialInRecord<WrappedMaterial>| m.material.wrapping_key == region.wrapping_key;
+    if materials.iter().all(is_current) {
         Ok(())
     } else {
         Err(KmsError::StaleGuard)
@@ -101,7 +102,7 @@ fn accept_record(
                 incarnation: view.replica_incarnation,
             }
         }
-        // Asked again, it says that this life has ended.
+        // The tombstone makes the next shipment for this replica return `Gone`.
         Ok(Acceptable::Unwanted(reason)) => {
             bury_unmade(state, &view, changes);
             refused(reason)

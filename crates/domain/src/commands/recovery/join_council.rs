@@ -1,4 +1,5 @@
-//! Two sides have decided without each other who is lost. An operator of the side that gives way takes over what the other decided.
+//! Resolves a split brain, in which two sides have each declared the other lost. The side that gives way
+//! adopts the other side's resolutions.
 
 use crate::commands::Outcome;
 use crate::model::command::JoinCouncil;
@@ -12,14 +13,16 @@ use crate::{Changes, KmsError, Reply, State};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// Holds them instead of this region's own. They must have named it lost after all that it has decided for others: what it holds of
-/// keys and identities ends then, and follows.
+/// Replaces this region's resolutions with the other side's, from the point where they diverge. The other
+/// side must have declared this region lost in a later generation than any that this region reached. That
+/// ends this region's epochs, so that its keys and identities follow the other side.
 pub(crate) fn handle(state: &State, command: &JoinCouncil) -> Outcome {
     let own = &current_region(state)?.name;
     let Some((first, newest)) = command.resolutions.first().zip(command.resolutions.last()) else {
         return refuse(format!(
-            "the other region holds no resolution that {own} does not: there is nothing to settle, or two operators have to name {own} \
-             lost there first (`kmsctl disaster promote --lost {own} --although-it-answers --break-glass`)"
+            "there is nothing to settle: {own} already has all of the other region's resolutions. If there is \
+             a split brain, two operators must first declare {own} lost in the other region: `kmsctl \
+             disaster promote --lost {own} --although-it-answers --break-glass`"
         ));
     };
     let kept = |number: u64| state.resolution(number).filter(|kept| kept.number < first.number);
@@ -29,7 +32,10 @@ pub(crate) fn handle(state: &State, command: &JoinCouncil) -> Outcome {
             .map(|before| (before.number, before.digest))
             .unwrap_or_default();
         if resolution.number != number + 1 || resolution.motion.previous != digest {
-            return refuse(format!("resolution {} does not follow", resolution.number));
+            return refuse(format!(
+                "resolution {} does not continue the chain of resolutions",
+                resolution.number
+            ));
         }
         let members = before.map_or(&[][..], |before| &before.motion.members);
         let voters: Vec<&RegionName> = resolution.votes.iter().map(|vote| &vote.region).collect();
@@ -38,18 +44,22 @@ pub(crate) fn handle(state: &State, command: &JoinCouncil) -> Outcome {
         }
         before = Some(resolution);
     }
-    // Only after one without a majority does the region that stays go on above all that others may have taken.
-    let names_own =
+    // Only a break-glass resolution moves the surviving side into a generation above every role that this
+    // side may have taken.
+    let declares_own_loss =
         |resolution: &&Resolution| resolution.motion.lost.contains(own) && resolution.motion.is_unfenced();
-    let losing = command.resolutions.iter().rev().find(names_own);
-    let Some(losing) = losing.filter(|losing| losing.number > state.generation()) else {
-        let keeper = newest
+    let loss_resolution = command.resolutions.iter().rev().find(declares_own_loss);
+    let Some(loss_resolution) =
+        loss_resolution.filter(|loss_resolution| loss_resolution.number > state.generation())
+    else {
+        let kept_region = newest
             .votes
             .first()
             .map_or("the other side", |vote| vote.region.as_str());
         return refuse(format!(
-            "{keeper} has not named {own} lost alone since {own} named others lost: two operators have to do so there first (`kmsctl \
-             disaster promote --lost {own} --although-it-answers --break-glass`)"
+            "{kept_region} has not declared {own} lost by break-glass since the latest failover in {own}. Two \
+             operators must first run this in {kept_region}: `kmsctl disaster promote --lost {own} \
+             --although-it-answers --break-glass`"
         ));
     };
     let mut changes = Changes::none();
@@ -68,11 +78,11 @@ pub(crate) fn handle(state: &State, command: &JoinCouncil) -> Outcome {
         .filter(|kept| kept.number < first.number);
     let all: Vec<&Resolution> = kept.map(|kept| &**kept).chain(&command.resolutions).collect();
     write_losses(state, own, &all, &mut changes);
-    tell_heirs(state, &mut changes, losing);
+    tell_heirs(state, &mut changes, loss_resolution);
     Ok((Reply::Done, changes))
 }
 
-/// Who was lost when, by these resolutions alone.
+/// Rebuilds the loss rows from these resolutions alone.
 fn write_losses(state: &State, own: &RegionName, all: &[&Resolution], changes: &mut Changes) {
     let mut losses: BTreeMap<&RegionName, Vec<u64>> = BTreeMap::new();
     for resolution in all {

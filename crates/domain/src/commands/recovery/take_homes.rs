@@ -1,4 +1,4 @@
-//! Accounts and access keys of lost regions get another home.
+//! Makes this region the home of identities whose home region was lost.
 
 use crate::commands::Outcome;
 use crate::feature_level::IAM_LEVEL;
@@ -10,18 +10,19 @@ use crate::recovery::homes::take_home;
 use crate::rules::region::current_region;
 use crate::{Changes, KmsError, Reply, State};
 
-/// Says what the command changes: nothing, when another region is the heir by now.
+/// Takes over each identity for which this region is the successor. Does nothing if a newer failover has
+/// superseded the command's resolution.
 pub(crate) fn handle(state: &State, command: &TakeHomes) -> Outcome {
     let region = current_region(state)?;
     if command.identities.len() > KEYS_PER_SETTLEMENT_MAX {
         return Err(KmsError::Validation(format!(
-            "at most {KEYS_PER_SETTLEMENT_MAX} rows are taken over at once"
+            "at most {KEYS_PER_SETTLEMENT_MAX} identities can fail over in one command"
         )));
     }
     let (mut changes, mut users) = (Changes::none(), LegacyUsers::new(state, &region.name));
-    let speaks = !region.fenced || state.has_founded_council();
-    let is_present = command.resolution == state.generation() && speaks;
-    for id in command.identities.iter().filter(|_| is_present) {
+    let may_decide = !region.fenced || state.has_founded_council();
+    let is_current = command.resolution == state.generation() && may_decide;
+    for id in command.identities.iter().filter(|_| is_current) {
         if !state.home_row(*id).is_some_and(|row| state.is_renewed_here(row)) {
             continue;
         }

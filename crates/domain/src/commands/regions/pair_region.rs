@@ -1,4 +1,4 @@
-//! An administrator pins a region, or renews what is pinned.
+//! Pins a peer region's identity, or updates the pinned identity.
 
 use crate::commands::Outcome;
 use crate::limits::PEER_REGIONS_MAX;
@@ -11,33 +11,33 @@ use crate::vocabulary::HpkeKeyId;
 use crate::{Changes, Effect, KmsError, Proposal, Reply, State};
 use std::sync::Arc;
 
-/// Replication endpoints pinned for one region.
+/// Maximum number of replication endpoints per peer.
 const ENDPOINTS_MAX: usize = 32;
 
-/// Characters of one endpoint.
+/// Maximum length of an endpoint, in characters.
 const ENDPOINT_CHARS_MAX: usize = 256;
 
-/// Bytes of an X-Wing public key.
+/// The size of an X-Wing public key, in bytes.
 const HPKE_PUBLIC_BYTES: usize = 1_216;
 
-/// Says what the command changes.
+/// Stores the peer's identity.
 ///
-/// A region pinned for the first time is told of every account and access key that has its home here. One pinned in a
-/// new life is asked anew for everything: what its former life acknowledged counts no longer.
+/// For a new peer, this queues every identity whose home is this region. For a new incarnation of a peer, it
+/// also queues the keys, and discards the acknowledgements of the previous incarnation.
 pub(crate) fn handle(state: &State, _proposal: &Proposal, peer: &PeerRegion) -> Outcome {
     check(state, peer)?;
     let mut changes = Changes::none();
-    let is_new_life = state
+    let is_new_incarnation = state
         .peer(&peer.name)
         .is_some_and(|pinned| pinned.incarnation != peer.incarnation);
-    if is_new_life {
+    if is_new_incarnation {
         for key in state.keys() {
             forget_holdings(state, &mut changes, key, &peer.name);
             forget_receipts(state, &mut changes, key, &peer.name);
             mark_dirty_if_told(state, &mut changes, key, &peer.name);
         }
     }
-    if is_new_life || state.peer(&peer.name).is_none() {
+    if is_new_incarnation || state.peer(&peer.name).is_none() {
         tell_of_ends(state, &mut changes, &peer.name);
         mark_home_rows_dirty(state, &mut changes, current_region(state)?, &peer.name);
     }
@@ -61,13 +61,14 @@ fn check(state: &State, peer: &PeerRegion) -> Result<(), KmsError> {
         });
     if !endpoints_fit {
         return Err(KmsError::Validation(format!(
-            "a region is paired by 1 to {ENDPOINTS_MAX} https:// endpoints of at most {ENDPOINT_CHARS_MAX} characters"
+            "pairing needs 1 to {ENDPOINTS_MAX} https:// endpoints, each of at most {ENDPOINT_CHARS_MAX} \
+             characters"
         )));
     }
     check_hpke_bytes(&peer.hpke_public)?;
     match state.peer(&peer.name) {
         None if state.peers().count() >= PEER_REGIONS_MAX => Err(KmsError::LimitExceeded(format!(
-            "at most {PEER_REGIONS_MAX} regions are paired"
+            "a region can be paired with at most {PEER_REGIONS_MAX} others"
         ))),
         Some(pinned) if pinned.incarnation == peer.incarnation => {
             check_hpke_key(pinned, peer.hpke_key, &peer.hpke_public)
@@ -76,17 +77,18 @@ fn check(state: &State, peer: &PeerRegion) -> Result<(), KmsError> {
     }
 }
 
-/// An HPKE public key has the length of its suite.
+/// Checks the length of an HPKE public key.
 pub(super) fn check_hpke_bytes(public: &[u8]) -> Result<(), KmsError> {
     if public.len() == HPKE_PUBLIC_BYTES {
         return Ok(());
     }
     Err(KmsError::Validation(format!(
-        "an HPKE public key has {HPKE_PUBLIC_BYTES} bytes"
+        "an HPKE public key must be {HPKE_PUBLIC_BYTES} bytes long"
     )))
 }
 
-/// Within one life of a region its HPKE keys only go forward, and one counter names one key.
+/// Checks that a peer's HPKE key id does not decrease within one incarnation, and is not reused for a
+/// different key.
 pub(super) fn check_hpke_key(pinned: &PeerRegion, id: HpkeKeyId, public: &[u8]) -> Result<(), KmsError> {
     let goes_back = id < pinned.hpke_key;
     let differs = id == pinned.hpke_key && *public != *pinned.hpke_public;

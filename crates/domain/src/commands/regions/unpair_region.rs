@@ -1,4 +1,4 @@
-//! An administrator unpins a region that nothing here depends on.
+//! Removes a peer on which nothing in this region depends.
 
 use crate::commands::Outcome;
 use crate::model::identity::AccountStatus;
@@ -7,8 +7,8 @@ use crate::model::rows::RowKey;
 use crate::vocabulary::RegionName;
 use crate::{Changes, KmsError, Proposal, Reply, State};
 
-/// Says what the command changes. Unpinning an unknown region changes nothing. What accounts and access keys of this
-/// region it was still to be told is dropped; pinned again, it is told all of them.
+/// Removes the peer, its outbox entries and the copies of its blocks. Does nothing if it is not paired. If it
+/// is paired again later, it receives all identities again.
 pub(crate) fn handle(state: &State, _proposal: &Proposal, peer: &RegionName) -> Outcome {
     let mut changes = Changes::none();
     if state.peer(peer).is_none() {
@@ -16,15 +16,15 @@ pub(crate) fn handle(state: &State, _proposal: &Proposal, peer: &RegionName) -> 
     }
     if let Some(key) = state.keys().find(|key| has_copy_in(key, peer)) {
         return Err(KmsError::Validation(format!(
-            "region {peer} holds a copy of key {}",
+            "cannot unpair {peer}: it holds a copy of key {}",
             key.name.key_id
         )));
     }
-    // A region that is lost and gone is never told.
-    let mut to_tell = state.tombstones_to_tell().filter(|_| !state.is_away(peer));
-    if let Some(tombstone) = to_tell.find(|t| t.tell.as_ref() == Some(peer)) {
+    // A lost region cannot acknowledge a deletion, so do not wait for it.
+    let mut unacknowledged = state.tombstones_to_tell().filter(|_| !state.is_away(peer));
+    if let Some(tombstone) = unacknowledged.find(|t| t.tell.as_ref() == Some(peer)) {
         return Err(KmsError::Validation(format!(
-            "region {peer} has not yet been told that the replica of key {} is gone",
+            "cannot unpair {peer}: it has not yet acknowledged the deletion of this region's replica of key {}",
             tombstone.key.key_id
         )));
     }
@@ -33,13 +33,13 @@ pub(crate) fn handle(state: &State, _proposal: &Proposal, peer: &RegionName) -> 
         .find(|row| row.home == *peer && row.status != AccountStatus::Deleted)
     {
         return Err(KmsError::Validation(format!(
-            "region {peer} is the home of account {}, which nobody else can disable",
+            "cannot unpair {peer}: it is the home region of account {}, which no other region can disable",
             account.id
         )));
     }
     if state.is_council_member() && state.is_member(peer) {
         return Err(KmsError::Validation(format!(
-            "region {peer} is a member of the council: dismiss it first (`kmsctl council dismiss {peer}`)"
+            "cannot unpair {peer}: it is a member of the council. Run `kmsctl council dismiss {peer}` first"
         )));
     }
     for row in state.outbox_of(peer, None) {

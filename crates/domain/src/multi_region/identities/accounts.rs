@@ -1,6 +1,6 @@
 //! The replication rules that are specific to accounts and access keys.
 
-use super::home_row::{HomeRow, check_home, refused};
+use super::home_row::{ReplicatedIdentity, check_home, refused};
 use crate::limits::{ACCESS_KEY_ROWS_MAX, ACCESS_KEYS_MAX, ACCOUNT_ROWS_MAX, ACCOUNTS_MAX};
 use crate::model::identity::{AccessKey, AccessKeyStatus, Account, AccountStatus};
 use crate::model::multi_region::IdentityOutcome;
@@ -8,8 +8,9 @@ use crate::rules::validation::{check_account_name, check_user};
 use crate::{KmsError, State};
 use std::sync::Arc;
 
-impl HomeRow for Account {
-    const LASTING: &'static str = "a deleted account stays deleted, and none changes its date";
+impl ReplicatedIdentity for Account {
+    const IMMUTABLE_MESSAGE: &'static str =
+        "a deleted account stays deleted, and an account's creation date cannot change";
 
     fn held<'a>(&self, state: &'a State) -> Option<&'a Arc<Self>> {
         state.account(self.id)
@@ -19,15 +20,15 @@ impl HomeRow for Account {
         self.status == AccountStatus::Deleted
     }
 
-    fn lasts(&self, held: &Self) -> bool {
+    fn keeps_immutable_fields(&self, held: &Self) -> bool {
         self.creation_date == held.creation_date
     }
 
-    fn is_another(&self, held: &Self) -> bool {
+    fn is_recreation_of(&self, held: &Self) -> bool {
         self.creation_date != held.creation_date
     }
 
-    fn without_rights(self) -> Self {
+    fn without_permissions(self) -> Self {
         self
     }
 
@@ -51,15 +52,15 @@ impl HomeRow for Account {
     fn check_new(&self, state: &State) -> Result<(), IdentityOutcome> {
         let full = !self.is_deleted() && state.account_count() >= ACCOUNTS_MAX;
         if full || state.accounts().len() >= ACCOUNT_ROWS_MAX {
-            return Err(refused("this region has as many accounts as it may have"));
+            return Err(refused("this region has reached its limit of accounts"));
         }
         Ok(())
     }
 }
 
-impl HomeRow for AccessKey {
-    const LASTING: &'static str =
-        "a deleted access key stays deleted, and none changes its principal or date";
+impl ReplicatedIdentity for AccessKey {
+    const IMMUTABLE_MESSAGE: &'static str =
+        "a deleted access key stays deleted, and an access key's principal and creation date cannot change";
 
     fn held<'a>(&self, state: &'a State) -> Option<&'a Arc<Self>> {
         state.access_key(&self.id)
@@ -69,8 +70,9 @@ impl HomeRow for AccessKey {
         self.status == AccessKeyStatus::Deleted
     }
 
-    fn lasts(&self, held: &Self) -> bool {
-        // Two regions that were apart may each have given it a user; the home's counts. Without one it would administer its account.
+    fn keeps_immutable_fields(&self, held: &Self) -> bool {
+        // The user may change, because two partitioned regions may each have generated one, and the home's
+        // counts. It must not be removed: an access key without a user administers its account.
         let has_user = held.user.is_none() || self.user.is_some() || self.is_deleted();
         self.principal == held.principal && self.creation_date == held.creation_date && has_user
     }
@@ -83,7 +85,7 @@ impl HomeRow for AccessKey {
         self.user.is_some() && without_user == *held
     }
 
-    fn without_rights(self) -> Self {
+    fn without_permissions(self) -> Self {
         match self.status {
             AccessKeyStatus::Active => Self {
                 status: AccessKeyStatus::Inactive,
@@ -93,7 +95,8 @@ impl HomeRow for AccessKey {
         }
     }
 
-    /// Whose it is may be known to the other alone: without a user an access key would administer its account.
+    /// Also keeps a user that only `other` knows, because an access key without a user administers its
+    /// account.
     fn with_stricter_status(self, other: &Self) -> Self {
         let user = self.user.or(other.user);
         match (self.status, other.status) {
@@ -133,7 +136,7 @@ impl HomeRow for AccessKey {
         }
         let full = !self.is_deleted() && state.access_key_count() >= ACCESS_KEYS_MAX;
         if full || state.access_keys().len() >= ACCESS_KEY_ROWS_MAX {
-            return Err(refused("this region has as many access keys as it may have"));
+            return Err(refused("this region has reached its limit of access keys"));
         }
         Ok(())
     }

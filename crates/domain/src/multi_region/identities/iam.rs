@@ -1,6 +1,7 @@
-//! How users, groups, roles and managed policies follow their home: their whole present row, as that of an account does.
+//! The replication rules that are specific to IAM resources, such as users, groups, roles and managed
+//! policies.
 
-use super::home_row::{HomeRow, check_home, refused};
+use super::home_row::{ReplicatedIdentity, check_home, refused};
 use crate::limits::IAM_ROWS_MAX;
 use crate::model::iam::IamResource;
 use crate::model::multi_region::IdentityOutcome;
@@ -8,9 +9,9 @@ use crate::rules::iam::check_resource;
 use crate::{KmsError, State};
 use std::sync::Arc;
 
-impl HomeRow for IamResource {
-    const LASTING: &'static str =
-        "a deleted user, group, role or policy stays deleted, and none changes its account or date";
+impl ReplicatedIdentity for IamResource {
+    const IMMUTABLE_MESSAGE: &'static str =
+        "a deleted IAM resource stays deleted, and a resource's account and creation date cannot change";
 
     fn held<'a>(&self, state: &'a State) -> Option<&'a Arc<Self>> {
         state.iam_resource(&self.id)
@@ -20,16 +21,17 @@ impl HomeRow for IamResource {
         self.deleted
     }
 
-    fn lasts(&self, held: &Self) -> bool {
+    fn keeps_immutable_fields(&self, held: &Self) -> bool {
         self.account == held.account && self.creation_date == held.creation_date
     }
 
-    /// What it allows reaches only those who have an access key, and those come back inactive.
-    fn without_rights(self) -> Self {
+    /// Needs no change: its permissions are usable only through an access key, and an unverified access key
+    /// is stored inactive.
+    fn without_permissions(self) -> Self {
         self
     }
 
-    /// There is no stricter of two policies: the end of either counts, and else what was said last.
+    /// Policies cannot be ordered by strictness. A deletion wins, and otherwise the most recent change does.
     fn with_stricter_status(self, other: &Self) -> Self {
         let is_newer = other.deleted || other.changed > self.changed;
         match is_newer && !self.deleted {
@@ -59,7 +61,7 @@ impl HomeRow for IamResource {
         }
         match state.iam_row_count() >= IAM_ROWS_MAX {
             true => Err(refused(
-                "this region has as many users, groups, roles and policies as it may have",
+                "this region has reached its limit of users, groups, roles and policies",
             )),
             false => Ok(()),
         }

@@ -19,7 +19,7 @@ use crate::{Changes, State};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// Makes the replica that the record speaks of.
+/// Creates the replica that the record requests in this region.
 pub(crate) fn create_replica(
     state: &State,
     view: &RecordView<'_>,
@@ -27,10 +27,10 @@ pub(crate) fn create_replica(
     changes: &mut Changes,
 ) -> AcceptOutcome {
     let Some(creation) = view.creation else {
-        return refused("the record does not say how to make the replica");
+        return refused("the record has no parameters to create the replica");
     };
     if let Some(missing) = missing_material(state, view, cargo) {
-        return refused(format!("material {missing} has not arrived"));
+        return refused(format!("key material {missing} has not arrived"));
     }
     let record = view.record;
     let mut key = Key {
@@ -75,7 +75,7 @@ pub(crate) fn create_replica(
     add_materials(state, changes, &mut key, cargo, view);
     follow(state, changes, &mut key, view, cargo.complete);
     if let Some(tombstone) = state.tombstone(&view.key) {
-        // Whoever ships a new life has learned of the end of the earlier one.
+        // A primary that ships a new incarnation already knows that the earlier one was deleted.
         changes.put(Row::Tombstone(Arc::new(Tombstone {
             tell: None,
             ..(**tombstone).clone()
@@ -87,7 +87,7 @@ pub(crate) fn create_replica(
     }
 }
 
-/// Follows the record on the copy that is here, and leaves the primary role if this copy had it.
+/// Updates an existing copy from the record. A former primary becomes a replica.
 pub(crate) fn follow_record(
     state: &State,
     view: &RecordView<'_>,
@@ -111,7 +111,7 @@ pub(crate) fn follow_record(
     }
 }
 
-/// Sets everything shared to the record's, and the copy's standing to that of a replica.
+/// Copies the record's shared state into `key`. `complete` means that no material is missing any more.
 pub(super) fn follow(
     state: &State,
     changes: &mut Changes,
@@ -134,21 +134,24 @@ pub(super) fn follow(
     key.current_material = record.current_material;
     date_materials(state, changes, &key.name, view);
     follow_link(state, changes, key, record.linked.as_deref());
-    let bytes_went = follow_import(state, changes, key, record);
+    let has_dropped_bytes = follow_import(state, changes, key, record);
     let Some(multi_region) = &mut key.multi_region else {
         return;
     };
     let stops_creating = multi_region.creating && complete;
-    let tells_another = multi_region.epoch != record.stamp.epoch;
-    if tells_another && multi_region.epoch.region != record.stamp.epoch.region {
+    let has_new_epoch = multi_region.epoch != record.stamp.epoch;
+    if has_new_epoch && multi_region.epoch.region != record.stamp.epoch.region {
         changes.remove(RowKey::Outbox(multi_region.epoch.region.clone(), key.name.into()));
     }
     multi_region.creating &= !complete;
     multi_region.epoch = record.stamp.epoch.clone();
     multi_region.shared_revision = record.stamp.shared_revision;
     multi_region.epoch_promised = multi_region.epoch_promised.max(record.stamp.epoch.counter);
-    let lives = record.replicas.iter().map(|(name, life)| (name, *life));
-    multi_region.replicas = standing_of(lives, &record.excluded);
+    let incarnations = record
+        .replicas
+        .iter()
+        .map(|(name, incarnation)| (name, *incarnation));
+    multi_region.replicas = standing_of(incarnations, &record.excluded);
     multi_region.taken.clone_from(&record.taken);
     multi_region.lost_home.clone_from(&record.lost_home);
     multi_region.lost_copies.clone_from(&record.lost_copies);
@@ -156,13 +159,14 @@ pub(super) fn follow(
     if state.has_level(SUCCESSION_LEVEL) {
         multi_region.proofs = view.proofs.to_vec();
     }
-    let tells_anew = on_record_followed(state, changes, key, view);
-    if bytes_went || stops_creating || tells_another || tells_anew {
+    let must_report_again = on_record_followed(state, changes, key, view);
+    if has_dropped_bytes || stops_creating || has_new_epoch || must_report_again {
         report_imports(state, changes, key);
     }
 }
 
-/// That life of the replica does not begin any more. The primary takes it out, and it can be asked for again.
+/// Writes a tombstone for a replica that will not be created. The primary then removes that incarnation from
+/// its replica set, and a new replica can be requested.
 pub(crate) fn bury_unmade(state: &State, view: &RecordView<'_>, changes: &mut Changes) {
     if view.replica_incarnation != Incarnation::UNKNOWN {
         changes.put(Row::Tombstone(Arc::new(Tombstone {

@@ -17,7 +17,7 @@ use crate::rules::validation::{check_description, check_policy, check_tags};
 use crate::vocabulary::{Epoch, Incarnation, KeyOrigin, MaterialId, RegionName};
 use std::sync::Arc;
 
-/// A record without its materials.
+/// A shipped record without its key materials.
 pub(crate) struct RecordView<'a> {
     pub(crate) from: &'a RegionName,
     pub(crate) key: KeyName,
@@ -26,36 +26,37 @@ pub(crate) struct RecordView<'a> {
     pub(crate) creation: Option<&'a ReplicaCreation>,
     pub(crate) proofs: &'a [HandoverProof],
     pub(crate) known_materials: &'a [KnownMaterial],
-    /// The sender has shown that it has a copy.
+    /// Whether the shipment carries a proof of possession. In apply, only verified proofs remain.
     pub(crate) has_copy: bool,
 }
 
 impl RecordView<'_> {
-    /// Whether it is the record of a lost region, told by another one that has followed it.
+    /// Whether the sender is not the record's primary. An orphan forwards its lost primary's record like
+    /// this.
     pub(crate) fn is_reported(&self) -> bool {
         self.record.stamp.epoch.region != *self.from
     }
 
-    /// Whether a resolution has ended its epoch.
+    /// Whether a resolution has ended the record's epoch.
     pub(crate) fn is_of_lost_region(&self, state: &State) -> bool {
         state.ended_by(&self.record.stamp.epoch).is_some()
     }
 
-    /// The epoch at which it hands the primary role to this region, if it does.
+    /// The epoch at which the record offers the primary role to this region, if it does.
     pub(crate) fn offered_here(&self, state: &State) -> Option<&Epoch> {
         let own = &state.region()?.name;
         self.record.handover.as_ref().filter(|next| next.region == *own)
     }
 }
 
-/// A refusal with its reason cut to what a receipt may carry.
+/// Builds a refusal, with the reason truncated to the length that a receipt allows.
 pub(crate) fn refused(reason: impl Into<String>) -> AcceptOutcome {
     AcceptOutcome::Refused {
         reason: bounded_reason(&reason.into()),
     }
 }
 
-/// Whether the shipment is for this region and from the pinned life of a pinned region.
+/// Refuses a shipment unless it is addressed to this region and comes from the paired incarnation of a peer.
 pub(crate) fn check_addresses<M>(
     state: &State,
     region: &Region,
@@ -68,7 +69,7 @@ pub(crate) fn check_addresses<M>(
     }
 }
 
-/// The record of a shipment, with the parts that do not depend on state checked; `None` for other bodies.
+/// Extracts a shipment's record, and runs the checks that need no state. `None` if it carries no record.
 pub(crate) fn record_view<M>(shipment: &Shipment<M>) -> Result<Option<RecordView<'_>>, AcceptOutcome> {
     let ShipmentBody::Record {
         record,
@@ -84,7 +85,9 @@ pub(crate) fn record_view<M>(shipment: &Shipment<M>) -> Result<Option<RecordView
         return Ok(None);
     };
     if materials.len() > MATERIALS_PER_SHIPMENT_MAX || proofs.len() > HANDOVER_PROOFS_MAX {
-        return Err(refused("the shipment is over its limits"));
+        return Err(refused(
+            "the shipment has too many key materials or handover proofs",
+        ));
     }
     let view = RecordView {
         from: &shipment.from,
@@ -103,14 +106,14 @@ pub(crate) fn record_view<M>(shipment: &Shipment<M>) -> Result<Option<RecordView
 fn check_form(view: &RecordView<'_>, to: &RegionName) -> Result<(), AcceptOutcome> {
     let record = view.record;
     if !view.key.key_id.is_multi_region() {
-        return Err(refused("the key id is not a multi-Region key's"));
+        return Err(refused("the key id is not that of a multi-Region key"));
     }
     let names_us = record.replicas.get(to) == Some(&view.replica_incarnation);
     if !names_us
         || record.replicas.contains_key(view.from) != view.is_reported()
         || record.replicas.len() > REPLICAS_PER_KEY_MAX
     {
-        return Err(refused("the record's set of replicas is not well formed"));
+        return Err(refused("the record's replica set is invalid"));
     }
     if let Some(next) = &record.handover {
         let step = HandoverProof {
@@ -119,7 +122,7 @@ fn check_form(view: &RecordView<'_>, to: &RegionName) -> Result<(), AcceptOutcom
             signature: Arc::from([]),
         };
         if !is_one_step(&step) || !record.replicas.contains_key(&next.region) {
-            return Err(refused("the hand-over does not name a replica at the next epoch"));
+            return Err(refused("the handover does not name a replica at the next epoch"));
         }
     }
     if record.taken.len() > TAKEN_MAX
@@ -129,30 +132,35 @@ fn check_form(view: &RecordView<'_>, to: &RegionName) -> Result<(), AcceptOutcom
             .iter()
             .all(|name| record.replicas.contains_key(name))
     {
-        return Err(refused("what the record says of losses is not well formed"));
+        return Err(refused(
+            "the record's failover history, lost replicas or exclusions are invalid",
+        ));
     }
     if record
         .linked
         .as_ref()
         .is_some_and(|linked| !linked.is_well_formed())
     {
-        return Err(refused("what the record links is not well formed"));
+        return Err(refused("the record's linked policy, tags or aliases are invalid"));
     }
     check_import_form(record)?;
     view.creation.map_or(Ok(()), check_creation)
 }
 
-/// An imported key rotates to imported material only, and its record names every material that it speaks of.
+/// Checks the record of an imported key: it must list every material that it refers to, and must not rotate
+/// to generated material.
 fn check_import_form(record: &SharedRecord) -> Result<(), AcceptOutcome> {
     let imported = record.origin == KeyOrigin::External;
     let Some(import) = record.import.as_ref().filter(|_| imported) else {
         return match imported || record.import.is_some() {
-            true => Err(refused("origin and import of the record do not fit each other")),
+            true => Err(refused(
+                "the record's import data does not match the key's origin",
+            )),
             false => Ok(()),
         };
     };
     if import.materials.len() > IMPORTED_MATERIALS_PER_KEY_MAX {
-        return Err(refused("the record names more materials than a key may have"));
+        return Err(refused("the record lists more key materials than a key may have"));
     }
     let is_named = |id: &MaterialId| import.materials.contains(id);
     let named = import
@@ -162,12 +170,12 @@ fn check_import_form(record: &SharedRecord) -> Result<(), AcceptOutcome> {
         .all(is_named);
     let waits_beside_current = import.pending.is_none() || import.pending != record.current_material;
     if !named || !waits_beside_current || record.rotation_automatic || record.pending.is_some() {
-        return Err(refused("the record's imported materials are not well formed"));
+        return Err(refused("the record's list of imported key materials is invalid"));
     }
     Ok(())
 }
 
-/// What another region's caller gave is bounded as if it had been given here.
+/// Applies the same limits to a new replica's parameters as to those from a local caller.
 fn check_creation(creation: &ReplicaCreation) -> Result<(), AcceptOutcome> {
     check_description(&creation.description)
         .and_then(|()| check_policy(&creation.policy))
@@ -175,10 +183,10 @@ fn check_creation(creation: &ReplicaCreation) -> Result<(), AcceptOutcome> {
         .map_err(|error| refused(error.to_string()))
 }
 
-/// The refusal of an epoch that does not follow from the one that is known.
+/// The refusal of an epoch to which no chain of proofs leads from the known one.
 pub(crate) fn refused_as_unlinked(known: &Epoch, next: &Epoch) -> AcceptOutcome {
     refused(format!(
-        "nothing links epoch {} of {} to epoch {} of {}",
+        "no chain of handover proofs leads from epoch {} of {} to epoch {} of {}",
         known.counter, known.region, next.counter, next.region
     ))
 }

@@ -14,8 +14,9 @@ use crate::vocabulary::{Incarnation, KeyOrigin, MaterialId, RegionName, Timestam
 use crate::{Changes, Effect, State};
 use std::sync::Arc;
 
-/// Sees to it that the recorded primary is told which bytes are here, if `key` is a replica of an imported key. The
-/// revision is raised each time: a receipt that is still on its way then settles nothing of what is said from now on.
+/// Queues a report to the primary of which imported bytes are here. Does nothing unless `key` is a replica of
+/// an imported key. Increments the material revision, so that the receipt for an earlier report cannot
+/// acknowledge this one.
 pub(crate) fn report_imports(state: &State, changes: &mut Changes, key: &mut Key) {
     if key.origin != KeyOrigin::External {
         return;
@@ -23,19 +24,20 @@ pub(crate) fn report_imports(state: &State, changes: &mut Changes, key: &mut Key
     let Some(copy) = key.multi_region.as_ref().filter(|m| m.role == Role::Replica) else {
         return;
     };
-    // A region that was restored may be told what it had decided itself.
+    // A restored region may follow a record of its own former incarnation, and cannot report to itself.
     if state
         .region()
         .is_some_and(|region| region.name == copy.epoch.region)
     {
         return;
     }
-    // No primary counts a copy from a backup that was let go. Should one ship its record after all, it is told then.
-    let has_asked = copy
+    // No primary lists a discarded restored copy. If a primary ships its record after all, the copy reports
+    // then.
+    let has_claimed = copy
         .succession
         .as_ref()
         .is_some_and(|succession| succession.claims);
-    if has_asked && (!state.is_orphan(copy) || key.was_destroyed()) && state.has_level(FORGOTTEN_LEVEL) {
+    if has_claimed && (!state.is_orphan(copy) || key.was_destroyed()) && state.has_level(FORGOTTEN_LEVEL) {
         return;
     }
     mark_dirty(state, changes, &copy.epoch.region, key.name.into());
@@ -77,28 +79,29 @@ pub(crate) fn note_replica_gone(
     AcceptOutcome::GoneNoted
 }
 
-/// What a replica's region says of the imported bytes it has.
+/// A replica's report of the imported materials whose bytes it holds.
 pub(crate) struct ImportsWord<'a> {
     pub(crate) incarnation: Incarnation,
     pub(crate) revision: u64,
     pub(crate) materials: &'a [MaterialId],
 }
 
-/// Notes it on the primary, unless a newer word of the same life has been noted. It speaks for that replica only.
+/// Stores a replica's report on the primary, unless a newer report from the same incarnation is already
+/// stored.
 pub(crate) fn note_imports(
     state: &State,
     shipment: &Shipment<WrappedMaterial>,
-    word: &ImportsWord<'_>,
+    report: &ImportsWord<'_>,
     changes: &mut Changes,
 ) -> AcceptOutcome {
-    if word.materials.len() > IMPORTED_MATERIALS_PER_KEY_MAX {
-        return refused("the shipment is over its limits");
+    if report.materials.len() > IMPORTED_MATERIALS_PER_KEY_MAX {
+        return refused("the report lists more key materials than a key may have");
     }
     let held = state
         .key(&shipment.key)
         .filter(|key| key.origin == KeyOrigin::External);
     let Some((key, multi_region)) = held.and_then(|key| Some((key, key.multi_region.as_ref()?))) else {
-        return refused("no imported multi-Region key of that id is here");
+        return refused("this region has no imported multi-Region key with that id");
     };
     if state.is_orphan(multi_region) {
         return refused("the primary's region is lost");
@@ -109,13 +112,13 @@ pub(crate) fn note_imports(
     let replica = multi_region
         .replicas
         .get(&shipment.from)
-        .filter(|replica| replica.incarnation == word.incarnation);
+        .filter(|replica| replica.incarnation == report.incarnation);
     let Some(replica) = replica else {
-        return refused("that life of the replica is not known here");
+        return refused("that incarnation of the replica is not known here");
     };
-    let revision = word.revision;
+    let revision = report.revision;
     if revision >= replica.imports_revision {
-        set_imported_in(state, key, &shipment.from, word.materials, changes);
+        set_imported_in(state, key, &shipment.from, report.materials, changes);
         replace_key(changes, key, |key| {
             let replica = key
                 .multi_region
@@ -160,7 +163,8 @@ fn not_primary(held: &MultiRegion, shipment: &Shipment<WrappedMaterial>) -> Acce
     }
 }
 
-/// The recorded primary has been told that a replica's life ended here, or knows who is primary now.
+/// Applies the receipt for the report that a replica was deleted here. If the peer names another primary,
+/// redirects the report there.
 pub(crate) fn note_end_told(state: &State, region: &Region, receipt: &Receipt, changes: &mut Changes) {
     let Some(tombstone) = state
         .tombstone(&receipt.key)
@@ -171,7 +175,8 @@ pub(crate) fn note_end_told(state: &State, region: &Region, receipt: &Receipt, c
     let mut tombstone = (**tombstone).clone();
     match &receipt.outcome {
         AcceptOutcome::GoneNoted => tombstone.tell = None,
-        // It may never know who has the role. Whoever has got it since ships its record here, and hears of the end in the answer.
+        // A restored peer may never learn who the primary is, so stop reporting. The current primary will
+        // ship its record here, and learn of the deletion from the response.
         _ if state.may_have_forgotten(&receipt.from, &tombstone.stamp.epoch) => tombstone.tell = None,
         AcceptOutcome::NotPrimary { primary } if *primary != region.name && state.peer(primary).is_some() => {
             changes.effect(Effect::Ship {
@@ -184,15 +189,16 @@ pub(crate) fn note_end_told(state: &State, region: &Region, receipt: &Receipt, c
     changes.put(Row::Tombstone(Arc::new(tombstone)));
 }
 
-/// The recorded primary has been told which imported bytes are here, or does not take it now.
+/// Applies the receipt for a report of imported materials: clears the outbox row, or retries after a
+/// back-off.
 pub(crate) fn note_imports_told(state: &State, receipt: &Receipt, changes: &mut Changes) {
     let Some(key) = state.key(&receipt.key) else {
         return;
     };
-    let tells = key.multi_region.as_ref().is_some_and(|m| {
+    let is_from_primary = key.multi_region.as_ref().is_some_and(|m| {
         m.role == Role::Replica && m.epoch.region == receipt.from && m.incarnation == receipt.incarnation
     });
-    if !tells {
+    if !is_from_primary {
         return;
     }
     match &receipt.outcome {

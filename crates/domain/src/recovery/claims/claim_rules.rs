@@ -1,8 +1,8 @@
 //! Classifies another region's claim. `responder` applies the resulting rule.
 
-use super::eligibility::can_take;
+use super::eligibility::is_eligible;
 use crate::State;
-use crate::council::electors::goes_before;
+use crate::council::electors::precedes;
 use crate::fault_injection::{Fault, is_planted};
 use crate::feature_level::{FORGOTTEN_LEVEL, FOUNDING_LEVEL, GIVEN_UP_LEVEL, KNOWN_ENDS_LEVEL};
 use crate::model::key::{Key, KeyName};
@@ -302,7 +302,7 @@ impl ClaimCase<'_> {
     fn would_take_role(&self) -> bool {
         match self.state.claim_status(self.held) {
             ClaimStatus::NotStarted | ClaimStatus::Responding => {
-                can_take(self.state, self.held) && !self.missed_handover()
+                is_eligible(self.state, self.held) && !self.missed_handover()
             }
             ClaimStatus::Claiming => true,
             ClaimStatus::Querying => false,
@@ -327,13 +327,14 @@ impl ClaimCase<'_> {
     /// Whether this region precedes the claimant in the failover order.
     fn goes_first(&self) -> bool {
         let newest = self.state.newest_loss();
-        newest.is_some_and(|newest| goes_before(newest, &self.region.name, self.from))
+        newest.is_some_and(|newest| precedes(newest, &self.region.name, self.from))
     }
 }
 
 impl State {
-    /// Whether a key has ended everywhere: here as a primary, or where it had that role and has said so. A copy from an older backup, which
-    /// holds this record, does not bring it back.
+    /// Whether a tombstone here shows that the key was deleted everywhere: it was deleted here as the
+    /// primary, or its primary sent a deletion notice. A restored copy with the record `held` must not revive
+    /// such a key.
     fn was_destroyed(&self, key: &KeyName, held: &RecordStamp) -> bool {
         let Some((ended, own)) = self.tombstone(key).zip(self.region()) else {
             return false;
@@ -342,7 +343,8 @@ impl State {
         if !self.has_level(KNOWN_ENDS_LEVEL) {
             return was_primary && self.has_level(FOUNDING_LEVEL);
         }
-        // A copy from a backup that was let go still names this region, while the key may live on.
+        // The tombstone of a discarded restored copy also names this region as primary, although the key may
+        // still exist elsewhere. Such a tombstone is written after the loss.
         let loss = self
             .ended_by(&ended.stamp.epoch)
             .and_then(|number| self.resolution(number));

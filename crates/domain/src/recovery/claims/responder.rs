@@ -31,7 +31,7 @@ impl Claim {
 
 fn wrong_resolution(state: &State, claim: &Claim) -> AcceptOutcome {
     refused(format!(
-        "resolution {} is the newest here that names lost regions, not {}",
+        "the newest failover here is resolution {}, but the claim is for resolution {}",
         state.generation(),
         claim.resolution
     ))
@@ -59,8 +59,8 @@ pub(crate) fn answer_claim(
         .and_then(|key| Some((key, key.multi_region.as_ref()?)));
     match (rule, held) {
         (ClaimRule::WrongResolution, _) => wrong_resolution(state, claim),
-        (ClaimRule::NotMember, _) => refused(format!("{from} is no member of the council")),
-        (ClaimRule::Fenced, _) => refused(format!("{own} is fenced, and has no say")),
+        (ClaimRule::NotMember, _) => refused(format!("{from} is not a member of the council")),
+        (ClaimRule::Fenced, _) => refused(format!("{own} is fenced and cannot respond to claims")),
         (ClaimRule::NoCopy, _) => yielded(Incarnation::UNKNOWN),
         (ClaimRule::KeyDeleted | ClaimRule::RestoredNotWanted | ClaimRule::CopyNotProven, _) => {
             AcceptOutcome::Gone {
@@ -68,9 +68,7 @@ pub(crate) fn answer_claim(
             }
         }
         // The classifier returns the rules below this one only if a copy exists.
-        (ClaimRule::NotMultiRegion, _) | (_, None) => {
-            refused("the key id is taken by a key that is not multi-Region")
-        }
+        (ClaimRule::NotMultiRegion, _) | (_, None) => refused("a single-Region key has the same id here"),
         (
             ClaimRule::RestoredNotPrimary
             | ClaimRule::RestoredClaimOutdated
@@ -96,22 +94,22 @@ pub(crate) fn answer_claim(
             AcceptOutcome::Stale { stamp: copy.stamp() }
         }
         (ClaimRule::NoPrimaryYet | ClaimRule::ResponderWillClaim, _) => {
-            refused("nobody has taken the primary role yet")
+            refused("no region has taken the primary role yet")
         }
-        (ClaimRule::NewerHere, _) => refused(format!("{own} has newer changes of the key")),
+        (ClaimRule::NewerHere, _) => refused(format!("{own} has newer changes to the key")),
         (ClaimRule::SendNewerRecord, Some((held, _))) => {
             mark_dirty(state, changes, from, (*name).into());
             write_succession(state, held, changes, |succession| {
                 succession.behind.insert(from.clone(), claim.incarnation);
             });
-            refused(format!("{own} has newer changes of the key, and sends them"))
+            refused(format!("{own} has newer changes to the key and is sending them"))
         }
         (ClaimRule::UnlinkedEpoch, Some((_, copy))) => refused_as_unlinked(&copy.epoch, &claim.stamp.epoch),
         (ClaimRule::PrimaryNotLost, _) => {
             let holder = &claim.stamp.epoch.region;
-            refused(format!("{holder} holds the primary role, and is not lost"))
+            refused(format!("{holder} holds the primary role and is not lost"))
         }
-        (ClaimRule::ResponderGoesFirst, _) => refused(format!("{own} goes before {from}")),
+        (ClaimRule::ResponderGoesFirst, _) => refused(format!("{own} precedes {from} in the failover order")),
         (ClaimRule::Yield, Some((held, copy))) => {
             if !is_planted(Fault::YieldsAreForgotten) {
                 write_succession(state, held, changes, |succession| {
@@ -134,26 +132,31 @@ fn rejoin_replica(
 ) {
     let mut key = held.clone();
     if let Some(copy) = &mut key.multi_region {
-        // Those that a lost primary has asked for when nobody else heard it.
+        // Adopt the replicas that the lost primary had requested without the survivors' knowledge.
         let epoch = &claim.stamp.epoch;
         let was_primary = epoch.region == *from && state.ended_by(epoch).is_some();
-        let told = claim.replicas.iter().filter(|_| was_primary);
-        // A restored region could not say that such a life has ended since. What it has, it asks about itself.
-        let told = told.filter(|(region, _)| !state.may_have_forgotten(region, epoch));
-        let mut lives: BTreeMap<RegionName, Incarnation> =
-            told.map(|(name, life)| (name.clone(), *life)).collect();
-        lives.insert(from.clone(), claim.incarnation);
-        lives.retain(|region, _| {
+        let reported = claim.replicas.iter().filter(|_| was_primary);
+        // Skip restored regions: they cannot know whether that replica was deleted since, and they send their
+        // own claims for the copies that they have.
+        let reported = reported.filter(|(region, _)| !state.may_have_forgotten(region, epoch));
+        let mut incarnations: BTreeMap<RegionName, Incarnation> = reported
+            .map(|(name, incarnation)| (name.clone(), *incarnation))
+            .collect();
+        incarnations.insert(from.clone(), claim.incarnation);
+        incarnations.retain(|region, _| {
             let held = copy.replicas.get(region);
-            // Asked for anew by somebody who did not know of the copy that is there.
-            let is_unmade = |replica: &Replica| {
+            // A new replica was requested in the claimant's region without knowledge of the copy that is
+            // already there.
+            let is_uncreated = |replica: &Replica| {
                 region == from && replica.phase == ReplicaPhase::Creating && state.has_level(ASIDE_LEVEL)
             };
-            let is_new =
-                held.is_none_or(|replica| replica.incarnation == Incarnation::UNKNOWN || is_unmade(replica));
+            let is_new = held
+                .is_none_or(|replica| replica.incarnation == Incarnation::UNKNOWN || is_uncreated(replica));
             is_new && state.peer(region).is_some()
         });
-        let new = lives.iter().map(|(name, life)| (name, *life));
+        let new = incarnations
+            .iter()
+            .map(|(name, incarnation)| (name, *incarnation));
         for (region, replica) in standing_of(new, &BTreeSet::new()) {
             if copy.replicas.len() < REPLICAS_PER_KEY_MAX || copy.replicas.contains_key(&region) {
                 copy.replicas.insert(region, replica);

@@ -1,7 +1,7 @@
-//! A compromised region: it has its own keys and identity, everything it ever received or saw pass, and no scruples.
-//! It may ruin itself; what it does not own it must not move.
+//! A compromised region. It has its own keys and every message that it has observed, and forges messages
+//! freely. It may damage its own state, but must not be able to change anything that another region owns.
 
-use super::model_reseal::{ModelReseal, Sealed, commit, sign, wrap};
+use super::model_crypto::{Ciphertext, ModelCrypto, commit, sign, wrap};
 use super::world::World;
 use kms_domain::Command;
 use kms_domain::model::key::{Key, KeyName};
@@ -13,7 +13,7 @@ use kms_domain::vocabulary::{Epoch, KeySpec};
 use std::sync::Arc;
 
 impl World {
-    /// One attack by the region `attacker`.
+    /// Runs one random attack by the region `attacker`.
     pub(crate) fn attack(&mut self, attacker: usize) {
         let victim = self.prng.below(self.regions.len());
         if victim == attacker {
@@ -21,14 +21,14 @@ impl World {
         }
         match self.prng.below(6) {
             0 => self.replay(),
-            1 => self.lie_in_receipt(attacker, victim),
-            2 => self.lie_about_imports(attacker, victim),
+            1 => self.forge_receipt(attacker, victim),
+            2 => self.forge_import_report(attacker, victim),
             3 => self.push_identity(attacker, victim),
             _ => self.push_record(attacker, victim),
         }
     }
 
-    /// Plays back what once passed.
+    /// Resends a recorded message.
     fn replay(&mut self) {
         let recorded = self.network.recorded.clone();
         if let Some(message) = self.prng.pick(&recorded) {
@@ -36,7 +36,8 @@ impl World {
         }
     }
 
-    /// Pushes a record of a key that the attacker does not own to a region that has it.
+    /// Sends the victim a forged record of a key that the attacker does not own, and asserts that the victim
+    /// does not accept it.
     fn push_record(&mut self, attacker: usize, victim: usize) {
         let Some(key) = self.foreign_key(attacker, victim) else {
             return;
@@ -50,29 +51,29 @@ impl World {
             return;
         }
         let outcome = self.offer(attacker, victim, &shipment);
-        self.note(|| format!("attack by {attacker} on {victim}: {outcome:?}"));
+        self.trace_step(|| format!("attack by {attacker} on {victim}: {outcome:?}"));
         let taken = matches!(
             outcome,
             AcceptOutcome::Adopted { .. } | AcceptOutcome::HandoverDeclined { .. }
         );
         assert!(
             !taken,
-            "seed {}: a forged record was taken: {outcome:?}",
+            "seed {}: a forged record was accepted: {outcome:?}",
             self.seed
         );
-        self.census.count("a forged record was refused");
+        self.event_counts.count("a forged record was refused");
     }
 
-    /// What the victim says to a shipment of a paired region.
+    /// Passes a shipment from the attacker directly to the victim, and returns the victim's response.
     pub(crate) fn offer(
         &mut self,
         attacker: usize,
         victim: usize,
-        shipment: &Shipment<Sealed>,
+        shipment: &Shipment<Ciphertext>,
     ) -> AcceptOutcome {
         let state = self.regions[victim].state.clone();
         let peer = state.peer(&self.regions[attacker].name).unwrap();
-        match kms_domain::messages::receive(&state, peer, shipment, &ModelReseal) {
+        match kms_domain::messages::receive(&state, peer, shipment, &ModelCrypto) {
             Err(outcome) => outcome,
             Ok(wrapped) => {
                 let proposal = self.proposal(victim, Command::AcceptShipment(Box::new(wrapped)));
@@ -84,7 +85,7 @@ impl World {
         }
     }
 
-    /// A key that lives at the victim, and whose primary role the attacker has and had in no epoch that matters.
+    /// Picks one of the victim's keys for which the attacker has no legitimate claim to the primary role.
     fn foreign_key(&mut self, attacker: usize, victim: usize) -> Option<Arc<Key>> {
         let name = self.regions[attacker].name.clone();
         let keys: Vec<Arc<Key>> = self.regions[victim]
@@ -100,7 +101,7 @@ impl World {
         self.prng.pick(&keys).cloned()
     }
 
-    /// Whether a genuine hand-over to the region is known anywhere: then it may really be the primary.
+    /// Whether any copy records a genuine handover to `region`, which may then really be the primary.
     fn was_handed(&self, key: &KeyName, region: usize) -> bool {
         let name = &self.regions[region].name;
         self.regions.iter().any(|holder| {
@@ -109,7 +110,7 @@ impl World {
         })
     }
 
-    fn forged_shipment(&mut self, attacker: usize, victim: usize, key: &Key) -> Shipment<Sealed> {
+    fn forged_shipment(&mut self, attacker: usize, victim: usize, key: &Key) -> Shipment<Ciphertext> {
         let from = self.regions[attacker].region().clone();
         let to = self.regions[victim].name.clone();
         let copy = key.multi_region.clone().unwrap();
@@ -122,7 +123,8 @@ impl World {
         };
         let mut proofs: Vec<HandoverProof> = Vec::new();
         match self.prng.below(5) {
-            // Its own epoch, without proof, with one it signed itself, or with one of another key.
+            // Cases 0 to 2 claim an epoch for the attacker: without a proof, with a self-signed proof, or
+            // with the signature from another key's proof.
             0 => record.stamp.epoch = next.clone(),
             1 => {
                 record.stamp.epoch = next.clone();
@@ -134,9 +136,9 @@ impl World {
                 proof.signature = self.stolen_signature(key);
                 proofs = vec![proof];
             }
-            // In the true primary's name.
+            // Impersonates the real primary.
             3 => record.stamp.shared_revision = record.stamp.shared_revision.saturating_add(5),
-            // A weaker key.
+            // Downgrades the key spec.
             _ => {
                 record.stamp.shared_revision = record.stamp.shared_revision.saturating_add(5);
                 record.spec = KeySpec::Hmac224;
@@ -164,7 +166,7 @@ impl World {
         }
     }
 
-    /// A genuine signature of somebody under another key's move.
+    /// Returns a genuine signature from the handover of another key, or zeros if there is none.
     fn stolen_signature(&self, key: &Key) -> Arc<[u8]> {
         self.regions
             .iter()
@@ -177,14 +179,14 @@ impl World {
             .unwrap_or_else(|| Arc::from([0; 64]))
     }
 
-    /// Other bytes under the id of the material that encrypts.
+    /// Forges different bytes under the id of the key's current material.
     fn forged_material(
         &mut self,
         attacker: usize,
         victim: usize,
         key: &Key,
         stamp: &kms_domain::model::multi_region::RecordStamp,
-    ) -> Vec<MaterialInRecord<Sealed>> {
+    ) -> Vec<MaterialInRecord<Ciphertext>> {
         let state = &self.regions[victim].state;
         let Some(current) = key
             .current_material
@@ -208,7 +210,7 @@ impl World {
             Some(imported) => imported.commitment = wrap(&here, &commit(&secret)),
             None => forged.wrapped = Some(wrap(&here, &secret)),
         }
-        let material = ModelReseal.seal(&here, &peer, &binding, &forged).unwrap();
+        let material = ModelCrypto.seal(&here, &peer, &binding, &forged).unwrap();
         vec![MaterialInRecord {
             material_id: current.material_id,
             rotation_date: None,
@@ -217,15 +219,15 @@ impl World {
         }]
     }
 
-    /// Says in its own name which imported bytes another region's replica has.
-    fn lie_about_imports(&mut self, attacker: usize, victim: usize) {
+    /// Sends an import report that names another region's replica, and asserts that it changes nothing.
+    fn forge_import_report(&mut self, attacker: usize, victim: usize) {
         let from = self.regions[attacker].region().clone();
         let keys: Vec<Arc<Key>> = self.regions[victim].state.keys().cloned().collect();
         let Some(key) = self.prng.pick(&keys).cloned() else {
             return;
         };
         let others = key.multi_region.iter().flat_map(|copy| &copy.replicas);
-        let Some(life) = others
+        let Some(incarnation) = others
             .filter(|(region, _)| **region != from.name)
             .map(|(_, replica)| replica.incarnation)
             .next()
@@ -233,29 +235,29 @@ impl World {
             return;
         };
         let materials = self.regions[victim].state.materials_of(key.name, 0);
-        let word = Shipment {
+        let report = Shipment {
             from: from.name,
             from_incarnation: from.incarnation,
             to: self.regions[victim].name.clone(),
             key: key.name,
             body: ShipmentBody::MaterialsImported {
-                incarnation: life,
+                incarnation,
                 revision: u64::MAX,
                 materials: materials.map(|m| m.material_id).collect(),
             },
         };
-        let proposal = self.proposal(victim, Command::AcceptShipment(Box::new(word)));
+        let proposal = self.proposal(victim, Command::AcceptShipment(Box::new(report)));
         let applied = self.apply(victim, &proposal);
         assert!(
             applied.changes.is_empty(),
-            "seed {}: a word about another's imports had effect: {:?}",
+            "seed {}: a forged import report changed rows: {:?}",
             self.seed,
             applied.changes
         );
     }
 
-    /// Answers for a replica that is not there any more, or that never was, or for a hand-over to somebody else.
-    fn lie_in_receipt(&mut self, attacker: usize, victim: usize) {
+    /// Sends a receipt that names another region's replica, and asserts that it changes nothing.
+    fn forge_receipt(&mut self, attacker: usize, victim: usize) {
         let name = self.regions[attacker].name.clone();
         let keys: Vec<Arc<Key>> = self.regions[victim].state.keys().cloned().collect();
         let Some(key) = self.prng.pick(&keys).cloned() else {
@@ -268,8 +270,8 @@ impl World {
         if target.as_ref() == Some(&name) {
             return;
         }
-        // The life of somebody else's replica, spoken of in the attacker's own name.
-        let Some(life) = copy
+        // The attacker signs as itself, but names the incarnation of another region's replica.
+        let Some(incarnation) = copy
             .replicas
             .iter()
             .find(|(region, _)| **region != name)
@@ -277,11 +279,12 @@ impl World {
         else {
             return;
         };
-        // Lives that are not known yet look alike: that would be its word on its own replica.
+        // Unknown incarnations all have the same value, so this would be a legitimate receipt for the
+        // attacker's own replica.
         if copy
             .replicas
             .get(&name)
-            .is_some_and(|own| own.incarnation == life)
+            .is_some_and(|own| own.incarnation == incarnation)
         {
             return;
         }
@@ -291,7 +294,7 @@ impl World {
             .map(|m| m.material_id)
             .collect();
         let outcome = match self.prng.below(3) {
-            0 => AcceptOutcome::Gone { incarnation: life },
+            0 => AcceptOutcome::Gone { incarnation },
             1 => AcceptOutcome::HandoverDeclined {
                 epoch_counter: copy.epoch.counter.saturating_add(1),
                 reason: "a lie".into(),
@@ -302,7 +305,7 @@ impl World {
             from: name,
             key: key.name,
             stamp: Some(copy.stamp()),
-            incarnation: life,
+            incarnation,
             materials_held,
             complete: true,
             outcome,
@@ -311,7 +314,7 @@ impl World {
         let applied = self.apply(victim, &proposal);
         assert!(
             applied.changes.is_empty(),
-            "seed {}: a receipt for another's replica had effect: {:?}",
+            "seed {}: a receipt for another region's replica changed rows: {:?}",
             self.seed,
             applied.changes
         );

@@ -1,4 +1,5 @@
-//! Regions are named lost, rightly or not, by a majority; they return, and follow.
+//! Failover in the simulation: a majority declares regions lost, rightly or wrongly, and those regions later
+//! return.
 
 use super::world::World;
 use kms_domain::feature_level::{ASIDE_LEVEL, LOSS_LEVEL};
@@ -12,7 +13,7 @@ use kms_domain::{Command, State};
 use std::collections::BTreeSet;
 
 impl World {
-    /// All regions make a council, and each has seen it.
+    /// Forms a council of all regions, and has each adopt its first resolution.
     pub(crate) fn form_council(&mut self) {
         let everybody = (0..self.regions.len()).collect::<Vec<_>>();
         self.resolve(&everybody, Vec::new());
@@ -21,7 +22,8 @@ impl World {
         }
     }
 
-    /// The council has decided something, whose votes were given by these regions. Gives the order of succession.
+    /// Appends a resolution that `voters` passed and that declares `lost` lost. No region has adopted it yet.
+    /// Returns its failover order, which the caller may change.
     pub(crate) fn resolve(&mut self, voters: &[usize], lost: Vec<RegionName>) -> &mut Vec<RegionName> {
         let before = self
             .resolutions
@@ -67,16 +69,17 @@ impl World {
         &mut self.resolutions.last_mut().unwrap().motion.order
     }
 
-    /// A majority that hears each other names regions lost: those that are away, and now and then one that is not.
+    /// Has a connected majority declare the cut-off regions lost, and sometimes a healthy one. In a run that
+    /// allows split brain, one region breaks the glass instead.
     pub(crate) fn lose_regions(&mut self) {
-        if self.glass {
+        if self.allows_split_brain {
             let here = self.prng.below(self.regions.len());
             return self.break_glass(here);
         }
         let decided = self.resolutions.len() as u64;
         let regions = 0..self.regions.len();
         let false_alarm = self.prng.chance(20).then(|| self.prng.below(regions.len()));
-        let is_lost = |here: &usize| self.regions[*here].away || Some(*here) == false_alarm;
+        let is_lost = |here: &usize| self.regions[*here].cut_off || Some(*here) == false_alarm;
         let lost: BTreeSet<RegionName> = regions
             .clone()
             .filter(is_lost)
@@ -85,7 +88,7 @@ impl World {
         let may_vote = |here: &usize| {
             let region = &self.regions[*here];
             let is_able = region.state.is_council_member() && region.state.has_level(LOSS_LEVEL);
-            !region.away && is_able && newest(&region.state) == decided
+            !region.cut_off && is_able && newest(&region.state) == decided
         };
         let voters: Vec<usize> = regions.filter(may_vote).collect();
         let is_majority = |count: usize| count * 2 > self.regions.len();
@@ -94,16 +97,16 @@ impl World {
             return;
         }
         let lost: Vec<RegionName> = lost.into_iter().collect();
-        self.census.count(match false_alarm {
-            Some(_) => "a region was named lost that was not",
-            None => "a region was named lost",
+        self.event_counts.count(match false_alarm {
+            Some(_) => "a healthy region was declared lost",
+            None => "a region was declared lost",
         });
-        self.note(|| format!("resolution {} names {lost:?} lost", decided + 1));
+        self.trace_step(|| format!("resolution {} declares {lost:?} lost", decided + 1));
         self.resolve(&voters, lost);
         self.learn_resolution(voters[0]);
     }
 
-    /// Adopts the next resolution, if somebody who is heard has it.
+    /// Adopts the next resolution in `here`, if that region proposed it or can reach a region that has it.
     pub(crate) fn learn_resolution(&mut self, here: usize) {
         let held = newest(&self.regions[here].state);
         let Some(next) = self.resolutions.get(held as usize).cloned() else {
@@ -113,17 +116,18 @@ impl World {
             return;
         }
         let first = next.votes[0].region == self.regions[here].name;
-        let heard = self
+        let is_available = self
             .regions
             .iter()
-            .any(|other| !other.away && newest(&other.state) > held);
-        if first || next.number == 1 || (heard && !self.regions[here].away) {
+            .any(|other| !other.cut_off && newest(&other.state) > held);
+        if first || next.number == 1 || (is_available && !self.regions[here].cut_off) {
             self.propose_now(here, Command::AdoptResolution(Box::new(next)))
                 .unwrap();
         }
     }
 
-    /// The leader of `here` looks after what lost regions have left, and after those that have returned.
+    /// Does the recovery work of the leader of `here`: claims orphans, unblocks keys that wait for a lost
+    /// region, takes over identities, and records the return of lost regions.
     pub(crate) fn settle_losses(&mut self, here: usize) {
         let state = self.regions[here].state.clone();
         let claimed = state.to_be_claimed().map(|key| key.name);
@@ -138,8 +142,8 @@ impl World {
             let there = &self.regions[self.index_of(&loss.region)];
             let last = *loss.resolutions.last().unwrap();
             let knows = there.state.resolution(last) == state.resolution(last);
-            if knows && !there.away && !self.regions[here].away {
-                self.census.count("a lost region returned");
+            if knows && !there.cut_off && !self.regions[here].cut_off {
+                self.event_counts.count("a lost region returned");
                 self.propose_now(here, Command::NoteReturn(loss.region.clone()))
                     .unwrap();
             }
@@ -148,19 +152,20 @@ impl World {
 }
 
 impl World {
-    /// The heir takes over the homes of lost regions once every other one has told it what it holds.
+    /// Makes the successor the home region of lost regions' identities, once every other region has reported
+    /// its copies.
     fn take_homes(&mut self, here: usize, state: &State) {
         let identities = state.homes_to_take();
         let Some(newest) = state.newest_loss().filter(|_| !identities.is_empty()) else {
             return;
         };
-        let told = self
+        let reporters = self
             .regions
             .iter()
             .filter(|region| !newest.motion.leaves_out(&region.name));
-        let told = told.filter(|region| region.name != self.regions[here].name);
+        let reporters = reporters.filter(|region| region.name != self.regions[here].name);
         let mut settled =
-            told.map(|region| region.state.generation() == newest.number && region.state.has_settled());
+            reporters.map(|region| region.state.generation() == newest.number && region.state.has_settled());
         if settled.all(|settled| settled) {
             let command = Command::TakeHomes(TakeHomes {
                 resolution: newest.number,
@@ -172,7 +177,7 @@ impl World {
 }
 
 impl World {
-    /// An operator does not wait for the replicas in another region any more.
+    /// Excludes a random region's replicas from the rotations that they block.
     pub(crate) fn exclude(&mut self, here: usize) {
         let there = self.prng.below(self.regions.len());
         let region = self.regions[there].name.clone();
@@ -186,38 +191,41 @@ impl World {
         }
     }
 
-    /// An operator asks again for what a loss has undone, after the role was given back, or lets it go.
-    pub(crate) fn settle_aside(&mut self, here: usize) {
+    /// Acts as an operator on one key with rolled-back changes: moves the primary role back to `here`, or
+    /// reapplies or discards the changes.
+    pub(crate) fn settle_rolled_back(&mut self, here: usize) {
         let state = self.regions[here].state.clone();
-        let aside: Vec<ChangesAside> = state.changes_aside().collect();
-        let Some(aside) = self.prng.pick(&aside).cloned() else {
+        let rolled_back: Vec<ChangesAside> = state.changes_aside().collect();
+        let Some(rolled_back) = self.prng.pick(&rolled_back).cloned() else {
             return;
         };
-        let copy = state.key(&aside.key).and_then(|key| key.multi_region.as_ref());
+        let copy = state
+            .key(&rolled_back.key)
+            .and_then(|key| key.multi_region.as_ref());
         let primary = copy.map_or(here, |copy| self.index_of(&copy.epoch.region));
         if primary != here && self.prng.chance(90) {
-            // A role passes only between copies that can be used.
+            // The role moves only between enabled copies.
             for region in [primary, here] {
                 for command in [
-                    Command::CancelKeyDeletion(aside.key),
-                    Command::EnableKey(aside.key),
+                    Command::CancelKeyDeletion(rolled_back.key),
+                    Command::EnableKey(rolled_back.key),
                 ] {
                     let _ = self.propose_now(region, command);
                 }
             }
-            let key = self.regions[primary].state.key(&aside.key).cloned();
+            let key = self.regions[primary].state.key(&rolled_back.key).cloned();
             let name = &state.region().unwrap().name;
             if let Some(command) = key.and_then(|key| self.update_primary(primary, &key, name)) {
                 self.decide(primary, None, command);
             }
             return;
         }
-        let lives = aside.replicas.keys().cloned();
+        let lives = rolled_back.replicas.keys().cloned();
         let lives = lives
             .map(|region| (region, Incarnation(self.prng.bytes())))
             .collect();
         let command = SettleAside {
-            key: aside.key,
+            key: rolled_back.key,
             adopts: self.prng.chance(70),
             lives,
         };
@@ -226,7 +234,7 @@ impl World {
             .is_ok()
             && command.adopts
         {
-            self.census.count("undone changes were asked for again");
+            self.event_counts.count("rolled-back changes were reapplied");
         }
     }
 }

@@ -1,25 +1,25 @@
-//! Messages between regions: lost, repeated, delayed without bound, and delivered in any order.
+//! The network between regions. It can lose, repeat, delay and reorder messages without bound.
 
-use super::model_reseal::Sealed;
+use super::model_crypto::Ciphertext;
 use super::prng::Prng;
 use kms_domain::messages::{AnyReceipt, AnyShipment};
 use std::rc::Rc;
 
-/// Messages in flight; beyond this the oldest are lost.
+/// The limit on messages in flight. Beyond it, a network that reorders drops a message.
 const IN_FLIGHT_MAX: usize = 4_096;
 
-/// Messages that a listener keeps.
+/// The limit on messages recorded for replay attacks.
 const RECORDED_MAX: usize = 64;
 
-/// One message. Regions are named by their index.
+/// A message between two regions, which are identified by their index.
 #[derive(Clone)]
 pub(crate) enum Message {
     Shipment {
         from: usize,
         to: usize,
-        shipment: Rc<AnyShipment<Sealed>>,
+        shipment: Rc<AnyShipment<Ciphertext>>,
     },
-    Answer {
+    Response {
         from: usize,
         to: usize,
         receipt: Rc<AnyReceipt>,
@@ -29,47 +29,47 @@ pub(crate) enum Message {
 impl Message {
     pub(crate) fn ends(&self) -> (usize, usize) {
         match self {
-            Self::Shipment { from, to, .. } | Self::Answer { from, to, .. } => (*from, *to),
+            Self::Shipment { from, to, .. } | Self::Response { from, to, .. } => (*from, *to),
         }
     }
 }
 
-/// How bad the network is, in percent of messages.
+/// The network's faults. `lost` and `repeated` are percentages of messages.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Weather {
+pub(crate) struct NetworkQuality {
     pub(crate) lost: usize,
     pub(crate) repeated: usize,
     pub(crate) reordered: bool,
 }
 
-impl Weather {
-    pub(crate) const FAIR: Self = Self {
+impl NetworkQuality {
+    pub(crate) const RELIABLE: Self = Self {
         lost: 0,
         repeated: 0,
         reordered: false,
     };
-    pub(crate) const FOUL: Self = Self {
+    pub(crate) const UNRELIABLE: Self = Self {
         lost: 15,
         repeated: 20,
         reordered: true,
     };
 }
 
-/// What is in flight.
+/// The messages in flight.
 #[derive(Clone)]
 pub(crate) struct Network {
-    pub(crate) weather: Weather,
+    pub(crate) quality: NetworkQuality,
     in_flight: Vec<Message>,
-    /// How many of a hundred messages are recorded, until there are enough.
+    /// The percentage of messages that are recorded, up to [`RECORDED_MAX`].
     pub(crate) recorded_percent: usize,
-    /// Old messages, kept by a region that records what passes and plays it back.
+    /// Old messages that a compromised region can replay.
     pub(crate) recorded: Vec<Message>,
 }
 
 impl Network {
-    pub(crate) fn new(weather: Weather) -> Self {
+    pub(crate) fn new(quality: NetworkQuality) -> Self {
         Self {
-            weather,
+            quality,
             in_flight: Vec::new(),
             recorded_percent: 5,
             recorded: Vec::new(),
@@ -77,7 +77,7 @@ impl Network {
     }
 
     pub(crate) fn send(&mut self, message: Message) {
-        if self.weather.reordered && self.in_flight.len() >= IN_FLIGHT_MAX {
+        if self.quality.reordered && self.in_flight.len() >= IN_FLIGHT_MAX {
             self.in_flight.remove(0);
         }
         self.in_flight.push(message);
@@ -95,12 +95,13 @@ impl Network {
         self.in_flight.is_empty()
     }
 
-    /// The next message to arrive, if it is not lost. A repeated one stays in flight.
+    /// Picks the next message to arrive. Returns `None` if it is lost or none is in flight. A repeated
+    /// message stays in flight.
     pub(crate) fn next(&mut self, prng: &mut Prng) -> Option<Message> {
         if self.in_flight.is_empty() {
             return None;
         }
-        let index = if self.weather.reordered {
+        let index = if self.quality.reordered {
             prng.below(self.in_flight.len())
         } else {
             0
@@ -108,14 +109,14 @@ impl Network {
         if self.recorded.len() < RECORDED_MAX && prng.chance(self.recorded_percent) {
             self.recorded.push(self.in_flight[index].clone());
         }
-        if prng.chance(self.weather.repeated) {
+        if prng.chance(self.quality.repeated) {
             return Some(self.in_flight[index].clone());
         }
-        let message = if self.weather.reordered {
+        let message = if self.quality.reordered {
             self.in_flight.swap_remove(index)
         } else {
             self.in_flight.remove(index)
         };
-        (!prng.chance(self.weather.lost)).then_some(message)
+        (!prng.chance(self.quality.lost)).then_some(message)
     }
 }

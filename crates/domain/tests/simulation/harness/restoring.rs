@@ -1,7 +1,7 @@
-//! How regions come back from backups: what the program and its operators do, step by step.
+//! The steps by which the server and its operators restore a region from a backup.
 
 use super::losses::member;
-use super::network::{Network, Weather};
+use super::network::{Network, NetworkQuality};
 use super::world::{World, hpke_key};
 use kms_domain::feature_level::NEW_LIFE_LEVEL;
 use kms_domain::messages::ship_record;
@@ -12,18 +12,18 @@ use kms_domain::vocabulary::time::DAY_MS;
 use kms_domain::vocabulary::{Incarnation, RegionName, Timestamp};
 use kms_domain::{Command, State};
 
-/// Rounds until every region must have been told all.
+/// The number of rounds within which restored regions must lift their fences.
 const ROUNDS_MAX: usize = 100;
 
 impl World {
-    /// The backup becomes the region's state, in a new life, behind the fence.
+    /// Replaces the region's state with the backup, as a new, fenced incarnation.
     pub(crate) fn restore(&mut self, here: usize, backup: &State) {
         assert!(
             self.levels.last() >= NEW_LIFE_LEVEL,
             "this feature level has no restore"
         );
         let name = &self.regions[here].name;
-        let life = NewLife {
+        let incarnation = NewLife {
             incarnation: Incarnation(self.prng.bytes()),
             signing_public: self.prng.bytes(),
             signing_private_wrapped: [0; 40].into(),
@@ -32,54 +32,60 @@ impl World {
             time: Timestamp(self.now_ms),
         };
         let region = &mut self.regions[here];
-        region.state = backup.in_new_life(&life).unwrap();
+        region.state = backup.in_new_life(&incarnation).unwrap();
         region.restores.insert(region.log.len(), region.state.clone());
-        region.signing_public = life.signing_public;
+        region.signing_public = incarnation.signing_public;
         region.queue.clear();
         region.old_leader = None;
         region.restored = true;
-        // No administrator pins the former life any more, and calls to it have ended without an answer.
+        // Operators no longer pair the former incarnation, and pending calls to it have ended without a
+        // response.
         for region in &mut self.regions {
             let is_late =
                 |command: &Command| matches!(command, Command::PairRegion(_) | Command::NoteReceipt(_));
             region.queue.retain(|queued| !is_late(&queued.proposal.command));
         }
-        self.network = Network::new(Weather::FOUL);
-        self.is_silent(here);
+        self.network = Network::new(NetworkQuality::UNRELIABLE);
+        self.assert_silent(here);
     }
 
-    /// Steps, after each of which these regions have still said nothing.
+    /// Runs random steps, and asserts after each that the restored regions ship nothing.
     pub(crate) fn step_silently(&mut self, steps: usize, restored: &[usize]) {
         for _ in 0..steps {
             self.step(5);
-            restored.iter().for_each(|here| self.is_silent(*here));
+            restored.iter().for_each(|here| self.assert_silent(*here));
         }
     }
 
-    fn is_silent(&self, here: usize) {
+    fn assert_silent(&self, here: usize) {
         let state = &self.regions[here].state;
         assert_eq!(state.awaits(), Some(Awaits::Readmission));
         for peer in state.peers() {
             for record in due(state, &peer.name, state.log_time()) {
-                let shipment = ship_record(state, peer, &record, &super::model_reseal::ModelReseal).unwrap();
-                assert!(shipment.is_none(), "seed {}: a fenced region speaks", self.seed);
+                let shipment = ship_record(state, peer, &record, &super::model_crypto::ModelCrypto).unwrap();
+                assert!(
+                    shipment.is_none(),
+                    "seed {}: a fenced region sent a shipment",
+                    self.seed
+                );
             }
         }
     }
 
-    /// Administrators pin the new life in these regions, and them again in it.
+    /// Pairs the restored incarnation with each of these regions, in both directions.
     pub(crate) fn pair_again(&mut self, restored: usize, with: &[usize]) {
         for there in with.iter().copied().filter(|there| *there != restored) {
-            let anew = self.regions[restored].pinned_form();
+            let restored_peer = self.regions[restored].pinned_form();
             let other = self.regions[there].pinned_form();
-            for (here, peer) in [(there, anew), (restored, other)] {
+            for (here, peer) in [(there, restored_peer), (restored, other)] {
                 self.propose_now(here, Command::PairRegion(Box::new(peer)))
                     .unwrap();
             }
         }
     }
 
-    /// Those that are left name the region lost, with others that are, and give its place to the new life.
+    /// Has the regions in `left` pass a resolution that admits the restored incarnation to the council. It
+    /// also declares the restored region lost, together with those in `lost`.
     pub(crate) fn readmit(&mut self, restored: usize, left: &[usize], mut lost: Vec<RegionName>) {
         for here in left {
             (0..self.resolutions.len()).for_each(|_| self.learn_resolution(*here));
@@ -94,26 +100,27 @@ impl World {
         self.learn_resolution(left[0]);
     }
 
-    /// The leader of a restored region ends its fence once every other one has told it all.
+    /// Lifts a restored region's fence if no reachable peer has records left to send to it.
     pub(crate) fn lift_fence(&mut self, here: usize) {
         let restored = &self.regions[here];
         let counts = |name: &RegionName| *name != restored.name && !restored.state.is_away(name);
         let mut others = self.regions.iter().filter(|region| counts(&region.name));
-        let has_told = |region: &super::region::SimRegion| {
+        let has_sent_all = |region: &super::region::SimRegion| {
             let knows = region.state.generation() == restored.state.generation();
             knows && region.state.untold(&restored.name) == 0
         };
         let waits = restored.state.awaits().is_some();
-        if restored.region().fenced && !waits && others.all(has_told) {
-            self.census.count("a fence was lifted");
+        if restored.region().fenced && !waits && others.all(has_sent_all) {
+            self.event_counts.count("a fence was lifted");
             self.propose_now(here, Command::LiftFence(LiftFence { alone: false }))
                 .unwrap();
         }
     }
 
-    /// Lets everybody tell everything, until these regions serve again, and what nobody wants any more is gone.
-    pub(crate) fn serve_again(&mut self, restored: &[usize]) {
-        self.heal(Weather::FAIR);
+    /// Heals all faults, and runs until the restored regions lift their fences and unwanted copies are
+    /// deleted. Panics unless the regions converge.
+    pub(crate) fn recover_and_converge(&mut self, restored: &[usize]) {
+        self.heal(NetworkQuality::RELIABLE);
         let is_fenced = |world: &Self, here: &usize| world.regions[*here].region().fenced;
         for _ in 0..ROUNDS_MAX {
             self.round();
@@ -127,13 +134,13 @@ impl World {
             let name = &self.regions[*waiting].name;
             let untold = self.regions.iter().map(|other| other.state.untold(name));
             panic!(
-                "seed {}: region {waiting} waits: {waits_for:?}, and is to be told {:?}\n{}",
+                "seed {}: region {waiting} awaits {waits_for:?}; pending records by peer: {:?}\n{}",
                 self.seed,
                 untold.collect::<Vec<_>>(),
-                self.what_is_due()
+                self.describe_pending_work()
             );
         }
-        // Copies that are not wanted any more go after their waiting period.
+        // Unwanted copies are deleted after their waiting period.
         self.now_ms += 31 * DAY_MS;
         self.converge();
         self.now_ms += 31 * DAY_MS;

@@ -1,8 +1,9 @@
-//! What a compromised region tries (docs/internals/threats.md), by name. In the random runs it happens too, amid everything else.
+//! Scripted attacks by a compromised region (see docs/internals/threats.md). The random runs mix attacks with
+//! all other faults.
 
 use crate::simulation::harness::convergence::comparable;
-use crate::simulation::harness::model_reseal::Sealed;
-use crate::simulation::harness::network::Weather;
+use crate::simulation::harness::model_crypto::Ciphertext;
+use crate::simulation::harness::network::NetworkQuality;
 use crate::simulation::harness::world::World;
 use crate::simulation::seeds;
 use kms_domain::Command;
@@ -21,9 +22,9 @@ use std::ops::Range;
 const ATTACKER: usize = 2;
 
 #[test]
-fn a_compromised_region_moves_no_key_that_it_does_not_own() {
+fn compromised_region_cannot_change_keys_of_other_regions() {
     for seed in seeds().into_iter().take(500) {
-        let mut world = World::new(seed, 3, Weather::FAIR);
+        let mut world = World::new(seed, 3, NetworkQuality::RELIABLE);
         let name = replicated_key(&mut world);
         let before = records(&world, &name);
         for _ in 0..100 {
@@ -37,9 +38,9 @@ fn a_compromised_region_moves_no_key_that_it_does_not_own() {
 }
 
 #[test]
-fn no_old_message_brings_a_deleted_key_back() {
+fn replayed_messages_do_not_recreate_a_deleted_key() {
     for seed in seeds().into_iter().take(500) {
-        let mut world = World::new(seed, 3, Weather::FAIR);
+        let mut world = World::new(seed, 3, NetworkQuality::RELIABLE);
         world.network.recorded_percent = 100;
         let name = replicated_key(&mut world);
         delete(&mut world, 1, &name);
@@ -50,9 +51,9 @@ fn no_old_message_brings_a_deleted_key_back() {
         let again = world.replicate_key(name, region);
         world.propose_now(0, again).unwrap();
         world.converge();
-        let second_life = records(&world, &name);
+        let recreated = records(&world, &name);
         play_back(&mut world);
-        assert_eq!(records(&world, &name), second_life, "seed {seed}");
+        assert_eq!(records(&world, &name), recreated, "seed {seed}");
 
         for here in [1, ATTACKER, 0] {
             delete(&mut world, here, &name);
@@ -65,12 +66,12 @@ fn no_old_message_brings_a_deleted_key_back() {
 }
 
 #[test]
-fn a_region_without_a_copy_is_yielded_no_role_of_a_lost_one() {
+fn claim_from_a_region_without_a_copy_gets_no_yield() {
     for seed in seeds().into_iter().take(500) {
-        let mut world = World::new(seed, 3, Weather::FAIR);
+        let mut world = World::new(seed, 3, NetworkQuality::RELIABLE);
         world.form_council();
         let name = key_with_replicas(&mut world, 1..ATTACKER);
-        world.regions[0].away = true;
+        world.regions[0].cut_off = true;
         while world.resolutions.len() < 2 {
             world.lose_regions();
         }
@@ -79,15 +80,15 @@ fn a_region_without_a_copy_is_yielded_no_role_of_a_lost_one() {
         }
         let state = &world.regions[1].state;
         assert!(state.is_orphan(state.key(&name).unwrap().multi_region.as_ref().unwrap()));
-        for shown in [false, true] {
-            let claim = claim_of_nothing(&mut world, &name, shown);
+        for forges_proof in [false, true] {
+            let claim = claim_without_copy(&mut world, &name, forges_proof);
             let outcome = world.offer(ATTACKER, 1, &claim);
             assert!(
                 matches!(outcome, AcceptOutcome::Gone { .. }),
                 "seed {seed}: {outcome:?}"
             );
         }
-        world.regions[0].away = false;
+        world.regions[0].cut_off = false;
         world.converge();
         world.assert_converged();
         let copy = world.regions[1].state.key(&name).unwrap().multi_region.as_ref();
@@ -97,20 +98,20 @@ fn a_region_without_a_copy_is_yielded_no_role_of_a_lost_one() {
 }
 
 #[test]
-fn after_a_loss_nobody_yields_a_key_that_somebody_holds() {
+fn claim_is_refused_when_the_primary_is_not_lost() {
     for seed in seeds().into_iter().take(500) {
-        let mut world = World::new(seed, 3, Weather::FAIR);
+        let mut world = World::new(seed, 3, NetworkQuality::RELIABLE);
         world.form_council();
         let name = key_of(&mut world, 1, ATTACKER..ATTACKER + 1);
-        world.regions[0].away = true;
+        world.regions[0].cut_off = true;
         while world.resolutions.len() < 2 {
             world.lose_regions();
         }
         for here in [ATTACKER, 1] {
             world.learn_resolution(here);
         }
-        // As if the holder had gone on to another epoch of its own.
-        let mut claim = claim_of_nothing(&mut world, &name, false);
+        // Pretend that the primary has advanced to another epoch of its own.
+        let mut claim = claim_without_copy(&mut world, &name, false);
         if let ShipmentBody::Claim(claim) = &mut claim.body {
             claim.stamp.epoch.counter += 1;
         }
@@ -120,8 +121,9 @@ fn after_a_loss_nobody_yields_a_key_that_somebody_holds() {
     }
 }
 
-/// A claim to a key that the attacker has only heard of, as if it knew more than anybody.
-fn claim_of_nothing(world: &mut World, name: &KeyName, shown: bool) -> Shipment<Sealed> {
+/// Builds a claim with a very high revision for a key of which the attacker has no copy. With `forges_proof`,
+/// it includes a random proof of possession.
+fn claim_without_copy(world: &mut World, name: &KeyName, forges_proof: bool) -> Shipment<Ciphertext> {
     let from = world.regions[ATTACKER].region().clone();
     let held = &world.regions[1].state;
     let materials: Vec<MaterialId> = held.materials_of(*name, 0).map(|m| m.material_id).collect();
@@ -143,14 +145,14 @@ fn claim_of_nothing(world: &mut World, name: &KeyName, shown: bool) -> Shipment<
             stamp,
             materials,
             replicas: BTreeMap::new(),
-            possession: shown.then(|| Box::new(possession)),
+            possession: forges_proof.then(|| Box::new(possession)),
             proofs: Vec::new(),
             unconfirmed: false,
         })),
     }
 }
 
-/// A key of region 0 with replicas in the others, rotated once.
+/// Creates a key in region 0 with a replica in each other region, and rotates it once.
 fn replicated_key(world: &mut World) -> KeyName {
     key_with_replicas(world, 1..3)
 }
@@ -162,7 +164,7 @@ fn key_with_replicas(world: &mut World, replicas: Range<usize>) -> KeyName {
 fn key_of(world: &mut World, home: usize, replicas: Range<usize>) -> KeyName {
     let command = world.create_key(home);
     let Command::CreateKey(create) = &command else {
-        unreachable!("create_key makes CreateKey");
+        unreachable!("create_key returns CreateKey");
     };
     let name = create.name;
     world.propose_now(home, command).unwrap();
@@ -196,19 +198,19 @@ fn delete(world: &mut World, here: usize, name: &KeyName) {
     assert!(world.regions[here].state.tombstone(name).is_some());
 }
 
-/// Everything that ever passed, once more, in any order.
+/// Resends every recorded message in random order.
 fn play_back(world: &mut World) {
     let recorded = world.network.recorded.clone();
     assert!(!recorded.is_empty());
     let recording = std::mem::take(&mut world.network.recorded_percent);
-    world.network.weather.reordered = true;
+    world.network.quality.reordered = true;
     for message in recorded {
         world.network.send(message);
     }
     world.settle_network();
     world.converge();
     world.network.recorded_percent = recording;
-    world.network.weather.reordered = false;
+    world.network.quality.reordered = false;
 }
 
 fn records(world: &World, name: &KeyName) -> Vec<Option<SharedRecord>> {

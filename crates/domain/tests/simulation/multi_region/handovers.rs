@@ -1,6 +1,6 @@
-//! Planned moves of the primary role, step by step, where order matters.
+//! Scripted moves of the primary role (UpdatePrimaryRegion) in which the order of messages matters.
 
-use crate::simulation::harness::network::{Network, Weather};
+use crate::simulation::harness::network::{Network, NetworkQuality};
 use crate::simulation::harness::world::World;
 use crate::simulation::recovery::restored_together::{destroy, world};
 use kms_domain::model::command::AbandonReplicas;
@@ -10,8 +10,8 @@ use kms_domain::{Command, KeyState};
 use std::sync::Arc;
 
 #[test]
-fn a_move_that_was_declined_cannot_be_taken_afterwards() {
-    let mut world = World::new(1, 2, Weather::FAIR);
+fn declined_move_cannot_be_accepted_later() {
+    let mut world = World::new(1, 2, NetworkQuality::RELIABLE);
     let name = replicated_key(&mut world);
     world.propose_now(1, Command::DisableKey(name)).unwrap();
     begin_move(&mut world, &name, 0, 1);
@@ -26,7 +26,7 @@ fn a_move_that_was_declined_cannot_be_taken_afterwards() {
     assert_eq!(
         copy(&world, 1, &name).role,
         Role::Replica,
-        "the promise is broken"
+        "the replica accepted an epoch that it had declined"
     );
     world.network = decline;
     world.settle_network();
@@ -36,15 +36,15 @@ fn a_move_that_was_declined_cannot_be_taken_afterwards() {
 }
 
 #[test]
-fn the_role_may_come_back_to_where_it_was_not_seen_to_have_left() {
-    let mut world = World::new(2, 2, Weather::FAIR);
+fn role_can_move_back_before_the_first_move_is_acknowledged() {
+    let mut world = World::new(2, 2, NetworkQuality::RELIABLE);
     let name = replicated_key(&mut world);
     begin_move(&mut world, &name, 0, 1);
     world.drive_all(0, 1);
     arrive_at(&mut world, 1);
     assert_eq!(copy(&world, 1, &name).role, Role::Primary);
-    // The old primary is Updating still: all that it should have been told is lost.
-    world.network = Network::new(Weather::FAIR);
+    // Drop all messages to the old primary, so that it stays Updating.
+    world.network = Network::new(NetworkQuality::RELIABLE);
     assert_eq!(key(&world, 0, &name).state(), KeyState::Updating);
     begin_move(&mut world, &name, 1, 0);
     world.converge();
@@ -54,14 +54,14 @@ fn the_role_may_come_back_to_where_it_was_not_seen_to_have_left() {
 }
 
 #[test]
-fn an_old_primary_that_declines_the_role_back_can_be_asked_again() {
-    let mut world = World::new(4, 2, Weather::FAIR);
+fn old_primary_declines_a_repeated_offer_of_the_role() {
+    let mut world = World::new(4, 2, NetworkQuality::RELIABLE);
     let name = replicated_key(&mut world);
     begin_move(&mut world, &name, 0, 1);
     world.drive_all(0, 1);
     arrive_at(&mut world, 1);
-    world.network = Network::new(Weather::FAIR);
-    // The old primary has not seen its move succeed, and meanwhile its own copy is disabled.
+    world.network = Network::new(NetworkQuality::RELIABLE);
+    // The old primary's copy is disabled before it learns that its move succeeded.
     world.now_ms += 60_000;
     world.pulse(0);
     world.propose_now(0, Command::DisableKey(name)).unwrap();
@@ -73,18 +73,18 @@ fn an_old_primary_that_declines_the_role_back_can_be_asked_again() {
         (declined.role, declined.epoch.counter, declined.epoch_promised),
         (Role::Replica, 2, 3)
     );
-    // Its answer is lost; the offer comes again.
-    world.network = Network::new(Weather::FAIR);
+    // The response is lost, so the offer is sent again.
+    world.network = Network::new(NetworkQuality::RELIABLE);
     world.converge();
     world.assert_converged();
     assert_eq!(copy(&world, 1, &name).epoch.counter, 4);
 }
 
 #[test]
-fn a_region_that_missed_several_moves_follows_their_proofs() {
-    let mut world = World::new(3, 4, Weather::FAIR);
+fn region_that_missed_several_moves_follows_their_proofs() {
+    let mut world = World::new(3, 4, NetworkQuality::RELIABLE);
     let name = replicated_key(&mut world);
-    world.regions[3].away = true;
+    world.regions[3].cut_off = true;
     for (from, to) in [(0, 1), (1, 2), (2, 0), (0, 2)] {
         begin_move(&mut world, &name, from, to);
         for _ in 0..4 {
@@ -94,28 +94,28 @@ fn a_region_that_missed_several_moves_follows_their_proofs() {
     }
     assert_eq!(copy(&world, 3, &name).epoch.counter, 1);
     assert_eq!(copy(&world, 2, &name).proofs.len(), 4);
-    world.heal(Weather::FAIR);
+    world.heal(NetworkQuality::RELIABLE);
     world.converge();
     world.assert_converged();
     assert_eq!(copy(&world, 3, &name).epoch.counter, 5);
     assert!(
         copy(&world, 2, &name).proofs.is_empty(),
-        "everybody knows the epoch now"
+        "proofs are dropped once every replica knows the epoch"
     );
 }
 
 #[test]
-fn a_move_is_not_taken_back_when_its_target_has_handed_the_role_on_and_is_gone() {
+fn move_stands_when_deleted_target_had_passed_the_role_on() {
     let mut world = world(1, 3);
     let name = replicated_key(&mut world);
     for (from, to) in [(0, 1), (1, 2)] {
-        world.tell(from, to);
+        world.deliver_due(from, to);
         begin_move(&mut world, &name, from, to);
-        world.tell(from, to);
+        world.deliver_due(from, to);
     }
-    world.tell(2, 1);
+    world.deliver_due(2, 1);
     destroy(&mut world, 1, &name);
-    world.tell(0, 1);
+    world.deliver_due(0, 1);
     assert_eq!(key(&world, 0, &name).state(), KeyState::Updating);
     world.converge();
     world.assert_converged();
@@ -123,13 +123,13 @@ fn a_move_is_not_taken_back_when_its_target_has_handed_the_role_on_and_is_gone()
 }
 
 #[test]
-fn an_old_primary_that_is_given_up_before_it_has_seen_its_move_succeed_ends_as_a_replica() {
+fn primary_abandoned_during_its_move_becomes_a_replica() {
     let mut world = world(1, 2);
     let name = replicated_key(&mut world);
     begin_move(&mut world, &name, 0, 1);
-    world.tell(0, 1);
-    let life = copy(&world, 0, &name).incarnation;
-    world.regions[0].given_up.insert((name, life));
+    world.deliver_due(0, 1);
+    let incarnation = copy(&world, 0, &name).incarnation;
+    world.regions[0].abandoned_copies.insert((name, incarnation));
     let (region, keys) = (world.regions[0].name.clone(), vec![name]);
     let abandon = Command::AbandonReplicas(AbandonReplicas { region, keys });
     world.propose_now(1, abandon).unwrap();
@@ -142,11 +142,11 @@ fn replicated_key(world: &mut World) -> KeyName {
     key_of(world, 0)
 }
 
-/// A key of this region with a replica everywhere.
+/// Creates a key in `home` with a replica in every other region.
 pub(crate) fn key_of(world: &mut World, home: usize) -> KeyName {
     let command = world.create_key(home);
     let Command::CreateKey(create) = &command else {
-        unreachable!("create_key makes CreateKey");
+        unreachable!("create_key returns CreateKey");
     };
     let name = create.name;
     world.propose_now(home, command).unwrap();
@@ -174,14 +174,14 @@ pub(crate) fn copy(world: &World, at: usize, name: &KeyName) -> MultiRegion {
     key(world, at, name).multi_region.clone().unwrap()
 }
 
-/// One message arrives at a region and is decided there; its answer is in flight afterwards.
+/// Delivers one message and commits the result in region `at`. The response stays in flight.
 fn arrive_at(world: &mut World, at: usize) {
     world.deliver();
     world.commit_all(at);
 }
 
-fn rounds_without(world: &mut World, away: usize) {
-    let present: Vec<usize> = (0..world.regions.len()).filter(|r| *r != away).collect();
+fn rounds_without(world: &mut World, cut_off: usize) {
+    let present: Vec<usize> = (0..world.regions.len()).filter(|r| *r != cut_off).collect();
     for here in &present {
         for there in present.iter().filter(|there| *there != here) {
             world.drive_all(*here, *there);

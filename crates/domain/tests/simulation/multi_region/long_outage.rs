@@ -1,9 +1,9 @@
-//! A region is away for long, while shared properties of many keys change many times over. It comes back through a bad
-//! network and holds the same as all others; loss, repetition and reordering change nothing about what it ends with.
+//! A region is cut off while the shared state of many keys changes repeatedly. After it returns, it must
+//! converge to the same records over an unreliable network as over a reliable one.
 
 use crate::settings::is_long;
 use crate::simulation::harness::convergence::comparable;
-use crate::simulation::harness::network::Weather;
+use crate::simulation::harness::network::NetworkQuality;
 use crate::simulation::harness::region::SimRegion;
 use crate::simulation::harness::world::World;
 use crate::simulation::seeds;
@@ -16,9 +16,9 @@ use std::num::NonZero;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-/// The region that goes away.
-const AWAY: usize = 2;
-/// Changes of each key meanwhile.
+/// The region that is cut off.
+const CUT_OFF: usize = 2;
+/// The number of changes to each key during the outage.
 const CHANGES: usize = 10;
 /// Keys in the runs that check the guarantee at full size. Each takes about as long as a hundred small runs.
 const KEYS_MANY: usize = 1_000;
@@ -35,7 +35,7 @@ fn keys(seed: u64) -> usize {
 }
 
 #[test]
-fn a_region_that_was_away_while_many_keys_changed_converges_to_equal_records() {
+fn region_converges_after_a_long_outage_with_many_changes() {
     let seeds = seeds();
     let next = AtomicUsize::new(0);
     let work = || {
@@ -43,7 +43,7 @@ fn a_region_that_was_away_while_many_keys_changed_converges_to_equal_records() {
             run(*seed, keys(*seed));
         }
     };
-    // A seed that fails says so in its thread, and the scope passes the failure on.
+    // A failing seed reports itself in its thread, and the scope propagates the panic.
     std::thread::scope(|scope| {
         for _ in 0..std::thread::available_parallelism().map_or(1, NonZero::get) {
             scope.spawn(work);
@@ -52,9 +52,9 @@ fn a_region_that_was_away_while_many_keys_changed_converges_to_equal_records() {
 }
 
 fn run(seed: u64, keys: usize) {
-    let mut world = World::new(seed, 3, Weather::FAIR);
-    let names = make_keys(&mut world, keys);
-    world.regions[AWAY].away = true;
+    let mut world = World::new(seed, 3, NetworkQuality::RELIABLE);
+    let names = create_keys(&mut world, keys);
+    world.regions[CUT_OFF].cut_off = true;
     for pass in 0..CHANGES {
         for name in &names {
             change_once(&mut world, name, pass);
@@ -63,27 +63,27 @@ fn run(seed: u64, keys: usize) {
     }
     assert!(
         world.regions[0].state.outbox_len() + world.regions[1].state.outbox_len() >= keys,
-        "seed {seed}: every key is due to the region that is away"
+        "seed {seed}: every key must be pending for the region that is cut off"
     );
     let returning: Vec<SimRegion> = world.regions.clone();
-    let foul = converge(&mut world, Weather::FOUL);
-    let mut again = World::resume(seed, returning, Weather::FAIR);
-    let fair = converge(&mut again, Weather::FAIR);
+    let unreliable = converge(&mut world, NetworkQuality::UNRELIABLE);
+    let mut again = World::resume(seed, returning, NetworkQuality::RELIABLE);
+    let reliable = converge(&mut again, NetworkQuality::RELIABLE);
     assert!(
-        foul == fair,
-        "seed {seed}: the network's faults changed what came of it"
+        unreliable == reliable,
+        "seed {seed}: network faults changed the final records"
     );
-    assert_eq!(foul.len(), 3 * keys);
+    assert_eq!(unreliable.len(), 3 * keys);
 }
 
-/// Keys whose primaries are spread over the two regions that stay, with replicas everywhere.
-fn make_keys(world: &mut World, keys: usize) -> Vec<KeyName> {
+/// Creates keys whose primaries alternate between the two connected regions, with replicas everywhere.
+fn create_keys(world: &mut World, keys: usize) -> Vec<KeyName> {
     let mut names = Vec::new();
     for index in 0..keys {
         let home = index % 2;
         let command = world.create_key(home);
         let Command::CreateKey(create) = &command else {
-            unreachable!("create_key makes CreateKey");
+            unreachable!("create_key returns CreateKey");
         };
         let name = create.name;
         world.propose_now(home, command).unwrap();
@@ -99,7 +99,8 @@ fn make_keys(world: &mut World, keys: usize) -> Vec<KeyName> {
     names
 }
 
-/// One change of shared state at the key's primary, wherever that is now; some kind of it is always possible.
+/// Makes one random change to the key's shared state at its current primary. Falls back to changing the
+/// rotation period, which is always possible.
 fn change_once(world: &mut World, name: &KeyName, pass: usize) {
     let (home, key) = primary_of(world, name);
     let other = world.regions[1 - home].name.clone();
@@ -136,7 +137,7 @@ fn primary_of(world: &World, name: &KeyName) -> (usize, Arc<Key>) {
         .unwrap_or_else(|| panic!("seed {}: {} has no primary", world.seed, name.key_id))
 }
 
-/// The regions that stayed go on between themselves.
+/// Replicates between the two connected regions.
 fn exchange_between_present(world: &mut World) {
     for _ in 0..3 {
         world.drive_all(0, 1);
@@ -145,9 +146,10 @@ fn exchange_between_present(world: &mut World) {
     }
 }
 
-/// All copies once everything is quiet, without dates, which depend on when things arrived.
-fn converge(world: &mut World, weather: Weather) -> BTreeMap<(String, KeyName), SharedRecord> {
-    world.heal(weather);
+/// Converges and returns all copies' records, without the rotation dates, which depend on when messages
+/// arrived.
+fn converge(world: &mut World, quality: NetworkQuality) -> BTreeMap<(String, KeyName), SharedRecord> {
+    world.heal(quality);
     world.converge();
     world.assert_converged();
     let mut records = BTreeMap::new();

@@ -1,7 +1,7 @@
-//! A key with more materials than one shipment carries: its replica is Creating until all have arrived, over a network
-//! that loses, repeats and reorders, and rotates only once the newest is everywhere.
+//! A key has more materials than fit in one shipment. Over an unreliable network, its new replica stays
+//! Creating until all of them have arrived, and a rotation completes only after that.
 
-use crate::simulation::harness::network::Weather;
+use crate::simulation::harness::network::NetworkQuality;
 use crate::simulation::harness::world::World;
 use crate::simulation::seeds;
 use kms_domain::limits::MATERIALS_PER_SHIPMENT_MAX;
@@ -11,22 +11,22 @@ use kms_domain::multi_region::{is_protected, rotation_blocked_by};
 use kms_domain::vocabulary::time::DAY_MS;
 use kms_domain::{Command, KeyState};
 
-/// Automatic rotations before the key is replicated.
+/// The number of automatic rotations before the key is replicated.
 const ROTATIONS: usize = 2 * MATERIALS_PER_SHIPMENT_MAX + 10;
-/// Days between them.
+/// The rotation period.
 const PERIOD_DAYS: u32 = 90;
 
 #[test]
-fn a_replica_of_a_much_rotated_key_is_creating_until_it_holds_every_material() {
+fn replica_is_creating_until_it_holds_every_material() {
     for seed in seeds().into_iter().take(200) {
         run(seed);
     }
 }
 
 fn run(seed: u64) {
-    let mut world = World::new(seed, 2, Weather::FAIR);
+    let mut world = World::new(seed, 2, NetworkQuality::RELIABLE);
     let name = much_rotated_key(&mut world);
-    world.network.weather = Weather::FOUL;
+    world.network.quality = NetworkQuality::UNRELIABLE;
     let there = world.regions[1].name.clone();
     let replicate = world.replicate_key(name, there.clone());
     world.propose_now(0, replicate).unwrap();
@@ -60,7 +60,7 @@ fn run(seed: u64) {
         }
     }
     assert!(seen_creating, "seed {seed}: one shipment carried everything");
-    world.heal(Weather::FAIR);
+    world.heal(NetworkQuality::RELIABLE);
     world.converge();
     world.assert_converged();
     let here = &world.regions[0].state;
@@ -72,7 +72,7 @@ fn run(seed: u64) {
 fn much_rotated_key(world: &mut World) -> KeyName {
     let command = world.create_key(0);
     let Command::CreateKey(create) = &command else {
-        unreachable!("create_key makes CreateKey");
+        unreachable!("create_key returns CreateKey");
     };
     let name = create.name;
     world.propose_now(0, command).unwrap();

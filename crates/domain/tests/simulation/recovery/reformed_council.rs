@@ -1,9 +1,10 @@
-//! All regions are restored at once, each to a state of its own time, or all but one. Nobody is left who could readmit them, so they found
-//! the council anew. What any of the backups has is kept, and all decide and agree as before.
+//! All regions, or all but one, are restored together from backups of different ages. No region is left to
+//! readmit them, so they re-form the council. Key material from every backup must be kept, and the regions
+//! must converge and work as before.
 
-use crate::simulation::harness::census::Census;
+use crate::simulation::harness::event_counts::EventCounts;
 use crate::simulation::harness::losses::member;
-use crate::simulation::harness::network::Weather;
+use crate::simulation::harness::network::NetworkQuality;
 use crate::simulation::harness::region::SimRegion;
 use crate::simulation::harness::world::World;
 use crate::simulation::seeds;
@@ -14,30 +15,31 @@ use kms_domain::vocabulary::{MaterialId, RegionName};
 use kms_domain::{Command, Reply, State};
 use std::collections::BTreeSet;
 
-/// Steps until all are lost, while nobody says anything, behind the fences, and after they have fallen.
+/// The number of steps in each phase: before the loss, before the council is re-formed, while fenced, and
+/// after the fences are lifted.
 const STEPS: [usize; 4] = [900, 100, 600, 900];
 
-/// With so many seeds everything planned must have happened.
-const SEEDS_FOR_CENSUS: usize = 100;
+/// With at least this many seeds, every required event must occur.
+const SEEDS_FOR_COVERAGE: usize = 100;
 
-/// What must happen in them.
-const PLANNED: [&str; 6] = [
-    "two regions of two were restored",
-    "all of several regions were restored",
+/// The events that the seeds must cover between them.
+const REQUIRED_EVENTS: [&str; 6] = [
+    "both of two regions were restored",
+    "all of three or more regions were restored",
     "all regions but one were restored",
     "a backup was older than a resolution",
-    "there was no council before",
+    "there was no council before the restore",
     "a fence was lifted",
 ];
 
 #[test]
-fn regions_that_were_all_restored_found_the_council_anew_and_agree_again() {
-    let (seeds, mut census) = (seeds(), Census::default());
+fn restored_regions_reform_the_council_and_converge() {
+    let (seeds, mut event_counts) = (seeds(), EventCounts::default());
     for seed in &seeds {
-        census.add(&run(*seed));
+        event_counts.add(&run(*seed));
     }
-    if seeds.len() >= SEEDS_FOR_CENSUS {
-        census.assert_has(&PLANNED);
+    if seeds.len() >= SEEDS_FOR_COVERAGE {
+        event_counts.assert_has(&REQUIRED_EVENTS);
     }
 }
 
@@ -47,17 +49,19 @@ fn newest(state: &State) -> usize {
         .map_or(0, |newest| newest.number as usize)
 }
 
-fn run(seed: u64) -> Census {
+fn run(seed: u64) -> EventCounts {
     let regions = 2 + (seed % 3) as usize;
-    let mut world = World::new(seed, regions, Weather::FOUL);
+    let mut world = World::new(seed, regions, NetworkQuality::UNRELIABLE);
     match seed % 7 {
-        6 => world.census.count("there was no council before"),
+        6 => world
+            .event_counts
+            .count("there was no council before the restore"),
         _ => world.form_council(),
     }
-    let backups = work(&mut world);
+    let backups = run_and_back_up(&mut world);
     let mut founders: Vec<usize> = (0..regions).collect();
     let late = world.prng.below(regions);
-    // It must know no decision that all others have forgotten.
+    // A region may join late only if it knows no resolution that all the others have forgotten.
     let known = (0..regions)
         .filter(|here| *here != late)
         .map(|here| newest(&backups[here]));
@@ -65,12 +69,12 @@ fn run(seed: u64) -> Census {
     if regions > 2 && (1..=known).contains(&newest(&backups[late])) && world.prng.chance(40) {
         founders.retain(|here| *here != late);
     }
-    world.invariants.begin_anew();
+    world.invariants.forget_history();
     for (here, backup) in backups.iter().enumerate() {
         world.restore(here, backup);
     }
     let kept = materials(&world);
-    // What no backup knows was never decided.
+    // Resolutions that are in no backup are lost.
     world
         .resolutions
         .truncate(backups.iter().map(newest).max().unwrap_or(0));
@@ -79,25 +83,25 @@ fn run(seed: u64) -> Census {
         .iter()
         .for_each(|here| world.pair_again(*here, &founders));
     world.step_silently(STEPS[1], &founders);
-    world.heal(Weather::FOUL);
-    found(&mut world, &founders);
+    world.heal(NetworkQuality::UNRELIABLE);
+    reform_council(&mut world, &founders);
     for _ in 0..STEPS[2] {
         world.step(5);
         founders.iter().for_each(|here| world.lift_fence(*here));
     }
     if founders.len() < regions {
-        world.census.count("all regions but one were restored");
-        world.heal(Weather::FOUL);
+        world.event_counts.count("all regions but one were restored");
+        world.heal(NetworkQuality::UNRELIABLE);
         world.pair_again(late, &founders);
         world.readmit(late, &founders, Vec::new());
     } else {
-        world.census.count(match regions {
-            2 => "two regions of two were restored",
-            _ => "all of several regions were restored",
+        world.event_counts.count(match regions {
+            2 => "both of two regions were restored",
+            _ => "all of three or more regions were restored",
         });
     }
     let all: Vec<usize> = (0..regions).collect();
-    world.serve_again(&all);
+    world.recover_and_converge(&all);
     for (key, material) in &kept {
         let lacks = |region: &&SimRegion| {
             region.has_multi_region(key) && region.state.material(key, material).is_none()
@@ -105,25 +109,25 @@ fn run(seed: u64) -> Census {
         let lacking = world.regions.iter().find(lacks).map(|region| &region.name);
         assert_eq!(
             lacking, None,
-            "seed {seed}: a backup had a material of {key}, and it was not kept"
+            "seed {seed}: a material of {key} was lost although a backup had it"
         );
     }
 
-    // From now on everything holds again that holds for regions that have lost nothing.
-    world.invariants.begin_anew();
+    // From here on, all invariants apply again as if no region had been restored.
+    world.invariants.forget_history();
     world.invariants.forget_lost(&world.regions);
     world
         .regions
         .iter_mut()
         .for_each(|region| region.restored = false);
     (0..STEPS[3]).for_each(|_| world.step(5));
-    world.heal(Weather::FAIR);
+    world.heal(NetworkQuality::RELIABLE);
     world.converge();
     world.assert_converged();
-    world.census.clone()
+    world.event_counts.clone()
 }
 
-/// What opens with the backups, but for imported material, whose owner decides what is kept.
+/// Returns the materials in the restored regions, except imported ones, which their owner may delete.
 fn materials(world: &World) -> BTreeSet<(KeyName, MaterialId)> {
     let all = world.regions.iter().flat_map(|region| {
         let keys = region.state.keys();
@@ -133,8 +137,8 @@ fn materials(world: &World) -> BTreeSet<(KeyName, MaterialId)> {
     all.map(|material| (material.key, material.material_id)).collect()
 }
 
-/// What happens until all disks are gone; each region is backed up once meanwhile.
-fn work(world: &mut World) -> Vec<State> {
+/// Runs random steps until all disks are lost, and returns one backup of each region, taken at a random step.
+fn run_and_back_up(world: &mut World) -> Vec<State> {
     let mut backups: Vec<Option<State>> = vec![None; world.regions.len()];
     let at: Vec<usize> = backups.iter().map(|_| world.prng.below(STEPS[0])).collect();
     for step in 0..STEPS[0] {
@@ -150,12 +154,13 @@ fn work(world: &mut World) -> Vec<State> {
     backups.into_iter().flatten().collect()
 }
 
-/// Two operators have the restored regions found the council anew, after each has learned what any of them knows of its past.
-pub(crate) fn found(world: &mut World, founders: &[usize]) {
+/// Re-forms the council from the restored `founders`, as two operators would. Each founder first adopts every
+/// resolution that any of them knows.
+pub(crate) fn reform_council(world: &mut World, founders: &[usize]) {
     let known = founders.iter().map(|here| newest(&world.regions[*here].state));
     let (oldest, last) = (known.clone().min().unwrap(), known.max().unwrap());
     if oldest < last {
-        world.census.count("a backup was older than a resolution");
+        world.event_counts.count("a backup was older than a resolution");
     }
     world.resolutions.truncate(last);
     for here in founders {
@@ -164,23 +169,26 @@ pub(crate) fn found(world: &mut World, founders: &[usize]) {
     let mut names: Vec<RegionName> = world.regions.iter().map(|region| region.name.clone()).collect();
     names.sort();
     world.resolve(founders, names);
-    let mut lives: Vec<_> = founders
+    let mut founding_members: Vec<_> = founders
         .iter()
         .map(|here| member(world.regions[*here].region()))
         .collect();
-    lives.sort_by(|a, b| a.region.cmp(&b.region));
+    founding_members.sort_by(|a, b| a.region.cmp(&b.region));
     let digest = world.prng.bytes();
     let resolution = world.resolutions.last_mut().unwrap();
     resolution.digest = digest;
     let motion = &mut resolution.motion;
-    for life in &lives {
+    for founder in &founding_members {
         let place = motion
             .members
             .iter_mut()
-            .find(|member| member.region == life.region);
-        *place.unwrap() = life.clone();
+            .find(|member| member.region == founder.region);
+        *place.unwrap() = founder.clone();
     }
-    motion.founders = lives.iter().map(|life| life.region.clone()).collect();
+    motion.founders = founding_members
+        .iter()
+        .map(|founder| founder.region.clone())
+        .collect();
     motion
         .order
         .sort_by_key(|region| !motion.founders.contains(region));
@@ -214,7 +222,7 @@ pub(crate) fn found(world: &mut World, founders: &[usize]) {
             world.seed
         );
     }
-    // The first to hold it is one that has voted; the others hear of it.
+    // The first voter adopts the resolution in the first pass. The others learn it from that region.
     founders.iter().for_each(|here| world.learn_resolution(*here));
     founders.iter().for_each(|here| world.learn_resolution(*here));
 }

@@ -1,7 +1,7 @@
-//! An account or access key is what its home made of it, in that order: every other region holds records that the home
-//! had, never goes back, and none brings back what was deleted. A secret is there exactly until it is deleted.
+//! Every region holds only identity records that the home region wrote. Revisions only increase, a deleted
+//! identity never reappears, and an access key has a secret exactly until it is deleted.
 
-use super::{Invariant, Seen};
+use super::{AppliedEntry, Invariant};
 use kms_domain::model::identity::{AccessKey, AccessKeyStatus, Account, AccountStatus};
 use kms_domain::model::rows::Row;
 use kms_domain::vocabulary::{RegionName, Timestamp};
@@ -9,25 +9,26 @@ use std::collections::BTreeMap;
 
 #[derive(Default, Clone)]
 pub(super) struct IdentitiesFollowHome {
-    /// What homes made, by id and revision, in words. Without a majority two regions may take a row at once.
-    made: BTreeMap<(String, u64, RegionName), String>,
+    /// The text of each record that a home region wrote, by id, revision and home. The home is part of the
+    /// key because two regions may take over the same row during a split brain.
+    written: BTreeMap<(String, u64, RegionName), String>,
 }
 
-/// A row as far as it is the same everywhere.
+/// The fields of an identity row that are the same in every region.
 #[derive(Clone)]
 struct Record {
     id: String,
     revision: u64,
     home: RegionName,
     deleted: bool,
-    /// When it was made, where its id may be given to another one.
-    made: Option<Timestamp>,
+    /// Set for accounts only, to distinguish a new account that reuses an id.
+    creation_date: Option<Timestamp>,
     text: String,
 }
 
 impl Invariant for IdentitiesFollowHome {
-    fn observe(&mut self, seen: &Seen<'_>) -> Result<(), String> {
-        for change in seen.changes {
+    fn observe(&mut self, entry: &AppliedEntry<'_>) -> Result<(), String> {
+        for change in entry.changes {
             let before = change.before.as_ref().map(record).transpose()?.flatten();
             let after = change.after.as_ref().map(record).transpose()?.flatten();
             match (before, after) {
@@ -37,9 +38,10 @@ impl Invariant for IdentitiesFollowHome {
                     if let Some(before) = before {
                         check_order(&before, &after)?;
                     }
-                    // The heir of a lost home holds what others report, without rights if nobody vouches for them.
-                    if !seen.here.state.has_lost_home(&after.home, after.revision) {
-                        self.check_home(&seen.here.name, after)?;
+                    // Skip rows of a lost home region. Its successor holds what peers report, and deactivates
+                    // rows that no peer vouches for.
+                    if !entry.here.state.has_lost_home(&after.home, after.revision) {
+                        self.check_home(&entry.here.name, after)?;
                     }
                 }
             }
@@ -52,32 +54,36 @@ impl IdentitiesFollowHome {
     fn check_home(&mut self, here: &RegionName, after: Record) -> Result<(), String> {
         let place = (after.id.clone(), after.revision, after.home.clone());
         if after.home == *here {
-            return match self.made.insert(place, after.text.clone()) {
+            return match self.written.insert(place, after.text.clone()) {
                 Some(other) if other != after.text => {
                     Err(format!("{} has two records of one revision", after.id))
                 }
                 _ => Ok(()),
             };
         }
-        match self.made.get(&place) {
-            Some(made) if *made == after.text => Ok(()),
-            other => Err(format!("{here} holds {}, its home made {other:?}", after.text)),
+        match self.written.get(&place) {
+            Some(written) if *written == after.text => Ok(()),
+            other => Err(format!(
+                "{here} holds {}, but its home region wrote {other:?}",
+                after.text
+            )),
         }
     }
 }
 
 fn check_order(before: &Record, after: &Record) -> Result<(), String> {
     if after.revision <= before.revision {
-        return Err(format!("{} went back", after.id));
+        return Err(format!("the revision of {} did not increase", after.id));
     }
-    // Under the id of an account that its restored home has forgotten another one may have been made.
-    let is_another = before.made != after.made && after.revision >> 32 > before.revision >> 32;
+    // A restored home region may have forgotten an account, and created another with the same id.
+    let is_another =
+        before.creation_date != after.creation_date && after.revision >> 32 > before.revision >> 32;
     if before.deleted && !after.deleted && !is_another {
-        return Err(format!("{} came back", after.id));
+        return Err(format!("deleted identity {} reappeared", after.id));
     }
-    // The generation of a revision is the resolution that has given the row to another region.
+    // The upper half of a revision is the number of the resolution that moved the row to another home region.
     if before.home != after.home && after.revision >> 32 <= before.revision >> 32 {
-        return Err(format!("{} changed its home", after.id));
+        return Err(format!("{} changed its home region without a failover", after.id));
     }
     Ok(())
 }
@@ -91,7 +97,7 @@ fn record(row: &Row) -> Result<Option<Record>, String> {
             revision: row.revision,
             home: row.home.clone(),
             deleted: row.deleted,
-            made: None,
+            creation_date: None,
             text: format!("{row:?}"),
         }),
         _ => None,
@@ -104,7 +110,7 @@ fn account(row: &Account) -> Record {
         revision: row.revision,
         home: row.home.clone(),
         deleted: row.status == AccountStatus::Deleted,
-        made: Some(row.creation_date),
+        creation_date: Some(row.creation_date),
         text: format!("{row:?}"),
     }
 }
@@ -113,7 +119,7 @@ fn access_key(row: &AccessKey) -> Result<Record, String> {
     let deleted = row.status == AccessKeyStatus::Deleted;
     if row.secret.is_some() == deleted {
         return Err(format!(
-            "{} is {:?}, and its secret does not fit that",
+            "{} is {:?}, but must have a secret exactly until it is deleted",
             row.id, row.status
         ));
     }
@@ -126,7 +132,7 @@ fn access_key(row: &AccessKey) -> Result<Record, String> {
         revision: row.revision,
         home: row.home.clone(),
         deleted,
-        made: None,
+        creation_date: None,
         text: format!("{text:?}"),
     })
 }

@@ -1,8 +1,13 @@
-//! Messages from other regions never touch what is regional: enabled state, policy, tags, description, and a deletion
-//! that is scheduled, except that one waiting for replicas goes on when they are gone, and that a copy which takes a lost
-//! region's role waits for its replicas from then on, and that a copy from a backup which nobody wants any more is to be deleted.
+//! Messages from other regions never change a copy's regional settings: its enabled state, policy, tags,
+//! description and scheduled deletion.
+//!
+//! A message may affect a deletion only in these ways:
+//!
+//! - A deletion that waited for replicas starts once they are gone.
+//! - A copy pending deletion that becomes primary waits for its replicas.
+//! - A restored copy that is no longer wanted, or an abandoned copy, is scheduled for deletion.
 
-use super::{Invariant, Seen, key_changes};
+use super::{AppliedEntry, Invariant, key_changes};
 use kms_domain::Command;
 use kms_domain::model::key::{Deletion, DeletionDeadline, Key};
 use kms_domain::model::multi_region::ShipmentBody;
@@ -11,30 +16,30 @@ use kms_domain::model::multi_region::ShipmentBody;
 pub(crate) struct RegionalStateIsRegional;
 
 impl Invariant for RegionalStateIsRegional {
-    fn observe(&mut self, seen: &Seen<'_>) -> Result<(), String> {
+    fn observe(&mut self, entry: &AppliedEntry<'_>) -> Result<(), String> {
         if !matches!(
-            seen.proposal.command,
+            entry.proposal.command,
             Command::AcceptShipment(_) | Command::NoteReceipt(_)
         ) {
             return Ok(());
         }
-        for (before, after) in key_changes(seen) {
+        for (before, after) in key_changes(entry) {
             let Some(before) = before else { continue };
             let Some(after) = after else {
                 return Err(format!(
                     "a message removed {} in {}",
-                    before.name.key_id, seen.here.name
+                    before.name.key_id, entry.here.name
                 ));
             };
             if regional(before) != regional(after)
                 || !(may_follow(before.deletion, after.deletion)
                     || waits_as_successor(before, after)
-                    || is_let_go(before, after)
-                    || (is_told_of_its_end(seen) && starts_to_end(before, after)))
+                    || is_discarded(before, after)
+                    || (is_abandonment_notice(entry) && schedules_deletion(before, after)))
             {
                 return Err(format!(
-                    "a message changed what is regional of {} in {}",
-                    before.name.key_id, seen.here.name
+                    "a message changed regional settings of {} in {}",
+                    before.name.key_id, entry.here.name
                 ));
             }
         }
@@ -44,7 +49,7 @@ impl Invariant for RegionalStateIsRegional {
 
 fn regional(key: &Key) -> impl PartialEq + use<> {
     (
-        // Unless the copy was linked in its own region.
+        // A copy that was linked in its own region follows these settings of its primary.
         key.link()
             .is_none()
             .then(|| (key.enabled, key.policy.clone(), key.tags.clone())),
@@ -59,26 +64,27 @@ fn may_follow(before: Option<Deletion>, after: Option<Deletion>) -> bool {
     before == after || (waited && starts)
 }
 
-/// A copy from a backup that was deleted since is not kept. One that was to be deleted anyway keeps its period.
-fn is_let_go(before: &Key, after: &Key) -> bool {
+/// Whether an unconfirmed restored copy was scheduled for deletion, because it was deleted after the backup.
+/// A copy that was already pending deletion keeps its waiting period.
+fn is_discarded(before: &Key, after: &Key) -> bool {
     let made_final = before.deletion.map(|deletion| Deletion {
         is_final: true,
         ..deletion
     });
     before.multi_region.as_ref().is_some_and(|copy| copy.unconfirmed)
-        && (starts_to_end(before, after) || may_follow(made_final, after.deletion))
+        && (schedules_deletion(before, after) || may_follow(made_final, after.deletion))
 }
 
-fn starts_to_end(before: &Key, after: &Key) -> bool {
+fn schedules_deletion(before: &Key, after: &Key) -> bool {
     let starts = after
         .deletion
         .is_some_and(|d| d.deadline == DeletionDeadline::StartsAtNextPulse);
     before.deletion.is_none() && starts
 }
 
-/// The primary's region says that it has given this copy up.
-fn is_told_of_its_end(seen: &Seen<'_>) -> bool {
-    let Command::AcceptShipment(shipment) = &seen.proposal.command else {
+/// Whether the entry is a notice that the primary has abandoned this copy.
+fn is_abandonment_notice(entry: &AppliedEntry<'_>) -> bool {
+    let Command::AcceptShipment(shipment) = &entry.proposal.command else {
         return false;
     };
     matches!(shipment.body, ShipmentBody::Abandoned(_))

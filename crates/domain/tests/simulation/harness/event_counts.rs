@@ -1,4 +1,5 @@
-//! What happened in a run. A simulation in which something never happens proves nothing about it.
+//! Counts the events of a run. A simulation proves nothing about an event that never occurs, so tests assert
+//! that their seeds cover a list of required events.
 
 use kms_domain::messages::AnyOutcome;
 use kms_domain::model::key::{Key, RotationKind};
@@ -8,152 +9,154 @@ use kms_domain::{Applied, Command, KmsError, Proposal, Reply};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// Everything that must happen in enough seeds.
-const PLANNED: [&str; 52] = [
+/// The events that the random runs must cover between them.
+const REQUIRED_EVENTS: [&str; 52] = [
     "a record was adopted",
     "a record was stale",
     "a record was refused",
-    "a record was of a life that is gone",
-    "a hand-over was declined",
-    "a primary resumed two epochs on",
+    "a record named a deleted incarnation",
+    "a handover was declined",
+    "a primary resumed two epochs later",
     "a replica became primary",
     "a primary became a replica",
-    "a replica was made",
-    "a replica was made again",
-    "a replica was active",
+    "a replica was created",
+    "a replica was recreated",
+    "a replica became active",
     "a replica was removed",
-    "a primary with replicas waited with its deletion",
+    "a primary's deletion waited for its replicas",
     "a key was destroyed",
-    "the end of a replica was told",
+    "a replica's deletion notice was acknowledged",
     "a rotation waited for replicas",
     "a rotation on demand completed",
     "an automatic rotation completed",
-    "a decision was stale",
+    "a guard was stale",
     "a receipt settled nothing",
     "a forged record was refused",
     "an outcome stayed unknown",
     "a proposal was lost",
-    "imported bytes came to a primary",
-    "imported bytes came to a replica",
-    "new bytes were imported beside the current ones",
-    "imported bytes were deleted",
-    "imported bytes expired",
+    "material was imported into a primary",
+    "material was imported into a replica",
+    "material was imported for a later rotation",
+    "imported material was deleted",
+    "imported material expired",
     "an imported key rotated",
-    "the imports of a replica were noted",
-    "a hand-over was declined for want of an import",
+    "a replica's import report was recorded",
+    "a handover was declined because an import was missing",
     "an identity was adopted",
     "an identity was stale",
     "an identity was refused",
-    "an account was made",
+    "an account was created",
     "an account was disabled",
     "an account was deleted",
-    "an access key was made",
+    "an access key was created",
     "an access key was disabled",
     "an access key was deleted",
     "a forged identity was refused",
-    "a region was named lost",
-    "a region was named lost that was not",
+    "a region was declared lost",
+    "a healthy region was declared lost",
     "a lost region returned",
-    "a claim was yielded to",
+    "a region yielded to a claim",
     "a returned region had materials of its own",
-    "the glass was broken",
-    "a broken glass was settled",
-    "changes were kept aside",
-    "undone changes were asked for again",
+    "a region failed over without a majority",
+    "a split brain was settled",
+    "rolled-back changes were saved",
+    "rolled-back changes were reapplied",
     "a replica was excluded",
     "an excluded replica caught up",
 ];
 
-/// Counts by what happened.
+/// How often each event occurred.
 #[derive(Debug, Default, Clone)]
-pub(crate) struct Census(BTreeMap<&'static str, u64>);
+pub(crate) struct EventCounts(BTreeMap<&'static str, u64>);
 
-impl Census {
-    pub(crate) fn count(&mut self, what: &'static str) {
-        *self.0.entry(what).or_insert(0) += 1;
+impl EventCounts {
+    pub(crate) fn count(&mut self, event: &'static str) {
+        *self.0.entry(event).or_insert(0) += 1;
     }
 
     pub(crate) fn add(&mut self, other: &Self) {
-        for (what, count) in &other.0 {
-            *self.0.entry(what).or_insert(0) += count;
+        for (event, count) in &other.0 {
+            *self.0.entry(event).or_insert(0) += count;
         }
     }
 
-    /// Whether everything planned has happened.
+    /// Whether every event in [`REQUIRED_EVENTS`] has occurred.
     pub(crate) fn is_complete(&self) -> bool {
-        PLANNED.iter().all(|what| self.0.contains_key(what))
+        REQUIRED_EVENTS.iter().all(|event| self.0.contains_key(event))
     }
 
-    /// Panics if something planned never happened.
+    /// Panics unless every event in [`REQUIRED_EVENTS`] has occurred.
     pub(crate) fn assert_complete(&self) {
-        self.assert_has(&PLANNED);
+        self.assert_has(&REQUIRED_EVENTS);
     }
 
-    /// Panics if one of these never happened.
-    pub(crate) fn assert_has(&self, planned: &[&str]) {
-        let missing: Vec<&&str> = planned
+    /// Panics unless each of these events has occurred.
+    pub(crate) fn assert_has(&self, required: &[&str]) {
+        let missing: Vec<&&str> = required
             .iter()
-            .filter(|what| !self.0.contains_key(**what))
+            .filter(|event| !self.0.contains_key(**event))
             .collect();
         assert!(
             missing.is_empty(),
-            "never happened: {missing:?}; happened: {:#?}",
+            "these events never occurred: {missing:?}; event counts: {:#?}",
             self.0
         );
     }
 
-    /// Counts an answer to a shipment.
+    /// Counts the response to a shipment.
     pub(crate) fn count_outcome(&mut self, outcome: &AnyOutcome) {
         let outcome = match outcome {
             AnyOutcome::Key(outcome) => outcome,
-            AnyOutcome::Identity(outcome) => return self.count(named_of_identity(outcome)),
+            AnyOutcome::Identity(outcome) => return self.count(identity_outcome_event(outcome)),
         };
-        self.count(named(outcome));
+        self.count(key_outcome_event(outcome));
         let reason = match outcome {
             AcceptOutcome::HandoverDeclined { reason, .. } => reason.as_str(),
             _ => "",
         };
         if reason == "the replica is pending import" {
-            self.count("a hand-over was declined for want of an import");
+            self.count("a handover was declined because an import was missing");
         }
     }
 
-    /// Counts what one applied command shows.
-    pub(crate) fn look(&mut self, proposal: &Proposal, applied: &Applied) {
+    /// Counts the events of one applied command.
+    pub(crate) fn count_applied(&mut self, proposal: &Proposal, applied: &Applied) {
         match &applied.result {
             Ok(Reply::AcknowledgementNoted { settled: false }) => self.count("a receipt settled nothing"),
-            Err(KmsError::StaleGuard) => self.count("a decision was stale"),
+            Err(KmsError::StaleGuard) => self.count("a guard was stale"),
             _ => {}
         }
         if applied.result.is_ok() && !applied.changes.is_empty() {
-            self.look_at_identities(proposal);
+            self.count_identity_change(proposal);
         }
         for change in &applied.changes {
             match (&change.before, &change.after) {
                 (None, Some(Row::Key(key))) if key.is_replica() => {
-                    self.count("a replica was made");
+                    self.count("a replica was created");
                     let again = applied
                         .changes
                         .iter()
                         .any(|c| matches!(c.after, Some(Row::Tombstone(_))));
                     if again {
-                        self.count("a replica was made again");
+                        self.count("a replica was recreated");
                     }
                 }
                 (Some(Row::Key(_)), None) => self.count("a key was destroyed"),
-                (None, Some(Row::Aside(_))) => self.count("changes were kept aside"),
-                (Some(Row::Key(before)), Some(Row::Key(after))) => self.compare(proposal, before, after),
+                (None, Some(Row::Aside(_))) => self.count("rolled-back changes were saved"),
+                (Some(Row::Key(before)), Some(Row::Key(after))) => {
+                    self.count_key_change(proposal, before, after)
+                }
                 (Some(Row::Tombstone(before)), Some(Row::Tombstone(after)))
                     if before.tell.is_some() && after.tell.is_none() =>
                 {
-                    self.count("the end of a replica was told");
+                    self.count("a replica's deletion notice was acknowledged");
                 }
                 (Some(Row::Material(before)), Some(Row::Material(after)))
                     if before.wrapped.is_some() && after.wrapped.is_none() =>
                 {
                     self.count(match &proposal.command {
-                        Command::Pulse(_) => "imported bytes expired",
-                        _ => "imported bytes were deleted",
+                        Command::Pulse(_) => "imported material expired",
+                        _ => "imported material was deleted",
                     });
                 }
                 _ => {}
@@ -161,34 +164,34 @@ impl Census {
         }
     }
 
-    /// Counts what the home of an identity changed.
-    fn look_at_identities(&mut self, proposal: &Proposal) {
+    /// Counts a change that an identity's home region made.
+    fn count_identity_change(&mut self, proposal: &Proposal) {
         match &proposal.command {
-            Command::CreateAccount(_) => self.count("an account was made"),
+            Command::CreateAccount(_) => self.count("an account was created"),
             Command::SetAccountStatus(set) if !set.enabled => self.count("an account was disabled"),
             Command::DeleteAccount(_) => self.count("an account was deleted"),
-            Command::CreateAccessKey(_) => self.count("an access key was made"),
+            Command::CreateAccessKey(_) => self.count("an access key was created"),
             Command::SetAccessKeyStatus(set) if !set.enabled => self.count("an access key was disabled"),
             Command::DeleteAccessKey(_) => self.count("an access key was deleted"),
             _ => {}
         }
     }
 
-    fn compare(&mut self, proposal: &Proposal, before: &Arc<Key>, after: &Arc<Key>) {
+    fn count_key_change(&mut self, proposal: &Proposal, before: &Arc<Key>, after: &Arc<Key>) {
         let (Some(was), Some(is)) = (&before.multi_region, &after.multi_region) else {
             return;
         };
         if matches!(proposal.command, Command::ImportKeyMaterial(_)) {
             self.count(match is.role {
-                Role::Primary => "imported bytes came to a primary",
-                Role::Replica => "imported bytes came to a replica",
+                Role::Primary => "material was imported into a primary",
+                Role::Replica => "material was imported into a replica",
             });
         }
         if before.imported_pending().is_none()
             && after.imported_pending().is_some()
             && is.role == Role::Primary
         {
-            self.count("new bytes were imported beside the current ones");
+            self.count("material was imported for a later rotation");
         }
         if matches!(proposal.command, Command::RotateToImportedMaterial(_)) && after.has_replicas() {
             self.count("an imported key rotated");
@@ -197,7 +200,7 @@ impl Census {
             (Role::Replica, Role::Primary) => self.count("a replica became primary"),
             (Role::Primary, Role::Replica) => self.count("a primary became a replica"),
             (Role::Primary, Role::Primary) if was.epoch.counter + 2 == is.epoch.counter => {
-                self.count("a primary resumed two epochs on");
+                self.count("a primary resumed two epochs later");
             }
             _ => {}
         }
@@ -208,7 +211,7 @@ impl Census {
                 .count()
         };
         if is.role == Role::Primary && active(is) > active(was) {
-            self.count("a replica was active");
+            self.count("a replica became active");
         }
         if is.role == Role::Primary && is.excluded().len() > was.excluded().len() {
             self.count("a replica was excluded");
@@ -220,7 +223,7 @@ impl Census {
             self.count("a replica was removed");
         }
         if matches!(proposal.command, Command::ScheduleKeyDeletion(_)) && after.has_replicas() {
-            self.count("a primary with replicas waited with its deletion");
+            self.count("a primary's deletion waited for its replicas");
         }
         match (&before.rotation.pending, &after.rotation.pending) {
             (None, Some(_)) if is.role == Role::Primary => self.count("a rotation waited for replicas"),
@@ -233,22 +236,22 @@ impl Census {
     }
 }
 
-fn named(outcome: &AcceptOutcome) -> &'static str {
+fn key_outcome_event(outcome: &AcceptOutcome) -> &'static str {
     match outcome {
         AcceptOutcome::Adopted { .. } => "a record was adopted",
         AcceptOutcome::Stale { .. } => "a record was stale",
-        AcceptOutcome::Gone { .. } => "a record was of a life that is gone",
-        AcceptOutcome::GoneNoted => "the end of a replica was noted",
-        AcceptOutcome::NotPrimary { .. } => "the end of a replica was told to no primary",
+        AcceptOutcome::Gone { .. } => "a record named a deleted incarnation",
+        AcceptOutcome::GoneNoted => "a replica's deletion was recorded",
+        AcceptOutcome::NotPrimary { .. } => "a deletion notice reached a region that is not the primary",
         AcceptOutcome::Refused { .. } => "a record was refused",
-        AcceptOutcome::HandoverDeclined { .. } => "a hand-over was declined",
+        AcceptOutcome::HandoverDeclined { .. } => "a handover was declined",
         AcceptOutcome::MaterialsWanted { .. } => "a returned region had materials of its own",
-        AcceptOutcome::Yielded { .. } => "a claim was yielded to",
-        AcceptOutcome::ImportsNoted { .. } => "the imports of a replica were noted",
+        AcceptOutcome::Yielded { .. } => "a region yielded to a claim",
+        AcceptOutcome::ImportsNoted { .. } => "a replica's import report was recorded",
     }
 }
 
-fn named_of_identity(outcome: &IdentityOutcome) -> &'static str {
+fn identity_outcome_event(outcome: &IdentityOutcome) -> &'static str {
     match outcome {
         IdentityOutcome::Adopted { .. } => "an identity was adopted",
         IdentityOutcome::Stale { .. } => "an identity was stale",
