@@ -103,7 +103,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "Split brain: {{ $labels.region }} and another region can both act as primary for the same keys."
-          runbook: "`kmsctl status` prints the `disaster settle` command that resolves it: docs/runbooks/lost-region.md."
+          runbook: "`kmsctl status` prints the `disaster settle` command that resolves it: docs/runbooks/split-brain.md."
       - alert: KmsKeysWithoutPrimary
         expr: max by (region) (kms_keys_without_primary) > 0
         for: 5m
@@ -117,7 +117,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "A failover rolled back changes that {{ $labels.region }} had made to keys (count: {{ $value }})."
-          runbook: "`kmsctl -c {{ $labels.region }} disaster review` lists them. Resolve them with `disaster adopt` or `disaster discard`: docs/runbooks/lost-region.md."
+          runbook: "`kmsctl -c {{ $labels.region }} disaster review` lists them. Resolve them with `disaster adopt` or `disaster discard`: docs/runbooks/failback.md."
       - alert: KmsRegionFenced
         expr: max by (region) (kms_region_fenced) == 1
         for: 5m

@@ -23,7 +23,7 @@ STS_CODES = {
 }
 STS_STATUSES = {"MissingAuthenticationToken": 403, "SignatureDoesNotMatch": 403, "InvalidClientTokenId": 403}
 
-RSA_LATE = "rsa-generation: the work was not done within the deadline"
+RSA_LATE = "rsa-generation: the work did not finish before the call's deadline; try again"
 
 
 class Wrong(Exception):

@@ -50,7 +50,7 @@ use crate::session::Session;
 pub(crate) async fn run(session: &Session, command: &Command) -> Result<(), Failure> {
     let running = Box::pin(dispatch(session, command));
     let name = match command {
-        Command::Region(region::RegionCommand::Status) => "region status",
+        Command::Region(region::RegionCommand::Status { .. }) => "region status",
         Command::Replication(replication::ReplicationCommand::Status { .. }) => "replication status",
         Command::Council(council::CouncilCommand::Status) => "council status",
         Command::Disaster(recovery::failover::DisasterCommand::Status) => "disaster status",

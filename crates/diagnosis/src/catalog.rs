@@ -40,7 +40,7 @@ macro_rules! catalog {
 
 catalog! {
     /// Two regions both act as primary after a break-glass failover.
-    SplitBrain = "split_brain", "kms_split_brain_peers", "KmsSplitBrain", "runbooks/lost-region";
+    SplitBrain = "split_brain", "kms_split_brain_peers", "KmsSplitBrain", "runbooks/split-brain";
     /// Neither the observer nor any peer that was queried reaches the region.
     RegionUnreachable = "region_unreachable",
         "kms_peer_region_silent_seconds", "KmsPeerRegionSilent", "runbooks/lost-region";
@@ -76,7 +76,7 @@ catalog! {
         "kms_keys_without_primary", "KmsKeysWithoutPrimary", "runbooks/lost-region";
     /// A failover rolled back changes that no operator has reviewed yet.
     RolledBackChanges = "rolled_back_changes",
-        "kms_undone_changes", "KmsChangesUndone", "runbooks/lost-region";
+        "kms_undone_changes", "KmsChangesUndone", "runbooks/failback";
     /// A peer that is up has not acknowledged changes.
     ReplicationLag = "replication_lag",
         "kms_replication_outbox_rows", "KmsPeerRegionBehind", "operations/monitoring";

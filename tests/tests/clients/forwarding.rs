@@ -56,7 +56,7 @@ async fn replica_over_quota_is_refused(here: &Client) -> anyhow::Result<()> {
     );
     let message = refused.message().unwrap_or_default();
     assert!(
-        message.contains(THERE) && message.contains("as many keys here as it may have"),
+        message.contains(THERE) && message.contains("reached its key quota"),
         "{message}"
     );
     until("the rejected replica to be removed", SETTLED, || async {

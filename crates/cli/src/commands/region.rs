@@ -21,7 +21,11 @@ const LONG_TIMEOUT: Duration = Duration::from_secs(60);
 #[derive(Debug, Subcommand)]
 pub(crate) enum RegionCommand {
     /// Show the state of the region and of each node
-    Status,
+    Status {
+        /// Also show internal counters: Raft terms and log indexes, state hashes and file sizes
+        #[arg(long, short)]
+        verbose: bool,
+    },
     /// Create a region from new, empty nodes; run this only once per region
     #[command(after_help = "\
 To rebuild a region that has existed before, see docs/runbooks/lost-disks.md instead.
@@ -115,7 +119,7 @@ what the region writes afterwards. Without this command, the region raises the l
 impl RegionCommand {
     pub(crate) async fn run(&self, session: &Session) -> Result<(), Failure> {
         match self {
-            Self::Status => status::run(session).await,
+            Self::Status { verbose } => status::run(session, *verbose).await,
             Self::Bootstrap { members, region } => {
                 nodes::bootstrap(session, members, region.as_deref()).await
             }

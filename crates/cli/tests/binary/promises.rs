@@ -469,7 +469,7 @@ fn failback_and_exclude_report_refused_keys() {
     let excluded = stdout(&regions.kmsctl(&["replication", "exclude", "us-east-1"], b""));
     for (shown, text) in [
         (&begun, "1198 keys moving to us-east-1"),
-        (&excluded, "3 rotations go on"),
+        (&excluded, "excluded 3 replicas"),
     ] {
         assert!(
             shown.contains(text) && shown.contains("the replica is disabled"),

@@ -193,11 +193,11 @@ fn account_with_keys_or_active_access_keys_cannot_be_deleted() {
     region.run(create_access_key(1, "app")).expect("created");
     let (exception, text) = region.refusal(Command::DeleteAccount(account()));
     assert_eq!(exception, "ConflictException");
-    assert!(text.contains("0 keys and 1 active access keys"), "{text}");
+    assert!(text.contains("keys: 0, active access keys: 1"), "{text}");
     region.run(set_access_key(1, false)).expect("disabled");
     let key = region.create(1);
     let (_, text) = region.refusal(Command::DeleteAccount(account()));
-    assert!(text.contains("1 keys and 0 active access keys"), "{text}");
+    assert!(text.contains("keys: 1, active access keys: 0"), "{text}");
     assert!(region.state.key(&key).is_some());
 }
 
@@ -303,7 +303,7 @@ fn change_outside_the_home_region_is_refused_and_names_it() {
     ] {
         let (exception, text) = region.refusal(command);
         assert_eq!(exception, "ConflictException");
-        assert!(text.contains("has its home in region eu-west-1"), "{text}");
+        assert!(text.contains("its home region, eu-west-1"), "{text}");
     }
     let (exception, text) = region.refusal(create_account());
     assert_eq!(exception, "AlreadyExistsException");
@@ -326,7 +326,10 @@ fn highest_identity_revision_wins_in_any_order() {
     let again = accept_from(&mut region, DUBLIN, record(AccessKeyStatus::Inactive, 2));
     assert_eq!(again, IdentityOutcome::Adopted { revision: 2 });
     let other = accept_from(&mut region, DUBLIN, record(AccessKeyStatus::Active, 2));
-    assert_eq!(refused(&other), "another record of revision 2 is held");
+    assert_eq!(
+        refused(&other),
+        "this region has a different record at revision 2"
+    );
     assert_eq!(access_key_status(&region, 1), AccessKeyStatus::Inactive);
 }
 
@@ -373,7 +376,10 @@ fn identity_records_are_accepted_only_from_the_home_region() {
     ] {
         let before = region.state.clone();
         let outcome = accept_from(&mut region, SINGAPORE, record);
-        assert_eq!(refused(&outcome), "its home is eu-west-1, not ap-southeast-1");
+        assert_eq!(
+            refused(&outcome),
+            "its home region is eu-west-1, not ap-southeast-1"
+        );
         assert_eq!(region.state, before);
     }
 }
@@ -467,7 +473,7 @@ fn record_from_another_region_incarnation_is_refused() {
     let outcome = accept_from(&mut region, DUBLIN, account_record(AccountStatus::Disabled, 2));
     assert_eq!(
         refused(&outcome),
-        "region eu-west-1 is not pinned in its present life"
+        "the current incarnation of eu-west-1 is not paired with this region"
     );
 }
 
@@ -582,7 +588,10 @@ fn new_or_restored_peer_is_sent_every_identity() {
 fn unpairing_refuses_a_home_region_and_clears_the_outbox() {
     let mut region = follower();
     let (_, text) = region.refusal(Command::UnpairRegion(at(DUBLIN)));
-    assert!(text.contains("is the home of account 111122223333"), "{text}");
+    assert!(
+        text.contains("is the home region of account 111122223333"),
+        "{text}"
+    );
     accept_from(&mut region, DUBLIN, account_record(AccountStatus::Deleted, 2));
     region.run(Command::UnpairRegion(at(DUBLIN))).expect("unpinned");
 

@@ -513,7 +513,7 @@ fn replica_over_quota_is_refused_permanently_from_level_5() {
             other => panic!("{other:?}"),
         }
     };
-    let is_refusal = |outcome: &AcceptOutcome| matches!(outcome, AcceptOutcome::Refused { reason } if reason.contains("as many keys"));
+    let is_refusal = |outcome: &AcceptOutcome| matches!(outcome, AcceptOutcome::Refused { reason } if reason.contains("key quota"));
     // Below level 5 no tombstone is written, so the primary keeps retrying.
     for (level, ends) in [(4, false), (4, false), (5, true)] {
         let (outcome, ended) = response(level);

@@ -118,7 +118,7 @@ async fn split_brain_is_settled_and_every_ciphertext_decrypts() -> anyhow::Resul
     .await?;
     let settle = ["settle", "--keep", HEIR, "--yes"];
     let early = disaster(&cluster, LOST, &settle).unwrap_err().to_string();
-    assert!(early.contains("has not named us-east-1 lost"), "{early}");
+    assert!(early.contains("has not declared us-east-1 lost"), "{early}");
     break_glass(&cluster, HEIR, LOST)?;
     disaster(&cluster, LOST, &settle)?;
     for region in [LOST, HEIR] {

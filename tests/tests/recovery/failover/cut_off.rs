@@ -175,7 +175,7 @@ async fn adopt_rolled_back_change(
     let early = disaster(cluster, LOST, &["adopt", "--all"])
         .unwrap_err()
         .to_string();
-    assert!(early.contains("eu-west-1 decides for"), "{early}");
+    assert!(early.contains("the recorded primary is eu-west-1"), "{early}");
     let moved = disaster(cluster, HEIR, &["give-back", LOST, "--yes"])?;
     assert_eq!(
         (&moved["Moving"], &moved["Refused"]),

@@ -92,8 +92,7 @@ pub(super) fn members(value: &Value) -> String {
 }
 
 /// Prints the status. Fails, with the first node's error, only if no node responds.
-pub(super) async fn run(session: &Session) -> Result<(), Failure> {
-    let verbose = false;
+pub(super) async fn run(session: &Session, verbose: bool) -> Result<(), Failure> {
     let mut nodes = Vec::new();
     let mut first_failure = None;
     for (url, response) in query_all_nodes(session.admin(TIMEOUT)?).await {

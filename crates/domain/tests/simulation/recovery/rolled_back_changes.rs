@@ -52,7 +52,7 @@ fn unreplicated_changes_are_saved_and_can_be_reapplied() {
         Command::SettleAside(SettleAside { key, adopts, lives })
     };
     let refusal = world.propose_now(LOST, settle(true)).unwrap_err().to_string();
-    assert!(refusal.contains("eu-west-1 decides for"), "{refusal}");
+    assert!(refusal.contains("the recorded primary is eu-west-1"), "{refusal}");
     let held = world.regions[SUCCESSOR].state.key(&key).cloned().unwrap();
     assert_eq!(
         held.multi_region.as_ref().unwrap().lost_home,

@@ -87,7 +87,7 @@ impl World {
                 Ok(_) => self.event_counts.count("a split brain was settled"),
                 Err(refusal) => {
                     let text = refusal.to_string();
-                    let is_expected = text.contains("has not named") || text.contains("nothing to settle");
+                    let is_expected = text.contains("has not declared") || text.contains("nothing to settle");
                     assert!(is_expected, "{text}");
                     self.declare_others_lost(keep);
                 }
