@@ -3,7 +3,7 @@
 use kms_domain::model::key::{KeyName, Material, WrappedMaterial};
 use kms_domain::model::multi_region::HandoverProof;
 use kms_domain::model::rows::{PeerRegion, Region};
-use kms_domain::multi_region::{MaterialBinding, Reseal, ResealError, Said, SecretBinding};
+use kms_domain::multi_region::{MaterialBinding, PossessionContext, Reseal, ResealError, SecretBinding};
 use std::sync::Arc;
 
 /// Accepts every ciphertext and signature. Only the protocol's rules then check a shipment, as they would for
@@ -68,7 +68,7 @@ impl Reseal for NoCrypto {
         _: &Region,
         _: &MaterialBinding,
         _: &Material,
-        _: &Said<'_>,
+        _: &PossessionContext<'_>,
     ) -> Result<[u8; 32], ResealError> {
         Ok([0; 32])
     }

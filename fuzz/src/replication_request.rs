@@ -14,7 +14,7 @@ use kms_crypto::{Fields, KeyMaterial, MaterialName, SecretBytes};
 use kms_domain::model::key::{KeyName, Material, WrappedMaterial};
 use kms_domain::model::multi_region::HandoverProof;
 use kms_domain::model::rows::{HpkeKeyRow, PeerRegion, Region, WrappingKeyRow};
-use kms_domain::multi_region::{MaterialBinding, Reseal, ResealError, Said, SecretBinding};
+use kms_domain::multi_region::{MaterialBinding, PossessionContext, Reseal, ResealError, SecretBinding};
 use kms_domain::vocabulary::RegionName;
 use kms_domain::{Proposal, State};
 use kms_proto::internal::replication::v1 as pb;
@@ -273,9 +273,9 @@ impl Reseal for PeerEncryption {
         region: &Region,
         binding: &MaterialBinding,
         material: &Material,
-        said: &Said<'_>,
+        context: &PossessionContext<'_>,
     ) -> Result<[u8; 32], ResealError> {
-        NoCrypto.possession(region, binding, material, said)
+        NoCrypto.possession(region, binding, material, context)
     }
 
     fn verify_handover(

@@ -47,14 +47,14 @@ impl BlockDevice {
     /// # Errors
     /// Fails if a required tool is missing or fails.
     pub fn make(image: PathBuf, folder: PathBuf) -> anyhow::Result<Self> {
-        Self::make_of(SIZE_MIB, image, folder)
+        Self::with_size(SIZE_MIB, image, folder)
     }
 
     /// Like [`BlockDevice::make`], with the given size in MiB.
     ///
     /// # Errors
     /// Fails if a required tool is missing or fails.
-    pub fn make_of(size_mib: u64, image: PathBuf, folder: PathBuf) -> anyhow::Result<Self> {
+    pub fn with_size(size_mib: u64, image: PathBuf, folder: PathBuf) -> anyhow::Result<Self> {
         let size = format!("{size_mib}M");
         run("truncate", &["-s".as_ref(), size.as_ref(), image.as_os_str()])?;
         run("mkfs.ext4", &["-q".as_ref(), "-F".as_ref(), image.as_os_str()])?;

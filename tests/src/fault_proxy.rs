@@ -27,18 +27,18 @@ const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(50);
 
 /// A direction of a link.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Way {
+pub enum Direction {
     /// From the client to the target.
-    There = 0,
+    Outbound = 0,
     /// From the target to the client.
-    Back = 1,
+    Inbound = 1,
 }
 
-impl Way {
+impl Direction {
     const fn opposite(self) -> Self {
         match self {
-            Self::There => Self::Back,
-            Self::Back => Self::There,
+            Self::Outbound => Self::Inbound,
+            Self::Inbound => Self::Outbound,
         }
     }
 }
@@ -117,26 +117,30 @@ impl FaultProxy {
 
     /// Blocks all traffic in both directions.
     pub fn cut(&self) {
-        self.cut_one_way(Way::There);
-        self.cut_one_way(Way::Back);
+        self.cut_one_way(Direction::Outbound);
+        self.cut_one_way(Direction::Inbound);
     }
 
     /// Blocks all traffic in one direction.
-    pub fn cut_one_way(&self, way: Way) {
+    pub fn cut_one_way(&self, way: Direction) {
         self.change(way, |impairment| impairment.cut = true);
     }
 
     /// Adds `delay` to all traffic in each direction.
     pub fn delay(&self, delay: Duration) {
-        self.change(Way::There, |impairment| impairment.delay = delay);
-        self.change(Way::Back, |impairment| impairment.delay = delay);
+        self.change(Direction::Outbound, |impairment| impairment.delay = delay);
+        self.change(Direction::Inbound, |impairment| impairment.delay = delay);
     }
 
     /// Limits the bandwidth in each direction. All connections share the limit.
     pub fn limit(&self, bytes_per_second: u64) {
         let limit = Some(bytes_per_second.max(1));
-        self.change(Way::There, |impairment| impairment.bytes_per_second = limit);
-        self.change(Way::Back, |impairment| impairment.bytes_per_second = limit);
+        self.change(Direction::Outbound, |impairment| {
+            impairment.bytes_per_second = limit
+        });
+        self.change(Direction::Inbound, |impairment| {
+            impairment.bytes_per_second = limit
+        });
     }
 
     /// Resets all open connections. New connections are still accepted.
@@ -148,12 +152,12 @@ impl FaultProxy {
 
     /// Forwards `bytes` more bytes in this direction, then resets the connection that carries them, possibly
     /// in the middle of a message. Triggers once.
-    pub fn break_after(&self, way: Way, bytes: usize) {
+    pub fn break_after(&self, way: Direction, bytes: usize) {
         lock(&self.shared.breaks_after)[way as usize] = Some(bytes);
     }
 
     /// Removes all faults and delivers any data that a cut held back.
-    pub fn mend(&self) {
+    pub fn repair(&self) {
         *lock(&self.shared.breaks_after) = [None; 2];
         *lock(&self.shared.free_at) = [None; 2];
         self.shared
@@ -167,11 +171,11 @@ impl FaultProxy {
     }
 
     /// The number of bytes forwarded in this direction since the link was opened.
-    pub fn passed_bytes(&self, way: Way) -> u64 {
+    pub fn passed_bytes(&self, way: Direction) -> u64 {
         self.shared.passed_bytes[way as usize].load(Ordering::Relaxed)
     }
 
-    fn change(&self, way: Way, change: impl FnOnce(&mut Impairment)) {
+    fn change(&self, way: Direction, change: impl FnOnce(&mut Impairment)) {
         let condition = &self.shared.condition;
         condition.send_modify(|condition| change(&mut condition.ways[way as usize]));
     }
@@ -239,8 +243,8 @@ async fn serve(mut caller: TcpStream, shared: Arc<Shared>) {
         let (from_upstream, to_upstream) = upstream.split();
         let both = async {
             tokio::try_join!(
-                forward(Way::There, from_caller, to_upstream, &shared),
-                forward(Way::Back, from_upstream, to_caller, &shared),
+                forward(Direction::Outbound, from_caller, to_upstream, &shared),
+                forward(Direction::Inbound, from_upstream, to_caller, &shared),
             )
         };
         tokio::select! {
@@ -268,7 +272,12 @@ struct Chunk {
     bytes: Vec<u8>,
 }
 
-async fn forward(way: Way, from: ReadHalf<'_>, to: WriteHalf<'_>, shared: &Shared) -> Result<(), Broken> {
+async fn forward(
+    way: Direction,
+    from: ReadHalf<'_>,
+    to: WriteHalf<'_>,
+    shared: &Shared,
+) -> Result<(), Broken> {
     let (sender, receiver) = mpsc::channel(CHUNKS_IN_FLIGHT_MAX);
     tokio::try_join!(
         read_chunks(way, from, sender, shared),
@@ -278,7 +287,7 @@ async fn forward(way: Way, from: ReadHalf<'_>, to: WriteHalf<'_>, shared: &Share
 }
 
 async fn read_chunks(
-    way: Way,
+    way: Direction,
     mut from: ReadHalf<'_>,
     to: mpsc::Sender<Chunk>,
     shared: &Shared,
@@ -300,7 +309,7 @@ async fn read_chunks(
 }
 
 async fn deliver(
-    way: Way,
+    way: Direction,
     mut from: mpsc::Receiver<Chunk>,
     mut to: WriteHalf<'_>,
     shared: &Shared,
@@ -329,12 +338,12 @@ async fn deliver(
     Ok(())
 }
 
-fn impairment(way: Way, shared: &Shared) -> Impairment {
+fn impairment(way: Direction, shared: &Shared) -> Impairment {
     shared.condition.borrow().ways[way as usize]
 }
 
 /// Waits while this direction is cut.
-async fn wait_while_cut(way: Way, shared: &Shared) {
+async fn wait_while_cut(way: Direction, shared: &Shared) {
     let mut condition = shared.condition.subscribe();
     // The sender lives as long as `shared`.
     let _ = condition
@@ -343,7 +352,7 @@ async fn wait_while_cut(way: Way, shared: &Shared) {
 }
 
 /// Waits until the bandwidth limit, if any, allows `length` more bytes.
-async fn pace(way: Way, length: usize, shared: &Shared) {
+async fn pace(way: Direction, length: usize, shared: &Shared) {
     let Some(bytes_per_second) = impairment(way, shared).bytes_per_second else {
         return;
     };
@@ -357,7 +366,7 @@ async fn pace(way: Way, length: usize, shared: &Shared) {
 }
 
 /// Returns how many bytes of a chunk to forward before the reset, or `None` if no reset is due in this chunk.
-fn breaking_point(way: Way, length: usize, shared: &Shared) -> Option<usize> {
+fn breaking_point(way: Direction, length: usize, shared: &Shared) -> Option<usize> {
     let left = &mut lock(&shared.breaks_after)[way as usize];
     let bytes = (*left)?;
     if bytes > length {
@@ -370,7 +379,7 @@ fn breaking_point(way: Way, length: usize, shared: &Shared) -> Option<usize> {
 
 #[cfg(test)]
 mod tests {
-    use super::{FaultProxy, Way};
+    use super::{Direction, FaultProxy};
     use crate::wait::until_true;
     use std::time::Duration;
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -415,7 +424,7 @@ mod tests {
 
     #[tokio::test]
     async fn cut_link_holds_data_until_it_is_repaired() {
-        for way in [Way::There, Way::Back] {
+        for way in [Direction::Outbound, Direction::Inbound] {
             let link = echo().await;
             let mut socket = call(&link).await;
             socket.write_all(b"before").await.unwrap();
@@ -423,9 +432,9 @@ mod tests {
             link.cut_one_way(way);
             socket.write_all(b"meanwhile").await.unwrap();
             expect_silence(&mut socket).await;
-            let forwarded = link.passed_bytes(Way::There);
-            assert_eq!(forwarded, if way == Way::There { 6 } else { 15 });
-            link.mend();
+            let forwarded = link.passed_bytes(Direction::Outbound);
+            assert_eq!(forwarded, if way == Direction::Outbound { 6 } else { 15 });
+            link.repair();
             expect_bytes(&mut socket, b"meanwhile").await;
         }
     }
@@ -439,7 +448,7 @@ mod tests {
         link.cut();
         drop(socket);
         expect_silence(&mut upstream).await;
-        link.mend();
+        link.repair();
         let ended = timeout(SOON, upstream.read(&mut [0]))
             .await
             .expect("the close should arrive in time");
@@ -453,7 +462,7 @@ mod tests {
         let mut lost = call(&link).await;
         lost.write_all(b"lost").await.unwrap();
         expect_silence(&mut lost).await;
-        link.mend();
+        link.repair();
         let ended = timeout(SOON, lost.read(&mut [0]))
             .await
             .expect("the connection should close in time");
@@ -481,7 +490,7 @@ mod tests {
             "{:?}",
             began.elapsed()
         );
-        link.mend();
+        link.repair();
         link.limit(100_000);
         let began = Instant::now();
         socket.write_all(&[7; 50_000]).await.unwrap();
@@ -497,7 +506,7 @@ mod tests {
     async fn break_after_resets_one_connection_mid_message() {
         let link = echo().await;
         let (mut first, mut second) = (call(&link).await, call(&link).await);
-        link.break_after(Way::There, 4);
+        link.break_after(Direction::Outbound, 4);
         first.write_all(b"whole message").await.unwrap();
         let mut received = Vec::new();
         // The reset can overtake the echoed bytes, so any number of them may arrive.
@@ -507,7 +516,7 @@ mod tests {
             "the connection was closed, not reset"
         );
         assert!(received.len() <= 4, "{received:?}");
-        assert_eq!(link.passed_bytes(Way::There), 4);
+        assert_eq!(link.passed_bytes(Direction::Outbound), 4);
         second.write_all(b"still connected").await.unwrap();
         expect_bytes(&mut second, b"still connected").await;
         link.break_connections();

@@ -22,7 +22,7 @@ const PAUSE_AFTER_FAILURE: Duration = Duration::from_millis(20);
 
 /// The ledger of one writer: everything that the cluster acknowledged to it.
 #[derive(Debug, Clone, Default)]
-pub struct Promise {
+pub struct Ledger {
     /// The id of the writer's own key.
     pub key_id: String,
     /// The last counter value that was acknowledged.
@@ -39,7 +39,7 @@ pub struct Promise {
 #[derive(Debug)]
 pub struct Writers {
     stop: Arc<AtomicBool>,
-    tasks: JoinSet<anyhow::Result<Promise>>,
+    tasks: JoinSet<anyhow::Result<Ledger>>,
 }
 
 impl Writers {
@@ -59,9 +59,9 @@ impl Writers {
             let key_id = create_key(first)
                 .await
                 .context("cannot create the writer's key")?;
-            let ledger = Promise {
+            let ledger = Ledger {
                 key_id,
-                ..Promise::default()
+                ..Ledger::default()
             };
             tasks.spawn(write(clients, ledger, Arc::clone(&stop)));
         }
@@ -72,7 +72,7 @@ impl Writers {
     ///
     /// # Errors
     /// Fails if a writer received an exception other than a timeout or an internal error.
-    pub async fn stop(mut self) -> anyhow::Result<Vec<Promise>> {
+    pub async fn stop(mut self) -> anyhow::Result<Vec<Ledger>> {
         self.stop.store(true, Ordering::Relaxed);
         let mut ledgers = Vec::new();
         while let Some(done) = self.tasks.join_next().await {
@@ -101,7 +101,7 @@ async fn create_key(kms: &mut Kms) -> anyhow::Result<String> {
         .key_id)
 }
 
-async fn write(mut clients: Vec<Kms>, mut ledger: Promise, stop: Arc<AtomicBool>) -> anyhow::Result<Promise> {
+async fn write(mut clients: Vec<Kms>, mut ledger: Ledger, stop: Arc<AtomicBool>) -> anyhow::Result<Ledger> {
     while !stop.load(Ordering::Relaxed) {
         let Some(kms) = clients.first_mut() else { break };
         if let Err(status) = one_round(kms, &mut ledger).await {
@@ -118,7 +118,7 @@ async fn write(mut clients: Vec<Kms>, mut ledger: Promise, stop: Arc<AtomicBool>
     Ok(ledger)
 }
 
-async fn one_round(kms: &mut Kms, ledger: &mut Promise) -> Result<(), tonic::Status> {
+async fn one_round(kms: &mut Kms, ledger: &mut Ledger) -> Result<(), tonic::Status> {
     ledger.attempted += 1;
     let request = UpdateKeyDescriptionRequest {
         key_id: ledger.key_id.clone(),
@@ -152,7 +152,7 @@ async fn one_round(kms: &mut Kms, ledger: &mut Promise) -> Result<(), tonic::Sta
 ///
 /// # Errors
 /// Fails at the first write that is missing or wrong.
-pub async fn verify(cluster: &Cluster, node: &NodeName, ledgers: &[Promise]) -> anyhow::Result<()> {
+pub async fn verify(cluster: &Cluster, node: &NodeName, ledgers: &[Ledger]) -> anyhow::Result<()> {
     let mut kms = cluster.kms(node)?;
     for ledger in ledgers {
         let shown: u64 = description(&mut kms, &ledger.key_id).await?.parse().unwrap_or(0);
@@ -210,7 +210,7 @@ async fn description(kms: &mut Kms, key_id: &str) -> anyhow::Result<String> {
 }
 
 /// Counts the acknowledged updates, keys and ciphertexts in the ledgers.
-pub fn count(ledgers: &[Promise]) -> u64 {
-    let of = |p: &Promise| p.acknowledged + p.created.len() as u64 + p.ciphertexts.len() as u64;
+pub fn count(ledgers: &[Ledger]) -> u64 {
+    let of = |p: &Ledger| p.acknowledged + p.created.len() as u64 + p.ciphertexts.len() as u64;
     ledgers.iter().map(of).sum()
 }

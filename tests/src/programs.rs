@@ -10,7 +10,7 @@ use tokio::process::Command;
 
 /// The output and duration of a program that succeeded.
 #[derive(Debug)]
-pub struct Done {
+pub struct ProgramOutput {
     /// Standard output.
     pub output: String,
     /// Standard error.
@@ -43,7 +43,7 @@ pub fn with_profiles(command: &mut Command, cluster: &Cluster) {
 ///
 /// # Errors
 /// Fails if the command cannot start, times out, or exits with an error. The last case includes its output.
-pub async fn run(what: &str, command: &mut Command, within: Duration) -> anyhow::Result<Done> {
+pub async fn run(what: &str, command: &mut Command, within: Duration) -> anyhow::Result<ProgramOutput> {
     let started = Instant::now();
     let done = tokio::time::timeout(within, command.output())
         .await
@@ -57,5 +57,5 @@ pub async fn run(what: &str, command: &mut Command, within: Duration) -> anyhow:
         done.status
     );
     let took = started.elapsed();
-    Ok(Done { output, errors, took })
+    Ok(ProgramOutput { output, errors, took })
 }

@@ -56,8 +56,8 @@ impl RegionLinks {
     }
 
     /// Repairs all links between a region and all others.
-    pub fn mend(&self, region: &str) {
-        self.of(region).for_each(FaultProxy::mend);
+    pub fn repair(&self, region: &str) {
+        self.of(region).for_each(FaultProxy::repair);
     }
 
     /// Returns all links to or from a region.

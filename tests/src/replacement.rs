@@ -35,7 +35,7 @@ pub async fn leader_other_than(cluster: &Cluster, node: &NodeName) -> anyhow::Re
 ///
 /// # Errors
 /// Fails if the node does not serve the admin API in time.
-pub async fn start_newcomer(cluster: &mut Cluster, region: &str) -> anyhow::Result<NodeName> {
+pub async fn start_new_node(cluster: &mut Cluster, region: &str) -> anyhow::Result<NodeName> {
     let newcomer = cluster.plan_node(region)?;
     cluster.start(&newcomer)?;
     until(
@@ -101,7 +101,7 @@ pub async fn wipe_and_replace(cluster: &mut Cluster, victim: &NodeName) -> anyho
     leader_other_than(cluster, victim).await?;
     remove_once(cluster, victim)?;
     purge_logs(cluster, &region).await?;
-    let newcomer = start_newcomer(cluster, &region).await?;
+    let newcomer = start_new_node(cluster, &region).await?;
     cluster.forget_node(victim)?;
     add_once(cluster, &newcomer)?;
     let members = cluster.status(&newcomer).await?.members;

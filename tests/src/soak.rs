@@ -168,14 +168,14 @@ impl Soak<'_> {
             if cut {
                 self.links.cut_off(REGIONS[1]);
             } else {
-                self.links.mend(REGIONS[1]);
+                self.links.repair(REGIONS[1]);
             }
             tokio::select! {
                 done = running.join() => break done?,
                 () = tokio::time::sleep(POLL_INTERVAL) => self.sample_sizes()?,
             }
         };
-        self.links.mend(REGIONS[1]);
+        self.links.repair(REGIONS[1]);
         // Each failed request may have left a key behind.
         self.delete_down_to(keys + done.failed).await?;
         Ok(done)

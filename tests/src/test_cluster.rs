@@ -92,7 +92,7 @@ impl TestCluster {
     ///
     /// # Errors
     /// Fails if the cluster's ports stay in use, or if files cannot be read or written.
-    pub async fn of_release(store: &Path, regions: &[&str]) -> anyhow::Result<Self> {
+    pub async fn from_release(store: &Path, regions: &[&str]) -> anyhow::Result<Self> {
         let turn = acquire_turn(regions.len() as u64).await?;
         let ports = until(
             "another release test to free its ports",
@@ -125,7 +125,7 @@ impl TestCluster {
 impl TestCluster {
     /// Stops counting this cluster against the node limit, so that other tests can start. Use it in a test
     /// that runs for minutes and mostly waits.
-    pub fn beside_others(&mut self) {
+    pub fn run_concurrently(&mut self) {
         self.turn = None;
     }
 

@@ -4,7 +4,7 @@ use crate::{Action, Request};
 use kms_domain::State;
 use kms_domain::model::grant::Grant;
 use kms_domain::model::key::KeyName;
-use kms_domain::state::Sought;
+use kms_domain::state::GrantQuery;
 use kms_domain::vocabulary::GrantOperation;
 use std::iter::once;
 
@@ -43,10 +43,11 @@ pub(crate) fn find_grantee<'a>(
                 .constraint
                 .as_ref()
                 .is_some_and(|constraint| !constraint.is_subset);
-            Sought::new(new.operations.iter().copied().chain([operation])).with_pairs(new.pairs(), is_exact)
+            GrantQuery::new(new.operations.iter().copied().chain([operation]))
+                .with_pairs(new.pairs(), is_exact)
         }
-        (_, _, Some(context)) => Sought::new(once(operation)).with_pairs(context.pairs(), true),
-        (_, _, None) => Sought::new(once(operation)),
+        (_, _, Some(context)) => GrantQuery::new(once(operation)).with_pairs(context.pairs(), true),
+        (_, _, None) => GrantQuery::new(once(operation)),
     };
     let allows = |grant: &Grant| grant.operations.contains(&operation) && fits(grant, operation, request);
     known.find(|grantee| state.has_grant(grantee, key, sought, allows))

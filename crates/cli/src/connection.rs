@@ -233,7 +233,7 @@ impl Connection {
     }
 
     fn timed_out(&self, invocation_id: String, repeat: Repeat) -> Failure {
-        Failure::NoAnswer {
+        Failure::NoResponse {
             timeout_ms: self.timeout.as_millis(),
             invocation_id,
             repeat,

@@ -51,7 +51,7 @@ pub(crate) enum Failure {
     },
     /// The deadline passed or the connection broke before a response arrived.
     #[error("no response within the time limit of {timeout_ms} ms")]
-    NoAnswer {
+    NoResponse {
         /// The time limit of the call, in milliseconds.
         timeout_ms: u128,
         /// The call's request id.
@@ -128,7 +128,7 @@ impl Failure {
                 certificate_refused: true,
                 ..
             } => ExitCode::Denied,
-            Self::Unreachable { .. } | Self::NoAnswer { .. } | Self::NotYet(_) => ExitCode::Unavailable,
+            Self::Unreachable { .. } | Self::NoResponse { .. } | Self::NotYet(_) => ExitCode::Unavailable,
             Self::PartlyDone(_) => ExitCode::Conflict,
             Self::Damaged(_) => ExitCode::BadCiphertext,
             Self::PolicyProblems(_) => ExitCode::Refused,
@@ -180,7 +180,7 @@ impl Failure {
             Self::Unreachable { .. } => {
                 Some("run `kmsctl status`, and check the endpoints of this context in kmsctl.toml".to_owned())
             }
-            Self::NoAnswer {
+            Self::NoResponse {
                 invocation_id,
                 repeat,
                 ..
@@ -235,7 +235,7 @@ impl Failure {
             error["Endpoint"] = json!(endpoint);
             error["RequestId"] = json!(invocation_id);
         }
-        if let Self::NoAnswer { invocation_id, .. } = self {
+        if let Self::NoResponse { invocation_id, .. } = self {
             error["RequestId"] = json!(invocation_id);
         }
         if let Some(next) = self.next_step() {

@@ -48,7 +48,11 @@ impl State {
     ///
     /// The server calls this before it processes a request, and authorizes the caller again before it repeats
     /// the reply.
-    pub fn remembered(&self, principal: &Principal, request: &RequestKey) -> Option<Result<Reply, KmsError>> {
+    pub fn cached_reply(
+        &self,
+        principal: &Principal,
+        request: &RequestKey,
+    ) -> Option<Result<Reply, KmsError>> {
         let answer = self.answer(principal, &request.operation, &request.id)?;
         if answer.parameters_hash == request.parameters_hash {
             Some(Ok(answer.reply.clone()))
@@ -134,7 +138,7 @@ impl State {
         let caller = proposal.principal.as_ref().zip(proposal.request.as_ref());
         if let Some((principal, request)) = caller {
             check_request(request)?;
-            if let Some(answer) = self.remembered(principal, request) {
+            if let Some(answer) = self.cached_reply(principal, request) {
                 return answer.map(|reply| (reply, Changes::none()));
             }
         }

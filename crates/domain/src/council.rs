@@ -12,8 +12,8 @@ pub(crate) mod electors;
 mod proposer;
 pub(crate) mod validation;
 
-pub use proposer::{Candidacy, Step};
-pub use validation::{ended, examine_admission, is_known_as, validate_motion};
+pub use proposer::{Proposer, Step};
+pub use validation::{check_admission, dismissed_incarnation_message, is_known_as, validate_motion};
 
 #[cfg(test)]
 mod tests;

@@ -6,7 +6,7 @@
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Fault {
     /// A region accepts records from an epoch that a resolution has ended.
-    EndedEpochsGoOn,
+    EndedEpochsAreAccepted,
     /// A claimant takes the primary role after a single yield.
     OneYieldIsEnough,
     /// A region does not record to which claimants it has yielded.
@@ -16,15 +16,15 @@ pub enum Fault {
     /// A handover after a failover keeps the generation from before the failover.
     MovesKeepTheirGeneration,
     /// The primary does not request key material that only a returning region has.
-    ReturnedMaterialsAreLeft,
+    ReturnedMaterialsAreIgnored,
     /// A change to shared state counts as confirmed before any other region has it.
-    NobodyConfirms,
+    ConfirmationIsSkipped,
     /// Prepared key material becomes current without waiting for the replicas.
-    RotationsWaitForNobody,
+    RotationsDoNotWait,
     /// Excluding a replica lets key material become current that no other region holds.
     ExclusionsLeaveOneHolder,
     /// Acknowledgements from one incarnation of a replica count for the next incarnation.
-    OldLivesCount,
+    OldIncarnationsCount,
     /// A replica that declined a handover can still accept it in the same epoch.
     PromisesAreForgotten,
     /// A delayed record re-creates a key that was deleted.
@@ -37,22 +37,22 @@ pub enum Fault {
 
 #[cfg(feature = "planted")]
 thread_local! {
-    static PLANTED: std::cell::Cell<Option<Fault>> = const { std::cell::Cell::new(None) };
+    static INJECTED: std::cell::Cell<Option<Fault>> = const { std::cell::Cell::new(None) };
 }
 
 /// Injects a fault in the current thread, replacing any previous one. `None` removes the fault.
 #[cfg(feature = "planted")]
-pub fn plant(fault: Option<Fault>) {
-    PLANTED.set(fault);
+pub fn inject(fault: Option<Fault>) {
+    INJECTED.set(fault);
 }
 
 #[cfg(feature = "planted")]
-pub(crate) fn is_planted(fault: Fault) -> bool {
-    PLANTED.get() == Some(fault)
+pub(crate) fn is_injected(fault: Fault) -> bool {
+    INJECTED.get() == Some(fault)
 }
 
 #[cfg(not(feature = "planted"))]
-pub(crate) const fn is_planted(_: Fault) -> bool {
+pub(crate) const fn is_injected(_: Fault) -> bool {
     false
 }
 

@@ -54,28 +54,28 @@ pub const LOSS_LEVEL: u32 = 3;
 
 /// A replica stores the handover proofs that led to its record, because a claim may need them. A primary
 /// stores the reason why a handover was declined. Shipments list the key materials known to the sender.
-pub const SUCCESSION_LEVEL: u32 = 3;
+pub const FAILOVER_RECORDS_LEVEL: u32 = 3;
 
 // Level 4
 
 /// A key records its excluded replicas and its shared state at each failover, from which a returning region
 /// computes its rolled-back changes.
-pub const ASIDE_LEVEL: u32 = 4;
+pub const ROLLED_BACK_CHANGES_LEVEL: u32 = 4;
 
 /// Two operators can declare regions lost without a majority of the council (`--break-glass`).
-pub const GLASS_LEVEL: u32 = 4;
+pub const BREAK_GLASS_LEVEL: u32 = 4;
 
 /// A lost region that was dismissed from the council is not recorded as returned.
-pub const DISMISSED_STAY_LEVEL: u32 = 4;
+pub const DISMISSED_STAY_LOST_LEVEL: u32 = 4;
 
 /// An incarnation that was dismissed while it was lost cannot be admitted to the council again.
-pub const ENDED_LIVES_LEVEL: u32 = 4;
+pub const ENDED_INCARNATIONS_LEVEL: u32 = 4;
 
 /// Validating a chain of handover proofs considers every epoch that may have been held.
 pub const ALL_EPOCHS_LEVEL: u32 = 4;
 
 /// A waiting claim proceeds once every remaining elector has yielded.
-pub const TAKES_LATER_LEVEL: u32 = 4;
+pub const WAITING_CLAIMS_LEVEL: u32 = 4;
 
 // Level 5
 
@@ -88,13 +88,13 @@ pub const REMAKE_LEVEL: u32 = 5;
 
 /// A copy records that it became primary without a majority, so that it can detect when its region has
 /// abandoned that resolution.
-pub const GIVEN_UP_LEVEL: u32 = 5;
+pub const REVOKED_TAKEOVER_LEVEL: u32 = 5;
 
 /// A region can permanently reject a new replica, and the primary then removes it from the replica set.
 pub const DECLINES_LEVEL: u32 = 5;
 
 /// A copy that yielded under one resolution stays bound by that under later resolutions.
-pub const YIELDS_LAST_LEVEL: u32 = 5;
+pub const BINDING_YIELDS_LEVEL: u32 = 5;
 
 /// Imported HMAC key material may be longer than its digest. Older nodes cannot unwrap such material.
 pub const LONG_HMAC_LEVEL: u32 = 5;
@@ -102,7 +102,7 @@ pub const LONG_HMAC_LEVEL: u32 = 5;
 // Level 6
 
 /// A restored region can be readmitted to the council as a new incarnation.
-pub const NEW_LIFE_LEVEL: u32 = 6;
+pub const READMISSION_LEVEL: u32 = 6;
 
 // Level 7
 
@@ -110,7 +110,7 @@ pub const NEW_LIFE_LEVEL: u32 = 6;
 pub const IAM_LEVEL: u32 = 7;
 
 /// Regions that were all restored can re-form the council.
-pub const FOUNDING_LEVEL: u32 = 7;
+pub const REFORM_COUNCIL_LEVEL: u32 = 7;
 
 /// Operators can abandon replicas.
 pub const ABANDONMENT_LEVEL: u32 = 7;
@@ -121,21 +121,21 @@ pub const ABANDONMENT_LEVEL: u32 = 7;
 pub const LINKING_LEVEL: u32 = 8;
 
 /// The protocol allows for actions that a copy no longer remembers because it was restored or destroyed.
-pub const FORGOTTEN_LEVEL: u32 = 8;
+pub const FORGOTTEN_ACTIONS_LEVEL: u32 = 8;
 
 // Level 9
 
 /// A user that was generated for an older access key moves to a new home region together with that key.
-pub const USERS_TAKEN_LEVEL: u32 = 9;
+pub const USER_FAILOVER_LEVEL: u32 = 9;
 
 // Level 10
 
 /// One peer is enough to fence a rolled-back region, if it shows that region's signature on a longer log.
-pub const OWN_DOUBT_LEVEL: u32 = 10;
+pub const SIGNED_ROLLBACK_LEVEL: u32 = 10;
 
 /// Every council member is notified when a key is deleted. The owner of a restored copy of a deleted key
 /// cannot cancel that copy's deletion.
-pub const KNOWN_ENDS_LEVEL: u32 = 10;
+pub const DELETION_NOTICES_LEVEL: u32 = 10;
 
 /// A stored policy identifies a session by the id of its role. At lower levels that form matches no caller.
 pub const SESSIONS_BY_ID_LEVEL: u32 = 10;

@@ -88,14 +88,14 @@ pub const GRANT_TOKENS_MAX: usize = 10;
 pub const ANSWERS_PER_PRINCIPAL_MAX: usize = 10_000;
 
 /// How long a reply stays cached for retries, in milliseconds of log time.
-pub const ANSWER_MEMORY_MS: u64 = 600_000;
+pub const ANSWER_RETENTION_MS: u64 = 600_000;
 
 /// Maximum length of a caller's request id, in bytes.
 pub const REQUEST_ID_BYTES_MAX: usize = 128;
 
 /// How long a handover may block DisableKey, ScheduleKeyDeletion and DeleteImportedKeyMaterial, in
 /// milliseconds of log time.
-pub const UPDATING_PATIENCE_MS: u64 = 30_000;
+pub const HANDOVER_WAIT_MS: u64 = 30_000;
 
 /// Maximum number of keys that one Pulse changes. The rest wait for the next Pulse.
 pub const KEYS_PER_PULSE_MAX: usize = 100;
@@ -117,7 +117,7 @@ pub const ANSWERS_PER_PULSE_MAX: usize = 2_000;
 pub const READINGS_PER_PULSE_MAX: usize = 64;
 
 /// How far log time may lag behind a node's clock before the node proposes a Pulse, in milliseconds. Must be
-/// well below [`UPDATING_PATIENCE_MS`], which is measured in log time.
+/// well below [`HANDOVER_WAIT_MS`], which is measured in log time.
 pub const LOG_TIME_LAG_MS_MAX: u64 = 10_000;
 
 /// Maximum number of tags in a TagResource or UntagResource request.

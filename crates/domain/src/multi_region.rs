@@ -16,4 +16,4 @@ pub use keys::describe::{KeyReplication, PeerReplication, describe};
 pub use keys::outgoing::shared_record;
 pub use keys::rotation::{is_protected, may_hold_more, rotation_blocked_by};
 pub use outbox::{due, next_retry};
-pub use peer_crypto::{MaterialBinding, Reseal, ResealError, Said, SecretBinding};
+pub use peer_crypto::{MaterialBinding, PossessionContext, Reseal, ResealError, SecretBinding};

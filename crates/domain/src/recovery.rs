@@ -16,6 +16,6 @@ mod restore;
 mod restored_access;
 pub(crate) mod rolled_back;
 
-pub use fence::Awaits;
-pub use restore::NewLife;
+pub use fence::FenceReason;
+pub use restore::NewIncarnation;
 pub use restored_access::RestoredAccess;

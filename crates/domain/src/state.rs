@@ -14,7 +14,7 @@ mod losses;
 mod resolve;
 mod status;
 
-pub use grant_index::Sought;
+pub use grant_index::GrantQuery;
 pub use indexes::Deadline;
 pub use resolve::Resolved;
 pub use status::{ClaimStatus, CopyStatus, LossStatus, RegionStatus};

@@ -1,6 +1,6 @@
 //! The list of the faults in [`kms_domain::fault_injection`], and a way to run code with one of them.
 
-use kms_domain::fault_injection::{Fault, plant};
+use kms_domain::fault_injection::{Fault, inject};
 
 macro_rules! all_faults {
     ($($fault:ident),+ $(,)?) => {
@@ -15,16 +15,16 @@ macro_rules! all_faults {
 }
 
 all_faults![
-    EndedEpochsGoOn,
+    EndedEpochsAreAccepted,
     OneYieldIsEnough,
     YieldsAreForgotten,
     NewerChangesAreIgnored,
     MovesKeepTheirGeneration,
-    ReturnedMaterialsAreLeft,
-    NobodyConfirms,
-    RotationsWaitForNobody,
+    ReturnedMaterialsAreIgnored,
+    ConfirmationIsSkipped,
+    RotationsDoNotWait,
     ExclusionsLeaveOneHolder,
-    OldLivesCount,
+    OldIncarnationsCount,
     PromisesAreForgotten,
     TombstonesAreIgnored,
     OlderRecordsReplaceNewer,
@@ -33,8 +33,8 @@ all_faults![
 
 /// Runs `work` with `fault` injected into this thread. `work` must catch its own panics.
 pub(crate) fn with_fault<T>(fault: Fault, work: impl FnOnce() -> T) -> T {
-    plant(Some(fault));
+    inject(Some(fault));
     let result = work();
-    plant(None);
+    inject(None);
     result
 }

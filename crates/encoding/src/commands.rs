@@ -1,7 +1,8 @@
 //! The encoding of commands, and the feature level that each proposal needs.
 
 use kms_domain::feature_level::{
-    ABANDONMENT_LEVEL, FOUNDING_LEVEL, GLASS_LEVEL, IAM_LEVEL, LOSS_LEVEL, LOST_COPIES_LEVEL, NEW_LIFE_LEVEL,
+    ABANDONMENT_LEVEL, BREAK_GLASS_LEVEL, IAM_LEVEL, LOSS_LEVEL, LOST_COPIES_LEVEL, READMISSION_LEVEL,
+    REFORM_COUNCIL_LEVEL,
 };
 use kms_domain::model::command;
 use kms_domain::model::command::{NewMaterial, RotateKey, SetAlias};
@@ -98,7 +99,7 @@ fn level_of_record<M>(body: &ShipmentBody<M>) -> u32 {
                 .feature_level()
                 .max(if begins_disabled { LOST_COPIES_LEVEL } else { 0 })
         }
-        ShipmentBody::Claim(claim) if claim.unconfirmed => NEW_LIFE_LEVEL,
+        ShipmentBody::Claim(claim) if claim.unconfirmed => READMISSION_LEVEL,
         ShipmentBody::Abandoned(_) => ABANDONMENT_LEVEL,
         _ => 0,
     }
@@ -126,13 +127,14 @@ fn has_iam_fields(proposal: &Proposal) -> bool {
 pub fn feature_level_of(proposal: &Proposal) -> u32 {
     let command = &proposal.command;
     let names_lost_regions = |motion: &Motion| !(motion.lost.is_empty() && motion.order.is_empty());
-    let any_reforms_council = |resolutions: &[Resolution]| resolutions.iter().any(|r| r.motion.founds_anew());
+    let any_reforms_council =
+        |resolutions: &[Resolution]| resolutions.iter().any(|r| r.motion.reforms_council());
     let content = match command {
-        Command::VoteForMotion(vote) if vote.motion.founds_anew() => FOUNDING_LEVEL,
-        Command::AdoptResolution(resolution) if resolution.motion.founds_anew() => FOUNDING_LEVEL,
-        Command::JoinCouncil(joined) if any_reforms_council(&joined.resolutions) => FOUNDING_LEVEL,
-        Command::VoteForMotion(vote) if vote.motion.is_unfenced() => GLASS_LEVEL,
-        Command::AdoptResolution(resolution) if resolution.motion.is_unfenced() => GLASS_LEVEL,
+        Command::VoteForMotion(vote) if vote.motion.reforms_council() => REFORM_COUNCIL_LEVEL,
+        Command::AdoptResolution(resolution) if resolution.motion.reforms_council() => REFORM_COUNCIL_LEVEL,
+        Command::JoinCouncil(joined) if any_reforms_council(&joined.resolutions) => REFORM_COUNCIL_LEVEL,
+        Command::VoteForMotion(vote) if vote.motion.is_break_glass() => BREAK_GLASS_LEVEL,
+        Command::AdoptResolution(resolution) if resolution.motion.is_break_glass() => BREAK_GLASS_LEVEL,
         Command::VoteForMotion(vote) if names_lost_regions(&vote.motion) => LOSS_LEVEL,
         Command::AdoptResolution(resolution) if names_lost_regions(&resolution.motion) => LOSS_LEVEL,
         Command::AcceptShipment(shipment) if level_of_record(&shipment.body) > 0 => {

@@ -7,7 +7,7 @@ use kms_domain::model::multi_region::{
     AcceptOutcome, HandoverProof, KnownMaterial, Link, Linked, MaterialInRecord, Possession, Receipt,
     ReplicaCreation, SharedImport, SharedRecord, Shipment, ShipmentBody,
 };
-use kms_domain::model::recovery::{Abandonment, ChangesAside, Claim, RotationSetting, Taken};
+use kms_domain::model::recovery::{Abandonment, Claim, RolledBackChanges, RotationSetting, Taken};
 use kms_domain::vocabulary::{Incarnation, RegionName, Timestamp};
 use kms_proto::internal::state::v1 as pb;
 use pb::accept_outcome::Outcome;
@@ -27,7 +27,7 @@ messages! {
     Linked => Linked { policy, tags, aliases, enabled };
     Taken => Taken { stamp, rotation, on_demand_count };
     RotationSetting => RotationSetting { automatic, period_days };
-    ChangesAside => AsideRow {
+    RolledBackChanges => AsideRow {
         key, since, rotation, on_demand_rotations, replicas, moved_to, imported,
     };
     SharedImport => SharedImport { pending, materials };

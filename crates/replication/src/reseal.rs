@@ -18,7 +18,7 @@ use kms_domain::State;
 use kms_domain::model::key::{KeyName, Material, WrappedMaterial};
 use kms_domain::model::multi_region::HandoverProof;
 use kms_domain::model::rows::{ACCESS_KEY_ROW_FORMAT, MATERIAL_ROW_FORMAT, PeerRegion, Region};
-use kms_domain::multi_region::{MaterialBinding, Reseal, ResealError, Said, SecretBinding};
+use kms_domain::multi_region::{MaterialBinding, PossessionContext, Reseal, ResealError, SecretBinding};
 use kms_domain::vocabulary::{Epoch, Incarnation, KeyOrigin, RegionName, WrappingKeyId};
 use rand::rand_core::UnwrapErr;
 use rand::rngs::SysRng;
@@ -212,7 +212,7 @@ impl Reseal for HpkeReseal<'_> {
         region: &Region,
         binding: &MaterialBinding,
         material: &Material,
-        said: &Said<'_>,
+        context: &PossessionContext<'_>,
     ) -> Result<[u8; 32], ResealError> {
         let commitment = match kind_of(binding) {
             Kind::Commitment => self.unwrap_commitment(region, binding, material)?,
@@ -225,13 +225,13 @@ impl Reseal for HpkeReseal<'_> {
             region: region.clone(),
             incarnation,
         };
-        let (holder, asker) = (life(said.holder), life(said.asker));
+        let (holder, verifier) = (life(context.holder), life(context.verifier));
         Ok(possession(
             &commitment,
             &region.cluster,
             &holder,
-            &asker,
-            said.resolution,
+            &verifier,
+            context.resolution,
         ))
     }
 

@@ -1,7 +1,7 @@
 //! An account's sessions and permissions survive a restart of all nodes and the loss of its home region.
 //! After failover, the successor region accepts changes to the account.
 
-use crate::recovery::failover::{HEIR, LOST, THIRD, kill_and_promote};
+use crate::recovery::failover::{LOST, SUCCESSOR, THIRD, kill_and_promote};
 use crate::security::hostile_http;
 use kms_tests::cluster::ACCOUNT;
 use kms_tests::summary::skipped;
@@ -20,7 +20,7 @@ async fn sessions_and_permissions_survive_restart_and_home_region_loss() -> anyh
         hostile_http::run(
             &cluster,
             "home_away.py",
-            &[step, &file, LOST, HEIR, THIRD],
+            &[step, &file, LOST, SUCCESSOR, THIRD],
             DONE_WITHIN,
         )
         .await
@@ -36,7 +36,15 @@ async fn sessions_and_permissions_survive_restart_and_home_region_loss() -> anyh
 
     cluster.kill_all(&cluster.nodes_of(LOST))?;
     let thief = format!("arn:aws:iam::{ACCOUNT}:user/thief");
-    cluster.kmsctl(&["--context", HEIR, "blocks", "add", &thief, "--reason", "INC-4211"])?;
+    cluster.kmsctl(&[
+        "--context",
+        SUCCESSOR,
+        "blocks",
+        "add",
+        &thief,
+        "--reason",
+        "INC-4211",
+    ])?;
     run("away").await?;
 
     kill_and_promote(&cluster)?;

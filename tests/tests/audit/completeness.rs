@@ -82,7 +82,7 @@ async fn unwritable_trail_rejects_requests_until_it_recovers() -> anyhow::Result
     let cluster = TestCluster::make("audit_full", &[REGION], 1, |_| ()).await?;
     let node = cluster.nodes_of(REGION)[0].clone();
     let folder = cluster.folder().join("trail");
-    let device = BlockDevice::make_of(16, cluster.folder().join("trail.ext4"), folder.clone())?;
+    let device = BlockDevice::with_size(16, cluster.folder().join("trail.ext4"), folder.clone())?;
     configure_audit_disk(&cluster, &node, &folder)?;
     cluster.bring_up().await?;
     let outcome = fill_and_fail(&cluster, &node, &folder).await;

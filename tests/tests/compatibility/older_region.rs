@@ -2,7 +2,7 @@
 //! administrators' access keys, and cannot become an account's home region.
 
 use crate::clients::rust_sdk::client;
-use crate::recovery::failover::{HEIR, LOST, THIRD, disaster};
+use crate::recovery::failover::{LOST, SUCCESSOR, THIRD, disaster};
 use crate::support::{SETTLED, iam, new_user};
 use aws_sdk_kms::error::ProvideErrorMetadata;
 use kms_tests::cluster::ACCOUNT;
@@ -14,7 +14,7 @@ use kms_tests::wait::until;
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn region_without_iam_gets_only_administrators_and_is_no_successor() -> anyhow::Result<()> {
     let cluster = TestCluster::make("older_region", &THREE_REGIONS, 1, |_| ()).await?;
-    let data = cluster.node(&NodeName::new(HEIR, 1)).data();
+    let data = cluster.node(&NodeName::new(SUCCESSOR, 1)).data();
     private_folder(&data)?;
     std::fs::write(data.join("fault-feature-level"), "6")?;
     cluster.bring_up().await?;
@@ -22,7 +22,7 @@ async fn region_without_iam_gets_only_administrators_and_is_no_successor() -> an
     cluster.kmsctl(&["--context", LOST, "accounts", "create", ACCOUNT, "--name", "shop"])?;
     let app = new_user(&cluster, LOST, "app")?;
     let administrator = cluster.make_administrator_at_home(ACCOUNT).await?;
-    for region in [HEIR, THIRD] {
+    for region in [SUCCESSOR, THIRD] {
         let kms = client(&cluster, region, &administrator)?;
         until("the administrator to be known", SETTLED, || async {
             Ok(kms.list_keys().send().await?)
@@ -50,7 +50,7 @@ async fn region_without_iam_gets_only_administrators_and_is_no_successor() -> an
         "the older region to be rejected as successor",
         SETTLED,
         || async {
-            let outcome = format!("{:?}", promote(HEIR, "--dry-run"));
+            let outcome = format!("{:?}", promote(SUCCESSOR, "--dry-run"));
             anyhow::ensure!(outcome.contains(&format!("pass --to {THIRD}")), "{outcome}");
             Ok(())
         },
@@ -62,7 +62,7 @@ async fn region_without_iam_gets_only_administrators_and_is_no_successor() -> an
     })
     .await?;
     for (region, code) in [
-        (HEIR, "UnrecognizedClientException"),
+        (SUCCESSOR, "UnrecognizedClientException"),
         (THIRD, "AccessDeniedException"),
     ] {
         let refused = client(&cluster, region, &app)?

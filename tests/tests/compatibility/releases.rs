@@ -105,7 +105,7 @@ async fn store_of_each_release_opens_completely() -> anyhow::Result<()> {
 }
 
 async fn open_store(store: &Store, level: u32) -> anyhow::Result<()> {
-    let mut cluster = TestCluster::of_release(&store.folder, &[EAST, WEST]).await?;
+    let mut cluster = TestCluster::from_release(&store.folder, &[EAST, WEST]).await?;
     for node in cluster.nodes() {
         store.configure(&mut cluster, &node)?;
     }

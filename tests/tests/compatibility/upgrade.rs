@@ -13,7 +13,7 @@ use kms_domain::feature_level::{FEATURE_LEVEL, FIRST_LEVEL};
 use kms_tests::cluster::{Cluster, Plan};
 use kms_tests::ledger::{Writers, count, verify};
 use kms_tests::names::NodeName;
-use kms_tests::replacement::{add_node, remove_node, start_newcomer};
+use kms_tests::replacement::{add_node, remove_node, start_new_node};
 use kms_tests::summary::{figure, skipped};
 use kms_tests::test_cluster::TestCluster;
 use std::env::consts::ARCH;
@@ -94,7 +94,7 @@ async fn upgrade_from(release: &str, level: u32, packed: &Path) -> anyhow::Resul
     restart_with_binary(&cluster, first, &new).await?;
     rotate_leadership(&cluster).await?;
     // A node can be replaced while the region runs mixed versions.
-    let newcomer = start_newcomer(&mut cluster, EAST).await?;
+    let newcomer = start_new_node(&mut cluster, EAST).await?;
     add_node(&cluster, &newcomer).await?;
     remove_node(&cluster, third).await?;
     cluster.stop(third)?;

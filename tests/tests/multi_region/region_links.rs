@@ -9,7 +9,7 @@ use kms_proto::kms::v1::{
 use kms_tests::bench::scale::memory;
 use kms_tests::client::Kms;
 use kms_tests::cluster::{ACCOUNT, Cluster};
-use kms_tests::fault_proxy::{FaultProxy, Way};
+use kms_tests::fault_proxy::{Direction, FaultProxy};
 use kms_tests::ledger::within;
 use kms_tests::names::NodeName;
 use kms_tests::region_links::RegionLinks;
@@ -112,10 +112,10 @@ fn inject_link_fault(links: &[FaultProxy], round: usize) {
     for link in links {
         match round % 5 {
             0 => link.cut(),
-            1 => link.cut_one_way(Way::Back),
-            2 => link.break_after(Way::There, 700),
-            3 => link.break_after(Way::Back, 300),
-            _ => link.cut_one_way(Way::There),
+            1 => link.cut_one_way(Direction::Inbound),
+            2 => link.break_after(Direction::Outbound, 700),
+            3 => link.break_after(Direction::Inbound, 300),
+            _ => link.cut_one_way(Direction::Outbound),
         }
     }
 }
@@ -137,7 +137,7 @@ async fn cut_and_repair(
     }
     let another = create_key(&mut kms, true).await?;
     cluster.kmsctl(&["--context", HERE, "replicate", &another, THERE])?;
-    links.mend(THERE);
+    links.repair(THERE);
     until("the change to arrive", SETTLED, || {
         rotates_every(&replica, key, last)
     })

@@ -5,7 +5,7 @@ use kms_proto::admin::v1::RemoveNodeRequest;
 use kms_tests::cluster::{Cluster, Endpoint};
 use kms_tests::ledger::within;
 use kms_tests::names::NodeName;
-use kms_tests::replacement::{add_once, remove_once, start_newcomer, wait_for_leader};
+use kms_tests::replacement::{add_once, remove_once, start_new_node, wait_for_leader};
 use kms_tests::test_cluster::TestCluster;
 use kms_tests::wait::until;
 use nix::sys::signal::Signal;
@@ -106,7 +106,7 @@ async fn wrong_raft_address_is_refused_and_moved_member_is_reached() -> anyhow::
         );
     }
     cluster.bring_up_region(REGION).await?;
-    let newcomer = start_newcomer(&mut cluster, REGION).await?;
+    let newcomer = start_new_node(&mut cluster, REGION).await?;
     let wrong = member(&cluster, &newcomer, Endpoint::Client);
     let message = refused(&cluster, &["add-node", &wrong])?;
     assert!(message.contains("raft listener"), "{message}");

@@ -25,7 +25,7 @@ use kms_tests::client::exception;
 use kms_tests::cluster::{ACCOUNT, Cluster, Endpoint, Plan};
 use kms_tests::ledger::{decrypt, within};
 use kms_tests::names::NodeName;
-use kms_tests::replacement::{add_node, start_newcomer};
+use kms_tests::replacement::{add_node, start_new_node};
 use kms_tests::summary::figure;
 use kms_tests::test_cluster::{THREE_REGIONS, TestCluster};
 use kms_tests::wait::until;
@@ -314,7 +314,7 @@ async fn region_is_restored_from_an_online_backup() -> anyhow::Result<()> {
     );
 
     // The restored region accepts new nodes, and its membership has none of the old ones.
-    let second = start_newcomer(&mut cluster, LOST).await?;
+    let second = start_new_node(&mut cluster, LOST).await?;
     add_node(&cluster, &second).await?;
     assert_eq!(cluster.status(&second).await?.members.len(), 2);
     cluster.passed();

@@ -1,7 +1,7 @@
 //! Repeatedly loses a region during rotations. Each key must fail over to the region that the dry run
 //! predicted, and the lost region must follow the new primary when it returns.
 
-use crate::recovery::failover::{HEIR, LOST, RETURNED_WITHIN, THIRD, disaster, primary};
+use crate::recovery::failover::{LOST, RETURNED_WITHIN, SUCCESSOR, THIRD, disaster, primary};
 use crate::support::imports::rotate_now;
 use crate::support::{SETTLED, any_kms, create_key, enabled, encrypt, replicate};
 use anyhow::Context;
@@ -16,7 +16,7 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 /// For each test key, the surviving regions that can use it. The first one must become primary.
-const USABLE_IN: [&[&str]; 4] = [&[HEIR, THIRD], &[HEIR], &[THIRD], &[THIRD]];
+const USABLE_IN: [&[&str]; 4] = [&[SUCCESSOR, THIRD], &[SUCCESSOR], &[THIRD], &[THIRD]];
 
 /// Starts a rotation half of the time, and encrypts without waiting for it to complete.
 async fn use_key(
@@ -39,7 +39,12 @@ async fn use_key(
 /// primary.
 async fn keys_of_all_kinds(cluster: &Cluster) -> anyhow::Result<Vec<String>> {
     let mut keys = Vec::new();
-    for regions in [&[HEIR, THIRD][..], &[HEIR], &[THIRD], &[HEIR, THIRD]] {
+    for regions in [
+        &[SUCCESSOR, THIRD][..],
+        &[SUCCESSOR],
+        &[THIRD],
+        &[SUCCESSOR, THIRD],
+    ] {
         let key = create_key(&mut any_kms(cluster, LOST)?, true).await?;
         for region in regions {
             until("ReplicateKey to succeed", SETTLED, || {
@@ -53,7 +58,7 @@ async fn keys_of_all_kinds(cluster: &Cluster) -> anyhow::Result<Vec<String>> {
     let last = keys.last().context("there are keys")?;
     cluster.kmsctl(&[
         "--context",
-        HEIR,
+        SUCCESSOR,
         "keys",
         "schedule-deletion",
         last,
@@ -77,10 +82,10 @@ async fn each_key_fails_over_as_the_dry_run_predicts() -> anyhow::Result<()> {
             ciphertexts.push((key, regions, use_key(&cluster, LOST, key, &mut random).await?));
         }
         cluster.kill_all(&cluster.nodes_of(LOST))?;
-        let promote_args = ["promote", "--lost", LOST, "--to", HEIR, "--keys"];
+        let promote_args = ["promote", "--lost", LOST, "--to", SUCCESSOR, "--keys"];
         let predicted = disaster(
             &cluster,
-            HEIR,
+            SUCCESSOR,
             &[&promote_args[..], &["--dry-run", "--although-it-answers"]].concat(),
         )?;
         let predicted_primaries = predicted["Keys"].as_array().context("a list")?;
@@ -90,7 +95,7 @@ async fn each_key_fails_over_as_the_dry_run_predicts() -> anyhow::Result<()> {
             .collect();
         disaster(
             &cluster,
-            HEIR,
+            SUCCESSOR,
             &[&promote_args[..], &["--yes", "--although-it-answers"]].concat(),
         )?;
         for (key, regions) in keys.iter().zip(USABLE_IN) {
@@ -133,13 +138,13 @@ async fn each_key_fails_over_as_the_dry_run_predicts() -> anyhow::Result<()> {
         .await?;
         slowest = slowest.max(began.elapsed());
         until("the lost region to return", SETTLED, || async {
-            let shown = disaster(&cluster, HEIR, &["status"])?;
+            let shown = disaster(&cluster, SUCCESSOR, &["status"])?;
             anyhow::ensure!(shown["Losses"]["Regions"][0]["Returned"] == true, "{shown}");
             Ok(())
         })
         .await?;
         until("all keys to fail back", SETTLED, || async {
-            disaster(&cluster, HEIR, &["give-back", LOST, "--yes"])
+            disaster(&cluster, SUCCESSOR, &["give-back", LOST, "--yes"])
         })
         .await?;
     }

@@ -35,7 +35,7 @@ use tokio::task::JoinSet;
 use tonic::Status;
 
 pub(crate) const LOST: &str = "us-east-1";
-pub(crate) const HEIR: &str = "eu-west-1";
+pub(crate) const SUCCESSOR: &str = "eu-west-1";
 pub(crate) const THIRD: &str = "ap-southeast-1";
 
 /// An account whose home is the lost region.
@@ -64,7 +64,7 @@ async fn keys_everywhere(cluster: &Cluster, count: usize) -> anyhow::Result<BTre
             let mut created = Vec::new();
             for _ in 0..share {
                 let key = create_key(&mut kms, true).await?;
-                for region in [HEIR, THIRD] {
+                for region in [SUCCESSOR, THIRD] {
                     let request = ReplicateKeyRequest {
                         key_id: key.clone(),
                         replica_region: region.to_owned(),
@@ -82,7 +82,7 @@ async fn keys_everywhere(cluster: &Cluster, count: usize) -> anyhow::Result<BTre
     while let Some(created) = workers.join_next().await {
         keys.extend(created??);
     }
-    for region in [HEIR, THIRD] {
+    for region in [SUCCESSOR, THIRD] {
         for key in keys.keys() {
             enabled(cluster, region, key).await?;
         }
@@ -99,7 +99,7 @@ pub(crate) async fn primary(cluster: &Cluster, region: &str, key: &str) -> anyho
     Ok(set.primary_key.context("it has a primary")?.region)
 }
 
-/// Kills [`LOST`] and fails over to [`HEIR`].
+/// Kills [`LOST`] and fails over to [`SUCCESSOR`].
 pub(crate) fn kill_and_promote(cluster: &Cluster) -> anyhow::Result<Value> {
     cluster.kill_all(&cluster.nodes_of(LOST))?;
     let promote = [
@@ -107,11 +107,11 @@ pub(crate) fn kill_and_promote(cluster: &Cluster) -> anyhow::Result<Value> {
         "--lost",
         LOST,
         "--to",
-        HEIR,
+        SUCCESSOR,
         "--yes",
         "--although-it-answers",
     ];
-    disaster(cluster, HEIR, &promote)
+    disaster(cluster, SUCCESSOR, &promote)
 }
 
 /// Returns the only access key of [`TENANT`] as `region` reports it.
@@ -189,10 +189,10 @@ async fn keys_fail_over_and_the_lost_region_follows_on_return() -> anyhow::Resul
     cluster.kmsctl(&["--context", LOST, "council", "form"])?;
     let keys = keys_everywhere(&cluster, rounds(200, 1_000)).await?;
     let alone = create_key(&mut any_kms(&cluster, LOST)?, true).await?;
-    replicate(&cluster, LOST, HEIR, &alone).await?;
+    replicate(&cluster, LOST, SUCCESSOR, &alone).await?;
     let elsewhere = create_key(&mut any_kms(&cluster, THIRD)?, true).await?;
-    replicate(&cluster, THIRD, HEIR, &elsewhere).await?;
-    enabled(&cluster, HEIR, &elsewhere).await?;
+    replicate(&cluster, THIRD, SUCCESSOR, &elsewhere).await?;
+    enabled(&cluster, SUCCESSOR, &elsewhere).await?;
 
     cluster.kmsctl(&[
         "--context",
@@ -213,7 +213,7 @@ async fn keys_fail_over_and_the_lost_region_follows_on_return() -> anyhow::Resul
         "--secret-out",
         "-",
     ])?;
-    for region in [HEIR, THIRD] {
+    for region in [SUCCESSOR, THIRD] {
         until("the access key to arrive", SETTLED, || async {
             access_key(&cluster, region)
         })
@@ -224,22 +224,22 @@ async fn keys_fail_over_and_the_lost_region_follows_on_return() -> anyhow::Resul
 
     // A dry run writes nothing. It is repeated if background work, such as a pulse, wrote to the log
     // meanwhile.
-    let promote_args = ["promote", "--lost", LOST, "--to", HEIR, "--keys"];
+    let promote_args = ["promote", "--lost", LOST, "--to", SUCCESSOR, "--keys"];
     let predicted = until("a dry run that leaves the log unchanged", SETTLED, || async {
-        let before = cluster.same_state_hash(HEIR, SETTLED).await?;
+        let before = cluster.same_state_hash(SUCCESSOR, SETTLED).await?;
         let predicted = disaster(
             &cluster,
-            HEIR,
+            SUCCESSOR,
             &[&promote_args[..], &["--dry-run", "--although-it-answers"]].concat(),
         )
         .unwrap();
-        let after = cluster.same_state_hash(HEIR, SETTLED).await?;
+        let after = cluster.same_state_hash(SUCCESSOR, SETTLED).await?;
         anyhow::ensure!(before == after, "the state went from {before:?} to {after:?}");
         Ok(predicted)
     })
     .await?;
     assert_eq!(predicted["Successors"][0]["Keys"], keys.len() + 1, "{predicted}");
-    let refused = disaster(&cluster, HEIR, &[&promote_args[..], &["--yes"]].concat()).unwrap_err();
+    let refused = disaster(&cluster, SUCCESSOR, &[&promote_args[..], &["--yes"]].concat()).unwrap_err();
     assert!(
         refused
             .to_string()
@@ -248,7 +248,7 @@ async fn keys_fail_over_and_the_lost_region_follows_on_return() -> anyhow::Resul
     );
 
     let some = keys.keys().next().context("there are keys")?;
-    let callers = Callers::start(&cluster, &[HEIR, THIRD], some)?;
+    let callers = Callers::start(&cluster, &[SUCCESSOR, THIRD], some)?;
     cluster.kill_all(&cluster.nodes_of(LOST))?;
     let began = Instant::now();
     let seen = predicted["Resolution"].to_string();
@@ -260,7 +260,7 @@ async fn keys_fail_over_and_the_lost_region_follows_on_return() -> anyhow::Resul
         "--expect",
         &seen,
     ];
-    let done = disaster(&cluster, HEIR, &[&promote_args[..], &go].concat())?;
+    let done = disaster(&cluster, SUCCESSOR, &[&promote_args[..], &go].concat())?;
     let took = began.elapsed();
     figure("failover", &format!("{} keys in {took:?}", keys.len()));
     assert!(took < PROMOTED_WITHIN, "{took:?}");
@@ -269,7 +269,7 @@ async fn keys_fail_over_and_the_lost_region_follows_on_return() -> anyhow::Resul
         (&predicted["Successors"], &predicted["Keys"])
     );
     for key in keys.keys().chain([&alone]) {
-        assert_eq!(primary(&cluster, HEIR, key).await?, HEIR);
+        assert_eq!(primary(&cluster, SUCCESSOR, key).await?, SUCCESSOR);
     }
     let (total, failed) = callers.end().await;
     assert!(total > 20 && failed == 0, "{failed} of {total} calls failed");
@@ -279,11 +279,11 @@ async fn keys_fail_over_and_the_lost_region_follows_on_return() -> anyhow::Resul
         .send()
         .await?;
     assert_eq!(decrypted.plaintext, Some(Blob::new(some.as_bytes())));
-    let stale = disaster(&cluster, HEIR, &[&promote_args[..], &go].concat()).unwrap_err();
+    let stale = disaster(&cluster, SUCCESSOR, &[&promote_args[..], &go].concat()).unwrap_err();
     assert!(stale.to_string().contains("since the plan was shown"), "{stale}");
     let records = cluster.kmsctl(&[
         "--context",
-        HEIR,
+        SUCCESSOR,
         "audit",
         "search",
         "--lines",
@@ -294,24 +294,36 @@ async fn keys_fail_over_and_the_lost_region_follows_on_return() -> anyhow::Resul
         line.contains("INC-4211") && line.contains("\"Operator\"") && !line.contains("errorCode")
     };
     assert!(records.lines().any(is_it), "{records}");
-    let resolution = gauge(&cluster, &cluster.leader(HEIR).await?, "kms_council_resolution")?;
+    let resolution = gauge(
+        &cluster,
+        &cluster.leader(SUCCESSOR).await?,
+        "kms_council_resolution",
+    )?;
     assert_eq!(Some(resolution), done["Resolution"].as_f64());
     let again = disaster(
         &cluster,
-        HEIR,
+        SUCCESSOR,
         &["promote", "--lost", LOST, "--yes", "--although-it-answers"],
     )
     .unwrap_err();
     assert!(again.to_string().contains("nothing is left to do"), "{again}");
 
     // The new primary can replicate and rotate its keys.
-    let mut successor = any_kms(&cluster, HEIR)?;
-    replicate(&cluster, HEIR, THIRD, &alone).await?;
+    let mut successor = any_kms(&cluster, SUCCESSOR)?;
+    replicate(&cluster, SUCCESSOR, THIRD, &alone).await?;
     let request = RotateKeyOnDemandRequest { key_id: some.clone() };
     let old = encrypt(&mut successor, some, b"x").await?;
     successor.rotate_key_on_demand(within(request, CALL)).await?;
     until("the rotation to complete", SETTLED, || async {
-        let shown = cluster.kmsctl(&["--context", HEIR, "--output", "json", "rotation", "list", some])?;
+        let shown = cluster.kmsctl(&[
+            "--context",
+            SUCCESSOR,
+            "--output",
+            "json",
+            "rotation",
+            "list",
+            some,
+        ])?;
         anyhow::ensure!(shown.contains("ON_DEMAND"), "{shown}");
         Ok(())
     })
@@ -319,16 +331,16 @@ async fn keys_fail_over_and_the_lost_region_follows_on_return() -> anyhow::Resul
     let new = encrypt(&mut successor, some, b"y").await?;
 
     // A key that the failover did not affect can still move.
-    cluster.kmsctl(&["--context", THIRD, "promote", &elsewhere, HEIR, "--wait=60s"])?;
+    cluster.kmsctl(&["--context", THIRD, "promote", &elsewhere, SUCCESSOR, "--wait=60s"])?;
 
     // The lost region's accounts and access keys have also failed over, and can be changed in the successor.
-    let id = access_key(&cluster, HEIR)?["AccessKeyId"].clone();
+    let id = access_key(&cluster, SUCCESSOR)?["AccessKeyId"].clone();
     let id = id.as_str().context("it has an id")?;
     until("the access key to have another home", SETTLED, || async {
-        cluster.kmsctl(&["--context", HEIR, "access-keys", "disable", id])
+        cluster.kmsctl(&["--context", SUCCESSOR, "access-keys", "disable", id])
     })
     .await?;
-    cluster.kmsctl(&["--context", HEIR, "accounts", "disable", TENANT])?;
+    cluster.kmsctl(&["--context", SUCCESSOR, "accounts", "disable", TENANT])?;
 
     // The lost region returns and follows the new primaries.
     for node in cluster.nodes_of(LOST) {
@@ -339,7 +351,7 @@ async fn keys_fail_over_and_the_lost_region_follows_on_return() -> anyhow::Resul
     for key in keys.keys().chain([&alone]) {
         until("the returned region to follow", RETURNED_WITHIN, || async {
             let primary = primary(&cluster, LOST, key).await?;
-            anyhow::ensure!(primary == HEIR, "the primary of {key} is in {primary}");
+            anyhow::ensure!(primary == SUCCESSOR, "the primary of {key} is in {primary}");
             Ok(())
         })
         .await?;
@@ -378,7 +390,7 @@ async fn keys_fail_over_and_the_lost_region_follows_on_return() -> anyhow::Resul
     )
     .await?;
     until("the return to be recorded", SETTLED, || async {
-        let shown = disaster(&cluster, HEIR, &["status"])?;
+        let shown = disaster(&cluster, SUCCESSOR, &["status"])?;
         let losses = &shown["Losses"];
         let followed = losses["Waiting"].as_u64().unwrap_or_default() == 0;
         anyhow::ensure!(losses["Regions"][0]["Returned"] == true && followed, "{shown}");
@@ -397,9 +409,9 @@ async fn concurrent_failovers_agree_when_a_leader_dies_midway() -> anyhow::Resul
     cluster.kmsctl(&["--context", LOST, "council", "form"])?;
     let keys = keys_everywhere(&cluster, 60).await?;
     cluster.kill_all(&cluster.nodes_of(LOST))?;
-    let leader = cluster.leader(HEIR).await?;
+    let leader = cluster.leader(SUCCESSOR).await?;
     std::thread::scope(|scope| {
-        for successor in [HEIR, THIRD] {
+        for successor in [SUCCESSOR, THIRD] {
             let cluster = &cluster;
             scope.spawn(move || {
                 let promote_args = [
@@ -424,7 +436,7 @@ async fn concurrent_failovers_agree_when_a_leader_dies_midway() -> anyhow::Resul
     for key in keys.keys() {
         let successor = until("a key to have one primary", SETTLED, || async {
             let (here, there) = (
-                primary(&cluster, HEIR, key).await?,
+                primary(&cluster, SUCCESSOR, key).await?,
                 primary(&cluster, THIRD, key).await?,
             );
             anyhow::ensure!(

@@ -121,7 +121,7 @@ async fn runbooks_break_glass_and_resolve_the_split_brain() -> anyhow::Result<()
         assert_eq!(primary(&cluster, region, &key).await?, region);
     }
 
-    links.mend(LOST);
+    links.repair(LOST);
     run(&cluster, SPLIT_BRAIN, "## 1. Identify the sides").await?;
     run(&cluster, SPLIT_BRAIN, "## 2. Settle").await?;
     run(&cluster, SPLIT_BRAIN, "## 3. Review what was rolled back").await?;

@@ -2,7 +2,7 @@
 //! region knows of it and the other does not.
 
 use crate::operating::logging::gauge;
-use crate::recovery::failover::{HEIR, LOST, THIRD, disaster, kill_and_promote, primary};
+use crate::recovery::failover::{LOST, SUCCESSOR, THIRD, disaster, kill_and_promote, primary};
 use crate::support::calls::{create, external, random_bytes};
 use crate::support::imports::{NEW, import_as, import_material, materials, rotate_now};
 use crate::support::{SETTLED, any_kms, create_key, describe, enabled, encrypt, replicate};
@@ -33,7 +33,7 @@ struct Scenario {
 impl Scenario {
     async fn new(name: &str, home: &str, replicas: &[&str]) -> anyhow::Result<Self> {
         let mut cluster = TestCluster::start(name, &THREE_REGIONS, 1).await?;
-        cluster.beside_others();
+        cluster.run_concurrently();
         let links = RegionLinks::between(&cluster).await?;
         cluster.kmsctl(&["--context", home, "council", "form"])?;
         let key = create_key(&mut any_kms(&cluster, home)?, true).await?;
@@ -133,13 +133,13 @@ impl Scenario {
 
     async fn fail_over(&self) -> anyhow::Result<()> {
         kill_and_promote(&self.cluster)?;
-        self.wait_until_healthy(HEIR).await
+        self.wait_until_healthy(SUCCESSOR).await
     }
 
     /// Repairs the lost region's links and restarts it. Messages that the links had held back are delivered
     /// too.
     async fn restart_lost_region(&self) -> anyhow::Result<()> {
-        self.links.mend(LOST);
+        self.links.repair(LOST);
         self.cluster.start_all()?;
         self.cluster.region_ready(LOST).await
     }
@@ -150,7 +150,7 @@ impl Scenario {
             SETTLED,
             || async {
                 let primary = primary(&self.cluster, region, &self.key).await?;
-                anyhow::ensure!(primary == HEIR, "the primary is in {primary}");
+                anyhow::ensure!(primary == SUCCESSOR, "the primary is in {primary}");
                 for ciphertext in &self.ciphertexts {
                     assert_eq!(decrypt(&mut self.kms(region), ciphertext).await?, b"kept");
                 }
@@ -173,7 +173,7 @@ impl Scenario {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn failover_during_move_from_lost_region_picks_the_successor() -> anyhow::Result<()> {
-    let scenario = Scenario::new("move-from", LOST, &[HEIR, THIRD]).await?;
+    let scenario = Scenario::new("move-from", LOST, &[SUCCESSOR, THIRD]).await?;
     scenario.begin_move(LOST, THIRD).await?;
     scenario.fail_over().await?;
     scenario.end().await
@@ -181,41 +181,41 @@ async fn failover_during_move_from_lost_region_picks_the_successor() -> anyhow::
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn failover_during_move_to_lost_region_cancels_the_move() -> anyhow::Result<()> {
-    let scenario = Scenario::new("move-to", HEIR, &[LOST, THIRD]).await?;
-    scenario.begin_move(HEIR, LOST).await?;
+    let scenario = Scenario::new("move-to", SUCCESSOR, &[LOST, THIRD]).await?;
+    scenario.begin_move(SUCCESSOR, LOST).await?;
     scenario.fail_over().await?;
     scenario.end().await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn failover_during_rotation_completes_it_with_same_material() -> anyhow::Result<()> {
-    let mut scenario = Scenario::new("rotating", LOST, &[HEIR, THIRD]).await?;
-    scenario.cut(LOST, HEIR);
+    let mut scenario = Scenario::new("rotating", LOST, &[SUCCESSOR, THIRD]).await?;
+    scenario.cut(LOST, SUCCESSOR);
     rotate_now(&mut scenario.kms(LOST), &scenario.key).await?;
     let prepared = scenario.newest_material(LOST).await?;
     scenario.fail_over().await?;
-    scenario.encrypts_with(HEIR, &prepared).await?;
+    scenario.encrypts_with(SUCCESSOR, &prepared).await?;
     scenario.end().await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn failover_to_excluded_replica_delivers_missed_material() -> anyhow::Result<()> {
-    let mut scenario = Scenario::new("excluded-heir", LOST, &[HEIR, THIRD]).await?;
-    scenario.cut(LOST, HEIR);
+    let mut scenario = Scenario::new("excluded-heir", LOST, &[SUCCESSOR, THIRD]).await?;
+    scenario.cut(LOST, SUCCESSOR);
     rotate_now(&mut scenario.kms(LOST), &scenario.key).await?;
     scenario
         .cluster
-        .kmsctl(&["--context", LOST, "replication", "exclude", HEIR])?;
+        .kmsctl(&["--context", LOST, "replication", "exclude", SUCCESSOR])?;
     let prepared = scenario.newest_material(LOST).await?;
     scenario.encrypts_with(LOST, &prepared).await?;
     // The error is the same whether or not the replica can reach the primary's region.
     assert_eq!(
-        scenario.refusal(HEIR, &scenario.ciphertexts[1]).await,
+        scenario.refusal(SUCCESSOR, &scenario.ciphertexts[1]).await,
         "KeyUnavailableException"
     );
-    scenario.cut(HEIR, LOST);
+    scenario.cut(SUCCESSOR, LOST);
     assert_eq!(
-        scenario.refusal(HEIR, &scenario.ciphertexts[1]).await,
+        scenario.refusal(SUCCESSOR, &scenario.ciphertexts[1]).await,
         "KeyUnavailableException"
     );
     scenario.fail_over().await?;
@@ -224,7 +224,7 @@ async fn failover_to_excluded_replica_delivers_missed_material() -> anyhow::Resu
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn stale_primary_reports_newer_ciphertext_as_key_unavailable() -> anyhow::Result<()> {
-    let mut scenario = Scenario::new("unaware", LOST, &[HEIR, THIRD]).await?;
+    let mut scenario = Scenario::new("unaware", LOST, &[SUCCESSOR, THIRD]).await?;
     // A ciphertext with an unknown material id is invalid everywhere, provided that all regions can confirm
     // it.
     let mut damaged = scenario.ciphertexts[0].clone();
@@ -247,14 +247,14 @@ async fn stale_primary_reports_newer_ciphertext_as_key_unavailable() -> anyhow::
         "--lost",
         LOST,
         "--to",
-        HEIR,
+        SUCCESSOR,
         "--although-it-answers",
         "--yes",
     ];
-    disaster(&scenario.cluster, HEIR, &promote)?;
-    rotate_now(&mut scenario.kms(HEIR), &scenario.key).await?;
-    let rotated = scenario.newest_material(HEIR).await?;
-    scenario.encrypts_with(HEIR, &rotated).await?;
+    disaster(&scenario.cluster, SUCCESSOR, &promote)?;
+    rotate_now(&mut scenario.kms(SUCCESSOR), &scenario.key).await?;
+    let rotated = scenario.newest_material(SUCCESSOR).await?;
+    scenario.encrypts_with(SUCCESSOR, &rotated).await?;
     assert_eq!(
         scenario.refusal(LOST, &scenario.ciphertexts[1]).await,
         "KeyUnavailableException"
@@ -264,7 +264,7 @@ async fn stale_primary_reports_newer_ciphertext_as_key_unavailable() -> anyhow::
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn failover_during_replica_creation_allows_a_retry() -> anyhow::Result<()> {
-    let scenario = Scenario::new("creating", LOST, &[HEIR]).await?;
+    let scenario = Scenario::new("creating", LOST, &[SUCCESSOR]).await?;
     scenario.cut(LOST, THIRD);
     let response = scenario.request_replica(LOST, THIRD).await.unwrap_err();
     assert!(
@@ -273,7 +273,7 @@ async fn failover_during_replica_creation_allows_a_retry() -> anyhow::Result<()>
     );
     scenario.fail_over().await?;
     until("ReplicateKey to succeed", SETTLED, || {
-        replicate(&scenario.cluster, HEIR, THIRD, &scenario.key)
+        replicate(&scenario.cluster, SUCCESSOR, THIRD, &scenario.key)
     })
     .await?;
     scenario.end().await
@@ -281,7 +281,7 @@ async fn failover_during_replica_creation_allows_a_retry() -> anyhow::Result<()>
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn failover_during_deletion_keeps_it_on_the_lost_copy_only() -> anyhow::Result<()> {
-    let scenario = Scenario::new("deleting", LOST, &[HEIR, THIRD]).await?;
+    let scenario = Scenario::new("deleting", LOST, &[SUCCESSOR, THIRD]).await?;
     let keys = |command| {
         scenario
             .cluster
@@ -311,7 +311,7 @@ async fn failover_during_import_lets_successor_import_and_rotate() -> anyhow::Re
     let key = create(&mut scenario.kms(LOST), request).await?.key_id;
     (scenario.key, scenario.ciphertexts) = (key.clone(), Vec::new());
     let (first, second) = (random_bytes(32), random_bytes(32));
-    for region in [LOST, HEIR, THIRD] {
+    for region in [LOST, SUCCESSOR, THIRD] {
         if region != LOST {
             scenario.request_replica(LOST, region).await?;
         }
@@ -319,25 +319,27 @@ async fn failover_during_import_lets_successor_import_and_rotate() -> anyhow::Re
         import_material(&mut scenario.kms(region), &mut peer, &key, &first).await?;
     }
     scenario.encrypt_in(LOST).await?;
-    scenario.cut(LOST, HEIR);
+    scenario.cut(LOST, SUCCESSOR);
     let waiting = import_as(&mut scenario.kms(LOST), &mut peer, &key, &second, NEW).await??;
     scenario.fail_over().await?;
-    for region in [HEIR, THIRD] {
+    for region in [SUCCESSOR, THIRD] {
         import_material(&mut scenario.kms(region), &mut peer, &key, &second).await?;
     }
     // Imported material can become current only when every region has it, including the lost one.
     scenario.restart_lost_region().await?;
     until("all regions to have the material", SETTLED, || async {
-        Ok(rotate_now(&mut scenario.kms(HEIR), &key).await?)
+        Ok(rotate_now(&mut scenario.kms(SUCCESSOR), &key).await?)
     })
     .await?;
-    scenario.encrypts_with(HEIR, &waiting.key_material_id).await?;
+    scenario
+        .encrypts_with(SUCCESSOR, &waiting.key_material_id)
+        .await?;
     scenario.end().await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn linked_key_retry_succeeds_only_if_change_survived_failover() -> anyhow::Result<()> {
-    let scenario = Scenario::new("linked-undone", LOST, &[HEIR, THIRD]).await?;
+    let scenario = Scenario::new("linked-undone", LOST, &[SUCCESSOR, THIRD]).await?;
     let run = |words: &str| {
         let command = format!("--context {LOST} {words} {}", scenario.key);
         scenario.cluster.kmsctl(&command.split(' ').collect::<Vec<_>>())
@@ -350,10 +352,10 @@ async fn linked_key_retry_succeeds_only_if_change_survived_failover() -> anyhow:
     run(undone).unwrap_err();
     scenario.fail_over().await?;
     scenario.restart_lost_region().await?;
-    for home in [HEIR, LOST] {
+    for home in [SUCCESSOR, LOST] {
         until("the key to have its primary", SETTLED, || async {
             if home == LOST {
-                disaster(&scenario.cluster, HEIR, &["give-back", LOST, "--yes"])?;
+                disaster(&scenario.cluster, SUCCESSOR, &["give-back", LOST, "--yes"])?;
             }
             anyhow::ensure!(
                 primary(&scenario.cluster, LOST, &scenario.key).await? == home,
@@ -388,7 +390,7 @@ async fn replicate_with_wait_succeeds_when_the_link_returns() -> anyhow::Result<
         let waiting = scope.spawn(|| scenario.cluster.kmsctl(&replicate));
         // Keep the link cut for longer than the call's timeout.
         std::thread::sleep(BRIEFLY * 2);
-        scenario.links.mend(LOST);
+        scenario.links.repair(LOST);
         waiting.join().unwrap()
     })?;
     assert!(printed.contains("Enabled"), "{printed}");
@@ -398,16 +400,16 @@ async fn replicate_with_wait_succeeds_when_the_link_returns() -> anyhow::Result<
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn key_has_no_primary_while_last_replica_is_pending_deletion() -> anyhow::Result<()> {
-    let scenario = Scenario::new("no-primary", LOST, &[HEIR]).await?;
+    let scenario = Scenario::new("no-primary", LOST, &[SUCCESSOR]).await?;
     let keys = |command| {
         scenario
             .cluster
-            .kmsctl(&["--context", HEIR, "keys", command, &scenario.key])
+            .kmsctl(&["--context", SUCCESSOR, "keys", command, &scenario.key])
     };
     let counted = || {
         gauge(
             &scenario.cluster,
-            &NodeName::new(HEIR, 1),
+            &NodeName::new(SUCCESSOR, 1),
             "kms_keys_without_primary",
         )
     };
@@ -416,7 +418,7 @@ async fn key_has_no_primary_while_last_replica_is_pending_deletion() -> anyhow::
     assert_eq!(counted()?, 1.0);
     keys("cancel-deletion")?;
     keys("enable")?;
-    scenario.wait_until_healthy(HEIR).await?;
+    scenario.wait_until_healthy(SUCCESSOR).await?;
     assert_eq!(counted()?, 0.0);
     scenario.cluster.passed();
     Ok(())
@@ -424,11 +426,11 @@ async fn key_has_no_primary_while_last_replica_is_pending_deletion() -> anyhow::
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn failover_is_refused_while_a_second_region_is_unreachable() -> anyhow::Result<()> {
-    let scenario = Scenario::new("two-down", LOST, &[HEIR]).await?;
+    let scenario = Scenario::new("two-down", LOST, &[SUCCESSOR]).await?;
     scenario.cluster.kill_all(&scenario.cluster.nodes_of(THIRD))?;
     let error = kill_and_promote(&scenario.cluster).unwrap_err().to_string();
     assert!(error.contains("wait for it, or declare it lost too"), "{error}");
-    assert_eq!(primary(&scenario.cluster, HEIR, &scenario.key).await?, LOST);
+    assert_eq!(primary(&scenario.cluster, SUCCESSOR, &scenario.key).await?, LOST);
     scenario.cluster.passed();
     Ok(())
 }

@@ -1,6 +1,6 @@
 //! Preparing for failover: creating replicas, linking keys, and running a drill.
 
-use crate::recovery::failover::{HEIR, LOST, THIRD, disaster, primary};
+use crate::recovery::failover::{LOST, SUCCESSOR, THIRD, disaster, primary};
 use crate::support::documented_commands;
 use crate::support::{SETTLED, any_kms, create_key, enabled, encrypt, replicate};
 use kms_tests::region_links::RegionLinks;
@@ -19,11 +19,11 @@ async fn linked_key_follows_its_primary_and_survives_a_drill() -> anyhow::Result
     };
     kmsctl_in(LOST, &["council", "form"])?;
     let key = create_key(&mut any_kms(&cluster, LOST)?, true).await?;
-    for region in [HEIR, THIRD] {
+    for region in [SUCCESSOR, THIRD] {
         replicate(&cluster, LOST, region, &key).await?;
     }
     refused(
-        HEIR,
+        SUCCESSOR,
         &["disaster", "readmit", LOST, "--yes"],
         "pair it again first",
     );
@@ -36,7 +36,7 @@ async fn linked_key_follows_its_primary_and_survives_a_drill() -> anyhow::Result
         "--break-glass",
     ];
     until("a majority to be reachable", SETTLED, || async {
-        let message = format!("{:?}", kmsctl_in(HEIR, &break_glass));
+        let message = format!("{:?}", kmsctl_in(SUCCESSOR, &break_glass));
         anyhow::ensure!(
             message.contains("a majority of regions is reachable"),
             "{message}"
@@ -48,7 +48,7 @@ async fn linked_key_follows_its_primary_and_survives_a_drill() -> anyhow::Result
     kmsctl_in(LOST, &["aliases", "create", "alias/orders", &key])?;
     kmsctl_in(THIRD, &["aliases", "create", "alias/orders", &other])?;
     refused(
-        HEIR,
+        SUCCESSOR,
         &["replication", "link", &key, "--yes"],
         "is a replica in this region",
     );
@@ -61,8 +61,8 @@ async fn linked_key_follows_its_primary_and_survives_a_drill() -> anyhow::Result
         .filter(|line| line.contains("alias/orders"))
         .collect();
     assert!(matches!(taken[..], [line] if line.contains(THIRD)), "{linked}");
-    encrypt(&mut any_kms(&cluster, HEIR)?, "alias/orders", b"x").await?;
-    refused(HEIR, &["aliases", "delete", "alias/orders"], "is linked");
+    encrypt(&mut any_kms(&cluster, SUCCESSOR)?, "alias/orders", b"x").await?;
+    refused(SUCCESSOR, &["aliases", "delete", "alias/orders"], "is linked");
 
     let status = documented_commands::run(&cluster, &page, "## Verify").await?;
     assert!(status.contains("LINKED"), "{status}");
@@ -82,12 +82,15 @@ async fn linked_key_follows_its_primary_and_survives_a_drill() -> anyhow::Result
     );
     figure("a drill", &drilled);
     assert_eq!(
-        disaster(&cluster, HEIR, &["status"])?["Losses"]["Reason"],
+        disaster(&cluster, SUCCESSOR, &["status"])?["Losses"]["Reason"],
         "disaster drill"
     );
-    let left = kmsctl_in(HEIR, &["keys", "list", "--details"])?;
+    let left = kmsctl_in(SUCCESSOR, &["keys", "list", "--details"])?;
     assert_eq!(left.matches("PendingDeletion").count(), 20, "{left}");
-    kmsctl_in(HEIR, &["accounts", "create", "444455556666", "--name", "tenant"])?;
+    kmsctl_in(
+        SUCCESSOR,
+        &["accounts", "create", "444455556666", "--name", "tenant"],
+    )?;
     until(
         "the account to be known, and the key to be back",
         SETTLED,
@@ -103,7 +106,7 @@ async fn linked_key_follows_its_primary_and_survives_a_drill() -> anyhow::Result
     .await?;
     refused(
         LOST,
-        &["disaster", "drill", "--lost", HEIR, "--to", LOST, "--yes"],
+        &["disaster", "drill", "--lost", SUCCESSOR, "--to", LOST, "--yes"],
         "--move-accounts",
     );
 
@@ -115,19 +118,19 @@ async fn linked_key_follows_its_primary_and_survives_a_drill() -> anyhow::Result
         "not confirmed by",
     );
     kmsctl_in(LOST, &["keys", "disable", &key])?;
-    links.mend(LOST);
+    links.repair(LOST);
     until("the replica to be disabled", SETTLED, || async {
         let answer = format!(
             "{:?}",
-            encrypt(&mut any_kms(&cluster, HEIR)?, "alias/late", b"x").await
+            encrypt(&mut any_kms(&cluster, SUCCESSOR)?, "alias/late", b"x").await
         );
         anyhow::ensure!(answer.contains("is disabled"), "{answer}");
         Ok(())
     })
     .await?;
-    refused(HEIR, &["keys", "enable", &key], "is linked");
-    kmsctl_in(HEIR, &["replication", "unlink", &key])?;
-    kmsctl_in(HEIR, &["keys", "enable", &key])?;
+    refused(SUCCESSOR, &["keys", "enable", &key], "is linked");
+    kmsctl_in(SUCCESSOR, &["replication", "unlink", &key])?;
+    kmsctl_in(SUCCESSOR, &["keys", "enable", &key])?;
     cluster.passed();
     Ok(())
 }
@@ -138,7 +141,7 @@ async fn create_with_replicas_resumes_after_a_region_outage() -> anyhow::Result<
     cluster.kmsctl(&["--context", LOST, "council", "form"])?;
     cluster.kill_all(&cluster.nodes_of(THIRD))?;
     let create = format!(
-        "--context {LOST} --timeout 3s --invocation-id orders keys create --replica {THIRD} --replica {HEIR}"
+        "--context {LOST} --timeout 3s --invocation-id orders keys create --replica {THIRD} --replica {SUCCESSOR}"
     );
     let create: Vec<&str> = create.split(' ').collect();
     let message = cluster.kmsctl(&create).unwrap_err().to_string();
@@ -147,7 +150,7 @@ async fn create_with_replicas_resumes_after_a_region_outage() -> anyhow::Result<
         "{message}"
     );
     let key = message.split(' ').find(|word| word.starts_with("mrk-")).unwrap();
-    enabled(&cluster, HEIR, key).await?;
+    enabled(&cluster, SUCCESSOR, key).await?;
     cluster.start_all()?;
     let created = until("the same command to succeed", SETTLED, || async {
         cluster.kmsctl(&create)

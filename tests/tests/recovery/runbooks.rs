@@ -7,7 +7,7 @@ use crate::support::documented_commands::run;
 use crate::support::{create_key, encrypt};
 use kms_tests::cluster::ACCOUNT;
 use kms_tests::ledger::decrypt;
-use kms_tests::replacement::start_newcomer;
+use kms_tests::replacement::start_new_node;
 use kms_tests::test_cluster::{THREE_REGIONS, TestCluster};
 
 const REGION: &str = "us-east-1";
@@ -34,7 +34,7 @@ async fn runbooks_regain_the_quorum_and_replace_a_node() -> anyhow::Result<()> {
     run(&cluster, LOST_NODE, "## 1. Find out whether the node can return").await?;
     run(&cluster, LOST_NODE, "## 2. Remove the old node").await?;
     cluster.forget_node(&nodes[1])?;
-    let new_node = start_newcomer(&mut cluster, REGION).await?;
+    let new_node = start_new_node(&mut cluster, REGION).await?;
     let page = LOST_NODE.replace("us-4.example.com:7103", &raft_address(&cluster, &new_node));
     run(&cluster, &page, "## 4. Add the new node").await?;
     run(&cluster, &page, "## 6. Acknowledge the lost audit trail").await?;

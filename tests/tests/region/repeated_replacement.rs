@@ -6,10 +6,10 @@ use anyhow::Context;
 use kms_proto::kms::v1::UpdateKeyDescriptionRequest;
 use kms_tests::client::Kms;
 use kms_tests::cluster::Cluster;
-use kms_tests::ledger::{Promise, Writers, count, verify, within};
+use kms_tests::ledger::{Ledger, Writers, count, verify, within};
 use kms_tests::names::NodeName;
 use kms_tests::replacement::{
-    add_node, add_once, purge_logs, remove_node, remove_once, start_newcomer, wait_for_leader,
+    add_node, add_once, purge_logs, remove_node, remove_once, start_new_node, wait_for_leader,
 };
 use kms_tests::summary::figure;
 use kms_tests::test_cluster::{TestCluster, rounds};
@@ -152,7 +152,7 @@ async fn replace(
     old: &NodeName,
     kill: Kill,
 ) -> anyhow::Result<NodeName> {
-    let newcomer = start_newcomer(cluster, REGION).await?;
+    let newcomer = start_new_node(cluster, REGION).await?;
     let leader = wait_for_leader(cluster, REGION).await?;
     let log_before = status(cluster, &leader).await?.last_log_index;
     let mut killed = None;
@@ -212,7 +212,7 @@ async fn replace(
 async fn region_survives_repeated_node_replacement_with_kills() -> anyhow::Result<()> {
     let mut cluster = TestCluster::start("generations", &[REGION], 3).await?;
     let probe = WriteProbe::start(&cluster).await?;
-    let mut acknowledged: Vec<Promise> = Vec::new();
+    let mut acknowledged: Vec<Ledger> = Vec::new();
     let mut kills = KILLS.iter().cycle();
     let began = Instant::now();
     let mut replaced = 0;

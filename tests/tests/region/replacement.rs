@@ -6,7 +6,7 @@ use crate::support::{CALL, SETTLED, any_kms, create_key, log_lines, same_state_h
 use anyhow::Context;
 use kms_proto::internal::raft::v1::{RaftVote, ReadIndexRequest, VoteRequest};
 use kms_tests::cluster::{Cluster, Plan};
-use kms_tests::ledger::{Promise, Writers, count, verify, within};
+use kms_tests::ledger::{Ledger, Writers, count, verify, within};
 use kms_tests::names::NodeName;
 use kms_tests::replacement::{add_once, wipe_and_replace};
 use kms_tests::summary::figure;
@@ -215,7 +215,7 @@ fn boot_counts(cluster: &Cluster, node: &NodeName) -> anyhow::Result<Vec<u64>> {
 }
 
 /// Runs the node on its real disk under load, so that its peers record a higher boot count.
-async fn advance_boot_count(cluster: &Cluster, victim: &NodeName) -> anyhow::Result<Vec<Promise>> {
+async fn advance_boot_count(cluster: &Cluster, victim: &NodeName) -> anyhow::Result<Vec<Ledger>> {
     cluster.start(victim)?;
     cluster.region_ready(REGION).await?;
     let writers = Writers::start(cluster, REGION, 2).await?;

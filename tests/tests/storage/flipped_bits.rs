@@ -4,7 +4,7 @@
 use crate::support::SETTLED;
 use anyhow::Context;
 use kms_tests::cluster::Cluster;
-use kms_tests::ledger::{Promise, Writers, decrypt, verify};
+use kms_tests::ledger::{Ledger, Writers, decrypt, verify};
 use kms_tests::names::NodeName;
 use kms_tests::summary::figure;
 use kms_tests::test_cluster::{TestCluster, rounds};
@@ -53,7 +53,7 @@ enum Outcome {
     Refused(String),
 }
 
-async fn start(cluster: &Cluster, node: &NodeName, acknowledged: &[Promise]) -> anyhow::Result<Outcome> {
+async fn start(cluster: &Cluster, node: &NodeName, acknowledged: &[Ledger]) -> anyhow::Result<Outcome> {
     let log = cluster.node(node).log();
     fs::write(&log, "")?;
     if cluster.start(node).is_err() {

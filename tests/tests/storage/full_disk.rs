@@ -130,7 +130,7 @@ async fn full_disks_allow_decrypt_and_disable_and_recover_automatically() -> any
     for node in &nodes {
         let files = cluster.node(node);
         let image = files.folder.join("disk.ext4");
-        devices.push(BlockDevice::make_of(DISK_MIB, image, files.data())?);
+        devices.push(BlockDevice::with_size(DISK_MIB, image, files.data())?);
     }
     let outcome = fill_repeatedly(&cluster).await;
     cluster.kill_all(&nodes)?;
@@ -231,7 +231,7 @@ async fn backup_and_restore_fail_cleanly_on_a_full_disk() -> anyhow::Result<()> 
     }
     let mut cluster = TestCluster::start("no-room", &[REGION], 1).await?;
     let folder = cluster.folder().join("backups");
-    let device = BlockDevice::make_of(16, cluster.folder().join("backups.ext4"), folder.clone())?;
+    let device = BlockDevice::with_size(16, cluster.folder().join("backups.ext4"), folder.clone())?;
     let ciphertext = back_up_to_full_disk(&cluster, &folder).await;
     let outcome = match ciphertext {
         Ok(ciphertext) => restore_to_full_disk(&mut cluster, &folder, &ciphertext).await,
@@ -295,7 +295,7 @@ async fn restore_to_full_disk(
     let first = plan_first(cluster, REGION)?;
     let files = cluster.node(&first);
     let (config, data) = (files.config().display().to_string(), files.data());
-    let device = BlockDevice::make_of(DISK_MIB, files.folder.join("disk.ext4"), data.clone())?;
+    let device = BlockDevice::with_size(DISK_MIB, files.folder.join("disk.ext4"), data.clone())?;
     let outcome = async {
         // A restore requires a data folder that is empty apart from `lost+found`.
         let filler = Filler::start(&data.join("lost+found"))?;
@@ -328,7 +328,7 @@ async fn one_full_disk_of_three_does_not_stop_the_region() -> anyhow::Result<()>
     let cluster = TestCluster::make("one-full-disk", &[REGION], 3, |_| ()).await?;
     let nodes = cluster.nodes_of(REGION);
     let files = cluster.node(&nodes[0]);
-    let device = BlockDevice::make_of(DISK_MIB, files.folder.join("disk.ext4"), files.data())?;
+    let device = BlockDevice::with_size(DISK_MIB, files.folder.join("disk.ext4"), files.data())?;
     let outcome = fill_one(&cluster).await;
     cluster.kill_all(&nodes)?;
     drop(device);

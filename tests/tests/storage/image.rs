@@ -3,7 +3,7 @@
 
 use crate::support::{SETTLED, log_lines, same_state_hash, status};
 use kms_tests::cluster::Cluster;
-use kms_tests::ledger::{Promise, Writers, verify};
+use kms_tests::ledger::{Ledger, Writers, verify};
 use kms_tests::names::NodeName;
 use kms_tests::test_cluster::TestCluster;
 use kms_tests::wait::until;
@@ -54,7 +54,7 @@ async fn current_state(cluster: &Cluster) -> anyhow::Result<(u64, String)> {
 async fn rebuilt(
     cluster: &Cluster,
     victims: &[NodeName],
-    acknowledged: &[Promise],
+    acknowledged: &[Ledger],
     corrupt: impl Fn(&std::path::Path) -> anyhow::Result<()>,
 ) -> anyhow::Result<()> {
     for _ in 0..ATTEMPTS {

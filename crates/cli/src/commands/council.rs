@@ -117,7 +117,7 @@ impl CouncilCommand {
                 let response = connection.call(Repeat::Safe, request, send).await?;
                 if let Some(approval) = &response.approval {
                     return output::print(session.format(), &message::of(&response), || {
-                        to_be_repeated(approval)
+                        approval_instructions(approval)
                     });
                 }
                 response.council
@@ -155,7 +155,7 @@ fn dismissal_warning(council: Option<Council>, region: &str, dismisses_all_lost:
 }
 
 /// The instructions for the first of the two operators that break-glass requires.
-pub(crate) fn to_be_repeated(approval: &str) -> String {
+pub(crate) fn approval_instructions(approval: &str) -> String {
     format!(
         "Nothing has changed yet. A second operator must repeat the command within 15 minutes with:\n\n  \
          --break-glass {approval}"

@@ -8,7 +8,7 @@ use kms_proto::admin::v1::{
 use kms_text::count;
 use serde_json::{Value, json};
 
-use crate::commands::region::status::leader_first;
+use crate::commands::region::status::connect_to_leader;
 use crate::confirm::confirm;
 use crate::connection::Repeat;
 use crate::failure::Failure;
@@ -209,7 +209,7 @@ impl ReplicationCommand {
         page: &Page,
         verbose: bool,
     ) -> Result<(), Failure> {
-        let connection = leader_first(session).await?;
+        let connection = connect_to_leader(session).await?;
         let response = page
             .fetch("Keys", async |limit, marker| {
                 let request = DescribeReplicationRequest {

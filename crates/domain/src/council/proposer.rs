@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// One ballot: an attempt to decide the next resolution.
 #[derive(Debug, Clone)]
-pub struct Candidacy {
+pub struct Proposer {
     number: u64,
     ballot: BallotId,
     before: Vec<CouncilMember>,
@@ -31,7 +31,7 @@ pub enum Step {
     Decided,
 }
 
-impl Candidacy {
+impl Proposer {
     /// Starts a ballot in which `region` proposes `motion`. Its round is at least `round`, and above any that
     /// this region has promised.
     pub fn begin(state: &State, region: &RegionName, motion: Motion, round: u64) -> Self {
@@ -74,7 +74,7 @@ impl Candidacy {
     }
 
     /// Records a region's response. Returns whether it is a new promise or vote for the current phase.
-    pub fn note(&mut self, region: &RegionName, answer: &CouncilAnswer) -> bool {
+    pub fn record_response(&mut self, region: &RegionName, answer: &CouncilAnswer) -> bool {
         match answer {
             CouncilAnswer::Pledged(voted) if !self.is_voting => {
                 let voted = voted.as_deref().cloned();
@@ -123,8 +123,8 @@ impl Candidacy {
         };
         let mut motions = votes.into_iter().map(|voted| &voted.motion);
         let needs_all =
-            |motion: &Motion| self.before.is_empty() || motion.is_unfenced() || motion.founds_anew();
-        let kind = |motion: &Motion| (motion.is_unfenced(), motion.founds_anew());
+            |motion: &Motion| self.before.is_empty() || motion.is_break_glass() || motion.reforms_council();
+        let kind = |motion: &Motion| (motion.is_break_glass(), motion.reforms_council());
         // Complete only proposals of the same kind. A break-glass resolution may conflict with a majority's,
         // until an operator resolves the split brain.
         motions.find(|motion| {

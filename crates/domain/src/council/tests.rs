@@ -1,6 +1,6 @@
 //! Simulates competing proposers on a lossy network. Each number must get exactly one resolution.
 
-use super::{Candidacy, Step};
+use super::{Proposer, Step};
 use crate::model::command::{PledgeBallot, VoteForMotion};
 use crate::model::council::{CouncilAnswer, CouncilMember, Motion, Resolution, Vote};
 use crate::model::recovery::Loss;
@@ -79,7 +79,7 @@ impl Random {
 struct World {
     random: Random,
     regions: Vec<TestRegion>,
-    proposers: Vec<Option<Candidacy>>,
+    proposers: Vec<Option<Proposer>>,
     /// The first resolution that was decided for each number.
     decided: BTreeMap<u64, Resolution>,
     lossy: bool,
@@ -178,7 +178,7 @@ impl World {
                         self.proposers[n] = None;
                         return;
                     }
-                    proposer.note(&to, &answer);
+                    proposer.record_response(&to, &answer);
                 }
                 Ok(_) => {}
                 Err(KmsError::Validation(_)) => {
@@ -191,7 +191,7 @@ impl World {
         self.proposers[n] = Some(proposer);
     }
 
-    fn decide(&mut self, n: usize, proposer: &Candidacy) {
+    fn decide(&mut self, n: usize, proposer: &Proposer) {
         self.proposers[n] = None;
         let (number, motion) = (proposer.number(), proposer.motion().clone());
         let resolution = Resolution {
@@ -242,7 +242,7 @@ impl World {
             if self.proposers[n].is_none() {
                 round += 1;
                 let random_motion = self.random_motion(n);
-                let proposer = Candidacy::begin(&self.regions[n].state, &name(n), random_motion, round);
+                let proposer = Proposer::begin(&self.regions[n].state, &name(n), random_motion, round);
                 self.proposers[n] = Some(proposer);
             }
             self.exchange(n);
@@ -260,7 +260,7 @@ impl World {
                 0 => {
                     let random_motion = self.random_motion(n);
                     let state = &self.regions[n].state;
-                    self.proposers[n] = Some(Candidacy::begin(state, &name(n), random_motion, 0));
+                    self.proposers[n] = Some(Proposer::begin(state, &name(n), random_motion, 0));
                 }
                 1 => self.proposers[n] = None,
                 2 => self.deliver_resolution(),
@@ -270,7 +270,7 @@ impl World {
     }
 }
 
-fn voters(proposer: &Candidacy) -> Vec<Vote> {
+fn voters(proposer: &Proposer) -> Vec<Vote> {
     proposer.voters().cloned().map(vote).collect()
 }
 
@@ -344,21 +344,24 @@ fn incarnation_dismissed_while_lost_cannot_rejoin() {
     ]);
     region.state = crate::State::from_rows(rows.clone());
     assert!(
-        !region.state.is_over(&member(3)),
+        !region.state.was_dismissed_while_lost(&member(3)),
         "it is a member, and may return"
     );
     rows.push(resolution(3, &[0, 1, 2], &[]));
     region.state = crate::State::from_rows(rows.clone());
-    assert!(region.state.is_over(&member(3)));
+    assert!(region.state.was_dismissed_while_lost(&member(3)));
     let recreated = CouncilMember {
         incarnation: Incarnation([99; 16]),
         ..member(3)
     };
-    assert!(!region.state.is_over(&recreated), "the region was re-created");
+    assert!(
+        !region.state.was_dismissed_while_lost(&recreated),
+        "the region was re-created"
+    );
     rows.push(loss(false));
     region.state = crate::State::from_rows(rows);
     assert!(
-        !region.state.is_over(&member(3)),
+        !region.state.was_dismissed_while_lost(&member(3)),
         "it had returned before it was dismissed"
     );
 }

@@ -1,6 +1,6 @@
 //! Decides whether this region may vote for, consent to or adopt a resolution.
 
-use crate::feature_level::{ENDED_LIVES_LEVEL, NEW_LIFE_LEVEL};
+use crate::feature_level::{ENDED_INCARNATIONS_LEVEL, READMISSION_LEVEL};
 use crate::limits::{COUNCIL_MEMBERS_MAX, REASON_CHARS_MAX};
 use crate::model::council::{CouncilMember, Motion, Resolution};
 use crate::rules::region::current_region;
@@ -11,9 +11,9 @@ impl State {
     /// Why this region must not adopt a resolution that a peer sent, as a message for operators. A member
     /// rejects a break-glass resolution that it did not vote for, and a re-forming of the council that left
     /// it out.
-    pub fn disbelieves(&self, resolution: &Resolution) -> Option<String> {
+    pub fn reason_to_reject(&self, resolution: &Resolution) -> Option<String> {
         let own = &self.region()?.name;
-        if resolution.motion.founds_anew() && self.is_council_member() {
+        if resolution.motion.reforms_council() && self.is_council_member() {
             return Some(format!(
                 "resolution {} re-formed the council without this incarnation of {own}: restore the region \
                  (`kmsd restore --from-survivor`), then readmit it",
@@ -22,7 +22,7 @@ impl State {
         }
         let took_part = resolution.votes.iter().any(|vote| vote.region == *own);
         // A region that is admitted later accepts the council's history as it is.
-        (resolution.motion.is_unfenced() && !took_part && self.is_council_member()).then(|| {
+        (resolution.motion.is_break_glass() && !took_part && self.is_council_member()).then(|| {
             let kept_region = resolution
                 .motion
                 .order
@@ -38,7 +38,7 @@ impl State {
 
     /// Whether this incarnation was dismissed while it was lost, and so can never rejoin. Its copies were
     /// removed from all replica sets, so it would never receive the changes that it missed.
-    pub fn is_over(&self, member: &CouncilMember) -> bool {
+    pub fn was_dismissed_while_lost(&self, member: &CouncilMember) -> bool {
         let Some(loss) = self.loss(&member.region) else {
             return false;
         };
@@ -55,7 +55,7 @@ impl State {
 }
 
 /// The refusal to admit an incarnation that was dismissed while it was lost.
-pub fn ended(region: &RegionName) -> String {
+pub fn dismissed_incarnation_message(region: &RegionName) -> String {
     format!(
         "{region} was dismissed while it was lost, so that incarnation cannot rejoin: re-create the region \
          and pair it again"
@@ -70,9 +70,9 @@ pub fn ended(region: &RegionName) -> String {
 pub fn validate_motion(state: &State, motion: &Motion) -> Result<(), KmsError> {
     check_form(motion)?;
     let before = state.council();
-    match motion.founds_anew() {
+    match motion.reforms_council() {
         true => check_founding(state, before, motion),
-        false => check_losses(before, motion, state.has_level(NEW_LIFE_LEVEL)),
+        false => check_losses(before, motion, state.has_level(READMISSION_LEVEL)),
     }
 }
 
@@ -80,7 +80,7 @@ pub fn validate_motion(state: &State, motion: &Motion) -> Result<(), KmsError> {
 ///
 /// # Errors
 /// [`KmsError::Validation`], naming the violated rule.
-pub(crate) fn examine_motion(state: &State, motion: &Motion) -> Result<(), KmsError> {
+pub(crate) fn check_motion(state: &State, motion: &Motion) -> Result<(), KmsError> {
     validate_motion(state, motion)?;
     let before = state.council();
     if before.is_empty() {
@@ -94,16 +94,18 @@ pub(crate) fn examine_motion(state: &State, motion: &Motion) -> Result<(), KmsEr
             "the proposed resolution must carry the consent of exactly the regions that it admits".into(),
         );
     }
-    let over = motion.admitted(before).find(|member| state.is_over(member));
-    if let Some(member) = over.filter(|_| state.has_level(ENDED_LIVES_LEVEL)) {
-        return refuse(ended(&member.region));
+    let over = motion
+        .admitted(before)
+        .find(|member| state.was_dismissed_while_lost(member));
+    if let Some(member) = over.filter(|_| state.has_level(ENDED_INCARNATIONS_LEVEL)) {
+        return refuse(dismissed_incarnation_message(&member.region));
     }
     let dismissed = before
         .iter()
         .filter(|member| motion.member(&member.region).is_none());
     if let Some(here) = dismissed
-        .filter(|_| motion.is_unfenced())
-        .find(|member| !state.is_away(&member.region))
+        .filter(|_| motion.is_break_glass())
+        .find(|member| !state.is_lost(&member.region))
     {
         return refuse(format!(
             "{} is not lost, so only a majority can dismiss it",
@@ -121,7 +123,7 @@ pub(crate) fn examine_motion(state: &State, motion: &Motion) -> Result<(), KmsEr
 ///
 /// # Errors
 /// [`KmsError::Validation`], naming the violated rule.
-pub fn examine_admission(state: &State, number: u64, motion: &Motion) -> Result<(), KmsError> {
+pub fn check_admission(state: &State, number: u64, motion: &Motion) -> Result<(), KmsError> {
     check_form(motion)?;
     let region = current_region(state)?;
     let admits = motion
@@ -194,10 +196,10 @@ fn check_losses(before: &[CouncilMember], motion: &Motion, readmits: bool) -> Re
     // Confirmation relies on this limit: more regions hold a confirmed change than one resolution can declare
     // lost.
     let left = members.len().saturating_sub(motion.lost.len());
-    if motion.is_unfenced() && left != 1 {
+    if motion.is_break_glass() && left != 1 {
         return refuse("break-glass must declare all regions but one lost".into());
     }
-    if left * 2 <= members.len() && !motion.is_unfenced() {
+    if left * 2 <= members.len() && !motion.is_break_glass() {
         return refuse("the remaining regions must be a majority of the council".into());
     }
     if !lost_are_members || !motion.lost.is_sorted_by(|a, b| a < b) {
@@ -254,7 +256,7 @@ pub fn is_known_as(state: &State, member: &CouncilMember) -> bool {
 /// half of all members, so that the rest cannot form a majority of their own.
 fn check_founding(state: &State, before: &[CouncilMember], motion: &Motion) -> Result<(), KmsError> {
     let own = &current_region(state)?.name;
-    if !state.may_found_council() || !motion.founders.contains(own) {
+    if !state.may_reform_council() || !motion.founders.contains(own) {
         return refuse(format!(
             "{own} cannot re-form the council: it was not restored, or is already a member"
         ));

@@ -3,7 +3,7 @@
 use super::identities::{identity_receipt, receive_identity, ship_identity};
 use super::receive_key::{receipt, receive};
 use super::ship_key::ship;
-use crate::feature_level::{ABANDONMENT_LEVEL, IAM_LEVEL, SUCCESSION_LEVEL};
+use crate::feature_level::{ABANDONMENT_LEVEL, FAILOVER_RECORDS_LEVEL, IAM_LEVEL};
 use crate::model::identity::AccessKeyStatus;
 use crate::model::key::KeyName;
 use crate::model::multi_region::{
@@ -46,7 +46,7 @@ pub enum AnyReceipt {
 
 impl<M> AnyShipment<M> {
     /// The feature level that the receiver needs to decode this shipment.
-    pub fn least_level(&self) -> u32 {
+    pub fn required_level(&self) -> u32 {
         match self {
             Self::Key(shipment) if matches!(shipment.body, ShipmentBody::Abandoned(_)) => ABANDONMENT_LEVEL,
             _ => 0,
@@ -55,7 +55,7 @@ impl<M> AnyShipment<M> {
 
     /// Whether a region at feature level `level` may receive this shipment. Below the IAM level, a region
     /// treats every active access key as an administrator's, so it must not receive restricted ones.
-    pub fn can_be_told(&self, state: &State, level: u32) -> bool {
+    pub fn is_safe_at_level(&self, state: &State, level: u32) -> bool {
         let Self::Identity(shipment) = self else {
             return true;
         };
@@ -82,7 +82,7 @@ impl<M> AnyShipment<M> {
                 } = &mut shipment.body
                 {
                     record.fit_level(level);
-                    if level < SUCCESSION_LEVEL {
+                    if level < FAILOVER_RECORDS_LEVEL {
                         known_materials.clear();
                     }
                 }

@@ -27,7 +27,7 @@ pub fn ship_identity<R: Reseal>(
     id: IdentityId,
     reseal: &R,
 ) -> Result<Option<IdentityShipment<R::Sealed>>, ResealError> {
-    let Some(region) = state.region().filter(|_| state.may_ask()) else {
+    let Some(region) = state.region().filter(|_| state.may_contact_peers()) else {
         return Ok(None);
     };
     let Some(row) = state.home_row(id) else {
@@ -104,7 +104,7 @@ pub fn receive_identity<R: Reseal>(
             peer.name, shipment.from
         )));
     }
-    examine_identity(state, region, shipment)?;
+    check_identity_record(state, region, shipment)?;
     let record = match &shipment.record {
         IdentityRecord::Account(record) => IdentityRecord::Account(record.clone()),
         IdentityRecord::AccessKey(record) => {
@@ -163,7 +163,7 @@ pub fn identity_receipt<M>(
 
 /// Checks an identity's record or report against the state. Returns `Ok` if it is to be applied, and the
 /// response otherwise.
-pub(crate) fn examine_identity<M>(
+pub(crate) fn check_identity_record<M>(
     state: &State,
     region: &Region,
     shipment: &IdentityShipment<M>,

@@ -2,7 +2,7 @@
 //! rewraps its materials, so that apply needs no cryptography.
 
 use crate::State;
-use crate::feature_level::{ABANDONMENT_LEVEL, LOST_COPIES_LEVEL, SUCCESSION_LEVEL};
+use crate::feature_level::{ABANDONMENT_LEVEL, FAILOVER_RECORDS_LEVEL, LOST_COPIES_LEVEL};
 use crate::model::key::{KeyName, WrappedMaterial};
 use crate::model::multi_region::{
     AcceptOutcome, HandoverProof, MaterialInRecord, Possession, Receipt, ReplicaCreation, SharedRecord,
@@ -15,7 +15,7 @@ use crate::multi_region::keys::examine::examine;
 use crate::multi_region::keys::incoming::{check_addresses, record_view, refused};
 use crate::multi_region::keys::linking::with_own_arn;
 use crate::multi_region::keys::outgoing::possession_of;
-use crate::multi_region::peer_crypto::{MaterialBinding, Reseal, Said};
+use crate::multi_region::peer_crypto::{MaterialBinding, PossessionContext, Reseal};
 use std::sync::Arc;
 
 /// Verifies a shipment and rewraps its materials, for proposal as [`crate::Command::AcceptShipment`]. Returns
@@ -113,7 +113,7 @@ pub fn receive<R: Reseal>(
                 materials: rewrap_materials(state, region, peer, &shipment.key, &record, materials, reseal)?,
                 record,
                 complete: *complete,
-                known_materials: match state.has_level(SUCCESSION_LEVEL) {
+                known_materials: match state.has_level(FAILOVER_RECORDS_LEVEL) {
                     true => known_materials.clone(),
                     false => Vec::new(),
                 },
@@ -198,9 +198,9 @@ fn verified_possession<R: Reseal>(
 ) -> Option<Box<Possession>> {
     let proof = possession.as_ref()?;
     let held = state.key(key)?;
-    let context = Said {
+    let context = PossessionContext {
         holder: (&peer.name, peer.incarnation),
-        asker: (&region.name, region.incarnation),
+        verifier: (&region.name, region.incarnation),
         resolution: state.generation(),
     };
     let known = possession_of(state, region, held, &proof.material_id, &context, reseal);

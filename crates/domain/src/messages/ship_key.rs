@@ -28,7 +28,7 @@ pub fn ship<R: Reseal>(
     key: &KeyName,
     reseal: &R,
 ) -> Result<Option<Shipment<R::Sealed>>, ResealError> {
-    let Some(region) = state.region().filter(|_| state.may_ask()) else {
+    let Some(region) = state.region().filter(|_| state.may_contact_peers()) else {
         return Ok(None);
     };
     let is_catching_up = state.region_status() == Some(RegionStatus::CatchingUp);

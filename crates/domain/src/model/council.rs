@@ -122,7 +122,7 @@ impl Motion {
     /// An ordinary resolution needs a majority of `before`. The first resolution needs all proposed members,
     /// a break-glass resolution all surviving members, and re-forming the council all founders.
     pub fn is_decided_by(&self, before: &[CouncilMember], voters: &[&RegionName]) -> bool {
-        if self.is_unfenced() {
+        if self.is_break_glass() {
             let mut electors = self.electors(before);
             return !voters.is_empty() && electors.all(|member| voters.contains(&&member.region));
         }
@@ -131,7 +131,7 @@ impl Motion {
             voted.count()
         };
         match before.len() {
-            _ if self.founds_anew() => self.founders.iter().all(|founder| voters.contains(&founder)),
+            _ if self.reforms_council() => self.founders.iter().all(|founder| voters.contains(&founder)),
             0 => voted(&self.members) == self.members.len(),
             members => voted(before) > members / 2,
         }
@@ -141,17 +141,17 @@ impl Motion {
     pub fn electors<'a>(&'a self, before: &'a [CouncilMember]) -> impl Iterator<Item = &'a CouncilMember> {
         let survives =
             |member: &CouncilMember| !self.lost.contains(&member.region) && self.members.contains(member);
-        let counts = move |member: &&CouncilMember| match self.founds_anew() {
+        let counts = move |member: &&CouncilMember| match self.reforms_council() {
             true => self.founders.contains(&member.region),
-            false => !self.is_unfenced() || survives(member),
+            false => !self.is_break_glass() || survives(member),
         };
         self.electorate(before).iter().filter(counts)
     }
 
     /// Whether this is a break-glass resolution: one decided without a majority, so that the other regions
     /// may decide differently (split brain).
-    pub const fn is_unfenced(&self) -> bool {
-        self.second_operator.is_some() && !self.founds_anew()
+    pub const fn is_break_glass(&self) -> bool {
+        self.second_operator.is_some() && !self.reforms_council()
     }
 
     /// The members that this motion adds to `before`.
@@ -183,7 +183,7 @@ impl Motion {
     }
 
     /// Whether this motion re-forms the council from restored regions.
-    pub const fn founds_anew(&self) -> bool {
+    pub const fn reforms_council(&self) -> bool {
         !self.founders.is_empty()
     }
 
@@ -196,7 +196,7 @@ impl Motion {
     /// The membership among which votes are counted. This is `before`, except that a new or re-formed council
     /// uses the proposed members.
     pub fn electorate<'a>(&'a self, before: &'a [CouncilMember]) -> &'a [CouncilMember] {
-        match before.is_empty() || self.founds_anew() {
+        match before.is_empty() || self.reforms_council() {
             true => &self.members,
             false => before,
         }

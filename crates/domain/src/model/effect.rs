@@ -13,7 +13,7 @@ pub enum Effect {
         peer: RegionName,
     },
     /// Generate key material and propose `RotateKeyAutomatically`, because a rotation is due.
-    MakeRotationMaterial {
+    GenerateRotationMaterial {
         /// The key.
         key: KeyName,
     },

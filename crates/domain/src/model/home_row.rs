@@ -7,7 +7,7 @@ use crate::vocabulary::{AccountId, RegionName};
 use std::sync::Arc;
 
 /// A row that only its home region may change.
-pub(crate) trait Homed {
+pub(crate) trait HasHome {
     /// The row's id.
     fn id(&self) -> IdentityId;
     /// The row's home region.
@@ -25,7 +25,7 @@ pub(crate) trait Homed {
 macro_rules! homed {
     ($($(#[$doc:meta])* $kind:ident($id:ident) $label:literal in $rows:ident;)+) => {
         $(
-            impl Homed for $kind {
+            impl HasHome for $kind {
                 fn id(&self) -> IdentityId {
                     IdentityId::$kind(self.id)
                 }

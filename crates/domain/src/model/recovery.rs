@@ -6,4 +6,4 @@ pub(crate) mod rolled_back;
 
 pub use failover::{Loss, Succession, Yield};
 pub use messages::{Abandonment, Claim};
-pub use rolled_back::{ChangesAside, RotationSetting, Taken};
+pub use rolled_back::{RolledBackChanges, RotationSetting, Taken};

@@ -45,7 +45,7 @@ macro_rules! every_row_kind {
             /// A region that the council has declared lost at least once.
             17 Loss(region: RegionName) $crate::model::recovery::Loss in losses wraps [];
             /// Changes to a key that a failover away from this region rolled back.
-            18 Aside(key: KeyName) $crate::model::recovery::ChangesAside in asides wraps [];
+            18 Aside(key: KeyName) $crate::model::recovery::RolledBackChanges in rolled_back_changes wraps [];
             /// A user, group, role, managed policy or OIDC provider.
             19 IamResource(id: IamId) $crate::model::iam::IamResource in iam_resources wraps [];
             /// A grant on a key.

@@ -77,7 +77,7 @@ pub fn due<'a>(
         .filter(move |row| !waits_for_account(state, peer, &row.record))
         .map(|row| row.record);
     let ended = state
-        .tombstones_to_tell()
+        .unreported_tombstones()
         .filter(move |t| t.tell.as_ref() == Some(peer) && state.key(&t.key).is_none())
         .map(|t| RecordId::Key(t.key));
     dirty.chain(ended)

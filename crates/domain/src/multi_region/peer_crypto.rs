@@ -44,11 +44,11 @@ pub struct SecretBinding {
 /// The context that a proof of possession is bound to, so that it cannot be replayed between other regions or
 /// in another failover.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Said<'a> {
+pub struct PossessionContext<'a> {
     /// The region that proves that it has the material.
     pub holder: (&'a RegionName, Incarnation),
     /// The region that verifies the proof.
-    pub asker: (&'a RegionName, Incarnation),
+    pub verifier: (&'a RegionName, Incarnation),
     /// The number of the newest resolution that declared a region lost.
     pub resolution: u64,
 }
@@ -104,7 +104,7 @@ pub trait Reseal {
         region: &Region,
         binding: &MaterialBinding,
         material: &Material,
-        context: &Said<'_>,
+        context: &PossessionContext<'_>,
     ) -> Result<[u8; 32], ResealError>;
 
     /// Whether `proof` has a valid signature by `signer` for `key`.

@@ -4,7 +4,7 @@
 //! the region returns after all, it receives a notice and schedules its copy for deletion. The waiting period
 //! lets the key's owner object. The same notice informs council members that a key was deleted everywhere.
 
-use crate::feature_level::FORGOTTEN_LEVEL;
+use crate::feature_level::FORGOTTEN_ACTIONS_LEVEL;
 use crate::limits::{PENDING_WINDOW_DAYS_DEFAULT, REPLICAS_PER_KEY_MAX};
 use crate::model::key::{Deletion, Key, KeyName};
 use crate::model::multi_region::{AcceptOutcome, Receipt, RecordStamp, Role, ShipmentBody, Tombstone};
@@ -13,7 +13,7 @@ use crate::model::recovery::Abandonment;
 use crate::model::rows::{Region, Row, RowKey};
 use crate::multi_region::keys::epoch_chain::links;
 use crate::multi_region::keys::incoming::refused;
-use crate::multi_region::keys::replica_set::{leave_primary_role, remove_replica, standing_of};
+use crate::multi_region::keys::replica_set::{leave_primary_role, remove_replica, unacknowledged_replicas};
 use crate::multi_region::keys::shared_change::shared_change;
 use crate::multi_region::outbox::{mark_dirty, push_back};
 use crate::named_rules::named_rules;
@@ -113,12 +113,13 @@ fn classify_notice<'a>(
     }
     let next = &notice.stamp.epoch;
     let is_known = next.generation() <= state.generation();
-    if next.region != *from || !is_known || !links(state, state.believed_epoch(copy), next, &notice.proofs) {
+    if next.region != *from || !is_known || !links(state, state.last_valid_epoch(copy), next, &notice.proofs)
+    {
         return NoticeRule::SenderNotPrimary;
     }
     if copy.role == Role::Primary && state.ended_by(&copy.epoch).is_none() {
         return match copy.handover.as_ref().map(|handover| &handover.epoch) {
-            Some(offered) if offered <= next && state.has_level(FORGOTTEN_LEVEL) => {
+            Some(offered) if offered <= next && state.has_level(FORGOTTEN_ACTIONS_LEVEL) => {
                 NoticeRule::HandoverWasTaken(held, offered)
             }
             _ => NoticeRule::PrimaryHere,
@@ -183,7 +184,7 @@ fn complete_handover(changes: &mut Changes, key: &mut Key, offered: &Epoch, time
         .filter(|(region, _)| **region != offered.region);
     let others = others.map(|(region, replica)| (region, replica.incarnation));
     let incarnations = others.chain([(&before.epoch.region, before.incarnation)]);
-    copy.replicas = standing_of(incarnations, &before.excluded());
+    copy.replicas = unacknowledged_replicas(incarnations, &before.excluded());
     copy.epoch = offered.clone();
     copy.epoch_promised = copy.epoch_promised.max(offered.counter);
     copy.proofs = before.proofs;
@@ -233,7 +234,7 @@ fn classify_notice_receipt(receipt: &Receipt) -> NoticeReceiptRule {
 }
 
 /// Applies the receipt for a pending notice, as its [`NoticeReceiptRule`] prescribes.
-pub(crate) fn note_abandonment_told(state: &State, receipt: &Receipt, changes: &mut Changes) {
+pub(crate) fn apply_notice_receipt(state: &State, receipt: &Receipt, changes: &mut Changes) {
     let rule = classify_notice_receipt(receipt);
     rule.mark_reached();
     let reason = match rule {

@@ -1,7 +1,7 @@
 //! The only call from ordinary replication into recovery.
 
 use super::rolled_back::save_rolled_back_changes;
-use crate::feature_level::{FORGOTTEN_LEVEL, FOUNDING_LEVEL};
+use crate::feature_level::{FORGOTTEN_ACTIONS_LEVEL, REFORM_COUNCIL_LEVEL};
 use crate::model::key::Key;
 use crate::model::rows::RowKey;
 use crate::multi_region::keys::incoming::RecordView;
@@ -40,7 +40,7 @@ pub(crate) fn on_record_followed(
             changes.remove(RowKey::Outbox(peer.name.clone(), key.name.into()));
         }
     }
-    (is_confirmed || has_found_primary) && state.has_level(FORGOTTEN_LEVEL)
+    (is_confirmed || has_found_primary) && state.has_level(FORGOTTEN_ACTIONS_LEVEL)
 }
 
 /// Whether a record confirms a restored copy, which only the key's current primary can do.
@@ -49,7 +49,7 @@ pub(crate) fn on_record_followed(
 /// offers the role to a third region: that region may have taken the role, and may know that this replica was
 /// deleted.
 fn confirms(state: &State, view: &RecordView<'_>) -> bool {
-    let is_of_orphan = view.is_of_lost_region(state) && state.has_level(FOUNDING_LEVEL);
+    let is_of_orphan = view.is_of_lost_region(state) && state.has_level(REFORM_COUNCIL_LEVEL);
     let may_have_left = view.record.handover.is_some() && view.offered_here(state).is_none();
-    !(is_of_orphan || (may_have_left && state.has_level(FORGOTTEN_LEVEL)))
+    !(is_of_orphan || (may_have_left && state.has_level(FORGOTTEN_ACTIONS_LEVEL)))
 }

@@ -45,7 +45,7 @@ impl State {
     /// region is still home to. That matters most for identities inherited in an earlier failover.
     pub fn has_settled(&self) -> bool {
         let due = self
-            .heir()
+            .home_successor()
             .into_iter()
             .flat_map(|successor| self.outbox_of(successor, None));
         // A record that is refused for minutes has another problem, which must not block the failover.
@@ -76,7 +76,7 @@ impl State {
     }
 
     /// The orphans for which this region must start or advance a claim.
-    pub fn to_be_claimed(&self) -> impl Iterator<Item = &Arc<Key>> {
+    pub fn orphans_to_claim(&self) -> impl Iterator<Item = &Arc<Key>> {
         self.orphans().filter(|key| may_claim(self, key))
     }
 
@@ -110,7 +110,7 @@ impl State {
     }
 
     /// This region's primaries that must react to the newest loss. Scans all keys.
-    pub fn held_up_by_loss(&self) -> impl Iterator<Item = &Arc<Key>> {
+    pub fn keys_blocked_by_loss(&self) -> impl Iterator<Item = &Arc<Key>> {
         self.keys().filter(|key| is_blocked_by_loss(self, key))
     }
 
@@ -120,7 +120,7 @@ impl State {
     }
 
     /// The surviving council members that precede this region in the failover order.
-    pub fn go_before(&self) -> Vec<&RegionName> {
+    pub fn preceding_regions(&self) -> Vec<&RegionName> {
         let Some((region, newest)) = self.region().zip(self.newest_loss()) else {
             return Vec::new();
         };
@@ -138,14 +138,14 @@ impl State {
 /// - a rotation waits only for lost regions; or
 /// - a replica was requested before the loss and has not been created, so its region now refuses it.
 fn is_blocked_by_loss(state: &State, key: &Key) -> bool {
-    let Some(copy) = key.multi_region.as_ref().filter(|_| state.decides(key)) else {
+    let Some(copy) = key.multi_region.as_ref().filter(|_| state.is_active_primary(key)) else {
         return false;
     };
     let pending = key.rotation.pending.as_ref();
     let prepared = pending.and_then(|pending| state.material(&key.name, &pending.material_id));
     let rotates = prepared.is_some_and(|material| is_held_where_needed(state, copy, material));
     let is_old = copy.epoch.generation() < state.generation();
-    if is_old && state.is_unfenced() {
+    if is_old && state.is_break_glass() {
         return true;
     }
     if dismissed_replica(state, copy).is_some() {
@@ -186,7 +186,7 @@ fn classify_key<'a>(state: &State, key: &'a Key) -> FailoverRule<'a> {
         };
     }
     match dismissed_replica(state, copy) {
-        Some(dismissed) if state.decides(key) => FailoverRule::RemoveDismissedReplica(dismissed),
+        Some(dismissed) if state.is_active_primary(key) => FailoverRule::RemoveDismissedReplica(dismissed),
         _ if is_blocked_by_loss(state, key) => FailoverRule::ResumePrimary,
         _ => FailoverRule::Unaffected,
     }
@@ -214,7 +214,9 @@ pub(crate) fn fail_over_key(
 
 fn resume_after_loss(state: &State, held: &Key, time: Timestamp, changes: &mut Changes) {
     // A region that was declared lost without a majority may have dropped materials that it had acknowledged.
-    let newest = state.newest_loss().filter(|newest| newest.motion.is_unfenced());
+    let newest = state
+        .newest_loss()
+        .filter(|newest| newest.motion.is_break_glass());
     let copy = held.multi_region.as_ref();
     if let Some(newest) = newest
         && copy.is_some_and(|copy| copy.epoch.generation() < state.generation())

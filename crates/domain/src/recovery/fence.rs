@@ -2,7 +2,7 @@
 
 use crate::State;
 use crate::model::council::Resolution;
-use crate::model::home_row::Homed;
+use crate::model::home_row::HasHome;
 use crate::model::key::Key;
 use crate::model::rows::OutboxRow;
 use crate::multi_region::outbox::waits_for_account;
@@ -17,9 +17,9 @@ const REFUSALS_AWAITED_MAX: u32 = 3;
 
 /// Why a region is still fenced. Displays as a message for operators.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Awaits {
+pub enum FenceReason {
     /// The region runs on old copies of its disks, and must be restored as a new incarnation.
-    NewLife,
+    NewIncarnation,
     /// The council has not readmitted the region.
     Readmission,
     /// Other regions have not yet confirmed this many restored copies of multi-Region keys.
@@ -27,13 +27,13 @@ pub enum Awaits {
     /// This many identities have a lost home region, and have not yet arrived from their new one.
     Homes(usize),
     /// The region has no peers to catch up from. An operator must lift the fence.
-    Nobody,
+    NoPeers,
 }
 
-impl fmt::Display for Awaits {
+impl fmt::Display for FenceReason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::NewLife => f.write_str(
+            Self::NewIncarnation => f.write_str(
                 "it is running on old copies of its disks: put the newest disks back, or restore the region \
                  (`kmsd restore`)",
             ),
@@ -52,7 +52,7 @@ impl fmt::Display for Awaits {
                 f,
                 "{count} identities have not yet arrived from their new home region"
             ),
-            Self::Nobody => f.write_str(
+            Self::NoPeers => f.write_str(
                 "it has no paired region to catch up from: pair it with the other regions, or run `kmsctl \
                  region unfence` if it is the only one",
             ),
@@ -63,13 +63,13 @@ impl fmt::Display for Awaits {
 impl State {
     /// Why this region is still fenced, as far as its own state shows. `None` if it is not fenced or if no
     /// such reason remains. The leader also waits until its peers have nothing left to send.
-    pub fn awaits(&self) -> Option<Awaits> {
+    pub fn fence_reason(&self) -> Option<FenceReason> {
         let status = self.region_status()?;
         match status {
             RegionStatus::Serving => return None,
-            RegionStatus::RolledBack => return Some(Awaits::NewLife),
-            _ if self.peers().next().is_none() => return Some(Awaits::Nobody),
-            RegionStatus::AwaitingReadmission => return Some(Awaits::Readmission),
+            RegionStatus::RolledBack => return Some(FenceReason::NewIncarnation),
+            _ if self.peers().next().is_none() => return Some(FenceReason::NoPeers),
+            RegionStatus::AwaitingReadmission => return Some(FenceReason::Readmission),
             RegionStatus::CatchingUp | RegionStatus::CatchingUpAsFounder => {}
         }
         let keys = self.derived.unconfirmed.len();
@@ -77,15 +77,15 @@ impl State {
         // it inherits. A founder takes them over while fenced, because the other founders are waiting for
         // them.
         let takes_first = status == RegionStatus::CatchingUpAsFounder;
-        let is_awaited = |row: &&dyn Homed| {
+        let is_awaited = |row: &&dyn HasHome| {
             let is_lost = self.has_lost_home(row.home(), row.revision());
-            is_lost && (takes_first || !self.is_renewed_here(*row))
+            is_lost && (takes_first || !self.needs_takeover_revision(*row))
         };
         let homes = self.home_rows().filter(is_awaited);
         match (keys, homes.count()) {
             (0, 0) => None,
-            (0, homes) => Some(Awaits::Homes(homes)),
-            (keys, _) => Some(Awaits::Keys(keys)),
+            (0, homes) => Some(FenceReason::Homes(homes)),
+            (keys, _) => Some(FenceReason::Keys(keys)),
         }
     }
 
@@ -111,19 +111,19 @@ impl State {
 
     /// Counts the records still to be sent to `peer`, excluding those that it has repeatedly refused. A
     /// fenced or starting peer waits until heartbeats report zero.
-    pub fn untold(&self, peer: &RegionName) -> usize {
+    pub fn pending_record_count(&self, peer: &RegionName) -> usize {
         let is_pending = |row: &&Arc<OutboxRow>| {
             let refused = row.refusal.as_ref().map_or(0, |refusal| refusal.count);
             refused < REFUSALS_AWAITED_MAX && !waits_for_account(self, peer, &row.record)
         };
         let pending = self.outbox_of(peer, None).filter(is_pending).count();
-        if !self.region().is_some_and(|own| own.fenced) || !self.has_founded_council() {
+        if !self.region().is_some_and(|own| own.fenced) || !self.has_reformed_council() {
             return pending;
         }
         // After the council was re-formed, identities of lost homes reach `peer` through the successor
         // region, which may not have received them yet. Count them until their new home has sent them here.
-        let is_awaited = |row: &&dyn Homed| {
-            self.has_lost_home(row.home(), row.revision()) && self.heir_of(*row) != Some(peer)
+        let is_awaited = |row: &&dyn HasHome| {
+            self.has_lost_home(row.home(), row.revision()) && self.successor_of(*row) != Some(peer)
         };
         pending + self.home_rows().filter(is_awaited).count()
     }

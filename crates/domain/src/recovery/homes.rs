@@ -1,9 +1,9 @@
 //! Failover of identities. The successor region becomes the home of a lost region's identities, and the other
 //! regions report their copies to it so that no revoked permission returns.
 
-use crate::feature_level::NEW_LIFE_LEVEL;
+use crate::feature_level::READMISSION_LEVEL;
 use crate::model::council::Resolution;
-use crate::model::home_row::Homed;
+use crate::model::home_row::HasHome;
 use crate::model::iam::IamResource;
 use crate::model::identity::{AccessKey, AccessKeyStatus, Account, IdentityId};
 use crate::model::key::WrappedMaterial;
@@ -24,22 +24,22 @@ impl State {
     }
 
     /// Whether `region` is the successor region, and some identities here still have a lost home.
-    pub fn is_to_take_homes(&self, region: &RegionName) -> bool {
-        let waits = |row: &dyn Homed| self.has_lost_home(row.home(), row.revision());
-        self.heir() == Some(region) && self.home_rows().any(waits)
+    pub fn has_homes_to_take(&self, region: &RegionName) -> bool {
+        let waits = |row: &dyn HasHome| self.has_lost_home(row.home(), row.revision());
+        self.home_successor() == Some(region) && self.home_rows().any(waits)
     }
 
     /// The identities that this region must take over. The leader does so once all other regions have
     /// reported their copies.
     pub fn homes_to_take(&self) -> Vec<IdentityId> {
-        let renewed = self.home_rows().filter(|row| self.is_renewed_here(*row));
+        let renewed = self.home_rows().filter(|row| self.needs_takeover_revision(*row));
         renewed.map(|row| row.id()).collect()
     }
 }
 
 /// Queues a report of every identity whose home `resolution` declares lost, or that still has an earlier lost
 /// home. Each report goes to that identity's successor region only.
-pub(crate) fn tell_heirs(state: &State, changes: &mut Changes, resolution: &Resolution) {
+pub(crate) fn queue_reports_to_successor(state: &State, changes: &mut Changes, resolution: &Resolution) {
     let (Some(region), Some(successor)) = (state.region(), resolution.motion.order.first()) else {
         return;
     };
@@ -56,7 +56,8 @@ pub(crate) fn tell_heirs(state: &State, changes: &mut Changes, resolution: &Reso
         let account = account.filter(|account| !is_lost(&account.home, account.revision));
         let successor = account.map_or(successor, |account| &account.home);
         // A region that succeeds itself already has the newest version, unless it was restored.
-        let is_renewed = state.was_renewed(successor) || gets_new_life(state, resolution, successor);
+        let is_renewed =
+            state.was_restored(successor) || readmits_new_incarnation(state, resolution, successor);
         let must_report = *successor != region.name && (successor != row.home() || is_renewed);
         for peer in state
             .peers()
@@ -99,7 +100,7 @@ macro_rules! take_homes {
             match id {
                 $(IdentityId::$kind(id) => {
                     let row = state.$rows.get(&id);
-                    if let Some(row) = row.filter(|row| state.is_renewed_here(&***row)) {
+                    if let Some(row) = row.filter(|row| state.needs_takeover_revision(&***row)) {
                         change_home_row(state, changes, $kind::clone(row));
                     }
                 })+
@@ -111,10 +112,10 @@ macro_rules! take_homes {
 crate::every_home_row!(take_homes);
 
 /// Whether `resolution` replaces the council member `region` with a new incarnation.
-pub(crate) fn gets_new_life(state: &State, resolution: &Resolution, region: &RegionName) -> bool {
+pub(crate) fn readmits_new_incarnation(state: &State, resolution: &Resolution, region: &RegionName) -> bool {
     let mut council = state.council().iter();
     let before = council.find(|member| member.region == *region);
-    state.has_level(NEW_LIFE_LEVEL) && before != resolution.motion.member(region)
+    state.has_level(READMISSION_LEVEL) && before != resolution.motion.member(region)
 }
 
 /// Checks a report on an identity whose home was `lost_home`. Only the successor region accepts reports, only
@@ -135,9 +136,9 @@ pub(crate) fn check_report<M>(
         )));
     }
     let successor = match record {
-        IdentityRecord::Account(record) => state.heir_of(&record.row(lost_home)),
-        IdentityRecord::AccessKey(record) => state.heir_of(&record.with_secret(None).row(lost_home)),
-        IdentityRecord::IamResource(row) => state.heir_of(&row.at_home(lost_home)),
+        IdentityRecord::Account(record) => state.successor_of(&record.row(lost_home)),
+        IdentityRecord::AccessKey(record) => state.successor_of(&record.with_secret(None).row(lost_home)),
+        IdentityRecord::IamResource(row) => state.successor_of(&row.at_home(lost_home)),
     };
     let held = state.home_row(record.id());
     if (held.is_none() && successor != Some(&region.name))
@@ -148,7 +149,7 @@ pub(crate) fn check_report<M>(
             region.name
         )));
     }
-    let is_lost = |row: &dyn Homed| state.has_lost_home(row.home(), row.revision());
+    let is_lost = |row: &dyn HasHome| state.has_lost_home(row.home(), row.revision());
     // Wait until this region has taken the identity over. A version that another region inherited in an
     // earlier failover must arrive first.
     if held.is_some_and(is_lost) {
@@ -159,9 +160,9 @@ pub(crate) fn check_report<M>(
     }
     // The identity must have failed over from `lost_home` to this region, possibly in an earlier failover.
     // Any other identity is changed only by its home.
-    let came_from_there = |row: &dyn Homed| {
+    let came_from_there = |row: &dyn HasHome| {
         let is_here = *row.home() == region.name;
-        is_here && state.was_heir(&region.name, row.revision(), lost_home, record.revision())
+        is_here && state.was_successor(&region.name, row.revision(), lost_home, record.revision())
     };
     if let Some(held) = held.filter(|held| !came_from_there(*held)) {
         return Err(refused(format!("its home region is {}", held.home())));
@@ -172,9 +173,10 @@ pub(crate) fn check_report<M>(
         IdentityRecord::IamResource(row) => Some(row.account),
     };
     let account_row = account.and_then(|account| state.home_row(IdentityId::Account(account)));
-    let is_there =
-        |row: &dyn Homed| row.home() == lost_home && (is_lost(row) || state.was_lost_with_all(lost_home));
-    let was_there = |row: &dyn Homed| came_from_there(row) || is_there(row);
+    let is_there = |row: &dyn HasHome| {
+        row.home() == lost_home && (is_lost(row) || state.was_lost_at_reformation(lost_home))
+    };
+    let was_there = |row: &dyn HasHome| came_from_there(row) || is_there(row);
     if let Some(account) = account_row.filter(|row| !was_there(*row)) {
         return Err(refused(format!(
             "the account's home region is {}, and it did not fail over from {lost_home}",
@@ -200,7 +202,7 @@ pub(crate) fn check_report<M>(
 }
 
 /// Applies a report that [`check_report`] has accepted.
-pub(crate) fn take_report(
+pub(crate) fn accept_identity_report(
     state: &State,
     changes: &mut Changes,
     shipment: &IdentityShipment<WrappedMaterial>,

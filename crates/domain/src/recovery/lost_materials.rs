@@ -4,7 +4,9 @@ use crate::model::key::Key;
 use crate::model::multi_region::{AcceptOutcome, MultiRegion};
 use crate::model::rows::Row;
 use crate::multi_region::keys::incoming::RecordView;
-use crate::multi_region::keys::materials::{Cargo, add_materials, follow_import, missing_material};
+use crate::multi_region::keys::materials::{
+    ShippedMaterials, add_materials, follow_import, missing_material,
+};
 use crate::multi_region::keys::shared_change::shared_change;
 use crate::rules::keys::count_authz_change;
 use crate::state::copies::lacks_material;
@@ -17,13 +19,13 @@ use std::sync::Arc;
 pub(crate) fn add_lost_materials(
     state: &State,
     view: &RecordView<'_>,
-    cargo: &Cargo<'_>,
+    shipped: &ShippedMaterials<'_>,
     held: &Key,
     changes: &mut Changes,
 ) -> AcceptOutcome {
     let mut key = held.clone();
-    add_materials(state, changes, &mut key, cargo, view);
-    if lacks_material(state, held) && missing_material(state, view, cargo).is_none() {
+    add_materials(state, changes, &mut key, shipped, view);
+    if lacks_material(state, held) && missing_material(state, view, shipped).is_none() {
         key.current_material = view.record.current_material;
         follow_import(state, changes, &mut key, view.record);
         count_authz_change(held, &mut key);

@@ -20,7 +20,7 @@ use std::sync::Arc;
 /// The identity and keys of a restored region's new incarnation. The old keys may have leaked with the old
 /// disks.
 #[derive(Debug, Clone)]
-pub struct NewLife {
+pub struct NewIncarnation {
     /// The new incarnation, chosen at random.
     pub incarnation: Incarnation,
     /// The public half of the new signing key.
@@ -40,7 +40,7 @@ impl State {
     ///
     /// The waiting periods of scheduled deletions restart. The time since the backup would otherwise end them
     /// at once, although a deletion may have been cancelled since.
-    pub fn in_new_life(&self, fresh: &NewLife) -> Option<Self> {
+    pub fn restored_as(&self, fresh: &NewIncarnation) -> Option<Self> {
         let region = self.region()?;
         let name = &region.name;
         let feature_level = fresh.feature_level.max(region.feature_level);

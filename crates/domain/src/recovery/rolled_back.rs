@@ -5,11 +5,11 @@
 //! later changes are saved. Generated key materials are never rolled back, because the new primary receives
 //! them.
 
-use crate::feature_level::ASIDE_LEVEL;
+use crate::feature_level::ROLLED_BACK_CHANGES_LEVEL;
 use crate::model::key::{Key, KeyName};
 use crate::model::multi_region::{MultiRegion, Role, SharedRecord};
 use crate::model::recovery::rolled_back::TAKEN_MAX;
-use crate::model::recovery::{ChangesAside, RotationSetting, Taken};
+use crate::model::recovery::{RolledBackChanges, RotationSetting, Taken};
 use crate::model::rows::Row;
 use crate::vocabulary::MaterialId;
 use crate::{Changes, State};
@@ -17,17 +17,19 @@ use std::sync::Arc;
 
 impl State {
     /// The rolled-back changes that are not in force again by now, in order of key name.
-    pub fn changes_aside(&self) -> impl Iterator<Item = ChangesAside> {
-        self.asides.values().filter_map(|aside| self.still_aside(aside))
+    pub fn rolled_back_changes(&self) -> impl Iterator<Item = RolledBackChanges> {
+        self.rolled_back_changes
+            .values()
+            .filter_map(|aside| self.not_in_force(aside))
     }
 
     /// The rolled-back changes of one key that are not in force again by now.
-    pub fn change_aside(&self, key: &KeyName) -> Option<ChangesAside> {
-        self.still_aside(self.asides.get(key)?)
+    pub fn rolled_back_changes_of(&self, key: &KeyName) -> Option<RolledBackChanges> {
+        self.not_in_force(self.rolled_back_changes.get(key)?)
     }
 
     /// The part of `aside` that differs from the key's current state. `None` if nothing does.
-    pub(crate) fn still_aside(&self, aside: &ChangesAside) -> Option<ChangesAside> {
+    pub(crate) fn not_in_force(&self, aside: &RolledBackChanges) -> Option<RolledBackChanges> {
         let key = self.key(&aside.key)?;
         let copy = key.multi_region.as_ref()?;
         let mut left = aside.clone();
@@ -41,7 +43,7 @@ impl State {
 
 /// Records in `copy` what is known about the key at the moment of a failover, and the region to fail back to.
 pub(super) fn record_takeover(state: &State, held: &Key, copy: &mut MultiRegion) {
-    if !state.has_level(ASIDE_LEVEL) {
+    if !state.has_level(ROLLED_BACK_CHANGES_LEVEL) {
         return;
     }
     copy.taken.push(Taken {
@@ -69,12 +71,18 @@ pub(crate) fn save_rolled_back_changes(
     let was_lost = |copy: &&MultiRegion| {
         copy.role == Role::Primary && !copy.unconfirmed && state.ended_by(&copy.epoch).is_some()
     };
-    let Some(copy) = copy.filter(was_lost).filter(|_| state.has_level(ASIDE_LEVEL)) else {
+    let Some(copy) = copy
+        .filter(was_lost)
+        .filter(|_| state.has_level(ROLLED_BACK_CHANGES_LEVEL))
+    else {
         return;
     };
     let last = copy.stamp();
-    let before = state.asides.get(&held.name).map(|aside| aside.as_ref().clone());
-    let mut aside = before.unwrap_or(ChangesAside::none(held.name, state.log_time()));
+    let before = state
+        .rolled_back_changes
+        .get(&held.name)
+        .map(|aside| aside.as_ref().clone());
+    let mut aside = before.unwrap_or(RolledBackChanges::none(held.name, state.log_time()));
     let known = record.taken.iter().filter(|taken| taken.stamp <= last);
     let known = known.max_by(|one, other| one.stamp.cmp(&other.stamp));
     if known.is_none_or(|known| known.stamp < last) {

@@ -1,7 +1,7 @@
 //! Checks that the identity commands share. A region may change only identities whose home region it is.
 
 use super::region::current_region;
-use crate::model::home_row::Homed;
+use crate::model::home_row::HasHome;
 use crate::model::identity::{AccessKey, Account, AccountStatus, IdentityId};
 use crate::model::rows::Region;
 use crate::vocabulary::{AccessKeyId, AccountId};
@@ -64,8 +64,8 @@ pub(crate) fn home_access_key<'a>(
     Ok(row)
 }
 
-fn check_home(state: &State, id: IdentityId, row: &dyn Homed, region: &Region) -> Result<(), KmsError> {
-    let (home, successor) = (row.home(), state.heir_of(row));
+fn check_home(state: &State, id: IdentityId, row: &dyn HasHome, region: &Region) -> Result<(), KmsError> {
+    let (home, successor) = (row.home(), state.successor_of(row));
     match state.has_lost_home(home, row.revision()) {
         true if successor == Some(&region.name) => Err(KmsError::IdentityConflict(format!(
             "the home region of {id}, {home}, was lost, and failover to this region is still in progress; \

@@ -1,7 +1,7 @@
 //! Reads and updates the rows of a key while a command collects its changes.
 
 use crate::key_states::check_state;
-use crate::limits::UPDATING_PATIENCE_MS;
+use crate::limits::HANDOVER_WAIT_MS;
 use crate::model::key::{DeletionDeadline, Key, KeyName};
 use crate::model::rows::{Row, RowKey};
 use crate::vocabulary::Timestamp;
@@ -16,7 +16,7 @@ pub(crate) fn replace_key(changes: &mut Changes, key: &Key, change: impl FnOnce(
 }
 
 /// Looks up a key and checks its state for an operation that revokes access, such as DisableKey. A handover
-/// blocks such an operation only for [`UPDATING_PATIENCE_MS`], because revoking access must not depend on
+/// blocks such an operation only for [`HANDOVER_WAIT_MS`], because revoking access must not depend on
 /// another region.
 pub(crate) fn key_for_revocation<'a>(
     state: &'a State,
@@ -26,7 +26,7 @@ pub(crate) fn key_for_revocation<'a>(
     let (key, arn) = state.existing_key(name)?;
     let handover = key.multi_region.as_ref().and_then(|m| m.handover.as_ref());
     let waited_ms = handover.map_or(0, |h| state.log_time().since_ms(h.since));
-    if key.state() == KeyState::Updating && waited_ms >= UPDATING_PATIENCE_MS {
+    if key.state() == KeyState::Updating && waited_ms >= HANDOVER_WAIT_MS {
         return Ok(key);
     }
     check_state(key, operation, &arn)?;

@@ -15,7 +15,7 @@ use std::sync::Arc;
 
 /// Checks that this copy may rotate the key or change its rotation settings: it must not be a replica, an
 /// orphan or in a handover.
-pub(crate) fn check_decides(state: &State, key: &Key, arn: &KeyArn) -> Result<(), KmsError> {
+pub(crate) fn check_active_primary(state: &State, key: &Key, arn: &KeyArn) -> Result<(), KmsError> {
     if key.is_replica() {
         return Err(KmsError::UnsupportedOperation(format!(
             "{arn} is a multi-Region replica key; manage rotation on its primary key."

@@ -1,7 +1,7 @@
 //! Queries about this region's copy of a multi-Region key.
 
 use super::State;
-use crate::feature_level::{FOUNDING_LEVEL, KNOWN_ENDS_LEVEL};
+use crate::feature_level::{DELETION_NOTICES_LEVEL, REFORM_COUNCIL_LEVEL};
 use crate::model::key::{Key, KeyName};
 use crate::model::multi_region::{MultiRegion, RecordStamp, Role};
 use crate::model::recovery::Succession;
@@ -17,15 +17,15 @@ impl State {
 
     /// Whether this copy became primary under a break-glass resolution that this region has since discarded,
     /// because operators resolved the split brain in favour of the other side.
-    pub(crate) fn has_given_up(&self, copy: &MultiRegion) -> bool {
+    pub(crate) fn has_revoked_takeover(&self, copy: &MultiRegion) -> bool {
         let is_held = |digest: &[u8; 32]| self.resolutions.values().any(|held| held.digest == *digest);
         copy.taken_alone.is_some_and(|digest| !is_held(&digest))
     }
 
     /// The newest epoch of this copy that other regions can recognize. If its takeover was revoked, this is
     /// the epoch before the takeover.
-    pub(crate) fn believed_epoch<'a>(&self, copy: &'a MultiRegion) -> &'a Epoch {
-        let before = copy.taken.last().filter(|_| self.has_given_up(copy));
+    pub(crate) fn last_valid_epoch<'a>(&self, copy: &'a MultiRegion) -> &'a Epoch {
+        let before = copy.taken.last().filter(|_| self.has_revoked_takeover(copy));
         before.map_or(&copy.epoch, |taken| &taken.stamp.epoch)
     }
 
@@ -46,7 +46,7 @@ impl State {
 }
 
 /// The copy's failover progress, if it belongs to the newest resolution that declared a region lost.
-pub(crate) fn present_succession<'a>(state: &State, key: &'a Key) -> Option<&'a Succession> {
+pub(crate) fn current_succession<'a>(state: &State, key: &'a Key) -> Option<&'a Succession> {
     let succession = key.multi_region.as_ref()?.succession.as_ref();
     succession.filter(|succession| succession.resolution == state.generation())
 }
@@ -67,26 +67,26 @@ pub(crate) fn last_holders(copy: &MultiRegion) -> impl Iterator<Item = &RegionNa
 /// Whether a restored copy's record, `held`, is from a lost primary and newer than the record from which the
 /// failover started. If so, the copy's absence from this region's replica set does not prove that it was
 /// deleted.
-pub(crate) fn knows_more(state: &State, copy: &MultiRegion, held: &RecordStamp) -> bool {
+pub(crate) fn has_newer_record(state: &State, copy: &MultiRegion, held: &RecordStamp) -> bool {
     // A handover before the loss may have moved the role to the restored copy, in a later epoch.
     let is_before_loss = |known: &RecordStamp| {
         let loss = state
             .ended_by(&known.epoch)
-            .filter(|_| state.has_level(KNOWN_ENDS_LEVEL));
+            .filter(|_| state.has_level(DELETION_NOTICES_LEVEL));
         loss.is_some_and(|loss| held.epoch.generation() < loss) && state.ended_by(&held.epoch).is_some()
     };
     let is_before =
         |known: &RecordStamp| known < held && (known.epoch == held.epoch || is_before_loss(known));
-    state.has_level(FOUNDING_LEVEL) && copy.taken.iter().any(|taken| is_before(&taken.stamp))
+    state.has_level(REFORM_COUNCIL_LEVEL) && copy.taken.iter().any(|taken| is_before(&taken.stamp))
 }
 
 /// Whether the key accepts material that only a returning region has. An imported key does so only while it
 /// has no material at all: it would receive only commitments, which would put it into PendingImport.
-pub(crate) fn takes_materials(state: &State, key: &Key) -> bool {
+pub(crate) fn accepts_lost_materials(state: &State, key: &Key) -> bool {
     key.origin != KeyOrigin::External || lacks_material(state, key)
 }
 
 /// Whether this copy predates the first import into its key.
 pub(crate) fn lacks_material(state: &State, key: &Key) -> bool {
-    state.materials_of(key.name, 0).next().is_none() && state.has_level(FOUNDING_LEVEL)
+    state.materials_of(key.name, 0).next().is_none() && state.has_level(REFORM_COUNCIL_LEVEL)
 }

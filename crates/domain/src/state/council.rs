@@ -1,7 +1,7 @@
 //! Queries about resolutions and council membership.
 
 use super::State;
-use crate::feature_level::FOUNDING_LEVEL;
+use crate::feature_level::REFORM_COUNCIL_LEVEL;
 use crate::model::council::{BallotRow, CouncilMember, Motion, Resolution};
 use crate::vocabulary::RegionName;
 use std::sync::Arc;
@@ -45,19 +45,19 @@ impl State {
 
     /// Whether this region may take part in re-forming the council: it was restored, has not been readmitted,
     /// and no peer has reported a rollback.
-    pub fn may_found_council(&self) -> bool {
+    pub fn may_reform_council(&self) -> bool {
         let is_restored =
             |region: &crate::model::rows::Region| region.as_of.is_some() && region.doubted_by.is_empty();
         let restored = self.region().is_some_and(|region| is_restored(region));
-        restored && !self.is_council_member() && self.has_level(FOUNDING_LEVEL)
+        restored && !self.is_council_member() && self.has_level(REFORM_COUNCIL_LEVEL)
     }
 
     /// Whether `region` was declared lost by a resolution that re-formed the council. If so, every region may
     /// have forgotten identities whose home it was.
-    pub(crate) fn was_lost_with_all(&self, region: &RegionName) -> bool {
+    pub(crate) fn was_lost_at_reformation(&self, region: &RegionName) -> bool {
         let loss_resolutions = self.loss(region).into_iter().flat_map(|loss| &loss.resolutions);
         let mut loss_resolutions = loss_resolutions.filter_map(|number| self.resolution(*number));
-        loss_resolutions.any(|resolution| resolution.motion.founds_anew())
+        loss_resolutions.any(|resolution| resolution.motion.reforms_council())
     }
 
     /// Whether this incarnation of the region helped to re-form the council.
@@ -65,7 +65,7 @@ impl State {
     /// No region has newer state than the founders, so their decisions count even while they are fenced.
     /// Otherwise they would wait for each other. This stays true if the region is declared lost again before
     /// its fence is lifted.
-    pub fn has_founded_council(&self) -> bool {
+    pub fn has_reformed_council(&self) -> bool {
         let Some((own, loss)) = self.region().and_then(|own| Some((own, self.loss(&own.name)?))) else {
             return false;
         };

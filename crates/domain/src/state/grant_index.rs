@@ -31,14 +31,14 @@ struct GrantSummary {
 
 /// Describes what a grant must allow.
 #[derive(Debug, Clone)]
-pub struct Sought {
+pub struct GrantQuery {
     operations: u32,
     /// The sorted hashes of the request's pairs. `None` if constraints do not apply.
     hashes: Option<Vec<u64>>,
     is_exact: bool,
 }
 
-impl Sought {
+impl GrantQuery {
     /// Matches grants that allow all of these operations.
     pub fn new(operations: impl Iterator<Item = GrantOperation>) -> Self {
         Self {
@@ -119,7 +119,7 @@ impl GrantIndex {
         &self,
         grantee: &str,
         key: KeyName,
-        query: impl FnOnce() -> Sought,
+        query: impl FnOnce() -> GrantQuery,
         allows: impl Fn(&GrantId) -> bool,
     ) -> bool {
         let grantees = self.0.get(&key);

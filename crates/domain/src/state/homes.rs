@@ -1,8 +1,8 @@
 //! Queries about the home regions of identities, including homes that were lost.
 
 use super::State;
-use crate::feature_level::USERS_TAKEN_LEVEL;
-use crate::model::home_row::Homed;
+use crate::feature_level::USER_FAILOVER_LEVEL;
+use crate::model::home_row::HasHome;
 use crate::model::identity::IdentityId;
 use crate::vocabulary::{RegionName, first_counter};
 
@@ -10,16 +10,16 @@ macro_rules! home_rows {
     ($($(#[$doc:meta])* $kind:ident($id:ident) $label:literal in $rows:ident;)+) => {
         impl State {
             /// Returns the row of an identity of any kind.
-            pub(crate) fn home_row(&self, id: IdentityId) -> Option<&dyn Homed> {
+            pub(crate) fn home_row(&self, id: IdentityId) -> Option<&dyn HasHome> {
                 match id {
-                    $(IdentityId::$kind(id) => self.$rows.get(&id).map(|row| &**row as &dyn Homed),)+
+                    $(IdentityId::$kind(id) => self.$rows.get(&id).map(|row| &**row as &dyn HasHome),)+
                 }
             }
 
             /// The rows of all identities.
-            pub(crate) fn home_rows(&self) -> impl Iterator<Item = &dyn Homed> {
+            pub(crate) fn home_rows(&self) -> impl Iterator<Item = &dyn HasHome> {
                 let rows = std::iter::empty();
-                $(let rows = rows.chain(self.$rows.values().map(|row| &**row as &dyn Homed));)+
+                $(let rows = rows.chain(self.$rows.values().map(|row| &**row as &dyn HasHome));)+
                 rows
             }
         }
@@ -31,16 +31,16 @@ crate::every_home_row!(home_rows);
 impl State {
     /// The region that takes over identities whose home region was lost: the first in the order of
     /// succession.
-    pub fn heir(&self) -> Option<&RegionName> {
+    pub fn home_successor(&self) -> Option<&RegionName> {
         self.newest_loss()?.motion.order.first()
     }
 
     /// The region that takes over this row after its home region was lost. A row follows its account if that
     /// already has a new home region.
-    pub(crate) fn heir_of(&self, row: &dyn Homed) -> Option<&RegionName> {
+    pub(crate) fn successor_of(&self, row: &dyn HasHome) -> Option<&RegionName> {
         let account = row.account().and_then(|id| self.account(id));
         let account = account.filter(|account| !self.has_lost_home(&account.home, account.revision));
-        account.map(|account| &account.home).or(self.heir())
+        account.map(|account| &account.home).or(self.home_successor())
     }
 
     /// Whether a resolution has declared `home` lost since a row got this revision.
@@ -51,7 +51,13 @@ impl State {
 
     /// Whether `region` was first in the order of succession in any resolution from the loss of `home` up to
     /// the generation of `revision`. The loss in question is the first one after the stored revision, `held`.
-    pub(crate) fn was_heir(&self, region: &RegionName, revision: u64, home: &RegionName, held: u64) -> bool {
+    pub(crate) fn was_successor(
+        &self,
+        region: &RegionName,
+        revision: u64,
+        home: &RegionName,
+        held: u64,
+    ) -> bool {
         let Some(loss) = self.loss(home) else {
             return false;
         };
@@ -68,15 +74,15 @@ impl State {
     /// Whether this region must give the row a revision in the current generation. That is the case if it
     /// succeeds the row's lost home region, or if it is the home region and a lost region may have taken the
     /// row over as well.
-    pub(crate) fn is_renewed_here(&self, row: &dyn Homed) -> bool {
+    pub(crate) fn needs_takeover_revision(&self, row: &dyn HasHome) -> bool {
         let Some(own) = self.region().map(|region| &region.name) else {
             return false;
         };
         match self.has_lost_home(row.home(), row.revision()) {
-            true => self.heir_of(row) == Some(own),
+            true => self.successor_of(row) == Some(own),
             false => {
                 let is_older = row.home() == own && row.revision() < first_counter(self.generation());
-                is_older && (self.is_unfenced() || self.may_be_duplicate_user(row))
+                is_older && (self.is_break_glass() || self.may_be_duplicate_user(row))
             }
         }
     }
@@ -84,12 +90,12 @@ impl State {
     /// Whether the row is a user that this region generated for an access key that it took over. The lost
     /// region may have generated the same user, and replaces its own only with a revision from a newer
     /// generation.
-    fn may_be_duplicate_user(&self, row: &dyn Homed) -> bool {
+    fn may_be_duplicate_user(&self, row: &dyn HasHome) -> bool {
         let IdentityId::IamResource(user) = row.id() else {
             return false;
         };
         let generation = |revision: u64| revision / first_counter(1);
-        let key = user.access_key().filter(|_| self.has_level(USERS_TAKEN_LEVEL));
+        let key = user.access_key().filter(|_| self.has_level(USER_FAILOVER_LEVEL));
         let key = key.and_then(|id| self.access_key(&id));
         key.is_some_and(|key| {
             key.home == *row.home() && generation(key.revision) > generation(row.revision())

@@ -1,7 +1,7 @@
 //! Queries about IAM resources, blocks and grants.
 
 use super::State;
-use super::grant_index::Sought;
+use super::grant_index::GrantQuery;
 use crate::model::grant::Grant;
 use crate::model::iam::{IamResource, ProviderKeys};
 use crate::model::identity::{AccessKey, Block, IdentityId};
@@ -114,7 +114,7 @@ impl State {
         &self,
         grantee: &str,
         key: KeyName,
-        query: impl FnOnce() -> Sought,
+        query: impl FnOnce() -> GrantQuery,
         allows: impl Fn(&Grant) -> bool,
     ) -> bool {
         let allows = |id: &GrantId| self.grant(&key, id).is_some_and(|grant| allows(grant));
@@ -133,7 +133,7 @@ impl State {
     }
 
     /// The grants that name `retiring` as their retiring principal, on keys of any account.
-    pub fn grants_retired_by(&self, retiring: &str) -> impl Iterator<Item = &Arc<Grant>> {
+    pub fn grants_retirable_by(&self, retiring: &str) -> impl Iterator<Item = &Arc<Grant>> {
         let wanted = retiring.to_owned();
         let first = (wanted.clone(), KeyName::FIRST, GrantId([0; 32]));
         let rows = self.derived.grants_by_retiring.range(first..);

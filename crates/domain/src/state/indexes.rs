@@ -1,7 +1,7 @@
 //! Indexes that are derived from the rows and updated on every write.
 
 use super::grant_index::GrantIndex;
-use crate::limits::UPDATING_PATIENCE_MS;
+use crate::limits::HANDOVER_WAIT_MS;
 use crate::model::grant::{Grant, GrantPrincipal};
 use crate::model::iam::IamResource;
 use crate::model::identity::{AccessKey, AccessKeyStatus, AccountStatus};
@@ -30,7 +30,7 @@ pub(crate) struct Indexes {
     pub(crate) answers_by_age: OrdMap<(Timestamp, u64), Arc<Answer>>,
     pub(crate) answers_by_principal: OrdMap<(Principal, u64), Arc<Answer>>,
     pub(crate) answers_per_principal: OrdMap<Principal, u64>,
-    pub(crate) tombstones_to_tell: OrdSet<KeyName>,
+    pub(crate) unreported_tombstones: OrdSet<KeyName>,
     pub(crate) live_accounts: u64,
     pub(crate) live_access_keys: u64,
     pub(crate) access_keys_per_principal: OrdMap<Principal, u64>,
@@ -56,7 +56,7 @@ pub enum Deadline {
     /// The key's rotation period ends.
     Rotation(KeyName),
     /// A handover has blocked DisableKey and similar operations for the maximum time.
-    HandoverPatience(KeyName),
+    HandoverWait(KeyName),
     /// Imported material expires.
     MaterialExpiry(KeyName, MaterialId),
     /// An import token expires.
@@ -94,7 +94,7 @@ impl Indexes {
                     .insert(row.alias.clone());
                 *self.aliases_per_account.entry(row.account).or_insert(0) += 1;
             }
-            Row::Tombstone(row) if row.tell.is_some() => drop(self.tombstones_to_tell.insert(row.key)),
+            Row::Tombstone(row) if row.tell.is_some() => drop(self.unreported_tombstones.insert(row.key)),
             Row::Answer(answer) => {
                 self.answers_by_age
                     .insert((answer.remembered_at, answer.sequence), Arc::clone(answer));
@@ -145,7 +145,7 @@ impl Indexes {
                 }
                 decrement(&mut self.aliases_per_account, &row.account);
             }
-            Row::Tombstone(row) => drop(self.tombstones_to_tell.remove(&row.key)),
+            Row::Tombstone(row) => drop(self.unreported_tombstones.remove(&row.key)),
             Row::Answer(answer) => {
                 self.answers_by_age
                     .remove(&(answer.remembered_at, answer.sequence));
@@ -283,8 +283,8 @@ fn deadlines_of(key: &Key) -> Vec<(Timestamp, Deadline)> {
     }
     if let Some(handover) = key.multi_region.as_ref().and_then(|m| m.handover.as_ref()) {
         deadlines.push((
-            handover.since.plus_ms(UPDATING_PATIENCE_MS),
-            Deadline::HandoverPatience(key.name),
+            handover.since.plus_ms(HANDOVER_WAIT_MS),
+            Deadline::HandoverWait(key.name),
         ));
     }
     deadlines

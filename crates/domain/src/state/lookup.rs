@@ -158,7 +158,7 @@ impl State {
     }
 
     /// Whether the key is a service key, that is, has an alias under `alias/aws/`.
-    pub fn is_of_service(&self, key: &KeyName) -> bool {
+    pub fn is_service_key(&self, key: &KeyName) -> bool {
         self.aliases_of_key(key).any(AliasName::is_reserved)
     }
 
@@ -168,9 +168,9 @@ impl State {
     }
 
     /// The tombstones of replicas whose deletion the recorded primary has not acknowledged.
-    pub fn tombstones_to_tell(&self) -> impl Iterator<Item = &Arc<Tombstone>> {
+    pub fn unreported_tombstones(&self) -> impl Iterator<Item = &Arc<Tombstone>> {
         self.derived
-            .tombstones_to_tell
+            .unreported_tombstones
             .iter()
             .filter_map(|key| self.tombstones.get(key))
     }

@@ -2,7 +2,7 @@
 //! waiting for lost regions.
 
 use super::State;
-use crate::feature_level::FORGOTTEN_LEVEL;
+use crate::feature_level::FORGOTTEN_ACTIONS_LEVEL;
 use crate::model::council::Resolution;
 use crate::model::error::KmsError;
 use crate::model::recovery::Loss;
@@ -42,20 +42,20 @@ impl State {
     /// Whether the newest failover was decided without a majority (break-glass), so that the lost regions may
     /// have taken primary roles too. This region then moves its own keys and identities into the new
     /// generation, which supersedes whatever the lost regions did.
-    pub(crate) fn is_unfenced(&self) -> bool {
+    pub(crate) fn is_break_glass(&self) -> bool {
         self.newest_loss()
-            .is_some_and(|newest| newest.motion.is_unfenced())
+            .is_some_and(|newest| newest.motion.is_break_glass())
     }
 
     /// Whether `region` was readmitted as a new incarnation, and so may have forgotten decisions from before
     /// its loss.
-    pub(crate) fn was_renewed(&self, region: &RegionName) -> bool {
+    pub(crate) fn was_restored(&self, region: &RegionName) -> bool {
         self.loss(region).is_some_and(|loss| loss.renewed)
     }
 
     /// Whether `region` was declared lost and has not returned. Rotations and confirmations do not wait for
     /// it.
-    pub fn is_away(&self, region: &RegionName) -> bool {
+    pub fn is_lost(&self, region: &RegionName) -> bool {
         self.loss(region).is_some_and(|loss| loss.away)
     }
 
@@ -73,10 +73,10 @@ impl State {
     }
 
     /// Whether a region may have been restored since this epoch began.
-    pub(crate) fn may_have_forgotten(&self, region: &RegionName, epoch: &Epoch) -> bool {
+    pub(crate) fn may_be_restored_since(&self, region: &RegionName, epoch: &Epoch) -> bool {
         let newest = self.loss(region).and_then(|loss| loss.resolutions.last());
         let is_later = newest.is_some_and(|number| *number > epoch.generation());
-        is_later && self.was_renewed(region) && self.has_level(FORGOTTEN_LEVEL)
+        is_later && self.was_restored(region) && self.has_level(FORGOTTEN_ACTIONS_LEVEL)
     }
 
     /// Checks that the region is not fenced.

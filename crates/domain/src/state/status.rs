@@ -1,7 +1,7 @@
 //! The status of a region, a copy and a claim. Each is derived from stored fields and is not stored itself.
 
 use super::State;
-use super::copies::present_succession;
+use super::copies::current_succession;
 use crate::model::key::Key;
 use crate::model::multi_region::{MultiRegion, Role};
 use crate::vocabulary::RegionName;
@@ -86,7 +86,7 @@ impl State {
             RegionStatus::RolledBack
         } else if !self.is_readmitted() {
             RegionStatus::AwaitingReadmission
-        } else if self.has_founded_council() {
+        } else if self.has_reformed_council() {
             RegionStatus::CatchingUpAsFounder
         } else {
             RegionStatus::CatchingUp
@@ -117,7 +117,7 @@ impl State {
 
     /// The status of this region's claim for the primary role of `key`.
     pub fn claim_status(&self, key: &Key) -> ClaimStatus {
-        match present_succession(self, key) {
+        match current_succession(self, key) {
             None => ClaimStatus::NotStarted,
             Some(succession) if !succession.claims => ClaimStatus::Responding,
             Some(succession) if succession.would_take() => ClaimStatus::Claiming,
@@ -139,13 +139,13 @@ impl State {
     }
 
     /// Whether this region may change the key's shared state now: it has the primary role and is not fenced.
-    pub fn decides(&self, key: &Key) -> bool {
+    pub fn is_active_primary(&self, key: &Key) -> bool {
         self.region_status() == Some(RegionStatus::Serving) && self.has_role(key)
     }
 
     /// Whether this region may exchange records and claims with its peers. A fenced region may do so only
     /// after readmission.
-    pub(crate) fn may_ask(&self) -> bool {
+    pub(crate) fn may_contact_peers(&self) -> bool {
         matches!(
             self.region_status(),
             Some(RegionStatus::Serving | RegionStatus::CatchingUp | RegionStatus::CatchingUpAsFounder)

@@ -113,7 +113,7 @@ fn deleted_replica_leaves_a_tombstone_and_notifies_its_primary() {
         (tombstone.incarnation, &tombstone.stamp),
         (copy.incarnation, &copy.stamp())
     );
-    assert_eq!(region.state.tombstones_to_tell().count(), 1);
+    assert_eq!(region.state.unreported_tombstones().count(), 1);
 }
 
 #[test]
@@ -124,7 +124,7 @@ fn deleted_primary_leaves_a_tombstone_and_sends_no_notice() {
     region.pulse();
     region.after_days(7);
     assert_eq!(region.state.tombstone(&name).expect("a tombstone").tell, None);
-    assert_eq!(region.state.tombstones_to_tell().count(), 0);
+    assert_eq!(region.state.unreported_tombstones().count(), 0);
 }
 
 #[test]

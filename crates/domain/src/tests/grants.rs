@@ -3,7 +3,7 @@
 use crate::model::grant::{Grant, GrantConstraint, GrantPrincipal};
 use crate::model::key::KeyName;
 use crate::model::rows::Row;
-use crate::state::Sought;
+use crate::state::GrantQuery;
 use crate::vocabulary::{AccountId, EncryptionContext, GrantId, GrantOperation, Timestamp};
 use crate::{Changes, State};
 use std::cell::Cell;
@@ -47,7 +47,7 @@ fn grant_lookup_examines_only_the_matching_grant() {
             grant.constraint.iter().all(|wants| wants.fits(&context))
         };
         let has = |operation| {
-            let sought = || Sought::new([operation].into_iter()).with_pairs(context.pairs(), true);
+            let sought = || GrantQuery::new([operation].into_iter()).with_pairs(context.pairs(), true);
             state.has_grant("volumes", KeyName::FIRST, sought, fits)
         };
         assert_eq!(has(GrantOperation::Decrypt), volume < 200);

@@ -1,7 +1,7 @@
 //! A retried request gets its stored reply. Stored replies are limited in age and number.
 
 use super::test_region::{TestRegion, create_key, visible_rows};
-use crate::limits::{ANSWER_MEMORY_MS, ANSWERS_PER_PRINCIPAL_MAX, ANSWERS_PER_PULSE_MAX};
+use crate::limits::{ANSWER_RETENTION_MS, ANSWERS_PER_PRINCIPAL_MAX, ANSWERS_PER_PULSE_MAX};
 use crate::vocabulary::Principal;
 use crate::{Applied, Command, Guard, KmsError, Reply, RequestKey};
 
@@ -44,7 +44,7 @@ fn retry_returns_the_stored_reply_and_changes_nothing() {
     assert_eq!(region.state, before);
     let request_key = request("CreateKey", "1", 7);
     assert_eq!(
-        region.state.remembered(&alice(), &request_key),
+        region.state.cached_reply(&alice(), &request_key),
         Some(first.result)
     );
 }
@@ -151,7 +151,7 @@ fn stored_replies_expire_after_ten_minutes_in_bounded_batches() {
         let request_key = request("EnableKey", &number.to_string(), 0);
         send(&mut region, &alice(), request_key, Command::EnableKey(name));
     }
-    region.now = region.now.plus_ms(ANSWER_MEMORY_MS - 1);
+    region.now = region.now.plus_ms(ANSWER_RETENTION_MS - 1);
     region.pulse();
     assert_eq!(region.state.answer_count_of(&alice()), many);
     region.now = region.now.plus_ms(1);
@@ -188,7 +188,7 @@ fn stored_replies_are_limited_per_principal() {
     ] {
         let request_key = request("EnableKey", &number.to_string(), 0);
         assert_eq!(
-            region.state.remembered(&alice(), &request_key).is_some(),
+            region.state.cached_reply(&alice(), &request_key).is_some(),
             kept,
             "{number}"
         );

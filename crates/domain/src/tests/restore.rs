@@ -2,18 +2,18 @@
 
 use super::replicating::{pair, peer};
 use super::test_region::{START, TestRegion, make_multi_region};
-use crate::feature_level::FOUNDING_LEVEL;
+use crate::feature_level::REFORM_COUNCIL_LEVEL;
 use crate::model::command::{LiftFence, PledgeBallot, ScheduleKeyDeletion, VoteForMotion};
 use crate::model::council::{BallotId, CouncilAnswer, CouncilMember, Motion};
 use crate::model::key::KeyName;
 use crate::model::rows::HpkeKeyRow;
-use crate::recovery::{Awaits, NewLife};
+use crate::recovery::{FenceReason, NewIncarnation};
 use crate::vocabulary::Incarnation;
 use crate::{Command, KeyState, Operation, Reply, UsableKey};
 use std::sync::Arc;
 
 pub(super) fn restore(region: &mut TestRegion) {
-    let incarnation = NewLife {
+    let incarnation = NewIncarnation {
         incarnation: Incarnation([9; 16]),
         signing_public: [9; 32],
         signing_private_wrapped: Arc::from([9]),
@@ -24,12 +24,12 @@ pub(super) fn restore(region: &mut TestRegion) {
             valid_until: START,
             signature: Arc::from([9]),
         },
-        feature_level: FOUNDING_LEVEL,
+        feature_level: REFORM_COUNCIL_LEVEL,
         time: START,
     };
     region.state = region
         .state
-        .in_new_life(&incarnation)
+        .restored_as(&incarnation)
         .expect("it was bootstrapped");
 }
 
@@ -87,7 +87,7 @@ fn lifting_the_fence_alone_confirms_keys_only_without_peers() {
     let mut region = TestRegion::new();
     let key = region.create_with(1, make_multi_region);
     restore(&mut region);
-    assert_eq!(region.state.awaits(), Some(Awaits::Nobody));
+    assert_eq!(region.state.fence_reason(), Some(FenceReason::NoPeers));
     assert!(
         is_unconfirmed(&region, key),
         "the region may have been paired after the backup"
@@ -101,7 +101,7 @@ fn lifting_the_fence_alone_confirms_keys_only_without_peers() {
     region.run(pair(peer("eu-west-1", 2))).expect("paired");
     let key = region.create_primary(1, &["eu-west-1"]);
     restore(&mut region);
-    assert_eq!(region.state.awaits(), Some(Awaits::Readmission));
+    assert_eq!(region.state.fence_reason(), Some(FenceReason::Readmission));
     region.refusal(Command::LiftFence(LiftFence { alone: false }));
     region
         .run(Command::LiftFence(LiftFence { alone: true }))

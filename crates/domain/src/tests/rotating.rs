@@ -67,7 +67,7 @@ fn due_key_rotates_once_and_the_next_date_follows_log_time() {
     assert_eq!((early.result, early.changes.len()), (Ok(Reply::Done), 0));
     region.after_days(89);
     assert!(region.pulse().effects.is_empty());
-    let due = Effect::MakeRotationMaterial { key: name };
+    let due = Effect::GenerateRotationMaterial { key: name };
     assert_eq!(region.after_days(1).effects, vec![due.clone()]);
     let again = region.pulse();
     assert_eq!(again.effects, vec![due], "the effect repeats in case it was lost");

@@ -6,8 +6,8 @@ use super::player::{Replayed, level_of, replay};
 use crate::injected_faults::{ALL_FAULTS, with_fault};
 use kms_domain::fault_injection::Fault;
 use kms_domain::feature_level::{
-    ASIDE_LEVEL, FEATURE_LEVEL, FIRST_LEVEL, GIVEN_UP_LEVEL, LOSS_LEVEL, NEW_LIFE_LEVEL,
-    NEWEST_RELEASED_LEVEL,
+    FEATURE_LEVEL, FIRST_LEVEL, LOSS_LEVEL, NEWEST_RELEASED_LEVEL, READMISSION_LEVEL, REVOKED_TAKEOVER_LEVEL,
+    ROLLED_BACK_CHANGES_LEVEL,
 };
 use kms_domain::{Command, Row, every_command};
 use std::collections::BTreeSet;
@@ -64,7 +64,7 @@ fn events_of(entry: &Replayed<'_>) -> Vec<String> {
             }
             (None, Some(Row::Resolution(resolution))) => resolution
                 .motion
-                .is_unfenced()
+                .is_break_glass()
                 .then_some(FAILOVER_WITHOUT_MAJORITY),
             (Some(Row::Region(before)), Some(Row::Region(after))) => {
                 (before.fenced && !after.fenced).then_some(FENCE_LIFTED)
@@ -100,9 +100,9 @@ fn recorded_logs_replay_to_the_recorded_hashes_and_results() {
 fn logs_cover_commands_failovers_and_restores_of_their_level() {
     let recovery = [
         (FAILOVER, LOSS_LEVEL),
-        (FAILOVER_WITHOUT_MAJORITY, GIVEN_UP_LEVEL),
-        (RESTORE, NEW_LIFE_LEVEL),
-        (FENCE_LIFTED, NEW_LIFE_LEVEL),
+        (FAILOVER_WITHOUT_MAJORITY, REVOKED_TAKEOVER_LEVEL),
+        (RESTORE, READMISSION_LEVEL),
+        (FENCE_LIFTED, READMISSION_LEVEL),
     ];
     for (level, logs) in recorded_levels() {
         let mut seen: BTreeSet<String> = BTreeSet::new();
@@ -133,13 +133,13 @@ fn logs_cover_commands_failovers_and_restores_of_their_level() {
 fn changes_logs_of(fault: Fault, level: u32) -> bool {
     match fault {
         // The server evaluates this rule before it responds; applying an entry never does.
-        Fault::NobodyConfirms => false,
-        Fault::RotationsWaitForNobody
-        | Fault::OldLivesCount
+        Fault::ConfirmationIsSkipped => false,
+        Fault::RotationsDoNotWait
+        | Fault::OldIncarnationsCount
         | Fault::PromisesAreForgotten
         | Fault::TombstonesAreIgnored
         | Fault::OlderRecordsReplaceNewer => true,
-        _ => level >= ASIDE_LEVEL,
+        _ => level >= ROLLED_BACK_CHANGES_LEVEL,
     }
 }
 

@@ -33,7 +33,7 @@ fn detect(fault: Fault) -> Option<String> {
     match fault {
         Fault::MovesKeepTheirGeneration => failure(fault, move_to_formerly_lost_region),
         // These rules matter only after more than two events.
-        Fault::ExclusionsLeaveOneHolder | Fault::OldLivesCount | Fault::TombstonesAreIgnored => {
+        Fault::ExclusionsLeaveOneHolder | Fault::OldIncarnationsCount | Fault::TombstonesAreIgnored => {
             (0..SEEDS_MAX).find_map(|seed| {
                 let test = move || drop(run(seed, Levels::newest()));
                 let message = failure(fault, test)?;

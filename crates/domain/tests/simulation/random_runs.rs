@@ -7,7 +7,7 @@ use super::harness::region::SimRegion;
 use super::harness::released_faults::waits_for_upgrade;
 use super::harness::world::World;
 use super::seeds;
-use kms_domain::feature_level::{GIVEN_UP_LEVEL, IAM_LEVEL, LOSS_LEVEL};
+use kms_domain::feature_level::{IAM_LEVEL, LOSS_LEVEL, REVOKED_TAKEOVER_LEVEL};
 
 /// The lengths of a run, in steps. Some are short, because further steps can repair a stuck state and hide
 /// the bug.
@@ -63,7 +63,7 @@ pub(super) fn run(seed: u64, levels: Levels) -> World {
     let upgrades = matches!(levels, Levels::Range { first, last } if first < last);
     let mut world = World::with_levels(seed, regions, NetworkQuality::UNRELIABLE, levels);
     world.form_council_if_supported();
-    world.allows_split_brain = (regions == 2 || seed % 4 == 3) && levels.last() >= GIVEN_UP_LEVEL;
+    world.allows_split_brain = (regions == 2 || seed % 4 == 3) && levels.last() >= REVOKED_TAKEOVER_LEVEL;
     for _ in 0..steps {
         world.step(keys_max);
         if upgrades && world.prng.below(steps) < UPGRADES_PER_REGION * regions {
@@ -101,7 +101,7 @@ pub(super) fn run(seed: u64, levels: Levels) -> World {
     world.assert_converged();
     // Reapply the changes that failovers rolled back, where the role can be moved back.
     for _ in 0..SETTLE_ROUNDS_MAX {
-        let keeps_any = |region: &SimRegion| region.state.changes_aside().next().is_some();
+        let keeps_any = |region: &SimRegion| region.state.rolled_back_changes().next().is_some();
         if !world.regions.iter().any(keeps_any) {
             break;
         }

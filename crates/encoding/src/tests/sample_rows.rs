@@ -20,8 +20,8 @@ use kms_domain::model::multi_region::{
     ReplicaPhase, Role, Tombstone,
 };
 use kms_domain::model::peer_blocks::PeerBlock;
-use kms_domain::model::recovery::{ChangesAside, RotationSetting, Taken};
 use kms_domain::model::recovery::{Loss, Succession, Yield};
+use kms_domain::model::recovery::{RolledBackChanges, RotationSetting, Taken};
 use kms_domain::model::rows::{
     Answer, HpkeKeyRow, ImportParameters, KeyUsageRow, OutboxRow, PeerRegion, Refusal, Region, UsedFor,
     WrappingKeyRow,
@@ -53,7 +53,7 @@ sampled! {
     Succession { resolution, claims, abstains, yielded_to, yielded_by, behind, yielded_before }
     Yield { incarnation, signature }
     Loss { region, resolutions, away, renewed }
-    ChangesAside { key, since, rotation, on_demand_rotations, replicas, moved_to, imported }
+    RolledBackChanges { key, since, rotation, on_demand_rotations, replicas, moved_to, imported }
     RotationSetting { automatic, period_days }
     Taken { stamp, rotation, on_demand_count }
     Replica { incarnation, phase, acknowledged, creation, imports_revision, declined, excluded }

@@ -149,12 +149,14 @@ pub(crate) fn build_batch(
             continue;
         }
         match ship_record(state, peer, &record, &reseal) {
-            Ok(Some(shipment)) if peer_level.is_some_and(|level| !shipment.can_be_told(state, level)) => {
+            Ok(Some(shipment))
+                if peer_level.is_some_and(|level| !shipment.is_safe_at_level(state, level)) =>
+            {
                 results.push((record, RecordResult::Stuck(None)));
             }
             // A peer that cannot decode this shipment would reject the others in the batch too.
-            Ok(Some(shipment)) if peer_level.is_some_and(|level| level < shipment.least_level()) => {
-                let reason = format!("{} needs feature level {}", peer.name, shipment.least_level());
+            Ok(Some(shipment)) if peer_level.is_some_and(|level| level < shipment.required_level()) => {
+                let reason = format!("{} needs feature level {}", peer.name, shipment.required_level());
                 results.push((record, RecordResult::Failed(reason)));
             }
             Ok(Some(mut shipment)) => {

@@ -11,7 +11,7 @@ use kms_domain::limits::{BLOCKS_PER_COMMAND_MAX, PEER_BLOCKS_MAX};
 use kms_domain::model::command::RestoreBlocks;
 use kms_domain::model::identity::Block;
 use kms_domain::model::rows::{PeerRegion, Region};
-use kms_domain::recovery::Awaits;
+use kms_domain::recovery::FenceReason;
 use kms_domain::vocabulary::{Incarnation, RegionName};
 use kms_domain::{Command, State};
 use kms_proto::internal::replication::v1 as pb;
@@ -172,7 +172,9 @@ async fn synchronize(shared: &Shared, peer: &PeerRegion) -> Result<(), Replicati
 /// because its list is then out of date.
 fn own_key(shared: &Shared) -> Result<(Arc<Region>, BlockCopyKey), ReplicationError> {
     let state = shared.region.state();
-    let own = state.region().filter(|_| state.awaits() != Some(Awaits::NewLife));
+    let own = state
+        .region()
+        .filter(|_| state.fence_reason() != Some(FenceReason::NewIncarnation));
     // Every backup contains the first wrapping key.
     let Some((own, row)) = own.zip(state.wrapping_keys().next()) else {
         return Err(ReplicationError::Region("its state is out of date".to_owned()));

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kms_crypto::region::{consent_fields, motion_digest, vote_fields};
-use kms_domain::council::{Candidacy, Step, is_known_as};
+use kms_domain::council::{Proposer, Step, is_known_as};
 use kms_domain::model::command::{JoinCouncil, PledgeBallot, VoteForMotion};
 use kms_domain::model::council::{CouncilAnswer, CouncilMember, Motion, Resolution, Vote};
 use kms_domain::vocabulary::RegionName;
@@ -241,14 +241,14 @@ async fn run_ballot(
     let Some(region) = state.region() else {
         return Err(CouncilError::Refused("the region is not bootstrapped".into()));
     };
-    let mut candidacy = Candidacy::begin(state, &region.name, wanted, round);
+    let mut proposer = Proposer::begin(state, &region.name, wanted, round);
     let mut signatures: BTreeMap<RegionName, [u8; 64]> = BTreeMap::new();
     loop {
-        let (missing, votes) = match candidacy.step() {
+        let (missing, votes) = match proposer.step() {
             Step::Poll(missing) => (missing, false),
             Step::Ask(missing) => (missing, true),
             Step::Decided => {
-                let decided = resolution(&region.cluster, &candidacy, &signatures);
+                let decided = resolution(&region.cluster, &proposer, &signatures);
                 return Ok(Attempt::Decided(Box::new(decided)));
             }
         };
@@ -260,10 +260,10 @@ async fn run_ballot(
         };
         let mut calls = JoinSet::new();
         for region in recipients {
-            let (shared, state, candidacy) = (Arc::clone(shared), Arc::clone(state), candidacy.clone());
+            let (shared, state, proposer) = (Arc::clone(shared), Arc::clone(state), proposer.clone());
             calls.spawn(async move {
                 let answer =
-                    request_promise_or_vote(&shared, &state, &region, &candidacy, votes, deadline).await;
+                    request_promise_or_vote(&shared, &state, &region, &proposer, votes, deadline).await;
                 (region, answer)
             });
         }
@@ -274,14 +274,14 @@ async fn run_ballot(
                     preempted = preempted.max(Some(ballot.round.saturating_add(1)));
                 }
                 // A region that is ahead has resolutions to fetch. One that is behind cannot vote yet.
-                Ok((CouncilAnswer::Newest(newest), _)) if newest >= candidacy.number() => {
+                Ok((CouncilAnswer::Newest(newest), _)) if newest >= proposer.number() => {
                     preempted = preempted.max(Some(round));
                 }
                 Ok((CouncilAnswer::Newest(newest), _)) => {
                     problems.push(format!("{from}: it is behind, at resolution {newest}"));
                 }
                 Ok((answer, signature)) => {
-                    if candidacy.note(&from, &answer) {
+                    if proposer.record_response(&from, &answer) {
                         progressed = true;
                         signatures.extend(signature.map(|signature| (from, signature)));
                     }
@@ -289,7 +289,7 @@ async fn run_ballot(
                 Err(problem) => problems.push(format!("{from}: {problem}")),
             }
             // Stop waiting once this phase has enough responses.
-            let phase_is_complete = match candidacy.clone().step() {
+            let phase_is_complete = match proposer.clone().step() {
                 Step::Poll(_) => votes,
                 Step::Ask(_) => !votes,
                 Step::Decided => true,
@@ -310,22 +310,18 @@ async fn run_ballot(
     }
 }
 
-fn resolution(
-    cluster: &str,
-    candidacy: &Candidacy,
-    signatures: &BTreeMap<RegionName, [u8; 64]>,
-) -> Resolution {
-    let votes = candidacy.voters().filter_map(|region| {
+fn resolution(cluster: &str, proposer: &Proposer, signatures: &BTreeMap<RegionName, [u8; 64]>) -> Resolution {
+    let votes = proposer.voters().filter_map(|region| {
         Some(Vote {
             region: region.clone(),
             signature: *signatures.get(region)?,
         })
     });
     Resolution {
-        number: candidacy.number(),
-        digest: motion_digest(cluster, candidacy.number(), candidacy.motion()),
-        ballot: candidacy.ballot().clone(),
-        motion: candidacy.motion().clone(),
+        number: proposer.number(),
+        digest: motion_digest(cluster, proposer.number(), proposer.motion()),
+        ballot: proposer.ballot().clone(),
+        motion: proposer.motion().clone(),
         votes: votes.collect(),
     }
 }
@@ -335,24 +331,24 @@ async fn request_promise_or_vote(
     shared: &Shared,
     state: &Arc<State>,
     region: &RegionName,
-    candidacy: &Candidacy,
+    proposer: &Proposer,
     votes: bool,
     deadline: Instant,
 ) -> Result<(CouncilAnswer, Option<[u8; 64]>), String> {
-    let mut electorate = candidacy.motion().electorate(state.council()).iter();
+    let mut electorate = proposer.motion().electorate(state.council()).iter();
     let member = electorate.find(|member| member.region == *region);
     let member = member.ok_or("it is not a council member")?;
     let own = state.region().filter(|own| own.name == *region);
     let (answer, signature) = match own {
-        Some(_) => request_from_own_region(shared, state, candidacy, votes, deadline).await?,
-        None => request_from_peer(shared, state, member, candidacy, votes).await?,
+        Some(_) => request_from_own_region(shared, state, proposer, votes, deadline).await?,
+        None => request_from_peer(shared, state, member, proposer, votes).await?,
     };
     if !matches!(answer, CouncilAnswer::Voted) {
         return Ok((answer, None));
     }
     let cluster = state.region().map_or("", |region| region.cluster.as_str());
-    let digest = motion_digest(cluster, candidacy.number(), candidacy.motion());
-    let fields = vote_fields(cluster, &digest, candidacy.ballot());
+    let digest = motion_digest(cluster, proposer.number(), proposer.motion());
+    let fields = vote_fields(cluster, &digest, proposer.ballot());
     let signature = signature.try_into().ok();
     let signature = signature.filter(|signature| is_signed_by(Some(member), &fields, signature));
     match signature {
@@ -364,11 +360,11 @@ async fn request_promise_or_vote(
 async fn request_from_own_region(
     shared: &Shared,
     state: &State,
-    candidacy: &Candidacy,
+    proposer: &Proposer,
     votes: bool,
     deadline: Instant,
 ) -> Result<(CouncilAnswer, Vec<u8>), String> {
-    let (number, ballot) = (candidacy.number(), candidacy.ballot().clone());
+    let (number, ballot) = (proposer.number(), proposer.ballot().clone());
     let to_text = |error: CouncilError| error.to_string();
     if !votes {
         let command = Command::PledgeBallot(PledgeBallot { number, ballot });
@@ -380,7 +376,7 @@ async fn request_from_own_region(
     let vote = VoteForMotion {
         number,
         ballot,
-        motion: candidacy.motion().clone(),
+        motion: proposer.motion().clone(),
     };
     let command = Command::VoteForMotion(Box::new(vote.clone()));
     let answer = propose(shared, command, deadline).await.map_err(to_text)?;
@@ -393,15 +389,15 @@ async fn request_from_peer(
     shared: &Shared,
     state: &State,
     member: &CouncilMember,
-    candidacy: &Candidacy,
+    proposer: &Proposer,
     votes: bool,
 ) -> Result<(CouncilAnswer, Vec<u8>), String> {
-    let (number, round) = (candidacy.number(), candidacy.ballot().round);
+    let (number, round) = (proposer.number(), proposer.ballot().round);
     let question = match votes {
         true => Question::Ask(Ask {
             number,
             round,
-            motion: encode_motion(candidacy.motion()),
+            motion: encode_motion(proposer.motion()),
         }),
         false => Question::Poll(Poll { number, round }),
     };
@@ -532,12 +528,12 @@ async fn fetch(shared: &Shared, state: &State, from: &RegionName) -> Result<(), 
                 ));
             }
             verify(&region.cluster, &before, &resolution)?;
-            if let Some(reason) = state.disbelieves(&resolution) {
+            if let Some(reason) = state.reason_to_reject(&resolution) {
                 return Err(reason);
             }
             // A resolution that re-forms the council defines its own voters, so its signatures prove nothing
             // to others. Trust it only if this region signed it or a later resolution.
-            concerned = (concerned && !resolution.motion.founds_anew())
+            concerned = (concerned && !resolution.motion.reforms_council())
                 || has_own_signature(region, &before, &resolution);
             before.clone_from(&resolution.motion.members);
             previous = resolution.digest;

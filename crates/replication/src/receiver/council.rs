@@ -3,7 +3,7 @@
 
 use kms_crypto::Fields;
 use kms_crypto::region::{RegionVerifyingKey, Signature, consent_fields, motion_digest, vote_fields};
-use kms_domain::council::examine_admission;
+use kms_domain::council::check_admission;
 use kms_domain::model::command::{PledgeBallot, VoteForMotion};
 use kms_domain::model::council::{BallotId, CouncilAnswer, CouncilMember, Motion, Resolution};
 use kms_domain::model::rows::Region;
@@ -119,7 +119,7 @@ impl Receiver {
         if let Err(problem) = verify(&region.cluster, before, &resolution) {
             return Ok(refusal(&problem));
         }
-        if let Some(reason) = state.disbelieves(&resolution) {
+        if let Some(reason) = state.reason_to_reject(&resolution) {
             return Ok(refusal(&reason));
         }
         let proposal = Proposal {
@@ -151,7 +151,7 @@ pub(crate) fn consent(
     number: u64,
     motion: &Motion,
 ) -> Result<pb::CouncilResponse, Status> {
-    if let Err(refused) = examine_admission(state, number, motion) {
+    if let Err(refused) = check_admission(state, number, motion) {
         return Ok(refusal(&refused.to_string()));
     }
     let region = Receiver::bootstrapped(state)?;

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use kms_domain::recovery::Awaits;
+use kms_domain::recovery::FenceReason;
 use kms_domain::vocabulary::MaterialId;
 use kms_proto::internal::replication::v1 as pb;
 use kms_raft::encode_resolution;
@@ -60,10 +60,10 @@ impl Receiver {
                 .newest_resolution()
                 .map(|newest| newest.digest.to_vec())
                 .unwrap_or_default(),
-            untold: Some(state.untold(&peer.name) as u64),
+            untold: Some(state.pending_record_count(&peer.name) as u64),
             has_former_blocks: state.former_blocks_of(&peer).next().is_some(),
             reach: Some(reach.signed(&region, self.key_ring.as_ref())),
-            is_old_copy: state.awaits() == Some(Awaits::NewLife),
+            is_old_copy: state.fence_reason() == Some(FenceReason::NewIncarnation),
             ended_by: ended_by.map(encode_resolution).unwrap_or_default(),
             trail_heads: self
                 .witness

@@ -45,7 +45,7 @@ pub(crate) async fn run_failover_tasks(shared: Arc<Shared>, cancel: Cancellation
         record_returns(&shared, &state).await;
         let mut keys = BTreeSet::new();
         if is_next(&shared, &state) {
-            keys.extend(state.to_be_claimed().map(|key| key.name));
+            keys.extend(state.orphans_to_claim().map(|key| key.name));
         }
         // Scan the keys after each new resolution, and periodically while a lost region has not returned.
         let newest = state.newest_resolution().map_or(0, |newest| newest.number);
@@ -54,7 +54,7 @@ pub(crate) async fn run_failover_tasks(shared: Arc<Shared>, cancel: Cancellation
             seen != newest || (waits && at.elapsed() >= SCAN_INTERVAL)
         });
         if due {
-            keys.extend(state.held_up_by_loss().map(|key| key.name));
+            keys.extend(state.keys_blocked_by_loss().map(|key| key.name));
         }
         if settle(&shared, keys.into_iter().collect()).await && due {
             keys_scanned = Some((newest, Instant::now()));
@@ -73,7 +73,7 @@ pub(crate) async fn run_failover_tasks(shared: Arc<Shared>, cancel: Cancellation
 /// Whether every region before this one in the failover order has finished claiming primary roles.
 fn is_next(shared: &Shared, state: &State) -> bool {
     state
-        .go_before()
+        .preceding_regions()
         .iter()
         .all(|region| has_settled(shared, state, region))
 }

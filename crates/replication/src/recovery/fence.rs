@@ -13,7 +13,7 @@ pub(super) async fn lift_fence(shared: &Shared, state: &State) {
     let Some(region) = state.region().filter(|region| region.fenced) else {
         return;
     };
-    if state.awaits().is_some() || !unfinished_peers(shared, state).is_empty() {
+    if state.fence_reason().is_some() || !unfinished_peers(shared, state).is_empty() {
         return;
     }
     let deadline = Instant::now() + shared.limits.region_timeout;
@@ -43,7 +43,7 @@ fn unfinished_peers(shared: &Shared, state: &State) -> Vec<RegionName> {
         })
     };
     let peers = state.peers().map(|peer| &peer.name);
-    let others = peers.filter(|region| !state.is_away(region) && !has_sent_all(region));
+    let others = peers.filter(|region| !state.is_lost(region) && !has_sent_all(region));
     others.cloned().collect()
 }
 

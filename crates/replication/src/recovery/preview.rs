@@ -51,7 +51,7 @@ impl Handle {
         let mut outlook = FailoverPreview::default();
         let mut calls = JoinSet::new();
         let is_up =
-            |member: &&CouncilMember| !lost.contains(&member.region) && !state.is_away(&member.region);
+            |member: &&CouncilMember| !lost.contains(&member.region) && !state.is_lost(&member.region);
         for member in state.council().iter().filter(is_up).cloned() {
             if Some(&member.region) == own.as_ref() {
                 for (key, takes) in state.orphans_without(lost, None) {

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use kms_crypto::Fields;
 use kms_crypto::region::{RegionVerifyingKey, Signature, log_position_fields};
-use kms_domain::feature_level::{NEW_LIFE_LEVEL, OWN_DOUBT_LEVEL};
+use kms_domain::feature_level::{READMISSION_LEVEL, SIGNED_ROLLBACK_LEVEL};
 use kms_domain::model::rows::Region;
 use kms_domain::vocabulary::RegionName;
 use kms_domain::{Command, Guard, Proposal, State};
@@ -99,7 +99,7 @@ pub(crate) fn rollback_reporter<'a>(
     shown: &pb::LogReach,
 ) -> &'a RegionName {
     let signature = shown.signature.as_slice().try_into().ok().map(Signature);
-    let own = state.region().filter(|_| state.has_level(OWN_DOUBT_LEVEL));
+    let own = state.region().filter(|_| state.has_level(SIGNED_ROLLBACK_LEVEL));
     let signer = own.zip(signature).filter(|(own, signature)| {
         let key = RegionVerifyingKey::from_bytes(own.signing_public);
         key.verify(&LogPosition::from(shown).fields(own), signature)
@@ -137,7 +137,7 @@ pub(crate) async fn record_rollback_report(
     let is_known = state
         .region()
         .is_some_and(|region| region.doubted_by.contains(by));
-    if is_known || !state.has_level(NEW_LIFE_LEVEL) {
+    if is_known || !state.has_level(READMISSION_LEVEL) {
         return;
     }
     tracing::error!(

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kms_domain::Command;
-use kms_domain::feature_level::OWN_DOUBT_LEVEL;
+use kms_domain::feature_level::SIGNED_ROLLBACK_LEVEL;
 use kms_domain::model::command::RaiseFeatureLevel;
 use kms_proto::internal::replication::v1 as pb;
 use prost::Message;
@@ -137,7 +137,7 @@ async fn rolled_back_region(level: u32) -> (Arc<TestRegion>, Arc<TestRegion>, Ar
 
 #[tokio::test]
 async fn one_restarted_peer_fences_a_rolled_back_region() {
-    let (witness, old, dial) = rolled_back_region(OWN_DOUBT_LEVEL).await;
+    let (witness, old, dial) = rolled_back_region(SIGNED_ROLLBACK_LEVEL).await;
     let handle = start_driver(&witness, &dial);
     wait_for_heartbeat(&handle, &old, |greeting| {
         has_problem(greeting, "old copies of its disks")
@@ -163,7 +163,7 @@ async fn one_restarted_peer_fences_a_rolled_back_region() {
 
 #[tokio::test]
 async fn one_peer_cannot_fence_with_forged_position_or_old_level() {
-    for (level, more_entries) in [(OWN_DOUBT_LEVEL, 1), (OWN_DOUBT_LEVEL - 1, 0)] {
+    for (level, more_entries) in [(SIGNED_ROLLBACK_LEVEL, 1), (SIGNED_ROLLBACK_LEVEL - 1, 0)] {
         let (witness, old, dial) = rolled_back_region(level).await;
         let name = old.row().name.clone();
         let mut seen = pb::SeenLog::decode(witness.seen_of(&name).unwrap().unwrap().as_slice()).unwrap();
@@ -185,7 +185,7 @@ async fn position_from_a_rolled_back_copy_is_forgotten() {
     let (late, region) = (TestRegion::new("us-east-1"), TestRegion::new("eu-west-1"));
     late.pin(&region, &[LIVE]);
     region.pin(&late, &["https://us"]);
-    let level = OWN_DOUBT_LEVEL;
+    let level = SIGNED_ROLLBACK_LEVEL;
     region
         .apply(Command::RaiseFeatureLevel(RaiseFeatureLevel { level }))
         .unwrap();

@@ -6,7 +6,7 @@ use super::call::AdminCall;
 use super::convert::time;
 use super::recovery::break_glass::BreakGlass;
 use crate::errors::OperationError;
-use kms_domain::council::ended;
+use kms_domain::council::dismissed_incarnation_message;
 use kms_domain::feature_level::COUNCIL_LEVEL;
 use kms_domain::model::council::{CouncilMember, Motion};
 use kms_domain::vocabulary::RegionName;
@@ -58,8 +58,8 @@ impl AdminCall {
             if members.contains(&admitted) {
                 return Ok(None);
             }
-            if state.is_over(&admitted) {
-                return refuse(ended(&region));
+            if state.was_dismissed_while_lost(&admitted) {
+                return refuse(dismissed_incarnation_message(&region));
             }
             if members.iter().any(|member| member.region == region) {
                 return refuse(format!(
@@ -94,7 +94,7 @@ impl AdminCall {
             });
         }
         let is_dismissed =
-            |member: &&CouncilMember| view.state.is_away(&member.region) && self.is_reachable(&member.region);
+            |member: &&CouncilMember| view.state.is_lost(&member.region) && self.is_reachable(&member.region);
         let reachable = current_members(&view.state)
             .map_err(council_error)?
             .iter()
@@ -111,7 +111,7 @@ impl AdminCall {
             // Without a majority, dismiss all lost regions at once: they could not vote on the next
             // dismissal.
             let is_dismissed = |member: &CouncilMember| {
-                let is_lost = matches!(glass, BreakGlass::Approved(_)) && state.is_away(&member.region);
+                let is_lost = matches!(glass, BreakGlass::Approved(_)) && state.is_lost(&member.region);
                 member.region == region || is_lost
             };
             let left: Vec<CouncilMember> = members

@@ -72,7 +72,7 @@ impl AdminCall {
             truncated,
             from_leader: status.leader == Some(status.node_id),
             newest_resolution: state.newest_resolution().map_or(0, |newest| newest.number),
-            keys_with_undone_changes: state.changes_aside().count() as u64,
+            keys_with_undone_changes: state.rolled_back_changes().count() as u64,
         })
     }
 }

@@ -78,7 +78,7 @@ impl AdminCall {
             if region != Some(&arn.region) {
                 return Err(KmsError::KeyNotFound(arn.clone()).into());
             }
-            if allowed.state().is_of_service(&key) {
+            if allowed.state().is_service_key(&key) {
                 let text = "the key is managed by a service and cannot be changed";
                 return Err(KmsError::UnsupportedOperation(text.into()).into());
             }

@@ -73,7 +73,7 @@ pub async fn restore(
     let former = (member_ids(&members)?, *former_key.verifying_key().as_bytes());
     let incarnation = keyring.generate_incarnation(&state, now)?;
     let state = state
-        .in_new_life(&incarnation)
+        .restored_as(&incarnation)
         .ok_or_else(|| ContentsError::Inconsistent("the region was never bootstrapped".to_owned()))?;
     let disk = open_disk_to_restore(config, &keyring).await?;
     let survivor = match from {

@@ -57,7 +57,7 @@ pub(super) async fn check_account(iam: &Iam) -> Result<ResponseValue, OperationE
         });
         let keys = state.keys_of(account, None);
         // The policy of a service's key cannot be changed.
-        let keys = keys.filter(|key| !key.policy.is_empty() && !state.is_of_service(&key.name));
+        let keys = keys.filter(|key| !key.policy.is_empty() && !state.is_service_key(&key.name));
         let keys = keys.map(|key| (format!("key {}", key.name.key_id), Holder::Key(key.name.key_id)));
         let mut holders: Vec<_> = rows.chain(keys).collect();
         holders.sort_by(|(one, _), (other, _)| one.cmp(other));

@@ -8,7 +8,7 @@ use kms_crypto::{CryptoError, Fields};
 use kms_domain::State;
 use kms_domain::model::command::Bootstrap;
 use kms_domain::model::rows::{HpkeKeyRow, WrappingKeyRow};
-use kms_domain::recovery::NewLife;
+use kms_domain::recovery::NewIncarnation;
 use kms_domain::vocabulary::{HpkeKeyId, Incarnation, RegionName, Timestamp, WrappingKeyId};
 use std::sync::Arc;
 
@@ -60,7 +60,7 @@ impl Keyring {
     ///
     /// # Errors
     /// If the state has no region or the cryptographic library fails.
-    pub fn generate_incarnation(&self, state: &State, now: Timestamp) -> Result<NewLife, CryptoError> {
+    pub fn generate_incarnation(&self, state: &State, now: Timestamp) -> Result<NewIncarnation, CryptoError> {
         let Some(region) = state.region() else {
             return Err(CryptoError::StoredFormat("the state contains no region"));
         };
@@ -69,7 +69,7 @@ impl Keyring {
             incarnation: Incarnation(self.random_bytes()),
         };
         let (signing, signing_private_wrapped) = self.generate_signing_key(&region.cluster, &life)?;
-        Ok(NewLife {
+        Ok(NewIncarnation {
             incarnation: life.incarnation,
             signing_public: *signing.verifying_key().as_bytes(),
             signing_private_wrapped,

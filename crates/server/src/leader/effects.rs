@@ -18,7 +18,7 @@ pub(crate) async fn apply_effects(
             Effect::Evict { key, material } => cache.evict(&key, material.as_ref()),
             Effect::Ship { peer } => replication.wake(&peer),
             // The leader's next poll, at most a second away, finds the due rotation.
-            Effect::MakeRotationMaterial { .. } => {}
+            Effect::GenerateRotationMaterial { .. } => {}
         }
     }
 }

@@ -33,7 +33,7 @@ fn due(state: &State) -> Vec<KeyName> {
         .filter_map(|deadline| match deadline {
             Deadline::Rotation(key) => Some(*key),
             Deadline::Deletion(_)
-            | Deadline::HandoverPatience(_)
+            | Deadline::HandoverWait(_)
             | Deadline::MaterialExpiry(..)
             | Deadline::ImportParametersExpiry(..) => None,
         })

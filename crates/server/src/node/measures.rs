@@ -183,8 +183,10 @@ pub(crate) fn is_split_brain(
     else {
         return false;
     };
-    let is_break_glass = state.newest_loss().is_some_and(|loss| loss.motion.is_unfenced());
-    let ignores_loss = state.is_away(peer) && response.newest_resolution < state.generation();
+    let is_break_glass = state
+        .newest_loss()
+        .is_some_and(|loss| loss.motion.is_break_glass());
+    let ignores_loss = state.is_lost(peer) && response.newest_resolution < state.generation();
     response.disagrees(state) || (is_break_glass && ignores_loss)
 }
 
@@ -245,7 +247,7 @@ fn read_gauges(node: &MetricSources) {
     gauge!("kms_snapshot_bytes").set(number(status.snapshot_bytes));
     gauge!("kms_keys").set(number(view.state.key_count() as u64));
     gauge!("kms_keys_without_primary").set(number(view.state.orphans().count() as u64));
-    gauge!("kms_undone_changes").set(number(view.state.changes_aside().count() as u64));
+    gauge!("kms_undone_changes").set(number(view.state.rolled_back_changes().count() as u64));
     gauge!("kms_outbox_rows").set(number(view.state.outbox_len() as u64));
     let resolution = view.state.newest_resolution();
     gauge!("kms_council_resolution").set(number(resolution.map_or(0, |newest| newest.number)));
@@ -254,7 +256,7 @@ fn read_gauges(node: &MetricSources) {
         gauge!("kms_backup_interval_seconds").set(f64::from(every_h) * 3_600.0);
     }
     let peers = || view.state.peers().map(|peer| &peer.name);
-    let lost = peers().filter(|peer| view.state.is_member(peer) && view.state.is_away(peer));
+    let lost = peers().filter(|peer| view.state.is_member(peer) && view.state.is_lost(peer));
     let split = peers().filter(|peer| {
         let heartbeat = node.replication.heartbeat(peer);
         heartbeat.is_some_and(|heartbeat| is_split_brain(&view.state, peer, &heartbeat))

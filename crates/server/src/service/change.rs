@@ -236,7 +236,7 @@ async fn attempt<A: Copy + Into<Action>, T>(
     let view = region.read(change.deadline).await?;
     call.clear_rulings();
     let allowed = authorize(&Authorizer::new(call, &view.state))?;
-    if let Some(remembered) = view.state.remembered(call.principal(), &change.request) {
+    if let Some(remembered) = view.state.cached_reply(call.principal(), &change.request) {
         return Ok(Attempt::Completed(remembered, allowed, ResultLocation::In(view)));
     }
     let mut decided = decide(&allowed)?;

@@ -105,7 +105,7 @@ impl Service {
         let mut next = copy.stamp();
         next.shared_revision = next.shared_revision.saturating_add(1);
         match state.confirmation(&key, &next) {
-            Confirmation::Waits(missing, awaited)
+            Confirmation::Pending(missing, awaited)
                 if awaited
                     .iter()
                     .filter(|region| !self.unresponsive.contains(region))
@@ -171,7 +171,7 @@ impl Service {
         let state = changed.state();
         let is_missing = || match (needs_confirmation(call.action), copy.role) {
             (true, Role::Replica) if copy.lost_home.as_ref() == Some(&self.region) => true,
-            (true, _) => state.change_aside(&key).is_some(),
+            (true, _) => state.rolled_back_changes_of(&key).is_some(),
             (false, _) => {
                 decide(&changed.allowed).is_ok_and(|again| state.would_change_linked(&key, again.command))
             }
@@ -179,7 +179,7 @@ impl Service {
         let is_rolled_back = changed.is_repeated && failed_over && is_missing();
         let confirmation = |state: &State| match &changed.reply {
             Reply::SharedChanged(stamp) => state.confirmation(&key, stamp),
-            _ if is_rolled_back => Confirmation::Undone,
+            _ if is_rolled_back => Confirmation::RolledBack,
             _ if copy.role == Role::Replica && !needs_confirmation(call.action) => Confirmation::Safe,
             _ => state.confirmation(&key, &copy.stamp()),
         };
@@ -194,20 +194,20 @@ impl Service {
         confirmation: impl Fn(&State) -> Confirmation,
     ) -> Result<(), OperationError> {
         let mut views = self.node.watch_views();
-        let settled = views.wait_for(|view| !matches!(confirmation(&view.state), Confirmation::Waits(..)));
+        let settled = views.wait_for(|view| !matches!(confirmation(&view.state), Confirmation::Pending(..)));
         let (max_wait, is_conclusive) = wait_limit(call);
         drop(tokio::time::timeout(max_wait, settled).await);
         let region = &self.region;
         match confirmation(&self.node.view().state) {
             Confirmation::Safe => Ok(()),
-            Confirmation::Undone => {
+            Confirmation::RolledBack => {
                 let text = format!(
                     "{region} was declared lost, so the change may have been rolled back by failover; check the key in \
                      its current primary region"
                 );
                 Err(KmsError::DependencyTimeout(text).into())
             }
-            Confirmation::Waits(_, awaited) => {
+            Confirmation::Pending(_, awaited) => {
                 let text = unconfirmed_change(region.as_str(), &names(&awaited));
                 if is_conclusive {
                     self.unresponsive.record(awaited);

@@ -36,7 +36,7 @@ pub fn key_metadata(state: &State, key: &Key, arn: &KeyArn) -> v1::KeyMetadata {
             .filter(|_| !awaits_replicas)
             .map(timestamp),
         origin: key.origin.to_string(),
-        key_manager: if state.is_of_service(&key.name) {
+        key_manager: if state.is_service_key(&key.name) {
             "AWS"
         } else {
             "CUSTOMER"

@@ -2,7 +2,7 @@
 
 use super::{FaultInjector, WORKING_WITHIN};
 use crate::chaos::plan::Step;
-use crate::fault_proxy::{FaultProxy, Way};
+use crate::fault_proxy::{Direction, FaultProxy};
 use crate::wait::until;
 use anyhow::Context;
 use rand::RngExt;
@@ -27,7 +27,7 @@ impl FaultInjector<'_> {
         self.links.of(&step.fault.region).for_each(impair);
         let held = step.held + NOTICED_AFTER;
         tokio::time::sleep(held).await;
-        self.links.mend(&step.fault.region);
+        self.links.repair(&step.fault.region);
         Ok(format!("for {} ms", held.as_millis()))
     }
 
@@ -40,15 +40,15 @@ impl FaultInjector<'_> {
                 .for_each(|link| link.break_after(way, bytes));
             tokio::time::sleep((step.held + NOTICED_AFTER) / BREAKS).await;
         }
-        self.links.mend(&step.fault.region);
+        self.links.repair(&step.fault.region);
         Ok(format!("{BREAKS} times"))
     }
 
-    pub(super) fn some_way(&mut self) -> Way {
+    pub(super) fn some_way(&mut self) -> Direction {
         if self.random.random() {
-            Way::There
+            Direction::Outbound
         } else {
-            Way::Back
+            Direction::Inbound
         }
     }
 
@@ -57,7 +57,7 @@ impl FaultInjector<'_> {
         let passed = || -> u64 {
             self.links
                 .of(&step.fault.region)
-                .map(|link| link.passed_bytes(Way::Back))
+                .map(|link| link.passed_bytes(Direction::Inbound))
                 .sum()
         };
         let before = passed();
@@ -84,7 +84,7 @@ impl FaultInjector<'_> {
         tokio::time::sleep(step.held).await;
         let promoted = self.promote(lost).await?;
         tokio::time::sleep(step.held + NOTICED_AFTER).await;
-        self.links.mend(lost);
+        self.links.repair(lost);
         self.await_return(lost).await?;
         Ok(promoted)
     }

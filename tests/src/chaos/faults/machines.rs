@@ -82,7 +82,7 @@ impl FaultInjector<'_> {
         block_in_place(|| self.cluster.stop(victim))?;
         let size_mib = (folder_bytes(&data)? >> 20) * 5 / 4 + SPARE_MIB;
         fs::rename(&data, &staging)?;
-        let device = BlockDevice::make_of(size_mib, image.clone(), data.clone())?;
+        let device = BlockDevice::with_size(size_mib, image.clone(), data.clone())?;
         copy(&staging, &data).await?;
         fs::remove_dir_all(&staging)?;
         let filled = async {

@@ -2,7 +2,7 @@
 
 use super::FaultInjector;
 use crate::chaos::plan::Step;
-use crate::replacement::{add_node, remove_node, start_newcomer};
+use crate::replacement::{add_node, remove_node, start_new_node};
 use anyhow::Context;
 use std::fs;
 use tokio::task::block_in_place;
@@ -37,7 +37,7 @@ impl FaultInjector<'_> {
         let region = &step.fault.region;
         let oldest = self.cluster.nodes_of(region).into_iter().next();
         let oldest = oldest.context("the region has no nodes")?;
-        let newcomer = start_newcomer(self.cluster, region).await?;
+        let newcomer = start_new_node(self.cluster, region).await?;
         add_node(self.cluster, &newcomer).await?;
         remove_node(self.cluster, &oldest).await?;
         block_in_place(|| self.cluster.stop(&oldest))?;

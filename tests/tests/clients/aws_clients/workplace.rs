@@ -6,7 +6,7 @@ use anyhow::Context;
 use kms_tests::cluster::{Cluster, Endpoint};
 use kms_tests::files::private_folder;
 use kms_tests::interop::{node_modules, python};
-use kms_tests::programs::{self, Done};
+use kms_tests::programs::{self, ProgramOutput};
 use std::ffi::OsStr;
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
@@ -130,7 +130,7 @@ impl<'a> Workplace<'a> {
     ///
     /// # Errors
     /// Fails if the command times out or exits with an error. The error includes the command's output.
-    pub(super) async fn run(&self, what: &str, command: &mut Command) -> anyhow::Result<Done> {
+    pub(super) async fn run(&self, what: &str, command: &mut Command) -> anyhow::Result<ProgramOutput> {
         programs::run(what, command, DONE_WITHIN).await
     }
 

@@ -26,8 +26,8 @@ async fn low_disks_warn_and_a_full_disk_fails() -> anyhow::Result<()> {
     );
     let trail = eu.folder.join("trail");
     let devices = [
-        BlockDevice::make_of(224, us.folder.join("disk.ext4"), us.data())?,
-        BlockDevice::make_of(16, eu.folder.join("trail.ext4"), trail.clone())?,
+        BlockDevice::with_size(224, us.folder.join("disk.ext4"), us.data())?,
+        BlockDevice::with_size(16, eu.folder.join("trail.ext4"), trail.clone())?,
     ];
     let config = fs::read_to_string(eu.config())?;
     fs::write(

@@ -8,7 +8,7 @@ use anyhow::Context;
 use kms_tests::certificates::Subject;
 use kms_tests::cluster::Cluster;
 use kms_tests::names::NodeName;
-use kms_tests::replacement::start_newcomer;
+use kms_tests::replacement::start_new_node;
 use kms_tests::test_cluster::TestCluster;
 use nix::sys::signal::Signal;
 use serde_json::Value;
@@ -57,7 +57,7 @@ async fn node_problems_are_reported_with_their_severity() -> anyhow::Result<()> 
     expect_problem(&cluster, "backup_old", US, AT_MOST_WARNINGS).await?;
 
     expect_resolved(&cluster, "node_not_serving", US).await?;
-    start_newcomer(&mut cluster, US).await?;
+    start_new_node(&mut cluster, US).await?;
     expect_problem(&cluster, "node_not_serving", US, AT_MOST_WARNINGS).await?;
     cluster.passed();
     Ok(())

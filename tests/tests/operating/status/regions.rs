@@ -168,7 +168,7 @@ async fn printed_command_settles_a_split_brain() -> anyhow::Result<()> {
     break_glass(&cluster)?;
     // The operator reaches both sides, so the split brain is visible even before they reach each other.
     expect_problem(&cluster, "split_brain", US, FAILING).await?;
-    links.mend(US);
+    links.repair(US);
     let split_brain_peers = async |expected: f64| {
         until("the metric to follow", SETTLED, || async {
             let peers = gauge(&cluster, &NodeName::new(EU, 1), "kms_split_brain_peers")?;

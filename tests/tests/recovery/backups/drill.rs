@@ -160,7 +160,7 @@ async fn drill(from: &str, save: impl AsyncFnOnce(&Cluster) -> anyhow::Result<St
     restore(&mut cluster, LOST, [from, &file]).await?;
     check_fenced(&cluster, LOST, &keys.single_region.0).await?;
     for _ in 0..2 {
-        let node = start_newcomer(&mut cluster, LOST).await?;
+        let node = start_new_node(&mut cluster, LOST).await?;
         add_node(&cluster, &node).await?;
     }
     run(&cluster, RUNBOOK, "### Three or more regions").await?;

@@ -75,7 +75,7 @@ async fn region_on_old_copies_of_all_disks_is_fenced() -> anyhow::Result<()> {
         &format!("{:?}", started.elapsed()),
     );
     assert!(started.elapsed() < Duration::from_secs(10));
-    links.mend(THREE_REGIONS[2]);
+    links.repair(THREE_REGIONS[2]);
     shows(THREE_REGIONS[2], ["region", "peers"]).await?;
 
     // With its newest disks the region serves again, although the peers rejected the copies.

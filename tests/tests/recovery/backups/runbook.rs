@@ -4,7 +4,7 @@ use super::{LOST, plan_first, raft_address, runbook_for};
 use crate::support::documented_commands::run;
 use crate::support::{any_kms, create_key, encrypt};
 use kms_tests::ledger::decrypt;
-use kms_tests::replacement::start_newcomer;
+use kms_tests::replacement::start_new_node;
 use kms_tests::test_cluster::TestCluster;
 
 const BACKUPS: &str = include_str!("../../../../docs/operations/backups.md");
@@ -31,7 +31,7 @@ async fn runbook_restores_a_single_region_from_a_backup() -> anyhow::Result<()> 
     cluster.start(&first)?;
     cluster.region_ready(LOST).await?;
     for example in ["us-2.example.com:7103", "us-3.example.com:7103"] {
-        let node = start_newcomer(&mut cluster, LOST).await?;
+        let node = start_new_node(&mut cluster, LOST).await?;
         page = page.replace(example, &raft_address(&cluster, &node));
     }
     for heading in [

@@ -59,14 +59,14 @@ fn break_glass(cluster: &Cluster, here: &str, lost: &str) -> anyhow::Result<Valu
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn split_brain_is_settled_and_every_ciphertext_decrypts() -> anyhow::Result<()> {
-    let cluster = TestCluster::start("glass", &[LOST, HEIR], 1).await?;
+    let cluster = TestCluster::start("glass", &[LOST, SUCCESSOR], 1).await?;
     let links = RegionLinks::between(&cluster).await?;
     cluster.kmsctl(&["--context", LOST, "council", "form"])?;
     add_operator(&cluster)?;
 
     // Each region is the primary of one key and has a replica of the other.
     let mut keys = Vec::new();
-    for (home, other) in [(LOST, HEIR), (HEIR, LOST)] {
+    for (home, other) in [(LOST, SUCCESSOR), (SUCCESSOR, LOST)] {
         let key = create_key(&mut any_kms(&cluster, home)?, true).await?;
         until("ReplicateKey to succeed", SETTLED, || {
             replicate(&cluster, home, other, &key)
@@ -78,7 +78,7 @@ async fn split_brain_is_settled_and_every_ciphertext_decrypts() -> anyhow::Resul
     links.cut_off(LOST);
     let refused = disaster(
         &cluster,
-        HEIR,
+        SUCCESSOR,
         &["promote", "--lost", LOST, "--yes", "--although-it-answers"],
     );
     let refused = refused.unwrap_err().to_string();
@@ -88,7 +88,7 @@ async fn split_brain_is_settled_and_every_ciphertext_decrypts() -> anyhow::Resul
     );
     // Split brain: each region takes over the other's key and rotates both keys.
     let mut ciphertexts = Vec::new();
-    for (here, there) in [(HEIR, LOST), (LOST, HEIR)] {
+    for (here, there) in [(SUCCESSOR, LOST), (LOST, SUCCESSOR)] {
         break_glass(&cluster, here, there)?;
         let mut kms = any_kms(&cluster, here)?;
         for key in &keys {
@@ -106,9 +106,9 @@ async fn split_brain_is_settled_and_every_ciphertext_decrypts() -> anyhow::Resul
         }
     }
 
-    links.mend(LOST);
+    links.repair(LOST);
     until("the split brain to be reported", SETTLED, || async {
-        let shown = disaster(&cluster, HEIR, &["status"])?;
+        let shown = disaster(&cluster, SUCCESSOR, &["status"])?;
         anyhow::ensure!(
             shown["Losses"]["Unsettled"] == serde_json::json!([LOST]),
             "{shown}"
@@ -116,17 +116,17 @@ async fn split_brain_is_settled_and_every_ciphertext_decrypts() -> anyhow::Resul
         Ok(())
     })
     .await?;
-    let settle = ["settle", "--keep", HEIR, "--yes"];
+    let settle = ["settle", "--keep", SUCCESSOR, "--yes"];
     let early = disaster(&cluster, LOST, &settle).unwrap_err().to_string();
     assert!(early.contains("has not declared us-east-1 lost"), "{early}");
-    break_glass(&cluster, HEIR, LOST)?;
+    break_glass(&cluster, SUCCESSOR, LOST)?;
     disaster(&cluster, LOST, &settle)?;
-    for region in [LOST, HEIR] {
+    for region in [LOST, SUCCESSOR] {
         for key in &keys {
             until("both sides to agree", SETTLED, || async {
                 let primary = primary(&cluster, region, key).await?;
                 anyhow::ensure!(
-                    primary == HEIR,
+                    primary == SUCCESSOR,
                     "{region} reports {primary} as the primary of {key}"
                 );
                 Ok(())
@@ -142,10 +142,10 @@ async fn split_brain_is_settled_and_every_ciphertext_decrypts() -> anyhow::Resul
     }
     // If one region is permanently lost, the other can dismiss and unpair it, to make way for new regions.
     cluster.kill_all(&cluster.nodes_of(LOST))?;
-    break_glass(&cluster, HEIR, LOST)?;
+    break_glass(&cluster, SUCCESSOR, LOST)?;
     let dismiss = [
         "--context",
-        HEIR,
+        SUCCESSOR,
         "--output",
         "json",
         "council",
@@ -157,12 +157,12 @@ async fn split_brain_is_settled_and_every_ciphertext_decrypts() -> anyhow::Resul
     let requested: Value = serde_json::from_str(&cluster.kmsctl(&dismiss)?)?;
     let approval = requested["Approval"].as_str().context("an approval")?;
     become_operator(&cluster, "olga")?;
-    let node = NodeName::new(HEIR, 1);
+    let node = NodeName::new(SUCCESSOR, 1);
     for ahead_ms in [16 * 60_000, 0] {
         cluster.stop(&node)?;
         move_clock(&cluster, &node, ahead_ms)?;
         cluster.start(&node)?;
-        cluster.region_ready(HEIR).await?;
+        cluster.region_ready(SUCCESSOR).await?;
         if ahead_ms > 0 {
             let late = cluster.kmsctl(&[&dismiss[..], &[approval]].concat()).unwrap_err();
             assert!(late.to_string().contains("older than 15 minutes"), "{late}");
@@ -177,7 +177,7 @@ async fn split_brain_is_settled_and_every_ciphertext_decrypts() -> anyhow::Resul
     let members = left["Council"]["Members"].as_array().context("a list")?;
     assert_eq!(members.len(), 1, "{left}");
     until("the region to be unpaired", SETTLED, || async {
-        cluster.kmsctl(&["--context", HEIR, "region", "unpair", LOST, "--yes"])
+        cluster.kmsctl(&["--context", SUCCESSOR, "region", "unpair", LOST, "--yes"])
     })
     .await?;
     cluster.passed();

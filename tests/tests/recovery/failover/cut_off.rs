@@ -41,7 +41,7 @@ async fn partitioned_region_acknowledges_no_change_that_is_rolled_back() -> anyh
     for round in 0..rounds(2, 50) {
         let key = create_key(&mut here, true).await?;
         // After a peer has timed out, calls that need it fail fast for a while. Retry until they succeed.
-        for region in [HEIR, THIRD] {
+        for region in [SUCCESSOR, THIRD] {
             until("ReplicateKey to succeed", SETTLED, || {
                 replicate(&cluster, LOST, region, &key)
             })
@@ -82,11 +82,22 @@ async fn partitioned_region_acknowledges_no_change_that_is_rolled_back() -> anyh
             "the dismissal of the lost region to be refused",
             SETTLED,
             || async {
-                let dismiss = ["--context", HEIR, "council", "dismiss", LOST, "--reason", "gone"];
-                let silent = silence(&cluster, HEIR, LOST)?;
+                let dismiss = [
+                    "--context",
+                    SUCCESSOR,
+                    "council",
+                    "dismiss",
+                    LOST,
+                    "--reason",
+                    "gone",
+                ];
+                let silent = silence(&cluster, SUCCESSOR, LOST)?;
                 anyhow::ensure!(silent > Some(5_000), "{silent:?}");
                 let name = format!("kms_peer_region_silent_seconds{{peer=\"{LOST}\"}}");
-                anyhow::ensure!(gauge(&cluster, &NodeName::new(HEIR, 1), &name)? > 2.0, "{name}");
+                anyhow::ensure!(
+                    gauge(&cluster, &NodeName::new(SUCCESSOR, 1), &name)? > 2.0,
+                    "{name}"
+                );
                 let refused = cluster.kmsctl(&dismiss).unwrap_err().to_string();
                 assert!(refused.contains("fail over first"), "{refused}");
                 Ok(())
@@ -100,16 +111,16 @@ async fn partitioned_region_acknowledges_no_change_that_is_rolled_back() -> anyh
             "--lost",
             LOST,
             "--to",
-            HEIR,
+            SUCCESSOR,
             "--reason",
             &reason,
             "--yes",
             "--although-it-answers",
         ];
-        disaster(&cluster, HEIR, &promote_args)?;
-        assert_eq!(primary(&cluster, HEIR, &key).await?, HEIR);
+        disaster(&cluster, SUCCESSOR, &promote_args)?;
+        assert_eq!(primary(&cluster, SUCCESSOR, &key).await?, SUCCESSOR);
         assert!(
-            period(&cluster, HEIR, &key).await? >= done,
+            period(&cluster, SUCCESSOR, &key).await? >= done,
             "{done} days were acknowledged"
         );
         let late = rotate_every(&mut here, &key, 200).await.unwrap_err();
@@ -119,14 +130,14 @@ async fn partitioned_region_acknowledges_no_change_that_is_rolled_back() -> anyh
         );
 
         let undone = period(&cluster, LOST, &key).await?;
-        links.mend(LOST);
+        links.repair(LOST);
         until("the region that was cut off to follow", SETTLED, || async {
             let (primary, days) = (
                 primary(&cluster, LOST, &key).await?,
                 period(&cluster, LOST, &key).await?,
             );
             anyhow::ensure!(
-                primary == HEIR && days == period(&cluster, HEIR, &key).await?,
+                primary == SUCCESSOR && days == period(&cluster, SUCCESSOR, &key).await?,
                 "{primary}, {days}"
             );
             Ok(())
@@ -135,7 +146,7 @@ async fn partitioned_region_acknowledges_no_change_that_is_rolled_back() -> anyh
         let repeated = rotate_every(&mut here, &key, done + 1).await.unwrap_err();
         assert!(repeated.message().contains("was declared lost"), "{repeated}");
         until("its return to be recorded", SETTLED, || async {
-            let shown = disaster(&cluster, HEIR, &["status"])?;
+            let shown = disaster(&cluster, SUCCESSOR, &["status"])?;
             anyhow::ensure!(shown["Losses"]["Regions"][0]["Returned"] == true, "{shown}");
             Ok(())
         })
@@ -159,7 +170,7 @@ async fn adopt_rolled_back_change(
     assert_eq!(kept.len(), 1, "{shown}");
     assert_eq!(
         (&kept[0]["RotationPeriodDays"], &kept[0]["PrimaryRegion"]),
-        (&undone.into(), &HEIR.into())
+        (&undone.into(), &SUCCESSOR.into())
     );
     assert_eq!(
         gauge(cluster, &NodeName::new(LOST, 1), "kms_undone_changes")?,
@@ -176,7 +187,7 @@ async fn adopt_rolled_back_change(
         .unwrap_err()
         .to_string();
     assert!(early.contains("the recorded primary is eu-west-1"), "{early}");
-    let moved = disaster(cluster, HEIR, &["give-back", LOST, "--yes"])?;
+    let moved = disaster(cluster, SUCCESSOR, &["give-back", LOST, "--yes"])?;
     assert_eq!(
         (&moved["Moving"], &moved["Refused"]),
         (&keys.into(), &serde_json::json!([])),

@@ -70,7 +70,7 @@ async fn rotation_completes_without_excluded_replica_which_catches_up() -> anyho
         ciphertexts.push(encrypt(&mut here, key, b"after the rotation").await?);
     }
     let named = format!("111122223333/{some}");
-    let alone = cluster.kmsctl(&["--context", LOST, "replication", "exclude", HEIR, &named]);
+    let alone = cluster.kmsctl(&["--context", LOST, "replication", "exclude", SUCCESSOR, &named]);
     let alone = alone.unwrap_err().to_string();
     assert!(
         alone.contains("eu-west-1 is the only other region that holds"),
@@ -91,7 +91,7 @@ async fn rotation_completes_without_excluded_replica_which_catches_up() -> anyho
     }
     // Once the replica has caught up, its exclusion ends and the other replica can be excluded.
     until("the exclusion to end", SETTLED, || async {
-        cluster.kmsctl(&["--context", LOST, "replication", "exclude", HEIR, &named])
+        cluster.kmsctl(&["--context", LOST, "replication", "exclude", SUCCESSOR, &named])
     })
     .await?;
     cluster.passed();

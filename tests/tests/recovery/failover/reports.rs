@@ -9,7 +9,7 @@ use std::process::{Command, Stdio};
 /// Asserts that a promotion and its dry run are both refused with `reason`.
 fn both_are_refused(cluster: &Cluster, arguments: &[&str], reason: &str) {
     for mode in ["--dry-run", "--yes"] {
-        let outcome = disaster(cluster, HEIR, &[&["promote", mode], arguments].concat());
+        let outcome = disaster(cluster, SUCCESSOR, &[&["promote", mode], arguments].concat());
         let outcome = format!("{outcome:?}");
         assert!(
             outcome.starts_with("Err") && outcome.contains(reason),
@@ -23,7 +23,7 @@ async fn dry_run_of_promote_is_refused_like_the_real_command() -> anyhow::Result
     let cluster = TestCluster::start("dry-run", &THREE_REGIONS, 1).await?;
     cluster.kmsctl(&["--context", LOST, "council", "form"])?;
     until("the regions to exchange heartbeats", SETTLED, || async {
-        let shown = disaster(&cluster, HEIR, &["promote", "--lost", LOST, "--dry-run"]);
+        let shown = disaster(&cluster, SUCCESSOR, &["promote", "--lost", LOST, "--dry-run"]);
         anyhow::ensure!(shown.is_err(), "the dry run succeeds for a live region");
         Ok(())
     })
@@ -46,7 +46,11 @@ async fn dry_run_of_promote_is_refused_like_the_real_command() -> anyhow::Result
         &[&lost[..], &alone].concat(),
         "the approval is for another action",
     );
-    disaster(&cluster, HEIR, &[&["promote", "--dry-run"], &lost[..]].concat())?;
+    disaster(
+        &cluster,
+        SUCCESSOR,
+        &[&["promote", "--dry-run"], &lost[..]].concat(),
+    )?;
     kill_and_promote(&cluster)?;
     both_are_refused(&cluster, &lost, "nothing is left to do");
     cluster.passed();
@@ -63,7 +67,7 @@ async fn give_back_fails_and_names_a_key_that_stays() -> anyhow::Result<()> {
         create_key(&mut kms, true).await?,
     );
     for key in [&doomed, &healthy] {
-        replicate(&cluster, LOST, HEIR, key).await?;
+        replicate(&cluster, LOST, SUCCESSOR, key).await?;
     }
     cluster.kmsctl(&[
         "--context",
@@ -79,13 +83,13 @@ async fn give_back_fails_and_names_a_key_that_stays() -> anyhow::Result<()> {
         let mut command = Command::new(&cluster.binaries().kmsctl);
         command.arg("--config").arg(cluster.kmsctl_config());
         let output = command
-            .args(["--context", HEIR, "disaster", "give-back", LOST, "--yes"])
+            .args(["--context", SUCCESSOR, "disaster", "give-back", LOST, "--yes"])
             .output()?;
         let text = String::from_utf8([output.stdout, output.stderr].concat())?;
         anyhow::Ok((output.status.code(), text))
     };
     until("the region to be reported as unreachable", SETTLED, || async {
-        let peers = cluster.kmsctl(&["--context", HEIR, "council", "status"])?;
+        let peers = cluster.kmsctl(&["--context", SUCCESSOR, "council", "status"])?;
         anyhow::ensure!(peers.contains("did not answer"), "{peers}");
         Ok(())
     })
@@ -98,15 +102,15 @@ async fn give_back_fails_and_names_a_key_that_stays() -> anyhow::Result<()> {
 
     cluster.start(&NodeName::new(LOST, 1))?;
     until("the region to follow", SETTLED, || async {
-        let status = disaster(&cluster, HEIR, &["status"])?;
+        let status = disaster(&cluster, SUCCESSOR, &["status"])?;
         anyhow::ensure!(status["Losses"]["Regions"][0]["Returned"] == true, "{status}");
         for key in [&doomed, &healthy] {
             anyhow::ensure!(
-                primary(&cluster, LOST, key).await? == HEIR,
+                primary(&cluster, LOST, key).await? == SUCCESSOR,
                 "{key} does not follow yet"
             );
         }
-        let shipping = kmsctl_json(&cluster, HEIR, &["replication", "status"])?["Keys"].to_string();
+        let shipping = kmsctl_json(&cluster, SUCCESSOR, &["replication", "status"])?["Keys"].to_string();
         anyhow::ensure!(!shipping.contains("DirtySince"), "{shipping}");
         Ok(())
     })
@@ -116,15 +120,15 @@ async fn give_back_fails_and_names_a_key_that_stays() -> anyhow::Result<()> {
     for expected in ["1 key moved to us-east-1", &doomed, "pending deletion"] {
         assert!(text.contains(expected), "{text}");
     }
-    assert_eq!(primary(&cluster, HEIR, &doomed).await?, HEIR);
-    assert_eq!(primary(&cluster, HEIR, &healthy).await?, LOST);
+    assert_eq!(primary(&cluster, SUCCESSOR, &doomed).await?, SUCCESSOR);
+    assert_eq!(primary(&cluster, SUCCESSOR, &healthy).await?, LOST);
 
     for command in ["cancel-deletion", "enable"] {
         cluster.kmsctl(&["--context", LOST, "keys", command, &doomed])?;
     }
     let (code, text) = give_back()?;
     assert!(code == Some(0) && text.contains("1 key moved"), "{code:?} {text}");
-    assert_eq!(primary(&cluster, HEIR, &doomed).await?, LOST);
+    assert_eq!(primary(&cluster, SUCCESSOR, &doomed).await?, LOST);
     cluster.passed();
     Ok(())
 }
@@ -134,7 +138,7 @@ fn on_terminal(cluster: &Cluster, arguments: &str, response: &str) -> anyhow::Re
     let mut child = Command::new("script")
         .args(["--quiet", "--return", "--command"])
         .arg(format!(
-            r#""$KMSCTL" --config "$CONFIG" --context {HEIR} {arguments}"#
+            r#""$KMSCTL" --config "$CONFIG" --context {SUCCESSOR} {arguments}"#
         ))
         .arg("/dev/null")
         .env("SHELL", "/bin/sh")
@@ -159,7 +163,7 @@ async fn dismiss_asks_on_a_terminal_and_not_in_a_script() -> anyhow::Result<()> 
     let is_member = || {
         anyhow::Ok(
             cluster
-                .kmsctl(&["--context", HEIR, "council", "status"])?
+                .kmsctl(&["--context", SUCCESSOR, "council", "status"])?
                 .contains(THIRD),
         )
     };
@@ -180,11 +184,11 @@ async fn dismiss_asks_on_a_terminal_and_not_in_a_script() -> anyhow::Result<()> 
         let (code, screen) = on_terminal(&cluster, &arguments, response)?;
         assert!(code == Some(0) && !is_member()?, "{code:?} {screen}");
         until("the region to be admitted again", SETTLED, || async {
-            cluster.kmsctl(&["--context", HEIR, "council", "admit", THIRD])
+            cluster.kmsctl(&["--context", SUCCESSOR, "council", "admit", THIRD])
         })
         .await?;
     }
-    cluster.kmsctl(&["--context", HEIR, "council", "dismiss", THIRD])?;
+    cluster.kmsctl(&["--context", SUCCESSOR, "council", "dismiss", THIRD])?;
     assert!(!is_member()?);
     cluster.passed();
     Ok(())

@@ -12,7 +12,7 @@ const OUTAGE: Duration = Duration::from_secs(8);
 /// Calls repeatedly until the region authenticates or rejects the access key. Returns whether it was
 /// recognized.
 async fn first_verdict(cluster: &TestCluster, caller: &AwsCredentials) -> anyhow::Result<bool> {
-    let config = client(cluster, HEIR, caller)?.config().to_builder();
+    let config = client(cluster, SUCCESSOR, caller)?.config().to_builder();
     let kms = aws_sdk_kms::Client::from_conf(config.retry_config(RetryConfig::disabled()).build());
     let deadline = Instant::now() + SETTLED;
     loop {
@@ -28,7 +28,7 @@ async fn first_verdict(cluster: &TestCluster, caller: &AwsCredentials) -> anyhow
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn returning_region_never_accepts_a_deleted_access_key() -> anyhow::Result<()> {
-    let cluster = TestCluster::start("returning", &[LOST, HEIR], 1)
+    let cluster = TestCluster::start("returning", &[LOST, SUCCESSOR], 1)
         .await?
         .alone()
         .await?;
@@ -45,7 +45,7 @@ async fn returning_region_never_accepts_a_deleted_access_key() -> anyhow::Result
         Ok(())
     })
     .await?;
-    let node = NodeName::new(HEIR, 1);
+    let node = NodeName::new(SUCCESSOR, 1);
     cluster.kill(&node)?;
     let id = format!("AccessKeyId={}", deleted.access_key_id);
     iam(&cluster, LOST, &["DeleteAccessKey", "UserName=deleted", &id])?;
@@ -58,7 +58,7 @@ async fn returning_region_never_accepts_a_deleted_access_key() -> anyhow::Result
 
     // An unreachable peer does not keep the region from serving.
     let links = RegionLinks::between(&cluster).await?;
-    links.cut_off(HEIR);
+    links.cut_off(SUCCESSOR);
     cluster.kill(&node)?;
     cluster.start(&node)?;
     assert!(first_verdict(&cluster, &kept).await?);

@@ -90,7 +90,7 @@ async fn full_disks_accept_every_removal_and_policy_replacement() -> anyhow::Res
     let mut devices = Vec::new();
     for node in cluster.nodes() {
         let files = cluster.node(&node);
-        devices.push(BlockDevice::make_of(
+        devices.push(BlockDevice::with_size(
             DISK_MIB,
             files.folder.join("disk.ext4"),
             files.data(),

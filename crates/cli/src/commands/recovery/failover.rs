@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 use super::drill::Drill;
 use super::failback;
 use super::failback::{Discard, GiveBack, KeySelection, Settle};
-use crate::commands::council::to_be_repeated;
+use crate::commands::council::approval_instructions;
 use crate::confirm::confirm;
 use crate::connection::Repeat;
 use crate::failure::Failure;
@@ -252,7 +252,7 @@ impl Promote {
                 "The council has no majority, so this region will continue alone. Warning: other regions \
                  that are still running keep accepting writes (split brain) until you run `kmsctl disaster \
                  settle` in each.\n{}",
-                to_be_repeated(approval)
+                approval_instructions(approval)
             );
         }
         let keys: u64 = response.successors.iter().map(|successor| successor.keys).sum();

@@ -6,7 +6,7 @@ use clap::Args;
 use kms_proto::admin::v1::admin_client::AdminClient;
 use kms_proto::admin::v1::{RefoundCouncilRequest, RefoundCouncilResponse};
 
-use crate::commands::council::to_be_repeated;
+use crate::commands::council::approval_instructions;
 use crate::confirm::confirm;
 use crate::connection::Repeat;
 use crate::failure::Failure;
@@ -83,7 +83,7 @@ impl Refound {
     /// Describes the outcome and the operator's next step.
     fn next_steps(&self, response: &RefoundCouncilResponse) -> String {
         match &response.approval {
-            Some(approval) => format!("{DATA_LOSS_WARNING}\n{}", to_be_repeated(approval)),
+            Some(approval) => format!("{DATA_LOSS_WARNING}\n{}", approval_instructions(approval)),
             None if self.dry_run => {
                 format!(
                     "{DATA_LOSS_WARNING}\nRe-forming the council takes two operators. The first one runs \

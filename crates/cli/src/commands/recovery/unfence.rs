@@ -5,7 +5,7 @@ use kms_proto::admin::v1::{LiftFenceRequest, LiftFenceResponse};
 use kms_text::count;
 use serde_json::Value;
 
-use crate::commands::council::to_be_repeated;
+use crate::commands::council::approval_instructions;
 use crate::commands::recovery::restored_access::report;
 use crate::confirm::confirm;
 use crate::connection::Repeat;
@@ -54,7 +54,7 @@ impl Unfence {
         };
         let value = message::of(&response);
         output::print(session.format(), &value, || match &response.approval {
-            Some(approval) => format!("{}\n{}", warning(&response), to_be_repeated(approval)),
+            Some(approval) => format!("{}\n{}", warning(&response), approval_instructions(approval)),
             None if self.dry_run && response.fenced => {
                 format!("{}\n\n{}", warning(&response), output::record(&value, FENCE))
             }

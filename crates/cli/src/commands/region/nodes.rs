@@ -62,7 +62,7 @@ pub(super) async fn bootstrap(
 async fn require_serving_node(session: &Session) -> Result<(), Failure> {
     let until = Instant::now() + ELECTION_WAIT;
     loop {
-        let Some(reasons) = status::why_nobody_serves(session).await? else {
+        let Some(reasons) = status::not_serving_reasons(session).await? else {
             return Ok(());
         };
         if Instant::now() >= until {

@@ -142,7 +142,7 @@ fn tables(best: &Value, nodes: &[Value], verbose: bool) -> String {
 
 /// Returns one line for each responding node with the reason why it is not serving. Returns `None` if a node
 /// is serving, or if none responds, which the caller's next request reports anyway.
-pub(super) async fn why_nobody_serves(session: &Session) -> Result<Option<Vec<String>>, Failure> {
+pub(super) async fn not_serving_reasons(session: &Session) -> Result<Option<Vec<String>>, Failure> {
     let responses = query_all_nodes(session.admin(TIMEOUT)?).await;
     let statuses = responses.into_iter().filter_map(|(_, response)| response.ok());
     let mut reasons = Vec::new();
@@ -179,7 +179,7 @@ pub(in crate::commands) async fn query_node(
 /// Returns a connection to the leader's admin listener, for queries that only the leader can answer in full.
 /// If no leader responds, it returns a connection to all nodes of the context, or to the node of
 /// `--endpoint`.
-pub(in crate::commands) async fn leader_first(session: &Session) -> Result<Connection, Failure> {
+pub(in crate::commands) async fn connect_to_leader(session: &Session) -> Result<Connection, Failure> {
     let responses = query_all_nodes(session.admin(TIMEOUT)?).await;
     let found: Vec<Value> = (responses.into_iter())
         .filter_map(|(url, response)| {

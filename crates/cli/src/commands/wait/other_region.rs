@@ -6,7 +6,7 @@ use kms_proto::admin::v1::admin_client::AdminClient;
 use kms_proto::admin::v1::{DescribeReplicationRequest, DescribeReplicationResponse, PeerReplication};
 use tokio::time::sleep;
 
-use crate::commands::region::status::leader_first;
+use crate::commands::region::status::connect_to_leader;
 use crate::connection::{Connection, Repeat};
 use crate::failure::Failure;
 use crate::json;
@@ -33,7 +33,7 @@ impl OtherRegion<'_> {
     /// This region's leader knows the peer's state, but reports it only to operators. For other callers,
     /// `kmsctl` contacts the region itself.
     pub(super) async fn warn_if_unreachable(&self, session: &Session) {
-        let outage = match leader_first(session).await {
+        let outage = match connect_to_leader(session).await {
             Ok(leader) => self.poll_leader(&leader).await,
             Err(_) => self.probe_directly(session).await,
         };

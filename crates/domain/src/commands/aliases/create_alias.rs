@@ -5,7 +5,7 @@ use crate::model::command::SetAlias;
 use crate::model::key::Alias;
 use crate::model::rows::Row;
 use crate::rules::aliases::{
-    check_account_quota, check_key_quota, check_not_reserved, next_revision, note_new_names,
+    check_account_quota, check_key_quota, check_not_reserved, next_revision, record_alias_change,
 };
 use crate::{Changes, KmsError, Operation, Proposal, Reply, State, UsableKey};
 use std::sync::Arc;
@@ -25,7 +25,7 @@ pub(crate) fn handle(state: &State, proposal: &Proposal, command: &SetAlias) -> 
     check_account_quota(state, account)?;
     let mut changes = Changes::none();
     let revision = next_revision(state, &mut changes)?;
-    note_new_names(state, &mut changes, &command.key);
+    record_alias_change(state, &mut changes, &command.key);
     changes.put(Row::Alias(Arc::new(Alias {
         account,
         alias: command.alias.clone(),

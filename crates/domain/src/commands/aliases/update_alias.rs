@@ -4,7 +4,7 @@ use crate::commands::Outcome;
 use crate::model::command::SetAlias;
 use crate::model::key::{Key, KeyName};
 use crate::model::rows::Row;
-use crate::rules::aliases::{check_key_quota, check_not_reserved, next_revision, note_new_names};
+use crate::rules::aliases::{check_key_quota, check_not_reserved, next_revision, record_alias_change};
 use crate::vocabulary::KeySpec;
 use crate::{Changes, KmsError, Operation, Proposal, Reply, State, UsableKey};
 use std::sync::Arc;
@@ -30,8 +30,8 @@ pub(crate) fn handle(state: &State, proposal: &Proposal, command: &SetAlias) -> 
     alias.key_id = command.key.key_id;
     alias.last_updated_date = proposal.time;
     alias.revision = next_revision(state, &mut changes)?;
-    note_new_names(state, &mut changes, &old_name);
-    note_new_names(state, &mut changes, &command.key);
+    record_alias_change(state, &mut changes, &old_name);
+    record_alias_change(state, &mut changes, &command.key);
     changes.put(Row::Alias(Arc::new(alias)));
     Ok((Reply::Done, changes))
 }

@@ -5,7 +5,7 @@ use crate::commands::Outcome;
 use crate::model::council::Resolution;
 use crate::model::recovery::Loss;
 use crate::model::rows::{Row, RowKey};
-use crate::recovery::homes::{gets_new_life, tell_heirs};
+use crate::recovery::homes::{queue_reports_to_successor, readmits_new_incarnation};
 use crate::rules::region::current_region;
 use crate::vocabulary::RegionName;
 use crate::{Changes, KmsError, Reply, State};
@@ -40,10 +40,10 @@ pub(crate) fn handle(state: &State, resolution: &Resolution) -> Outcome {
         return refuse("it has too few votes");
     }
     let pledged = state.ballot(resolution.number).map(|row| &row.pledged);
-    if resolution.motion.is_unfenced() && pledged.is_some_and(|pledged| *pledged > resolution.ballot) {
+    if resolution.motion.is_break_glass() && pledged.is_some_and(|pledged| *pledged > resolution.ballot) {
         return refuse("this region has since promised a higher ballot");
     }
-    if let Some(reason) = state.disbelieves(resolution) {
+    if let Some(reason) = state.reason_to_reject(resolution) {
         return refuse(&reason);
     }
     let mut changes = Changes::none();
@@ -56,7 +56,7 @@ pub(crate) fn handle(state: &State, resolution: &Resolution) -> Outcome {
         changes.remove(RowKey::Ballot(*number));
     }
     if !resolution.motion.lost.is_empty() {
-        tell_heirs(state, &mut changes, resolution);
+        queue_reports_to_successor(state, &mut changes, resolution);
     }
     let own = &current_region(state)?.name;
     for region in &resolution.motion.lost {
@@ -67,7 +67,7 @@ pub(crate) fn handle(state: &State, resolution: &Resolution) -> Outcome {
             region: region.clone(),
             resolutions,
             away: region != own && resolution.motion.leaves_out(region),
-            renewed: state.was_renewed(region) || gets_new_life(state, resolution, region),
+            renewed: state.was_restored(region) || readmits_new_incarnation(state, resolution, region),
         })));
     }
     Ok((Reply::Done, changes))

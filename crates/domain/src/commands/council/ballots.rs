@@ -1,7 +1,7 @@
 //! The Paxos acceptor of the council: promises and votes.
 
 use crate::commands::Outcome;
-use crate::council::validation::examine_motion;
+use crate::council::validation::check_motion;
 use crate::model::command::{PledgeBallot, VoteForMotion};
 use crate::model::council::{BallotId, BallotRow, CouncilAnswer, VotedFor};
 use crate::model::rows::Row;
@@ -37,12 +37,12 @@ pub(crate) fn vote(state: &State, command: &VoteForMotion) -> Outcome {
     if voted.is_some_and(|voted| voted.ballot == command.ballot && !voted.motion.is_same(&command.motion)) {
         return refuse("this region has already voted for a different proposal in this ballot");
     }
-    if !command.motion.founds_anew() && state.may_found_council() && !state.council().is_empty() {
+    if !command.motion.reforms_council() && state.may_reform_council() && !state.council().is_empty() {
         return refuse(
             "the region was restored and is not readmitted, so it can vote only to re-form the council",
         );
     }
-    examine_motion(state, &command.motion)?;
+    check_motion(state, &command.motion)?;
     let mut changes = Changes::none();
     changes.put(Row::Ballot(Arc::new(BallotRow {
         number: command.number,
@@ -76,8 +76,8 @@ fn check_ballot(
     // resolution is an exception: it needs every region's vote, and there is no earlier decision to forget.
     let is_first = number == 1 && state.council().is_empty() && region.doubted_by.is_empty();
     // The promise phase does not show whether the proposal re-forms the council, so `vote` checks that.
-    let may_reform = state.may_found_council();
-    if !state.may_ask() && !is_first && !may_reform {
+    let may_reform = state.may_reform_council();
+    if !state.may_contact_peers() && !is_first && !may_reform {
         return refuse("the region is fenced: it was restored or rolled back, and cannot vote");
     }
     let newest = state.newest_resolution().map_or(0, |newest| newest.number);

@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 /// Whether this copy may change the key's shared state.
 pub(crate) fn may_change_shared_state(state: &State, key: &Key) -> bool {
-    state.decides(key)
+    state.is_active_primary(key)
 }
 
 /// Deletes the bytes of these imported materials. If this copy may change shared state, it also removes the

@@ -2,12 +2,12 @@
 //! is returned to the sender in a receipt.
 
 use crate::commands::Outcome;
-use crate::messages::identities::examine_identity;
+use crate::messages::identities::check_identity_record;
 use crate::model::key::WrappedMaterial;
 use crate::model::multi_region::{IdentityRecord, IdentityShipment};
 use crate::model::rows::Region;
 use crate::multi_region::identities::follow::adopt_identity;
-use crate::recovery::homes::take_report;
+use crate::recovery::homes::accept_identity_report;
 use crate::rules::region::current_region;
 use crate::{Changes, KmsError, Reply, State};
 
@@ -16,10 +16,10 @@ pub(crate) fn handle(state: &State, shipment: &IdentityShipment<WrappedMaterial>
     let region = current_region(state)?;
     check_wrapping(region, shipment)?;
     let mut changes = Changes::none();
-    let outcome = match examine_identity(state, region, shipment) {
+    let outcome = match check_identity_record(state, region, shipment) {
         Err(answer) => answer,
         Ok(()) => match &shipment.lost_home {
-            Some(lost_home) => take_report(state, &mut changes, shipment, lost_home),
+            Some(lost_home) => accept_identity_report(state, &mut changes, shipment, lost_home),
             None => adopt_identity(state, &mut changes, shipment),
         },
     };

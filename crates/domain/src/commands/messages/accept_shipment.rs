@@ -7,14 +7,14 @@ use crate::commands::Outcome;
 use crate::model::key::WrappedMaterial;
 use crate::model::multi_region::{AcceptOutcome, MaterialInRecord, Shipment, ShipmentBody};
 use crate::model::rows::Region;
-use crate::multi_region::keys::examine::{Acceptable, examine};
-use crate::multi_region::keys::follow::{bury_unmade, create_replica, follow_record};
-use crate::multi_region::keys::handover::take_over;
+use crate::multi_region::keys::examine::{RecordAction, examine};
+use crate::multi_region::keys::follow::{create_replica, follow_record, tombstone_uncreated_replica};
+use crate::multi_region::keys::handover::respond_to_handover;
 use crate::multi_region::keys::incoming::{check_addresses, record_view, refused};
-use crate::multi_region::keys::materials::Cargo;
-use crate::multi_region::keys::reports::{ImportsWord, note_imports, note_replica_gone};
+use crate::multi_region::keys::materials::ShippedMaterials;
+use crate::multi_region::keys::reports::{ImportReport, accept_deletion_report, accept_import_report};
 use crate::recovery::abandonment::accept_abandonment;
-use crate::recovery::claims::responder::answer_claim;
+use crate::recovery::claims::responder::respond_to_claim;
 use crate::recovery::lost_materials::add_lost_materials;
 use crate::rules::region::current_region;
 use crate::{Changes, KmsError, Proposal, Reply, State};
@@ -28,19 +28,19 @@ pub(crate) fn handle(state: &State, proposal: &Proposal, shipment: &Shipment<Wra
         Err(refusal) => refusal,
         Ok(()) => match &shipment.body {
             ShipmentBody::ReplicaGone { incarnation } => {
-                note_replica_gone(state, region, shipment, *incarnation, proposal.time, &mut changes)
+                accept_deletion_report(state, region, shipment, *incarnation, proposal.time, &mut changes)
             }
             ShipmentBody::MaterialsImported {
                 incarnation,
                 revision,
                 materials,
             } => {
-                let report = ImportsWord {
+                let report = ImportReport {
                     incarnation: *incarnation,
                     revision: *revision,
                     materials,
                 };
-                note_imports(state, shipment, &report, &mut changes)
+                accept_import_report(state, shipment, &report, &mut changes)
             }
             ShipmentBody::Abandoned(notice) => accept_abandonment(
                 state,
@@ -51,17 +51,17 @@ pub(crate) fn handle(state: &State, proposal: &Proposal, shipment: &Shipment<Wra
                 &mut changes,
             ),
             ShipmentBody::Claim(claim) => {
-                answer_claim(state, region, &shipment.from, &shipment.key, claim, &mut changes)
+                respond_to_claim(state, region, &shipment.from, &shipment.key, claim, &mut changes)
             }
             ShipmentBody::Record {
                 materials, complete, ..
             } => {
-                let cargo = Cargo {
+                let shipped = ShippedMaterials {
                     materials,
                     complete: *complete,
                     time: proposal.time,
                 };
-                accept_record(state, region, shipment, &cargo, &mut changes)
+                accept_record(state, region, shipment, &shipped, &mut changes)
             }
         },
     };
@@ -85,7 +85,7 @@ fn accept_record(
     state: &State,
     region: &Region,
     shipment: &Shipment<WrappedMaterial>,
-    cargo: &Cargo<'_>,
+    shipped: &ShippedMaterials<'_>,
     changes: &mut Changes,
 ) -> AcceptOutcome {
     let view = match record_view(shipment) {
@@ -95,20 +95,22 @@ fn accept_record(
     };
     match examine(state, &view) {
         Err(answer) => answer,
-        Ok(Acceptable::AddsMaterials(key)) => add_lost_materials(state, &view, cargo, key, changes),
-        Ok(Acceptable::WasNeverMade) => {
-            bury_unmade(state, &view, changes);
+        Ok(RecordAction::MergeMaterials(key)) => add_lost_materials(state, &view, shipped, key, changes),
+        Ok(RecordAction::NeverCreated) => {
+            tombstone_uncreated_replica(state, &view, changes);
             AcceptOutcome::Gone {
                 incarnation: view.replica_incarnation,
             }
         }
         // The tombstone makes the next shipment for this replica return `Gone`.
-        Ok(Acceptable::Unwanted(reason)) => {
-            bury_unmade(state, &view, changes);
+        Ok(RecordAction::Reject(reason)) => {
+            tombstone_uncreated_replica(state, &view, changes);
             refused(reason)
         }
-        Ok(Acceptable::Creates) => create_replica(state, &view, cargo, changes),
-        Ok(Acceptable::Continues(key)) => follow_record(state, &view, cargo, key, changes),
-        Ok(Acceptable::OffersRole(key, epoch)) => take_over(state, region, &view, cargo, key, epoch, changes),
+        Ok(RecordAction::Create) => create_replica(state, &view, shipped, changes),
+        Ok(RecordAction::Follow(key)) => follow_record(state, &view, shipped, key, changes),
+        Ok(RecordAction::Handover(key, epoch)) => {
+            respond_to_handover(state, region, &view, shipped, key, epoch, changes)
+        }
     }
 }

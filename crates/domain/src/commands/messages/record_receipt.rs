@@ -4,10 +4,10 @@
 use crate::commands::Outcome;
 use crate::model::multi_region::Receipt;
 use crate::model::rows::RowKey;
-use crate::multi_region::keys::receipts::note_answer;
-use crate::multi_region::keys::reports::{note_end_told, note_imports_told};
-use crate::recovery::abandonment::note_abandonment_told;
-use crate::recovery::claims::receipts::note_claim_answer;
+use crate::multi_region::keys::receipts::apply_record_receipt;
+use crate::multi_region::keys::reports::{apply_deletion_report_receipt, apply_import_report_receipt};
+use crate::recovery::abandonment::apply_notice_receipt;
+use crate::recovery::claims::receipts::apply_claim_receipt;
 use crate::rules::region::current_region;
 use crate::{Changes, Effect, KmsError, Proposal, Reply, State};
 
@@ -24,17 +24,17 @@ pub(crate) fn handle(state: &State, proposal: &Proposal, receipt: &Receipt) -> O
         copy.is_some_and(|copy| state.is_orphan(copy))
     });
     match &receipt.stamp {
-        _ if is_for_notice => note_abandonment_told(state, receipt, &mut changes),
+        _ if is_for_notice => apply_notice_receipt(state, receipt, &mut changes),
         Some(_) if let Some(key) = orphan => {
-            note_claim_answer(state, region, receipt, key, proposal.time, &mut changes);
+            apply_claim_receipt(state, region, receipt, key, proposal.time, &mut changes);
         }
         None => {
-            note_end_told(state, region, receipt, &mut changes);
+            apply_deletion_report_receipt(state, region, receipt, &mut changes);
             if orphan.is_none() {
-                note_imports_told(state, receipt, &mut changes);
+                apply_import_report_receipt(state, receipt, &mut changes);
             }
         }
-        Some(stamp) => note_answer(state, region, proposal, receipt, stamp, &mut changes),
+        Some(stamp) => apply_record_receipt(state, region, proposal, receipt, stamp, &mut changes),
     }
     let settled = match changes.pending(&RowKey::Outbox(receipt.from.clone(), receipt.key.into())) {
         Some(row) => row.is_none(),

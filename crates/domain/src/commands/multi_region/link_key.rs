@@ -7,7 +7,7 @@ use crate::model::key::Key;
 use crate::model::multi_region::Link;
 use crate::model::rows::Row;
 use crate::multi_region::keys::shared_change::shared_change;
-use crate::rules::rotation::check_decides;
+use crate::rules::rotation::check_active_primary;
 use crate::rules::validation::check_text_bytes;
 use crate::{Changes, KmsError, Reply, State};
 use std::sync::Arc;
@@ -24,13 +24,13 @@ pub(crate) fn handle(state: &State, command: &LinkKey) -> Outcome {
     let mut key = Key::clone(held);
     let mut changes = Changes::none();
     // Unlinking is always possible locally, even while the copy cannot change shared state.
-    if held.is_replica() || !(command.links || state.decides(held)) {
+    if held.is_replica() || !(command.links || state.is_active_primary(held)) {
         key.set_link(command.links.then(|| held.link().cloned().unwrap_or_default()));
         changes.put(Row::Key(Arc::new(key)));
         return Ok((Reply::Done, changes));
     }
-    check_decides(state, held, &arn)?;
-    if !state.decides(held) {
+    check_active_primary(state, held, &arn)?;
+    if !state.is_active_primary(held) {
         return Err(KmsError::KeyUnavailable(arn));
     }
     key.set_link(command.links.then(|| {

@@ -3,7 +3,7 @@
 use crate::commands::Outcome;
 use crate::model::command::ReplicateKey;
 use crate::model::multi_region::ReplicaCreation;
-use crate::multi_region::keys::replica_set::ask_for_replica;
+use crate::multi_region::keys::replica_set::request_replica;
 use crate::multi_region::keys::shared_change::shared_change;
 use crate::rules::primary::{check_target, deciding_primary};
 use crate::rules::region::current_region;
@@ -32,7 +32,7 @@ pub(crate) fn handle(state: &State, proposal: &Proposal, command: &ReplicateKey)
             tags: command.tags.clone(),
             disabled: false,
         };
-        ask_for_replica(
+        request_replica(
             state,
             multi_region,
             &command.region,

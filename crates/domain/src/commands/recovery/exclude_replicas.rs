@@ -46,7 +46,7 @@ impl State {
             .multi_region
             .as_ref()
             .filter(|copy| copy.role == Role::Primary);
-        let Some(copy) = copy.filter(|_| self.decides(key)) else {
+        let Some(copy) = copy.filter(|_| self.is_active_primary(key)) else {
             return Err("this region is not the key's active primary".to_owned());
         };
         match copy.replicas.get(region) {
@@ -84,7 +84,7 @@ fn copies_needed(state: &State) -> usize {
 fn copies_without(state: &State, copy: &MultiRegion, without: &RegionName) -> usize {
     let others = copy.replicas.iter().filter(|(region, _)| *region != without);
     let takes_part = |(region, replica): &(&RegionName, &Replica)| {
-        replica.phase == ReplicaPhase::Active && !replica.excluded && !state.is_away(region)
+        replica.phase == ReplicaPhase::Active && !replica.excluded && !state.is_lost(region)
     };
     others.filter(takes_part).count()
 }

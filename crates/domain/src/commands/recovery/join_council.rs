@@ -6,7 +6,7 @@ use crate::model::command::JoinCouncil;
 use crate::model::council::Resolution;
 use crate::model::recovery::Loss;
 use crate::model::rows::{Row, RowKey};
-use crate::recovery::homes::tell_heirs;
+use crate::recovery::homes::queue_reports_to_successor;
 use crate::rules::region::current_region;
 use crate::vocabulary::RegionName;
 use crate::{Changes, KmsError, Reply, State};
@@ -47,7 +47,7 @@ pub(crate) fn handle(state: &State, command: &JoinCouncil) -> Outcome {
     // Only a break-glass resolution moves the surviving side into a generation above every role that this
     // side may have taken.
     let declares_own_loss =
-        |resolution: &&Resolution| resolution.motion.lost.contains(own) && resolution.motion.is_unfenced();
+        |resolution: &&Resolution| resolution.motion.lost.contains(own) && resolution.motion.is_break_glass();
     let loss_resolution = command.resolutions.iter().rev().find(declares_own_loss);
     let Some(loss_resolution) =
         loss_resolution.filter(|loss_resolution| loss_resolution.number > state.generation())
@@ -78,7 +78,7 @@ pub(crate) fn handle(state: &State, command: &JoinCouncil) -> Outcome {
         .filter(|kept| kept.number < first.number);
     let all: Vec<&Resolution> = kept.map(|kept| &**kept).chain(&command.resolutions).collect();
     write_losses(state, own, &all, &mut changes);
-    tell_heirs(state, &mut changes, loss_resolution);
+    queue_reports_to_successor(state, &mut changes, loss_resolution);
     Ok((Reply::Done, changes))
 }
 

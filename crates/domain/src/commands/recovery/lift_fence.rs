@@ -3,7 +3,7 @@
 use crate::commands::Outcome;
 use crate::model::command::LiftFence;
 use crate::model::rows::{Region, Row};
-use crate::recovery::fence::Awaits;
+use crate::recovery::fence::FenceReason;
 use crate::rules::region::current_region;
 use crate::{Changes, KmsError, Reply, State};
 use std::sync::Arc;
@@ -16,8 +16,8 @@ pub(crate) fn handle(state: &State, command: &LiftFence) -> Outcome {
     if !region.fenced {
         return Ok((Reply::Done, changes));
     }
-    if let Some(awaits) = state.awaits()
-        && (!command.alone || awaits == Awaits::NewLife)
+    if let Some(awaits) = state.fence_reason()
+        && (!command.alone || awaits == FenceReason::NewIncarnation)
     {
         return Err(KmsError::Validation(format!(
             "{} is fenced: {awaits}",

@@ -1,7 +1,7 @@
 //! Records that a lost region is reachable again and has learned that it was declared lost.
 
 use crate::commands::Outcome;
-use crate::feature_level::DISMISSED_STAY_LEVEL;
+use crate::feature_level::DISMISSED_STAY_LOST_LEVEL;
 use crate::model::recovery::Loss;
 use crate::model::rows::Row;
 use crate::vocabulary::RegionName;
@@ -12,7 +12,7 @@ use std::sync::Arc;
 /// meantime stays lost.
 pub(crate) fn handle(state: &State, region: &RegionName) -> Outcome {
     let mut changes = Changes::none();
-    let returns = state.is_member(region) || !state.has_level(DISMISSED_STAY_LEVEL);
+    let returns = state.is_member(region) || !state.has_level(DISMISSED_STAY_LOST_LEVEL);
     if let Some(loss) = state.loss(region).filter(|loss| loss.away && returns) {
         changes.put(Row::Loss(Arc::new(Loss {
             away: false,

@@ -2,7 +2,7 @@
 //! replaced it.
 
 use crate::commands::Outcome;
-use crate::feature_level::OWN_DOUBT_LEVEL;
+use crate::feature_level::SIGNED_ROLLBACK_LEVEL;
 use crate::model::rows::{Region, Row};
 use crate::rules::region::current_region;
 use crate::vocabulary::RegionName;
@@ -14,7 +14,7 @@ use std::sync::Arc;
 /// signature on a log position that it does not have.
 pub(crate) fn handle(state: &State, by: &RegionName) -> Outcome {
     let region = current_region(state)?;
-    let is_proved = *by == region.name && state.has_level(OWN_DOUBT_LEVEL);
+    let is_proved = *by == region.name && state.has_level(SIGNED_ROLLBACK_LEVEL);
     if !is_proved && state.peer(by).is_none() {
         return Err(KmsError::RegionNotPaired(by.clone()));
     }

@@ -5,7 +5,7 @@ use crate::limits::KEYS_PER_SETTLEMENT_MAX;
 use crate::model::command::RemakeReplicas;
 use crate::model::key::Key;
 use crate::model::multi_region::ReplicaCreation;
-use crate::multi_region::keys::replica_set::ask_for_replica;
+use crate::multi_region::keys::replica_set::request_replica;
 use crate::multi_region::keys::shared_change::shared_change;
 use crate::rules::primary::{check_target, deciding_primary};
 use crate::rules::region::current_region;
@@ -82,7 +82,7 @@ impl State {
         let creation = creation(key, as_primary).map_err(|error| KmsError::Validation(error.to_string()))?;
         let mut after = key.clone();
         if let Some(copy) = &mut after.multi_region {
-            ask_for_replica(self, copy, region, incarnation, creation);
+            request_replica(self, copy, region, incarnation, creation);
         }
         check_text_bytes(&after)?;
         Ok(after)

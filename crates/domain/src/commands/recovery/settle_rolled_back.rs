@@ -3,9 +3,9 @@
 use crate::commands::Outcome;
 use crate::model::command::SettleAside;
 use crate::model::key::Key;
-use crate::model::recovery::ChangesAside;
+use crate::model::recovery::RolledBackChanges;
 use crate::model::rows::{Row, RowKey};
-use crate::multi_region::keys::replica_set::ask_for_replica;
+use crate::multi_region::keys::replica_set::request_replica;
 use crate::multi_region::keys::shared_change::shared_change;
 use crate::rules::primary::check_target;
 use crate::rules::region::current_region;
@@ -18,7 +18,7 @@ use std::sync::Arc;
 pub(crate) fn handle(state: &State, _: &Proposal, command: &SettleAside) -> Outcome {
     let name = command.key;
     let region = current_region(state)?;
-    let Some(kept) = state.asides.get(&name) else {
+    let Some(kept) = state.rolled_back_changes.get(&name) else {
         return Err(KmsError::Validation(format!(
             "key {} has no rolled-back changes",
             name.key_id
@@ -30,7 +30,7 @@ pub(crate) fn handle(state: &State, _: &Proposal, command: &SettleAside) -> Outc
         return Ok((Reply::Done, changes));
     }
     let (held, arn) = state.existing_key(&name)?;
-    if held.is_replica() || !state.decides(held) {
+    if held.is_replica() || !state.is_active_primary(held) {
         let copy = held.multi_region.as_ref();
         let primary = copy.map_or(&region.name, |copy| &copy.epoch.region);
         return Err(KmsError::UnsupportedOperation(format!(
@@ -38,7 +38,7 @@ pub(crate) fn handle(state: &State, _: &Proposal, command: &SettleAside) -> Outc
              Make the changes there, or fail back with `kmsctl disaster give-back` and try again"
         )));
     }
-    let mut remaining = state.still_aside(kept).unwrap_or_else(|| kept.as_ref().clone());
+    let mut remaining = state.not_in_force(kept).unwrap_or_else(|| kept.as_ref().clone());
     let mut key = held.as_ref().clone();
     set_rotation(state, &mut remaining, &mut key)?;
     for (target, incarnation) in &command.lives {
@@ -47,7 +47,7 @@ pub(crate) fn handle(state: &State, _: &Proposal, command: &SettleAside) -> Outc
         };
         if let Some(copy) = &mut key.multi_region {
             check_target(state, held, &arn, copy, target)?;
-            ask_for_replica(state, copy, target, *incarnation, creation);
+            request_replica(state, copy, target, *incarnation, creation);
         }
     }
     changes.remove(RowKey::Aside(name));
@@ -61,7 +61,7 @@ pub(crate) fn handle(state: &State, _: &Proposal, command: &SettleAside) -> Outc
     Ok((reply, changes))
 }
 
-fn set_rotation(state: &State, remaining: &mut ChangesAside, key: &mut Key) -> Result<(), KmsError> {
+fn set_rotation(state: &State, remaining: &mut RolledBackChanges, key: &mut Key) -> Result<(), KmsError> {
     let Some(requested) = remaining.rotation.take() else {
         return Ok(());
     };

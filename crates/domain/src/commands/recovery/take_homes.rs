@@ -20,10 +20,13 @@ pub(crate) fn handle(state: &State, command: &TakeHomes) -> Outcome {
         )));
     }
     let (mut changes, mut users) = (Changes::none(), LegacyUsers::new(state, &region.name));
-    let may_decide = !region.fenced || state.has_founded_council();
+    let may_decide = !region.fenced || state.has_reformed_council();
     let is_current = command.resolution == state.generation() && may_decide;
     for id in command.identities.iter().filter(|_| is_current) {
-        if !state.home_row(*id).is_some_and(|row| state.is_renewed_here(row)) {
+        if !state
+            .home_row(*id)
+            .is_some_and(|row| state.needs_takeover_revision(row))
+        {
             continue;
         }
         let access_key = match id {

@@ -2,7 +2,7 @@
 
 use crate::commands::Outcome;
 use crate::multi_region::identities::home_row::mark_home_rows_dirty;
-use crate::multi_region::keys::resync::mark_dirty_if_told;
+use crate::multi_region::keys::resync::queue_key_for_peer;
 use crate::rules::region::current_region;
 use crate::vocabulary::RegionName;
 use crate::{Changes, KmsError, Proposal, Reply, State};
@@ -15,7 +15,7 @@ pub(crate) fn handle(state: &State, _proposal: &Proposal, peer: &RegionName) -> 
     let region = current_region(state)?;
     let mut changes = Changes::none();
     for key in state.keys() {
-        mark_dirty_if_told(state, &mut changes, key, peer);
+        queue_key_for_peer(state, &mut changes, key, peer);
     }
     mark_home_rows_dirty(state, &mut changes, region, peer);
     Ok((Reply::Done, changes))

@@ -5,7 +5,7 @@ use crate::limits::PEER_REGIONS_MAX;
 use crate::model::rows::{PeerRegion, Row};
 use crate::multi_region::identities::home_row::mark_home_rows_dirty;
 use crate::multi_region::keys::materials::forget_holdings;
-use crate::multi_region::keys::resync::{forget_receipts, mark_dirty_if_told, tell_of_ends};
+use crate::multi_region::keys::resync::{forget_receipts, queue_key_for_peer, queue_pending_notices};
 use crate::rules::region::current_region;
 use crate::vocabulary::HpkeKeyId;
 use crate::{Changes, Effect, KmsError, Proposal, Reply, State};
@@ -34,11 +34,11 @@ pub(crate) fn handle(state: &State, _proposal: &Proposal, peer: &PeerRegion) -> 
         for key in state.keys() {
             forget_holdings(state, &mut changes, key, &peer.name);
             forget_receipts(state, &mut changes, key, &peer.name);
-            mark_dirty_if_told(state, &mut changes, key, &peer.name);
+            queue_key_for_peer(state, &mut changes, key, &peer.name);
         }
     }
     if is_new_incarnation || state.peer(&peer.name).is_none() {
-        tell_of_ends(state, &mut changes, &peer.name);
+        queue_pending_notices(state, &mut changes, &peer.name);
         mark_home_rows_dirty(state, &mut changes, current_region(state)?, &peer.name);
     }
     changes.put(Row::Peer(Arc::new(peer.clone())));

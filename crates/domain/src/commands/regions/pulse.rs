@@ -9,9 +9,9 @@
 
 use crate::commands::Outcome;
 use crate::commands::import::deletion::delete_materials;
-use crate::feature_level::KNOWN_ENDS_LEVEL;
+use crate::feature_level::DELETION_NOTICES_LEVEL;
 use crate::limits::{
-    ANSWER_MEMORY_MS, ANSWERS_PER_PULSE_MAX, EXPIRIES_PER_PULSE_MAX, IMPORT_TOKENS_PER_PULSE_MAX,
+    ANSWER_RETENTION_MS, ANSWERS_PER_PULSE_MAX, EXPIRIES_PER_PULSE_MAX, IMPORT_TOKENS_PER_PULSE_MAX,
     KEYS_PER_PULSE_MAX, LOG_TIME_LAG_MS_MAX, READINGS_PER_PULSE_MAX,
 };
 use crate::model::command::Pulse;
@@ -130,7 +130,7 @@ fn destroy(state: &State, changes: &mut Changes, key: &Key, log_time: Timestamp)
     if let Some(mut tombstone) = tombstone(key, log_time) {
         // The last copy of the key is gone. Notify the other members, so that they can report the deletion if
         // this region is later restored from a backup.
-        if state.has_role(key) && state.has_level(KNOWN_ENDS_LEVEL) {
+        if state.has_role(key) && state.has_level(DELETION_NOTICES_LEVEL) {
             let others = state.peers().filter(|peer| state.is_member(&peer.name));
             for peer in others {
                 tombstone
@@ -225,7 +225,7 @@ fn request_rotations(state: &State, changes: &mut Changes, log_time: Timestamp) 
         _ => None,
     });
     for key in due.take(KEYS_PER_PULSE_MAX) {
-        changes.effect(Effect::MakeRotationMaterial { key });
+        changes.effect(Effect::GenerateRotationMaterial { key });
     }
 }
 
@@ -237,7 +237,7 @@ fn drop_expired_answers(state: &State, changes: &mut Changes, log_time: Timestam
 
 /// The cached replies that have expired at `log_time`, oldest first.
 fn expired_answers(state: &State, log_time: Timestamp) -> impl Iterator<Item = &Arc<Answer>> {
-    let limit = log_time.0.checked_sub(ANSWER_MEMORY_MS).map(Timestamp);
+    let limit = log_time.0.checked_sub(ANSWER_RETENTION_MS).map(Timestamp);
     limit.into_iter().flat_map(|limit| state.answers_until(limit))
 }
 

@@ -3,13 +3,13 @@
 use crate::commands::Outcome;
 use crate::model::key::KeyName;
 use crate::multi_region::keys::shared_change::shared_change;
-use crate::rules::rotation::check_decides;
+use crate::rules::rotation::check_active_primary;
 use crate::{Changes, Operation, Reply, State, UsableKey};
 
 /// Disables automatic rotation. A rotation that is in progress still completes.
 pub(crate) fn handle(state: &State, name: &KeyName) -> Outcome {
     let usable = UsableKey::check(state, name, Operation::DisableKeyRotation)?;
-    check_decides(state, usable.key(), usable.arn())?;
+    check_active_primary(state, usable.key(), usable.arn())?;
     if !usable.key().rotation.automatic {
         return Ok((Reply::Done, Changes::none()));
     }

@@ -4,14 +4,14 @@ use crate::commands::Outcome;
 use crate::limits::ROTATION_PERIOD_DAYS;
 use crate::model::command::EnableKeyRotation;
 use crate::multi_region::keys::shared_change::shared_change;
-use crate::rules::rotation::check_decides;
+use crate::rules::rotation::check_active_primary;
 use crate::vocabulary::Timestamp;
 use crate::{Changes, KmsError, Operation, Reply, State, UsableKey};
 
 /// Enables automatic rotation, or changes its period. The new period starts now.
 pub(crate) fn handle(state: &State, command: &EnableKeyRotation) -> Outcome {
     let usable = UsableKey::check(state, &command.key, Operation::EnableKeyRotation)?;
-    check_decides(state, usable.key(), usable.arn())?;
+    check_active_primary(state, usable.key(), usable.arn())?;
     let days = command.period_days;
     if !ROTATION_PERIOD_DAYS.contains(&days) {
         return Err(KmsError::Validation(format!(

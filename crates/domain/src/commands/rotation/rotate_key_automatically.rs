@@ -4,7 +4,7 @@ use super::start::begin;
 use crate::commands::Outcome;
 use crate::model::command::RotateKey;
 use crate::model::key::{Key, RotationKind};
-use crate::rules::rotation::{check_decides, check_new_material, check_not_imported};
+use crate::rules::rotation::{check_active_primary, check_new_material, check_not_imported};
 use crate::{Changes, Operation, Proposal, Reply, State, UsableKey};
 
 /// Rotates the key if its rotation is due. If two successive leaders both propose material, the second
@@ -12,7 +12,7 @@ use crate::{Changes, Operation, Proposal, Reply, State, UsableKey};
 pub(crate) fn handle(state: &State, proposal: &Proposal, command: &RotateKey) -> Outcome {
     // Automatic rotation is allowed in the same key states as on-demand rotation.
     let usable = UsableKey::check(state, &command.key, Operation::RotateKeyOnDemand)?;
-    check_decides(state, usable.key(), usable.arn())?;
+    check_active_primary(state, usable.key(), usable.arn())?;
     check_not_imported(usable.key())?;
     let key = usable.key();
     if !is_due(state, key) {

@@ -7,7 +7,7 @@ use crate::model::key::{Key, KeyName, Material, RotationKind};
 use crate::model::rows::Row;
 use crate::multi_region::keys::shared_change::shared_change;
 use crate::rules::materials::import_of;
-use crate::rules::rotation::{check_decides, check_on_demand_quota};
+use crate::rules::rotation::{check_active_primary, check_on_demand_quota};
 use crate::vocabulary::KeyOrigin;
 use crate::{Changes, KmsError, Operation, Proposal, State, UsableKey};
 use std::sync::Arc;
@@ -18,7 +18,7 @@ use std::sync::Arc;
 pub(crate) fn handle(state: &State, proposal: &Proposal, name: &KeyName) -> Outcome {
     let usable = UsableKey::check(state, name, Operation::RotateKeyOnDemand)?;
     let (held, arn) = (usable.key(), usable.arn());
-    check_decides(state, held, arn)?;
+    check_active_primary(state, held, arn)?;
     if held.origin != KeyOrigin::External {
         return Err(KmsError::Internal(
             "only an imported key rotates to imported key material".into(),

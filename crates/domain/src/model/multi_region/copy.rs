@@ -124,7 +124,7 @@ impl MultiRegion {
 
     /// The regions to notify when the key's record changes: its replicas, and its abandoned replicas with a
     /// pending notice.
-    pub(crate) fn told(&self) -> impl Iterator<Item = &RegionName> {
+    pub(crate) fn record_recipients(&self) -> impl Iterator<Item = &RegionName> {
         let abandoned = self
             .abandoned
             .keys()

@@ -3,7 +3,7 @@
 use super::link::Linked;
 use super::proofs::{HandoverProof, Possession, RecordStamp};
 use super::replica::ReplicaCreation;
-use crate::feature_level::{ABANDONMENT_LEVEL, ASIDE_LEVEL, LINKING_LEVEL, LOST_COPIES_LEVEL};
+use crate::feature_level::{ABANDONMENT_LEVEL, LINKING_LEVEL, LOST_COPIES_LEVEL, ROLLED_BACK_CHANGES_LEVEL};
 use crate::model::key::{KeyName, PendingRotation, RotationKind};
 use crate::model::recovery::{Abandonment, Claim, Taken};
 use crate::vocabulary::{
@@ -72,14 +72,14 @@ impl SharedRecord {
             _ if self.linked.is_some() => LINKING_LEVEL,
             _ if !self.abandoned.is_empty() => ABANDONMENT_LEVEL,
             (false, _) => LOST_COPIES_LEVEL,
-            (true, true) => ASIDE_LEVEL,
+            (true, true) => ROLLED_BACK_CHANGES_LEVEL,
             (true, false) => 0,
         }
     }
 
     /// Clears the fields that a region at this feature level cannot read.
     pub(crate) fn fit_level(&mut self, level: u32) {
-        if level < ASIDE_LEVEL {
+        if level < ROLLED_BACK_CHANGES_LEVEL {
             self.excluded.clear();
             self.taken.clear();
             self.lost_home = None;

@@ -31,7 +31,7 @@ pub struct RotationSetting {
 /// Changes to one key that this region had not replicated when it was lost, and that the failover therefore
 /// rolled back.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct ChangesAside {
+pub struct RolledBackChanges {
     /// The key.
     pub key: KeyName,
     /// The log time at which this region began to follow the new primary.
@@ -48,7 +48,7 @@ pub struct ChangesAside {
     pub imported: Option<MaterialId>,
 }
 
-impl ChangesAside {
+impl RolledBackChanges {
     pub(crate) const fn none(key: KeyName, since: Timestamp) -> Self {
         Self {
             key,

@@ -131,7 +131,7 @@ impl ReplicatedIdentity for AccessKey {
         let Some(account) = state.account(account) else {
             return Err(refused(format!("account {account} is not known here")));
         };
-        if !state.was_heir(&self.home, self.revision, &account.home, account.revision) {
+        if !state.was_successor(&self.home, self.revision, &account.home, account.revision) {
             check_home(&self.home, &account.home)?;
         }
         let full = !self.is_deleted() && state.access_key_count() >= ACCESS_KEYS_MAX;

@@ -11,7 +11,7 @@ use crate::vocabulary::{AccountId, RegionName};
 use crate::{Changes, State};
 use std::sync::Arc;
 
-/// Stores a record that [`crate::messages::identities::examine_identity`] has accepted. Refuses it if this
+/// Stores a record that [`crate::messages::identities::check_identity_record`] has accepted. Refuses it if this
 /// region must first report its own copy to the new home.
 pub(crate) fn adopt_identity(
     state: &State,
@@ -40,7 +40,7 @@ pub(crate) fn adopt_identity(
         IdentityRecord::Account(record) => {
             let has_new_home = |held: &Arc<Account>| {
                 let is_lost = state.has_lost_home(&held.home, held.revision);
-                held.home != *home || (is_lost && state.was_lost_with_all(home))
+                held.home != *home || (is_lost && state.was_lost_at_reformation(home))
             };
             if state.account(record.id).is_some_and(has_new_home) {
                 report_to_new_home(state, changes, record.id, home);

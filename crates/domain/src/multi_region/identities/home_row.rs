@@ -2,7 +2,7 @@
 //! its revision; the other regions follow. [`ReplicatedIdentity`] supplies what differs between kinds of
 //! identity.
 
-use crate::model::home_row::Homed;
+use crate::model::home_row::HasHome;
 use crate::model::multi_region::IdentityOutcome;
 use crate::model::protocol_text::{bounded_reason, report_pending};
 use crate::model::rows::{Region, Row};
@@ -12,7 +12,7 @@ use crate::{Changes, KmsError, State};
 use std::sync::Arc;
 
 /// The replication rules that are specific to one kind of identity.
-pub(crate) trait ReplicatedIdentity: Homed + PartialEq + Sized {
+pub(crate) trait ReplicatedIdentity: HasHome + PartialEq + Sized {
     /// The refusal of a record that revives a deleted identity or changes an immutable field.
     const IMMUTABLE_MESSAGE: &'static str;
     /// This region's row with the same id.
@@ -56,8 +56,8 @@ pub(crate) fn check_row<T: ReplicatedIdentity>(state: &State, offered: &T) -> Re
         return offered.check_new(state);
     };
     let is_lost = state.has_lost_home(held.home(), held.revision());
-    let is_successor = state.was_heir(offered.home(), offered.revision(), held.home(), held.revision())
-        || (is_lost && state.heir_of(&**held) == Some(offered.home()));
+    let is_successor = state.was_successor(offered.home(), offered.revision(), held.home(), held.revision())
+        || (is_lost && state.successor_of(&**held) == Some(offered.home()));
     if !is_successor {
         check_home(offered.home(), held.home())?;
     } else if offered.home() != held.home() && state.outbox_row(offered.home(), &held.id().into()).is_some() {
@@ -78,7 +78,7 @@ pub(crate) fn check_row<T: ReplicatedIdentity>(state: &State, offered: &T) -> Re
 /// Whether `created` replaces `held`, an older identity with the same id that was forgotten when all regions
 /// were restored.
 pub(crate) fn replaces<T: ReplicatedIdentity>(state: &State, created: &T, held: &T) -> bool {
-    created.is_recreation_of(held) && state.was_lost_with_all(held.home())
+    created.is_recreation_of(held) && state.was_lost_at_reformation(held.home())
 }
 
 /// Whether this region must report its copy of an identity before it follows the new home's record. The copy
@@ -94,7 +94,7 @@ pub(super) fn must_report_first<T: ReplicatedIdentity>(state: &State, offered: &
             .peers()
             .any(|peer| state.outbox_row(&peer.name, &id).is_some())
     };
-    let may_know_less = held.home() != offered.home() || state.was_lost_with_all(held.home());
+    let may_know_less = held.home() != offered.home() || state.was_lost_at_reformation(held.home());
     state.has_lost_home(held.home(), held.revision())
         && may_know_less
         && !replaces(state, offered, held)
@@ -130,7 +130,7 @@ fn check_revision<T: ReplicatedIdentity>(held: &T, offered: &T) -> Result<(), Id
 }
 
 /// Writes an identity with this region as its home, and queues it for every peer.
-pub(crate) fn change_home_row<T: Homed>(state: &State, changes: &mut Changes, row: T)
+pub(crate) fn change_home_row<T: HasHome>(state: &State, changes: &mut Changes, row: T)
 where
     Row: From<T>,
 {
@@ -148,7 +148,9 @@ where
         .copied();
     let is_taken = *row.home() != home
         || state.has_lost_home(&home, row.revision())
-        || state.home_row(id).is_some_and(|held| state.is_renewed_here(held));
+        || state
+            .home_row(id)
+            .is_some_and(|held| state.needs_takeover_revision(held));
     let generation = match is_taken && state.home_row(id).is_some() {
         true => state.generation(),
         false => over.unwrap_or(0),
@@ -166,7 +168,7 @@ where
 pub(crate) fn is_reported(
     state: &State,
     region: &Region,
-    row: &dyn Homed,
+    row: &dyn HasHome,
     peer: &RegionName,
 ) -> Option<bool> {
     match state.has_lost_home(row.home(), row.revision()) {
@@ -174,8 +176,8 @@ pub(crate) fn is_reported(
         true => {
             // A queued report may be for the successor of an earlier failover.
             let is_due = state.outbox_row(peer, &row.id().into()).is_some();
-            let is_successor = state.heir_of(row) == Some(peer);
-            let knows_less = peer != row.home() || state.was_renewed(peer);
+            let is_successor = state.successor_of(row) == Some(peer);
+            let knows_less = peer != row.home() || state.was_restored(peer);
             (knows_less && (is_due || is_successor)).then_some(true)
         }
     }
@@ -183,7 +185,7 @@ pub(crate) fn is_reported(
 
 /// Queues every identity that this region must ship or report to `peer`.
 pub(crate) fn mark_home_rows_dirty(state: &State, changes: &mut Changes, region: &Region, peer: &RegionName) {
-    let must_send = |row: &&dyn Homed| is_reported(state, region, *row, peer).is_some();
+    let must_send = |row: &&dyn HasHome| is_reported(state, region, *row, peer).is_some();
     for row in state.home_rows().filter(must_send) {
         mark_dirty(state, changes, peer, row.id().into());
     }

@@ -6,7 +6,7 @@
 //! lost without knowing it gets no confirmation, because the other regions refuse its records.
 
 use crate::State;
-use crate::fault_injection::{Fault, is_planted};
+use crate::fault_injection::{Fault, is_injected};
 use crate::model::key::KeyName;
 use crate::model::multi_region::{RecordStamp, ReplicaPhase, Role};
 use crate::vocabulary::RegionName;
@@ -17,9 +17,9 @@ pub enum Confirmation {
     /// Enough regions have the change, or no other region has to confirm it.
     Safe,
     /// This many of the listed regions must still acknowledge the change.
-    Waits(usize, Vec<RegionName>),
+    Pending(usize, Vec<RegionName>),
     /// This region was declared lost, so the change may have been rolled back.
-    Undone,
+    RolledBack,
 }
 
 impl State {
@@ -42,9 +42,9 @@ impl State {
         let copy = self.key(key).and_then(|key| key.multi_region.as_ref());
         let replica = copy.and_then(|copy| copy.replicas.get(region));
         if self.ended_by(&stamp.epoch).is_some() {
-            Confirmation::Undone
+            Confirmation::RolledBack
         } else if self.losses_max() > 0 && replica.is_some_and(|replica| replica.creation.is_some()) {
-            Confirmation::Waits(1, vec![region.clone()])
+            Confirmation::Pending(1, vec![region.clone()])
         } else {
             Confirmation::Safe
         }
@@ -53,7 +53,7 @@ impl State {
     /// Whether the record `stamp`, which this region wrote as the key's primary, would survive a failover.
     pub fn confirmation(&self, key: &KeyName, stamp: &RecordStamp) -> Confirmation {
         if self.ended_by(&stamp.epoch).is_some() {
-            return Confirmation::Undone;
+            return Confirmation::RolledBack;
         }
         let copy = self.key(key).and_then(|key| key.multi_region.as_ref());
         // After a handover, the new primary has received the record together with the role.
@@ -61,16 +61,16 @@ impl State {
             return Confirmation::Safe;
         };
         let holders = copy.replicas.iter().filter(|(region, replica)| {
-            let is_waited_for = !replica.excluded && !self.is_away(region);
+            let is_waited_for = !replica.excluded && !self.is_lost(region);
             replica.phase == ReplicaPhase::Active && self.is_member(region) && is_waited_for
         });
         let (have, lack): (Vec<_>, Vec<_>) =
             holders.partition(|(_, replica)| replica.acknowledged.as_ref().is_some_and(|held| held >= stamp));
         let needed = self.losses_max().min(have.len() + lack.len());
         match needed.saturating_sub(have.len()) {
-            _ if is_planted(Fault::NobodyConfirms) => Confirmation::Safe,
+            _ if is_injected(Fault::ConfirmationIsSkipped) => Confirmation::Safe,
             0 => Confirmation::Safe,
-            missing => Confirmation::Waits(
+            missing => Confirmation::Pending(
                 missing,
                 lack.into_iter().map(|(region, _)| region.clone()).collect(),
             ),

@@ -11,7 +11,7 @@
 
 use crate::State;
 use crate::council::electors::{electors_of, taken_epoch, yielded_epoch};
-use crate::feature_level::{ALL_EPOCHS_LEVEL, NEW_LIFE_LEVEL};
+use crate::feature_level::{ALL_EPOCHS_LEVEL, READMISSION_LEVEL};
 use crate::model::council::{CouncilMember, Resolution};
 use crate::model::multi_region::HandoverProof;
 use crate::model::rows::Region;
@@ -57,7 +57,7 @@ fn taken_without_majority(state: &State, known: &Epoch) -> Vec<Epoch> {
     let ended = state.ended_by(known).into_iter();
     let later = ended.flat_map(|first| (first..).map_while(|number| state.resolution(number)));
     let names_own = |resolution: &&Arc<Resolution>| {
-        resolution.motion.is_unfenced() && own.is_some_and(|own| resolution.motion.lost.contains(own))
+        resolution.motion.is_break_glass() && own.is_some_and(|own| resolution.motion.lost.contains(own))
     };
     let epochs = later.filter(names_own).flat_map(|resolution| {
         let voters = resolution.votes.iter();
@@ -100,7 +100,7 @@ fn is_succeeded_by(state: &State, held: &Epoch, next: &Epoch, proofs: &[Handover
     // All electors may have been replaced by new incarnations since. Still require at least one member's
     // yield.
     let mut members = resolution.motion.members.iter();
-    let has_any_yield = match state.has_level(NEW_LIFE_LEVEL) {
+    let has_any_yield = match state.has_level(READMISSION_LEVEL) {
         true => members.any(has_yielded),
         false => electors.peek().is_some(),
     };

@@ -14,19 +14,19 @@ use crate::vocabulary::Epoch;
 use std::sync::Arc;
 
 /// The change that an accepted record causes in this region.
-pub(crate) enum Acceptable<'a> {
+pub(crate) enum RecordAction<'a> {
     /// The copy follows the record.
-    Continues(&'a Arc<Key>),
+    Follow(&'a Arc<Key>),
     /// The copy follows the record, and takes or declines the primary role at this epoch.
-    OffersRole(&'a Arc<Key>, &'a Epoch),
+    Handover(&'a Arc<Key>, &'a Epoch),
     /// The replica is created.
-    Creates,
+    Create,
     /// The replica was never created, and gets a tombstone.
-    WasNeverMade,
+    NeverCreated,
     /// The replica is rejected for this reason, and gets a tombstone.
-    Unwanted(String),
+    Reject(String),
     /// The copy stores the materials of a lost primary's record, and nothing else.
-    AddsMaterials(&'a Arc<Key>),
+    MergeMaterials(&'a Arc<Key>),
 }
 
 /// Applies the [`RecordRule`] of a record whose addresses and form have been checked. Returns the change to
@@ -34,19 +34,19 @@ pub(crate) enum Acceptable<'a> {
 pub(crate) fn examine<'a>(
     state: &'a State,
     view: &'a RecordView<'_>,
-) -> Result<Acceptable<'a>, AcceptOutcome> {
+) -> Result<RecordAction<'a>, AcceptOutcome> {
     let rule = classify_record(state, view);
     rule.mark_reached();
     let (epoch, account) = (&view.record.stamp.epoch, view.key.account);
     let over_quota = || replica_rejected("the account has reached its key quota in this region");
     Err(match rule {
-        RecordRule::Follow(key) => return Ok(Acceptable::Continues(key)),
-        RecordRule::HandoverOffered(key, offered) => return Ok(Acceptable::OffersRole(key, offered)),
-        RecordRule::Create => return Ok(Acceptable::Creates),
-        RecordRule::NeverCreated => return Ok(Acceptable::WasNeverMade),
-        RecordRule::QuotaReached => return Ok(Acceptable::Unwanted(over_quota())),
+        RecordRule::Follow(key) => return Ok(RecordAction::Follow(key)),
+        RecordRule::HandoverOffered(key, offered) => return Ok(RecordAction::Handover(key, offered)),
+        RecordRule::Create => return Ok(RecordAction::Create),
+        RecordRule::NeverCreated => return Ok(RecordAction::NeverCreated),
+        RecordRule::QuotaReached => return Ok(RecordAction::Reject(over_quota())),
         RecordRule::MergeLostMaterials(key) | RecordRule::MergeSplitBrainMaterials(key) => {
-            return Ok(Acceptable::AddsMaterials(key));
+            return Ok(RecordAction::MergeMaterials(key));
         }
         RecordRule::IncarnationDeleted => AcceptOutcome::Gone {
             incarnation: view.replica_incarnation,

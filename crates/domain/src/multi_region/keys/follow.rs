@@ -3,11 +3,11 @@
 use super::incoming::{RecordView, refused};
 use super::linking::follow_link;
 use super::materials::{
-    Cargo, add_materials, await_material, date_materials, follow_import, missing_material,
+    ShippedMaterials, add_materials, await_material, date_materials, follow_import, missing_material,
 };
-use super::replica_set::{leave_primary_role, standing_of};
+use super::replica_set::{leave_primary_role, unacknowledged_replicas};
 use super::reports::report_imports;
-use crate::feature_level::SUCCESSION_LEVEL;
+use crate::feature_level::FAILOVER_RECORDS_LEVEL;
 use crate::model::key::{Import, Key, Revisions, Rotation};
 use crate::model::multi_region::{AcceptOutcome, MultiRegion, Role, Tombstone};
 use crate::model::rows::{Row, RowKey};
@@ -23,13 +23,13 @@ use std::sync::Arc;
 pub(crate) fn create_replica(
     state: &State,
     view: &RecordView<'_>,
-    cargo: &Cargo<'_>,
+    shipped: &ShippedMaterials<'_>,
     changes: &mut Changes,
 ) -> AcceptOutcome {
     let Some(creation) = view.creation else {
         return refused("the record has no parameters to create the replica");
     };
-    if let Some(missing) = missing_material(state, view, cargo) {
+    if let Some(missing) = missing_material(state, view, shipped) {
         return refused(format!("key material {missing} has not arrived"));
     }
     let record = view.record;
@@ -72,8 +72,8 @@ pub(crate) fn create_replica(
     if let Err(error) = check_text_bytes(&key) {
         return refused(error.to_string());
     }
-    add_materials(state, changes, &mut key, cargo, view);
-    follow(state, changes, &mut key, view, cargo.complete);
+    add_materials(state, changes, &mut key, shipped, view);
+    follow(state, changes, &mut key, view, shipped.complete);
     if let Some(tombstone) = state.tombstone(&view.key) {
         // A primary that ships a new incarnation already knows that the earlier one was deleted.
         changes.put(Row::Tombstone(Arc::new(Tombstone {
@@ -91,17 +91,17 @@ pub(crate) fn create_replica(
 pub(crate) fn follow_record(
     state: &State,
     view: &RecordView<'_>,
-    cargo: &Cargo<'_>,
+    shipped: &ShippedMaterials<'_>,
     held: &Key,
     changes: &mut Changes,
 ) -> AcceptOutcome {
-    if let Some(missing) = missing_material(state, view, cargo) {
-        return await_material(state, changes, held, view, cargo, &missing);
+    if let Some(missing) = missing_material(state, view, shipped) {
+        return await_material(state, changes, held, view, shipped, &missing);
     }
     let mut key = held.clone();
-    add_materials(state, changes, &mut key, cargo, view);
-    leave_primary_role(changes, &mut key, cargo.time);
-    follow(state, changes, &mut key, view, cargo.complete);
+    add_materials(state, changes, &mut key, shipped, view);
+    leave_primary_role(changes, &mut key, shipped.time);
+    follow(state, changes, &mut key, view, shipped.complete);
     count_authz_change(held, &mut key);
     if key != *held {
         changes.put(Row::Key(Arc::new(key)));
@@ -151,12 +151,12 @@ pub(super) fn follow(
         .replicas
         .iter()
         .map(|(name, incarnation)| (name, *incarnation));
-    multi_region.replicas = standing_of(incarnations, &record.excluded);
+    multi_region.replicas = unacknowledged_replicas(incarnations, &record.excluded);
     multi_region.taken.clone_from(&record.taken);
     multi_region.lost_home.clone_from(&record.lost_home);
     multi_region.lost_copies.clone_from(&record.lost_copies);
     multi_region.abandoned.clone_from(&record.abandoned);
-    if state.has_level(SUCCESSION_LEVEL) {
+    if state.has_level(FAILOVER_RECORDS_LEVEL) {
         multi_region.proofs = view.proofs.to_vec();
     }
     let must_report_again = on_record_followed(state, changes, key, view);
@@ -167,7 +167,7 @@ pub(super) fn follow(
 
 /// Writes a tombstone for a replica that will not be created. The primary then removes that incarnation from
 /// its replica set, and a new replica can be requested.
-pub(crate) fn bury_unmade(state: &State, view: &RecordView<'_>, changes: &mut Changes) {
+pub(crate) fn tombstone_uncreated_replica(state: &State, view: &RecordView<'_>, changes: &mut Changes) {
     if view.replica_incarnation != Incarnation::UNKNOWN {
         changes.put(Row::Tombstone(Arc::new(Tombstone {
             key: view.key,

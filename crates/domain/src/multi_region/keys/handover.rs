@@ -2,10 +2,10 @@
 
 use super::follow::follow;
 use super::incoming::{RecordView, refused};
-use super::materials::{Cargo, add_materials, await_material, missing_material, reset_holders};
-use super::replica_set::{leave_primary_role, standing_of};
+use super::materials::{ShippedMaterials, add_materials, await_material, missing_material, reset_holders};
+use super::replica_set::{leave_primary_role, unacknowledged_replicas};
 use super::shared_change::shared_change;
-use crate::fault_injection::{Fault, is_planted};
+use crate::fault_injection::{Fault, is_injected};
 use crate::model::key::Key;
 use crate::model::multi_region::{AcceptOutcome, MultiRegion, RecordStamp, Role};
 use crate::model::protocol_text::DeclineReason;
@@ -22,7 +22,7 @@ impl State {
     /// resolution cannot end it if the target was once lost.
     pub fn next_counter(&self, epoch: &Epoch) -> u64 {
         let next = epoch.counter.saturating_add(1);
-        match is_planted(Fault::MovesKeepTheirGeneration) {
+        match is_injected(Fault::MovesKeepTheirGeneration) {
             true => next,
             false => next.max(first_counter(self.generation())),
         }
@@ -78,7 +78,7 @@ fn classify_handover(
     state: &State,
     region: &Region,
     view: &RecordView<'_>,
-    cargo: &Cargo<'_>,
+    shipped: &ShippedMaterials<'_>,
     held: &Key,
     epoch: &Epoch,
 ) -> HandoverRule {
@@ -90,10 +90,10 @@ fn classify_handover(
         .proofs
         .last()
         .is_some_and(|proof| proof.from == view.record.stamp.epoch && proof.to == *epoch);
-    if decline.is_none() && !(signed && cargo.complete) {
+    if decline.is_none() && !(signed && shipped.complete) {
         return HandoverRule::Incomplete;
     }
-    if let Some(missing) = missing_material(state, view, cargo) {
+    if let Some(missing) = missing_material(state, view, shipped) {
         return HandoverRule::MaterialMissing(missing);
     }
     decline.map_or(HandoverRule::Accept, HandoverRule::Decline)
@@ -104,33 +104,33 @@ fn classify_handover(
 /// In both cases the copy follows the record first. The receipt may be lost, and if this copy had promised
 /// `epoch` without following the sender's current epoch, it would refuse the sender's retry. The shared
 /// revision continues from the record's, so it never decreases.
-pub(crate) fn take_over(
+pub(crate) fn respond_to_handover(
     state: &State,
     region: &Region,
     view: &RecordView<'_>,
-    cargo: &Cargo<'_>,
+    shipped: &ShippedMaterials<'_>,
     held: &Key,
     epoch: &Epoch,
     changes: &mut Changes,
 ) -> AcceptOutcome {
-    let rule = classify_handover(state, region, view, cargo, held, epoch);
+    let rule = classify_handover(state, region, view, shipped, held, epoch);
     rule.mark_reached();
     let decline = match rule {
         HandoverRule::Incomplete => return refused("the handover lacks its proof or some key material"),
         HandoverRule::MaterialMissing(missing) => {
-            return await_material(state, changes, held, view, cargo, &missing);
+            return await_material(state, changes, held, view, shipped, &missing);
         }
         HandoverRule::Decline(reason) => Some(reason),
         HandoverRule::Accept => None,
     };
     let mut key = held.clone();
-    add_materials(state, changes, &mut key, cargo, view);
+    add_materials(state, changes, &mut key, shipped, view);
     // This copy may still consider itself primary, if the role returns before it learned that its own
     // handover succeeded.
-    leave_primary_role(changes, &mut key, cargo.time);
-    follow(state, changes, &mut key, view, cargo.complete);
+    leave_primary_role(changes, &mut key, shipped.time);
+    follow(state, changes, &mut key, view, shipped.complete);
     if let Some(multi_region) = &mut key.multi_region
-        && !is_planted(Fault::PromisesAreForgotten)
+        && !is_injected(Fault::PromisesAreForgotten)
     {
         multi_region.epoch_promised = multi_region.epoch_promised.max(epoch.counter);
     }
@@ -193,7 +193,7 @@ fn become_primary(key: &mut Key, view: &RecordView<'_>, region: &Region, epoch: 
     incarnations.insert(view.from, view.record.primary_incarnation);
     multi_region.role = Role::Primary;
     multi_region.epoch = epoch.clone();
-    multi_region.replicas = standing_of(incarnations, &multi_region.excluded());
+    multi_region.replicas = unacknowledged_replicas(incarnations, &multi_region.excluded());
     multi_region.proofs = view.proofs.to_vec();
     multi_region.lost_home = None;
 }

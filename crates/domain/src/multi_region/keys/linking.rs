@@ -10,7 +10,7 @@ use crate::limits::ALIASES_PER_KEY_MAX;
 use crate::model::key::{Alias, Key, KeyName};
 use crate::model::multi_region::{Link, Linked};
 use crate::model::rows::{Row, RowKey};
-use crate::rules::aliases::{check_account_quota, next_revision, note_new_names};
+use crate::rules::aliases::{check_account_quota, next_revision, record_alias_change};
 use crate::rules::validation::{check_policy, check_tags, check_text_bytes};
 use crate::vocabulary::{AccountId, AliasName, KeyArn, KeyId};
 use crate::{Changes, Command, Effect, KmsError, State};
@@ -67,7 +67,7 @@ fn touch(state: &State, changes: &mut Changes, name: &KeyName, how: Touch<'_>) -
         Some(Some(Row::Key(changed))) => Key::clone(changed),
         _ => Key::clone(held),
     };
-    let decides = state.decides(held);
+    let decides = state.is_active_primary(held);
     let mut link = before.clone();
     link.has_disabled &= !matches!(how, Touch::Enables | Touch::Disables | Touch::SchedulesDeletion);
     match how {
@@ -196,7 +196,7 @@ fn follow_aliases(
         match state.keys_of(account, None).find(wants) {
             Some(next) => {
                 point(state, changes, account, alias, next.name.key_id);
-                note_new_names(state, changes, &next.name);
+                record_alias_change(state, changes, &next.name);
             }
             None => changes.remove(RowKey::Alias(account, (*alias).clone())),
         }

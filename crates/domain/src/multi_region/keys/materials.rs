@@ -11,7 +11,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// The key materials that arrive with a record.
-pub(crate) struct Cargo<'a> {
+pub(crate) struct ShippedMaterials<'a> {
     /// The materials, already wrapped with this region's wrapping key.
     pub(crate) materials: &'a [MaterialInRecord<WrappedMaterial>],
     /// Whether the sender has no further materials for this region.
@@ -28,10 +28,10 @@ pub(crate) fn add_materials(
     state: &State,
     changes: &mut Changes,
     key: &mut Key,
-    cargo: &Cargo<'_>,
+    shipped: &ShippedMaterials<'_>,
     view: &RecordView<'_>,
 ) {
-    for brought in cargo.materials {
+    for brought in shipped.materials {
         let import = view.record.import.as_ref();
         let is_deleted = import.is_some_and(|import| !import.materials.contains(&brought.material_id));
         if is_deleted || material_after(state, changes, &key.name, &brought.material_id).is_some() {
@@ -166,9 +166,9 @@ fn required_materials(record: &SharedRecord) -> impl Iterator<Item = MaterialId>
 pub(crate) fn missing_material(
     state: &State,
     view: &RecordView<'_>,
-    cargo: &Cargo<'_>,
+    shipped: &ShippedMaterials<'_>,
 ) -> Option<MaterialId> {
-    let brings = |id: &MaterialId| cargo.materials.iter().any(|m| m.material_id == *id);
+    let brings = |id: &MaterialId| shipped.materials.iter().any(|m| m.material_id == *id);
     let is_here = |id: &MaterialId| state.material(&view.key, id).is_some();
     required_materials(view.record).find(|id| !is_here(id) && !brings(id))
 }
@@ -180,12 +180,12 @@ pub(super) fn await_material(
     changes: &mut Changes,
     held: &Key,
     view: &RecordView<'_>,
-    cargo: &Cargo<'_>,
+    shipped: &ShippedMaterials<'_>,
     missing: &MaterialId,
 ) -> AcceptOutcome {
     if held.origin != KeyOrigin::External {
         let mut key = held.clone();
-        add_materials(state, changes, &mut key, cargo, view);
+        add_materials(state, changes, &mut key, shipped, view);
         if key != *held {
             changes.put(Row::Key(Arc::new(key)));
         }

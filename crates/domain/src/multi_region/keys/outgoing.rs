@@ -8,7 +8,7 @@ use crate::model::multi_region::{
     SharedRecord, ShipmentBody,
 };
 use crate::model::rows::{PeerRegion, Region};
-use crate::multi_region::peer_crypto::{MaterialBinding, Reseal, ResealError, Said};
+use crate::multi_region::peer_crypto::{MaterialBinding, PossessionContext, Reseal, ResealError};
 use crate::rules::materials::materials_with_bytes;
 use crate::vocabulary::{Incarnation, KeyOrigin, MaterialId, RegionName};
 use std::sync::Arc;
@@ -71,9 +71,9 @@ pub(crate) fn record_body<R: Reseal>(
             // instead.
             let may_be_restored = replica.acknowledged.is_none() && replica.creation.is_none();
             let newest = state.generation();
-            let context = Said {
+            let context = PossessionContext {
                 holder: (&region.name, region.incarnation),
-                asker: (&peer.name, peer.incarnation),
+                verifier: (&peer.name, peer.incarnation),
                 resolution: newest,
             };
             let oldest = state.materials_of(key.name, 0).next();
@@ -103,7 +103,7 @@ pub(crate) fn possession_of<R: Reseal>(
     region: &Region,
     key: &Key,
     material_id: &MaterialId,
-    context: &Said<'_>,
+    context: &PossessionContext<'_>,
     reseal: &R,
 ) -> Option<Box<Possession>> {
     let material = state.material(&key.name, material_id)?;

@@ -7,8 +7,8 @@ use super::materials::{holds_all, record_materials_held};
 use super::replica_set::{remove_replica, resume_as_primary};
 use super::rotation::complete_rotation_if_held;
 use super::shared_change::shared_change;
-use crate::fault_injection::{Fault, is_planted};
-use crate::feature_level::{KEPT_PROOFS_LEVEL, SUCCESSION_LEVEL};
+use crate::fault_injection::{Fault, is_injected};
+use crate::feature_level::{FAILOVER_RECORDS_LEVEL, KEPT_PROOFS_LEVEL};
 use crate::limits::HANDOVER_PROOFS_MAX;
 use crate::model::key::Key;
 use crate::model::multi_region::{AcceptOutcome, Receipt, RecordStamp, ReplicaPhase, Role};
@@ -67,7 +67,7 @@ fn classify_receipt<'a>(key: &Key, receipt: &'a Receipt, is_current: bool) -> Re
 }
 
 /// Applies the receipt for the record with this `stamp`, as its [`ReceiptRule`] prescribes.
-pub(crate) fn note_answer(
+pub(crate) fn apply_record_receipt(
     state: &State,
     region: &Region,
     proposal: &Proposal,
@@ -102,7 +102,9 @@ fn concerns_replica(key: &Key, receipt: &Receipt) -> bool {
         .as_ref()
         .filter(|m| m.role == Role::Primary)
         .and_then(|m| m.replicas.get(&receipt.from))
-        .is_some_and(|replica| replica.incarnation == receipt.incarnation || is_planted(Fault::OldLivesCount))
+        .is_some_and(|replica| {
+            replica.incarnation == receipt.incarnation || is_injected(Fault::OldIncarnationsCount)
+        })
 }
 
 fn take_back_handover(state: &State, region: &Region, receipt: &Receipt, held: &Key, changes: &mut Changes) {
@@ -110,7 +112,7 @@ fn take_back_handover(state: &State, region: &Region, receipt: &Receipt, held: &
     resume_as_primary(&mut key, region);
     let replicas = key.multi_region.as_mut().map(|copy| &mut copy.replicas);
     if let Some(target) = replicas.and_then(|replicas| replicas.get_mut(&receipt.from))
-        && state.has_level(SUCCESSION_LEVEL)
+        && state.has_level(FAILOVER_RECORDS_LEVEL)
     {
         target.declined = Some(StoredReason::from_receipt(receipt));
     }

@@ -3,14 +3,16 @@
 use super::epoch_chain::{holder_may_be_at, links};
 use super::incoming::RecordView;
 use crate::State;
-use crate::fault_injection::{Fault, is_planted, keys_per_account};
-use crate::feature_level::{DECLINES_LEVEL, FORGOTTEN_LEVEL, FOUNDING_LEVEL, GIVEN_UP_LEVEL, NEW_LIFE_LEVEL};
+use crate::fault_injection::{Fault, is_injected, keys_per_account};
+use crate::feature_level::{
+    DECLINES_LEVEL, FORGOTTEN_ACTIONS_LEVEL, READMISSION_LEVEL, REFORM_COUNCIL_LEVEL, REVOKED_TAKEOVER_LEVEL,
+};
 use crate::model::identity::AccountStatus;
 use crate::model::key::Key;
 use crate::model::multi_region::{MultiRegion, RecordStamp, Role, Tombstone};
 use crate::named_rules::named_rules;
 use crate::state::copies::{
-    is_known_to_hold, knows_more, lacks_material, present_succession, takes_materials,
+    accepts_lost_materials, current_succession, has_newer_record, is_known_to_hold, lacks_material,
 };
 use crate::state::{ClaimStatus, CopyStatus};
 use crate::vocabulary::{Epoch, MaterialId, Principal};
@@ -96,9 +98,9 @@ named_rules! {
 /// Selects the rule for a record whose addresses and form have been checked.
 pub(super) fn classify_record<'a>(state: &'a State, view: &'a RecordView<'_>) -> RecordRule<'a> {
     let held = state.key(&view.key);
-    if state.has_level(FORGOTTEN_LEVEL) {
+    if state.has_level(FORGOTTEN_ACTIONS_LEVEL) {
         let offered = view.offered_here(state);
-        if !state.may_ask() && (offered.is_some() || held.is_some()) {
+        if !state.may_contact_peers() && (offered.is_some() || held.is_some()) {
             return RecordRule::Fenced;
         }
         if let Some((offered, tombstone)) = offered.zip(state.tombstone(&view.key))
@@ -127,7 +129,7 @@ fn classify_for_copy<'a>(state: &State, view: &'a RecordView<'_>, key: &'a Arc<K
             RecordRule::OtherIncarnation
         };
     }
-    if record.stamp < known && !is_planted(Fault::OlderRecordsReplaceNewer) {
+    if record.stamp < known && !is_injected(Fault::OlderRecordsReplaceNewer) {
         return match merges_lost_materials(state, view, key, copy) {
             true => RecordRule::MergeLostMaterials(key),
             false => RecordRule::Outdated(known),
@@ -145,7 +147,7 @@ fn classify_for_copy<'a>(state: &State, view: &'a RecordView<'_>, key: &'a Arc<K
             false => rule,
         };
     }
-    if takes_materials(state, key)
+    if accepts_lost_materials(state, key)
         && must_send_materials_first(state, view, copy)
         && has_unlisted_material(state, view)
     {
@@ -169,7 +171,7 @@ fn classify_without_copy<'a>(state: &'a State, view: &'a RecordView<'_>) -> Reco
     }
     if let Some(tombstone) = state.tombstone(&view.key)
         && view.record.stamp <= tombstone.stamp
-        && !is_planted(Fault::TombstonesAreIgnored)
+        && !is_injected(Fault::TombstonesAreIgnored)
     {
         return RecordRule::OlderThanTombstone(&tombstone.stamp);
     }
@@ -179,7 +181,7 @@ fn classify_without_copy<'a>(state: &'a State, view: &'a RecordView<'_>) -> Reco
     let generation = view.record.stamp.epoch.generation();
     let Some(creation) = view.creation else {
         // Only a lost primary knew the parameters, or the replica was created after this region's backup.
-        let was_restored = state.has_level(NEW_LIFE_LEVEL) && state.is_readmitted();
+        let was_restored = state.has_level(READMISSION_LEVEL) && state.is_readmitted();
         return match generation > 0 || was_restored {
             true => RecordRule::NeverCreated,
             false => RecordRule::CreationMissing,
@@ -219,7 +221,7 @@ fn classify_generation<'a>(
     let collects = held.is_some_and(|key| collects_ended_records(state, view, key));
     match state.ended_by(epoch).or(state.ended_by(next)) {
         None if view.is_reported() => Some(RecordRule::NotFromPrimary),
-        Some(resolution) if !collects && !is_planted(Fault::EndedEpochsGoOn) => {
+        Some(resolution) if !collects && !is_injected(Fault::EndedEpochsAreAccepted) => {
             Some(RecordRule::EpochEnded(resolution))
         }
         _ => None,
@@ -230,7 +232,7 @@ fn classify_generation<'a>(
 /// region only by a signed handover or by a resolution.
 fn classify_owner<'a>(state: &State, view: &RecordView<'_>, copy: &'a MultiRegion) -> Option<RecordRule<'a>> {
     let next = &view.record.stamp.epoch;
-    if !links(state, state.believed_epoch(copy), next, view.proofs) {
+    if !links(state, state.last_valid_epoch(copy), next, view.proofs) {
         return Some(RecordRule::UnlinkedEpoch(&copy.epoch));
     }
     let is_promised = !holder_may_be_at(&copy.epoch, next) && next.counter <= copy.epoch_promised;
@@ -239,7 +241,7 @@ fn classify_owner<'a>(state: &State, view: &RecordView<'_>, copy: &'a MultiRegio
 
 /// Whether this copy is claiming, and therefore accepts the sender's record from an ended epoch.
 fn collects_ended_records(state: &State, view: &RecordView<'_>, key: &Key) -> bool {
-    let Some((own, copy)) = present_succession(state, key).zip(key.multi_region.as_ref()) else {
+    let Some((own, copy)) = current_succession(state, key).zip(key.multi_region.as_ref()) else {
         return false;
     };
     // This copy yielded earlier, so another may have taken the role. A region that does not know that it was
@@ -258,22 +260,22 @@ fn merges_lost_materials(state: &State, view: &RecordView<'_>, key: &Key, copy: 
         ClaimStatus::Responding | ClaimStatus::Querying => false,
         ClaimStatus::NotStarted => {
             // Only this region's former incarnation may have known of the sender's replica.
-            let is_newer = knows_more(state, copy, &view.record.stamp);
-            let proves_copy = (view.has_copy && state.has_level(NEW_LIFE_LEVEL))
+            let is_newer = has_newer_record(state, copy, &view.record.stamp);
+            let proves_copy = (view.has_copy && state.has_level(READMISSION_LEVEL))
                 || (lacks_material(state, key) && is_newer);
             state.has_role(key) && (proves_copy || copy.replicas.contains_key(view.from))
         }
     };
-    collects && view.is_of_lost_region(state) && takes_materials(state, key)
+    collects && view.is_of_lost_region(state) && accepts_lost_materials(state, key)
 }
 
 /// Whether this copy stores the materials of a record from the other side of a split brain.
 fn merges_split_brain_materials(state: &State, view: &RecordView<'_>, key: &Key, copy: &MultiRegion) -> bool {
     state.is_orphan(copy)
-        && state.is_unfenced()
-        && takes_materials(state, key)
+        && state.is_break_glass()
+        && accepts_lost_materials(state, key)
         && view.is_of_lost_region(state)
-        && state.has_level(GIVEN_UP_LEVEL)
+        && state.has_level(REVOKED_TAKEOVER_LEVEL)
 }
 
 /// Whether this region has a material of the key that the record does not list.
@@ -292,7 +294,7 @@ fn must_send_materials_first(state: &State, view: &RecordView<'_>, copy: &MultiR
     // Only a member can send materials, through a claim. A fenced region can once it is readmitted.
     let can_tell = is_member || state.check_fence().is_err();
     let is_restored =
-        state.copy_status(copy) == CopyStatus::RestoredPrimaryLost && state.has_level(FOUNDING_LEVEL);
+        state.copy_status(copy) == CopyStatus::RestoredPrimaryLost && state.has_level(REFORM_COUNCIL_LEVEL);
     (had_role && is_member) || (is_restored && can_tell && !view.is_of_lost_region(state))
 }
 
@@ -307,5 +309,5 @@ fn is_confirmed_by(view: &RecordView<'_>, key: &Key, copy: &MultiRegion) -> bool
 
 fn has_ended(state: &State, view: &RecordView<'_>) -> bool {
     let ended = |tombstone: &Arc<Tombstone>| tombstone.incarnation == view.replica_incarnation;
-    state.tombstone(&view.key).is_some_and(ended) && !is_planted(Fault::TombstonesAreIgnored)
+    state.tombstone(&view.key).is_some_and(ended) && !is_injected(Fault::TombstonesAreIgnored)
 }

@@ -3,7 +3,7 @@
 use super::materials::forget_holdings;
 use super::rotation::complete_rotation_if_held;
 use super::shared_change::shared_change;
-use crate::feature_level::{LOST_COPIES_LEVEL, NEW_LIFE_LEVEL};
+use crate::feature_level::{LOST_COPIES_LEVEL, READMISSION_LEVEL};
 use crate::limits::REPLICAS_PER_KEY_MAX;
 use crate::model::key::Key;
 use crate::model::multi_region::{MultiRegion, Replica, ReplicaCreation, ReplicaPhase, Role};
@@ -16,7 +16,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// Adds a replica in the phase Creating. The caller must write the key as a shared change, which ships the
 /// request.
-pub(crate) fn ask_for_replica(
+pub(crate) fn request_replica(
     state: &State,
     copy: &mut MultiRegion,
     region: &RegionName,
@@ -64,7 +64,7 @@ pub(crate) fn remove_replica(
         replica.phase == ReplicaPhase::Active && replica.acknowledged.is_none() && state.loss(gone).is_some()
     };
     let is_forgotten =
-        removed.is_some_and(|removed| is_forgotten(&removed)) && state.has_level(NEW_LIFE_LEVEL);
+        removed.is_some_and(|removed| is_forgotten(&removed)) && state.has_level(READMISSION_LEVEL);
     if (is_dismissed || is_forgotten) && multi_region.lost_copies.len() < REPLICAS_PER_KEY_MAX {
         multi_region.lost_copies.insert(gone.clone());
     }
@@ -105,7 +105,7 @@ pub(crate) fn leave_primary_role(changes: &mut Changes, key: &mut Key, time: Tim
     if multi_region.role == Role::Replica {
         return;
     }
-    for peer in multi_region.told() {
+    for peer in multi_region.record_recipients() {
         changes.remove(RowKey::Outbox(peer.clone(), key.name.into()));
     }
     multi_region.role = Role::Replica;
@@ -116,7 +116,7 @@ pub(crate) fn leave_primary_role(changes: &mut Changes, key: &mut Key, time: Tim
 
 /// Builds replica entries that have acknowledged nothing yet. They start as Active, because a handover is
 /// allowed only when all replicas are.
-pub(crate) fn standing_of<'a>(
+pub(crate) fn unacknowledged_replicas<'a>(
     incarnations: impl IntoIterator<Item = (&'a RegionName, Incarnation)>,
     excluded: &BTreeSet<RegionName>,
 ) -> BTreeMap<RegionName, Replica> {

@@ -2,7 +2,7 @@
 
 use super::incoming::refused;
 use super::replica_set::remove_replica;
-use crate::feature_level::FORGOTTEN_LEVEL;
+use crate::feature_level::FORGOTTEN_ACTIONS_LEVEL;
 use crate::limits::IMPORTED_MATERIALS_PER_KEY_MAX;
 use crate::model::key::{Key, WrappedMaterial};
 use crate::model::multi_region::{AcceptOutcome, MultiRegion, Receipt, Role, Shipment};
@@ -37,14 +37,17 @@ pub(crate) fn report_imports(state: &State, changes: &mut Changes, key: &mut Key
         .succession
         .as_ref()
         .is_some_and(|succession| succession.claims);
-    if has_claimed && (!state.is_orphan(copy) || key.was_destroyed()) && state.has_level(FORGOTTEN_LEVEL) {
+    if has_claimed
+        && (!state.is_orphan(copy) || key.was_destroyed())
+        && state.has_level(FORGOTTEN_ACTIONS_LEVEL)
+    {
         return;
     }
     mark_dirty(state, changes, &copy.epoch.region, key.name.into());
     key.revisions.material = key.revisions.material.saturating_add(1);
 }
 
-pub(crate) fn note_replica_gone(
+pub(crate) fn accept_deletion_report(
     state: &State,
     region: &Region,
     shipment: &Shipment<WrappedMaterial>,
@@ -80,7 +83,7 @@ pub(crate) fn note_replica_gone(
 }
 
 /// A replica's report of the imported materials whose bytes it holds.
-pub(crate) struct ImportsWord<'a> {
+pub(crate) struct ImportReport<'a> {
     pub(crate) incarnation: Incarnation,
     pub(crate) revision: u64,
     pub(crate) materials: &'a [MaterialId],
@@ -88,10 +91,10 @@ pub(crate) struct ImportsWord<'a> {
 
 /// Stores a replica's report on the primary, unless a newer report from the same incarnation is already
 /// stored.
-pub(crate) fn note_imports(
+pub(crate) fn accept_import_report(
     state: &State,
     shipment: &Shipment<WrappedMaterial>,
-    report: &ImportsWord<'_>,
+    report: &ImportReport<'_>,
     changes: &mut Changes,
 ) -> AcceptOutcome {
     if report.materials.len() > IMPORTED_MATERIALS_PER_KEY_MAX {
@@ -165,7 +168,12 @@ fn not_primary(held: &MultiRegion, shipment: &Shipment<WrappedMaterial>) -> Acce
 
 /// Applies the receipt for the report that a replica was deleted here. If the peer names another primary,
 /// redirects the report there.
-pub(crate) fn note_end_told(state: &State, region: &Region, receipt: &Receipt, changes: &mut Changes) {
+pub(crate) fn apply_deletion_report_receipt(
+    state: &State,
+    region: &Region,
+    receipt: &Receipt,
+    changes: &mut Changes,
+) {
     let Some(tombstone) = state
         .tombstone(&receipt.key)
         .filter(|t| t.tell.as_ref() == Some(&receipt.from) && t.incarnation == receipt.incarnation)
@@ -177,7 +185,7 @@ pub(crate) fn note_end_told(state: &State, region: &Region, receipt: &Receipt, c
         AcceptOutcome::GoneNoted => tombstone.tell = None,
         // A restored peer may never learn who the primary is, so stop reporting. The current primary will
         // ship its record here, and learn of the deletion from the response.
-        _ if state.may_have_forgotten(&receipt.from, &tombstone.stamp.epoch) => tombstone.tell = None,
+        _ if state.may_be_restored_since(&receipt.from, &tombstone.stamp.epoch) => tombstone.tell = None,
         AcceptOutcome::NotPrimary { primary } if *primary != region.name && state.peer(primary).is_some() => {
             changes.effect(Effect::Ship {
                 peer: primary.clone(),
@@ -191,7 +199,7 @@ pub(crate) fn note_end_told(state: &State, region: &Region, receipt: &Receipt, c
 
 /// Applies the receipt for a report of imported materials: clears the outbox row, or retries after a
 /// back-off.
-pub(crate) fn note_imports_told(state: &State, receipt: &Receipt, changes: &mut Changes) {
+pub(crate) fn apply_import_report_receipt(state: &State, receipt: &Receipt, changes: &mut Changes) {
     let Some(key) = state.key(&receipt.key) else {
         return;
     };

@@ -1,7 +1,7 @@
 //! Queues keys again for a peer that was paired again or restored.
 
 use super::reports::report_imports;
-use crate::feature_level::NEW_LIFE_LEVEL;
+use crate::feature_level::READMISSION_LEVEL;
 use crate::model::key::Key;
 use crate::model::multi_region::Role;
 use crate::model::rows::Row;
@@ -16,7 +16,7 @@ pub(crate) fn forget_receipts(state: &State, changes: &mut Changes, held: &Key, 
     let mut key = held.clone();
     if let Some(replica) = key.multi_region.as_mut().and_then(|m| m.replicas.get_mut(peer)) {
         replica.imports_revision = 0;
-        if state.has_level(NEW_LIFE_LEVEL) {
+        if state.has_level(READMISSION_LEVEL) {
             replica.acknowledged = None;
         }
     }
@@ -27,12 +27,12 @@ pub(crate) fn forget_receipts(state: &State, changes: &mut Changes, held: &Key, 
 
 /// Queues whatever this copy owes `peer`: a primary's record or notice, or an imported replica's report to
 /// its primary.
-pub(crate) fn mark_dirty_if_told(state: &State, changes: &mut Changes, key: &Key, peer: &RegionName) {
+pub(crate) fn queue_key_for_peer(state: &State, changes: &mut Changes, key: &Key, peer: &RegionName) {
     let Some(copy) = &key.multi_region else {
         return;
     };
     match copy.role {
-        Role::Primary if copy.told().any(|region| region == peer) => {
+        Role::Primary if copy.record_recipients().any(|region| region == peer) => {
             mark_dirty(state, changes, peer, key.name.into())
         }
         Role::Replica if key.origin == KeyOrigin::External && copy.epoch.region == *peer => {
@@ -45,7 +45,7 @@ pub(crate) fn mark_dirty_if_told(state: &State, changes: &mut Changes, key: &Key
 }
 
 /// Queues the unacknowledged abandonment and deletion notices for a peer that was paired again.
-pub(crate) fn tell_of_ends(state: &State, changes: &mut Changes, peer: &RegionName) {
+pub(crate) fn queue_pending_notices(state: &State, changes: &mut Changes, peer: &RegionName) {
     for key in state.keys() {
         let copy = key.multi_region.as_ref();
         if copy.is_some_and(|copy| copy.role == Role::Primary && copy.abandoned.contains_key(peer)) {

@@ -1,7 +1,7 @@
 //! Two-phase rotation: new material is used for encryption only after the replicas have acknowledged it, so
 //! that they can decrypt every ciphertext.
 
-use crate::fault_injection::{Fault, is_planted};
+use crate::fault_injection::{Fault, is_injected};
 use crate::model::key::{Key, KeyName, Material};
 use crate::model::multi_region::{MultiRegion, Replica, Role};
 use crate::rules::materials::material_after;
@@ -30,7 +30,7 @@ pub(crate) fn complete_rotation_if_held(
     };
     let copy = key.multi_region.as_ref();
     let is_held = copy.is_none_or(|copy| is_held_where_needed(state, copy, &material))
-        || is_planted(Fault::RotationsWaitForNobody);
+        || is_injected(Fault::RotationsDoNotWait);
     if is_held {
         complete_pending(state, changes, key, time);
     }
@@ -47,11 +47,11 @@ pub(crate) fn is_held_where_needed(state: &State, copy: &MultiRegion, material: 
     replicas.all(|(region, replica)| holds(region) || is_not_waited_for(state, region, replica))
         && (excluded.next().is_none()
             || copy.replicas.keys().any(holds)
-            || is_planted(Fault::ExclusionsLeaveOneHolder))
+            || is_injected(Fault::ExclusionsLeaveOneHolder))
 }
 
 fn is_not_waited_for(state: &State, region: &RegionName, replica: &Replica) -> bool {
-    replica.excluded || state.is_away(region)
+    replica.excluded || state.is_lost(region)
 }
 
 /// The regions that may hold a material of `key` that this region lacks. Rotations do not wait for a copy

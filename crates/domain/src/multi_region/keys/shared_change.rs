@@ -19,7 +19,7 @@ pub(crate) fn shared_change(state: &State, changes: &mut Changes, mut key: Key) 
         // The region of an abandoned replica may no longer be paired.
         let must_send =
             |peer: &&RegionName| multi_region.replicas.contains_key(*peer) || state.peer(peer).is_some();
-        for peer in multi_region.told().filter(must_send) {
+        for peer in multi_region.record_recipients().filter(must_send) {
             mark_dirty(state, changes, peer, key.name.into());
         }
         reply = Reply::SharedChanged(multi_region.stamp());

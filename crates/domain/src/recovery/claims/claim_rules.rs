@@ -3,15 +3,17 @@
 use super::eligibility::is_eligible;
 use crate::State;
 use crate::council::electors::precedes;
-use crate::fault_injection::{Fault, is_planted};
-use crate::feature_level::{FORGOTTEN_LEVEL, FOUNDING_LEVEL, GIVEN_UP_LEVEL, KNOWN_ENDS_LEVEL};
+use crate::fault_injection::{Fault, is_injected};
+use crate::feature_level::{
+    DELETION_NOTICES_LEVEL, FORGOTTEN_ACTIONS_LEVEL, REFORM_COUNCIL_LEVEL, REVOKED_TAKEOVER_LEVEL,
+};
 use crate::model::key::{Key, KeyName};
 use crate::model::multi_region::{MultiRegion, RecordStamp};
 use crate::model::recovery::Claim;
 use crate::model::rows::Region;
 use crate::multi_region::keys::epoch_chain::links;
 use crate::named_rules::named_rules;
-use crate::state::copies::{is_known_to_hold, knows_more, lacks_material, takes_materials};
+use crate::state::copies::{accepts_lost_materials, has_newer_record, is_known_to_hold, lacks_material};
 use crate::state::{ClaimStatus, CopyStatus};
 use crate::vocabulary::{Incarnation, MaterialId, RegionName};
 
@@ -105,7 +107,7 @@ pub(super) fn classify_claim(
     if !state.is_member(from) {
         return ClaimRule::NotMember;
     }
-    if !state.may_ask() {
+    if !state.may_contact_peers() {
         return ClaimRule::Fenced;
     }
     let Some(held) = state.key(name) else {
@@ -153,12 +155,13 @@ impl ClaimCase<'_> {
             state, claim, copy, ..
         } = *self;
         // The target of a handover may have taken the role and created that replica.
-        let may_have_left = self.status == CopyStatus::HandingOver && state.has_level(FORGOTTEN_LEVEL);
+        let may_have_left =
+            self.status == CopyStatus::HandingOver && state.has_level(FORGOTTEN_ACTIONS_LEVEL);
         if self.status == CopyStatus::Replica || may_have_left {
             return ClaimRule::RestoredNotPrimary;
         }
         let Some(replica) = copy.replicas.get(self.from) else {
-            return match knows_more(state, copy, &claim.stamp) {
+            return match has_newer_record(state, copy, &claim.stamp) {
                 true => self.classify_returned(),
                 false => ClaimRule::RestoredNotWanted,
             };
@@ -169,7 +172,7 @@ impl ClaimCase<'_> {
         if replica.incarnation == claim.incarnation && replica.acknowledged.is_none() {
             return ClaimRule::RestoredConfirmed;
         }
-        if replica.acknowledged.is_some() && state.has_level(FOUNDING_LEVEL) {
+        if replica.acknowledged.is_some() && state.has_level(REFORM_COUNCIL_LEVEL) {
             return ClaimRule::RestoredClaimOutdated;
         }
         ClaimRule::RestoredReplacesReplica
@@ -184,7 +187,7 @@ impl ClaimCase<'_> {
         if !self.copy.replicas.contains_key(self.from) && !self.claimant_proves_copy() {
             return ClaimRule::ReturnedUnknown;
         }
-        if self.claimant_has_new_materials() && !is_planted(Fault::ReturnedMaterialsAreLeft) {
+        if self.claimant_has_new_materials() && !is_injected(Fault::ReturnedMaterialsAreIgnored) {
             return ClaimRule::ReturnedHasMaterials;
         }
         ClaimRule::ReturnedRejoins
@@ -206,16 +209,16 @@ impl ClaimCase<'_> {
         if !self.claimant_proves_copy() && !is_known_to_hold(copy, from) {
             return ClaimRule::CopyNotProven;
         }
-        if is_orphan && self.has_newer_changes() && !is_planted(Fault::NewerChangesAreIgnored) {
+        if is_orphan && self.has_newer_changes() && !is_injected(Fault::NewerChangesAreIgnored) {
             // A refused record would be shipped again and again, in place of this copy's own claim.
-            return match !claim.takes_role && state.has_level(FORGOTTEN_LEVEL) {
+            return match !claim.takes_role && state.has_level(FORGOTTEN_ACTIONS_LEVEL) {
                 true => ClaimRule::NewerHere,
                 false => ClaimRule::SendNewerRecord,
             };
         }
         let is_linked = links(
             state,
-            state.believed_epoch(copy),
+            state.last_valid_epoch(copy),
             &claim.stamp.epoch,
             &claim.proofs,
         );
@@ -230,7 +233,7 @@ impl ClaimCase<'_> {
         }
         // Between two ineligible copies, the one with the newer record takes the role.
         let competes = self.would_take_role() || (!claim.takes_role && !self.is_behind());
-        let defers = state.has_given_up(copy) && is_linked;
+        let defers = state.has_revoked_takeover(copy) && is_linked;
         if is_orphan && self.goes_first() && competes && !defers {
             return ClaimRule::ResponderGoesFirst;
         }
@@ -243,7 +246,7 @@ impl ClaimCase<'_> {
 
     /// Whether the claimant's record is newer than the one here.
     fn is_behind(&self) -> bool {
-        self.copy.stamp() < self.claim.stamp && self.state.has_level(FORGOTTEN_LEVEL)
+        self.copy.stamp() < self.claim.stamp && self.state.has_level(FORGOTTEN_ACTIONS_LEVEL)
     }
 
     /// Whether the role moved to a region that is now lost, and this copy never learned of that. Such a copy
@@ -256,8 +259,9 @@ impl ClaimCase<'_> {
 
     /// Whether the claimant may become primary. An ineligible copy does so if no other copy is eligible.
     fn claimant_may_take_role(&self) -> bool {
-        let may_be_last =
-            self.status.is_orphan() && self.claimed_epoch_has_ended() && self.state.has_level(FOUNDING_LEVEL);
+        let may_be_last = self.status.is_orphan()
+            && self.claimed_epoch_has_ended()
+            && self.state.has_level(REFORM_COUNCIL_LEVEL);
         self.claim.takes_role || self.missed_handover() || may_be_last
     }
 
@@ -272,14 +276,14 @@ impl ClaimCase<'_> {
             held,
             ..
         } = *self;
-        let is_newer = || copy.stamp() <= claim.stamp || knows_more(state, copy, &claim.stamp);
+        let is_newer = || copy.stamp() <= claim.stamp || has_newer_record(state, copy, &claim.stamp);
         claim.possession.is_some() || (lacks_material(state, held) && is_newer())
     }
 
     /// Whether the claim lists a material that this copy lacks and would store.
     fn claimant_has_new_materials(&self) -> bool {
         let is_new = |id: &MaterialId| self.state.material(&self.held.name, id).is_none();
-        takes_materials(self.state, self.held) && self.claim.materials.iter().any(is_new)
+        accepts_lost_materials(self.state, self.held) && self.claim.materials.iter().any(is_new)
     }
 
     /// Whether this copy has a newer record than the claimant, or a material that the claimant lacks. A
@@ -293,8 +297,8 @@ impl ClaimCase<'_> {
             ..
         } = *self;
         let mut materials = state.materials_of(held.name, 0);
-        (copy.stamp() > claim.stamp && !state.has_given_up(copy))
-            || (takes_materials(state, held)
+        (copy.stamp() > claim.stamp && !state.has_revoked_takeover(copy))
+            || (accepts_lost_materials(state, held)
                 && materials.any(|material| !claim.materials.contains(&material.material_id)))
     }
 
@@ -316,11 +320,12 @@ impl ClaimCase<'_> {
         } = *self;
         // An epoch from a split brain proves nothing, but the claimant may be the only candidate left.
         let follows_split_brain =
-            self.status.is_orphan() && state.is_unfenced() && state.has_level(GIVEN_UP_LEVEL);
-        let is_only_candidate = follows_split_brain && (state.has_given_up(copy) || !self.would_take_role());
+            self.status.is_orphan() && state.is_break_glass() && state.has_level(REVOKED_TAKEOVER_LEVEL);
+        let is_only_candidate =
+            follows_split_brain && (state.has_revoked_takeover(copy) || !self.would_take_role());
         // The proofs for the handovers since the backup may no longer exist anywhere.
         let trusts_possession =
-            copy.unconfirmed && claim.possession.is_some() && state.has_level(FOUNDING_LEVEL);
+            copy.unconfirmed && claim.possession.is_some() && state.has_level(REFORM_COUNCIL_LEVEL);
         is_only_candidate || trusts_possession
     }
 
@@ -340,8 +345,8 @@ impl State {
             return false;
         };
         let was_primary = ended.stamp.epoch.region == own.name;
-        if !self.has_level(KNOWN_ENDS_LEVEL) {
-            return was_primary && self.has_level(FOUNDING_LEVEL);
+        if !self.has_level(DELETION_NOTICES_LEVEL) {
+            return was_primary && self.has_level(REFORM_COUNCIL_LEVEL);
         }
         // The tombstone of a discarded restored copy also names this region as primary, although the key may
         // still exist elsewhere. Such a tombstone is written after the loss.

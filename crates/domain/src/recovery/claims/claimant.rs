@@ -4,15 +4,15 @@ use super::eligibility::{
     is_eligible, is_last_candidate, may_withdraw_yield, regions_to_query, remaining_copies,
 };
 use crate::council::electors::{electors, electors_of, taken_epoch, yielded_epoch};
-use crate::fault_injection::{Fault, is_planted};
-use crate::feature_level::{GIVEN_UP_LEVEL, NEW_LIFE_LEVEL};
+use crate::fault_injection::{Fault, is_injected};
+use crate::feature_level::{READMISSION_LEVEL, REVOKED_TAKEOVER_LEVEL};
 use crate::limits::{HANDOVER_PROOFS_MAX, PENDING_WINDOW_DAYS_DEFAULT};
 use crate::model::key::{Deletion, DeletionDeadline, Key};
 use crate::model::multi_region::{HandoverProof, MultiRegion, Role};
 use crate::model::recovery::Succession;
 use crate::model::rows::{Region, Row, RowKey};
 use crate::multi_region::keys::materials::reset_holders;
-use crate::multi_region::keys::replica_set::standing_of;
+use crate::multi_region::keys::replica_set::unacknowledged_replicas;
 use crate::multi_region::keys::rotation::complete_rotation_if_held;
 use crate::multi_region::keys::shared_change::shared_change;
 use crate::multi_region::outbox::mark_dirty;
@@ -20,7 +20,7 @@ use crate::named_rules::named_rules;
 use crate::recovery::rolled_back::record_takeover;
 use crate::rules::keys::{count_authz_change, replace_key, start_waiting_period};
 use crate::state::CopyStatus;
-use crate::state::copies::present_succession;
+use crate::state::copies::current_succession;
 use crate::vocabulary::{RegionName, Timestamp};
 use crate::{Changes, State};
 use std::collections::BTreeSet;
@@ -35,7 +35,7 @@ pub(crate) fn start_claim(
     time: Timestamp,
     changes: &mut Changes,
 ) {
-    let begun = present_succession(state, held).cloned();
+    let begun = current_succession(state, held).cloned();
     let mut succession = begun.unwrap_or_else(|| Succession::begin(state, held.multi_region.as_ref()));
     succession.claims = true;
     succession.abstains = !is_eligible(state, held);
@@ -52,11 +52,11 @@ pub(crate) fn start_claim(
 /// Queues the claim again for every elector that has not yielded. Called after the claimant has followed a
 /// newer record, which may remove the reason for their refusal.
 pub(crate) fn resend_claim(state: &State, changes: &mut Changes, key: &Key) {
-    let Some(succession) = present_succession(state, key).filter(|succession| succession.claims) else {
+    let Some(succession) = current_succession(state, key).filter(|succession| succession.claims) else {
         return;
     };
     for elector in electors(state) {
-        if !succession.yielded_by.contains_key(elector) && !is_planted(Fault::ClaimsAreSentOnce) {
+        if !succession.yielded_by.contains_key(elector) && !is_injected(Fault::ClaimsAreSentOnce) {
             mark_dirty(state, changes, elector, key.name.into());
         }
     }
@@ -84,7 +84,7 @@ named_rules! {
 
 fn classify_progress(state: &State, region: &Region, held: &Key, succession: &Succession) -> ClaimantRule {
     let has_yielded = |elector: &&RegionName| succession.yielded_by.contains_key(*elector);
-    let all_yielded = match is_planted(Fault::OneYieldIsEnough) {
+    let all_yielded = match is_injected(Fault::OneYieldIsEnough) {
         true => electors(state).iter().any(has_yielded),
         false => electors(state).iter().all(has_yielded),
     };
@@ -193,12 +193,12 @@ fn take_primary_role(
         copy.lost_copies.extend(lost);
     }
     record_takeover(state, held, copy);
-    let alone = resolution.motion.is_unfenced() && state.has_level(GIVEN_UP_LEVEL);
+    let alone = resolution.motion.is_break_glass() && state.has_level(REVOKED_TAKEOVER_LEVEL);
     copy.taken_alone = alone.then_some(resolution.digest);
     copy.role = Role::Primary;
     copy.epoch = epoch.clone();
     copy.epoch_promised = copy.epoch_promised.max(copy.epoch.counter);
-    copy.replicas = standing_of(
+    copy.replicas = unacknowledged_replicas(
         incarnations
             .iter()
             .map(|(name, incarnation)| (name, *incarnation)),
@@ -217,7 +217,7 @@ fn take_primary_role(
         deletion.deadline = DeletionDeadline::AwaitingReplicas;
         deletion.shown_date = None;
     }
-    if incarnations.is_empty() && state.has_level(NEW_LIFE_LEVEL) {
+    if incarnations.is_empty() && state.has_level(READMISSION_LEVEL) {
         start_waiting_period(&mut key, time);
     }
     count_authz_change(held, &mut key);

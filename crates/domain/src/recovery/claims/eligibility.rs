@@ -2,12 +2,14 @@
 
 use crate::State;
 use crate::council::electors::{electors, precedes};
-use crate::feature_level::{FOUNDING_LEVEL, MUTUAL_YIELD_LEVEL, TAKES_LATER_LEVEL, YIELDS_LAST_LEVEL};
+use crate::feature_level::{
+    BINDING_YIELDS_LEVEL, MUTUAL_YIELD_LEVEL, REFORM_COUNCIL_LEVEL, WAITING_CLAIMS_LEVEL,
+};
 use crate::model::key::Key;
 use crate::model::multi_region::{MultiRegion, Role};
 use crate::model::recovery::Succession;
 use crate::model::rows::Region;
-use crate::state::copies::{last_holders, present_succession};
+use crate::state::copies::{current_succession, last_holders};
 use crate::state::{ClaimStatus, CopyStatus, LossStatus};
 use crate::vocabulary::{Incarnation, RegionName};
 use std::collections::{BTreeMap, BTreeSet};
@@ -23,7 +25,7 @@ impl Succession {
         });
         Self {
             resolution: state.generation(),
-            yielded_before: if state.has_level(YIELDS_LAST_LEVEL) {
+            yielded_before: if state.has_level(BINDING_YIELDS_LEVEL) {
                 yielded
             } else {
                 0
@@ -57,8 +59,12 @@ pub(crate) fn is_eligible(state: &State, key: &Key) -> bool {
 ///
 /// Only a copy that took the role on the losing side of a split brain yields out of order like this.
 pub(crate) fn may_withdraw_yield(state: &State, key: &Key, other: &RegionName) -> bool {
-    let is_mutual = present_succession(state, key).is_some_and(|own| own.yielded_by.contains_key(other));
-    let lost_split_brain = || key.multi_region.iter().any(|copy| state.has_given_up(copy));
+    let is_mutual = current_succession(state, key).is_some_and(|own| own.yielded_by.contains_key(other));
+    let lost_split_brain = || {
+        key.multi_region
+            .iter()
+            .any(|copy| state.has_revoked_takeover(copy))
+    };
     let comes_first = || {
         let newest = state.newest_loss().zip(state.region());
         newest.is_some_and(|(newest, own)| precedes(newest, &own.name, other))
@@ -69,13 +75,13 @@ pub(crate) fn may_withdraw_yield(state: &State, key: &Key, other: &RegionName) -
 /// Whether this region must start a claim for this orphan, or can advance its existing claim.
 pub(crate) fn may_claim(state: &State, key: &Key) -> bool {
     // An existing claim is resumed when its conditions change, for example when the copy becomes eligible.
-    let undecided = present_succession(state, key).is_none_or(|succession| {
+    let undecided = current_succession(state, key).is_none_or(|succession| {
         // The electors that had not yielded may have been dismissed since.
         let has_all = || {
             let mut electors = electors(state).into_iter();
             electors.all(|elector| succession.yielded_by.contains_key(elector))
         };
-        let only_waits = || state.has_level(TAKES_LATER_LEVEL) && succession.would_take() && has_all();
+        let only_waits = || state.has_level(WAITING_CLAIMS_LEVEL) && succession.would_take() && has_all();
         let is_able = succession.abstains && is_eligible(state, key);
         let mut yielded_to = succession.yielded_to.iter();
         let may_withdraw = yielded_to.any(|other| may_withdraw_yield(state, key, other));
@@ -88,7 +94,7 @@ pub(crate) fn may_claim(state: &State, key: &Key) -> bool {
     let own = state.region().map(|region| &region.name);
     let newest = state.newest_loss().zip(own);
     let counts = newest.is_some_and(|(newest, own)| newest.motion.member(own).is_some());
-    state.may_ask() && undecided && counts && state.is_council_member()
+    state.may_contact_peers() && undecided && counts && state.is_council_member()
 }
 
 /// Whether an ineligible copy takes the role anyway. It does when every other remaining copy has yielded to
@@ -98,7 +104,7 @@ pub(super) fn is_last_candidate(state: &State, region: &Region, held: &Key, succ
     let is_wanted = copy.is_some_and(|copy| state.copy_status(copy) != CopyStatus::Restored);
     is_wanted
         && succession.is_free()
-        && state.has_level(FOUNDING_LEVEL)
+        && state.has_level(REFORM_COUNCIL_LEVEL)
         && copies_yet_to_yield(state, &region.name, held, succession)
             .next()
             .is_none()
@@ -121,14 +127,14 @@ fn copies_yet_to_yield<'a>(
 /// The regions to which an ineligible copy must still send its claim to find out whether it is the last
 /// candidate. Unlike the electors, they include lost regions that have returned.
 pub(crate) fn regions_to_query(state: &State, held: &Key, succession: &Succession) -> Vec<RegionName> {
-    let waits = succession.abstains && succession.is_free() && state.has_level(FOUNDING_LEVEL);
+    let waits = succession.abstains && succession.is_free() && state.has_level(REFORM_COUNCIL_LEVEL);
     let Some(region) = state.region().filter(|_| waits) else {
         return Vec::new();
     };
     let is_queried = |peer: &RegionName| state.outbox_row(peer, &held.name.into()).is_some();
     let others = copies_yet_to_yield(state, &region.name, held, succession);
     others
-        .filter(|other| state.peer(other).is_some() && !state.is_away(other) && !is_queried(other))
+        .filter(|other| state.peer(other).is_some() && !state.is_lost(other) && !is_queried(other))
         .collect()
 }
 

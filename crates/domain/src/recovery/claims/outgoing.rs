@@ -6,8 +6,8 @@ use crate::model::multi_region::{Role, ShipmentBody};
 use crate::model::recovery::Claim;
 use crate::model::rows::{PeerRegion, Region};
 use crate::multi_region::keys::outgoing::{possession_of, record_for, shared_record, with_possession};
-use crate::multi_region::peer_crypto::{Reseal, ResealError, Said};
-use crate::state::copies::present_succession;
+use crate::multi_region::peer_crypto::{PossessionContext, Reseal, ResealError};
+use crate::state::copies::current_succession;
 use std::collections::BTreeMap;
 
 /// Builds an orphan's shipment for `peer`: its record if the peer is behind, and otherwise its claim if the
@@ -19,12 +19,12 @@ pub(crate) fn orphan_body<R: Reseal>(
     key: &Key,
     reseal: &R,
 ) -> Result<Option<ShipmentBody<R::Sealed>>, ResealError> {
-    let Some((copy, succession)) = key.multi_region.as_ref().zip(present_succession(state, key)) else {
+    let Some((copy, succession)) = key.multi_region.as_ref().zip(current_succession(state, key)) else {
         return Ok(None);
     };
-    let context = Said {
+    let context = PossessionContext {
         holder: (&region.name, region.incarnation),
-        asker: (&peer.name, peer.incarnation),
+        verifier: (&peer.name, peer.incarnation),
         resolution: succession.resolution,
     };
     // Prove possession of the oldest material, because every copy has that one.

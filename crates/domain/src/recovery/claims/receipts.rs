@@ -1,7 +1,7 @@
 //! Applies a peer's receipt for an orphan's claim or record.
 
 use super::claimant::{advance_claim, schedule_stale_copy_deletion};
-use crate::feature_level::KNOWN_ENDS_LEVEL;
+use crate::feature_level::DELETION_NOTICES_LEVEL;
 use crate::model::key::Key;
 use crate::model::multi_region::{AcceptOutcome, Receipt};
 use crate::model::protocol_text::{RetryReason, StoredReason};
@@ -10,7 +10,7 @@ use crate::model::rows::{Region, RowKey};
 use crate::multi_region::keys::materials::{holds_all, record_materials_held};
 use crate::multi_region::outbox::push_back;
 use crate::named_rules::named_rules;
-use crate::state::copies::present_succession;
+use crate::state::copies::current_succession;
 use crate::vocabulary::{Incarnation, RegionName, Timestamp};
 use crate::{Changes, State};
 
@@ -88,7 +88,7 @@ fn classify_claim_receipt<'a>(
 }
 
 /// Applies a receipt to the orphan `held`, as its [`ClaimReceiptRule`] prescribes.
-pub(crate) fn note_claim_answer(
+pub(crate) fn apply_claim_receipt(
     state: &State,
     region: &Region,
     receipt: &Receipt,
@@ -96,7 +96,7 @@ pub(crate) fn note_claim_answer(
     time: Timestamp,
     changes: &mut Changes,
 ) {
-    let Some(mut succession) = present_succession(state, held).cloned() else {
+    let Some(mut succession) = current_succession(state, held).cloned() else {
         return;
     };
     let (from, record) = (&receipt.from, held.name.into());
@@ -106,7 +106,7 @@ pub(crate) fn note_claim_answer(
         ClaimReceiptRule::Yielded(yielded) => drop(succession.yielded_by.insert(from.clone(), yielded)),
         ClaimReceiptRule::RestoredCopyUnwanted => {
             succession.yielded_to.insert(from.clone());
-            let is_final = state.has_level(KNOWN_ENDS_LEVEL);
+            let is_final = state.has_level(DELETION_NOTICES_LEVEL);
             return schedule_stale_copy_deletion(state, held, succession, (time, is_final), changes);
         }
         ClaimReceiptRule::ClaimantUnknown => {

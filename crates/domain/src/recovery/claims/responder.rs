@@ -1,8 +1,8 @@
 //! Responds to another region's claim.
 
 use super::claim_rules::{ClaimRule, classify_claim};
-use crate::fault_injection::{Fault, is_planted};
-use crate::feature_level::ASIDE_LEVEL;
+use crate::fault_injection::{Fault, is_injected};
+use crate::feature_level::ROLLED_BACK_CHANGES_LEVEL;
 use crate::limits::REPLICAS_PER_KEY_MAX;
 use crate::model::key::{Key, KeyName};
 use crate::model::multi_region::{AcceptOutcome, MultiRegion, Replica, ReplicaPhase};
@@ -10,10 +10,10 @@ use crate::model::recovery::{Claim, Succession};
 use crate::model::rows::{Region, Row};
 use crate::multi_region::keys::incoming::{refused, refused_as_unlinked};
 use crate::multi_region::keys::materials::forget_holdings;
-use crate::multi_region::keys::replica_set::standing_of;
+use crate::multi_region::keys::replica_set::unacknowledged_replicas;
 use crate::multi_region::keys::shared_change::shared_change;
 use crate::multi_region::outbox::mark_dirty;
-use crate::state::copies::present_succession;
+use crate::state::copies::current_succession;
 use crate::vocabulary::{Incarnation, RegionName};
 use crate::{Changes, State};
 use std::collections::{BTreeMap, BTreeSet};
@@ -38,7 +38,7 @@ fn wrong_resolution(state: &State, claim: &Claim) -> AcceptOutcome {
 }
 
 /// Responds to a claim from the region `from`, as its [`ClaimRule`] prescribes.
-pub(crate) fn answer_claim(
+pub(crate) fn respond_to_claim(
     state: &State,
     region: &Region,
     from: &RegionName,
@@ -111,7 +111,7 @@ pub(crate) fn answer_claim(
         }
         (ClaimRule::ResponderGoesFirst, _) => refused(format!("{own} precedes {from} in the failover order")),
         (ClaimRule::Yield, Some((held, copy))) => {
-            if !is_planted(Fault::YieldsAreForgotten) {
+            if !is_injected(Fault::YieldsAreForgotten) {
                 write_succession(state, held, changes, |succession| {
                     succession.yielded_to.insert(from.clone());
                 });
@@ -138,7 +138,7 @@ fn rejoin_replica(
         let reported = claim.replicas.iter().filter(|_| was_primary);
         // Skip restored regions: they cannot know whether that replica was deleted since, and they send their
         // own claims for the copies that they have.
-        let reported = reported.filter(|(region, _)| !state.may_have_forgotten(region, epoch));
+        let reported = reported.filter(|(region, _)| !state.may_be_restored_since(region, epoch));
         let mut incarnations: BTreeMap<RegionName, Incarnation> = reported
             .map(|(name, incarnation)| (name.clone(), *incarnation))
             .collect();
@@ -148,7 +148,9 @@ fn rejoin_replica(
             // A new replica was requested in the claimant's region without knowledge of the copy that is
             // already there.
             let is_uncreated = |replica: &Replica| {
-                region == from && replica.phase == ReplicaPhase::Creating && state.has_level(ASIDE_LEVEL)
+                region == from
+                    && replica.phase == ReplicaPhase::Creating
+                    && state.has_level(ROLLED_BACK_CHANGES_LEVEL)
             };
             let is_new = held
                 .is_none_or(|replica| replica.incarnation == Incarnation::UNKNOWN || is_uncreated(replica));
@@ -157,7 +159,7 @@ fn rejoin_replica(
         let new = incarnations
             .iter()
             .map(|(name, incarnation)| (name, *incarnation));
-        for (region, replica) in standing_of(new, &BTreeSet::new()) {
+        for (region, replica) in unacknowledged_replicas(new, &BTreeSet::new()) {
             if copy.replicas.len() < REPLICAS_PER_KEY_MAX || copy.replicas.contains_key(&region) {
                 copy.replicas.insert(region, replica);
             }
@@ -180,7 +182,7 @@ fn replace_replica(state: &State, held: &Key, from: &RegionName, claim: &Claim, 
     if let Some(copy) = &mut key.multi_region {
         let excluded = copy.excluded();
         copy.replicas
-            .extend(standing_of([(from, claim.incarnation)], &excluded));
+            .extend(unacknowledged_replicas([(from, claim.incarnation)], &excluded));
     }
     forget_holdings(state, changes, held, from);
     shared_change(state, changes, key);
@@ -188,7 +190,7 @@ fn replace_replica(state: &State, held: &Key, from: &RegionName, claim: &Claim, 
 
 fn write_succession(state: &State, held: &Key, changes: &mut Changes, change: impl FnOnce(&mut Succession)) {
     let mut key = held.clone();
-    let begun = present_succession(state, held).cloned();
+    let begun = current_succession(state, held).cloned();
     let mut succession = begun.unwrap_or_else(|| Succession::begin(state, held.multi_region.as_ref()));
     change(&mut succession);
     if let Some(copy) = &mut key.multi_region {

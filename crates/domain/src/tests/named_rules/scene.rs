@@ -15,7 +15,7 @@ use crate::model::multi_region::{
 };
 use crate::model::recovery::{Abandonment, Claim, Loss, Succession};
 use crate::model::rows::Region;
-use crate::multi_region::keys::replica_set::standing_of;
+use crate::multi_region::keys::replica_set::unacknowledged_replicas;
 use crate::multi_region::shared_record;
 use crate::named_rules::coverage::{ReachedRules, rules_reached_by};
 use crate::tests::replicating::{pair, peer};
@@ -226,7 +226,7 @@ impl Scene {
             .map(|(region, copy)| (name(region), *copy))
             .collect();
         let replicas = names.iter().map(|(region, copy)| (region, *copy));
-        self.with_copy(|copy| copy.replicas = standing_of(replicas, &BTreeSet::new()))
+        self.with_copy(|copy| copy.replicas = unacknowledged_replicas(replicas, &BTreeSet::new()))
     }
 
     /// Replaces the resolution that declared the loss.

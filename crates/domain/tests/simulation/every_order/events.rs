@@ -129,7 +129,7 @@ impl Node {
         let world = &mut self.world;
         let primary = (0..REGIONS).rev().find_map(|here| {
             let state = &world.regions[here].state;
-            let key = state.key(&self.key).filter(|key| state.decides(key))?;
+            let key = state.key(&self.key).filter(|key| state.is_active_primary(key))?;
             Some((here, key.clone()))
         });
         let Some((here, key)) = primary else { return };

@@ -182,15 +182,15 @@ impl Node {
             if (here != 0 || self.returned) && !self.knows_all_resolutions(here) {
                 steps.push(Step::LearnResolution(here));
             }
-            if state.to_be_claimed().next().is_some()
-                || state.held_up_by_loss().next().is_some()
+            if state.orphans_to_claim().next().is_some()
+                || state.keys_blocked_by_loss().next().is_some()
                 || state.losses().any(|loss| loss.away)
             {
                 steps.push(Step::SettleLosses(here));
             }
             let deletion = state.key(&self.key).and_then(|key| key.deletion);
             if self.is_fenced(here) {
-                steps.extend(state.awaits().is_none().then_some(Step::LiftFence(here)));
+                steps.extend(state.fence_reason().is_none().then_some(Step::LiftFence(here)));
             } else if deletion.is_some_and(|deletion| deletion.deadline != DeletionDeadline::AwaitingReplicas)
             {
                 steps.push(Step::EndWaitingPeriod(here));

@@ -78,8 +78,8 @@ impl World {
         self.settle_network();
         idle && self.regions.iter().all(|region| {
             region.state.outbox_len() == 0
-                && region.state.tombstones_to_tell().next().is_none()
-                && region.state.to_be_claimed().next().is_none()
+                && region.state.unreported_tombstones().next().is_none()
+                && region.state.orphans_to_claim().next().is_none()
                 && region.state.homes_to_take().is_empty()
                 && region.state.losses().all(|loss| !loss.away)
         })
@@ -256,7 +256,7 @@ impl World {
             for id in region.state.homes_to_take().iter().take(5) {
                 text.push_str(&format!("{} has yet to take over {id:?}\n", region.name));
             }
-            for key in region.state.to_be_claimed().take(5) {
+            for key in region.state.orphans_to_claim().take(5) {
                 text.push_str(&format!(
                     "{} claims {}\n{}",
                     region.name,
@@ -264,7 +264,7 @@ impl World {
                     self.copies_of(&key.name)
                 ));
             }
-            for tombstone in region.state.tombstones_to_tell().take(5) {
+            for tombstone in region.state.unreported_tombstones().take(5) {
                 text.push_str(&format!("{}: {tombstone:?}\n", region.name));
                 text.push_str(&self.copies_of(&tombstone.key));
             }

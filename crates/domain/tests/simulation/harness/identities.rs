@@ -177,7 +177,7 @@ impl World {
         let state = &self.regions[victim].state;
         let attacker_name = &self.regions[attacker].name;
         let is_lost = state.has_lost_home(&account.home, account.revision);
-        if account.home == *attacker_name || (is_lost && state.heir() == Some(attacker_name)) {
+        if account.home == *attacker_name || (is_lost && state.home_successor() == Some(attacker_name)) {
             return None;
         }
         let revision = account.revision.saturating_add(1);

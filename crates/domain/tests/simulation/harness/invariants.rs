@@ -163,7 +163,7 @@ pub(crate) fn copy_in<'a>(region: &'a SimRegion, key: &KeyName) -> Option<&'a Mu
 /// Whether a region was declared lost without a majority. Both sides may then act as primary.
 pub(crate) fn has_split_brain(regions: &[SimRegion]) -> bool {
     let mut newest = regions.iter().filter_map(|region| region.state.newest_loss());
-    newest.any(|newest| newest.motion.is_unfenced())
+    newest.any(|newest| newest.motion.is_break_glass())
 }
 
 /// Whether any copy of the key lists the replica in region `name` as excluded from rotations.

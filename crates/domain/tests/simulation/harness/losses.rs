@@ -2,11 +2,11 @@
 //! return.
 
 use super::world::World;
-use kms_domain::feature_level::{ASIDE_LEVEL, LOSS_LEVEL};
+use kms_domain::feature_level::{LOSS_LEVEL, ROLLED_BACK_CHANGES_LEVEL};
 use kms_domain::model::command::{ExcludeReplicas, SettleAside, SettleLoss, TakeHomes};
 use kms_domain::model::council::{BallotId, CouncilMember, Motion, Resolution, Vote};
 use kms_domain::model::key::KeyName;
-use kms_domain::model::recovery::ChangesAside;
+use kms_domain::model::recovery::RolledBackChanges;
 use kms_domain::multi_region::rotation_blocked_by;
 use kms_domain::vocabulary::{Incarnation, RegionName, Timestamp};
 use kms_domain::{Command, State};
@@ -130,8 +130,8 @@ impl World {
     /// region, takes over identities, and records the return of lost regions.
     pub(crate) fn settle_losses(&mut self, here: usize) {
         let state = self.regions[here].state.clone();
-        let claimed = state.to_be_claimed().map(|key| key.name);
-        let held_up = state.held_up_by_loss().map(|key| key.name);
+        let claimed = state.orphans_to_claim().map(|key| key.name);
+        let held_up = state.keys_blocked_by_loss().map(|key| key.name);
         let keys: Vec<KeyName> = claimed.take(4).chain(held_up.take(4)).collect();
         if !keys.is_empty() {
             self.propose_now(here, Command::SettleLoss(SettleLoss { keys }))
@@ -185,7 +185,7 @@ impl World {
         let is_blocking = |key: &KeyName| rotation_blocked_by(state, key).contains(&region);
         let keys = state.keys().map(|key| key.name).filter(is_blocking);
         let keys: Vec<KeyName> = keys.collect();
-        if state.has_level(ASIDE_LEVEL) && !keys.is_empty() {
+        if state.has_level(ROLLED_BACK_CHANGES_LEVEL) && !keys.is_empty() {
             self.propose_now(here, Command::ExcludeReplicas(ExcludeReplicas { region, keys }))
                 .unwrap();
         }
@@ -195,7 +195,7 @@ impl World {
     /// reapplies or discards the changes.
     pub(crate) fn settle_rolled_back(&mut self, here: usize) {
         let state = self.regions[here].state.clone();
-        let rolled_back: Vec<ChangesAside> = state.changes_aside().collect();
+        let rolled_back: Vec<RolledBackChanges> = state.rolled_back_changes().collect();
         let Some(rolled_back) = self.prng.pick(&rolled_back).cloned() else {
             return;
         };

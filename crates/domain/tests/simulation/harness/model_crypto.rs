@@ -4,7 +4,7 @@
 use kms_domain::model::key::{KeyName, Material, WrappedMaterial};
 use kms_domain::model::multi_region::HandoverProof;
 use kms_domain::model::rows::{PeerRegion, Region};
-use kms_domain::multi_region::{MaterialBinding, Reseal, ResealError, Said, SecretBinding};
+use kms_domain::multi_region::{MaterialBinding, PossessionContext, Reseal, ResealError, SecretBinding};
 use kms_domain::vocabulary::{Epoch, HpkeKeyId, Incarnation, KeyOrigin, RegionName};
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
@@ -170,7 +170,7 @@ impl Reseal for ModelCrypto {
         region: &Region,
         binding: &MaterialBinding,
         material: &Material,
-        said: &Said<'_>,
+        said: &PossessionContext<'_>,
     ) -> Result<[u8; 32], ResealError> {
         let wrapped = match binding.origin {
             KeyOrigin::External => material.imported.as_ref().map(|imported| &imported.commitment),
@@ -179,7 +179,7 @@ impl Reseal for ModelCrypto {
         let secret = wrapped.and_then(|wrapped| unwrap(&region.name, wrapped));
         let secret = secret.ok_or_else(|| ResealError("the material is missing".into()))?;
         let mut hasher = DefaultHasher::new();
-        (secret, said.holder, said.asker, said.resolution).hash(&mut hasher);
+        (secret, said.holder, said.verifier, said.resolution).hash(&mut hasher);
         let mut tag = [0; 32];
         tag[..8].copy_from_slice(&hasher.finish().to_be_bytes());
         Ok(tag)

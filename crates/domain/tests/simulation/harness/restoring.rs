@@ -3,11 +3,11 @@
 use super::losses::member;
 use super::network::{Network, NetworkQuality};
 use super::world::{World, hpke_key};
-use kms_domain::feature_level::NEW_LIFE_LEVEL;
+use kms_domain::feature_level::READMISSION_LEVEL;
 use kms_domain::messages::ship_record;
 use kms_domain::model::command::LiftFence;
 use kms_domain::multi_region::due;
-use kms_domain::recovery::{Awaits, NewLife};
+use kms_domain::recovery::{FenceReason, NewIncarnation};
 use kms_domain::vocabulary::time::DAY_MS;
 use kms_domain::vocabulary::{Incarnation, RegionName, Timestamp};
 use kms_domain::{Command, State};
@@ -19,11 +19,11 @@ impl World {
     /// Replaces the region's state with the backup, as a new, fenced incarnation.
     pub(crate) fn restore(&mut self, here: usize, backup: &State) {
         assert!(
-            self.levels.last() >= NEW_LIFE_LEVEL,
+            self.levels.last() >= READMISSION_LEVEL,
             "this feature level has no restore"
         );
         let name = &self.regions[here].name;
-        let incarnation = NewLife {
+        let incarnation = NewIncarnation {
             incarnation: Incarnation(self.prng.bytes()),
             signing_public: self.prng.bytes(),
             signing_private_wrapped: [0; 40].into(),
@@ -32,7 +32,7 @@ impl World {
             time: Timestamp(self.now_ms),
         };
         let region = &mut self.regions[here];
-        region.state = backup.in_new_life(&incarnation).unwrap();
+        region.state = backup.restored_as(&incarnation).unwrap();
         region.restores.insert(region.log.len(), region.state.clone());
         region.signing_public = incarnation.signing_public;
         region.queue.clear();
@@ -59,7 +59,7 @@ impl World {
 
     fn assert_silent(&self, here: usize) {
         let state = &self.regions[here].state;
-        assert_eq!(state.awaits(), Some(Awaits::Readmission));
+        assert_eq!(state.fence_reason(), Some(FenceReason::Readmission));
         for peer in state.peers() {
             for record in due(state, &peer.name, state.log_time()) {
                 let shipment = ship_record(state, peer, &record, &super::model_crypto::ModelCrypto).unwrap();
@@ -103,13 +103,13 @@ impl World {
     /// Lifts a restored region's fence if no reachable peer has records left to send to it.
     pub(crate) fn lift_fence(&mut self, here: usize) {
         let restored = &self.regions[here];
-        let counts = |name: &RegionName| *name != restored.name && !restored.state.is_away(name);
+        let counts = |name: &RegionName| *name != restored.name && !restored.state.is_lost(name);
         let mut others = self.regions.iter().filter(|region| counts(&region.name));
         let has_sent_all = |region: &super::region::SimRegion| {
             let knows = region.state.generation() == restored.state.generation();
-            knows && region.state.untold(&restored.name) == 0
+            knows && region.state.pending_record_count(&restored.name) == 0
         };
-        let waits = restored.state.awaits().is_some();
+        let waits = restored.state.fence_reason().is_some();
         if restored.region().fenced && !waits && others.all(has_sent_all) {
             self.event_counts.count("a fence was lifted");
             self.propose_now(here, Command::LiftFence(LiftFence { alone: false }))
@@ -130,9 +130,12 @@ impl World {
             }
         }
         if let Some(waiting) = restored.iter().find(|here| is_fenced(self, here)) {
-            let waits_for = self.regions[*waiting].state.awaits();
+            let waits_for = self.regions[*waiting].state.fence_reason();
             let name = &self.regions[*waiting].name;
-            let untold = self.regions.iter().map(|other| other.state.untold(name));
+            let untold = self
+                .regions
+                .iter()
+                .map(|other| other.state.pending_record_count(name));
             panic!(
                 "seed {}: region {waiting} awaits {waits_for:?}; pending records by peer: {:?}\n{}",
                 self.seed,

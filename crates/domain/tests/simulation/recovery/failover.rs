@@ -7,7 +7,7 @@ use crate::simulation::harness::network::NetworkQuality;
 use crate::simulation::harness::world::World;
 use crate::simulation::multi_region::handovers::{begin_move, copy, key_of};
 use crate::simulation::multi_region::imported_keys::{import_missing, import_new, imported_everywhere};
-use kms_domain::council::{Candidacy, Step};
+use kms_domain::council::{Proposer, Step};
 use kms_domain::model::command::{ExcludeReplicas, PledgeBallot, RotateKey, VoteForMotion};
 use kms_domain::model::council::{CouncilAnswer, Resolution};
 use kms_domain::model::key::{Key, KeyName};
@@ -35,7 +35,7 @@ fn concurrent_failovers_elect_one_primary() {
         });
         let mut proposers = [0, 1].map(|at| {
             let region = &world.regions[ORDERS[at][0]];
-            Some(Candidacy::begin(
+            Some(Proposer::begin(
                 &region.state,
                 &region.name,
                 wanted[at].motion.clone(),
@@ -46,12 +46,12 @@ fn concurrent_failovers_elect_one_primary() {
         for at in turns.chain([0; 4]).chain([1; 4]) {
             proposers[at] = proposers[at]
                 .take()
-                .and_then(|candidacy| send_next_request(&mut world, candidacy, ORDERS[at]));
+                .and_then(|proposer| send_next_request(&mut world, proposer, ORDERS[at]));
         }
-        let mut decided: Vec<Candidacy> = proposers.into_iter().flatten().collect();
+        let mut decided: Vec<Proposer> = proposers.into_iter().flatten().collect();
         let motion = decided[0].motion().clone();
-        for candidacy in &mut decided {
-            assert_eq!((candidacy.step(), candidacy.motion()), (Step::Decided, &motion));
+        for proposer in &mut decided {
+            assert_eq!((proposer.step(), proposer.motion()), (Step::Decided, &motion));
         }
         let first = world.index_of(&motion.order[0]);
         world.resolutions.push(Resolution {
@@ -262,13 +262,13 @@ pub(crate) fn run_rounds(world: &mut World) {
 
 /// Sends the proposer's next Paxos request to the first of `regions` that has not responded yet. Returns
 /// `None` if a higher ballot has superseded the proposer.
-fn send_next_request(world: &mut World, mut candidacy: Candidacy, regions: [usize; 2]) -> Option<Candidacy> {
-    let (number, ballot) = (candidacy.number(), candidacy.ballot().clone());
-    let (missing, request) = match candidacy.step() {
-        Step::Decided => return Some(candidacy),
+fn send_next_request(world: &mut World, mut proposer: Proposer, regions: [usize; 2]) -> Option<Proposer> {
+    let (number, ballot) = (proposer.number(), proposer.ballot().clone());
+    let (missing, request) = match proposer.step() {
+        Step::Decided => return Some(proposer),
         Step::Poll(missing) => (missing, Command::PledgeBallot(PledgeBallot { number, ballot })),
         Step::Ask(missing) => {
-            let motion = candidacy.motion().clone();
+            let motion = proposer.motion().clone();
             let vote = VoteForMotion {
                 number,
                 ballot,
@@ -281,10 +281,10 @@ fn send_next_request(world: &mut World, mut candidacy: Candidacy, regions: [usiz
     let voter = regions.into_iter().find(is_missing).unwrap();
     match world.propose_now(voter, request).unwrap() {
         Reply::Council(CouncilAnswer::Outbid(_)) => return None,
-        Reply::Council(response) => assert!(candidacy.note(&world.regions[voter].name, &response)),
+        Reply::Council(response) => assert!(proposer.record_response(&world.regions[voter].name, &response)),
         other => panic!("{other:?}"),
     }
-    Some(candidacy)
+    Some(proposer)
 }
 
 pub(crate) fn rotate(world: &mut World, here: usize, key: KeyName) -> MaterialId {
@@ -308,7 +308,11 @@ fn assert_current(world: &World, key: &KeyName, material: MaterialId) {
 
 /// Asserts that `here` is the key's primary now, and is its only primary after all regions return.
 fn assert_stays_primary(world: &mut World, here: usize, key: &KeyName) {
-    assert!(world.regions[here].state.decides(held(world, here, key)));
+    assert!(
+        world.regions[here]
+            .state
+            .is_active_primary(held(world, here, key))
+    );
     world.heal(NetworkQuality::RELIABLE);
     world.converge();
     world.assert_converged();

@@ -357,7 +357,7 @@ fn lift_fences(world: &mut World, regions: &[usize]) {
         assert!(
             !world.regions[*here].region().fenced,
             "seed {seed}: region {here} is still fenced and awaits {:?}",
-            state.awaits()
+            state.fence_reason()
         );
     }
 }

@@ -7,7 +7,7 @@ use crate::simulation::harness::world::World;
 use kms_domain::Command;
 use kms_domain::model::command::{EnableKeyRotation, RotateKey, SettleAside};
 use kms_domain::model::key::KeyName;
-use kms_domain::model::recovery::{ChangesAside, RotationSetting};
+use kms_domain::model::recovery::{RolledBackChanges, RotationSetting};
 use std::collections::BTreeMap;
 
 /// The region that is lost. `SUCCESSOR` takes over its keys.
@@ -115,6 +115,6 @@ fn reconnect_lost_region(world: &mut World) {
     world.assert_converged();
 }
 
-fn rolled_back(world: &World) -> Vec<ChangesAside> {
-    world.regions[LOST].state.changes_aside().collect()
+fn rolled_back(world: &World) -> Vec<RolledBackChanges> {
+    world.regions[LOST].state.rolled_back_changes().collect()
 }

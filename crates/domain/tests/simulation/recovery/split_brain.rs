@@ -5,7 +5,7 @@
 use super::restored_together::{create_account, destroy, role, world};
 use crate::simulation::harness::world::World;
 use crate::simulation::multi_region::handovers::{begin_move, key_of};
-use kms_domain::feature_level::GIVEN_UP_LEVEL;
+use kms_domain::feature_level::REVOKED_TAKEOVER_LEVEL;
 use kms_domain::model::command::JoinCouncil;
 use kms_domain::model::council::{BallotId, Motion, Resolution, Vote};
 use kms_domain::model::iam::IamResource;
@@ -23,10 +23,11 @@ impl World {
     pub(crate) fn break_glass(&mut self, here: usize) {
         let others = self.others(here);
         let region = &self.regions[here];
-        let may =
-            region.state.has_level(GIVEN_UP_LEVEL) && region.state.is_council_member() && !region.cut_off;
+        let may = region.state.has_level(REVOKED_TAKEOVER_LEVEL)
+            && region.state.is_council_member()
+            && !region.cut_off;
         let alarm = others.iter().all(|there| self.regions[*there].cut_off);
-        let named = region.state.is_away(&self.regions[others[0]].name);
+        let named = region.state.is_lost(&self.regions[others[0]].name);
         if !may || !(alarm || self.prng.chance(20)) || (named && self.prng.chance(80)) {
             return;
         }
@@ -75,7 +76,7 @@ impl World {
 
     /// Settles the split brain: picks one region at random, and has all others adopt its resolutions.
     pub(crate) fn settle_split_brain(&mut self) {
-        self.raise_all(GIVEN_UP_LEVEL);
+        self.raise_all(REVOKED_TAKEOVER_LEVEL);
         let keep = self.prng.below(self.regions.len());
         let unsettled = |world: &Self| {
             let mut others = world.others(keep).into_iter();

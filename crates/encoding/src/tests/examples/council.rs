@@ -11,7 +11,7 @@ use kms_domain::model::council::{BallotId, BallotRow, CouncilMember, Motion, Res
 use kms_domain::model::identity::IdentityId;
 use kms_domain::model::key::{Key, WrappedMaterial};
 use kms_domain::model::multi_region::{Possession, Shipment, ShipmentBody, Tombstone};
-use kms_domain::model::recovery::{Abandonment, ChangesAside, Claim, RotationSetting, Taken};
+use kms_domain::model::recovery::{Abandonment, Claim, RolledBackChanges, RotationSetting, Taken};
 use kms_domain::model::recovery::{Loss, Succession};
 use kms_domain::model::rows::Region;
 use kms_domain::{Command, Row};
@@ -118,8 +118,8 @@ const SETTING: RotationSetting = RotationSetting {
     period_days: 200,
 };
 
-fn rolled_back_changes() -> ChangesAside {
-    ChangesAside {
+fn rolled_back_changes() -> RolledBackChanges {
+    RolledBackChanges {
         key: key(),
         since: NOW,
         rotation: Some(SETTING),

@@ -6,7 +6,7 @@ use crate::admin::call::AdminCall;
 use crate::admin::council::refuse;
 use crate::service::marker::Markers;
 use kms_domain::State;
-use kms_domain::feature_level::GLASS_LEVEL;
+use kms_domain::feature_level::BREAK_GLASS_LEVEL;
 use kms_domain::model::council::Motion;
 use kms_domain::vocabulary::{AccountId, Timestamp};
 use kms_replication::CouncilError;
@@ -70,9 +70,9 @@ impl AdminCall {
             return Ok(BreakGlass::NotRequested);
         };
         let level = state.region().map_or(0, |region| region.feature_level);
-        if level < GLASS_LEVEL {
+        if level < BREAK_GLASS_LEVEL {
             return refuse(format!(
-                "--break-glass needs feature level {GLASS_LEVEL}, but the region is at level {level}: run \
+                "--break-glass needs feature level {BREAK_GLASS_LEVEL}, but the region is at level {level}: run \
                  `kmsctl region raise-feature-level`"
             ));
         }

@@ -38,7 +38,7 @@ impl AdminCall {
         if view.state.peer(&region).is_none() {
             return Err(KmsError::RegionNotPaired(region).into());
         }
-        if view.state.is_away(&region) && !self.is_reachable(&region) {
+        if view.state.is_lost(&region) && !self.is_reachable(&region) {
             let text =
                 format!("{region} has not returned, so no key can move to it: see `kmsctl disaster status`");
             return Err(KmsError::IdentityConflict(text).into());
@@ -124,7 +124,7 @@ fn came_from(state: &State, key: &Arc<Key>, region: &RegionName) -> bool {
     let copy = key.multi_region.as_ref();
     copy.is_some_and(|copy| copy.lost_home.as_ref() == Some(region))
         && !key.is_replica()
-        && (state.decides(key) || is_moving(state, &key.name, region))
+        && (state.is_active_primary(key) || is_moving(state, &key.name, region))
 }
 
 fn is_moving(state: &State, key: &KeyName, target: &RegionName) -> bool {

@@ -13,11 +13,11 @@ use crate::admin::council::{
 };
 use crate::errors::OperationError;
 use kms_domain::council::validate_motion;
-use kms_domain::feature_level::{IAM_LEVEL, LOSS_LEVEL, NEW_LIFE_LEVEL};
+use kms_domain::feature_level::{IAM_LEVEL, LOSS_LEVEL, READMISSION_LEVEL};
 use kms_domain::model::council::{CouncilMember, Motion};
 use kms_domain::model::identity::{Account, AccountStatus};
 use kms_domain::model::key::KeyName;
-use kms_domain::recovery::Awaits;
+use kms_domain::recovery::FenceReason;
 use kms_domain::vocabulary::RegionName;
 use kms_domain::{KmsError, State};
 use kms_proto::admin::v1;
@@ -78,7 +78,7 @@ impl AdminCall {
                 "{silent} is unreachable: wait for it, or declare it lost too"
             ))));
         }
-        let is_done = named.iter().all(|region| state.is_away(region)) && outlook.copies.is_empty();
+        let is_done = named.iter().all(|region| state.is_lost(region)) && outlook.copies.is_empty();
         if is_done && !request.readmits && matches!(glass, BreakGlass::NotRequested) {
             return Err(council_error(CouncilError::Refused(format!(
                 "resolution {} already declared {} lost, and no key is waiting for a primary: nothing is \
@@ -139,8 +139,8 @@ impl AdminCall {
     pub(crate) async fn check_leaves_no_orphans(&self, region: &RegionName) -> Result<(), OperationError> {
         let view = self.view().await?;
         let state = &view.state;
-        let is_settled = state.is_away(region) || self.is_reachable(region);
-        if state.is_to_take_homes(region) {
+        let is_settled = state.is_lost(region) || self.is_reachable(region);
+        if state.has_homes_to_take(region) {
             return Err(council_error(CouncilError::Refused(format!(
                 "{region} is still taking over the accounts and access keys of lost regions: try again later"
             ))));
@@ -185,15 +185,18 @@ impl AdminCall {
         }
         let members = members_after(state, request)?;
         let own = own_name(state)?;
-        if state.awaits() == Some(Awaits::NewLife) {
-            return refuse(format!("{own} is fenced and cannot vote: {}", Awaits::NewLife));
+        if state.fence_reason() == Some(FenceReason::NewIncarnation) {
+            return refuse(format!(
+                "{own} is fenced and cannot vote: {}",
+                FenceReason::NewIncarnation
+            ));
         }
         if request.readmits && named.len() != 1 {
             return refuse("readmit one region at a time".into());
         }
-        if request.readmits && level < NEW_LIFE_LEVEL {
+        if request.readmits && level < READMISSION_LEVEL {
             return refuse(format!(
-                "readmitting a region needs feature level {NEW_LIFE_LEVEL}, but this region is at level \
+                "readmitting a region needs feature level {READMISSION_LEVEL}, but this region is at level \
                  {level}: run `kmsctl region raise-feature-level`"
             ));
         }
@@ -235,7 +238,7 @@ impl AdminCall {
         }
         // A resolution lists all lost regions, including those that were lost earlier and have not returned.
         let away = members.iter().map(|member| &member.region);
-        let away = away.filter(|region| state.is_away(region));
+        let away = away.filter(|region| state.is_lost(region));
         let mut lost: BTreeSet<&RegionName> = away.chain(named).collect();
         let up = members.len() - lost.len();
         let is_majority = up * 2 > members.len();
@@ -410,9 +413,9 @@ impl AdminCall {
             // settled.
             let alone = state
                 .newest_loss()
-                .is_some_and(|newest| newest.motion.is_unfenced());
+                .is_some_and(|newest| newest.motion.is_break_glass());
             let ignores = |reported: u64| {
-                alone && state.is_away(region) && reported < state.generation() && self.is_reachable(region)
+                alone && state.is_lost(region) && reported < state.generation() && self.is_reachable(region)
             };
             reported.is_some_and(|reported| {
                 let number = reported.newest_resolution;

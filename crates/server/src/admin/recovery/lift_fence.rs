@@ -8,7 +8,7 @@ use crate::errors::OperationError;
 use crate::service::change::AuthorizedChange;
 use kms_domain::model::command::LiftFence;
 use kms_domain::model::identity::AccessKeyStatus;
-use kms_domain::recovery::Awaits;
+use kms_domain::recovery::FenceReason;
 use kms_domain::{Command, KmsError, State};
 use kms_proto::admin::v1;
 
@@ -60,8 +60,8 @@ impl AdminCall {
         waits_for: Option<&str>,
         break_glass: Option<&str>,
     ) -> Result<Option<String>, OperationError> {
-        let awaits = state.awaits();
-        let Some(reason) = waits_for.filter(|_| awaits != Some(Awaits::Nobody)) else {
+        let awaits = state.fence_reason();
+        let Some(reason) = waits_for.filter(|_| awaits != Some(FenceReason::NoPeers)) else {
             // An operator who requests an approval does not expect this call to lift the fence.
             if break_glass == Some("") {
                 let text = "no other region is awaited, so one operator is enough: omit --break-glass";
@@ -69,7 +69,7 @@ impl AdminCall {
             }
             return Ok(None);
         };
-        if break_glass.is_none() || awaits == Some(Awaits::NewLife) {
+        if break_glass.is_none() || awaits == Some(FenceReason::NewIncarnation) {
             return Err(KmsError::IdentityConflict(format!("the region is fenced: {reason}")).into());
         }
         Ok(
@@ -86,7 +86,7 @@ impl AdminCall {
     /// Describes what a fenced region is waiting for. Returns `None` if it is not fenced or has caught up.
     pub(crate) fn fence_reason(&self, state: &State) -> Option<String> {
         state.region().filter(|region| region.fenced)?;
-        if let Some(awaits) = state.awaits() {
+        if let Some(awaits) = state.fence_reason() {
             return Some(awaits.to_string());
         }
         let silent = self.replication.awaited_peers();

@@ -10,7 +10,7 @@ use crate::admin::council::{VOTING_TIMEOUT, council_error, member, own_name, ref
 use crate::errors::OperationError;
 use kms_domain::State;
 use kms_domain::council::validate_motion;
-use kms_domain::feature_level::FOUNDING_LEVEL;
+use kms_domain::feature_level::REFORM_COUNCIL_LEVEL;
 use kms_domain::model::council::{CouncilMember, Motion};
 use kms_domain::vocabulary::RegionName;
 use kms_proto::admin::v1;
@@ -72,7 +72,7 @@ impl AdminCall {
         let build_motion = |state: &State| {
             // Another call may have re-formed the council in the meantime.
             Ok(state
-                .may_found_council()
+                .may_reform_council()
                 .then(|| glass.sign(self.motion_to_refound(state, &plan, &request.reason))))
         };
         let decided = self
@@ -95,10 +95,10 @@ impl AdminCall {
         first: Option<&RegionName>,
     ) -> Result<RefoundPlan, CouncilError> {
         let own = own_name(state)?;
-        if !state.may_found_council() {
+        if !state.may_reform_council() {
             return refuse(format!(
                 "cannot re-form the council: {own} was not restored, is already a member in its current \
-                 incarnation, or is below feature level {FOUNDING_LEVEL}"
+                 incarnation, or is below feature level {REFORM_COUNCIL_LEVEL}"
             ));
         }
         let before = state.council();

@@ -7,7 +7,7 @@ use crate::admin::identities::{Page, parse_field};
 use crate::errors::OperationError;
 use kms_domain::model::command::SettleAside;
 use kms_domain::model::key::KeyName;
-use kms_domain::model::recovery::ChangesAside;
+use kms_domain::model::recovery::RolledBackChanges;
 use kms_domain::vocabulary::{Incarnation, RegionName};
 use kms_domain::{Command, State};
 use kms_proto::admin::v1;
@@ -21,7 +21,7 @@ impl AdminCall {
         let view = self.view().await?;
         let state = &view.state;
         let page = Page::of(
-            state.changes_aside(),
+            state.rolled_back_changes(),
             |changes| changes.key,
             |changes| describe_changes(state, &changes),
             request.limit,
@@ -46,7 +46,7 @@ impl AdminCall {
     ) -> Result<v1::SettleUndoneChangesResponse, OperationError> {
         let key: KeyName = parse_field("key", &request.key)?;
         let view = self.view().await?;
-        let changes = view.state.change_aside(&key);
+        let changes = view.state.rolled_back_changes_of(&key);
         let regions = changes
             .into_iter()
             .flat_map(|changes| changes.replicas.into_keys());
@@ -57,14 +57,14 @@ impl AdminCall {
             lives: regions.map(new_incarnation).collect(),
         };
         let changed = self.command(&request, Command::SettleAside(command)).await?;
-        let left = changed.state().change_aside(&key);
+        let left = changed.state().rolled_back_changes_of(&key);
         Ok(v1::SettleUndoneChangesResponse {
             left: left.map(|changes| describe_changes(changed.state(), &changes)),
         })
     }
 }
 
-fn describe_changes(state: &State, changes: &ChangesAside) -> v1::UndoneChanges {
+fn describe_changes(state: &State, changes: &RolledBackChanges) -> v1::UndoneChanges {
     let copy = state.key(&changes.key).and_then(|key| key.multi_region.as_ref());
     let set = changes.rotation.map(|rotation| match rotation.automatic {
         true => rotation.period_days,

@@ -6,7 +6,7 @@ use crate::node::measures::{backup_age_s, is_split_brain};
 use kms_domain::State;
 use kms_domain::model::identity::AccountStatus;
 use kms_domain::model::rows::PeerRegion;
-use kms_domain::recovery::Awaits;
+use kms_domain::recovery::FenceReason;
 use kms_domain::vocabulary::Timestamp;
 use kms_proto::admin::v1;
 use kms_raft::View;
@@ -46,7 +46,7 @@ impl AdminCall {
             council_resolution: state.newest_resolution().map_or(0, |newest| newest.number),
             loss_resolution: state.generation(),
             break_glass: state.newest_loss().is_some_and(|loss| {
-                loss.motion.is_unfenced() && !loss.motion.lost.contains(&self.config.region)
+                loss.motion.is_break_glass() && !loss.motion.lost.contains(&self.config.region)
             }),
             keys_without_primary: None,
             keys_with_rolled_back_changes: None,
@@ -70,7 +70,7 @@ impl AdminCall {
             problem: heartbeat.and_then(|heartbeat| heartbeat.problem.clone()),
             clock_offset_ms: heartbeat.and_then(|heartbeat| Some(heartbeat.answer?.clock_offset_ms)),
             council_member: state.is_member(&peer.name),
-            lost: state.is_away(&peer.name),
+            lost: state.is_lost(&peer.name),
             split_brain: heartbeat.is_some_and(|heartbeat| is_split_brain(state, &peer.name, heartbeat)),
             lag_ms: None,
             primary_keys: None,
@@ -81,18 +81,18 @@ impl AdminCall {
 
 fn fence_cause(state: &State) -> Option<&'static str> {
     state.region().filter(|region| region.fenced)?;
-    Some(match state.awaits() {
-        Some(Awaits::NewLife) => "ROLLED_BACK",
-        Some(Awaits::Nobody) => "NO_PEERS",
-        Some(Awaits::Readmission) => "NOT_READMITTED",
-        Some(Awaits::Keys(_) | Awaits::Homes(_)) | None => "CATCHING_UP",
+    Some(match state.fence_reason() {
+        Some(FenceReason::NewIncarnation) => "ROLLED_BACK",
+        Some(FenceReason::NoPeers) => "NO_PEERS",
+        Some(FenceReason::Readmission) => "NOT_READMITTED",
+        Some(FenceReason::Keys(_) | FenceReason::Homes(_)) | None => "CATCHING_UP",
     })
 }
 
 /// Fills in the fields whose cost grows with the state. In a healthy region, all that it scans is empty.
 fn with_counts(mut health: v1::NodeHealth, state: &State, now: Timestamp) -> v1::NodeHealth {
     health.keys_without_primary = Some(state.orphans().count() as u64);
-    health.keys_with_rolled_back_changes = Some(state.changes_aside().count() as u64);
+    health.keys_with_rolled_back_changes = Some(state.rolled_back_changes().count() as u64);
     for (report, peer) in health.peers.iter_mut().zip(state.peers()) {
         let oldest = state.outbox_of(&peer.name, None).map(|row| row.since).min();
         report.lag_ms = Some(oldest.map_or(0, |since| now.since_ms(since)));

@@ -46,7 +46,7 @@ impl Service {
             let page = self.page(
                 &listing,
                 state
-                    .grants_retired_by(&named)
+                    .grants_retirable_by(&named)
                     .filter(|grant| after.as_ref().is_none_or(|after| position_of(grant) > *after)),
                 position_of,
                 |grant| entry(state, region, grant),

@@ -94,7 +94,7 @@ impl Service {
             let is_repeated = self
                 .read(call, |authorizer| {
                     let allowed = authorize_creation(authorizer, name, options)?;
-                    let answer = allowed.state().remembered(call.principal(), &repeated);
+                    let answer = allowed.state().cached_reply(call.principal(), &repeated);
                     Ok(answer.is_some())
                 })
                 .await?;

@@ -50,7 +50,7 @@ impl Invariant for ConfirmedChangesSurvive {
                     .here
                     .state
                     .newest_loss()
-                    .filter(|newest| (has_forgotten || newest.motion.is_unfenced()) && !by.is_empty());
+                    .filter(|newest| (has_forgotten || newest.motion.is_break_glass()) && !by.is_empty());
                 newest.is_some_and(|newest| by.iter().all(|(region, _)| newest.motion.leaves_out(region)))
             };
             let still_exists = |(region, incarnation): &(RegionName, Incarnation)| {
@@ -87,7 +87,7 @@ impl Invariant for ConfirmedChangesSurvive {
                 .collect();
             let is_eligible_confirmer = |(name, replica): (&RegionName, &Replica)| {
                 let counts = replica.phase == ReplicaPhase::Active && !replica.excluded;
-                counts && state.is_member(name) && !state.is_away(name)
+                counts && state.is_member(name) && !state.is_lost(name)
             };
             // A council of two regions guarantees nothing.
             let needs_confirmation =

@@ -5,7 +5,7 @@ use super::{AppliedEntry, Invariant, has_split_brain, key_changes};
 use crate::simulation::harness::region::SimRegion;
 use kms_domain::model::key::{Key, KeyName};
 use kms_domain::model::multi_region::{MultiRegion, RecordStamp, Role};
-use kms_domain::model::recovery::ChangesAside;
+use kms_domain::model::recovery::RolledBackChanges;
 use kms_domain::model::rows::Row;
 use kms_domain::vocabulary::Epoch;
 use std::collections::BTreeMap;
@@ -61,7 +61,7 @@ impl RollbacksAreSaved {
         if !was_lost || losses != 1 || copy.taken.is_empty() || entry.regions.iter().any(forgets) {
             return Ok(());
         }
-        let saved: Option<&ChangesAside> = entry.changes.iter().find_map(|change| match &change.after {
+        let saved: Option<&RolledBackChanges> = entry.changes.iter().find_map(|change| match &change.after {
             Some(Row::Aside(rolled_back)) => Some(rolled_back.as_ref()),
             _ => None,
         });

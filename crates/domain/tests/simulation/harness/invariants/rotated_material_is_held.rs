@@ -43,7 +43,7 @@ impl Invariant for RotatedMaterialIsHeld {
                 ));
             }
             for (name, replica) in &copy.replicas {
-                let counts = |name: &RegionName| !entry.here.state.is_away(name) && !replica.excluded;
+                let counts = |name: &RegionName| !entry.here.state.is_lost(name) && !replica.excluded;
                 let Some(there) = entry
                     .regions
                     .iter()
