@@ -1,7 +1,7 @@
 //! Ordinary replication between regions, and the council.
 
 pub(crate) mod council;
+pub(crate) mod cross_region_decrypt;
 pub(crate) mod heartbeats;
 pub(crate) mod latency;
-pub(crate) mod main_job;
 pub(crate) mod region_links;

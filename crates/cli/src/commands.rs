@@ -1,46 +1,15 @@
-//! The commands, with one file for each command or group of subcommands.
+//! The commands, grouped by subject.
 
-pub(crate) mod access_keys;
-pub(crate) mod accounts;
-pub(crate) mod aliases;
+pub(crate) mod access;
 pub(crate) mod audit;
-pub(crate) mod backup;
-pub(crate) mod blocks;
-pub(crate) mod completions;
-pub(crate) mod context;
-pub(crate) mod council;
-pub(crate) mod data_key;
-pub(crate) mod data_key_pair;
-pub(crate) mod decapsulate;
-pub(crate) mod decrypt;
-pub(crate) mod derive_shared_secret;
-pub(crate) mod encapsulate;
-pub(crate) mod encrypt;
-pub(crate) mod grants;
-pub(crate) mod iam;
-pub(crate) mod import;
-pub(crate) mod keys;
-mod link;
-pub(crate) mod mac;
-pub(crate) mod man_pages;
-pub(crate) mod policy;
-pub(crate) mod profile;
-pub(crate) mod promote;
-pub(crate) mod public_key;
-pub(crate) mod random;
-pub(crate) mod re_encrypt;
+pub(crate) mod crypto;
+pub(crate) mod key_management;
+pub(crate) mod local;
+pub(crate) mod multi_region;
 pub(crate) mod recovery;
 pub(crate) mod region;
-pub(crate) mod replicate;
-pub(crate) mod replication;
-pub(crate) mod rotation;
 pub(crate) mod setup;
-pub(crate) mod sign;
-mod simulate;
 pub(crate) mod status;
-pub(crate) mod tags;
-pub(crate) mod verify;
-mod wait;
 
 use crate::arguments::Command;
 use crate::failure::Failure;
@@ -51,8 +20,10 @@ pub(crate) async fn run(session: &Session, command: &Command) -> Result<(), Fail
     let running = Box::pin(dispatch(session, command));
     let name = match command {
         Command::Region(region::RegionCommand::Status { .. }) => "region status",
-        Command::Replication(replication::ReplicationCommand::Status { .. }) => "replication status",
-        Command::Council(council::CouncilCommand::Status) => "council status",
+        Command::Replication(multi_region::replication::ReplicationCommand::Status { .. }) => {
+            "replication status"
+        }
+        Command::Council(recovery::council::CouncilCommand::Status) => "council status",
         Command::Disaster(recovery::failover::DisasterCommand::Status) => "disaster status",
         _ => return running.await,
     };

@@ -2,9 +2,10 @@
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
-mod answer;
 mod arguments;
+mod atomic_file;
 mod aws_profiles;
+mod blob_output;
 mod commands;
 mod config;
 mod confirm;
@@ -20,7 +21,6 @@ mod pages;
 mod parse;
 mod payload;
 mod session;
-mod whole_file;
 
 use std::process;
 

@@ -274,7 +274,7 @@ async fn every_operation_works_with_one_dead_node_per_region() -> anyhow::Result
     }
     let key = create_key(&mut any_kms(&cluster, REGION)?, true).await?;
     crate::support::replicate(&cluster, REGION, OTHER, &key).await?;
-    crate::multi_region::main_job::move_primary(&cluster, REGION, OTHER, &key).await?;
+    crate::multi_region::cross_region_decrypt::move_primary(&cluster, REGION, OTHER, &key).await?;
     for node in &dead {
         cluster.start(node)?;
         cluster.region_ready(&node.region).await?;

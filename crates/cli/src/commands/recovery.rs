@@ -1,5 +1,7 @@
-//! Commands for failover, failback, drills and restored regions.
+//! Commands for backups, the council, failover, failback, drills and restored regions.
 
+pub(crate) mod backup;
+pub(crate) mod council;
 pub(crate) mod drill;
 pub(crate) mod failback;
 pub(crate) mod failover;

@@ -5,12 +5,12 @@
 mod backups;
 mod certificates;
 mod cryptography;
+mod error_messages;
+mod guarantees;
 mod identities;
 mod import;
 mod kms;
 mod nodes;
 mod plain;
-mod promises;
 mod runs;
 mod secrets;
-mod words;

@@ -4,7 +4,7 @@ use super::last_uses::LastUseFlusher;
 use super::signals::{StopSignals, subscribe_to_hangup};
 use super::start::{StartedNode, start};
 use super::{
-    NodeError, key_usages, listeners, measures, open_files, readiness, region_time, shutdown, systemd,
+    NodeError, key_usages, listeners, open_files, prometheus, readiness, region_time, shutdown, systemd,
 };
 use crate::backup::{self, BackupCreator};
 use crate::config::Config;
@@ -17,7 +17,7 @@ use std::sync::Arc;
 /// # Errors
 /// Returns the reason why the node did not start or had to stop.
 pub async fn run(mut config: Config) -> Result<(), NodeError> {
-    let recorder = measures::install()?;
+    let recorder = prometheus::install()?;
     config.limits.connections_max = open_files::connections_allowed(config.limits.connections_max);
     let mut signals = StopSignals::subscribe()?;
     let hangup = subscribe_to_hangup()?;
@@ -64,7 +64,7 @@ pub async fn run(mut config: Config) -> Result<(), NodeError> {
     };
     let duties = leader.start();
     let listeners = listeners::listen(&running).await?;
-    measures::serve(recorder, running.config.metrics.listen, running.as_ref().into()).await?;
+    prometheus::serve(recorder, running.config.metrics.listen, running.as_ref().into()).await?;
     tracing::info!(
         cluster = %running.config.cluster,
         region = %running.config.region,

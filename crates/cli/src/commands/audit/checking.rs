@@ -17,11 +17,11 @@ use kms_trail::{Finding, Report, Verifier, link_of, node_of, trail_name};
 use serde_json::{Value, json};
 
 use super::{ANSWER_BYTES_MAX, TIMEOUT};
+use crate::atomic_file::{AtomicFile, cannot_write};
 use crate::connection::{Connection, Repeat};
 use crate::failure::Failure;
 use crate::output::{Column, Format};
 use crate::session::Session;
-use crate::whole_file::{AtomicFile, cannot_write};
 use crate::{json as message, output};
 
 const TRAILS: &[Column] = &[

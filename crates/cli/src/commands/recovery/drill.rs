@@ -16,8 +16,8 @@ use serde_json::{Value, json};
 
 use super::failback::give_back;
 use super::failover::PROMOTION_TIMEOUT;
-use crate::commands::replication::with_refusals;
-use crate::commands::wait::{describe, until};
+use crate::commands::multi_region::replication::with_refusals;
+use crate::commands::multi_region::wait::{describe, until};
 use crate::confirm::confirm;
 use crate::connection::{Connection, Repeat};
 use crate::failure::Failure;

@@ -13,7 +13,7 @@ use kms_text::count;
 use serde_json::{Value, json};
 
 use super::restored_access;
-use crate::commands::replication::REFUSED;
+use crate::commands::multi_region::replication::REFUSED;
 use crate::confirm::{confirm, is_interactive};
 use crate::connection::{Connection, Repeat};
 use crate::failure::Failure;

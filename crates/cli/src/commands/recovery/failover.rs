@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 use super::drill::Drill;
 use super::failback;
 use super::failback::{Discard, GiveBack, KeySelection, Settle};
-use crate::commands::council::approval_instructions;
+use crate::commands::recovery::council::approval_instructions;
 use crate::confirm::confirm;
 use crate::connection::Repeat;
 use crate::failure::Failure;

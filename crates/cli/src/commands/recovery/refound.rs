@@ -6,7 +6,7 @@ use clap::Args;
 use kms_proto::admin::v1::admin_client::AdminClient;
 use kms_proto::admin::v1::{RefoundCouncilRequest, RefoundCouncilResponse};
 
-use crate::commands::council::approval_instructions;
+use crate::commands::recovery::council::approval_instructions;
 use crate::confirm::confirm;
 use crate::connection::Repeat;
 use crate::failure::Failure;

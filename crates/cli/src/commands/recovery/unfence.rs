@@ -5,7 +5,7 @@ use kms_proto::admin::v1::{LiftFenceRequest, LiftFenceResponse};
 use kms_text::count;
 use serde_json::Value;
 
-use crate::commands::council::approval_instructions;
+use crate::commands::recovery::council::approval_instructions;
 use crate::commands::recovery::restored_access::report;
 use crate::confirm::confirm;
 use crate::connection::Repeat;

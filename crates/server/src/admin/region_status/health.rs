@@ -2,7 +2,7 @@
 
 use crate::admin::call::AdminCall;
 use crate::admin::convert::time;
-use crate::node::measures::{backup_age_s, is_split_brain};
+use crate::node::prometheus::{backup_age_s, is_split_brain};
 use kms_domain::State;
 use kms_domain::model::identity::AccountStatus;
 use kms_domain::model::rows::PeerRegion;

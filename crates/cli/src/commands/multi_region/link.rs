@@ -24,7 +24,7 @@ const REPLICAS: &[Column] = &[
 
 /// Links every copy of a key, using the context named after each copy's region. The primary is linked last,
 /// because that makes it send its settings to all replicas.
-pub(super) async fn link(session: &Session, key: &str, yes: bool) -> Result<(), Failure> {
+pub(crate) async fn link(session: &Session, key: &str, yes: bool) -> Result<(), Failure> {
     let here = session.admin(TIMEOUT)?;
     let primary = describe_copy(&here, key).await?;
     let regions: Vec<&str> = primary.peers.iter().map(|peer| peer.region.as_str()).collect();
@@ -66,7 +66,7 @@ pub(super) async fn link(session: &Session, key: &str, yes: bool) -> Result<(), 
 }
 
 /// Unlinks the copy in this region.
-pub(super) async fn unlink(session: &Session, key: &str) -> Result<(), Failure> {
+pub(crate) async fn unlink(session: &Session, key: &str) -> Result<(), Failure> {
     let here = session.admin(TIMEOUT)?;
     let copy = describe_copy(&here, key).await?;
     set_link(&here, &copy, true).await?;

@@ -79,7 +79,7 @@ pub(crate) enum ReplicationCommand {
 }
 
 /// The columns of the table of keys that a command skipped.
-pub(super) const REFUSED: &[Column] = &[("KEY", "/Key"), ("REASON", "/Reason")];
+pub(crate) const REFUSED: &[Column] = &[("KEY", "/Key"), ("REASON", "/Reason")];
 
 const PEERS: &[Column] = &[
     ("PEER", "/Region"),
@@ -239,7 +239,7 @@ impl ReplicationCommand {
 }
 
 /// Appends the table of skipped keys in `response`, if there are any, to the summary `done`.
-pub(super) fn with_refusals(done: String, response: &Value) -> String {
+pub(crate) fn with_refusals(done: String, response: &Value) -> String {
     match pages::rows(response, "Refused") {
         [] => done,
         refused => format!(

@@ -10,8 +10,8 @@ use kms_proto::admin::v1::admin_client::AdminClient;
 use kms_proto::kms::v1::kms_client::KmsClient;
 use kms_proto::kms::v1::{GetKeyPolicyRequest, ListKeyPoliciesRequest, PutKeyPolicyRequest};
 
-use crate::commands::keys::read_policy;
-use crate::commands::simulate::Simulate;
+use crate::commands::access::simulate::Simulate;
+use crate::commands::key_management::keys::read_policy;
 use crate::connection::Repeat;
 use crate::failure::Failure;
 use crate::output::Format;

@@ -54,7 +54,7 @@ impl Iam {
 }
 
 /// Calls an IAM operation and returns its response as JSON.
-pub(super) async fn call(
+pub(crate) async fn call(
     session: &Session,
     action: &str,
     parameters: BTreeMap<String, String>,

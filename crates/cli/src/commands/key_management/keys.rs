@@ -11,7 +11,7 @@ use kms_proto::kms::v1::{
 };
 use serde_json::Value;
 
-use crate::commands::wait::describe;
+use crate::commands::multi_region::wait::describe;
 use crate::connection::Repeat;
 use crate::failure::Failure;
 use crate::output::Column;

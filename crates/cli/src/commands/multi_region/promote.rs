@@ -4,7 +4,7 @@ use clap::Args;
 use kms_proto::kms::v1::kms_client::KmsClient;
 use kms_proto::kms::v1::{KeyMetadata, UpdatePrimaryRegionRequest};
 
-use crate::commands::wait::{OtherRegion, Wait};
+use crate::commands::multi_region::wait::{OtherRegion, Wait};
 use crate::connection::Repeat;
 use crate::failure::Failure;
 use crate::output;

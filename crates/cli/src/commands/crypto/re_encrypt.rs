@@ -10,7 +10,7 @@ use crate::connection::Repeat;
 use crate::failure::Failure;
 use crate::payload::{self, Encoding};
 use crate::session::Session;
-use crate::{answer, input, parse};
+use crate::{blob_output, input, parse};
 
 /// Arguments of `kmsctl re-encrypt`.
 #[derive(Args, Debug)]
@@ -77,7 +77,7 @@ impl ReEncrypt {
         let send = async |channel, request| KmsClient::new(channel).re_encrypt(request).await;
         let response = session.kms()?.call(Repeat::Reads, request, send).await?;
         let write = |out: Option<&_>| payload::write_blob(out, &response.ciphertext_blob, encoding);
-        answer::show_blob(
+        blob_output::show_blob(
             session.format(),
             &response,
             "CiphertextBlob",

@@ -7,7 +7,7 @@ use kms_proto::kms::v1::EncapsulateRequest;
 use kms_proto::kms::v1::kms_client::KmsClient;
 use zeroize::Zeroizing;
 
-use crate::answer::{Part, Parts};
+use crate::blob_output::{Part, Parts};
 use crate::connection::Repeat;
 use crate::failure::Failure;
 use crate::json;

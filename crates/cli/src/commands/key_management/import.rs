@@ -9,7 +9,7 @@ use kms_proto::kms::v1::{
 };
 use prost_types::Timestamp;
 
-use crate::answer::{Part, Parts};
+use crate::blob_output::{Part, Parts};
 use crate::confirm::confirm;
 use crate::connection::Repeat;
 use crate::failure::Failure;

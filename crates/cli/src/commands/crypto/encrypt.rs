@@ -10,7 +10,7 @@ use crate::connection::Repeat;
 use crate::failure::Failure;
 use crate::payload::{self, Encoding};
 use crate::session::Session;
-use crate::{answer, input, parse};
+use crate::{blob_output, input, parse};
 
 /// Arguments of `kmsctl encrypt`.
 #[derive(Args, Debug)]
@@ -61,7 +61,7 @@ impl Encrypt {
         let response = session.kms()?.call(Repeat::Reads, request, send).await?;
         let write =
             |out: Option<&_>| payload::write_blob(out, &response.ciphertext_blob, Encoding::new(self.raw));
-        answer::show_blob(
+        blob_output::show_blob(
             session.format(),
             &response,
             "CiphertextBlob",

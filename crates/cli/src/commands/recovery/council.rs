@@ -7,7 +7,7 @@ use kms_proto::admin::v1::{
 };
 use serde_json::{Value, json};
 
-use super::recovery::refound::Refound;
+use super::refound::Refound;
 use crate::confirm::{confirm, is_interactive};
 use crate::connection::{Connection, Repeat};
 use crate::failure::Failure;

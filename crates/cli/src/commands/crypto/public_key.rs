@@ -6,7 +6,7 @@ use clap::Args;
 use kms_proto::kms::v1::GetPublicKeyRequest;
 use kms_proto::kms::v1::kms_client::KmsClient;
 
-use crate::answer;
+use crate::blob_output;
 use crate::connection::Repeat;
 use crate::failure::Failure;
 use crate::key_file::{self, Form};
@@ -45,7 +45,7 @@ impl PublicKey {
         let response = session.kms()?.call(Repeat::Reads, request, send).await?;
         let write =
             |out: Option<&_>| key_file::write_public_key(out, &response.public_key, Form::new(self.der));
-        answer::show_blob(
+        blob_output::show_blob(
             session.format(),
             &response,
             "PublicKey",

@@ -7,8 +7,8 @@ use std::path::PathBuf;
 use clap::Args;
 use serde_json::{Value, json};
 
-use crate::commands::iam;
-use crate::commands::keys::read_policy;
+use crate::commands::access::iam;
+use crate::commands::key_management::keys::read_policy;
 use crate::failure::Failure;
 use crate::output::{self, Column};
 use crate::pages::rows;

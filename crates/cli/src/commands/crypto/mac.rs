@@ -10,7 +10,7 @@ use crate::connection::Repeat;
 use crate::failure::Failure;
 use crate::payload::{self, Encoding};
 use crate::session::Session;
-use crate::{answer, input, json, output};
+use crate::{blob_output, input, json, output};
 
 /// Commands on MACs.
 #[derive(Debug, Subcommand)]
@@ -106,7 +106,7 @@ async fn generate(session: &Session, arguments: &GenerateMac) -> Result<(), Fail
     let send = async |channel, request| KmsClient::new(channel).generate_mac(request).await;
     let response = session.kms()?.call(Repeat::Reads, request, send).await?;
     let write = |out: Option<&_>| payload::write_blob(out, &response.mac, Encoding::new(arguments.raw));
-    answer::show_blob(
+    blob_output::show_blob(
         session.format(),
         &response,
         "Mac",

@@ -10,7 +10,7 @@ use crate::connection::Repeat;
 use crate::failure::Failure;
 use crate::payload::Encoding;
 use crate::session::Session;
-use crate::{answer, key_file};
+use crate::{blob_output, key_file};
 
 /// Arguments of `kmsctl derive-shared-secret`.
 #[derive(Args, Debug)]
@@ -54,7 +54,7 @@ impl DeriveSharedSecret {
         };
         let send = async |channel, request| KmsClient::new(channel).derive_shared_secret(request).await;
         let response = session.kms()?.call(Repeat::Reads, request, send).await?;
-        answer::show_secret(
+        blob_output::show_secret(
             session.format(),
             response,
             "SharedSecret",

@@ -6,8 +6,8 @@ use clap::Args;
 use kms_proto::kms::v1::kms_client::KmsClient;
 use kms_proto::kms::v1::{KeyMetadata, ReplicateKeyRequest, ReplicateKeyResponse, Tag};
 
-use crate::commands::keys;
-use crate::commands::wait::{OtherRegion, Wait};
+use crate::commands::key_management::keys;
+use crate::commands::multi_region::wait::{OtherRegion, Wait};
 use crate::connection::Repeat;
 use crate::failure::Failure;
 use crate::session::Session;

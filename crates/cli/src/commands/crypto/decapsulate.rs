@@ -10,7 +10,7 @@ use crate::connection::Repeat;
 use crate::failure::Failure;
 use crate::payload::{self, Encoding};
 use crate::session::Session;
-use crate::{answer, input};
+use crate::{blob_output, input};
 
 /// Arguments of `kmsctl decapsulate`.
 #[derive(Args, Debug)]
@@ -55,7 +55,7 @@ impl Decapsulate {
         };
         let send = async |channel, request| KmsClient::new(channel).decapsulate(request).await;
         let response = session.kms()?.call(Repeat::Reads, request, send).await?;
-        answer::show_secret(
+        blob_output::show_secret(
             session.format(),
             response,
             "SharedSecret",

@@ -146,7 +146,7 @@ fn show(session: &Session, account: Option<Account>) -> Result<(), Failure> {
 
 /// Adds the member `NotYetIn` to a row: the regions that have not acknowledged the record, each with its
 /// reason if it rejected the record.
-pub(super) fn with_regions(row: &Value) -> Value {
+pub(crate) fn with_regions(row: &Value) -> Value {
     let mut row = row.clone();
     let regions: Vec<String> = pages::rows(&row, "UnacknowledgedBy")
         .iter()

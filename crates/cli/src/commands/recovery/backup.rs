@@ -13,11 +13,11 @@ use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 use tonic::Streaming;
 
+use crate::atomic_file::{AtomicFile, cannot_write};
 use crate::connection::Repeat;
 use crate::failure::Failure;
 use crate::output::Column;
 use crate::session::Session;
-use crate::whole_file::{AtomicFile, cannot_write};
 use crate::{json as message, output};
 
 /// The time limit for the backup stream to start.

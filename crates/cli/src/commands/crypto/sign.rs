@@ -10,7 +10,7 @@ use crate::connection::Repeat;
 use crate::failure::Failure;
 use crate::payload::{self, Encoding};
 use crate::session::Session;
-use crate::{answer, input};
+use crate::{blob_output, input};
 
 /// Arguments of `kmsctl sign`.
 #[derive(Args, Debug)]
@@ -63,7 +63,7 @@ impl Sign {
         let send = async |channel, request| KmsClient::new(channel).sign(request).await;
         let response = session.kms()?.call(Repeat::Reads, request, send).await?;
         let write = |out: Option<&_>| payload::write_blob(out, &response.signature, Encoding::new(self.raw));
-        answer::show_blob(
+        blob_output::show_blob(
             session.format(),
             &response,
             "Signature",

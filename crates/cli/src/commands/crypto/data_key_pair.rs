@@ -9,7 +9,7 @@ use kms_proto::kms::v1::{GenerateDataKeyPairRequest, GenerateDataKeyPairWithoutP
 use serde_json::Value;
 use zeroize::Zeroizing;
 
-use crate::answer::{Part, Parts};
+use crate::blob_output::{Part, Parts};
 use crate::connection::Repeat;
 use crate::failure::Failure;
 use crate::key_file::{self, Form};

@@ -1,0 +1,7 @@
+//! Commands that manage keys and their aliases, tags, rotation and imported material.
+
+pub(crate) mod aliases;
+pub(crate) mod import;
+pub(crate) mod keys;
+pub(crate) mod rotation;
+pub(crate) mod tags;
