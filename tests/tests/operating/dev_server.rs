@@ -1,4 +1,7 @@
-//! `kmsd dev`: one program and one command, for people who want to try it or to test their own programs.
+//! `kmsd dev` and the local cluster's demo: the ways to try Concord KMS on one machine.
+
+mod demo;
+mod options;
 
 use anyhow::Context;
 use aws_credential_types::Credentials;
@@ -18,11 +21,11 @@ use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
-/// With all other tests' load on two processors; alone it takes a part of a second.
+/// Allows for the load of other tests on two processors. On an idle machine, startup takes under a second.
 const READY_WITHIN: Duration = Duration::from_secs(20);
 const ENDED_WITHIN: Duration = Duration::from_secs(20);
 
-/// A running `kmsd dev`, which is ended with this value.
+/// A running `kmsd dev`, which is killed on drop.
 struct Dev {
     child: Child,
     exports: Vec<(String, String)>,
@@ -30,12 +33,18 @@ struct Dev {
 
 impl Dev {
     fn start(ports: &PortBlock, arguments: &[&str]) -> anyhow::Result<Self> {
+        Self::start_with(ports, arguments, Stdio::inherit())
+    }
+
+    /// Starts the server and collects its variables until it reports that it is ready.
+    fn start_with(ports: &PortBlock, arguments: &[&str], stderr: Stdio) -> anyhow::Result<Self> {
         let mut child = Command::new(binaries()?.kmsd)
             .args(["dev", "--port-base", &ports.base().to_string()])
             .args(arguments)
             .stdout(Stdio::piped())
+            .stderr(stderr)
             .spawn()?;
-        let lines = BufReader::new(child.stdout.take().context("it has an output")?).lines();
+        let lines = BufReader::new(child.stdout.take().context("no standard output")?).lines();
         let mut exports = Vec::new();
         for line in lines {
             let line = line?;
@@ -53,18 +62,22 @@ impl Dev {
         let found = self.exports.iter().find(|(known, _)| known == name);
         found
             .map(|(_, value)| value.as_str())
-            .with_context(|| format!("{name} is not told"))
+            .with_context(|| format!("{name} was not printed"))
     }
 
     fn client(&self) -> anyhow::Result<Client> {
+        self.client_of(self.value("AWS_REGION")?, self.value("AWS_ENDPOINT_URL_KMS")?)
+    }
+
+    fn client_of(&self, region: &str, endpoint: &str) -> anyhow::Result<Client> {
         let (id, secret) = (
             self.value("AWS_ACCESS_KEY_ID")?,
             self.value("AWS_SECRET_ACCESS_KEY")?,
         );
         let config = Config::builder()
             .behavior_version(BehaviorVersion::latest())
-            .region(Region::new(self.value("AWS_REGION")?.to_owned()))
-            .endpoint_url(self.value("AWS_ENDPOINT_URL_KMS")?)
+            .region(Region::new(region.to_owned()))
+            .endpoint_url(endpoint)
             .credentials_provider(Credentials::from_keys(id, secret, None))
             .http_client(aws_smithy_http_client::Builder::new().build_http());
         Ok(Client::from_conf(config.build()))
@@ -74,11 +87,14 @@ impl Dev {
         Ok(kill(Pid::from_raw(i32::try_from(self.child.id())?), signal)?)
     }
 
-    /// Whether nothing is left that listens.
-    async fn all_is_gone(&mut self) -> anyhow::Result<()> {
+    /// Waits until the endpoint is closed and the process has exited.
+    async fn wait_for_exit(&mut self) -> anyhow::Result<()> {
         let address = self.value("AWS_ENDPOINT_URL_KMS")?.replace("http://", "");
-        until("its nodes to end", ENDED_WITHIN, || async {
-            anyhow::ensure!(TcpStream::connect(&address).is_err(), "{address} is listened to");
+        until("the nodes to exit", ENDED_WITHIN, || async {
+            anyhow::ensure!(
+                TcpStream::connect(&address).is_err(),
+                "{address} still accepts connections"
+            );
             Ok(())
         })
         .await?;
@@ -89,42 +105,42 @@ impl Dev {
 
 impl Drop for Dev {
     fn drop(&mut self) {
-        // It may have ended already.
+        // The process may have exited already.
         drop(self.child.kill());
         drop(self.child.wait());
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn one_command_serves_aws_clients_and_leaves_nothing_behind() -> anyhow::Result<()> {
+async fn dev_serves_aws_clients_and_cleans_up_on_exit() -> anyhow::Result<()> {
     let ports = PortBlock::take()?;
-    let began = Instant::now();
+    let started = Instant::now();
     let mut dev = Dev::start(&ports, &[])?;
     let kms = dev.client()?;
-    let made = kms.create_key().send().await?;
-    let took = began.elapsed();
+    let created = kms.create_key().send().await?;
+    let took = started.elapsed();
     figure("kmsd dev", &format!("first key after {took:?}"));
     assert!(took < READY_WITHIN, "{took:?}");
-    let key = made.key_metadata().context("metadata")?.key_id();
-    let sealed = kms
+    let key = created.key_metadata().context("metadata")?.key_id();
+    let encrypted = kms
         .encrypt()
         .key_id(key)
         .plaintext(Blob::new("a test"))
         .send()
         .await?;
-    let sealed = sealed.ciphertext_blob().context("a ciphertext")?.clone();
-    let opened = kms.decrypt().ciphertext_blob(sealed).send().await?;
-    assert_eq!(opened.plaintext().map(AsRef::as_ref), Some(&b"a test"[..]));
+    let encrypted = encrypted.ciphertext_blob().context("a ciphertext")?.clone();
+    let decrypted = kms.decrypt().ciphertext_blob(encrypted).send().await?;
+    assert_eq!(decrypted.plaintext().map(AsRef::as_ref), Some(&b"a test"[..]));
     let folder = format!("/dev/shm/concord-kms-dev-{}", dev.child.id());
     dev.signal(Signal::SIGTERM)?;
-    dev.all_is_gone().await?;
+    dev.wait_for_exit().await?;
     assert!(!Path::new(&folder).exists(), "{folder} is left");
 
-    // Killed, it leaves its folder; the next one removes it.
+    // A killed server leaves its folder behind, and the next server removes it.
     let mut killed = Dev::start(&ports, &[])?;
     let left = format!("/dev/shm/concord-kms-dev-{}", killed.child.id());
     killed.signal(Signal::SIGKILL)?;
-    killed.all_is_gone().await?;
+    killed.wait_for_exit().await?;
     let was_in_memory = Path::new(&left).exists();
     let mut dev = Dev::start(&ports, &[])?;
     assert!(!Path::new(&left).exists(), "{left} is left");
@@ -133,30 +149,30 @@ async fn one_command_serves_aws_clients_and_leaves_nothing_behind() -> anyhow::R
         "{left} was not there"
     );
 
-    // A second one on the same ports says why it does not serve.
+    // A second server on the same ports reports why it cannot start.
     let second = Command::new(binaries()?.kmsd)
         .args(["dev", "--port-base", &ports.base().to_string()])
         .output()?;
     let reason = String::from_utf8_lossy(&second.stderr);
     assert!(!second.status.success() && reason.contains("in use"), "{reason}");
     dev.signal(Signal::SIGTERM)?;
-    dev.all_is_gone().await
+    dev.wait_for_exit().await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn in_a_folder_keys_stay_even_if_it_is_killed() -> anyhow::Result<()> {
+async fn keys_in_a_folder_survive_a_kill() -> anyhow::Result<()> {
     let ports = PortBlock::take()?;
     let mut scratch = Scratch::new("dev")?;
     let folder = scratch.path().join("keys");
-    let place = [
+    let arguments = [
         "--folder",
         folder.to_str().context("a path")?,
         "--regions",
         "us-east-1,eu-west-1",
     ];
-    let mut dev = Dev::start(&ports, &place)?;
-    let made = dev.client()?.create_key().multi_region(true).send().await?;
-    let key = made.key_metadata().context("metadata")?.key_id().to_owned();
+    let mut dev = Dev::start(&ports, &arguments)?;
+    let created = dev.client()?.create_key().multi_region(true).send().await?;
+    let key = created.key_metadata().context("metadata")?.key_id().to_owned();
     let replicated = dev
         .client()?
         .replicate_key()
@@ -164,14 +180,14 @@ async fn in_a_folder_keys_stay_even_if_it_is_killed() -> anyhow::Result<()> {
         .replica_region("eu-west-1");
     replicated.send().await?;
     dev.signal(Signal::SIGKILL)?;
-    dev.all_is_gone().await?;
-    // As if they had ended while nobody used it: all certificates are made again.
+    dev.wait_for_exit().await?;
+    // A missing certificate is treated like an expired one: all certificates are reissued.
     std::fs::remove_file(folder.join("callers/administrator.pem"))?;
-    let mut dev = Dev::start(&ports, &place)?;
+    let mut dev = Dev::start(&ports, &arguments)?;
     let known = dev.client()?.describe_key().key_id(&key).send().await?;
     assert_eq!(known.key_metadata().map(|m| m.key_id()), Some(key.as_str()));
     dev.signal(Signal::SIGINT)?;
-    dev.all_is_gone().await?;
+    dev.wait_for_exit().await?;
     scratch.passed();
     Ok(())
 }

@@ -1,4 +1,7 @@
-//! `kmsctl setup`: from one short file to a region that answers, and again when something is added.
+//! `kmsctl setup` and `kmsctl setup apply`: from a topology file to a working installation.
+
+mod apply;
+pub(super) mod manual;
 
 use anyhow::Context;
 use kms_tests::cluster::Binaries;
@@ -8,11 +11,15 @@ use kms_tests::scratch::Scratch;
 use kms_tests::test_cluster::binaries;
 use kms_tests::wait::until;
 use nix::sys::signal::Signal;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
 const WITHIN: Duration = Duration::from_secs(60);
+
+/// The start of a topology whose nodes all run on this machine.
+const HEADER: &str = "cluster = \"paper\"\naccount = \"111122223333\"\noperators = [\"alice\", \"bob\"]\n\
+                      data_dir = \"data\"\nmode = \"development\"\n";
 
 pub(crate) fn kmsctl(programs: &Binaries, arguments: &[&str]) -> anyhow::Result<String> {
     let output = Command::new(&programs.kmsctl).args(arguments).output()?;
@@ -26,30 +33,44 @@ pub(crate) fn kmsctl(programs: &Binaries, arguments: &[&str]) -> anyhow::Result<
 }
 
 fn write_plan(path: &Path, ports: u16, nodes: u16) -> anyhow::Result<()> {
-    let mut text =
-        "cluster = \"paper\"\naccount = \"111122223333\"\noperators = [\"alice\", \"bob\"]\ndata_dir = \
-                    \"data\"\nmode = \"development\"\n\n[regions.us-east-1]\n"
-            .to_owned();
+    let mut text = format!("{HEADER}[regions.us-east-1]\n");
     for id in 1..=nodes {
         text += &format!("{id} = \"localhost:{}\"\n", ports + id * 10);
     }
     Ok(std::fs::write(path, text)?)
 }
 
-/// Started nodes, which end with this value.
+/// Started nodes, which are killed on drop.
+#[derive(Default)]
 pub(crate) struct Nodes(Vec<NodeFiles>);
+
+impl Nodes {
+    /// Starts every node below the output folder of `kmsctl setup` that is not running.
+    fn start_all(&mut self, programs: &Binaries, out: &Path) -> anyhow::Result<()> {
+        for region in std::fs::read_dir(out)? {
+            for node in std::fs::read_dir(region?.path()).into_iter().flatten() {
+                let node = NodeFiles { folder: node?.path() };
+                if node.config().exists() && node.running().is_none() {
+                    node.start(&programs.kmsd, &[])?;
+                    self.0.push(node);
+                }
+            }
+        }
+        Ok(())
+    }
+}
 
 impl Drop for Nodes {
     fn drop(&mut self) {
         for node in &self.0 {
-            // It may have ended already.
-            drop(node.signal(Signal::SIGKILL));
+            // The node may have exited already.
+            drop(node.signal(Signal::SIGKILL).and_then(|()| node.wait_gone(WITHIN)));
         }
     }
 }
 
-/// A region of three nodes in `folder`, made by these programs as `setup` says, word by word, and its first key. Gives its nodes and
-/// what an operator's `kmsctl` needs.
+/// Sets up a region of three nodes in `folder` with the printed `apply` command, and creates a key.
+/// Returns the nodes and the path of an operator's `kmsctl.toml`.
 pub(crate) async fn first_region(
     programs: &Binaries,
     folder: &Path,
@@ -59,87 +80,84 @@ pub(crate) async fn first_region(
     let [plan_text, out_text] = [&plan, &out].map(|path| path.display().to_string());
     let setup = ["setup", &plan_text, "--out", &out_text, "--output", "json"];
     let missing = kmsctl(programs, &setup).unwrap_err().to_string();
-    assert!(missing.contains("it looks like this"), "{missing}");
+    assert!(missing.contains("Create it from this example"), "{missing}");
+
     write_plan(&plan, ports, 3)?;
     let done: serde_json::Value = serde_json::from_str(&kmsctl(programs, &setup)?)?;
-    let nodes = (1..=3).map(|id| NodeFiles {
-        folder: out.join(format!("us-east-1/node-{id}")),
-    });
-    let nodes = Nodes(nodes.collect());
-    for node in &nodes.0 {
-        node.start(&programs.kmsd, &[])?;
-    }
-    let next = done["Next"].as_str().context("what is next")?;
-    let bootstrap = next.lines().find_map(|line| line.trim().strip_prefix("kmsctl "));
-    let bootstrap: Vec<&str> = bootstrap.context("a command")?.split(' ').collect();
+    assert!(done["Warnings"].to_string().contains("no backups"), "{done}");
+    let mut nodes = Nodes::default();
+    nodes.start_all(programs, &out)?;
+    let next = done["Next"].as_str().context("no next steps")?;
+    let apply = next.lines().find_map(|line| line.trim().strip_prefix("kmsctl "));
+    kmsctl(
+        programs,
+        &apply.context("no command")?.split(' ').collect::<Vec<_>>(),
+    )?;
+
     let config = out.join("operators/alice/kmsctl.toml").display().to_string();
-    let with_config = |arguments: &[&str]| kmsctl(programs, &[&["--config", &config], arguments].concat());
-    until("the region to be formed", WITHIN, || async {
-        with_config(&bootstrap)
-    })
-    .await?;
-    let made = until("the first key", WITHIN, || async {
-        with_config(&["keys", "create"])
-    })
-    .await?;
-    assert!(made.contains("arn:aws:kms:us-east-1:111122223333:key/"), "{made}");
+    let key = kmsctl(programs, &["--config", &config, "keys", "create"])?;
+    assert!(key.contains("arn:aws:kms:us-east-1:111122223333:key/"), "{key}");
     Ok((nodes, config))
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_short_file_becomes_a_region_and_grows() -> anyhow::Result<()> {
+async fn region_grows_and_lost_secrets_are_never_regenerated() -> anyhow::Result<()> {
     let (ports, programs) = (PortBlock::take()?, binaries()?);
     let mut scratch = Scratch::new("setup")?;
-    let (_nodes, config) = first_region(&programs, scratch.path(), ports.base()).await?;
+    let (mut nodes, config) = first_region(&programs, scratch.path(), ports.base()).await?;
     let kmsctl = |arguments: &[&str]| kmsctl(&programs, arguments);
-    let with_config = |arguments: &[&str]| kmsctl(&[&["--config", &config], arguments].concat());
     let (plan, out) = (scratch.path().join("plan.toml"), scratch.path().join("out"));
     let [plan_text, out_text] = [&plan, &out].map(|path| path.display().to_string());
     let setup = ["setup", &plan_text, "--out", &out_text, "--output", "json"];
-    let folder = |id: u64| out.join("us-east-1").join(format!("node-{id}"));
 
-    // Again, for one node more: what is there stays.
-    let kept: PathBuf = folder(1).join("tls/raft.pem");
-    let before = std::fs::read(&kept)?;
+    // A configuration that differs only in its comments, as one from an earlier release does, is up to date.
+    let node_config = out.join("us-east-1/node-1/kmsd.toml");
+    std::fs::write(
+        &node_config,
+        format!("# A comment\n{}", std::fs::read_to_string(&node_config)?),
+    )?;
+    assert!(kmsctl(&setup)?.contains("\"Written\": []"));
+
+    // Adding a node keeps the existing files, and `apply` prints the command that makes it a member.
+    let certificate = out.join("us-east-1/node-1/tls/raft.pem");
+    let before = std::fs::read(&certificate)?;
     write_plan(&plan, ports.base(), 4)?;
     let done = kmsctl(&setup)?;
-    assert_eq!(before, std::fs::read(&kept)?);
+    assert_eq!(before, std::fs::read(&certificate)?);
     assert!(
         done.contains("node-4/kmsd.toml") && done.contains("node-1/kmsd.toml.new"),
         "{done}"
     );
-    let fourth = Nodes(vec![NodeFiles { folder: folder(4) }]);
-    fourth.0[0].start(&programs.kmsd, &[])?;
-    let address = format!("4=localhost:{}", ports.base() + 43);
+    nodes.start_all(&programs, &out)?;
+    let applied = kmsctl(&["setup", "apply", &plan_text, "--out", &out_text])?;
+    let add_node = applied
+        .lines()
+        .find_map(|line| line.split_once("If it is new, run: kmsctl "));
+    let add_node: Vec<&str> = add_node.context(applied.clone())?.1.split(' ').collect();
     until("the new node to join", WITHIN, || async {
-        with_config(&["region", "add-node", &address])
+        kmsctl(&[&["--config", &config], &add_node[..]].concat())
     })
     .await?;
 
-    // What cannot be made again is asked for, and nothing is written.
-    for (lost, asked) in [
+    for (lost, remedy) in [
         (out.join("authorities"), "--authorities"),
-        (out.join("us-east-1/root.key"), "each node has it"),
+        (out.join("us-east-1/root.key"), "Copy root.key from"),
     ] {
         let elsewhere = scratch.path().join("elsewhere");
         std::fs::rename(&lost, &elsewhere)?;
-        let refusal = kmsctl(&setup).unwrap_err().to_string();
-        assert!(refusal.contains(asked) && !lost.exists(), "{refusal}");
+        let error = kmsctl(&setup).unwrap_err().to_string();
+        assert!(error.contains(remedy) && !lost.exists(), "{error}");
         std::fs::rename(&elsewhere, &lost)?;
     }
-    // Nodes with another root key than the region's would open nothing of each other.
+
     let root_key = out.join("us-east-1/root.key");
-    let right = std::fs::read(&root_key)?;
+    let original = std::fs::read(&root_key)?;
     std::fs::write(&root_key, "another")?;
-    let refusal = kmsctl(&setup).unwrap_err().to_string();
-    assert!(refusal.contains("is another root key than"), "{refusal}");
-    std::fs::write(&root_key, right)?;
-    let nothing_to_do: serde_json::Value = serde_json::from_str(&kmsctl(&setup)?)?;
-    assert_eq!(
-        nothing_to_do["Written"].as_array().map(Vec::len),
-        Some(0),
-        "{nothing_to_do}"
-    );
+    let error = kmsctl(&setup).unwrap_err().to_string();
+    assert!(error.contains("differs from the region's root key"), "{error}");
+    std::fs::write(&root_key, original)?;
+
+    assert!(kmsctl(&setup)?.contains("\"Written\": []"));
     scratch.passed();
     Ok(())
 }

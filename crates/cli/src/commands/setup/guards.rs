@@ -1,7 +1,7 @@
 //! The conditions under which `kmsctl setup apply` refuses to change anything.
 //!
 //! Bootstrapping a region that lost its disks would create an empty region under the old name, and pinning a
-//! new identity would trust a region that may be an impostor. Both decisions belong to an operator who follows a runbook.
+//! new identity would trust a region that may be an impostor. Both decisions belong to an operator.
 
 use std::collections::BTreeSet;
 

@@ -157,7 +157,7 @@ pub(super) async fn survey(installation: &Installation) -> Result<Vec<Region>, F
 }
 
 /// Returns whether the statuses show if the region is bootstrapped. A Raft group without an incarnation is
-/// either still applying its log, or was interrupted during bootstrap. Only an up-to-date leader settles that.
+/// either still applying its log, or was interrupted during bootstrap. Only a current leader can tell.
 fn is_state_known(nodes: &[NodeStatus]) -> bool {
     let mut statuses = nodes.iter().map(|(_, status)| status);
     statuses.clone().all(|status| status.members.is_empty())

@@ -1,0 +1,53 @@
+//! The demo of `scripts/local-cluster up`.
+
+use kms_tests::demo;
+use kms_tests::test_cluster::{THREE_REGIONS, TestCluster};
+
+async fn run_demo(cluster: &TestCluster) -> anyhow::Result<String> {
+    let mut output = Vec::new();
+    let result = Box::pin(demo::run(cluster, &mut output)).await;
+    let output = String::from_utf8(output)?;
+    result.map_err(|error| error.context(output.clone()))?;
+    assert!(output.contains("$ kmsctl status"), "{output}");
+    assert!(
+        cluster
+            .nodes()
+            .iter()
+            .all(|node| cluster.node(node).running().is_some())
+    );
+    Ok(output)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn demo_fails_over_and_back_and_can_be_repeated() -> anyhow::Result<()> {
+    let cluster = TestCluster::start("demo", &THREE_REGIONS, 1).await?;
+    cluster.make_aws_profiles().await?;
+    for _ in 0..2 {
+        let output = run_demo(&cluster).await?;
+        assert!(
+            output.contains("disaster promote") && output.contains("disaster give-back"),
+            "{output}"
+        );
+    }
+    // The account can still be managed in the default context.
+    cluster.kmsctl(&[
+        "access-keys",
+        "create",
+        "111122223333",
+        "app",
+        "--secret-out",
+        "-",
+    ])?;
+    cluster.passed();
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn demo_skips_failover_with_fewer_than_three_regions() -> anyhow::Result<()> {
+    for (regions, nodes) in [(1, 3), (2, 1)] {
+        let cluster = TestCluster::start("demo", &THREE_REGIONS[..regions], nodes).await?;
+        assert!(run_demo(&cluster).await?.contains("Skipping failover"));
+        cluster.passed();
+    }
+    Ok(())
+}

@@ -1,0 +1,118 @@
+//! Runs the `sh` blocks of docs/operations/setup.md as printed. Only the topology is adapted: each region
+//! keeps its first node, on loopback.
+
+use super::{Nodes, WITHIN};
+use anyhow::Context;
+use kms_tests::interop::python;
+use kms_tests::ports::PortBlock;
+use kms_tests::programs;
+use kms_tests::scratch::Scratch;
+use kms_tests::summary::skipped;
+use kms_tests::test_cluster::binaries;
+use std::path::{Path, PathBuf};
+
+const PAGE: &str = include_str!("../../../../docs/operations/setup.md");
+
+/// Returns the language and the text of each fenced block of a page.
+pub(crate) fn code_blocks(page: &str) -> impl Iterator<Item = (&str, &str)> {
+    page.split("```")
+        .skip(1)
+        .step_by(2)
+        .filter_map(|block| block.split_once('\n'))
+}
+
+/// Runs a script in `folder`, with the binaries under test and the AWS CLI in `PATH`. Returns its output.
+pub(crate) async fn shell(folder: &Path, script: &str) -> anyhow::Result<String> {
+    let tools = [Some(binaries()?.kmsctl), python().map(PathBuf::from)];
+    let tools = tools
+        .iter()
+        .flatten()
+        .filter_map(|tool| Some(tool.parent()?.to_owned()));
+    let inherited = std::env::var_os("PATH").unwrap_or_default();
+    let mut command = programs::command("bash");
+    command
+        .args(["-euo", "pipefail", "-c", script])
+        .current_dir(folder)
+        .env("HOME", folder)
+        .env(
+            "PATH",
+            std::env::join_paths(tools.chain(std::env::split_paths(&inherited)))?,
+        );
+    Ok(programs::run(script, &mut command, 2 * WITHIN).await?.output)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn manual_sets_up_three_regions_and_adds_a_fourth() -> anyhow::Result<()> {
+    let (ports, programs) = (PortBlock::take()?, binaries()?);
+    let mut scratch = Scratch::new("setup-manual")?;
+    let folder = scratch.path().to_owned();
+    let backups = folder.join("backups");
+    std::fs::create_dir(&backups)?;
+    let mut nodes = Nodes::default();
+    let mut topology = "mode = \"development\"\ndata_dir = \"data\"\n".to_owned();
+    let (mut port, mut exports, mut output, mut commands) = (ports.base(), String::new(), String::new(), 0);
+    for (language, text) in code_blocks(PAGE) {
+        match language {
+            "toml" => {
+                assert!(commands <= 4, "three regions took {commands} commands");
+                for line in text
+                    .replace("/mnt/backups", &backups.display().to_string())
+                    .lines()
+                {
+                    if line.starts_with("1 = ") {
+                        port += 10;
+                        topology += &format!("1 = \"localhost:{port}\"\n");
+                    } else if !line.contains("example.com") {
+                        topology += &format!("{line}\n");
+                    }
+                }
+                std::fs::write(folder.join("topology.toml"), &topology)?;
+            }
+            "sh" => {
+                commands += text.lines().count();
+                output = shell(&folder, &format!("{exports}{text}")).await?;
+                exports.extend(
+                    text.split_inclusive('\n')
+                        .filter(|line| line.starts_with("export ")),
+                );
+                nodes.start_all(&programs, &folder.join("prod"))?;
+            }
+            // The expected output of the preceding block, in which "..." stands for a part that varies.
+            "text" => {
+                for part in text.lines().flat_map(|line| line.split("...")) {
+                    assert!(output.contains(part), "{part:?} is not in:\n{output}");
+                }
+            }
+            _ => {}
+        }
+    }
+    let council = shell(&folder, &format!("{exports}kmsctl -c us-east-1 council status")).await?;
+    assert!(council.contains("sa-east-1"), "{council}");
+    assert!(
+        std::fs::read_dir(&backups)?.next().is_some(),
+        "no backup was written"
+    );
+
+    if python().is_some() {
+        let aws = code_blocks(PAGE)
+            .find(|(_, text)| text.contains("$ aws "))
+            .context("no AWS example")?;
+        let script = aws
+            .1
+            .replace("$ ", "")
+            .replace("prod-us-east-1", "prod-sa-east-1");
+        assert!(
+            shell(&folder, &script)
+                .await?
+                .contains("arn:aws:kms:sa-east-1:111122223333:key/")
+        );
+    } else {
+        skipped(
+            "the AWS profiles of kmsctl setup apply",
+            "CONCORD_PYTHON names no Python",
+        );
+    }
+    drop(nodes);
+    scratch.passed();
+    Ok(())
+}
