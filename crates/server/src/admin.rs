@@ -67,6 +67,7 @@ pub(crate) struct AdminParts {
     pub(crate) keyring: Arc<Keyring>,
     pub(crate) clock: Clock,
     pub(crate) audit: Arc<Audit>,
+    pub(crate) backup_age: crate::backup::BackupAge,
     pub(crate) readiness: Readiness,
     pub(crate) tls: ListenerTls,
     pub(crate) started_at: std::time::Instant,

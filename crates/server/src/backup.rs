@@ -10,4 +10,4 @@ mod survivor;
 pub use contents::{Contents, ContentsError, read};
 pub(crate) use create::BackupCreator;
 pub use restore::{Restored, Source, restore};
-pub(crate) use schedule::run_schedule;
+pub(crate) use schedule::{BackupAge, run_schedule};

@@ -1,6 +1,7 @@
 //! The node's configuration: one TOML file, read once at start-up.
 //!
-//! Unknown settings are rejected, so that a misspelled one is never silently ignored.
+//! Unknown settings are rejected, so that a misspelled one is never silently ignored. There are no
+//! layers or environment overrides, so the file alone shows how a node is configured.
 //! `docs/reference/configuration.md` describes every setting.
 
 mod files;

@@ -68,6 +68,8 @@ pub(crate) struct Running {
     pub usage: Arc<KeyUsages>,
     /// Uses of access keys and roles that are not yet recorded in every region.
     pub(crate) pending_uses: Arc<PendingUses>,
+    /// The age of the newest backup.
+    pub(crate) backup_age: crate::backup::BackupAge,
     /// The wall clock.
     pub clock: Clock,
     /// This node's audit trail.

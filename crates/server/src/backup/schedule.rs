@@ -8,6 +8,7 @@ use metrics::gauge;
 use std::fs::{self, File};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::{Instant, MissedTickBehavior};
@@ -26,6 +27,23 @@ const EXTENSION: &str = ".backup";
 
 /// The format of the UTC time in a file name.
 const TIME: &str = "%Y%m%dT%H%M%SZ";
+
+/// The age in seconds of the newest backup, as the schedule last measured it: infinite if there is no backup.
+/// Status calls read this instead of the folder, whose mount may hang.
+#[derive(Clone, Default)]
+pub(crate) struct BackupAge(Arc<Mutex<Option<f64>>>);
+
+impl BackupAge {
+    /// Returns the age, or `None` before the first measurement.
+    pub(crate) fn seconds(&self) -> Option<f64> {
+        *self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn set(&self, seconds: f64) {
+        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some(seconds);
+        gauge!("kms_backup_age_seconds").set(seconds);
+    }
+}
 
 /// The backups of one region in a folder.
 #[derive(Clone)]
@@ -118,9 +136,9 @@ fn write_all(path: &Path, pieces: &mut Pieces) -> io::Result<()> {
         .truncate(true)
         .mode(0o600)
         .open(path)?;
-    let mut steady = kms_backup::PeriodicSyncWriter::new(&file);
+    let mut writer = kms_backup::PeriodicSyncWriter::new(&file);
     while let Some(piece) = pieces.blocking_recv() {
-        steady.write_all(&piece.map_err(io::Error::other)?)?;
+        writer.write_all(&piece.map_err(io::Error::other)?)?;
     }
     file.sync_all()
 }
@@ -136,7 +154,7 @@ fn now(clock: &Clock) -> Timestamp {
 ///
 /// The metric is updated independently, so it keeps growing if the folder is on a hung network mount. Such a
 /// mount blocks only one thread.
-pub(crate) async fn run_schedule(creator: BackupCreator, config: Config) {
+pub(crate) async fn run_schedule(creator: BackupCreator, config: Config, reported: BackupAge) {
     let Some(backup) = &config.backup else {
         return;
     };
@@ -147,7 +165,7 @@ pub(crate) async fn run_schedule(creator: BackupCreator, config: Config) {
             let age = newest
                 .borrow()
                 .map(|newest| now(&creator.clock).duration_since(newest).as_secs_f64());
-            gauge!("kms_backup_age_seconds").set(age.unwrap_or(f64::INFINITY));
+            reported.set(age.unwrap_or(f64::INFINITY));
         }
     };
     tokio::join!(create_when_due(&creator, &config, backup, &found), report_age);

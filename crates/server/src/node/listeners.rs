@@ -194,6 +194,7 @@ async fn client(
 async fn admin(running: &Running, stop: CancellationToken) -> Result<JoinHandle<()>, NodeError> {
     let limit = running.config.limits.request_bytes_max;
     let service = AdminService::new(AdminParts {
+        backup_age: running.backup_age.clone(),
         config: running.config.clone(),
         raft: running.raft.clone(),
         replication: running.replication.clone(),

@@ -22,7 +22,7 @@ use metrics_exporter_prometheus::{Matcher, PrometheusBuilder, PrometheusHandle};
 use nix::sys::resource::{Resource, UsageWho, getrlimit, getrusage};
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use std::{fs, io};
 
@@ -101,9 +101,6 @@ process_threads Threads of the process.
 process_virtual_memory_bytes Address space of the process, which counts against RLIMIT_MEMLOCK.
 ";
 
-/// A handle to the process's global recorder, for [`backup_age_s`].
-static RECORDER: OnceLock<PrometheusHandle> = OnceLock::new();
-
 /// The parts of the node whose state is read at each scrape.
 pub(super) struct MetricSources {
     raft: kms_raft::Node,
@@ -154,20 +151,7 @@ pub(super) fn install() -> Result<PrometheusHandle, NodeError> {
     gauge!("kms_build_info", "version" => env!("CARGO_PKG_VERSION")).set(1.0);
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     gauge!("process_start_time_seconds").set(now.as_secs_f64());
-    Ok(RECORDER.get_or_init(|| recorder).clone())
-}
-
-/// Returns the value of `kms_backup_age_seconds`: infinite if there is no backup, `None` before it is first
-/// set.
-///
-/// Reading the gauge keeps `kmsctl status` in agreement with the alerts, and avoids a second access to a
-/// backup folder whose mount may hang.
-pub(crate) fn backup_age_s() -> Option<f64> {
-    let text = RECORDER.get()?.render();
-    let value = text
-        .lines()
-        .find_map(|line| line.strip_prefix("kms_backup_age_seconds "))?;
-    value.parse().ok()
+    Ok(recorder)
 }
 
 /// Whether the last heartbeat of `peer` shows a split brain: the peer holds conflicting resolutions, or it is

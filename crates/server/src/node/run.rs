@@ -49,7 +49,11 @@ pub async fn run(mut config: Config) -> Result<(), NodeError> {
     tokio::spawn(last_uses.clone().flush_periodically());
     tokio::spawn(region_time::follow(raft.clone(), clock.clone()));
     let backups = BackupCreator::new(raft, keyring, clock);
-    tokio::spawn(backup::run_schedule(backups, running.config.clone()));
+    tokio::spawn(backup::run_schedule(
+        backups,
+        running.config.clone(),
+        running.backup_age.clone(),
+    ));
     // This task outlives the leader's duties, because entries are applied until the node has shut down.
     tokio::spawn(leader::apply_effects(
         effects,

@@ -5,6 +5,7 @@ mod disk;
 
 use super::{ListenerTls, NodeError, Readiness, Running};
 use crate::audit::{Audit, TrailFiles};
+use crate::backup::BackupAge;
 use crate::clock::Clock;
 use crate::config::{Config, HttpListener};
 use crate::feature_level;
@@ -69,6 +70,7 @@ pub(super) async fn start(config: Config) -> Result<StartedNode, NodeError> {
         )),
         usage: Arc::default(),
         pending_uses: Arc::default(),
+        backup_age: BackupAge::default(),
         clock,
         audit,
         readiness: Readiness::default(),

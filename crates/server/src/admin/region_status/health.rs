@@ -2,7 +2,7 @@
 
 use crate::admin::call::AdminCall;
 use crate::admin::convert::time;
-use crate::node::prometheus::{backup_age_s, is_split_brain};
+use crate::node::prometheus::is_split_brain;
 use kms_domain::State;
 use kms_domain::model::identity::AccountStatus;
 use kms_domain::model::rows::PeerRegion;
@@ -22,7 +22,7 @@ impl AdminCall {
     pub(super) async fn health(&self, view: &Arc<View>) -> v1::NodeHealth {
         let (state, disk) = (&view.state, self.disk.space());
         let backup = self.config.backup.as_ref();
-        let backup_age_s = backup.and_then(|_| backup_age_s());
+        let backup_age_s = self.backup_age.seconds();
         let backup_age = backup_age_s.and_then(|age_s| Duration::try_from_secs_f64(age_s).ok());
         let certificates = self.tls.all().map(|tls| {
             let since_epoch = tls.expires_at().duration_since(UNIX_EPOCH).unwrap_or_default();

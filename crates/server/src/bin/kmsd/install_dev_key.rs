@@ -7,10 +7,11 @@
 use anyhow::Context;
 use clap::Args;
 use kms_crypto::SecretBytes;
-use kms_crypto::access_key::AccessKeyPlace;
-use kms_domain::command::CreateAccessKey;
-use kms_domain::key::WrappedMaterial;
-use kms_domain::rows::{ACCESS_KEY_ROW_FORMAT, AccessKeyStatus};
+use kms_crypto::access_key::AccessKeyContext;
+use kms_domain::model::command::CreateAccessKey;
+use kms_domain::model::identity::AccessKeyStatus;
+use kms_domain::model::key::WrappedMaterial;
+use kms_domain::model::rows::ACCESS_KEY_ROW_FORMAT;
 use kms_domain::vocabulary::{AccessKeyId, Principal};
 use kms_domain::{Command, Guard, Proposal, State};
 use kms_raft::{Dial, DialError, Node, NodeId, NodeOptions, RaftSettings};
@@ -114,7 +115,7 @@ impl InstallDevKey {
     ) -> anyhow::Result<WrappedMaterial> {
         let region = state.region().context("the region is not bootstrapped")?;
         let wrapping_key = keyring.wrapping_key(state, region.wrapping_key)?;
-        let place = AccessKeyPlace {
+        let place = AccessKeyContext {
             cluster: &region.cluster,
             region: &region.name,
             account: self.principal.account(),
