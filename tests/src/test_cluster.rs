@@ -84,7 +84,7 @@ impl TestCluster {
         let scratch = Scratch::new(test)?;
         let mut plan = Plan::new("test", regions, nodes, ports.base());
         change(&mut plan);
-        Self::open_or_make(plan, scratch, ports, turn)
+        Self::open_or_create(plan, scratch, ports, turn)
     }
 
     /// Creates a cluster from a stored one in `tests/releases` and generates any missing files. Does not
@@ -103,16 +103,16 @@ impl TestCluster {
         let scratch = Scratch::new("releases")?;
         copy_folder(store, scratch.path())?;
         let plan = Plan::new("local", regions, 1, ports.base());
-        Self::open_or_make(plan, scratch, ports, turn)
+        Self::open_or_create(plan, scratch, ports, turn)
     }
 
-    fn open_or_make(
+    fn open_or_create(
         plan: Plan,
         scratch: Scratch,
         ports: PortBlock,
         turn: SemaphorePermit<'static>,
     ) -> anyhow::Result<Self> {
-        let cluster = Cluster::open_or_make(scratch.path(), binaries()?, plan)?;
+        let cluster = Cluster::open_or_create(scratch.path(), binaries()?, plan)?;
         Ok(Self {
             cluster,
             scratch,

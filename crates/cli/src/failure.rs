@@ -62,6 +62,9 @@ pub(crate) enum Failure {
     /// The condition that `--wait` waited for was not met in time.
     #[error("{0}")]
     NotYet(String),
+    /// A step of `kmsctl setup apply` timed out. The message includes what to do next.
+    #[error("{0}")]
+    SetupTimedOut(String),
     /// The command ran, but could not process some keys because of their state.
     #[error("{0}")]
     PartlyDone(String),
@@ -128,7 +131,9 @@ impl Failure {
                 certificate_refused: true,
                 ..
             } => ExitCode::Denied,
-            Self::Unreachable { .. } | Self::NoResponse { .. } | Self::NotYet(_) => ExitCode::Unavailable,
+            Self::Unreachable { .. } | Self::NoResponse { .. } | Self::NotYet(_) | Self::SetupTimedOut(_) => {
+                ExitCode::Unavailable
+            }
             Self::PartlyDone(_) => ExitCode::Conflict,
             Self::Damaged(_) => ExitCode::BadCiphertext,
             Self::PolicyProblems(_) => ExitCode::Refused,
@@ -185,6 +190,7 @@ impl Failure {
                 repeat,
                 ..
             } => Some(advice_for_unknown_outcome(*repeat, invocation_id)),
+            Self::SetupTimedOut(_) => None,
             Self::NotYet(_) => Some("run `kmsctl replication status` to see what is pending".to_owned()),
             Self::TrailLost(_) => {
                 Some("record the loss with `kmsctl audit acknowledge-loss NODE --reason TEXT`".to_owned())

@@ -38,14 +38,14 @@ impl Cluster {
     ///
     /// # Errors
     /// If a region rejects a request, or a file cannot be written.
-    pub async fn make_aws_profiles(&self) -> anyhow::Result<()> {
+    pub async fn create_aws_profiles(&self) -> anyhow::Result<()> {
         write_public(&self.aws_config(), self.aws_config_text().as_bytes())?;
         if self.aws_credentials().exists() {
             return Ok(());
         }
         let mut text = String::new();
         for (profile, account) in PROFILES {
-            let credentials = self.make_administrator(account).await?;
+            let credentials = self.create_administrator(account).await?;
             for region in self.regions() {
                 text += &format!(
                     "[{profile}-{region}]\naws_access_key_id = {}\naws_secret_access_key = {}\n\n",
@@ -91,8 +91,8 @@ impl Cluster {
     ///
     /// # Errors
     /// If the first region rejects a request, or replication times out.
-    pub async fn make_administrator(&self, account: &str) -> anyhow::Result<AwsCredentials> {
-        let credentials = self.make_administrator_at_home(account).await?;
+    pub async fn create_administrator(&self, account: &str) -> anyhow::Result<AwsCredentials> {
+        let credentials = self.create_administrator_at_home(account).await?;
         self.wait_for_access_key(account, &credentials.access_key_id)
             .await?;
         Ok(credentials)
@@ -115,11 +115,11 @@ impl Cluster {
         .await
     }
 
-    /// Like [`Cluster::make_administrator`], but does not wait for the other regions, which may be down.
+    /// Like [`Cluster::create_administrator`], but does not wait for the other regions, which may be down.
     ///
     /// # Errors
     /// If the first region rejects a request.
-    pub async fn make_administrator_at_home(&self, account: &str) -> anyhow::Result<AwsCredentials> {
+    pub async fn create_administrator_at_home(&self, account: &str) -> anyhow::Result<AwsCredentials> {
         let home = self.regions().first().context("the cluster has no region")?;
         let nodes = self.nodes_of(home);
         let first = nodes.first().context("the region has no node")?;
@@ -136,14 +136,14 @@ impl Cluster {
             created => drop(created.with_context(|| format!("account {account}"))?),
         }
         let principal = format!("arn:aws:iam::{account}:user/administrator");
-        self.make_access_key(first, principal).await
+        self.create_access_key(first, principal).await
     }
 
     /// Creates an access key for the ARN `principal`. `node` must be in the account's home region.
     ///
     /// # Errors
     /// If the node rejects the request. After a timeout the key may exist.
-    pub async fn make_access_key(
+    pub async fn create_access_key(
         &self,
         node: &NodeName,
         principal: String,

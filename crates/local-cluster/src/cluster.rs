@@ -79,7 +79,7 @@ impl Cluster {
     ///
     /// # Errors
     /// If the folder holds a cluster with a different plan, or cannot be written.
-    pub fn open_or_make(folder: &Path, binaries: Binaries, plan: Plan) -> anyhow::Result<Self> {
+    pub fn open_or_create(folder: &Path, binaries: Binaries, plan: Plan) -> anyhow::Result<Self> {
         if Self::is_in(folder) {
             let existing = Self::open(folder, binaries)?;
             plan.check_matches(&existing.plan).with_context(|| {
@@ -390,7 +390,7 @@ impl Cluster {
         } else {
             DEVELOPMENT_MARK
         };
-        Authority::open_or_make(&self.folder.join("ca"), name, mark)
+        Authority::open_or_create(&self.folder.join("ca"), name, mark)
     }
 
     fn save_plan(&self) -> anyhow::Result<()> {

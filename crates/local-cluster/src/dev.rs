@@ -98,7 +98,7 @@ impl DevServer {
             kmsctl: PathBuf::from("kmsctl"),
         };
         let cluster =
-            Cluster::open_or_make(folder, binaries, Plan::new("dev", &names, 1, options.port_base))?;
+            Cluster::open_or_create(folder, binaries, Plan::new("dev", &names, 1, options.port_base))?;
         // Each node exits when its pipe closes, even if this process is killed.
         let pipes: anyhow::Result<Vec<ChildStdin>> =
             cluster.nodes().iter().map(|node| start(&cluster, node)).collect();
@@ -117,7 +117,7 @@ impl DevServer {
     async fn serve(&self, cluster: &Cluster, pipes: &mut Vec<ChildStdin>) -> anyhow::Result<()> {
         while_nodes_run(cluster, async {
             cluster.form_and_pair().await?;
-            cluster.make_aws_profiles().await
+            cluster.create_aws_profiles().await
         })
         .await?;
         if let Some(key) = &self.options.access_key {

@@ -165,7 +165,7 @@ async fn run(arguments: Arguments) -> anyhow::Result<()> {
 }
 
 async fn up(state: &Path, binaries: Binaries, plan: Plan, with_demo: bool) -> anyhow::Result<()> {
-    let cluster = Cluster::open_or_make(state, binaries, plan)?;
+    let cluster = Cluster::open_or_create(state, binaries, plan)?;
     let (regions, nodes) = (cluster.regions().len(), cluster.nodes().len());
     print_line(&format!(
         "Starting {nodes} node{} in {regions} region{}, in {}",
@@ -179,7 +179,7 @@ async fn up(state: &Path, binaries: Binaries, plan: Plan, with_demo: bool) -> an
             cluster.folder().display()
         )
     })?;
-    cluster.make_aws_profiles().await?;
+    cluster.create_aws_profiles().await?;
     print_line("All nodes are serving, and the AWS profiles are ready.\n")?;
     if with_demo {
         demo::run(&cluster, &mut std::io::stdout()).await?;

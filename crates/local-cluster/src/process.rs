@@ -228,7 +228,7 @@ impl StopSignals {
 ///
 /// # Errors
 /// If a handler cannot be installed.
-pub async fn told_to_end() -> anyhow::Result<()> {
+pub async fn wait_for_stop_signal() -> anyhow::Result<()> {
     StopSignals::listen()?.received().await;
     Ok(())
 }

@@ -97,14 +97,14 @@ impl Authority {
     ///
     /// # Errors
     /// If the certificate exists without its key, or a file cannot be read or written.
-    pub fn open_or_make(folder: &Path, name: &str, mark: &str) -> anyhow::Result<Self> {
+    pub fn open_or_create(folder: &Path, name: &str, mark: &str) -> anyhow::Result<Self> {
         Self::open_or_create_with_lifetime(folder, name, mark, VALID_FOR)
     }
 
-    /// Like [`Self::open_or_make`], with the given lifetime for a newly issued CA certificate.
+    /// Like [`Self::open_or_create`], with the given lifetime for a newly issued CA certificate.
     ///
     /// # Errors
-    /// As [`Self::open_or_make`].
+    /// As [`Self::open_or_create`].
     pub fn open_or_create_with_lifetime(
         folder: &Path,
         name: &str,
@@ -255,7 +255,7 @@ mod tests {
     #[test]
     fn certificate_matches_only_its_own_name_and_uri() {
         let folder = tempfile::tempdir().unwrap();
-        let authority = Authority::open_or_make(folder.path(), "one", "Tests").unwrap();
+        let authority = Authority::open_or_create(folder.path(), "one", "Tests").unwrap();
         for dns in ["kms-1.example.com", "192.0.2.7"] {
             let subject = Subject {
                 dns,

@@ -58,8 +58,8 @@ pub async fn decisions(
         iam,
     };
     let thousand = if settings.smoke { 10 } else { 1_000 };
-    cluster.make_administrator_at_home(ACCOUNT).await?;
-    let outsider = cluster.make_administrator_at_home(EMPTY_ACCOUNT).await?;
+    cluster.create_administrator_at_home(ACCOUNT).await?;
+    let outsider = cluster.create_administrator_at_home(EMPTY_ACCOUNT).await?;
     let create = Call::new(&target, &node.region, &outsider, "CreateKey", "{}");
     let created: Value = serde_json::from_slice(&part.callers.call(0, &create.sign()?).await?.1)?;
     let plain = part.encrypt(

@@ -9,7 +9,7 @@ use kms_tests::bench::scale::memory;
 use kms_tests::bench::timing;
 use kms_tests::bench::{audit, decisions, drain, http};
 use kms_tests::cluster::Cluster;
-use kms_tests::process::told_to_end;
+use kms_tests::process::wait_for_stop_signal;
 use kms_tests::replacement::wait_for_leader;
 use kms_tests::summary::skipped;
 use kms_tests::test_cluster::{THREE_REGIONS, TestCluster};
@@ -114,7 +114,7 @@ fn main() -> anyhow::Result<ExitCode> {
         _ => runtime.block_on(async {
             tokio::select! {
                 code = bench(&arguments) => code,
-                signal = told_to_end() => {
+                signal = wait_for_stop_signal() => {
                     signal?;
                     anyhow::bail!("interrupted")
                 }

@@ -7,7 +7,7 @@ use kms_tests::block_device;
 use kms_tests::chaos::plan::{FaultKind, Plan};
 use kms_tests::chaos::report::Verdict;
 use kms_tests::chaos::run::run;
-use kms_tests::process::told_to_end;
+use kms_tests::process::wait_for_stop_signal;
 use kms_tests::summary::skipped;
 use kms_tests::test_cluster::{THREE_REGIONS, TestCluster};
 use std::io::Write;
@@ -53,7 +53,7 @@ fn main() -> anyhow::Result<ExitCode> {
     runtime.block_on(async {
         tokio::select! {
             verdict = chaos(&arguments) => verdict,
-            signal = told_to_end() => {
+            signal = wait_for_stop_signal() => {
                 signal?;
                 anyhow::bail!("interrupted")
             }

@@ -2,7 +2,7 @@
 
 use anyhow::Context;
 use clap::Parser;
-use kms_tests::process::told_to_end;
+use kms_tests::process::wait_for_stop_signal;
 use kms_tests::soak::{
     DISK_BYTES_MAX, MEMORY_GROWTH_PERCENT_MAX, Plan, REGIONS, SNAPSHOT_EVERY_ENTRIES, run,
 };
@@ -37,7 +37,7 @@ fn main() -> anyhow::Result<ExitCode> {
     runtime.block_on(async {
         tokio::select! {
             verdict = soak(&arguments) => verdict,
-            signal = told_to_end() => {
+            signal = wait_for_stop_signal() => {
                 signal?;
                 anyhow::bail!("interrupted")
             }

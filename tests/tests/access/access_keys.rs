@@ -85,7 +85,7 @@ async fn create_and_delete(cluster: &Cluster, progress: &Progress) -> anyhow::Re
         }
         tokio::time::sleep(PACE).await;
         let principal = format!("arn:aws:iam::{ACCOUNT}:user/u{number}");
-        let Ok(key) = cluster.make_access_key(next(), principal).await else {
+        let Ok(key) = cluster.create_access_key(next(), principal).await else {
             continue;
         };
         progress.changes.fetch_add(1, Ordering::Relaxed);
@@ -168,7 +168,7 @@ async fn verify(cluster: &Cluster, acknowledged: &Acknowledged) -> anyhow::Resul
 async fn acknowledged_access_key_changes_survive_leader_kills() -> anyhow::Result<()> {
     let cluster =
         TestCluster::start_with("access-keys", &[HOME, OTHER], 3, |plan| plan.http_tls = true).await?;
-    drop(cluster.make_administrator_at_home(ACCOUNT).await?);
+    drop(cluster.create_administrator_at_home(ACCOUNT).await?);
     let progress = Progress::default();
     let killing = async {
         let killed = kill_leaders(&cluster, &progress).await;

@@ -14,7 +14,7 @@ const DONE_WITHIN: Duration = Duration::from_secs(180);
 async fn sessions_and_permissions_survive_restart_and_home_region_loss() -> anyhow::Result<()> {
     let cluster = TestCluster::start("home_away", &THREE_REGIONS, 1).await?;
     cluster.kmsctl(&["--context", LOST, "council", "form"])?;
-    cluster.make_aws_profiles().await?;
+    cluster.create_aws_profiles().await?;
     let file = cluster.folder().join("kept.json").display().to_string();
     let run = async |step: &str| {
         hostile_http::run(
@@ -26,7 +26,7 @@ async fn sessions_and_permissions_survive_restart_and_home_region_loss() -> anyh
         .await
     };
     if run("at_home").await?.is_none() {
-        skipped("an account without its home", "no Python is named");
+        skipped("an account without its home", "CONCORD_PYTHON is not set");
         return Ok(());
     }
 

@@ -24,7 +24,7 @@ const ACCOUNT_RATE: &str = "5";
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn account_at_iam_limits_survives_restart_and_is_throttled() -> anyhow::Result<()> {
     if python().is_none() {
-        skipped(GUARANTEE, "no Python is named");
+        skipped(GUARANTEE, "CONCORD_PYTHON is not set");
         return Ok(());
     }
     let regions: &[&str] = if long() { &[HOME, OTHER] } else { &[HOME] };
@@ -32,7 +32,7 @@ async fn account_at_iam_limits_survives_restart_and_is_throttled() -> anyhow::Re
         plan.snapshot_every_entries = Some(if long() { 10_000 } else { 100 });
     })
     .await?;
-    cluster.make_aws_profiles().await?;
+    cluster.create_aws_profiles().await?;
     let nodes = cluster.nodes_of(HOME);
     // The lagging node is neither the leader nor the first node, which the AWS clients call.
     let late = if cluster.leader(HOME).await? == nodes[2] {

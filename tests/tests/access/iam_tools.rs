@@ -16,11 +16,11 @@ const DONE_WITHIN: Duration = Duration::from_secs(180);
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn responses_and_errors_match_those_of_aws() -> anyhow::Result<()> {
     if python().is_none() {
-        skipped("IAM for tools", "no Python is named");
+        skipped("IAM for tools", "CONCORD_PYTHON is not set");
         return Ok(());
     }
     let cluster = TestCluster::start("iam_responses", &[HOME], 1).await?;
-    cluster.make_aws_profiles().await?;
+    cluster.create_aws_profiles().await?;
     let node = cluster.nodes_of(HOME)[0].clone();
     let mut config = std::fs::OpenOptions::new()
         .append(true)
@@ -42,11 +42,11 @@ async fn responses_and_errors_match_those_of_aws() -> anyhow::Result<()> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn last_use_reaches_the_home_region_and_survives_restarts() -> anyhow::Result<()> {
     if python().is_none() {
-        skipped("last use of access keys", "no Python is named");
+        skipped("last use of access keys", "CONCORD_PYTHON is not set");
         return Ok(());
     }
     let cluster = TestCluster::start("iam_last_use", &[HOME, OTHER], 1).await?;
-    cluster.make_aws_profiles().await?;
+    cluster.create_aws_profiles().await?;
     let run =
         async |step| hostile_http::run(&cluster, "iam_last_use.py", &[step, HOME, OTHER], DONE_WITHIN).await;
     run("use").await?;

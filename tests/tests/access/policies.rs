@@ -22,11 +22,11 @@ const SERVICES: &str = "\n[services]\ns3 = \"arn:aws:iam::444455556666:user/obje
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn policies_and_grants_take_effect_or_are_reported() -> anyhow::Result<()> {
     if python().is_none() {
-        skipped("policies", "no Python is named");
+        skipped("policies", "CONCORD_PYTHON is not set");
         return Ok(());
     }
     let cluster = TestCluster::start("policies", &[REGION], 1).await?;
-    cluster.make_aws_profiles().await?;
+    cluster.create_aws_profiles().await?;
     let node = &cluster.nodes_of(REGION)[0];
     let config = cluster.node(node).config();
     let mut config = std::fs::OpenOptions::new().append(true).open(config)?;
@@ -86,7 +86,7 @@ async fn disable_and_delete(kms: &mut Kms, key_id: &str) -> [String; 2] {
 async fn trailing_days_count_unflushed_uses_on_other_members() -> anyhow::Result<()> {
     let denied = ["AccessDeniedException"; 2];
     let cluster = TestCluster::start("trailing-days", &[REGION], 3).await?;
-    cluster.make_administrator(ACCOUNT).await?;
+    cluster.create_administrator(ACCOUNT).await?;
     let nodes = cluster.nodes_of(REGION);
     let leader = cluster.leader(REGION).await?;
     let follower = nodes.iter().find(|node| **node != leader).unwrap();

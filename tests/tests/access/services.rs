@@ -16,11 +16,11 @@ const GUARANTEE: &str = "services";
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn only_a_configured_service_encrypts_on_behalf_of_callers() -> anyhow::Result<()> {
     if python().is_none() {
-        skipped(GUARANTEE, "no Python is named");
+        skipped(GUARANTEE, "CONCORD_PYTHON is not set");
         return Ok(());
     }
     let cluster = TestCluster::start("services", &[REGION], 1).await?;
-    cluster.make_aws_profiles().await?;
+    cluster.create_aws_profiles().await?;
     let node = cluster.nodes_of(REGION)[0].clone();
     let folder = cluster.folder().join("objects");
     fs::create_dir(&folder)?;

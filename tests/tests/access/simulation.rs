@@ -14,7 +14,7 @@ const REGION: &str = "us-east-1";
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn simulation_matches_the_real_call_and_its_audit_record() -> anyhow::Result<()> {
     let cluster = TestCluster::start("simulating", &[REGION], 1).await?;
-    cluster.make_administrator(ACCOUNT).await?;
+    cluster.create_administrator(ACCOUNT).await?;
     let mut kms = any_kms(&cluster, REGION)?;
     let key = create_key(&mut kms, false).await?;
     let app = client(&cluster, REGION, &new_user(&cluster, REGION, "app")?)?;

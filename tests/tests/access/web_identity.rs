@@ -60,7 +60,7 @@ async fn web_identity_survives_provider_and_home_region_outages() -> anyhow::Res
     run("prepare", &[]).await?;
     allow_issuer(&cluster, &folder, &[format!("localhost:{port}")])?;
     cluster.bring_up().await?;
-    cluster.make_aws_profiles().await?;
+    cluster.create_aws_profiles().await?;
     let [home, other] = REGIONS;
     let mut passed = run("use", &[&port, home, other]).await?;
     for node in &cluster.nodes_of(home) {

@@ -159,7 +159,7 @@ async fn records_match_the_cloudtrail_format() -> anyhow::Result<()> {
         std::fs::read_to_string(&config)? + "\n[audit]\nkeep_days = 3650\n",
     )?;
     cluster.bring_up().await?;
-    cluster.make_aws_profiles().await?;
+    cluster.create_aws_profiles().await?;
     let Some(imported) = hostile_http::run(&cluster, "audit_records.py", &[REGION], 2 * SETTLED).await?
     else {
         skipped(PROMISE, "CONCORD_PYTHON is not set");

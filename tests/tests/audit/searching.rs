@@ -30,7 +30,7 @@ async fn search_finds_records_dated_by_a_fast_clock() -> anyhow::Result<()> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn aws_client_looks_up_the_events_of_its_account() -> anyhow::Result<()> {
     let cluster = TestCluster::start("audit_lookup", &[REGION], 3).await?;
-    cluster.make_aws_profiles().await?;
+    cluster.create_aws_profiles().await?;
     let nodes = cluster.nodes_of(REGION);
     let endpoints: Vec<String> = nodes
         .iter()

@@ -23,7 +23,7 @@ async fn second_playbook_run_changes_nothing() -> anyhow::Result<()> {
         return Ok(());
     };
     let cluster = TestCluster::start("ansible", &[REGION], 1).await?;
-    let signer = cluster.make_administrator(ACCOUNT).await?;
+    let signer = cluster.create_administrator(ACCOUNT).await?;
     let endpoint = cluster
         .http_endpoint(REGION)
         .context("the region has an endpoint")?;

@@ -52,7 +52,7 @@ const PROGRAMS: [(Runtime, &str, &str); 10] = [
 #[tokio::test(flavor = "multi_thread")]
 async fn unmodified_aws_clients_work_against_two_regions() -> anyhow::Result<()> {
     let cluster = TestCluster::start("aws_clients", &REGIONS, 1).await?;
-    cluster.make_aws_profiles().await?;
+    cluster.create_aws_profiles().await?;
     let place = Workplace::new(&cluster)?;
     for (runtime, program, client) in PROGRAMS {
         let label = format!("AWS clients, {client}");

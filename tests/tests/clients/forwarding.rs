@@ -76,7 +76,7 @@ async fn replica_over_quota_is_refused(here: &Client) -> anyhow::Result<()> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn request_signed_for_another_region_is_forwarded_or_refused() -> anyhow::Result<()> {
     let cluster = TestCluster::start("other_region", &[HERE, THERE], 1).await?;
-    let signer = cluster.make_administrator(ACCOUNT).await?;
+    let signer = cluster.create_administrator(ACCOUNT).await?;
     let (there, forwarded) = (
         client(&cluster, THERE, THERE, &signer)?,
         client(&cluster, THERE, HERE, &signer)?,
@@ -170,7 +170,12 @@ async fn forwarded_plain_http_request_is_not_secure_transport() -> anyhow::Resul
         std::fs::read_to_string(&config)?.replace("[http]\n", tls),
     )?;
     cluster.bring_up().await?;
-    let forwarded = client(&cluster, THERE, HERE, &cluster.make_administrator(ACCOUNT).await?)?;
+    let forwarded = client(
+        &cluster,
+        THERE,
+        HERE,
+        &cluster.create_administrator(ACCOUNT).await?,
+    )?;
     let policy = serde_json::json!({"Statement": [
         {"Effect": "Allow", "Principal": {"AWS": ACCOUNT}, "Action": "kms:*", "Resource": "*"},
         {"Effect": "Deny", "Principal": "*", "Action": "kms:DisableKey", "Resource": "*", "Condition": {"Bool": {"aws:SecureTransport": false}}},

@@ -46,7 +46,7 @@ pub(crate) fn client(
 #[tokio::test(flavor = "multi_thread")]
 async fn unmodified_rust_sdk_works_against_two_regions() -> anyhow::Result<()> {
     let cluster = TestCluster::start("aws_rust", &REGIONS, 1).await?;
-    let credentials = cluster.make_administrator(ACCOUNT).await?;
+    let credentials = cluster.create_administrator(ACCOUNT).await?;
     let here = client(&cluster, REGIONS[0], &credentials)?;
     let there = client(&cluster, REGIONS[1], &credentials)?;
     one_region_encrypts_another_decrypts(&here, &there).await?;

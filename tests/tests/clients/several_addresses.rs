@@ -32,7 +32,7 @@ async fn no_call_fails_while_nodes_are_killed_in_turn() -> anyhow::Result<()> {
         )?;
     }
     cluster.bring_up().await?;
-    cluster.make_aws_profiles().await?;
+    cluster.create_aws_profiles().await?;
 
     let end = cluster.folder().join("callers-end");
     let mut arguments = vec![REGION.to_owned(), port.to_string(), end.display().to_string()];
@@ -51,7 +51,7 @@ async fn no_call_fails_while_nodes_are_killed_in_turn() -> anyhow::Result<()> {
     let (called, killed) = tokio::join!(callers, kills);
     killed?;
     let Some(called) = called? else {
-        skipped(GUARANTEE, "no Python is named");
+        skipped(GUARANTEE, "CONCORD_PYTHON is not set");
         return Ok(());
     };
     figure(

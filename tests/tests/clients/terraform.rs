@@ -67,7 +67,7 @@ async fn every_kms_resource_is_created_changed_imported_and_destroyed() -> anyho
     let mut cluster = TestCluster::start("terraform", &[HERE, THERE], 1).await?;
     // The provider mostly sleeps, waiting for AWS's propagation delays, so other tests can run meanwhile.
     cluster.run_concurrently();
-    let signer = cluster.make_administrator(ACCOUNT).await?;
+    let signer = cluster.create_administrator(ACCOUNT).await?;
     let folder = cluster.folder().join("terraform");
     std::fs::create_dir(&folder)?;
     let written = Path::new(env!("CARGO_MANIFEST_DIR")).join("terraform");

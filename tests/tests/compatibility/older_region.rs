@@ -21,7 +21,7 @@ async fn region_without_iam_gets_only_administrators_and_is_no_successor() -> an
     cluster.kmsctl(&["--context", LOST, "council", "form"])?;
     cluster.kmsctl(&["--context", LOST, "accounts", "create", ACCOUNT, "--name", "shop"])?;
     let app = new_user(&cluster, LOST, "app")?;
-    let administrator = cluster.make_administrator_at_home(ACCOUNT).await?;
+    let administrator = cluster.create_administrator_at_home(ACCOUNT).await?;
     for region in [SUCCESSOR, THIRD] {
         let kms = client(&cluster, region, &administrator)?;
         until("the administrator to be known", SETTLED, || async {

@@ -230,7 +230,7 @@ async fn check_fenced_over_http(
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn region_is_restored_from_an_online_backup() -> anyhow::Result<()> {
     let mut cluster = TestCluster::start("backup", &[LOST], 3).await?;
-    let credentials = cluster.make_administrator(ACCOUNT).await?;
+    let credentials = cluster.create_administrator(ACCOUNT).await?;
     let mut kms = any_kms(&cluster, LOST)?;
     let (key, deleted, disabled) = (
         create_key(&mut kms, false).await?,

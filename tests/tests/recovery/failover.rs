@@ -220,7 +220,7 @@ async fn keys_fail_over_and_the_lost_region_follows_on_return() -> anyhow::Resul
         .await?;
     }
 
-    let aws = client(&cluster, THIRD, &cluster.make_administrator(ACCOUNT).await?)?;
+    let aws = client(&cluster, THIRD, &cluster.create_administrator(ACCOUNT).await?)?;
 
     // A dry run writes nothing. It is repeated if background work, such as a pulse, wrote to the log
     // meanwhile.

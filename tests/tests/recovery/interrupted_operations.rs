@@ -300,7 +300,7 @@ async fn failover_during_deletion_keeps_it_on_the_lost_copy_only() -> anyhow::Re
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn failover_during_import_lets_successor_import_and_rotate() -> anyhow::Result<()> {
     let Some(mut peer) = Peer::start()? else {
-        skipped("a promotion during an import", "no Python is named");
+        skipped("a promotion during an import", "CONCORD_PYTHON is not set");
         return Ok(());
     };
     let mut scenario = Scenario::new("importing", LOST, &[]).await?;

@@ -72,7 +72,7 @@ async fn rolling_restart_leaves_no_http_request_unanswered() -> anyhow::Result<(
     let mut kms = cluster.kms(&nodes[0])?;
     let created = kms.create_key(CreateKeyRequest::default()).await?.into_inner();
     let key = created.key_metadata.context("metadata")?.key_id;
-    let credentials = cluster.make_administrator(ACCOUNT).await?;
+    let credentials = cluster.create_administrator(ACCOUNT).await?;
     let (ended, mut calls) = (Arc::new(AtomicBool::new(false)), BTreeMap::new());
     let mut callers = JoinSet::new();
     for protocol in ["http/1.1", "h2"] {

@@ -63,7 +63,7 @@ pub(crate) fn listeners(cluster: &Cluster, node: &NodeName) -> Vec<Listener> {
 
 fn attempts(cluster: &Cluster) -> anyhow::Result<Vec<Attempt>> {
     let folder = cluster.folder().join("strangers");
-    let wrong = Authority::open_or_make(&folder, "wrong", "Nobody")?;
+    let wrong = Authority::open_or_create(&folder, "wrong", "Nobody")?;
     let issue = |authority: &Authority, name: &str, uri: String| {
         authority.issue(
             &folder,

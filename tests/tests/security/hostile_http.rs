@@ -19,13 +19,13 @@ const DONE_WITHIN: Duration = Duration::from_secs(300);
 #[tokio::test(flavor = "multi_thread")]
 async fn bad_signatures_and_hostile_http_do_not_affect_other_callers() -> anyhow::Result<()> {
     let cluster = TestCluster::start("hostile_http", &REGIONS, 1).await?;
-    cluster.make_aws_profiles().await?;
+    cluster.create_aws_profiles().await?;
     let mut arguments = REGIONS.to_vec();
     if long() {
         arguments.push("--long");
     }
     let Some(checks) = run(&cluster, "raw_http.py", &arguments, DONE_WITHIN).await? else {
-        skipped(GUARANTEE, "no Python is named");
+        skipped(GUARANTEE, "CONCORD_PYTHON is not set");
         return Ok(());
     };
     figure(GUARANTEE, &format!("{} checks passed", checks.lines().count()));

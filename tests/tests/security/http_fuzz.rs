@@ -19,7 +19,7 @@ const LATER: Duration = Duration::from_secs(60);
 #[tokio::test(flavor = "multi_thread")]
 async fn fuzzed_http_causes_no_5xx_hang_panic_or_memory_growth() -> anyhow::Result<()> {
     let cluster = TestCluster::start("http_fuzz", &REGIONS, 1).await?;
-    cluster.make_aws_profiles().await?;
+    cluster.create_aws_profiles().await?;
     let time = if long() { LONG } else { SHORT };
     let mut arguments: Vec<String> = REGIONS.map(str::to_owned).into();
     arguments.extend(["--seconds".to_owned(), time.as_secs().to_string()]);
@@ -28,7 +28,7 @@ async fn fuzzed_http_causes_no_5xx_hang_panic_or_memory_growth() -> anyhow::Resu
         arguments.extend(["--pid".to_owned(), pid.to_string()]);
     }
     let Some(printed) = run(&cluster, "fuzz_http.py", &arguments, time + LATER).await? else {
-        skipped(GUARANTEE, "no Python is named");
+        skipped(GUARANTEE, "CONCORD_PYTHON is not set");
         return Ok(());
     };
     // Report each process's memory use and the final counts.

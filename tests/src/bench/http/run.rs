@@ -51,7 +51,7 @@ struct HttpBench {
 
 impl HttpBench {
     async fn new(cluster: &Cluster, node: &NodeName, key_id: &str) -> anyhow::Result<Self> {
-        let credentials = cluster.make_administrator_at_home(ACCOUNT).await?;
+        let credentials = cluster.create_administrator_at_home(ACCOUNT).await?;
         let echo = EchoProcess::start(cluster, node, Protocol::Http1).await?;
         let ca = cluster.client_ca();
         let port = cluster.port(node, Endpoint::Http);

@@ -54,7 +54,7 @@ async fn a_service_account_of_a_real_api_server_uses_a_key() -> anyhow::Result<(
         &[format!("localhost:{api}"), format!("127.0.0.1:{api}")],
     )?;
     cluster.bring_up().await?;
-    cluster.make_aws_profiles().await?;
+    cluster.create_aws_profiles().await?;
 
     let kmsctl = cluster.binaries().kmsctl.display().to_string();
     let config = cluster.kmsctl_config().display().to_string();

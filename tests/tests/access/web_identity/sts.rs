@@ -29,7 +29,7 @@ async fn sts_validates_requests_and_tokens_and_obeys_blocks() -> anyhow::Result<
         &format!("[services]\ns3 = \"arn:aws:iam::{ACCOUNT}:user/object-store\""),
     )?;
     cluster.bring_up().await?;
-    cluster.make_aws_profiles().await?;
+    cluster.create_aws_profiles().await?;
 
     let kmsctl = cluster.binaries().kmsctl.display().to_string();
     let config = cluster.kmsctl_config().display().to_string();

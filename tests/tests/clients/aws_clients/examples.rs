@@ -145,7 +145,7 @@ async fn plan_rust(place: &Workplace<'_>, code: &str) -> anyhow::Result<Plan> {
     let programs = place.cluster().binaries().kmsd.with_file_name("examples");
     let program = programs.join("aws_sdk_kms");
     anyhow::ensure!(program.is_file(), "{} has not been built", program.display());
-    let credentials = place.cluster().make_administrator(ACCOUNT).await?;
+    let credentials = place.cluster().create_administrator(ACCOUNT).await?;
     let mut command = place.command(program);
     command
         .env("AWS_ACCESS_KEY_ID", credentials.access_key_id)

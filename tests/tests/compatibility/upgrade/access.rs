@@ -49,10 +49,10 @@ async fn soon(
 impl Access {
     pub(super) async fn create(cluster: &TestCluster, released_level: u32) -> anyhow::Result<Self> {
         let node = &cluster.nodes_of(EAST)[0];
-        let of = |name: &str| cluster.make_access_key(node, format!("arn:aws:iam::{ACCOUNT}:user/{name}"));
+        let of = |name: &str| cluster.create_access_key(node, format!("arn:aws:iam::{ACCOUNT}:user/{name}"));
         Ok(Self {
             release_has_users: released_level >= IAM_LEVEL,
-            stays: cluster.make_administrator(ACCOUNT).await?,
+            stays: cluster.create_administrator(ACCOUNT).await?,
             demoted: of("demoted").await?,
             leaves: of("leaves").await?,
         })

@@ -21,7 +21,7 @@ async fn run_demo(cluster: &TestCluster) -> anyhow::Result<String> {
 #[tokio::test(flavor = "multi_thread")]
 async fn demo_fails_over_and_back_and_can_be_repeated() -> anyhow::Result<()> {
     let cluster = TestCluster::start("demo", &THREE_REGIONS, 1).await?;
-    cluster.make_aws_profiles().await?;
+    cluster.create_aws_profiles().await?;
     for _ in 0..2 {
         let output = run_demo(&cluster).await?;
         assert!(

@@ -89,7 +89,7 @@ fn restored_grants(response: &Value) -> Value {
 async fn restore_keeps_blocks_and_reports_revoked_grants() -> anyhow::Result<()> {
     let mut cluster = TestCluster::start("revocations", &THREE_REGIONS, 1).await?;
     cluster.kmsctl(&["--context", LOST, "council", "form"])?;
-    cluster.make_administrator(ACCOUNT).await?;
+    cluster.create_administrator(ACCOUNT).await?;
     let thief = new_caller(&cluster, "thief").await?;
     let cleared = new_caller(&cluster, "cleared").await?;
     let key = create_key(&mut any_kms(&cluster, LOST)?, false).await?;

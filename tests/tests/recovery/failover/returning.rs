@@ -32,7 +32,7 @@ async fn returning_region_never_accepts_a_deleted_access_key() -> anyhow::Result
         .await?
         .alone()
         .await?;
-    cluster.make_administrator(ACCOUNT).await?;
+    cluster.create_administrator(ACCOUNT).await?;
     let (deleted, kept) = (
         new_user(&cluster, LOST, "deleted")?,
         new_user(&cluster, LOST, "kept")?,

@@ -106,7 +106,7 @@ async fn full_disks_accept_every_removal_and_policy_replacement() -> anyhow::Res
 
 async fn revoke_on_full_disks(cluster: &Cluster) -> anyhow::Result<()> {
     cluster.bring_up().await?;
-    cluster.make_administrator(ACCOUNT).await?;
+    cluster.create_administrator(ACCOUNT).await?;
     iam_calls(cluster, SETUP)?;
     peer_shows_policies(cluster, 1).await?;
     let key = create_key(&mut any_kms(cluster, REGION)?, false).await?;

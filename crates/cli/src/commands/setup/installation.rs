@@ -118,7 +118,7 @@ impl Installation {
 
     /// Builds the failure for a step that exceeded `--wait`.
     pub(super) fn timed_out(&self, goal: &str, reasons: &str) -> Failure {
-        Failure::NotYet(format!(
+        Failure::SetupTimedOut(format!(
             "timed out after {:?} waiting for {goal}:\n  {}\nFix this and run the command again. It continues where \
              it stopped.",
             self.wait,
