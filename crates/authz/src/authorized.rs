@@ -68,8 +68,9 @@ impl Denied {
 }
 
 impl From<Denied> for KmsError {
-    /// The message is the same whether or not the resource exists. A caller whose credentials are no longer
-    /// valid gets an authentication error, which reveals nothing about its permissions.
+    /// Converts a denial to the caller's error, which is the same whether or not the resource exists. A
+    /// caller whose credentials are no longer valid gets an authentication error, which reveals nothing about
+    /// its permissions.
     fn from(denied: Denied) -> Self {
         let invalid_credentials = [Reason::AccessKeyEnded, Reason::AccountNotActive, Reason::Blocked];
         let decision = &denied.ruling.decision;

@@ -103,7 +103,7 @@ impl<'a> PolicyChecker<'a> {
         }
     }
 
-    /// The values of a key that may be a claim of a web identity, written `ADDRESS:CLAIM`.
+    /// Returns the values of a condition key that has the form of a web identity claim, `ADDRESS:CLAIM`.
     fn claim_values(&self, key: &str, kind: Kind) -> KeyValues {
         let account = self.context.caller.principal().account();
         let mut providers = self.state.iam_of(account, IamKind::Provider);

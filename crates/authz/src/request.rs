@@ -246,7 +246,7 @@ pub struct Request<'a> {
     pub encryption_context: Option<&'a EncryptionContext>,
     /// The tags that the request would set.
     pub tags: Option<&'a Tags>,
-    /// The other request parameters that conditions can read.
+    /// The request parameters that conditions can read and that have no field of their own here.
     pub parameters: &'a Parameters,
     /// The grant that the request would create or retire.
     pub grant: Option<&'a Grant>,

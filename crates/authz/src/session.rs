@@ -27,7 +27,8 @@ pub struct Federated {
     pub provider: String,
     /// The `sub` claim.
     pub subject: String,
-    /// The `aud` claim.
+    /// The provider's client id that the token matched: the `azp` claim if it is a registered client id, and
+    /// otherwise the first `aud` value that is one. Conditions read it as `ADDRESS:aud`.
     pub audience: String,
     /// The `amr` claim: the methods by which the provider authenticated the subject.
     pub methods: Vec<String>,

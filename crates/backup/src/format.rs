@@ -47,7 +47,7 @@ pub struct Head {
     /// The name of the cluster.
     #[prost(string, tag = "2")]
     pub cluster: String,
-    /// The region.
+    /// The name of the region that was backed up.
     #[prost(string, tag = "3")]
     pub region: String,
     /// The region's incarnation, 16 bytes.

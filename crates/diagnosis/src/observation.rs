@@ -23,7 +23,7 @@ pub struct Observations {
 pub struct ContextObservation {
     /// The name of the context.
     pub name: String,
-    /// Its client and admin endpoints. Contexts that share one belong to the same region.
+    /// The context's client and admin endpoints. Contexts that share an endpoint belong to the same region.
     pub endpoints: Vec<String>,
     /// Why no node was queried: the context has no operator credentials, or they cannot be read.
     pub credentials_error: Option<String>,

@@ -30,23 +30,23 @@ pub enum DecodeError {
     /// An enum field is unspecified or has an unknown value.
     #[error("{field} has the unknown enum value {number}")]
     UnknownNumber {
-        /// The field.
+        /// The name of the enum field.
         field: &'static str,
-        /// The value.
+        /// The number that the field holds.
         number: i32,
     },
     /// A string field cannot be parsed as its type.
     #[error("{field}: {malformed}")]
     Malformed {
-        /// The field.
+        /// The name of the string field.
         field: &'static str,
-        /// What is wrong with it.
+        /// Why the field's text cannot be parsed.
         malformed: Malformed,
     },
     /// An id, hash or public key of the wrong length.
     #[error("{field} is {bytes} bytes long instead of {bytes_expected}")]
     WrongLength {
-        /// The field.
+        /// The name of the field that has the wrong length.
         field: &'static str,
         /// The actual length.
         bytes: usize,

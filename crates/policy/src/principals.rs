@@ -14,13 +14,16 @@ pub(crate) struct Principals {
 /// How a statement's principal matches a caller. Later variants need fewer additional permissions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum PrincipalMatch {
-    /// It names the caller's account, which delegates the decision to the account's identity policies.
+    /// The statement names the caller's account, which delegates the decision to the account's identity
+    /// policies.
     Account,
-    /// It names the calling session's role. The permissions boundary and session policies still apply.
+    /// The statement names the calling session's role. The permissions boundary and session policies still
+    /// apply.
     Role,
-    /// It names the caller directly, or is `*`.
+    /// The statement names the caller directly, or its principal is `*`.
     Own,
-    /// It names the caller's service principal. The caller then needs no permission from its own account.
+    /// The statement names the caller's service principal. The caller then needs no permission from its own
+    /// account.
     Service,
 }
 

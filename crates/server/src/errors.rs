@@ -17,7 +17,7 @@ pub const ERROR_DOMAIN: &str = "kms.concord";
 /// The reason that an operation failed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum OperationError {
-    /// The request violates a key management rule.
+    /// An error that the domain layer defines. KMS, IAM, STS and admin operations all return these.
     #[error(transparent)]
     Kms(#[from] KmsError),
     /// The request names a key policy other than `default`.
@@ -26,16 +26,16 @@ pub enum OperationError {
     /// An alias was passed to an operation that requires a key id or key ARN.
     #[error("Key Aliases are not supported for this operation.")]
     AliasAsKey,
-    /// An operation that requires the primary key was called on a replica.
+    /// UpdatePrimaryRegion was called on a replica. Holds the replica's ARN and the primary's region.
     #[error("{0} is a multi-Region replica key; its primary key is in {1}.")]
     NotPrimary(KeyArn, RegionName),
     /// The grant id is malformed.
     #[error("Invalid grant id: expected 64 hexadecimal digits.")]
     InvalidGrantId,
-    /// The grant token was not issued by this region.
+    /// The grant token is malformed, was altered, or was not issued by this region.
     #[error("The grant token is not valid.")]
     InvalidGrantToken,
-    /// A session's policies and tags do not fit into its token.
+    /// A session policy is too long, or the session's policies and tags do not fit into its token.
     #[error("The session's policies and tags are too long.")]
     SessionTooLarge,
     /// An STS parameter is well-formed but not acceptable, such as a duplicate session tag.
@@ -56,22 +56,24 @@ pub enum OperationError {
     /// The prefix `alias/aws/` is reserved for services.
     #[error("The alias name for a customer managed CMK cannot begin with alias/aws/.")]
     ReservedAlias,
-    /// The request had no effect and can be retried: there is no leader or quorum, or the node is not ready.
+    /// The request had no effect and can be retried. For example, there is no leader or quorum, the node is
+    /// not ready, a disk is full, the audit trail cannot be written, or concurrent changes conflicted.
     #[error("{0}")]
     Unavailable(String),
-    /// The caller's or the server's deadline passed. A change may still take effect, and it is safe to retry
-    /// it with the same request id.
+    /// The caller's or the server's deadline passed, or another node or region did not respond. A change
+    /// might still take effect, and it is safe to retry it with the same request id.
     #[error("{0}")]
     Timeout(String),
-    /// A change was proposed, but its outcome is unknown. It may still take effect, and it is safe to retry
-    /// it with the same request id.
+    /// A change was proposed and its outcome is unknown, or it was committed and this node could not read or
+    /// audit the result. It is safe to retry it with the same request id.
     #[error("{0}")]
     Unknown(String),
     /// A change is committed in this region, but too few other regions have acknowledged it to survive the
     /// loss of this one.
     #[error("{0}")]
     Unconfirmed(String),
-    /// A rate limit was exceeded or a queue is full.
+    /// A rate limit was exceeded, or the node has no capacity for the request, for example because a queue is
+    /// full.
     #[error("{0}")]
     Throttled(String),
 }

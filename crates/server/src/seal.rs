@@ -42,7 +42,7 @@ pub enum SealError {
     OpenMode {
         /// The file.
         path: PathBuf,
-        /// Its permission bits.
+        /// The root key file's permission bits.
         mode: u32,
     },
     /// The root key was created in development mode.

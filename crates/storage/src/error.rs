@@ -88,7 +88,7 @@ pub enum StorageError {
     TooLarge {
         /// The kind of item that is too large.
         what: &'static str,
-        /// Its size in bytes.
+        /// The item's size in bytes.
         bytes: usize,
         /// The limit in bytes.
         bytes_max: usize,

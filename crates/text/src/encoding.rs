@@ -1,4 +1,5 @@
-//! Character encodings. Windows editors put a byte-order mark before UTF-8, and PowerShell's `>` writes UTF-16.
+//! Character encodings. Windows editors put a byte-order mark before UTF-8, and PowerShell's `>` writes
+//! UTF-16.
 
 use crate::TextError;
 use std::io::{self, BufRead};

@@ -17,7 +17,7 @@ pub struct Head {
     pub node: u64,
     /// The sequence number of the last line that needs a signature.
     pub sequence: u64,
-    /// That line's digest.
+    /// The digest of the line at `sequence`.
     pub digest: Digest,
 }
 

@@ -201,7 +201,7 @@ pub enum Term<'a> {
     Account(&'a str),
     /// The name of a user or session.
     UserName(&'a str),
-    /// An access key.
+    /// The id of the caller's access key.
     AccessKey(&'a str),
     /// An ARN, or the part after its last slash.
     Resource(&'a str),
@@ -339,8 +339,9 @@ impl Event<'_> {
         })
     }
 
-    /// Whether it records a change that was or may have been made. A caller without permissions cannot cause
-    /// such a record. Services start a session for each of their requests, so sessions do not count.
+    /// Whether the event records a change that was made or might have been made. A caller without permissions
+    /// cannot cause such a record. Services start a session for each of their requests, so sessions do not
+    /// count.
     pub(crate) fn is_change(&self) -> bool {
         let may_be_made = self.error_code.as_deref().is_none_or(|code| {
             UNDECIDED.contains(&code)
@@ -413,7 +414,7 @@ pub enum Note {
     LinesRemoved {
         /// The last deleted line.
         through: u64,
-        /// That line's digest, which the first remaining line refers to.
+        /// The digest of the last deleted line, which the first remaining line refers to.
         digest: Digest,
         /// The head of the node's chain of changes, if it has one.
         #[serde(default, skip_serializing_if = "Option::is_none")]

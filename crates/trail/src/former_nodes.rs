@@ -16,7 +16,7 @@ pub(crate) enum Absence {
     Unexplained,
     /// The node has left the region, and the lines were never copied.
     Lost,
-    /// The same, and an operator has acknowledged it.
+    /// The lines were lost with a node that has left the region, and an operator has acknowledged the loss.
     Acknowledged,
     /// The node has left the region, and the copy's retention has ended.
     Expired,
@@ -70,8 +70,8 @@ impl FormerNodes {
         }
     }
 
-    /// Whether a trail may be signed with a key that the region had before a restore. The restored node has a
-    /// higher id than all nodes before it.
+    /// Whether `key` is a valid signing key for `trail` because the region had it before a restore that
+    /// followed the trail's node. The restored node has a higher id than all nodes before it.
     pub(crate) fn had_key(&self, (region, trail): &TrailId, key: &str) -> bool {
         let mut restores = self.former_keys.iter();
         restores.any(|((of, node), former)| of == region && *node > node_of(*trail) && former == key)

@@ -33,13 +33,13 @@ pub(crate) struct ClosedSegment {
     /// The time range of its lines.
     pub(crate) earliest_ms: u64,
     pub(crate) latest_ms: u64,
-    /// Its size on disk, including its index.
+    /// The segment's size on disk, including its index.
     pub(crate) disk_bytes: u64,
     /// Whether it is compressed.
     pub(crate) is_compressed: bool,
     /// When it was closed, if this process did that.
     pub(crate) closed: Option<Instant>,
-    /// Its file as it was last seen, or `None` if it is known to be gone.
+    /// The segment's file as it was last seen, or `None` if it is known to be gone.
     pub(crate) file: Option<FileId>,
 }
 
@@ -80,7 +80,7 @@ pub(crate) struct Store {
 /// The uncompressed bytes of one or more blocks.
 #[derive(Debug)]
 pub(crate) struct Lines {
-    /// Their offset in the segment.
+    /// The offset of `bytes` in the uncompressed segment.
     pub(crate) start: u32,
     pub(crate) bytes: Vec<u8>,
 }

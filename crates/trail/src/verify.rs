@@ -74,7 +74,7 @@ pub struct Report {
     pub findings: Vec<Finding>,
     /// Trails that were lost with the disks of former nodes, wholly or from some line on.
     pub losses: Vec<Finding>,
-    /// Such losses that an operator has acknowledged.
+    /// Trails that were lost with the disks of former nodes, and whose loss an operator has acknowledged.
     pub acknowledged_losses: Vec<Finding>,
 }
 

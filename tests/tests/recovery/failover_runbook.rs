@@ -1,4 +1,5 @@
-//! The runbooks for a lost region work as printed: failover, failback, abandonment, recreation and split brain.
+//! The runbooks for a lost region work as printed: failover, failback, abandonment, recreation and split
+//! brain.
 
 use crate::recovery::failover::{add_operator, primary};
 use crate::support::documented_commands::run;

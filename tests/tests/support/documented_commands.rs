@@ -1,7 +1,7 @@
 //! Runs the commands of a manual page as they are printed, and compares their output with the page.
 //!
-//! Only `sh` blocks are run. Pages use `console` blocks for commands that need a real machine. A test replaces
-//! example hosts, paths and ids in the page before it passes the page here.
+//! Only `sh` blocks are run. Pages use `console` blocks for commands that need a real machine. A test
+//! replaces example hosts, paths and ids in the page before it passes the page here.
 
 use crate::support::SETTLED;
 use anyhow::{Context, bail, ensure};

@@ -7,7 +7,6 @@ use pkcs8::ObjectIdentifier;
 
 /// A curve and the one digest that the service supports with it.
 pub(crate) struct Curve {
-    /// The key spec.
     pub(super) spec: KeySpec,
     /// The named curve of RFC 5480.
     pub(super) oid: ObjectIdentifier,
@@ -15,7 +14,6 @@ pub(crate) struct Curve {
     pub(super) scalar_bytes: usize,
     /// The signing algorithm. Signatures are DER-encoded (RFC 3279).
     pub(super) signing: &'static signature::EcdsaSigningAlgorithm,
-    /// The verification algorithm.
     pub(super) verification: &'static signature::EcdsaVerificationAlgorithm,
     /// The digest for signing and verification.
     pub(super) digest: &'static digest::Algorithm,

@@ -20,7 +20,7 @@ pub(super) struct WeierstrassKey {
     curve: &'static Curve,
     signing: EcdsaKeyPair,
     verifying: EcdsaVerifyingKey,
-    /// The same key as AWS-LC's ECDH type. It is created on first use, because most keys are used only for
+    /// The private key as AWS-LC's ECDH type. It is created on first use, because most keys are used only for
     /// signing.
     agreement: OnceLock<agreement::PrivateKey>,
 }

@@ -38,7 +38,6 @@ pub(super) enum PayloadKind {
     Commitment,
     /// The secret of an access key.
     AccessKeySecret,
-    /// A session key.
     SessionKey,
 }
 

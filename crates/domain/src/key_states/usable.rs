@@ -96,17 +96,17 @@ impl<'a> UsableKey<'a> {
         Ok(Self { key, arn, operation })
     }
 
-    /// The key.
+    /// The key that passed the state check.
     pub fn key(&self) -> &'a Arc<Key> {
         self.key
     }
 
-    /// Its ARN.
+    /// The key's ARN in this region.
     pub fn arn(&self) -> &KeyArn {
         &self.arn
     }
 
-    /// The operation it was checked for.
+    /// The operation for which the key's state was checked.
     pub fn operation(&self) -> Operation {
         self.operation
     }

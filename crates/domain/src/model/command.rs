@@ -86,7 +86,7 @@ pub struct Pulse {
 /// The proposer has verified the new key's signature against the peer's pinned signing key.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RenewPeerHpkeKey {
-    /// The peer.
+    /// The peer region whose HPKE key is replaced.
     pub peer: RegionName,
     /// The peer's incarnation, which must be the pinned one.
     pub incarnation: Incarnation,
@@ -119,9 +119,9 @@ pub struct NewMaterial {
 pub struct CreateKey {
     /// The owning account and the random key id.
     pub name: KeyName,
-    /// The key spec.
+    /// The type of the new key's material.
     pub spec: KeySpec,
-    /// The key usage.
+    /// The cryptographic operations that the new key is for. The spec must support this usage.
     pub usage: KeyUsage,
     /// The origin of the key material.
     pub origin: KeyOrigin,
@@ -149,7 +149,7 @@ pub struct CreateServiceKey {
 /// Links or unlinks this region's copy of a multi-Region key.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LinkKey {
-    /// The key.
+    /// The key whose copy is linked or unlinked.
     pub key: KeyName,
     /// `true` to link the copy, and `false` to unlink it.
     pub links: bool,
@@ -158,7 +158,7 @@ pub struct LinkKey {
 /// PutKeyPolicy.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PutKeyPolicy {
-    /// The key.
+    /// The key whose policy is replaced.
     pub key: KeyName,
     /// The new policy document; empty means the default policy.
     pub policy: String,
@@ -167,7 +167,7 @@ pub struct PutKeyPolicy {
 /// UpdateKeyDescription.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct UpdateKeyDescription {
-    /// The key.
+    /// The key whose description is replaced.
     pub key: KeyName,
     /// The new description.
     pub description: String,
@@ -176,7 +176,7 @@ pub struct UpdateKeyDescription {
 /// ScheduleKeyDeletion.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ScheduleKeyDeletion {
-    /// The key.
+    /// The key to delete after the waiting period.
     pub key: KeyName,
     /// The waiting period, in days.
     pub pending_window_days: u32,
@@ -196,14 +196,14 @@ pub struct SetAlias {
 pub struct DeleteAlias {
     /// The account that owns the alias.
     pub account: AccountId,
-    /// The alias.
+    /// The name of the alias to delete.
     pub alias: AliasName,
 }
 
 /// TagResource. Adds tags or replaces their values.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TagResource {
-    /// The key.
+    /// The key to tag.
     pub key: KeyName,
     /// The tags to set. This is a list rather than a map, so that the handler can reject duplicate keys.
     pub tags: Vec<(String, String)>,
@@ -212,7 +212,7 @@ pub struct TagResource {
 /// UntagResource. Tags that do not exist are ignored.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct UntagResource {
-    /// The key.
+    /// The key to remove the tags from.
     pub key: KeyName,
     /// Tag keys to remove.
     pub tag_keys: Vec<String>,
@@ -221,7 +221,7 @@ pub struct UntagResource {
 /// EnableKeyRotation. If rotation is already enabled, it changes the period.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct EnableKeyRotation {
-    /// The key.
+    /// The key to rotate automatically.
     pub key: KeyName,
     /// The period, in days.
     pub period_days: u32,
@@ -230,9 +230,9 @@ pub struct EnableKeyRotation {
 /// Rotates a key to newly generated material.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RotateKey {
-    /// The key.
+    /// The key to rotate.
     pub key: KeyName,
-    /// The new material.
+    /// The material that the proposer generated for this rotation.
     pub material: NewMaterial,
 }
 
@@ -240,7 +240,7 @@ pub struct RotateKey {
 /// spec, and compared them with the commitments to the key's existing materials.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ImportKeyMaterial {
-    /// The key.
+    /// The key that receives the material.
     pub key: KeyName,
     /// The import token in the request.
     pub token: ImportTokenId,
@@ -264,7 +264,7 @@ pub struct ImportKeyMaterial {
 /// DeleteImportedKeyMaterial.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DeleteImportedKeyMaterial {
-    /// The key.
+    /// The key whose imported material is deleted.
     pub key: KeyName,
     /// The material to delete. `None` means the current one.
     pub material_id: Option<MaterialId>,
@@ -309,7 +309,7 @@ pub struct UpdatePrimaryRegion {
 /// Creates an account. The region that applies the command becomes its home region.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CreateAccount {
-    /// The account id.
+    /// The new account's id. The id of a deleted account cannot be reused.
     pub id: AccountId,
     /// The account's display name.
     pub name: String,
@@ -318,7 +318,7 @@ pub struct CreateAccount {
 /// Enables or disables an account.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SetAccountStatus {
-    /// The account.
+    /// The account to enable or disable.
     pub id: AccountId,
     /// `true` for Active, and `false` for Disabled.
     pub enabled: bool,
@@ -341,16 +341,16 @@ pub struct CreateAccessKey {
 /// Removes a grant, for both RetireGrant and RevokeGrant. The proposer has authorized the caller.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct EndGrant {
-    /// The key.
+    /// The key that the grant is on.
     pub key: KeyName,
-    /// The grant.
+    /// The grant to remove.
     pub id: GrantId,
 }
 
 /// Enables or disables an access key.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SetAccessKeyStatus {
-    /// The access key.
+    /// The access key to enable or disable.
     pub id: AccessKeyId,
     /// `true` for Active, and `false` for Inactive.
     pub enabled: bool,
@@ -378,7 +378,7 @@ pub struct ExcludeReplicas {
 /// signatures.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct JoinCouncil {
-    /// The other side's resolutions in ascending order, starting with the first that this region lacks.
+    /// The resolutions to adopt, in ascending order, starting with the first that this region lacks.
     pub resolutions: Vec<Resolution>,
 }
 
@@ -414,7 +414,7 @@ pub struct RestoreBlocks {
 /// Reapplies or discards the changes to one key that a failover rolled back.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SettleAside {
-    /// The key.
+    /// The key whose changes were rolled back.
     pub key: KeyName,
     /// `true` reapplies the rotation settings and requests the replicas again. `false` discards the changes.
     pub adopts: bool,

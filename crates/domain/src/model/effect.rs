@@ -9,17 +9,17 @@ use crate::vocabulary::{MaterialId, RegionName};
 pub enum Effect {
     /// Send the outbox entries that are queued for a peer.
     Ship {
-        /// The peer.
+        /// The region to send the entries to.
         peer: RegionName,
     },
     /// Generate key material and propose `RotateKeyAutomatically`, because a rotation is due.
     GenerateRotationMaterial {
-        /// The key.
+        /// The key that is due for rotation.
         key: KeyName,
     },
     /// On every node, evict a key's material from the cache.
     Evict {
-        /// The key.
+        /// The key whose material is evicted.
         key: KeyName,
         /// The material to evict, or `None` for all.
         material: Option<MaterialId>,

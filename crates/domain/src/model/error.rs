@@ -41,10 +41,12 @@ pub enum KmsError {
     /// The alias does not exist in this region.
     #[error("Alias {0} is not found.")]
     AliasNotFound(AliasArn),
-    /// The `KeyId` parameter is not a key id, key ARN, alias or alias ARN.
+    /// The `KeyId` parameter is not a key id, key ARN, alias or alias ARN, or it is an alias where only a key
+    /// id or key ARN is accepted.
     #[error("Invalid keyId '{0}'")]
     InvalidKeyId(String),
-    /// The ARN cannot be parsed.
+    /// An ARN is malformed or of the wrong kind, or it names a grant principal that this region does not
+    /// know.
     #[error("Invalid arn {0}")]
     InvalidArn(String),
     /// The ARN names another region; as in AWS KMS, the message then contains only the region's name. Also
@@ -57,7 +59,8 @@ pub enum KmsError {
     /// The key's state does not allow the operation.
     #[error("{}", .1.of(.0))]
     InvalidState(KeyArn, StateProblem),
-    /// The operation is valid but not for this key or parameter.
+    /// The request is well-formed, but is not supported: for example by this key or copy, by this service, or
+    /// at the region's feature level.
     #[error("{0}")]
     UnsupportedOperation(String),
     /// The resource to create already exists.
@@ -66,16 +69,19 @@ pub enum KmsError {
     /// The alias name is reserved or otherwise not allowed.
     #[error("{0}")]
     InvalidAliasName(String),
-    /// A quota has been reached.
+    /// A quota or a size limit would be exceeded, such as the number of aliases or the length of a policy.
     #[error("{0}")]
     LimitExceeded(String),
-    /// Tags that are malformed, repeated, reserved or too many.
+    /// Tags are malformed, repeated, reserved or too many. IAM also uses this variant for its other
+    /// `InvalidInput` errors.
     #[error("{0}")]
     Tag(String),
-    /// A parameter is malformed or out of range.
+    /// A parameter is missing, malformed or out of range, or a precondition of the request does not hold, as
+    /// when an operator unpairs a region that still holds a key. The message says which.
     #[error("{0}")]
     Validation(String),
-    /// A policy document that is malformed or too long.
+    /// A policy document is not acceptable: for example, it is malformed, names an unknown principal, or
+    /// would lock the caller out of the key.
     #[error("{0}")]
     MalformedPolicyDocument(String),
     /// The pagination marker was not issued by this service, or was altered.
@@ -83,7 +89,8 @@ pub enum KmsError {
         "The request was rejected because the marker that specifies where pagination should next begin is not valid."
     )]
     InvalidMarker,
-    /// The ciphertext cannot be decrypted. The error deliberately does not reveal why.
+    /// The ciphertext cannot be decrypted, or imported key material cannot be unwrapped. The error
+    /// deliberately does not reveal why.
     #[error("")]
     InvalidCiphertext,
     /// The ciphertext was encrypted under a different key than the request names.
@@ -92,7 +99,8 @@ pub enum KmsError {
     /// The imported bytes do not match the request or are not valid for the key.
     #[error("{0}")]
     IncorrectKeyMaterial(String),
-    /// The import token was not issued for this key, or was already used for a different import.
+    /// The import token is malformed, was not issued for this key, is no longer stored, or was already used
+    /// for a different import.
     #[error("The import token is not valid for this KMS key.")]
     InvalidImportToken,
     /// The import token has expired.
@@ -107,7 +115,8 @@ pub enum KmsError {
     /// The key's usage or spec does not support the operation or algorithm.
     #[error("{0}")]
     InvalidKeyUsage(String),
-    /// The key is temporarily unavailable for this operation. The caller can retry.
+    /// The key is temporarily unavailable for this operation: for example, its copy is an orphan, or this
+    /// region lacks the required material. The caller can retry.
     #[error("{0} is unavailable.")]
     KeyUnavailable(KeyArn),
     /// The region was restored or rolled back, and has not caught up with its peers.
@@ -119,17 +128,20 @@ pub enum KmsError {
     /// The caller is not authorized. The error does not reveal whether the resource exists.
     #[error("{0}")]
     AccessDenied(String),
-    /// The access key that signed the request, or its account, is unknown, disabled or deleted. The error
-    /// deliberately does not reveal which.
+    /// The request's credentials are not valid: for example, the access key or its account is unknown,
+    /// disabled, deleted or blocked, or the session token is invalid. The error deliberately does not reveal
+    /// why.
     #[error("The security token included in the request is invalid.")]
     AccessKeyEnded,
-    /// The identity that an operator named does not exist in this region.
+    /// The identity that the request names does not exist in this region, or was deleted.
     #[error("{0} does not exist")]
     IdentityNotFound(IdentityId),
     /// The identity can be changed only in its home region, which is another region.
     #[error("{0} can be changed only in its home region, {1}")]
     NotHomeRegion(IdentityId, RegionName),
-    /// The state of an account, of an access key or of the region forbids the change.
+    /// The current state forbids a change to an identity, or an operator's action. For example, an account is
+    /// disabled, an account or IAM resource to delete is still in use, the region is fenced, a failover is in
+    /// progress, or too few council members voted.
     #[error("{0}")]
     IdentityConflict(String),
     /// The request set `DryRun`, and would have succeeded.
@@ -144,16 +156,19 @@ pub enum KmsError {
     /// Another kind of resource, such as a grant or an IAM resource, does not exist.
     #[error("{0}")]
     NotFound(String),
-    /// A row in the proposal's guard has changed. The proposer must evaluate the request again.
+    /// The state changed after the proposer read it: for example a row in the proposal's guard, the wrapping
+    /// key or the key's epoch. The proposer must evaluate the request again.
     #[error("the state changed while the request was being processed; try again")]
     StaleGuard,
-    /// The region is not bootstrapped, or was bootstrapped twice.
+    /// The region is not bootstrapped, or a request to bootstrap it was refused, for example because it is
+    /// already bootstrapped.
     #[error("{0}")]
     Bootstrap(String),
-    /// The service cannot respond in time.
+    /// The request depends on something that is not ready: for example, the nodes have not agreed on the time
+    /// yet, or another region has not confirmed a change or has declined the primary role.
     #[error("{0}")]
     DependencyTimeout(String),
-    /// A bug, or a failed dependency of the service. The message is safe to show to callers.
+    /// A bug, damaged data, or a failed dependency of the service. The message is safe to show to callers.
     #[error("{0}")]
     Internal(String),
 }

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 /// A grant on a key.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Grant {
-    /// The key.
+    /// The key on which the grant allows operations.
     pub key: KeyName,
     /// The random grant id.
     pub id: GrantId,

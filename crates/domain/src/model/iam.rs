@@ -91,7 +91,7 @@ pub struct ProviderKeys {
 /// A version of a managed policy.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PolicyVersion {
-    /// The policy document.
+    /// The JSON text of the policy in this version.
     pub document: PolicyText,
     /// The creation time that callers see.
     pub creation_date: Timestamp,

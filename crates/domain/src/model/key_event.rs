@@ -7,7 +7,7 @@ use crate::vocabulary::{MaterialId, Timestamp};
 /// An automatic change to a key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct KeyEvent {
-    /// The key.
+    /// The key that changed.
     pub key: KeyName,
     /// The time of the log entry.
     pub time: Timestamp,

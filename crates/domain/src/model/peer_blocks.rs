@@ -16,10 +16,10 @@ pub type BlockTag = [u8; 32];
 pub struct PeerBlock {
     /// The region that enforces the block.
     pub region: RegionName,
-    /// Covers the other fields.
+    /// The tag that covers the other fields of this copy.
     pub tag: BlockTag,
     /// The incarnation of that region which sent the copy.
     pub incarnation: Incarnation,
-    /// The block.
+    /// The entry of the peer's deny list.
     pub block: Block,
 }

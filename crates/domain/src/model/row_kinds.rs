@@ -12,17 +12,17 @@
 macro_rules! every_row_kind {
     ($adapter:ident) => {
         $adapter! {
-            /// A wrapping key.
+            /// A key that wraps stored secrets, and is itself wrapped by the root key.
             2 WrappingKey(id: WrappingKeyId) WrappingKeyRow in wrapping_keys wraps [];
             /// An HPKE key pair of this region.
             3 HpkeKey(id: HpkeKeyId) HpkeKeyRow in hpke_keys wraps [];
             /// A pinned peer region.
             4 Peer(name: RegionName) PeerRegion in peers wraps [];
-            /// A key.
+            /// A KMS key's metadata. Its materials are separate rows.
             5 Key(name: KeyName) Key in keys wraps [];
             /// A material of a key.
             6 Material(key: KeyName, material_id: MaterialId) Material in materials wraps [wrapped_parts];
-            /// An alias.
+            /// An alias, which names a key of its account.
             7 Alias(account: AccountId, alias: AliasName) Alias in aliases wraps [];
             /// A deleted multi-Region key, which a delayed record must not re-create.
             8 Tombstone(key: KeyName) Tombstone in tombstones wraps [];
@@ -34,9 +34,9 @@ macro_rules! every_row_kind {
             11 ImportParameters(key: KeyName, id: ImportTokenId) ImportParameters in import_parameters wraps [wrapped_parts];
             /// When a key was last used.
             12 KeyUsage(key: KeyName) KeyUsageRow in key_usages wraps [];
-            /// An account.
+            /// An account, which owns keys and identities. The row remains after deletion.
             13 Account(id: AccountId) Account in accounts wraps [];
-            /// An access key.
+            /// An access key with its wrapped secret. The row remains after deletion.
             14 AccessKey(id: AccessKeyId) AccessKey in access_keys wraps [wrapped_parts];
             /// This region's Paxos acceptor state for a resolution.
             15 Ballot(number: u64) $crate::model::council::BallotRow in ballots wraps [];
@@ -68,9 +68,9 @@ macro_rules! every_row_kind {
 macro_rules! every_home_row {
     ($adapter:ident) => {
         $adapter! {
-            /// An account.
+            /// An account, which owns keys and identities.
             Account(AccountId) "account" in accounts;
-            /// An access key.
+            /// An access key, with which a principal signs requests.
             AccessKey(AccessKeyId) "access key" in access_keys;
             /// A user, group, role, managed policy or OIDC provider.
             IamResource(IamId) "IAM resource" in iam_resources;

@@ -109,7 +109,7 @@ pub struct Region {
     pub restored_at: Option<Timestamp>,
 }
 
-/// A wrapping key.
+/// A key that wraps stored secrets such as key material, and is itself wrapped by the root key.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct WrappingKeyRow {
     /// The wrapping key's id.
@@ -162,7 +162,7 @@ pub struct PeerRegion {
 /// An outbox entry: a peer has not acknowledged the current version of a record.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct OutboxRow {
-    /// The peer.
+    /// The region that the record must be shipped to.
     pub peer: RegionName,
     /// The record to ship.
     pub record: RecordId,
@@ -194,7 +194,7 @@ pub struct Answer {
     pub request_id: String,
     /// SHA-256 of the canonical parameters.
     pub parameters_hash: [u8; 32],
-    /// The reply.
+    /// The reply to the first attempt, which a retry of the request receives again.
     pub reply: Reply,
     /// The log time at which the reply was cached.
     pub remembered_at: Timestamp,
@@ -241,9 +241,9 @@ pub struct UsedFor {
 /// The most recent cryptographic use of a key that this region's log has recorded.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct KeyUsageRow {
-    /// The key.
+    /// The key that was used.
     pub key: KeyName,
-    /// The operation.
+    /// The cryptographic operation that used the key.
     pub operation: Operation,
     /// The time of the use, by the clock of the node that served it. It is only displayed.
     pub at: Timestamp,

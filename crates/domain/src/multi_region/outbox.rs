@@ -93,8 +93,8 @@ pub(crate) fn waits_for_account(state: &State, peer: &RegionName, record: &Recor
     })
 }
 
-/// The earliest log time at which a record that `peer` refused may be shipped again. A caller that waits for
-/// it must ensure that a pulse advances log time.
+/// The earliest log time at which a record that `peer` refused is due to be shipped again. A caller that
+/// waits for it must ensure that a pulse advances log time.
 pub fn next_retry(state: &State, peer: &RegionName) -> Option<Timestamp> {
     state
         .outbox_of(peer, None)

@@ -34,8 +34,8 @@ use std::sync::Arc;
 /// After this many refusals of an identity by the successor region, failover stops waiting for that identity.
 const REFUSALS_AWAITED_MAX: u32 = 8;
 
-/// The same limit while the successor refuses because it must first report its own copy. This is about two
-/// hours of back-off.
+/// Replaces `REFUSALS_AWAITED_MAX` while the successor region refuses an identity because it must first
+/// report its own copy. This is about two hours of back-off.
 const REPORT_REFUSALS_AWAITED_MAX: u32 = 32;
 
 impl State {

@@ -51,13 +51,13 @@ pub(crate) fn current_succession<'a>(state: &State, key: &'a Key) -> Option<&'a 
     succession.filter(|succession| succession.resolution == state.generation())
 }
 
-/// Whether this copy's record shows that `region` has a copy of the key. Only such a region may learn about
-/// the key's material without proof of possession.
+/// Whether this copy's record names `region` as a replica, the primary or the target of a handover. Only such
+/// a region is allowed to learn about the key's material without proof of possession.
 pub(crate) fn is_known_to_hold(copy: &MultiRegion, region: &RegionName) -> bool {
     copy.replicas.contains_key(region) || last_holders(copy).any(|holder| holder == region)
 }
 
-/// The regions that may have been the last primary: the recorded primary, and the target of a handover in
+/// The regions that might have been the last primary: the recorded primary, and the target of a handover in
 /// progress.
 pub(crate) fn last_holders(copy: &MultiRegion) -> impl Iterator<Item = &RegionName> {
     let target = copy.handover.as_ref().map(|handover| &handover.target);
@@ -66,7 +66,7 @@ pub(crate) fn last_holders(copy: &MultiRegion) -> impl Iterator<Item = &RegionNa
 
 /// Whether a restored copy's record, `held`, is from a lost primary and newer than the record from which the
 /// failover started. If so, the copy's absence from this region's replica set does not prove that it was
-/// deleted.
+/// deleted. Always false below `REFORM_COUNCIL_LEVEL`.
 pub(crate) fn has_newer_record(state: &State, copy: &MultiRegion, held: &RecordStamp) -> bool {
     // A handover before the loss may have moved the role to the restored copy, in a later epoch.
     let is_before_loss = |known: &RecordStamp| {
@@ -86,7 +86,8 @@ pub(crate) fn accepts_lost_materials(state: &State, key: &Key) -> bool {
     key.origin != KeyOrigin::External || lacks_material(state, key)
 }
 
-/// Whether this copy predates the first import into its key.
+/// Whether this copy has no material, because it predates the first import into its key. Always false below
+/// `REFORM_COUNCIL_LEVEL`.
 pub(crate) fn lacks_material(state: &State, key: &Key) -> bool {
     state.materials_of(key.name, 0).next().is_none() && state.has_level(REFORM_COUNCIL_LEVEL)
 }

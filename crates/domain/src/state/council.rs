@@ -43,8 +43,9 @@ impl State {
         own.any(|member| member.incarnation == region.incarnation)
     }
 
-    /// Whether this region may take part in re-forming the council: it was restored, has not been readmitted,
-    /// and no peer has reported a rollback.
+    /// Whether this region is allowed to take part in re-forming the council: it was restored, its current
+    /// incarnation is not a council member, no peer has reported a rollback, and it is at
+    /// `REFORM_COUNCIL_LEVEL` or higher.
     pub fn may_reform_council(&self) -> bool {
         let is_restored =
             |region: &crate::model::rows::Region| region.as_of.is_some() && region.doubted_by.is_empty();
@@ -52,15 +53,16 @@ impl State {
         restored && !self.is_council_member() && self.has_level(REFORM_COUNCIL_LEVEL)
     }
 
-    /// Whether `region` was declared lost by a resolution that re-formed the council. If so, every region may
-    /// have forgotten identities whose home it was.
+    /// Whether `region` was declared lost by a resolution that re-formed the council. If so, every region
+    /// might have forgotten identities whose home it was.
     pub(crate) fn was_lost_at_reformation(&self, region: &RegionName) -> bool {
         let loss_resolutions = self.loss(region).into_iter().flat_map(|loss| &loss.resolutions);
         let mut loss_resolutions = loss_resolutions.filter_map(|number| self.resolution(*number));
         loss_resolutions.any(|resolution| resolution.motion.reforms_council())
     }
 
-    /// Whether this incarnation of the region helped to re-form the council.
+    /// Whether this incarnation of the region helped to re-form the council, and counts as readmitted (see
+    /// [`State::is_readmitted`]).
     ///
     /// No region has newer state than the founders, so their decisions count even while they are fenced.
     /// Otherwise they would wait for each other. This stays true if the region is declared lost again before

@@ -48,8 +48,8 @@ impl GrantQuery {
         }
     }
 
-    /// Also requires the grant's constraint to allow these encryption context pairs. If `is_exact` is false,
-    /// it must allow additional pairs too.
+    /// Narrows the query to grants whose constraint allows these encryption context pairs. If `is_exact` is
+    /// false, the constraint must allow additional pairs too.
     pub fn with_pairs<'a>(self, pairs: impl Iterator<Item = (&'a str, &'a str)>, is_exact: bool) -> Self {
         let mut hashes: Vec<u64> = pairs.map(hash_pair).collect();
         hashes.sort_unstable();

@@ -72,8 +72,8 @@ impl State {
     }
 
     /// Whether this region must give the row a revision in the current generation. That is the case if it
-    /// succeeds the row's lost home region, or if it is the home region and a lost region may have taken the
-    /// row over as well.
+    /// succeeds the row's lost home region. It is also the case if it is the home region, the row's revision
+    /// is from an earlier generation, and a lost region might have taken the row over as well.
     pub(crate) fn needs_takeover_revision(&self, row: &dyn HasHome) -> bool {
         let Some(own) = self.region().map(|region| &region.name) else {
             return false;

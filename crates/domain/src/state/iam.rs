@@ -100,7 +100,7 @@ impl State {
         self.blocks.values()
     }
 
-    /// A grant.
+    /// Returns the grant with this id on `key`, if it exists.
     pub fn grant(&self, key: &KeyName, id: &GrantId) -> Option<&Arc<Grant>> {
         self.grants.get(&(*key, *id))
     }

@@ -21,7 +21,7 @@ impl State {
         self.region.as_ref()
     }
 
-    /// Whether the region is at this feature level or a higher one.
+    /// Whether the region is at this feature level or a higher one. False before bootstrap.
     pub fn has_level(&self, level: u32) -> bool {
         self.region().is_some_and(|region| region.feature_level >= level)
     }
@@ -31,7 +31,7 @@ impl State {
         self.region.as_ref().map(|r| r.log_time).unwrap_or_default()
     }
 
-    /// A wrapping key.
+    /// Returns the wrapping key with this id, even if it is retired.
     pub fn wrapping_key(&self, id: WrappingKeyId) -> Option<&Arc<WrappingKeyRow>> {
         self.wrapping_keys.get(&id)
     }
@@ -41,7 +41,7 @@ impl State {
         self.wrapping_keys.values()
     }
 
-    /// An HPKE key pair of this region.
+    /// Returns this region's HPKE key pair with this id.
     pub fn hpke_key(&self, id: HpkeKeyId) -> Option<&Arc<HpkeKeyRow>> {
         self.hpke_keys.get(&id)
     }
@@ -56,7 +56,7 @@ impl State {
         self.peers.values()
     }
 
-    /// A key.
+    /// Returns this region's key with this name, whatever its key state.
     pub fn key(&self, name: &KeyName) -> Option<&Arc<Key>> {
         self.keys.get(name)
     }
@@ -108,7 +108,7 @@ impl State {
         self.derived.keys_per_account.get(&account).copied().unwrap_or(0)
     }
 
-    /// A material of a key.
+    /// Returns the material of `key` with this id.
     pub fn material(&self, key: &KeyName, id: &MaterialId) -> Option<&Arc<Material>> {
         self.materials.get(&(*key, *id))
     }
@@ -121,7 +121,7 @@ impl State {
             .filter_map(move |(_, id)| self.materials.get(&(key, *id)))
     }
 
-    /// An alias.
+    /// Returns the account's alias with this name, if it exists.
     pub fn alias(&self, account: AccountId, alias: &AliasName) -> Option<&Arc<Alias>> {
         self.aliases.get(&(account, alias.clone()))
     }
@@ -343,7 +343,7 @@ impl State {
         self.peer_blocks.range(all).map(|(_, copy)| copy)
     }
 
-    /// The copies that a restored peer has yet to fetch: those from its earlier incarnations.
+    /// The copies of blocks that a restored peer has yet to fetch: those from its earlier incarnations.
     pub fn former_blocks_of(&self, peer: &PeerRegion) -> impl Iterator<Item = &Arc<PeerBlock>> {
         let copies = self.peer_blocks(&peer.name);
         copies.filter(|copy| copy.incarnation != peer.incarnation)

@@ -59,8 +59,9 @@ impl State {
         self.loss(region).is_some_and(|loss| loss.away)
     }
 
-    /// Whether the council has readmitted this region's current incarnation. The readmitting resolution also
-    /// declares the region lost.
+    /// Whether the council has readmitted this region's current incarnation: it is a member now, and the
+    /// newest resolution that declares the region lost lists it as a member. A readmitting resolution also
+    /// declares the region lost. False for a region that was never declared lost.
     pub fn is_readmitted(&self) -> bool {
         let Some(region) = self.region() else {
             return false;
@@ -72,7 +73,9 @@ impl State {
         self.is_council_member() && member.is_some_and(|member| member.incarnation == region.incarnation)
     }
 
-    /// Whether a region may have been restored since this epoch began.
+    /// Whether `region` might have been restored since `epoch` began: it was readmitted as a new incarnation
+    /// at some time, and its newest loss is later than the epoch. Always false below
+    /// `FORGOTTEN_ACTIONS_LEVEL`.
     pub(crate) fn may_be_restored_since(&self, region: &RegionName, epoch: &Epoch) -> bool {
         let newest = self.loss(region).and_then(|loss| loss.resolutions.last());
         let is_later = newest.is_some_and(|number| *number > epoch.generation());

@@ -10,9 +10,9 @@ use std::sync::Arc;
 /// A key, and the alias through which it was found.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Resolved {
-    /// The key.
+    /// The key that the `KeyId` parameter refers to.
     pub key: Arc<Key>,
-    /// Its ARN.
+    /// The key's ARN, even if the caller named an alias.
     pub arn: KeyArn,
     /// The alias row that was read, when the caller named an alias.
     pub alias: Option<Arc<Alias>>,

@@ -17,8 +17,8 @@ pub enum RegionStatus {
     AwaitingReadmission,
     /// Fenced and readmitted. The region queries its peers for the changes that it missed.
     CatchingUp,
-    /// Like `CatchingUp`, but this incarnation re-formed the council. It already ships its own records,
-    /// because the restored regions would otherwise wait for each other.
+    /// Fenced and readmitted, and this incarnation re-formed the council. The region ships its own records
+    /// while it catches up, because the restored regions would otherwise wait for each other.
     CatchingUpAsFounder,
 }
 
@@ -138,13 +138,15 @@ impl State {
         copy.is_none_or(|copy| self.copy_status(copy) == CopyStatus::Primary)
     }
 
-    /// Whether this region may change the key's shared state now: it has the primary role and is not fenced.
+    /// Whether this region is allowed to change the key's shared state now. The region must not be fenced,
+    /// and the key must be a single-Region key or a primary that is neither an orphan nor handing over its
+    /// role.
     pub fn is_active_primary(&self, key: &Key) -> bool {
         self.region_status() == Some(RegionStatus::Serving) && self.has_role(key)
     }
 
-    /// Whether this region may exchange records and claims with its peers. A fenced region may do so only
-    /// after readmission.
+    /// Whether this region is allowed to exchange records and claims with its peers: it is serving, or it is
+    /// fenced but readmitted and no peer has reported a rollback.
     pub(crate) fn may_contact_peers(&self) -> bool {
         matches!(
             self.region_status(),

@@ -6,7 +6,7 @@ use std::fmt;
 use std::str::FromStr;
 
 names!(
-    /// An encryption algorithm.
+    /// A value of the `EncryptionAlgorithm` parameter of Encrypt and Decrypt.
     EncryptionAlgorithm {
         /// AES-256-GCM in the service's envelope.
         SymmetricDefault = "SYMMETRIC_DEFAULT",
@@ -19,7 +19,7 @@ names!(
 );
 
 names!(
-    /// A signing algorithm.
+    /// A value of the `SigningAlgorithm` parameter of Sign and Verify.
     SigningAlgorithm {
         /// RSASSA-PSS (RFC 8017) with SHA-256, MGF1 with the same digest, salt as long as the digest.
         RsassaPssSha256 = "RSASSA_PSS_SHA_256",
@@ -238,7 +238,8 @@ impl KeySpec {
         )
     }
 
-    /// Whether material of this spec may be imported: symmetric, RSA, elliptic-curve and HMAC material.
+    /// Whether the service supports importing material of this spec. It does for all specs except ML-DSA and
+    /// ML-KEM.
     pub const fn can_be_imported(self) -> bool {
         !matches!(
             self,

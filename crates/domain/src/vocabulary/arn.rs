@@ -14,7 +14,7 @@ pub struct KeyArn {
     pub region: RegionName,
     /// The account that owns the key.
     pub account: AccountId,
-    /// The key.
+    /// The id that follows `key/` in the ARN.
     pub key_id: KeyId,
 }
 
@@ -34,11 +34,11 @@ pub struct AliasArn {
 pub enum KeyReference {
     /// A bare key id of the caller's account and this region.
     KeyId(KeyId),
-    /// A key ARN.
+    /// A key ARN, which can name any account and region.
     KeyArn(KeyArn),
     /// A bare alias of the caller's account and this region.
     Alias(AliasName),
-    /// An alias ARN.
+    /// An alias ARN, which can name any account and region.
     AliasArn(AliasArn),
 }
 

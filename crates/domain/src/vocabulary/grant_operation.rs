@@ -8,39 +8,39 @@ use std::str::FromStr;
 names! {
     /// An operation that a grant allows.
     GrantOperation {
-        /// Decrypt.
+        /// Allows the grantee to call Decrypt.
         Decrypt = "Decrypt",
-        /// Encrypt.
+        /// Allows the grantee to call Encrypt.
         Encrypt = "Encrypt",
-        /// GenerateDataKey.
+        /// Allows the grantee to call GenerateDataKey.
         GenerateDataKey = "GenerateDataKey",
-        /// GenerateDataKeyWithoutPlaintext.
+        /// Allows the grantee to call GenerateDataKeyWithoutPlaintext.
         GenerateDataKeyWithoutPlaintext = "GenerateDataKeyWithoutPlaintext",
-        /// ReEncrypt, with this key as the source.
+        /// Allows the grantee to call ReEncrypt, with this key as the source.
         ReEncryptFrom = "ReEncryptFrom",
-        /// ReEncrypt, with this key as the destination.
+        /// Allows the grantee to call ReEncrypt, with this key as the destination.
         ReEncryptTo = "ReEncryptTo",
-        /// Sign.
+        /// Allows the grantee to call Sign.
         Sign = "Sign",
-        /// Verify.
+        /// Allows the grantee to call Verify.
         Verify = "Verify",
-        /// GetPublicKey.
+        /// Allows the grantee to call GetPublicKey.
         GetPublicKey = "GetPublicKey",
-        /// CreateGrant, for grants that allow no more than this one.
+        /// Allows the grantee to call CreateGrant, for grants that allow no more than this one.
         CreateGrant = "CreateGrant",
-        /// RetireGrant, for this grant.
+        /// Allows the grantee to call RetireGrant, for this grant.
         RetireGrant = "RetireGrant",
-        /// DescribeKey.
+        /// Allows the grantee to call DescribeKey.
         DescribeKey = "DescribeKey",
-        /// GenerateDataKeyPair.
+        /// Allows the grantee to call GenerateDataKeyPair.
         GenerateDataKeyPair = "GenerateDataKeyPair",
-        /// GenerateDataKeyPairWithoutPlaintext.
+        /// Allows the grantee to call GenerateDataKeyPairWithoutPlaintext.
         GenerateDataKeyPairWithoutPlaintext = "GenerateDataKeyPairWithoutPlaintext",
-        /// GenerateMac.
+        /// Allows the grantee to call GenerateMac.
         GenerateMac = "GenerateMac",
-        /// VerifyMac.
+        /// Allows the grantee to call VerifyMac.
         VerifyMac = "VerifyMac",
-        /// DeriveSharedSecret.
+        /// Allows the grantee to call DeriveSharedSecret.
         DeriveSharedSecret = "DeriveSharedSecret",
     }
     "is not an operation that a grant can allow"

@@ -83,7 +83,7 @@ names!(
 );
 
 impl KeySpec {
-    /// The usages a key of this spec may be created with, as the service model states them.
+    /// Returns the usages that CreateKey accepts for this spec, as the service model states them.
     pub const fn usages(self) -> &'static [KeyUsage] {
         use KeyUsage::{EncapsulateDecapsulate, EncryptDecrypt, GenerateVerifyMac, KeyAgreement, SignVerify};
         match self {

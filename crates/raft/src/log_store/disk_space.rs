@@ -42,7 +42,8 @@ impl PeerDisks {
         disks.map(|(id, (_, disk))| (*id, disk.clone())).collect()
     }
 
-    /// Whether a leadership transfer may be attempted now. Returning `true` counts as an attempt.
+    /// Whether `TRANSFER_INTERVAL` has passed since the last attempt to transfer leadership, if there was
+    /// one. Returning `true` counts as an attempt.
     pub(crate) fn begin_transfer_attempt(&self) -> bool {
         let mut reports = self.lock();
         let due = reports

@@ -17,7 +17,7 @@ pub enum Role {
     Follower,
     /// A voter that is running for election.
     Candidate,
-    /// The leader.
+    /// The voter that was elected to append entries and replicate them to the other nodes.
     Leader,
     /// The Raft core has stopped.
     Stopped,

@@ -20,9 +20,9 @@ pub struct View {
 /// The log position of an applied entry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct AppliedId {
-    /// Term of the leader that appended it.
+    /// The term of the leader that appended the entry.
     pub term: u64,
-    /// Its index.
+    /// The entry's index in the log.
     pub index: u64,
 }
 

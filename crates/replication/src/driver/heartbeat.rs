@@ -63,7 +63,7 @@ pub struct HeartbeatResponse {
     pub clock_offset_ms: i64,
     /// The number of the region's newest council resolution, or 0 if it has none.
     pub newest_resolution: u64,
-    /// That resolution's digest, if the region's version reports it.
+    /// The digest of the region's newest council resolution, if the region's version reports it.
     pub newest_digest: Option<[u8; 32]>,
     /// The newest failover resolution for which the region has finished claiming primary roles, or 0.
     pub settled_resolution: u64,

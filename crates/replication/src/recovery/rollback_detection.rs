@@ -27,9 +27,9 @@ const PROPOSE_TIMEOUT: Duration = Duration::from_secs(2);
 pub(crate) struct LogPosition {
     /// The index of the last applied entry.
     pub(crate) log_index: u64,
-    /// That entry's term, or 0 if it is not reported.
+    /// The term of the last applied entry, or 0 if it is not reported.
     pub(crate) term: u64,
-    /// The index of that term's first entry, or 0 if it is unknown.
+    /// The index of the first entry in `term`, or 0 if it is unknown.
     pub(crate) term_began_at: u64,
 }
 

@@ -38,7 +38,7 @@ pub enum ContentsError {
     OtherRegion {
         /// The region that the data belongs to.
         found: String,
-        /// That region's cluster.
+        /// The cluster that the data belongs to.
         cluster: String,
         /// The configuration's region.
         expected: RegionName,

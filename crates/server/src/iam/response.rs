@@ -12,7 +12,6 @@ pub(crate) enum ResponseValue {
     Document(String),
     /// A number or a boolean.
     Plain(String),
-    /// A list.
     List(Vec<ResponseValue>),
     /// A structure: its members in the order of the service model.
     Members(Vec<(&'static str, ResponseValue)>),

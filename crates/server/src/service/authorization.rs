@@ -260,7 +260,8 @@ impl<'a> Authorizer<'a> {
         self.reference(&reference)
     }
 
-    /// Like [`Authorizer::key`], for a reference that is already parsed, such as the key in a ciphertext's header.
+    /// Like [`Authorizer::key`], for a reference that is already parsed, such as the key in a ciphertext's
+    /// header.
     pub fn reference(&self, reference: &KeyReference) -> Result<AuthorizedKey, OperationError> {
         match self.state.resolve(self.call.account(), reference) {
             Ok(resolved) => self.resolved(resolved, None),

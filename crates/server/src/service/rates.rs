@@ -37,7 +37,8 @@ impl Rates {
         Self { limits, buckets }
     }
 
-    /// Counts a call against the limits. Counting the same call again has no effect.
+    /// Counts a call against the rate limits of its caller and account. Operators are exempt. Counting the
+    /// same call again has no effect.
     ///
     /// # Errors
     /// [`OperationError::Throttled`] if the account or the caller has exceeded its rate.

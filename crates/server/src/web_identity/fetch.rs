@@ -181,8 +181,8 @@ async fn connect(host: &str, port: u16) -> Result<TcpStream, String> {
     outcome
 }
 
-/// Whether an address may be contacted. Link-local addresses are excluded, because cloud metadata services
-/// hand out the machine's credentials there.
+/// Whether the server is allowed to contact an address: any except link-local and unspecified ones. Cloud
+/// metadata services hand out the machine's credentials at link-local addresses.
 fn is_allowed_address(address: &SocketAddr) -> bool {
     match address.ip().to_canonical() {
         IpAddr::V4(ip) => !ip.is_link_local() && !ip.is_unspecified(),

@@ -63,7 +63,7 @@ pub enum PeerRefused {
     Storage {
         /// The peer's node id.
         node_id: u64,
-        /// The storage error.
+        /// Why the boot count could not be stored.
         source: StorageError,
     },
 }

@@ -8,9 +8,9 @@ use crate::vocabulary::IamId;
 #[derive(Debug)]
 pub struct BuiltInPolicy {
     id: &'static str,
-    /// Its path, which begins and ends with a slash.
+    /// The policy's path, which begins and ends with a slash.
     pub path: &'static str,
-    /// Its name.
+    /// The policy's name, which is the last part of its ARN.
     pub name: &'static str,
     /// The feature level from which it can be attached.
     pub level: u32,
@@ -143,12 +143,12 @@ pub const MULTI_REGION_KEYS_SERVICE_ROLE_POLICY: BuiltInPolicy = BuiltInPolicy {
 };
 
 impl BuiltInPolicy {
-    /// Its unique id.
+    /// The policy's unique id.
     pub fn id(&self) -> Option<IamId> {
         self.id.parse().ok()
     }
 
-    /// Its ARN.
+    /// The policy's ARN, which has `aws` in place of an account id.
     pub fn arn(&self) -> String {
         format!("arn:aws:iam::aws:policy{}{}", self.path, self.name)
     }

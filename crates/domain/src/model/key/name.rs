@@ -9,7 +9,7 @@ use std::str::FromStr;
 pub struct KeyName {
     /// The owning account.
     pub account: AccountId,
-    /// The key id.
+    /// The key's id, which all copies of a multi-Region key share.
     pub key_id: KeyId,
 }
 

@@ -75,7 +75,7 @@ pub struct Handover {
 /// otherwise re-create the key.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Tombstone {
-    /// The key.
+    /// The key whose copy was deleted.
     pub key: KeyName,
     /// The incarnation of the deleted copy.
     pub incarnation: Incarnation,

@@ -11,7 +11,7 @@ use crate::vocabulary::{AccessKeyId, AccountId, IamId, Incarnation, Principal, R
 /// Identifies the subject of an outbox entry or a shipment.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum RecordId {
-    /// A key.
+    /// A multi-Region key.
     Key(KeyName),
     /// An account, access key or IAM resource.
     Identity(IdentityId),
@@ -48,9 +48,9 @@ pub struct IdentityShipment<M> {
 /// The replicated form of an identity.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum IdentityRecord<M> {
-    /// An account.
+    /// An account's name and status.
     Account(AccountRecord),
-    /// An access key.
+    /// An access key, with its secret (if any) in the form `M`.
     AccessKey(AccessKeyRecord<M>),
     /// An IAM resource. The receiver ignores its `home` field and uses the sender instead.
     IamResource(Box<IamResource>),
@@ -59,7 +59,7 @@ pub enum IdentityRecord<M> {
 /// The replicated form of an account.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AccountRecord {
-    /// The account id.
+    /// The account's id, which is the same in every region.
     pub id: AccountId,
     /// The display name.
     pub name: String,

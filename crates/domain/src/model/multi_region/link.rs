@@ -24,9 +24,9 @@ pub struct Link {
 pub struct Linked {
     /// The key policy; empty means the default policy.
     pub policy: String,
-    /// The tags.
+    /// The primary's tags, which linked copies adopt.
     pub tags: Tags,
-    /// The aliases.
+    /// The names of the primary's aliases, which linked copies adopt.
     pub aliases: BTreeSet<AliasName>,
     /// Whether linked copies may be enabled.
     pub enabled: bool,

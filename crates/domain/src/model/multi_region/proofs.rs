@@ -16,7 +16,7 @@ pub struct RecordStamp {
 /// region that is neither known nor proven to have a copy.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Possession {
-    /// The material.
+    /// The material from which `tag` was computed.
     pub material_id: MaterialId,
     /// A tag that only a holder of the material can compute. See [`crate::multi_region::Reseal::possession`].
     pub tag: [u8; 32],

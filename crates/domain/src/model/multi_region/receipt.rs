@@ -74,7 +74,7 @@ pub enum AcceptOutcome {
 pub struct Receipt {
     /// The responding region. The transport authenticates it before the receipt is proposed.
     pub from: RegionName,
-    /// The key.
+    /// The key that the acknowledged shipment was about.
     pub key: KeyName,
     /// The stamp of the acknowledged record. `None` for `ReplicaGone` and `MaterialsImported`.
     pub stamp: Option<RecordStamp>,
@@ -116,7 +116,7 @@ pub struct IdentityReceipt {
     pub from: RegionName,
     /// The responding region's incarnation. Receipts from an earlier incarnation are ignored.
     pub from_incarnation: Incarnation,
-    /// The identity.
+    /// The identity that the acknowledged shipment was about.
     pub id: IdentityId,
     /// The revision of the acknowledged record.
     pub revision: u64,

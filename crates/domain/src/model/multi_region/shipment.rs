@@ -16,9 +16,9 @@ use std::collections::{BTreeMap, BTreeSet};
 pub struct SharedRecord {
     /// The version of this record.
     pub stamp: RecordStamp,
-    /// The key spec.
+    /// The type of the key's material, which is the same in every copy.
     pub spec: KeySpec,
-    /// The key usage.
+    /// The cryptographic operations that the key is for, which are the same in every copy.
     pub usage: KeyUsage,
     /// The origin of the key material.
     pub origin: KeyOrigin,
@@ -116,7 +116,7 @@ pub struct Shipment<M> {
     pub from_incarnation: Incarnation,
     /// The receiving region.
     pub to: RegionName,
-    /// The key.
+    /// The key that the shipment is about.
     pub key: KeyName,
     /// The content.
     pub body: ShipmentBody<M>,
@@ -127,7 +127,7 @@ pub struct Shipment<M> {
 pub enum ShipmentBody<M> {
     /// The key's current shared record.
     Record {
-        /// The record.
+        /// The state that all copies of the key share, as the sender has it.
         record: Box<SharedRecord>,
         /// The incarnation of the receiver's replica, as far as the sender knows.
         replica_incarnation: Incarnation,
@@ -169,7 +169,7 @@ pub enum ShipmentBody<M> {
 /// for a while without the receiver's knowledge.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct KnownMaterial {
-    /// The material.
+    /// The material that this history belongs to.
     pub material_id: MaterialId,
     /// When the material became current. `None` for the first material and for prepared material.
     pub rotation_date: Option<Timestamp>,

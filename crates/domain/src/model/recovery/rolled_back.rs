@@ -32,7 +32,7 @@ pub struct RotationSetting {
 /// rolled back.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RolledBackChanges {
-    /// The key.
+    /// The key whose changes were rolled back.
     pub key: KeyName,
     /// The log time at which this region began to follow the new primary.
     pub since: Timestamp,

@@ -95,8 +95,8 @@ impl ReplicatedIdentity for AccessKey {
         }
     }
 
-    /// Also keeps a user that only `other` knows, because an access key without a user administers its
-    /// account.
+    /// Merges two copies of an access key, keeping the stricter status. Keeps a user that only `other` knows,
+    /// because an access key without a user administers its account.
     fn with_stricter_status(self, other: &Self) -> Self {
         let user = self.user.or(other.user);
         match (self.status, other.status) {

@@ -11,8 +11,8 @@ use crate::vocabulary::{AccountId, RegionName};
 use crate::{Changes, State};
 use std::sync::Arc;
 
-/// Stores a record that [`crate::messages::identities::check_identity_record`] has accepted. Refuses it if this
-/// region must first report its own copy to the new home.
+/// Stores a record that [`crate::messages::identities::check_identity_record`] has accepted. Refuses it if
+/// this region must first report its own copy to the new home.
 pub(crate) fn adopt_identity(
     state: &State,
     changes: &mut Changes,

@@ -10,7 +10,7 @@ use crate::vocabulary::{RegionName, Timestamp};
 /// The replication status of one multi-Region key.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct KeyReplication {
-    /// The key.
+    /// The key that this status describes.
     pub key: KeyName,
     /// The role of this region's copy.
     pub role: Role,

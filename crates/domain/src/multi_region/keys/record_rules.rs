@@ -163,8 +163,11 @@ fn classify_for_copy<'a>(state: &State, view: &'a RecordView<'_>, key: &'a Arc<K
     }
 }
 
-/// A key without a copy has no known owner here, so any paired region may offer a replica. That also holds
-/// after a tombstone, because the primary role may have moved since through regions that left no trace here.
+/// Selects the rule for a record of a key that has no copy in this region.
+///
+/// Such a key has no known owner here, so any paired region is allowed to offer a replica. That also holds
+/// after a tombstone, because the primary role might have moved since through regions that left no trace
+/// here.
 fn classify_without_copy<'a>(state: &'a State, view: &'a RecordView<'_>) -> RecordRule<'a> {
     if has_ended(state, view) {
         return RecordRule::IncarnationDeleted;

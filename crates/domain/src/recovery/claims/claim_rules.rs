@@ -149,7 +149,8 @@ struct ClaimCase<'a> {
 }
 
 impl ClaimCase<'_> {
-    /// A restored region queries whether its copy is still wanted.
+    /// Selects the rule for a claim from a restored copy, which queries whether it is still wanted. The copy
+    /// here is not an orphan.
     fn classify_restored(&self) -> ClaimRule {
         let Self {
             state, claim, copy, ..
@@ -178,7 +179,8 @@ impl ClaimCase<'_> {
         ClaimRule::RestoredReplacesReplica
     }
 
-    /// The key has a primary, and the claimant does not know that yet.
+    /// Selects the rule for a claimant that does not know yet that the key has a primary: whether it rejoins
+    /// as a replica, must send its materials first, or is only told that it is behind.
     fn classify_returned(&self) -> ClaimRule {
         if self.status == CopyStatus::Replica {
             return ClaimRule::ReturnedNotPrimary;
@@ -193,7 +195,8 @@ impl ClaimCase<'_> {
         ClaimRule::ReturnedRejoins
     }
 
-    /// The key may have no primary, and the claimant may become it.
+    /// Selects the rule for a claim that competes for the primary role: `Yield`, or the first reason not to
+    /// yield.
     fn classify_competing(&self) -> ClaimRule {
         let Self {
             state,

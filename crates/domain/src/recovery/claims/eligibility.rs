@@ -110,7 +110,7 @@ pub(super) fn is_last_candidate(state: &State, region: &Region, held: &Key, succ
             .is_none()
 }
 
-/// The regions that may have a copy and have not yielded, except those that were dismissed while lost.
+/// The regions that might have a copy and have not yielded, except those that were dismissed while lost.
 fn copies_yet_to_yield<'a>(
     state: &'a State,
     own: &RegionName,

@@ -49,7 +49,8 @@ pub(super) fn entry(state: &State, region: &RegionName, grant: &Grant) -> v1::Gr
     }
 }
 
-/// A deleted principal is shown by its unique id, because its name may have been reused.
+/// Returns the principal's current ARN for display. For a deleted principal, returns its unique id, because
+/// its name might have been reused.
 fn display_principal(state: &State, principal: &GrantPrincipal) -> String {
     let row = principal.id.and_then(|id| state.iam_resource(&id));
     match row {

@@ -157,7 +157,8 @@ fn is_abandoned(state: &State, key: &KeyName, region: &RegionName) -> bool {
     copy.is_some_and(|copy| !copy.replicas.contains_key(region))
 }
 
-/// Whether the replica region has acknowledged or rejected the replica.
+/// Whether there is no response left to wait for: `region` has acknowledged or rejected the replica, or the
+/// key or the replica no longer exists.
 fn is_known(state: &State, key: &KeyName, region: &RegionName) -> bool {
     let copy = state.key(key).and_then(|key| key.multi_region.as_ref());
     let replica = copy.and_then(|copy| copy.replicas.get(region));
