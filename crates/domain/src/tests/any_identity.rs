@@ -133,8 +133,10 @@ fn iam_resources() -> impl Strategy<Value = IamResource> {
     })
 }
 
+/// Skips the id of all zeros, which is also the id of the user derived from the first access key. Real ids are
+/// random and never collide like that.
 fn iam_ids() -> impl Strategy<Value = IamId> {
-    (select(IamKind::ALL.to_vec()), 0u8..3).prop_map(|(kind, number)| IamId::from_random(kind, [number; 17]))
+    (select(IamKind::ALL.to_vec()), 1u8..4).prop_map(|(kind, number)| IamId::from_random(kind, [number; 17]))
 }
 
 /// A placeholder: the region that creates or sends a row determines its home.
