@@ -32,7 +32,7 @@ pub trait LocalRegion: Send + Sync + 'static {
     /// Returns the index of the last entry in [`LocalRegion::state`].
     fn applied_index(&self) -> u64;
 
-    /// Returns that entry's term and the index of the term's first entry. Unknown values are zero.
+    /// Returns the last applied entry's term and the index of its term's first entry, or zeros if unknown.
     fn term(&self) -> (u64, u64) {
         (0, 0)
     }

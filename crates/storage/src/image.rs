@@ -65,9 +65,9 @@ impl ImageOptions {
 pub struct ImageMeta {
     /// The last applied log entry.
     pub applied: LogMark,
-    /// The encoded Raft membership as of that entry. It is opaque to this crate.
+    /// The encoded Raft membership at the last applied entry. It is opaque to this crate.
     pub membership: Bytes,
-    /// The state hash as of that entry.
+    /// The state hash at the last applied entry.
     pub state_hash: StateHash,
 }
 

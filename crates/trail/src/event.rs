@@ -251,7 +251,7 @@ const OWN_NOTES: [&str; 2] = ["SegmentBegun", "Checkpoint"];
 /// The error code of a call whose node stopped before the outcome was recorded.
 pub const INTERRUPTED: &str = "OutcomeUnknown";
 
-/// The error message of such a call.
+/// The error message that accompanies [`INTERRUPTED`].
 pub(crate) const NODE_ENDED: &str = "The node ended before the call had an outcome.";
 
 /// The error codes with which a change may still have taken effect.

@@ -15,6 +15,7 @@ use std::sync::Arc;
 const RECENT_MAX: usize = 1 << 20;
 
 /// A call is overdue for a signature once its node has kept writing for this many milliseconds after it.
+/// The time starts again when the node restarts or resumes writing.
 const UNSIGNED_MS_MAX: u64 = 60_000;
 
 /// Identifies a trail by region and node id.

@@ -49,7 +49,7 @@ pub enum KmsError {
     /// know.
     #[error("Invalid arn {0}")]
     InvalidArn(String),
-    /// The ARN names another region; as in AWS KMS, the message then contains only the region's name. Also
+    /// The ARN names another region; as in AWS KMS, the message is then `Invalid arn REGION`. Also
     /// used for a malformed ARN in operations that have no InvalidArnException.
     #[error("Invalid arn {0}")]
     ArnNotFound(String),

@@ -18,7 +18,7 @@ pub struct PeerBlock {
     pub region: RegionName,
     /// The tag that covers the other fields of this copy.
     pub tag: BlockTag,
-    /// The incarnation of that region which sent the copy.
+    /// The incarnation of the peer region that sent the copy.
     pub incarnation: Incarnation,
     /// The entry of the peer's deny list.
     pub block: Block,

@@ -15,7 +15,7 @@ const IDS_MAX: usize = 100;
 pub struct RestoredAccess {
     /// The kind, in the plural.
     pub kind: &'static str,
-    /// How such an item may have been revoked since the backup.
+    /// How an item of this kind could have been revoked since the backup.
     pub risk: &'static str,
     /// The number of items.
     pub count: usize,

@@ -10,7 +10,7 @@ pub struct Epoch {
     pub counter: u64,
     /// The region that is primary in this epoch.
     pub region: RegionName,
-    /// The incarnation of that region when it became primary.
+    /// The incarnation of the primary's region when it became primary.
     pub incarnation: Incarnation,
 }
 

@@ -21,7 +21,7 @@ const PAUSE: Duration = Duration::from_millis(20);
 /// How often the leader checks for a joint membership that an earlier leader left behind.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Time limit for completing such a change.
+/// Time limit for completing a membership change that an earlier leader left unfinished.
 const FINISH_TIMEOUT: Duration = Duration::from_secs(10);
 
 type Change = ChangeMembers<NodeId, Member>;

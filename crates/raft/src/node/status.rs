@@ -61,7 +61,7 @@ pub struct NodeStatus {
     pub committed_index: Option<u64>,
     /// The last applied entry.
     pub applied: Option<AppliedId>,
-    /// The hash of its state at that entry.
+    /// The hash of the node's state at the last applied entry.
     pub state_hash: StateHash,
     /// The last entry in its snapshot.
     pub snapshot_index: Option<u64>,
