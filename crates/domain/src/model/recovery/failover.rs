@@ -42,7 +42,7 @@ pub struct Succession {
 /// A region's signed vote for a claim, with which it renounces the primary role.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Yield {
-    /// The incarnation of the named region's copy of the key, or [`Incarnation::UNKNOWN`] if it has none.
+    /// The incarnation of the yielding region's copy of the key, or [`Incarnation::UNKNOWN`] if it has none.
     pub incarnation: Incarnation,
     /// The signature over the transition to the claimant's epoch, in the same format as a handover proof.
     pub signature: Arc<[u8]>,
