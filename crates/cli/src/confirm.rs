@@ -13,8 +13,9 @@ pub(crate) fn confirm(question: &str, skip_prompt: bool) -> Result<(), Failure> 
     }
     let stdin = io::stdin();
     if !stdin.is_terminal() {
-        let message =
-            format!("{question}\nCannot ask for confirmation without a terminal: add --yes to proceed.");
+        let message = format!(
+            "confirmation is required, but there is no terminal: add --yes to confirm the following.\n{question}"
+        );
         return Err(Failure::Usage(message));
     }
     output::print_stderr(&format!("{question}\nType yes to continue:"));

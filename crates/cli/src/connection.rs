@@ -3,7 +3,7 @@
 
 use std::cell::Cell;
 use std::error::Error;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use tokio::sync::OnceCell;
@@ -55,6 +55,9 @@ struct Node {
     url: String,
     endpoint: Endpoint,
     channel: OnceCell<Channel>,
+    /// The paths of the trusted CA and of the client's certificate, for error messages.
+    server_ca: PathBuf,
+    certificate: PathBuf,
     /// Whether the node has rejected the client's certificate. The rejection arrives after the handshake, and
     /// a later attempt may see only a closed connection, so it is remembered across attempts.
     certificate_refused: Cell<bool>,
@@ -105,13 +108,24 @@ impl Connection {
         for url in urls {
             let invalid_endpoint =
                 |error: tonic::transport::Error| Failure::Usage(format!("{url}: {}", chain(&error)));
-            let endpoint = Endpoint::from_shared(url.clone())
-                .and_then(|endpoint| endpoint.tls_config(tls.clone()))
-                .map_err(invalid_endpoint)?;
+            let invalid_tls = |error: tonic::transport::Error| {
+                if !chain(&error).contains("KeyMismatch") {
+                    return invalid_endpoint(error);
+                }
+                Failure::Usage(format!(
+                    "the private key {} does not belong to the certificate {}",
+                    files.key.display(),
+                    files.certificate.display()
+                ))
+            };
+            let endpoint = Endpoint::from_shared(url.clone()).map_err(invalid_endpoint)?;
+            let endpoint = endpoint.tls_config(tls.clone()).map_err(invalid_tls)?;
             nodes.push(Node {
                 url: url.clone(),
                 endpoint,
                 channel: OnceCell::new(),
+                server_ca: files.server_ca.to_owned(),
+                certificate: files.certificate.to_owned(),
                 certificate_refused: Cell::new(false),
             });
         }
@@ -207,7 +221,7 @@ impl Connection {
                     }
                     Err(attempt) => {
                         may_be_applied |= attempt.may_have_happened();
-                        round.record(&node.url, attempt);
+                        round.record(node, attempt);
                         if may_be_applied && repeat == Repeat::Unsafe {
                             return Err(self.timed_out(id, repeat));
                         }
@@ -260,7 +274,8 @@ struct Round {
 }
 
 impl Round {
-    fn record(&mut self, url: &str, attempt: Attempt) {
+    fn record(&mut self, node: &Node, attempt: Attempt) {
+        let url = &node.url;
         self.worth_retrying |= attempt.may_have_happened();
         match attempt {
             Attempt::NotConnected => {
@@ -275,6 +290,7 @@ impl Round {
                 reason,
                 certificate_refused,
             } => {
+                let reason = explain_tls_error(&reason, &node.server_ca, &node.certificate);
                 self.attempts.push(format!("  {url}: {reason}"));
                 self.certificate_refused |= certificate_refused;
             }
@@ -388,6 +404,20 @@ fn is_certificate_error(error: &(dyn Error + 'static)) -> bool {
     })
 }
 
+/// Adds to an error of rustls whose certificate was rejected, and which file to check. Returns any other
+/// `reason` unchanged.
+fn explain_tls_error(reason: &str, server_ca: &Path, certificate: &Path) -> String {
+    if let Some((_, detail)) = reason.rsplit_once("invalid peer certificate: ") {
+        let ca = server_ca.display();
+        format!("the node's certificate failed verification with the CA in {ca} ({detail})")
+    } else if let Some((_, alert)) = reason.rsplit_once("received fatal alert: ") {
+        let own = certificate.display();
+        format!("the node rejected your certificate {own} (TLS alert {alert})")
+    } else {
+        reason.to_owned()
+    }
+}
+
 /// Whether `predicate` holds for an error or for any of its sources.
 fn in_chain(error: &(dyn Error + 'static), predicate: impl Fn(&(dyn Error + 'static)) -> bool) -> bool {
     let mut next = Some(error);
@@ -412,4 +442,25 @@ fn chain(error: &(dyn Error + 'static)) -> String {
         next = error.source();
     }
     parts.join(": ")
+}
+
+#[cfg(test)]
+mod tests {
+    use std::path::Path;
+
+    use super::explain_tls_error;
+
+    #[test]
+    fn tls_errors_say_whose_certificate_and_name_the_file() {
+        let explain = |reason: &str| explain_tls_error(reason, Path::new("ca.pem"), Path::new("me.pem"));
+        assert_eq!(
+            explain("transport error: invalid peer certificate: BadSignature"),
+            "the node's certificate failed verification with the CA in ca.pem (BadSignature)"
+        );
+        assert_eq!(
+            explain("transport error: received fatal alert: DecryptError"),
+            "the node rejected your certificate me.pem (TLS alert DecryptError)"
+        );
+        assert_eq!(explain("connection refused"), "connection refused");
+    }
 }

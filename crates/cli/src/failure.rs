@@ -65,6 +65,9 @@ pub(crate) enum Failure {
     /// A step of `kmsctl setup apply` timed out. The message includes what to do next.
     #[error("{0}")]
     SetupTimedOut(String),
+    /// A node and `kmsctl setup apply` do not trust each other. The message includes what to do next.
+    #[error("{0}")]
+    SetupUntrusted(String),
     /// The command ran, but could not process some keys because of their state.
     #[error("{0}")]
     PartlyDone(String),
@@ -130,7 +133,8 @@ impl Failure {
             Self::Unreachable {
                 certificate_refused: true,
                 ..
-            } => ExitCode::Denied,
+            }
+            | Self::SetupUntrusted(_) => ExitCode::Denied,
             Self::Unreachable { .. } | Self::NoResponse { .. } | Self::NotYet(_) | Self::SetupTimedOut(_) => {
                 ExitCode::Unavailable
             }
@@ -190,7 +194,7 @@ impl Failure {
                 repeat,
                 ..
             } => Some(advice_for_unknown_outcome(*repeat, invocation_id)),
-            Self::SetupTimedOut(_) => None,
+            Self::SetupTimedOut(_) | Self::SetupUntrusted(_) => None,
             Self::NotYet(_) => Some("run `kmsctl replication status` to see what is pending".to_owned()),
             Self::TrailLost(_) => {
                 Some("record the loss with `kmsctl audit acknowledge-loss NODE --reason TEXT`".to_owned())
@@ -251,7 +255,12 @@ impl Failure {
     }
 }
 
-const CHECK_CERTIFICATE: &str = "check the certificate of this context in kmsctl.toml";
+const CHECK_CERTIFICATE: &str =
+    "check that your certificate is for this installation and listener, and is not revoked or expired";
+
+/// `Decrypt` also reports a key that does not exist in the region as AccessDeniedException.
+const CHECK_ACCESS: &str = "check that the key or a replica of it exists in this region (`--context` selects \
+     another), that a policy or grant allows the call, and that your certificate names the right caller";
 
 fn advice_for_exception(exception: &str) -> Option<&'static str> {
     Some(match exception {
@@ -282,7 +291,8 @@ fn advice_for_exception(exception: &str) -> Option<&'static str> {
             "run `kmsctl import parameters KEY` to get a new token and public key, and wrap the key material \
              again with that key"
         }
-        "AccessDeniedException" | "UnrecognizedClientException" => CHECK_CERTIFICATE,
+        "AccessDeniedException" => CHECK_ACCESS,
+        "UnrecognizedClientException" => CHECK_CERTIFICATE,
         _ => return None,
     })
 }
@@ -341,6 +351,15 @@ mod tests {
         let json = failure.to_json();
         assert_eq!(json["Error"]["Code"], "NotFoundException");
         assert_eq!(json["Error"]["ExitCode"], 3);
+    }
+
+    #[test]
+    fn access_denied_advice_names_replica_policy_and_certificate() {
+        let response = status(Code::PermissionDenied, "AccessDeniedException", "");
+        let text = Failure::from_status(&response, "e", "i", Repeat::Reads).to_text();
+        for cause in ["replica", "policy", "certificate"] {
+            assert!(text.contains(cause), "{text}");
+        }
     }
 
     #[test]

@@ -204,7 +204,7 @@ fn dead_region_gets_one_problem_with_failover_command() {
     assert!(
         problem
             .effect
-            .ends_with("still work in eu-west-1 and ap-southeast-1.")
+            .ends_with("still work in eu-west-1 and ap-southeast-1 if they have a replica there.")
     );
     assert_eq!(
         problem.commands,
@@ -543,6 +543,7 @@ fn region_outside_an_existing_council_should_be_admitted() {
     let mut world = World::healthy();
     world.health(AP, |health| health.council_resolution = 0);
     let report = world.expect(&[(Kind::NoCouncil, Warning, AP)]);
+    assert!(report.problems[0].advice.contains("kmsctl setup apply"));
     assert_eq!(
         report.problems[0].commands,
         ["kmsctl -c us-east-1 council admit ap-southeast-1"]

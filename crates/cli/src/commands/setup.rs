@@ -101,7 +101,8 @@ fn next_steps(plan: &Path, paths: &Paths, written: &[String]) -> String {
         text += &format!("{current} differs from the topology and was kept. Merge {current}.new into it.\n");
     }
     text + &format!(
-        "1. Copy each new folder REGION/node-N to its machine and start the node there:\n   \
+        "To restore a region or replace a node, continue with its runbook instead of these steps.\n\
+         1. Copy each new folder REGION/node-N to its machine and start the node there:\n   \
          kmsd run --config kmsd.toml\n\
          2. When all nodes are running, finish the installation:\n   \
          kmsctl setup apply {} --out {}\n\

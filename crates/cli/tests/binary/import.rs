@@ -107,7 +107,9 @@ fn imported_material_is_never_deleted_without_consent() {
         (2, 0),
         "consent has to come from a terminal"
     );
-    assert!(stderr(&unconfirmed).contains("--yes"), "{}", stderr(&unconfirmed));
+    let error = stderr(&unconfirmed);
+    assert!(error.starts_with("error: confirmation is required"), "{error}");
+    assert!(error.contains("--yes"), "{error}");
     let text = stdout(&regions.kmsctl(&[&delete[..], &["--yes"]].concat(), b""));
     assert!(text.contains(&"ab".repeat(32)), "{text}");
     let request: kms::DeleteImportedKeyMaterialRequest = node.last_request("delete_imported_key_material");

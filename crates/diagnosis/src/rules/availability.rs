@@ -182,8 +182,8 @@ fn not_bootstrapped(topology: &Topology<'_>, region: &Region<'_>, links: &[Link<
             link.from.name
         )),
         None => problem.advice(
-            "If the region is new, finish its setup. If it had data, do not bootstrap it: check that its \
-             data folders are mounted, or restore it from a backup.",
+            "If the region is new, run `kmsctl setup apply` to finish its setup. If it had data, do not \
+             bootstrap it: check that its data folders are mounted, or restore it from a backup.",
         ),
     }
 }
@@ -338,7 +338,10 @@ fn still_working(topology: &Topology<'_>, region: &Region<'_>) -> String {
     serving.retain(|other| other.is_serving());
     match serving.is_empty() {
         true => String::new(),
-        false => format!(" Encrypt and Decrypt still work in {}.", names(&serving)),
+        false => format!(
+            " Its keys still work in {} if they have a replica there.",
+            names(&serving)
+        ),
     }
 }
 

@@ -253,7 +253,10 @@ fn backup(topology: &Topology<'_>, region: &Region<'_>) -> Option<Problem> {
     let command = topology.command(region, &["backup", "create", "--out", &file]);
     let problem = Problem::warning(kind, region, summary)
         .effect(effect)
-        .advice("Check that the backup folder is mounted and has space. The leader's log gives the reason.")
+        .advice(
+            "A new or restored region writes its first backup within seconds. Otherwise check that the \
+             backup folder is mounted and has space. The leader's log gives the reason.",
+        )
         .run("save a backup on this machine now", [command]);
     Some(problem)
 }

@@ -75,7 +75,10 @@ fn no_council(topology: &Topology<'_>, region: &Region<'_>) -> Option<Problem> {
         let problem = problem(format!(
             "{name} is paired, but has not been admitted to the council."
         ))
-        .advice("It must be paired with every member.");
+        .advice(
+            "If `kmsctl setup apply` was interrupted, run it again. Otherwise the region must first be \
+             paired with every member.",
+        );
         return Some(problem.run(
             "admit it",
             [topology.command(member, &["council", "admit", name])],
@@ -88,8 +91,10 @@ fn no_council(topology: &Topology<'_>, region: &Region<'_>) -> Option<Problem> {
         return None;
     }
     let peers = list(region.peers().map(|peer| &peer.region));
-    let problem = problem(format!("{name} is paired with {peers}, but there is no council."))
-        .advice("All regions must be up, and paired with each other.");
+    let problem = problem(format!("{name} is paired with {peers}, but there is no council.")).advice(
+        "If `kmsctl setup apply` was interrupted, run it again. Otherwise all regions must be up, and \
+             paired with each other.",
+    );
     Some(problem.run(
         "form the council",
         [topology.command(region, &["council", "form"])],

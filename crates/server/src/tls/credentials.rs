@@ -30,7 +30,7 @@ pub enum TlsError {
         /// A description of the problem.
         problem: String,
     },
-    /// rustls rejected the combination of files, for example because the key does not match the certificate.
+    /// rustls rejected the files for a reason other than a key that does not match the certificate.
     #[error("{path}: {source}")]
     Mismatch {
         /// The certificate file.
@@ -237,6 +237,11 @@ impl Credentials {
     }
 
     fn mismatch(&self, source: rustls::Error) -> TlsError {
+        if matches!(source, rustls::Error::InconsistentKeys(_)) {
+            let key = self.files.key.display();
+            let problem = format!("the private key {key} does not belong to this certificate");
+            return file(&self.files.certificate, problem);
+        }
         TlsError::Mismatch {
             path: self.files.certificate.clone(),
             source,

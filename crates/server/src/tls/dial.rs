@@ -168,7 +168,16 @@ impl Target {
         let name = ServerName::try_from(self.dns_name.clone()).map_err(io::Error::other)?;
         let connector = TlsConnector::from(Arc::new(self.client_config()?));
         let stream = connector.connect(name, socket).await.map_err(|error| {
-            let text = format!("TLS handshake with {} failed: {error}", self.dns_name);
+            let mut text = format!("TLS handshake with {} failed: {error}", self.dns_name);
+            if text.contains("invalid peer certificate") {
+                let section = if self.node.is_some() {
+                    "raft"
+                } else {
+                    "replication"
+                };
+                text =
+                    format!("{text}; check {section}.certificate on that node and {section}.ca on this one");
+            }
             io::Error::new(error.kind(), text)
         })?;
         let chain = stream

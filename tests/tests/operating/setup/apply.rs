@@ -141,6 +141,11 @@ impl Site {
 #[test]
 fn interrupted_runs_end_with_exactly_one_access_key() -> anyhow::Result<()> {
     let mut site = Site::start(&REGIONS[..2])?;
+    let misspelled = site.command().args(["--operator", "alcie"]).output()?;
+    let error = String::from_utf8_lossy(&misspelled.stderr);
+    assert_eq!(misspelled.status.code(), Some(2), "{error}");
+    assert!(error.contains("operators are: alice"), "{error}");
+
     // Each run is killed as soon as it reports a change, which is while its next step is under way.
     for _ in 0..8 {
         let mut run = site.command().stdout(Stdio::piped()).spawn()?;

@@ -85,7 +85,6 @@ const COLUMNS: &[Column] = &[
     ("STATUS", "/Status"),
     ("CREATED", "/CreationDate"),
     ("HOME", "/HomeRegion"),
-    ("REVISION", "/Revision"),
     ("NOT REPLICATED TO", "/NotYetIn"),
 ];
 
@@ -95,7 +94,6 @@ const LINES: &[Column] = &[
     ("status", "/Status"),
     ("created", "/CreationDate"),
     ("home region", "/HomeRegion"),
-    ("revision", "/Revision"),
 ];
 
 impl AccessKeysCommand {
@@ -250,8 +248,7 @@ mod tests {
         let expected = "access key   AKIAAAAAAAAAAAAAAAAA
 principal    arn:aws:iam::111122223333:user/app
 status       Active
-home region  us-east-1
-revision     1";
+home region  us-east-1";
         assert_eq!(table, expected);
     }
 

@@ -60,7 +60,6 @@ const COLUMNS: &[Column] = &[
     ("STATUS", "/Status"),
     ("CREATED", "/CreationDate"),
     ("HOME", "/HomeRegion"),
-    ("REVISION", "/Revision"),
     ("NOT REPLICATED TO", "/NotYetIn"),
 ];
 
@@ -70,7 +69,6 @@ const LINES: &[Column] = &[
     ("status", "/Status"),
     ("created", "/CreationDate"),
     ("home region", "/HomeRegion"),
-    ("revision", "/Revision"),
 ];
 
 impl AccountsCommand {

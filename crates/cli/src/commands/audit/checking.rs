@@ -327,13 +327,17 @@ fn print_report(format: Format, report: &Report) -> Result<(), Failure> {
     let acknowledged = texts(&report.acknowledged_losses);
     let response = json!({ "Trails": trails, "Findings": findings, "Losses": losses, "AcknowledgedLosses": acknowledged });
     output::print(format, &response, || {
-        let notes = acknowledged
+        let notes = report
+            .acknowledged_losses
             .iter()
-            .map(|loss| format!("acknowledged as lost: {loss}"));
+            .map(|loss| format!("acknowledged as lost: {}", lost_trail(loss)));
         let table = output::list(&trails, TRAILS);
         std::iter::once(table).chain(notes).collect::<Vec<_>>().join("\n")
     })?;
-    let lost = losses.iter().map(|loss| format!("lost with its disk: {loss}"));
+    let lost = report
+        .losses
+        .iter()
+        .map(|loss| format!("audit trail lost with its disk: {}", lost_trail(loss)));
     let problems = findings
         .iter()
         .cloned()
@@ -344,6 +348,15 @@ fn print_report(format: Format, report: &Report) -> Result<(), Failure> {
         (true, true) => Ok(()),
         (true, false) => Err(Failure::TrailLost(problems)),
         (false, _) => Err(Failure::Damaged(problems)),
+    }
+}
+
+/// Names a lost trail, with the last line that is known to have existed.
+fn lost_trail(loss: &Finding) -> String {
+    let trail = trail_name(&loss.trail);
+    match loss.sequence {
+        0 | 1 => trail,
+        line => format!("{trail} (it reached at least line {line})"),
     }
 }
 

@@ -55,7 +55,6 @@ const BACKUP: &[Column] = &[
     ("keys", "/Keys"),
     ("rows", "/Rows"),
     ("size (B)", "/Bytes"),
-    ("log index", "/LogIndex"),
     ("state hash", "/StateHash"),
     ("feature level", "/FeatureLevel"),
     ("signed by", "/SigningKeySha256"),

@@ -56,9 +56,9 @@ impl Unfence {
         output::print(session.format(), &value, || match &response.approval {
             Some(approval) => format!("{}\n{}", warning(&response), approval_instructions(approval)),
             None if self.dry_run && response.fenced => {
-                format!("{}\n\n{}", warning(&response), output::record(&value, FENCE))
+                format!("{}\n\n{}", warning(&response), fence_table(&value))
             }
-            None => with_report(output::record(&value, FENCE), &value),
+            None => with_report(fence_table(&value), &value),
         })
     }
 
@@ -70,6 +70,16 @@ impl Unfence {
         let send = async |channel, request| AdminClient::new(channel).lift_fence(request).await;
         session.admin(TIMEOUT)?.call(Repeat::Safe, request, send).await
     }
+}
+
+/// Formats the state of the fence. A refusal that only repeats what the region is waiting for is shortened.
+fn fence_table(response: &Value) -> String {
+    let mut shown = response.clone();
+    let texts = response["Refusal"].as_str().zip(response["WaitsFor"].as_str());
+    if texts.is_some_and(|(refusal, reason)| refusal.contains(reason)) {
+        shown["Refusal"] = Value::from("yes, for the reason above");
+    }
+    output::record(&shown, FENCE)
 }
 
 /// Describes the changes that may be lost if the region resumes from its restored state.
@@ -90,5 +100,20 @@ fn with_report(text: String, response: &Value) -> String {
     match report(response) {
         Some(report) => format!("{text}\n\n{report}"),
         None => text,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::fence_table;
+
+    #[test]
+    fn refusal_does_not_repeat_the_reason_for_waiting() {
+        let table = fence_table(&json!({ "WaitsFor": "a peer", "Refusal": "the region is fenced: a peer" }));
+        assert_eq!(table.matches("a peer").count(), 1, "{table}");
+        let table = fence_table(&json!({ "WaitsFor": "a peer", "Refusal": "the approval has expired" }));
+        assert!(table.contains("the approval has expired"), "{table}");
     }
 }

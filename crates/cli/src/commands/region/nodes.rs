@@ -160,7 +160,7 @@ pub(super) async fn transfer_leader(session: &Session, target_node_id: Option<u6
             .await?,
     );
     output::print(session.format(), &value, || {
-        output::record(&value, &[("leader", "/LeaderId"), ("term", "/Term")])
+        output::record(&value, &[("leader", "/LeaderId")])
     })
 }
 

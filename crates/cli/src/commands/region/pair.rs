@@ -92,7 +92,6 @@ pub(super) async fn peers(session: &Session) -> Result<(), Failure> {
             ("REGION", "/Identity/Name"),
             ("LAST HEARD", "/Heard"),
             ("LEVEL", "/Greeting/FeatureLevel"),
-            ("LOG", "/Greeting/LogIndex"),
             ("CLOCK (ms)", "/Greeting/ClockOffsetMs"),
             ("PROBLEM", "/Greeting/Problem"),
         ];

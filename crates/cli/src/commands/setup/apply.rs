@@ -49,7 +49,9 @@ impl Apply {
         let steps = Box::pin(run_steps(&installation, &mut report));
         let result = tokio::task::LocalSet::new().block_on(&runtime, steps);
         let printed = report.finish(result.is_ok().then_some(&installation));
-        result.and(printed)
+        result
+            .map_err(|failure| installation.explain(failure))
+            .and(printed)
     }
 }
 

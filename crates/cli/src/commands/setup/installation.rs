@@ -52,6 +52,14 @@ impl Installation {
         operator: Option<&str>,
         wait: Duration,
     ) -> Result<Self, Failure> {
+        if let Some(name) =
+            operator.filter(|name| !topology.operators.iter().any(|known| known.as_str() == *name))
+        {
+            return Err(Failure::Usage(format!(
+                "unknown operator {name}; the topology's operators are: {}",
+                topology.operators.join(", ")
+            )));
+        }
         let first = topology.operators.first().map_or("", String::as_str);
         let operator = operator_folder(&out, operator.unwrap_or(first));
         let regions = topology.regions.keys().map(|region| out.join(region));
@@ -113,6 +121,21 @@ impl Installation {
                 }
                 result => return result,
             }
+        }
+    }
+
+    /// Replaces the usual advice for a rejected certificate, because `apply` does not use `kmsctl.toml`.
+    pub(super) fn explain(&self, failure: Failure) -> Failure {
+        match failure {
+            Failure::Unreachable {
+                certificate_refused: true,
+                ..
+            } => Failure::SetupUntrusted(format!(
+                "{failure}\nCheck that --out ({}) is the folder from which these nodes got their files, and \
+                 that its certificates have not expired.",
+                self.out.display()
+            )),
+            other => other,
         }
     }
 
