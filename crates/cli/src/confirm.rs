@@ -14,7 +14,7 @@ pub(crate) fn confirm(question: &str, skip_prompt: bool) -> Result<(), Failure> 
     let stdin = io::stdin();
     if !stdin.is_terminal() {
         let message = format!(
-            "confirmation is required, but there is no terminal: add --yes to confirm the following.\n{question}"
+            "confirmation is required, but there is no terminal: add --yes to confirm this:\n{question}"
         );
         return Err(Failure::Usage(message));
     }
