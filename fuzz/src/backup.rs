@@ -34,7 +34,7 @@ static FIXTURE: LazyLock<Fixture> = LazyLock::new(|| {
         let sealed = key
             .encrypt(writer.next_frame(), &plaintext, rng)
             .expect("encryption succeeds");
-        file.extend(writer.sealed(frame.len() as u64, &sealed));
+        file.extend(writer.encrypted_frame(frame.len() as u64, &sealed));
     }
     let tail = writer.end(|fields| LOCAL_KEYS.signing.sign(fields));
     file.extend(tail.expect("the region signs"));

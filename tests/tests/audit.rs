@@ -26,7 +26,7 @@ const SOON: Duration = Duration::from_secs(30);
 const MANUAL: &str = include_str!("../../docs/operations/audit.md");
 
 /// The label of these tests in the summary of a test run.
-const PROMISE: &str = "audit trail";
+const SKIP_LABEL: &str = "audit trail";
 
 /// Exports all trails of the region to the file `name`, and parses them. The export also verifies them.
 pub(crate) fn export(cluster: &Cluster, name: &str, options: &[&str]) -> anyhow::Result<Vec<Event<'static>>> {

@@ -39,7 +39,7 @@ fn test_backup(seed: u64) -> TestBackup {
         let mut plaintext = Vec::new();
         frame_rows.iter().for_each(|row| append_row(&mut plaintext, row));
         let sealed = key.encrypt(writer.next_frame(), &plaintext, rng).unwrap();
-        file.extend(writer.sealed(frame_rows.len() as u64, &sealed));
+        file.extend(writer.encrypted_frame(frame_rows.len() as u64, &sealed));
     }
     offsets.push(file.len());
     file.extend(writer.end(|fields| signing.sign(fields)).unwrap());

@@ -37,7 +37,7 @@ impl Writer {
     }
 
     /// Returns the piece for an encrypted frame that holds `rows` rows.
-    pub fn sealed(&mut self, rows: u64, body: &[u8]) -> Vec<u8> {
+    pub fn encrypted_frame(&mut self, rows: u64, body: &[u8]) -> Vec<u8> {
         self.rows += rows;
         self.frame(Kind::Encrypted, body)
     }

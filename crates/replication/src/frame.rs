@@ -57,8 +57,8 @@ impl Route {
     pub(crate) fn request(&self, shipments: Vec<u8>) -> pb::ShipRequest {
         pb::ShipRequest {
             cluster: self.cluster.clone(),
-            from: Some(life_message(&self.from)),
-            to: Some(life_message(&self.to)),
+            from: Some(incarnation_message(&self.from)),
+            to: Some(incarnation_message(&self.to)),
             shipments,
         }
     }
@@ -67,8 +67,8 @@ impl Route {
     pub(crate) fn hpke_key_request(&self) -> pb::SealingKeyRequest {
         pb::SealingKeyRequest {
             cluster: self.cluster.clone(),
-            from: Some(life_message(&self.from)),
-            to: Some(life_message(&self.to)),
+            from: Some(incarnation_message(&self.from)),
+            to: Some(incarnation_message(&self.to)),
         }
     }
 
@@ -76,8 +76,8 @@ impl Route {
     pub(crate) fn council_request(&self, question: Question) -> pb::CouncilRequest {
         pb::CouncilRequest {
             cluster: self.cluster.clone(),
-            from: Some(life_message(&self.from)),
-            to: Some(life_message(&self.to)),
+            from: Some(incarnation_message(&self.from)),
+            to: Some(incarnation_message(&self.to)),
             question: Some(question),
         }
     }
@@ -86,8 +86,8 @@ impl Route {
     pub(crate) fn last_uses_request(&self, uses: Vec<pb::ReportedUse>) -> pb::ReportLastUsesRequest {
         pb::ReportLastUsesRequest {
             cluster: self.cluster.clone(),
-            from: Some(life_message(&self.from)),
-            to: Some(life_message(&self.to)),
+            from: Some(incarnation_message(&self.from)),
+            to: Some(incarnation_message(&self.to)),
             uses,
         }
     }
@@ -96,8 +96,8 @@ impl Route {
     pub(crate) fn copy_blocks_request(&self) -> pb::CopyBlocksRequest {
         pb::CopyBlocksRequest {
             cluster: self.cluster.clone(),
-            from: Some(life_message(&self.from)),
-            to: Some(life_message(&self.to)),
+            from: Some(incarnation_message(&self.from)),
+            to: Some(incarnation_message(&self.to)),
             ..Default::default()
         }
     }
@@ -105,8 +105,8 @@ impl Route {
     /// Sets the cluster, sender and recipient of a forwarded request.
     pub(crate) fn set_route_of(&self, request: &mut pb::HandOnRequest) {
         request.cluster.clone_from(&self.cluster);
-        request.from = Some(life_message(&self.from));
-        request.to = Some(life_message(&self.to));
+        request.from = Some(incarnation_message(&self.from));
+        request.to = Some(incarnation_message(&self.to));
     }
 
     /// Whether a request's `cluster`, `from` and `to` match this route.
@@ -117,8 +117,8 @@ impl Route {
         to: Option<&pb::RegionLife>,
     ) -> bool {
         cluster == self.cluster
-            && from == Some(&life_message(&self.from))
-            && to == Some(&life_message(&self.to))
+            && from == Some(&incarnation_message(&self.from))
+            && to == Some(&incarnation_message(&self.to))
     }
 
     /// Verifies that the source region signed this shipment for this route.
@@ -132,7 +132,7 @@ impl Route {
     }
 }
 
-fn life_message(life: &RegionLife) -> pb::RegionLife {
+fn incarnation_message(life: &RegionLife) -> pb::RegionLife {
     pb::RegionLife {
         region: life.region.to_string(),
         incarnation: life.incarnation.0.to_vec(),

@@ -1,7 +1,7 @@
 //! Every response has an audit record, even when nodes crash or the trail's disk fills up or fails.
 
 use super::callers::{Callers, complete, send_request};
-use super::{PROMISE, REGION, SOON, export_and_verify};
+use super::{REGION, SKIP_LABEL, SOON, export_and_verify};
 use crate::operating::logging::gauge;
 use crate::support::{any_kms, create_key, encrypt, status};
 use anyhow::Context;
@@ -54,7 +54,7 @@ async fn every_response_has_one_record_despite_crashes() -> anyhow::Result<()> {
     );
     complete(&export_and_verify(&cluster, "all.jsonl")?, &answered)?;
     figure(
-        PROMISE,
+        SKIP_LABEL,
         &format!("{} answered calls, each with its record", answered.len()),
     );
     cluster.passed();
@@ -76,7 +76,7 @@ fn configure_audit_disk(cluster: &Cluster, node: &NodeName, folder: &Path) -> an
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn unwritable_trail_rejects_requests_until_it_recovers() -> anyhow::Result<()> {
     if !available() {
-        skipped(PROMISE, "full disks need root and loop devices");
+        skipped(SKIP_LABEL, "full disks need root and loop devices");
         return Ok(());
     }
     let cluster = TestCluster::make("audit_full", &[REGION], 1, |_| ()).await?;
@@ -142,7 +142,7 @@ async fn fill_and_fail(cluster: &Cluster, node: &NodeName, folder: &Path) -> any
     let events = export_and_verify(cluster, "full.jsonl")?;
     complete(&events, &answered)?;
     figure(
-        PROMISE,
+        SKIP_LABEL,
         &format!(
             "{} requests answered while the disk filled up and failed",
             answered.len()

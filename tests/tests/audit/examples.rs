@@ -1,6 +1,6 @@
 //! The examples in docs/operations/audit.md work as printed.
 
-use super::{MANUAL, PROMISE, REGION, SOON, only_segment};
+use super::{MANUAL, REGION, SKIP_LABEL, SOON, only_segment};
 use crate::support::documented_commands::{fenced_blocks, run};
 use crate::support::{any_kms, create_key, encrypt};
 use anyhow::Context;
@@ -74,7 +74,7 @@ async fn manual_examples_run_as_printed() -> anyhow::Result<()> {
         found
             .inspect_err(|_| {
                 skipped(
-                    PROMISE,
+                    SKIP_LABEL,
                     &format!("the example for {program}: it is not installed"),
                 )
             })

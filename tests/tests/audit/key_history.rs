@@ -1,6 +1,6 @@
 //! Searching the audit trail by a key's ARN finds its whole history, as records in CloudTrail's format.
 
-use super::{PROMISE, REGION, findings, search};
+use super::{REGION, SKIP_LABEL, findings, search};
 use crate::region::clocks::move_clock;
 use crate::security::hostile_http;
 use crate::support::{SETTLED, any_kms, create_key, replicate};
@@ -162,7 +162,7 @@ async fn records_match_the_cloudtrail_format() -> anyhow::Result<()> {
     cluster.create_aws_profiles().await?;
     let Some(imported) = hostile_http::run(&cluster, "audit_records.py", &[REGION], 2 * SETTLED).await?
     else {
-        skipped(PROMISE, "CONCORD_PYTHON is not set");
+        skipped(SKIP_LABEL, "CONCORD_PYTHON is not set");
         return Ok(());
     };
     let rotated = create_key(&mut any_kms(&cluster, REGION)?, false).await?;

@@ -1,6 +1,6 @@
 //! Reading the trail with `kmsctl audit search`, `kmsctl audit tail` and CloudTrail's LookupEvents.
 
-use super::{PROMISE, REGION, SOON, restart_after};
+use super::{REGION, SKIP_LABEL, SOON, restart_after};
 use crate::region::clocks::move_clock;
 use crate::security::hostile_http;
 use crate::support::{any_kms, create_key, encrypt};
@@ -41,13 +41,13 @@ async fn aws_client_looks_up_the_events_of_its_account() -> anyhow::Result<()> {
         hostile_http::run(&cluster, "audit_calls.py", &arguments, Duration::from_secs(120)).await
     };
     let Some(kept) = run("all", &endpoints).await? else {
-        skipped(PROMISE, "no Python interpreter is configured");
+        skipped(SKIP_LABEL, "no Python interpreter is configured");
         return Ok(());
     };
     cluster.kill(&nodes[2])?;
     let without = run("without", &endpoints[..2]).await?.unwrap_or_default();
     figure(
-        PROMISE,
+        SKIP_LABEL,
         &format!("{} checks passed", kept.lines().count() + without.lines().count()),
     );
     cluster.passed();

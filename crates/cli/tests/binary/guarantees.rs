@@ -86,7 +86,11 @@ fn retry_on_the_next_node_keeps_the_request_id() {
     let mut regions = Regions::new();
     let (without_leader, second) = regions.node("us-east-1", Behaviour::Fail(Code::Unavailable, ""));
     let (serving, third) = regions.node("us-east-1", Behaviour::Serve);
-    regions.context("us-east-1", "client", &[&Regions::nobody(), &second, &third]);
+    regions.context(
+        "us-east-1",
+        "client",
+        &[&Regions::unused_endpoint(), &second, &third],
+    );
     let output = regions.kmsctl(&["keys", "disable", "key-1"], b"");
     assert_eq!(code(&output), 0, "{}", stderr(&output));
     let (first_call, second_call) = (without_leader.calls()[0].clone(), serving.calls()[0].clone());
@@ -134,7 +138,7 @@ fn timeout_exits_6_and_prints_the_invocation_id() {
 #[test]
 fn refused_connections_exit_6_without_waiting() {
     let mut regions = Regions::new();
-    let (a, b) = (Regions::nobody(), Regions::nobody());
+    let (a, b) = (Regions::unused_endpoint(), Regions::unused_endpoint());
     regions.context("us-east-1", "client", &[&a, &b]);
     let started = Instant::now();
     let output = regions.kmsctl(&["keys", "list", "--timeout", "30s"], b"");
@@ -253,7 +257,7 @@ fn mutual_pairing_pins_both_regions_only_after_confirmation() {
 fn region_status_succeeds_if_one_node_responds() {
     let mut regions = Regions::new();
     let (_node, url) = regions.node("us-east-1", Behaviour::Serve);
-    let dead = Regions::nobody();
+    let dead = Regions::unused_endpoint();
     regions.context("us-east-1", "client", &[&dead, &url]);
     let status = stdout_json(&regions.kmsctl(&["region", "status", "-o", "json"], b""));
     assert_eq!(status["Nodes"][0]["Endpoint"], Value::from(dead.as_str()));
@@ -272,7 +276,7 @@ fn snapshot_reaches_running_nodes_and_skips_dead_ones() {
         "us-east-1",
         Behaviour::Fail(Code::Internal, "KMSInternalException"),
     );
-    let dead = Regions::nobody();
+    let dead = Regions::unused_endpoint();
     regions.context("us-east-1", "client", &[&first_url, &dead, &second_url]);
     regions.context("failing", "client", &[&failing_url, &first_url]);
     regions.context("dead", "client", &[&dead]);

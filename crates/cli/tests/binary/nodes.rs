@@ -372,7 +372,7 @@ impl Regions {
     }
 
     /// Returns the URL of a closed local port.
-    pub(crate) fn nobody() -> String {
+    pub(crate) fn unused_endpoint() -> String {
         let listener = StdListener::bind("127.0.0.1:0").unwrap();
         format!("https://localhost:{}", listener.local_addr().unwrap().port())
     }

@@ -71,7 +71,7 @@ fn malformed(error: &Malformed) -> RPCError<TypeConfig> {
 }
 
 impl Peer {
-    async fn ask_vote(
+    async fn request_vote(
         &self,
         rpc: VoteRequest<TypeConfig>,
         timeout: Duration,
@@ -157,7 +157,7 @@ impl RaftNetworkV2<TypeConfig> for RaftPeer {
         rpc: VoteRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
-        self.votes.ask_vote(rpc, option.hard_ttl(), false).await
+        self.votes.request_vote(rpc, option.hard_ttl(), false).await
     }
 
     async fn pre_vote(
@@ -165,7 +165,7 @@ impl RaftNetworkV2<TypeConfig> for RaftPeer {
         rpc: VoteRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
-        self.votes.ask_vote(rpc, option.hard_ttl(), true).await
+        self.votes.request_vote(rpc, option.hard_ttl(), true).await
     }
 
     async fn full_snapshot(

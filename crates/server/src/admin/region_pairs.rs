@@ -100,7 +100,7 @@ fn peer_region(
             .map_err(|e| invalid(&format!("identity.incarnation: {e}")))?,
     };
     let signing_public = bytes_32("identity.signing_public_key", &identity.signing_public_key)?;
-    let valid_until = verify_sealing_key(cluster, now, &life, signing_public, sealing)?;
+    let valid_until = verify_hpke_key(cluster, now, &life, signing_public, sealing)?;
     Ok(PeerRegion {
         name: life.region,
         incarnation: life.incarnation,
@@ -118,7 +118,7 @@ fn peer_region(
 
 /// Verifies the region's signature on its HPKE key, so that a corrupted or substituted key is never pinned.
 /// Returns the key's expiry time.
-fn verify_sealing_key(
+fn verify_hpke_key(
     cluster: &str,
     now: Timestamp,
     life: &RegionLife,

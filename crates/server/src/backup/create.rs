@@ -122,7 +122,7 @@ fn write_backup(
     send(piece)?;
     let send_frame = |writer: &mut Writer, rows: u64, plaintext: &[u8]| {
         let encrypted = keyring.with_rng(|rng| key.encrypt(writer.next_frame(), plaintext, rng))?;
-        send(writer.sealed(rows, &encrypted))
+        send(writer.encrypted_frame(rows, &encrypted))
     };
     send_frame(&mut writer, 0, members)?;
     let (mut frame, mut rows) = (Vec::with_capacity(FRAME_BYTES), 0);
