@@ -28,7 +28,9 @@ async fn set_up_region(kind: &str, bin: &Path, scratch: &Path) -> anyhow::Result
         kmsd: bin.join("kmsd"),
         kmsctl: bin.join("kmsctl"),
     };
-    let (ports, folder) = (PortBlock::take()?, scratch.join(format!("region-{kind}")));
+    // The printed commands are split at spaces.
+    let folder = scratch.join(format!("region-{}", kind.replace(' ', "-")));
+    let ports = PortBlock::take()?;
     std::fs::create_dir(&folder)?;
     let begun = Instant::now();
     first_region(&programs, &folder, ports.base()).await?;
