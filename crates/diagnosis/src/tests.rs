@@ -309,6 +309,38 @@ fn failed_over_region_is_only_a_warning() {
 }
 
 #[test]
+fn failed_over_region_fails_while_it_serves_in_isolation() {
+    let mut world = World::healthy();
+    world.silence(EU, US, 60_000);
+    world.silence(AP, US, 60_000);
+    world.view(EU, US, |peer| peer.lost = true);
+    world.expect(&[(Kind::FailedOver, Failing, US)]);
+}
+
+#[test]
+fn dead_context_of_another_cluster_is_not_hidden() {
+    let mut world = World::healthy();
+    world.disconnect(US);
+    world.context(US).name = "staging-us-east-1".to_owned();
+    world.expect(&[(Kind::RegionUnreachable, Failing, "staging-us-east-1")]);
+}
+
+#[test]
+fn region_restored_from_before_pairing_is_not_told_to_unfence() {
+    let mut world = World::healthy();
+    world.restore(US, "NO_PEERS");
+    world.health(US, |health| health.peers.clear());
+    let report = world.expect(&[(Kind::Fenced, Failing, US)]);
+    assert!(
+        report.problems[0]
+            .commands
+            .last()
+            .unwrap()
+            .ends_with("readmit us-east-1")
+    );
+}
+
+#[test]
 fn isolated_region_fails_without_failover_command() {
     let mut world = World::healthy();
     world.silence(EU, US, 60_000);

@@ -140,20 +140,23 @@ impl<'a> Topology<'a> {
     /// Finds the region that a context without responses is named after, such as `prod-us-east-1`.
     ///
     /// A context that was queried never matches a region that responded at other endpoints. It may belong to
-    /// another cluster, whose outage must not be hidden.
+    /// another cluster, whose outage must not be hidden. For the same reason, it matches a region that peers
+    /// reach only if it has exactly the region's name, or also names the cluster.
     fn find_by_name(&self, context: &ContextObservation) -> Option<usize> {
-        let regions = self.regions.iter().enumerate();
-        let candidates = regions.filter(|(_, region)| {
-            let is_free = region.contexts.is_empty() || context.credentials_error.is_some();
-            is_free && region.cluster.is_some() && context.name.contains(&region.name)
-        });
-        let best = candidates.max_by_key(|(_, region)| {
-            let names_cluster = region
+        let names_cluster = |region: &Region<'_>| {
+            region
                 .cluster
                 .iter()
-                .any(|cluster| context.name.contains(cluster));
-            (region.name.len(), names_cluster)
+                .any(|cluster| context.name.contains(cluster))
+        };
+        let regions = self.regions.iter().enumerate();
+        let candidates = regions.filter(|(_, region)| {
+            let hides_no_outage = context.name == region.name || names_cluster(region) || !self.is_up(region);
+            let is_free =
+                (region.contexts.is_empty() && hides_no_outage) || context.credentials_error.is_some();
+            is_free && region.cluster.is_some() && context.name.contains(&region.name)
         });
+        let best = candidates.max_by_key(|(_, region)| (region.name.len(), names_cluster(region)));
         best.map(|(index, _)| index)
     }
 

@@ -84,12 +84,21 @@ fn failed_over(topology: &Topology<'_>, region: &Region<'_>) -> Problem {
     let links = topology.links_to(region);
     let witness = links.iter().find(|link| link.from.has_quorum() && link.peer.lost);
     let command = witness.and_then(|link| topology.command(link.from, &["disaster", "status"]));
+    let is_cut_off = region.is_serving() && links.iter().all(|link| link.state == LinkState::Silent);
+    let effect = match is_cut_off {
+        true => {
+            "It still serves requests, but no peer reaches it, so revocations do not apply there. Repair \
+                 the network or stop its nodes."
+        }
+        false => "Its callers must use another region. Keys without a replica are unavailable there.",
+    };
     Problem::warning(
         ProblemKind::FailedOver,
         region,
         format!("{name} was failed over. {state}"),
     )
-    .effect("Its callers must use another region. Keys without a replica are unavailable there.")
+    .failing_if(is_cut_off)
+    .effect(effect)
     .advice(format!(
         "{advice} After its return you can fail back with `kmsctl disaster give-back`."
     ))

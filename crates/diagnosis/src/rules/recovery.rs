@@ -139,13 +139,16 @@ fn fenced(topology: &Topology<'_>, region: &Region<'_>) -> Problem {
     match cause {
         Some("ROLLED_BACK") => problem("it is running on old copies of its disks")
             .advice("Stop its nodes and put the newest disks back. If those are gone, restore the region."),
-        Some("NO_PEERS") => problem("it was restored, and has no peer from which to catch up")
-            .advice("Revocations since the backup are undone, so repeat them first.")
-            .run(
-                "lift the fence",
-                [topology.command(region, &["region", "unfence"])],
-            ),
-        Some("NOT_READMITTED") => suggest_readmission(
+        // A backup from before the pairing has no peers, but the regions that know this one have newer state.
+        Some("NO_PEERS") if topology.links_to(region).is_empty() => {
+            problem("it was restored, and has no peer from which to catch up")
+                .advice("Revocations since the backup are undone, so repeat them first.")
+                .run(
+                    "lift the fence",
+                    [topology.command(region, &["region", "unfence"])],
+                )
+        }
+        Some("NO_PEERS" | "NOT_READMITTED") => suggest_readmission(
             topology,
             region,
             problem("it was restored, and its peers have not readmitted it"),
@@ -211,7 +214,7 @@ fn suggest_readmission(topology: &Topology<'_>, region: &Region<'_>, problem: Pr
             .to_owned();
     if up.len() * 2 <= up.len() + down.len() + 1 {
         arguments.push("--break-glass");
-        advice += "The other regions are not a majority, so a second operator must repeat the last command \
+        advice += " The other regions are not a majority, so a second operator must repeat the last command \
                    with the approval that it prints.";
     }
     commands.push(topology.command(voter.from, &arguments));
