@@ -69,6 +69,6 @@ async fn dispatch(session: &Session, command: &Command) -> Result<(), Failure> {
         Command::Context(command) => command.run(session),
         Command::Completions(command) => command.run(),
         Command::ManPages(command) => command.run(),
-        Command::Setup(command) => command.run(session.format()),
+        Command::Setup(command) => command.run(session.options()),
     }
 }

@@ -54,7 +54,7 @@ fn main() -> process::ExitCode {
         }) if !files.is_empty() => verify_files(format, &files, signed_by.as_deref(), &sources),
         Command::Completions(completions) => completions.run(),
         Command::ManPages(pages) => pages.run(),
-        Command::Setup(setup) => setup.run(format),
+        Command::Setup(setup) => setup.run(&options),
         command => Session::open(options).and_then(|session| run(&session, &command)),
     };
     process::ExitCode::from(report(format, result) as u8)

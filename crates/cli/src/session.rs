@@ -39,6 +39,11 @@ impl Session {
         self.options.output
     }
 
+    /// Returns the global options.
+    pub(crate) fn options(&self) -> &Options {
+        &self.options
+    }
+
     pub(crate) fn config(&self) -> &Config {
         &self.config
     }

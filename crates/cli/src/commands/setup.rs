@@ -20,6 +20,7 @@ use serde_json::json;
 
 use self::apply::Apply;
 use crate::failure::Failure;
+use crate::options::Options;
 use crate::output::{self, Format};
 
 /// Arguments of `kmsctl setup`.
@@ -58,9 +59,12 @@ enum SetupCommand {
 
 impl Setup {
     /// Runs the command. It must not be called from within an async runtime.
-    pub(crate) fn run(&self, format: Format) -> Result<(), Failure> {
+    pub(crate) fn run(&self, options: &Options) -> Result<(), Failure> {
+        let format = options.output;
         match (&self.command, &self.plan, &self.out) {
-            (Some(SetupCommand::Apply(apply)), _, _) => apply.run(format),
+            (Some(SetupCommand::Apply(apply)), _, _) => {
+                reject_target_options(options).and_then(|()| apply.run(format))
+            }
             (None, Some(plan), Some(out)) => self.generate(format, plan, out),
             (None, _, _) => Err(Failure::Usage("PLAN and --out are required".to_owned())),
         }
@@ -120,6 +124,19 @@ fn shell_word(path: &Path) -> String {
         true => text,
         false => format!("'{}'", text.replace('\'', r"'\''")),
     }
+}
+
+/// Rejects the global options that would seem to limit `setup apply`. A context from the environment is meant
+/// for other commands, so it is ignored.
+fn reject_target_options(options: &Options) -> Result<(), Failure> {
+    let has_context = options.context.is_some() && options.context != std::env::var("KMSCTL_CONTEXT").ok();
+    if has_context || options.endpoint.is_some() || options.timeout.is_some() {
+        return Err(usage(
+            "setup apply acts on every region of the topology, so it takes no --context, --endpoint or \
+             --timeout. Use --wait to change how long it waits",
+        ));
+    }
+    Ok(())
 }
 
 /// Printed commands and generated profiles use absolute paths, so that they work from any folder.

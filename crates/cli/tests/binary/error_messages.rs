@@ -16,6 +16,10 @@ fn usage_errors_use_the_requested_output_format() {
         ("keys -ojson", "requires a subcommand"),
         ("-o json keys", "requires a subcommand"),
         ("keys list --context nowhere -o json", "unknown context nowhere"),
+        (
+            "setup apply t.toml --out o -c eu-west-1 -o json",
+            "takes no --context",
+        ),
     ] {
         let output = regions.kmsctl(&line.split(' ').collect::<Vec<_>>(), b"");
         assert_eq!(code(&output), 2, "{line}");

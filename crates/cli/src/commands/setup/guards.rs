@@ -84,7 +84,8 @@ fn check_new(installation: &Installation, region: &Region) -> Result<(), Failure
         return refuse(
             &format!("the nodes of {name} have empty disks, but {path} shows that the region existed before"),
             &format!(
-                "{RESTORE} Only if the region never held keys that you need, delete that file to start over."
+                "{RESTORE} Only if the region never held keys that you need, delete that file to start over. \
+                 If it was the account's home, also delete the aws folder with the old access key."
             ),
         );
     }
