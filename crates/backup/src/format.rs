@@ -50,7 +50,7 @@ pub struct Head {
     /// The name of the region that was backed up.
     #[prost(string, tag = "3")]
     pub region: String,
-    /// The region's incarnation, 16 bytes.
+    /// The region's incarnation: a random 16-byte id, which changes when the region is restored.
     #[prost(bytes = "vec", tag = "4")]
     pub incarnation: Vec<u8>,
     /// The public signing key of that incarnation, 32 bytes.

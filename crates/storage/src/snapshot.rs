@@ -243,8 +243,8 @@ impl SnapshotStore {
         SnapshotReceiver::new(self.clone())
     }
 
-    /// Makes a synced temporary file the current snapshot, unless a newer one exists, and deletes older
-    /// files.
+    /// Makes a synced temporary file the current snapshot, and deletes older ones. If a newer snapshot
+    /// exists, changes nothing and returns that one.
     fn publish(
         &self,
         temporary: frame::TemporaryFile,

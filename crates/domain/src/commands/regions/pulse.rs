@@ -25,7 +25,8 @@ use crate::{Changes, Effect, KmsError, Reply, State};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// Advances log time, and processes a limited number of due deadlines.
+/// Advances log time, and processes a limited number of due deadlines. A fenced region deletes no key or
+/// material.
 pub(crate) fn advance(state: &State, readings: &[(NodeId, Timestamp)]) -> Result<(Reply, Changes), KmsError> {
     let median = lower_median(readings)?;
     let mut region = state

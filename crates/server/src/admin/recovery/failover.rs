@@ -400,8 +400,9 @@ impl AdminCall {
         })
     }
 
-    /// Returns the members whose resolutions differ from this region's. A member appears briefly while this
-    /// region is merely catching up with it.
+    /// Returns the members that report a conflicting or newer council resolution, or that are reachable but
+    /// ignore the break-glass resolution that declared them lost. A member appears briefly while this region
+    /// is merely catching up with it.
     fn unsettled(&self, state: &State) -> Vec<String> {
         let held = state.newest_resolution().map_or(0, |newest| newest.number);
         let disagrees = |region: &&RegionName| {
