@@ -1,0 +1,1 @@
+//! Access to HSMs through PKCS#11.

@@ -1,0 +1,1 @@
+//! Seals: encrypted copies of a region's root key.

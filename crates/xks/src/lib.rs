@@ -1,0 +1,1 @@
+//! The external key store proxy API.
