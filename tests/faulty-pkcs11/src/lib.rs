@@ -1,1 +1,276 @@
 //! A PKCS#11 module for tests that forwards calls to SoftHSM and fails on demand.
+//!
+//! | Variable | Value |
+//! |---|---|
+//! | `FAULTY_PKCS11_MODULE` | The module to which calls are forwarded |
+//! | `FAULTY_PKCS11_CONTROL` | A file that is read at every call. It holds an epoch and a fault, such as `3 slow 2000` |
+//! | `FAULTY_PKCS11_LOG` | Optional. A file that gets a line for each login and each encryption of a caller's data |
+//!
+//! `kms_tests::softhsm` writes and reads these files. A call that hangs never returns, and lost sessions stay
+//! lost until the module is loaded again, as with the least forgiving real modules.
+
+#![allow(unsafe_code, non_snake_case)]
+
+mod control;
+
+use control::{Control, Fault, lock_token, log};
+use cryptoki_sys as ck;
+use cryptoki_sys::{
+    CK_ATTRIBUTE, CK_BYTE, CK_FUNCTION_LIST, CK_MECHANISM, CK_OBJECT_HANDLE, CK_RV, CK_SESSION_HANDLE,
+    CK_SLOT_ID, CK_ULONG, CKR_OK,
+};
+use std::collections::BTreeMap;
+use std::ffi::c_void;
+use std::io::Read;
+use std::sync::{LazyLock, Mutex, MutexGuard, PoisonError};
+
+/// The start of the plaintext of every test encryption by `kms-hsm`.
+const SELF_TEST_PREFIX: &[u8] = b"concord self-test";
+const APPENDED_IV_BYTES: usize = 16;
+
+/// The functions of the real module.
+static REAL: LazyLock<CK_FUNCTION_LIST> = LazyLock::new(|| {
+    let path = std::env::var_os("FAULTY_PKCS11_MODULE").expect("FAULTY_PKCS11_MODULE is set");
+    // SAFETY: the test names a PKCS#11 module, whose `C_GetFunctionList` has this signature and returns a
+    // valid list. The library is leaked, so the functions stay valid.
+    unsafe {
+        let library = Box::leak(Box::new(
+            libloading::Library::new(path).expect("the real module loads"),
+        ));
+        let get =
+            library.get::<unsafe extern "C" fn(*mut *mut CK_FUNCTION_LIST) -> CK_RV>(b"C_GetFunctionList");
+        let mut list = std::ptr::null_mut();
+        assert_eq!(get.expect("it is a PKCS#11 module")(&raw mut list), CKR_OK);
+        *list
+    }
+});
+
+/// The epoch in which this process loaded the module.
+static EPOCH: LazyLock<u64> = LazyLock::new(|| Control::read().epoch);
+
+/// The IV to append to the running encryption of each session.
+fn appended_ivs() -> MutexGuard<'static, BTreeMap<CK_SESSION_HANDLE, [u8; APPENDED_IV_BYTES]>> {
+    static IVS: Mutex<BTreeMap<CK_SESSION_HANDLE, [u8; APPENDED_IV_BYTES]>> = Mutex::new(BTreeMap::new());
+    IVS.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// Calls the real module. It must be used with arguments that satisfy the PKCS#11 specification.
+macro_rules! real {
+    ($name:ident($($argument:expr),*)) => {
+        match REAL.$name {
+            // SAFETY: the arguments are those of this module's caller, who has the same obligations, or point
+            // to local values that outlive the call.
+            Some(function) => unsafe { function($($argument),*) },
+            None => ck::CKR_FUNCTION_NOT_SUPPORTED,
+        }
+    };
+}
+
+/// Applies the faults that affect the whole device, and otherwise performs `call`.
+fn on_device(call: impl FnOnce(Control) -> CK_RV) -> CK_RV {
+    LazyLock::force(&EPOCH);
+    let control = Control::read();
+    match control.fault {
+        Fault::Hang => loop {
+            std::thread::park();
+        },
+        Fault::DeviceError => ck::CKR_DEVICE_ERROR,
+        _ => call(control),
+    }
+}
+
+/// Also applies the faults that affect sessions.
+fn in_session(call: impl FnOnce(Fault) -> CK_RV) -> CK_RV {
+    on_device(|control| match control.fault {
+        Fault::LostToken => ck::CKR_DEVICE_REMOVED,
+        _ if control.epoch != *EPOCH => ck::CKR_SESSION_HANDLE_INVALID,
+        fault => call(fault),
+    })
+}
+
+/// Also applies the delay of a slow HSM. Each operation passes through here once.
+fn operation(call: impl FnOnce(Fault) -> CK_RV) -> CK_RV {
+    in_session(|fault| {
+        if let Fault::Slow(delay) = fault {
+            std::thread::sleep(delay);
+        }
+        call(fault)
+    })
+}
+
+fn locked(call: impl FnOnce() -> CK_RV) -> CK_RV {
+    let _lock = lock_token();
+    call()
+}
+
+/// Like [`operation`], for one that reads or writes the token's files.
+fn stored_operation(call: impl FnOnce(Fault) -> CK_RV) -> CK_RV {
+    operation(|fault| locked(|| call(fault)))
+}
+
+/// Defines functions that differ from the real ones only by the faults that `$guard` applies.
+macro_rules! forward {
+    ($($guard:ident $name:ident($($argument:ident: $type:ty),*);)*) => {$(
+        unsafe extern "C" fn $name($($argument: $type),*) -> CK_RV {
+            $guard(|_| real!($name($($argument),*)))
+        }
+    )*};
+}
+
+type Session = CK_SESSION_HANDLE;
+type Object = CK_OBJECT_HANDLE;
+type Mechanism = *mut CK_MECHANISM;
+type Template = *mut CK_ATTRIBUTE;
+type Buffer = *mut CK_BYTE;
+
+forward! {
+    in_session C_OpenSession(a: CK_SLOT_ID, b: ck::CK_FLAGS, c: *mut c_void, d: ck::CK_NOTIFY, e: *mut Session);
+    in_session C_GetAttributeValue(a: Session, b: Object, c: Template, d: CK_ULONG);
+    in_session C_Decrypt(a: Session, b: Buffer, c: CK_ULONG, d: Buffer, e: *mut CK_ULONG);
+    operation C_DecryptInit(a: Session, b: Mechanism, c: Object);
+    operation C_GenerateRandom(a: Session, b: Buffer, c: CK_ULONG);
+    stored_operation C_FindObjectsInit(a: Session, b: Template, c: CK_ULONG);
+    stored_operation C_CreateObject(a: Session, b: Template, c: CK_ULONG, d: *mut Object);
+    stored_operation C_CopyObject(a: Session, b: Object, c: Template, d: CK_ULONG, e: *mut Object);
+    stored_operation C_DestroyObject(a: Session, b: Object);
+    stored_operation C_GenerateKey(a: Session, b: Mechanism, c: Template, d: CK_ULONG, e: *mut Object);
+    operation C_GenerateKeyPair(
+        a: Session, b: Mechanism, c: Template, d: CK_ULONG, e: Template, f: CK_ULONG, g: *mut Object, h: *mut Object
+    );
+    operation C_WrapKey(a: Session, b: Mechanism, c: Object, d: Object, e: Buffer, f: *mut CK_ULONG);
+    stored_operation C_UnwrapKey(
+        a: Session, b: Mechanism, c: Object, d: Buffer, e: CK_ULONG, f: Template, g: CK_ULONG, h: *mut Object
+    );
+}
+
+unsafe extern "C" fn C_Initialize(arguments: *mut c_void) -> CK_RV {
+    on_device(|_| locked(|| real!(C_Initialize(arguments))))
+}
+
+unsafe extern "C" fn C_GetSlotList(
+    present: ck::CK_BBOOL,
+    slots: *mut CK_SLOT_ID,
+    count: *mut CK_ULONG,
+) -> CK_RV {
+    on_device(|control| {
+        if control.fault != Fault::LostToken {
+            return locked(|| real!(C_GetSlotList(present, slots, count)));
+        }
+        // SAFETY: PKCS#11 requires `count` to be valid.
+        unsafe { *count = 0 };
+        CKR_OK
+    })
+}
+
+unsafe extern "C" fn C_GetTokenInfo(slot: CK_SLOT_ID, info: *mut ck::CK_TOKEN_INFO) -> CK_RV {
+    on_device(|control| {
+        let result = locked(|| real!(C_GetTokenInfo(slot, info)));
+        if result == CKR_OK && control.fault == Fault::LockedPin {
+            // SAFETY: the real module has just filled `info`.
+            unsafe { (*info).flags |= ck::CKF_USER_PIN_LOCKED };
+        }
+        result
+    })
+}
+
+unsafe extern "C" fn C_Login(
+    session: Session,
+    user: ck::CK_USER_TYPE,
+    pin: Buffer,
+    length: CK_ULONG,
+) -> CK_RV {
+    stored_operation(|fault| {
+        let result = match fault {
+            Fault::LockedPin => ck::CKR_PIN_LOCKED,
+            _ => real!(C_Login(session, user, pin, length)),
+        };
+        log(if result == CKR_OK { "login" } else { "failed login" });
+        result
+    })
+}
+
+unsafe extern "C" fn C_EncryptInit(session: Session, mechanism: Mechanism, key: Object) -> CK_RV {
+    operation(|fault| {
+        appended_ivs().remove(&session);
+        // SAFETY: PKCS#11 requires `mechanism` to be valid.
+        let mut copy = unsafe { *mechanism };
+        if copy.mechanism != ck::CKM_AES_GCM || !matches!(fault, Fault::IvInPlace | Fault::IvAppended) {
+            return real!(C_EncryptInit(session, mechanism, key));
+        }
+        // SAFETY: this is the parameter type of `CKM_AES_GCM`.
+        let mut parameters = unsafe { *copy.pParameter.cast::<ck::CK_GCM_PARAMS>() };
+        let mut iv = [0; APPENDED_IV_BYTES];
+        let random = std::fs::File::open("/dev/urandom").and_then(|mut file| file.read_exact(&mut iv));
+        random.expect("the system has random bytes");
+        if fault == Fault::IvAppended {
+            appended_ivs().insert(session, iv);
+            (parameters.pIv, parameters.ulIvLen) = (iv.as_mut_ptr(), APPENDED_IV_BYTES as CK_ULONG);
+            parameters.ulIvBits = 8 * parameters.ulIvLen;
+        } else if parameters.ulIvLen == 12 {
+            // SAFETY: the caller's buffer is writable and has 12 bytes.
+            unsafe { parameters.pIv.copy_from(iv.as_ptr(), 12) };
+        } else {
+            return ck::CKR_MECHANISM_PARAM_INVALID;
+        }
+        copy.pParameter = (&raw mut parameters).cast();
+        real!(C_EncryptInit(session, &raw mut copy, key))
+    })
+}
+
+unsafe extern "C" fn C_Encrypt(
+    session: Session,
+    data: Buffer,
+    data_length: CK_ULONG,
+    output: Buffer,
+    output_length: *mut CK_ULONG,
+) -> CK_RV {
+    in_session(|_| {
+        // SAFETY: PKCS#11 requires `output_length` to be valid, and `data` to have `data_length` bytes.
+        let (capacity, plaintext) = unsafe {
+            (
+                *output_length as usize,
+                std::slice::from_raw_parts(data, data_length as usize),
+            )
+        };
+        if !output.is_null() && !plaintext.starts_with(SELF_TEST_PREFIX) {
+            log("encryption");
+        }
+        let result = real!(C_Encrypt(session, data, data_length, output, output_length));
+        let (CKR_OK, Some(iv)) = (result, appended_ivs().get(&session).copied()) else {
+            return result;
+        };
+        // SAFETY: `output_length` is valid, and the IV is written only if it fits the caller's buffer.
+        unsafe {
+            let written = *output_length as usize;
+            *output_length += APPENDED_IV_BYTES as CK_ULONG;
+            if !output.is_null() {
+                if written + APPENDED_IV_BYTES > capacity {
+                    return ck::CKR_BUFFER_TOO_SMALL;
+                }
+                output.add(written).copy_from(iv.as_ptr(), APPENDED_IV_BYTES);
+            }
+        }
+        CKR_OK
+    })
+}
+
+/// The entry point of every PKCS#11 module.
+///
+/// # Safety
+/// `list` must be valid for writing, and the caller must not write to the returned list.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn C_GetFunctionList(list: *mut *mut CK_FUNCTION_LIST) -> CK_RV {
+    macro_rules! replacing {
+        ($($name:ident)*) => { CK_FUNCTION_LIST { $($name: Some($name),)* ..*REAL } };
+    }
+    static FAULTY: LazyLock<CK_FUNCTION_LIST> = LazyLock::new(|| {
+        replacing! {
+            C_Initialize C_GetSlotList C_GetTokenInfo C_OpenSession C_Login C_GetAttributeValue C_FindObjectsInit
+            C_CreateObject C_CopyObject C_DestroyObject C_EncryptInit C_Encrypt C_DecryptInit C_Decrypt
+            C_GenerateRandom C_GenerateKey C_GenerateKeyPair C_WrapKey C_UnwrapKey
+        }
+    });
+    // SAFETY: the caller guarantees that `list` is valid, and `FAULTY` lives as long as the module.
+    unsafe { *list = std::ptr::from_ref(&*FAULTY).cast_mut() };
+    CKR_OK
+}

@@ -1,0 +1,178 @@
+//! The AES keys in a token. Each is found by its label, which is a prefix and the key's name.
+//!
+//! Nodes that fill a token at the same instant may each store a copy of a key. Such duplicates stay until the
+//! key is deleted: a token may reuse the handle of a destroyed object, and a worker that had cached the handle
+//! would then encrypt under the wrong key.
+
+use super::device::{Device, describe, is_device_error, label_of, new_id};
+use crate::protocol::{Failure, Key, Outcome};
+use crate::{Cause, LABEL_PREFIX, NAME_BYTES_MAX, lock};
+use cryptoki::error::{Error, RvError};
+use cryptoki::mechanism::Mechanism;
+use cryptoki::object::{Attribute, KeyType, ObjectClass, ObjectHandle};
+use cryptoki::session::Session;
+
+const CACHED_HANDLES_MAX: usize = 100_000;
+
+pub(super) fn label(name: &str) -> Vec<u8> {
+    format!("{LABEL_PREFIX}{name}").into_bytes()
+}
+
+pub(super) fn value_length() -> Attribute {
+    Attribute::ValueLen(32.into())
+}
+
+/// Returns the attributes of an AES key that can only encrypt and decrypt. Unless it is `stored`, the key
+/// ends with the worker.
+pub(super) fn template(stored: bool) -> Vec<Attribute> {
+    vec![
+        Attribute::Class(ObjectClass::SECRET_KEY),
+        Attribute::KeyType(KeyType::AES),
+        Attribute::Token(stored),
+        Attribute::Private(true),
+        Attribute::Sensitive(true),
+        Attribute::Encrypt(true),
+        Attribute::Decrypt(true),
+        Attribute::Wrap(false),
+        Attribute::Unwrap(false),
+        Attribute::Sign(false),
+        Attribute::Verify(false),
+        Attribute::Derive(false),
+    ]
+}
+
+fn find(session: &Session, name: &str) -> Result<Vec<ObjectHandle>, Error> {
+    session.find_objects(&[
+        Attribute::Class(ObjectClass::SECRET_KEY),
+        Attribute::Label(label(name)),
+    ])
+}
+
+pub(super) fn list(session: &Session) -> Result<Vec<String>, Failure> {
+    let mut names = Vec::new();
+    for object in
+        session.find_objects(&[Attribute::Class(ObjectClass::SECRET_KEY), Attribute::Token(true)])?
+    {
+        let label = label_of(session, object)?.unwrap_or_default();
+        if let Some(name) = label.strip_prefix(LABEL_PREFIX.as_bytes()) {
+            // Any user of the token can choose a label, and names are shown to operators.
+            let printable = |byte: &u8| {
+                if byte.is_ascii_graphic() {
+                    char::from(*byte)
+                } else {
+                    '?'
+                }
+            };
+            names.push(name.iter().take(NAME_BYTES_MAX).map(printable).collect());
+        }
+    }
+    Ok(names)
+}
+
+impl Device {
+    pub(super) fn load_key(&self, session: &Session, key: &Key) -> Result<(), Failure> {
+        let _changing = lock(&self.changing_keys);
+        if lock(&self.handles).contains_key(&key.name) {
+            return Ok(());
+        }
+        for object in find(session, &key.name)? {
+            // An object can be incomplete if the process that was storing it was killed.
+            match self.cache(session, &key.name, object) {
+                Err(failure) if failure.cause() == Cause::Refused => self.test_encryption(session)?,
+                result => return result,
+            }
+        }
+        if key.wrapped.is_empty() {
+            let detail = format!("it does not hold the key {}", key.name);
+            return Err(Failure::new(Cause::KeyNotFound, detail));
+        }
+        self.store(session, key)
+    }
+
+    pub(super) fn store_new_key(&self, session: &Session, key: &Key) -> Result<Outcome, Failure> {
+        let _changing = lock(&self.changing_keys);
+        if !find(session, &key.name)?.is_empty() {
+            return Ok(Outcome::NameInUse);
+        }
+        self.store(session, key).map(|()| Outcome::Done)
+    }
+
+    /// Stores the wrapped key, or generates one if there is none.
+    fn store(&self, session: &Session, key: &Key) -> Result<(), Failure> {
+        let mut template = template(true);
+        template.extend([
+            Attribute::Extractable(false),
+            Attribute::Label(label(&key.name)),
+            new_id()?,
+        ]);
+        let object = if key.wrapped.is_empty() {
+            template.push(value_length());
+            session.generate_key(&Mechanism::AesKeyGen, &template)?
+        } else {
+            // Tokens report a foreign transfer key and a full store alike. Unwrapping into the session first
+            // separates the two.
+            self.test_transfer_key(session, &key.wrapped)?;
+            let transfer_key = self.transfer_key(session)?.handle;
+            session.unwrap_key(&Mechanism::AesKeyWrap, transfer_key, &key.wrapped, &template)?
+        };
+        self.cache(session, &key.name, object).inspect_err(|_| {
+            // Every later call would otherwise add another unusable object. The first failure is the one to report.
+            if !key.wrapped.is_empty() && self.test_encryption(session).is_ok() {
+                let _ = session.destroy_object(object);
+            }
+        })
+    }
+
+    fn cache(&self, session: &Session, name: &str, object: ObjectHandle) -> Result<(), Failure> {
+        self.test_key(session, object)?;
+        let mut handles = lock(&self.handles);
+        if handles.len() >= CACHED_HANDLES_MAX {
+            handles.clear();
+        }
+        handles.insert(name.to_owned(), object);
+        Ok(())
+    }
+
+    pub(super) fn generate_wrapped_key(&self, session: &Session) -> Result<Vec<u8>, Failure> {
+        let transfer_key = self.transfer_key(session)?;
+        let mut template = template(false);
+        template.extend([value_length(), Attribute::Extractable(true)]);
+        template.extend(transfer_key.trusted.then_some(Attribute::WrapWithTrusted(true)));
+        let key = session.generate_key(&Mechanism::AesKeyGen, &template)?;
+        let wrapped = session.wrap_key(&Mechanism::AesKeyWrap, transfer_key.handle, key);
+        session.destroy_object(key)?;
+        Ok(wrapped?)
+    }
+
+    pub(super) fn test_transfer_key(&self, session: &Session, wrapped: &[u8]) -> Result<(), Failure> {
+        let transfer_key = self.transfer_key(session)?.handle;
+        let mut template = template(false);
+        template.push(Attribute::Extractable(false));
+        match session.unwrap_key(&Mechanism::AesKeyWrap, transfer_key, wrapped, &template) {
+            Ok(key) => Ok(session.destroy_object(key)?),
+            Err(error) if is_device_error(&error) => Err(error.into()),
+            Err(error) => {
+                let detail = format!(
+                    "its transfer key is not the one that wraps the cluster's keys ({}); delete its object \
+                     concord-transfer-key, and run `kmsd hsm prepare` with an HSM that has the right one",
+                    describe(&error)
+                );
+                Err(Failure::new(Cause::NotPrepared, detail))
+            }
+        }
+    }
+
+    pub(super) fn destroy_key(&self, session: &Session, name: &str) -> Result<(), Failure> {
+        let _changing = lock(&self.changing_keys);
+        lock(&self.handles).remove(name);
+        for object in find(session, name)? {
+            match session.destroy_object(object) {
+                // Another node was faster.
+                Ok(()) | Err(Error::Pkcs11(RvError::ObjectHandleInvalid, _)) => {}
+                Err(error) => return Err(error.into()),
+            }
+        }
+        // A module that has lost its token or its login finds nothing, which must not count as a deletion.
+        self.check_health(session)
+    }
+}

@@ -1,0 +1,97 @@
+//! RSA key pairs and RSA-OAEP.
+
+use super::device::new_id;
+use crate::protocol::{Failure, PublicKey, Response, RsaCiphertext};
+use crate::{Cause, OaepHash};
+use cryptoki::mechanism::rsa::{PkcsMgfType, PkcsOaepParams, PkcsOaepSource};
+use cryptoki::mechanism::{Mechanism, MechanismType};
+use cryptoki::object::{Attribute, AttributeType, KeyType, ObjectClass, ObjectHandle};
+use cryptoki::session::Session;
+
+pub(super) fn oaep(hash: OaepHash) -> Mechanism<'static> {
+    let (hash, mask) = match hash {
+        OaepHash::Sha1 => (MechanismType::SHA1, PkcsMgfType::MGF1_SHA1),
+        OaepHash::Sha256 => (MechanismType::SHA256, PkcsMgfType::MGF1_SHA256),
+    };
+    PkcsOaepParams::new(hash, mask, PkcsOaepSource::empty()).into()
+}
+
+/// Generates an RSA-3072 pair whose private key never leaves the token. Returns the public key first.
+pub(super) fn generate_pair(
+    session: &Session,
+    public: &[Attribute],
+    private: &[Attribute],
+) -> Result<(ObjectHandle, ObjectHandle), Failure> {
+    let size = [
+        Attribute::ModulusBits(3072.into()),
+        Attribute::PublicExponent(vec![1, 0, 1]),
+    ];
+    let protection = [
+        Attribute::Sensitive(true),
+        Attribute::Extractable(false),
+        Attribute::Sign(false),
+    ];
+    let (public, private) = ([public, &size].concat(), [private, &protection].concat());
+    Ok(session.generate_key_pair(&Mechanism::RsaPkcsKeyPairGen, &public, &private)?)
+}
+
+pub(super) fn generate(session: &Session, label: &str) -> Result<Response, Failure> {
+    let both = [Attribute::Token(true), Attribute::Label(label.into()), new_id()?];
+    let public = [&both[..], &[Attribute::Private(false), Attribute::Encrypt(true)]].concat();
+    let private = [&both[..], &[Attribute::Private(true), Attribute::Decrypt(true)]].concat();
+    let (public, _) = generate_pair(session, &public, &private)?;
+    public_key(session, public)
+}
+
+/// Returns the public key of a pair. It is read from the private object where the token allows that, because
+/// a public object can be replaced without the PIN.
+pub(super) fn find(session: &Session, label: &str) -> Result<Response, Failure> {
+    let private = find_one(session, ObjectClass::PRIVATE_KEY, label)?;
+    public_key(session, private).or_else(
+        |failure| match find_one(session, ObjectClass::PUBLIC_KEY, label) {
+            Ok(public) => public_key(session, public),
+            Err(_) => Err(failure),
+        },
+    )
+}
+
+pub(super) fn decrypt(session: &Session, ciphertext: &RsaCiphertext) -> Result<Vec<u8>, Failure> {
+    let key = find_one(session, ObjectClass::PRIVATE_KEY, &ciphertext.label)?;
+    Ok(session.decrypt(&oaep(ciphertext.hash()), key, &ciphertext.bytes)?)
+}
+
+pub(super) fn public_key(session: &Session, key: ObjectHandle) -> Result<Response, Failure> {
+    let attributes = session.get_attributes(key, &[AttributeType::Modulus, AttributeType::PublicExponent])?;
+    let [Attribute::Modulus(modulus), Attribute::PublicExponent(exponent)] = &attributes[..] else {
+        return Err(Failure::new(
+            Cause::Refused,
+            "the token does not reveal the RSA public key",
+        ));
+    };
+    Ok(Response {
+        public_key: Some(PublicKey {
+            modulus: modulus.clone(),
+            exponent: exponent.clone(),
+        }),
+        ..Response::default()
+    })
+}
+
+fn find_one(session: &Session, class: ObjectClass, label: &str) -> Result<ObjectHandle, Failure> {
+    let wanted = [
+        Attribute::Class(class),
+        Attribute::KeyType(KeyType::RSA),
+        Attribute::Label(label.into()),
+    ];
+    match session.find_objects(&wanted)?[..] {
+        [key] => Ok(key),
+        [] => Err(Failure::new(
+            Cause::KeyNotFound,
+            format!("no RSA key has the label {label:?}"),
+        )),
+        _ => Err(Failure::new(
+            Cause::Refused,
+            format!("several RSA keys have the label {label:?}"),
+        )),
+    }
+}
