@@ -5,6 +5,7 @@
 
 use crate::cluster::Cluster;
 use crate::files::write_private;
+use crate::hsm::HSMS;
 use crate::wait::until;
 use anyhow::Context;
 use serde_json::Value;
@@ -15,7 +16,8 @@ const SETTLED_WITHIN: Duration = Duration::from_secs(60);
 const MESSAGE: &str = "attack at dawn";
 
 /// Runs the demo and leaves every node running. Failover needs three regions. With two, the demo shows an
-/// outage and a planned move of the primary. With one, it shows only the loss of a node.
+/// outage and a planned move of the primary. With one, it shows only the loss of a node. If the cluster has
+/// HSMs, it also stops one of them.
 ///
 /// # Errors
 /// At the first step that fails.
@@ -82,6 +84,9 @@ impl<W: Write> Demo<'_, W> {
             1 => self.lose_node(primary).await?,
             2 => self.outage(primary, survivor).await?,
             _ => self.failover(primary, survivor).await?,
+        }
+        if self.cluster.has_hsms() {
+            self.lose_hsm(survivor).await?;
         }
         self.status().await
     }
@@ -181,6 +186,43 @@ impl<W: Write> Demo<'_, W> {
         self.heading(&format!("Restart {leader}"))?;
         cluster.start(&leader)?;
         cluster.region_ready(region).await?;
+        self.decrypt(region)
+    }
+
+    async fn lose_hsm(&mut self, region: &str) -> anyhow::Result<()> {
+        let (cluster, [stopped, other]) = (self.cluster, HSMS);
+        let store = cluster.connect_key_store().await?;
+        self.heading(&format!(
+            "Create a key in {stopped} and {other}, and encrypt with it"
+        ))?;
+        let create = [
+            "keys",
+            "create",
+            "--origin",
+            "AWS_CLOUDHSM",
+            "--custom-key-store-id",
+            &store,
+        ];
+        let created = self.kmsctl(region, &create)?;
+        let key = created["KeyMetadata"]["KeyId"].as_str();
+        key.context("`keys create` returned no KeyId")?
+            .clone_into(&mut self.key);
+        self.encrypt(region)?;
+
+        self.heading(&format!(
+            "Stop {stopped}. The key still decrypts and encrypts in {other}"
+        ))?;
+        cluster.stop_hsm(stopped)?;
+        cluster.wait_for_hsm(stopped, false).await?;
+        self.detail(&format!("Every node has taken {stopped} out of service."))?;
+        self.decrypt(region)?;
+        self.encrypt(region)?;
+
+        self.heading(&format!(
+            "Start {stopped}. The nodes use it again without a restart"
+        ))?;
+        cluster.start_hsm(stopped)?;
+        cluster.wait_for_hsm(stopped, true).await?;
         self.decrypt(region)
     }
 

@@ -11,6 +11,7 @@ mod cluster_files;
 pub mod demo;
 pub mod dev;
 pub mod forming;
+pub mod hsm;
 pub mod names;
 mod plan;
 pub mod process;

@@ -4,8 +4,8 @@ use anyhow::Context;
 use clap::{Parser, Subcommand};
 use kms_local_cluster::cluster::THREE_REGIONS;
 use kms_local_cluster::cluster::{Binaries, Cluster, Endpoint, Plan};
-use kms_local_cluster::demo;
 use kms_local_cluster::names::NodeName;
+use kms_local_cluster::{demo, hsm};
 use std::collections::BTreeSet;
 use std::io::Write;
 use std::path::{Path, PathBuf};
@@ -40,6 +40,9 @@ enum Command {
         /// Skip the demo
         #[arg(long)]
         no_demo: bool,
+        /// Add two SoftHSM tokens and a connected key store to the first region. This needs SoftHSM
+        #[arg(long)]
+        hsm: bool,
     },
     /// List every node with its process id and Raft state
     Status,
@@ -65,6 +68,16 @@ enum Command {
     Start {
         /// The node, such as us-east-1/1
         node: NodeName,
+    },
+    /// Make the token of an HSM disappear
+    StopHsm {
+        /// hsm-a or hsm-b
+        name: String,
+    },
+    /// Bring the token of an HSM back
+    StartHsm {
+        /// hsm-a or hsm-b
+        name: String,
     },
     /// Run the demo on an existing cluster
     Demo,
@@ -123,9 +136,17 @@ async fn run(arguments: Arguments) -> anyhow::Result<()> {
     let binaries = binaries(arguments.binaries)?;
     let state = arguments.state;
     match arguments.command {
-        Command::Up { shape, no_demo } => {
+        Command::Up { shape, no_demo, hsm } => {
+            if hsm {
+                hsm::require_softhsm()?;
+            }
             let plan = shape.plan(&state, &binaries)?;
-            up(&state, binaries, plan, !no_demo).await
+            let cluster = Cluster::open_or_create(&state, binaries, plan)?;
+            if hsm && !cluster.has_hsms() {
+                print_line("Preparing two SoftHSM tokens")?;
+                cluster.add_hsms()?;
+            }
+            up(&cluster, !no_demo).await
         }
         Command::Status => status(&Cluster::open(&state, binaries)?).await,
         Command::Logs { node, lines } => logs(&Cluster::open(&state, binaries)?, &node, lines),
@@ -152,6 +173,18 @@ async fn run(arguments: Arguments) -> anyhow::Result<()> {
             cluster.region_ready(&node.region).await?;
             print_line(&format!("{node} is serving."))
         }
+        Command::StopHsm { name } => {
+            Cluster::open(&state, binaries)?.stop_hsm(&name)?;
+            print_line(&format!(
+                "Stopped {name}. To restart it, run: scripts/local-cluster start-hsm {name}"
+            ))
+        }
+        Command::StartHsm { name } => {
+            Cluster::open(&state, binaries)?.start_hsm(&name)?;
+            print_line(&format!(
+                "Started {name}. The nodes use it again within a few seconds."
+            ))
+        }
         Command::Demo => demo::run(&Cluster::open(&state, binaries)?, &mut std::io::stdout()).await,
         Command::Down => {
             let cluster = Cluster::open(&state, binaries)?;
@@ -164,8 +197,7 @@ async fn run(arguments: Arguments) -> anyhow::Result<()> {
     }
 }
 
-async fn up(state: &Path, binaries: Binaries, plan: Plan, with_demo: bool) -> anyhow::Result<()> {
-    let cluster = Cluster::open_or_create(state, binaries, plan)?;
+async fn up(cluster: &Cluster, with_demo: bool) -> anyhow::Result<()> {
     let (regions, nodes) = (cluster.regions().len(), cluster.nodes().len());
     print_line(&format!(
         "Starting {nodes} node{} in {regions} region{}, in {}",
@@ -180,11 +212,15 @@ async fn up(state: &Path, binaries: Binaries, plan: Plan, with_demo: bool) -> an
         )
     })?;
     cluster.create_aws_profiles().await?;
+    if cluster.has_hsms() {
+        let store = cluster.connect_key_store().await?;
+        print_line(&format!("The key store {store} is connected to both HSMs."))?;
+    }
     print_line("All nodes are serving, and the AWS profiles are ready.\n")?;
     if with_demo {
-        demo::run(&cluster, &mut std::io::stdout()).await?;
+        demo::run(cluster, &mut std::io::stdout()).await?;
     }
-    print_line(&demo::next_steps(&cluster))
+    print_line(&demo::next_steps(cluster))
 }
 
 async fn status(cluster: &Cluster) -> anyhow::Result<()> {

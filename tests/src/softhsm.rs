@@ -1,0 +1,374 @@
+//! SoftHSM tokens for tests, reached through the faulty PKCS#11 module in `tests/faulty-pkcs11`.
+//!
+//! Every function blocks, and panics if it fails.
+
+use crate::certificates::{Authority, DEVELOPMENT_MARK};
+use crate::scratch::Scratch;
+use crate::summary::skipped;
+use crate::test_cluster::binaries;
+use kms_hsm::{ClusterConfig, GcmIv, KeySync, LABEL_PREFIX, MemberConfig, PrepareOptions, WorkerCommand};
+use kms_local_cluster::hsm::softhsm_module;
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs::{self, File};
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::sync::Mutex;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+/// The user's PIN of a new token.
+pub const PIN: &str = "softhsm-user-pin-7f3a";
+/// The security officer's PIN of every token.
+pub const OFFICER_PIN: &str = "softhsm-officer-pin-91c4";
+/// The id in [`HsmPair::config`].
+pub const CLUSTER_ID: &str = "cluster-softhsmtest2";
+
+const FAULTY_MODULE: &str = "libkms_faulty_pkcs11.so";
+const LOG_VARIABLE: &str = "FAULTY_PKCS11_LOG";
+
+/// A way in which a token misbehaves.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Fault {
+    /// Calls never return, even after the token is healed.
+    Hang,
+    /// Every operation takes this much longer.
+    Slow(Duration),
+    /// Every call returns `CKR_DEVICE_ERROR`.
+    DeviceError,
+    /// The existing sessions are lost. New ones work at once.
+    LostSessions,
+    /// The token is absent, and its sessions are lost.
+    LostToken,
+    /// The PIN is locked, and the sessions are lost.
+    LockedPin,
+    /// The token writes an IV of its own into the caller's buffer.
+    IvInPlace,
+    /// The token generates a 16-byte IV and appends it after the tag.
+    IvAppended,
+}
+
+/// One token in a folder of its own. Any number of nodes can share it.
+#[derive(Debug)]
+pub struct SoftHsm {
+    name: String,
+    folder: Scratch,
+    real_module: PathBuf,
+    /// Raising it loses all sessions.
+    epoch: AtomicU64,
+    pin: Mutex<String>,
+}
+
+impl SoftHsm {
+    /// Creates a token with the label `name` and the PIN [`PIN`]. Without SoftHSM, reports a skip.
+    pub fn new(name: &str) -> Option<Self> {
+        let has_tool = Command::new("pkcs11-tool").arg("--help").output().is_ok();
+        let Some(real_module) = softhsm_module().filter(|_| has_tool) else {
+            let test = std::thread::current().name().unwrap_or_default().to_owned();
+            skipped("HSMs", &format!("{test} needs the packages softhsm2 and opensc"));
+            return None;
+        };
+        let mut folder = Scratch::new("softhsm").expect("a temporary folder can be created");
+        // A token's files do not help to explain a failed test.
+        folder.passed();
+        let tokens = folder.path().join("tokens");
+        let settings = format!("directories.tokendir = {}\nlog.level = ERROR\n", tokens.display());
+        fs::write(folder.path().join("softhsm2.conf"), settings).expect("the settings can be written");
+        let token = Self {
+            name: name.to_owned(),
+            folder,
+            real_module,
+            epoch: AtomicU64::new(0),
+            pin: Mutex::default(),
+        };
+        token.wipe();
+        Some(token)
+    }
+
+    /// The member's name, which is also the token's label.
+    pub fn name(&self) -> &str {
+        &self.name
+    }
+
+    /// The folder of the token's files.
+    pub fn folder(&self) -> &Path {
+        self.folder.path()
+    }
+
+    fn file(&self, name: &str) -> String {
+        self.folder().join(name).display().to_string()
+    }
+
+    /// Returns the configuration that reaches the token through the faulty module.
+    pub fn member(&self) -> MemberConfig {
+        let module = binaries()
+            .expect("the binaries are built")
+            .kmsd
+            .with_file_name(FAULTY_MODULE);
+        assert!(
+            module.is_file(),
+            "{} has not been built: run scripts/test",
+            module.display()
+        );
+        let mut member = self.direct_member();
+        let real_module = std::mem::replace(&mut member.module, module);
+        member.environment.extend([
+            (
+                "FAULTY_PKCS11_MODULE".to_owned(),
+                real_module.display().to_string(),
+            ),
+            ("FAULTY_PKCS11_CONTROL".to_owned(), self.file("control")),
+            (LOG_VARIABLE.to_owned(), self.file("log")),
+        ]);
+        member
+    }
+
+    /// Returns the configuration that loads SoftHSM itself. Faults and counters do not apply to it.
+    pub fn direct_member(&self) -> MemberConfig {
+        MemberConfig {
+            name: self.name.clone(),
+            module: self.real_module.clone(),
+            token_label: self.name.clone(),
+            environment: BTreeMap::from([("SOFTHSM2_CONF".to_owned(), self.file("softhsm2.conf"))]),
+        }
+    }
+
+    /// Replaces the current fault, with immediate effect.
+    pub fn inject(&self, fault: Fault) {
+        if matches!(fault, Fault::LostSessions | Fault::LostToken | Fault::LockedPin) {
+            self.epoch.fetch_add(1, Ordering::SeqCst);
+        }
+        self.write_control(&match fault {
+            Fault::Hang => "hang".to_owned(),
+            Fault::Slow(delay) => format!("slow {}", delay.as_micros()),
+            Fault::DeviceError => "device-error".to_owned(),
+            Fault::LostSessions => "none".to_owned(),
+            Fault::LostToken => "lost-token".to_owned(),
+            Fault::LockedPin => "locked-pin".to_owned(),
+            Fault::IvInPlace => "iv-in-place".to_owned(),
+            Fault::IvAppended => "iv-appended".to_owned(),
+        });
+    }
+
+    /// Ends the current fault.
+    pub fn heal(&self) {
+        self.write_control("none");
+    }
+
+    fn write_control(&self, fault: &str) {
+        let text = format!("{} {fault}\n", self.epoch.load(Ordering::SeqCst));
+        let staged = self.file("control.new");
+        let written = fs::write(&staged, text).and_then(|()| fs::rename(&staged, self.file("control")));
+        written.expect("the control file can be written");
+    }
+
+    /// Counts the logins of all workers, including failed ones.
+    pub fn login_attempts(&self) -> usize {
+        self.count("login") + self.failed_logins()
+    }
+
+    /// Counts the failed logins of all workers.
+    pub fn failed_logins(&self) -> usize {
+        self.count("failed login")
+    }
+
+    /// Counts the encryptions of anything but test messages.
+    pub fn encryptions(&self) -> usize {
+        self.count("encryption")
+    }
+
+    fn count(&self, event: &str) -> usize {
+        let log = fs::read_to_string(self.file("log")).unwrap_or_default();
+        log.lines().filter(|line| *line == event).count()
+    }
+
+    /// Sets the user's PIN. Workers stay logged in until their sessions are lost.
+    pub fn set_pin(&self, pin: &str) {
+        self.tool(&[
+            "--login",
+            "--login-type",
+            "so",
+            "--so-pin",
+            OFFICER_PIN,
+            "--init-pin",
+            "--new-pin",
+            pin,
+        ]);
+        pin.clone_into(&mut self.pin.lock().expect("no thread panicked"));
+    }
+
+    /// Replaces the token by an empty one with the PIN [`PIN`], and ends the current fault.
+    pub fn wipe(&self) {
+        self.initialize();
+        self.set_pin(PIN);
+        self.inject(Fault::LostSessions);
+    }
+
+    /// Replaces the token by an empty one that has no user PIN.
+    pub fn wipe_without_user(&self) {
+        self.initialize();
+        self.inject(Fault::LostSessions);
+    }
+
+    fn initialize(&self) {
+        self.inject(Fault::LostToken);
+        let tokens = self.folder().join("tokens");
+        let lock = self.lock();
+        if tokens.exists() {
+            fs::remove_dir_all(&tokens).expect("the token can be removed");
+        }
+        fs::create_dir(&tokens).expect("the token's folder can be created");
+        drop(lock);
+        self.tool(&["--init-token", "--label", &self.name, "--so-pin", OFFICER_PIN]);
+    }
+
+    /// Returns the sorted names of the token's keys, as `pkcs11-tool` sees them.
+    pub fn key_names(&self) -> Vec<String> {
+        let objects = self.as_user(&["--list-objects", "--type", "secrkey"]);
+        let labels = objects
+            .lines()
+            .filter_map(|line| line.trim().strip_prefix("label:"));
+        let names: BTreeSet<_> = labels
+            .filter_map(|label| label.trim().strip_prefix(LABEL_PREFIX))
+            .collect();
+        names.into_iter().map(str::to_owned).collect()
+    }
+
+    /// Runs `pkcs11-tool` with the user's PIN and returns its output. Faults and counters do not apply.
+    pub fn as_user(&self, arguments: &[&str]) -> String {
+        let pin = self.pin.lock().expect("no thread panicked").clone();
+        self.tool(&[&["--login", "--pin", &pin], arguments].concat())
+    }
+
+    fn tool(&self, arguments: &[&str]) -> String {
+        let _lock = self.lock();
+        let mut command = Command::new("pkcs11-tool");
+        command
+            .arg("--module")
+            .arg(&self.real_module)
+            .args(["--slot-index", "0"])
+            .args(arguments);
+        let output = command.env("SOFTHSM2_CONF", self.file("softhsm2.conf")).output();
+        let output = output.expect("pkcs11-tool can be started");
+        assert!(
+            output.status.success(),
+            "pkcs11-tool: {}",
+            String::from_utf8_lossy(&output.stderr)
+        );
+        String::from_utf8_lossy(&output.stdout).into_owned()
+    }
+
+    /// Acquires the lock that the faulty module holds while it uses the token's files.
+    fn lock(&self) -> File {
+        let file = File::create(self.file("control.lock")).expect("the lock file can be created");
+        file.lock().expect("the token can be locked");
+        file
+    }
+}
+
+/// Two tokens that form a cluster.
+#[derive(Debug)]
+pub struct HsmPair {
+    /// The member `hsm-a`.
+    pub a: SoftHsm,
+    /// The member `hsm-b`.
+    pub b: SoftHsm,
+    trust_anchor: PathBuf,
+}
+
+impl HsmPair {
+    /// Creates two tokens that share a transfer key. Without SoftHSM, reports a skip.
+    pub fn new() -> Option<Self> {
+        let pair = Self::unprepared()?;
+        pair.prepare();
+        Some(pair)
+    }
+
+    /// Creates two empty tokens. Without SoftHSM, reports a skip.
+    pub fn unprepared() -> Option<Self> {
+        let (a, b) = (SoftHsm::new("hsm-a")?, SoftHsm::new("hsm-b")?);
+        let authority = Authority::open_or_create(a.folder(), "hsm", DEVELOPMENT_MARK);
+        let trust_anchor = authority.expect("a CA can be created").certificate().to_owned();
+        Some(Self { a, b, trust_anchor })
+    }
+
+    /// Gives both tokens the transfer key. Its logins are not counted.
+    pub fn prepare(&self) {
+        let mut config = self.config(&[]);
+        for member in &mut config.members {
+            member.environment.remove(LOG_VARIABLE);
+        }
+        let pin = self.a.pin.lock().expect("no thread panicked").clone();
+        // The caller may be inside a runtime already.
+        let preparing = std::thread::spawn(move || {
+            let options = PrepareOptions {
+                generate: true,
+                ..PrepareOptions::default()
+            };
+            let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+            let report = |_: &str, outcome: Result<_, _>| drop(outcome.expect("each token can be prepared"));
+            let worker = worker();
+            let preparing = kms_hsm::prepare(&config, &worker, &pin, &options, report);
+            runtime.expect("a runtime can be built").block_on(preparing)
+        });
+        preparing
+            .join()
+            .expect("nothing panicked")
+            .expect("the tokens can be prepared");
+    }
+
+    /// Returns the pair's configuration. Its timeout allows for a busy machine.
+    pub fn config(&self, accounts: &[&str]) -> ClusterConfig {
+        ClusterConfig {
+            id: CLUSTER_ID.to_owned(),
+            accounts: accounts.iter().map(|account| (*account).to_owned()).collect(),
+            trust_anchor: self.trust_anchor.clone(),
+            pin: "{password}".to_owned(),
+            gcm_iv: GcmIv::Caller,
+            key_sync: KeySync::Concord,
+            timeout_ms: 1000,
+            sessions: 8,
+            queued_calls_max: 1024,
+            members: vec![self.a.member(), self.b.member()],
+        }
+    }
+
+    /// Returns [`Self::config`] as text to append to a node's configuration.
+    pub fn config_toml(&self, accounts: &[&str]) -> String {
+        to_toml(&self.config(accounts))
+    }
+
+    /// Returns the PEM certificate for `TrustAnchorCertificate`.
+    pub fn trust_anchor(&self) -> String {
+        fs::read_to_string(&self.trust_anchor).expect("the trust anchor can be read")
+    }
+}
+
+/// Formats a cluster as an `[[hsm_clusters]]` entry.
+pub fn to_toml(config: &ClusterConfig) -> String {
+    // JSON's strings, numbers and arrays are valid TOML.
+    let table = |header: &str, values: serde_json::Value| {
+        let entries = values.as_object().into_iter().flatten();
+        let lines: Vec<String> = entries.map(|(key, value)| format!("{key} = {value}\n")).collect();
+        format!("\n{header}\n{}", lines.concat())
+    };
+    let settings = serde_json::json!({
+        "id": config.id, "accounts": config.accounts, "trust_anchor": config.trust_anchor, "pin": config.pin,
+        "gcm_iv": config.gcm_iv, "key_sync": config.key_sync, "timeout_ms": config.timeout_ms,
+        "sessions": config.sessions, "queued_calls_max": config.queued_calls_max,
+    });
+    let mut text = table("[[hsm_clusters]]", settings);
+    for member in &config.members {
+        let settings = serde_json::json!({ "name": member.name, "module": member.module, "token_label": member.token_label });
+        text += &table("[[hsm_clusters.members]]", settings);
+        text += &table(
+            "[hsm_clusters.members.environment]",
+            serde_json::json!(member.environment),
+        );
+    }
+    text
+}
+
+/// Returns the command that runs a worker of the `kmsd` under test.
+pub fn worker() -> WorkerCommand {
+    WorkerCommand::kmsd(binaries().expect("the binaries are built").kmsd, true)
+}

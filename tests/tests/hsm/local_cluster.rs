@@ -1,0 +1,48 @@
+//! `scripts/local-cluster up --hsm`, which loads SoftHSM without the faulty module.
+
+use kms_local_cluster::hsm::softhsm_module;
+use kms_tests::programs::{command, run};
+use kms_tests::summary::skipped;
+use kms_tests::test_cluster::TestCluster;
+use std::time::Duration;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn demo_encrypts_while_one_hsm_is_stopped() -> anyhow::Result<()> {
+    if softhsm_module().is_none() {
+        skipped("HSMs", "local-cluster up --hsm needs the package softhsm2");
+        return Ok(());
+    }
+    let cluster = TestCluster::make("local-hsm", &["us-east-1"], 3, |_| ()).await?;
+    let local_cluster = async |arguments: &[&str]| {
+        let mut program = command(cluster.binaries().kmsd.with_file_name("local-cluster"));
+        program.arg("--state").arg(cluster.folder()).args(arguments);
+        anyhow::Ok(
+            run("local-cluster", &mut program, Duration::from_secs(300))
+                .await?
+                .output,
+        )
+    };
+    let refused = local_cluster(&["stop-hsm", "hsm-a"])
+        .await
+        .unwrap_err()
+        .to_string();
+    assert!(refused.contains("the cluster has no HSMs"), "{refused}");
+
+    let output = local_cluster(&["up", "--hsm"]).await?;
+    let (_, after_stop) = output.split_once("Stop hsm-a").unwrap();
+    assert!(
+        after_stop.contains(" encrypt ") && after_stop.contains("attack at dawn"),
+        "{output}"
+    );
+
+    // A repeated `up` keeps the tokens, and starts an HSM that was left stopped.
+    local_cluster(&["stop-hsm", "hsm-b"]).await?;
+    local_cluster(&["up", "--hsm", "--no-demo"]).await?;
+    let ciphertext = cluster.folder().join("demo-message.kms").display().to_string();
+    assert_eq!(
+        cluster.kmsctl(&["decrypt", "--in", &ciphertext])?,
+        "attack at dawn"
+    );
+    cluster.passed();
+    Ok(())
+}
