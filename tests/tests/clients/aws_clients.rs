@@ -1,6 +1,7 @@
 //! Unmodified AWS clients work against two regions. They run in turn on one shared cluster.
 
 mod examples;
+mod external_key_store;
 mod revocation;
 mod workplace;
 
