@@ -25,6 +25,41 @@ groups:
         annotations:
           summary: "Node {{ $labels.instance }} of {{ $labels.region }} is rejecting requests."
           runbook: "`kmsctl status` shows the reason."
+      - alert: KmsNodeSealed
+        expr: kms_sealed == 1
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "Node {{ $labels.instance }} of {{ $labels.region }} is sealed."
+          runbook: "`kmsctl seal status` shows why. Do not restart other nodes: docs/runbooks/sealed-node.md."
+      - alert: KmsSealFailing
+        expr: (kms_seals_failing > 0 or kms_seals == 0) and kms_sealed == 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "A seal of node {{ $labels.instance }} of {{ $labels.region }} does not open, so the node may not start again."
+          runbook: "Do not restart the node. Repair or replace the seal: docs/runbooks/sealed-node.md."
+      - alert: KmsNoRecoverySeal
+        expr: kms_seals_self_contained == 0 and kms_seals > 0 and kms_sealed == 0
+        for: 1h
+        labels: { severity: warning }
+        annotations:
+          summary: "Every seal of node {{ $labels.instance }} of {{ $labels.region }} depends on an HSM or a KMS."
+          runbook: "Create recovery shares: docs/operations/seals.md."
+      - alert: KmsSealUntested
+        expr: kms_seals_untested > 0 and kms_sealed == 0
+        for: 1h
+        labels: { severity: warning }
+        annotations:
+          summary: "A seal of node {{ $labels.instance }} of {{ $labels.region }} has never been tested."
+          runbook: "Run `kmsctl seal test NAME`: docs/operations/seals.md."
+      - alert: KmsSealsDiffer
+        expr: max by (region) (kms_seals and kms_sealed == 0) != min by (region) (kms_seals and kms_sealed == 0)
+        for: 1h
+        labels: { severity: warning }
+        annotations:
+          summary: "The nodes of {{ $labels.region }} have different seals."
+          runbook: "Repeat the `kmsctl seal add` or `kmsctl seal remove` that did not reach every node: docs/operations/seals.md."
       - alert: KmsRegionDown
         expr: sum by (region) (kms_serving) == 0 or count by (region) (up{job="concord-kms"} == 0) == count by (region) (up{job="concord-kms"})
         for: 10s
@@ -46,6 +81,13 @@ groups:
         annotations:
           summary: "Node {{ $labels.instance }} is {{ $value }} log entries behind its region."
           runbook: "Check the node's disk and CPU. Do not stop or remove another node until it has caught up."
+      - alert: KmsRotationWaiting
+        expr: max by (region) (kms_rotation_waiting) == 1
+        for: 1h
+        labels: { severity: warning }
+        annotations:
+          summary: "A key rotation in {{ $labels.region }} is waiting for an operator or a node."
+          runbook: "`kmsctl status` names what it is waiting for. Callers are not affected: docs/operations/rotation.md."
       - alert: KmsVersionsDiffer
         expr: >-
           count by (region) (count by (region, version) (kms_build_info)) > 1
@@ -104,6 +146,27 @@ groups:
         annotations:
           summary: "Split brain: {{ $labels.region }} and another region can both act as primary for the same keys."
           runbook: "`kmsctl status` prints the `disaster settle` command that resolves it: docs/runbooks/split-brain.md."
+      - alert: KmsKeyStoreUnavailable
+        expr: kms_key_stores_unavailable > 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} of {{ $labels.region }} cannot use the keys of {{ $value }} custom key stores."
+          runbook: "`kmsctl key-stores status` shows the cause: docs/guides/hsm-key-stores.md, docs/guides/external-key-stores.md."
+      - alert: KmsHsmDown
+        expr: kms_hsm_up == 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "HSM {{ $labels.member }} is out of service for {{ $labels.instance }} of {{ $labels.region }}."
+          runbook: "`kmsctl key-stores status` shows the cause. CreateKey needs two HSMs: docs/guides/hsm-key-stores.md."
+      - alert: KmsHsmKeyNearLimit
+        expr: kms_hsm_keys_near_limit > 0
+        for: 0s
+        labels: { severity: warning }
+        annotations:
+          summary: "An HSM key in {{ $labels.region }} has used half of its 2^32 encryptions, and still encrypts."
+          runbook: "`kmsctl status` names the key. Its account must switch to a new one: docs/guides/hsm-key-stores.md."
       - alert: KmsKeysWithoutPrimary
         expr: max by (region) (kms_keys_without_primary) > 0
         for: 5m
@@ -170,6 +233,13 @@ groups:
         annotations:
           summary: "The certificate of the {{ $labels.listener }} listener of {{ $labels.instance }} expires within two weeks."
           runbook: "Renew it and replace its files. The node reloads them without a restart: docs/operations/certificates.md."
+      - alert: KmsXksCertificateExpires
+        expr: min by (region, store) (kms_xks_certificate_expires_timestamp_seconds) - time() < 14 * 86400
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "The certificate of the proxy of key store {{ $labels.store }} expires within two weeks."
+          runbook: "Have the proxy's owner renew it. Once it expires, the key store's keys cannot be used: docs/guides/external-key-stores.md."
       - alert: KmsClockOff
         expr: abs(kms_clock_offset_seconds) > 1
         for: 1m

@@ -37,13 +37,18 @@ pub mod proposal;
 pub mod raft_message;
 pub mod replication_request;
 pub mod row;
+pub mod seal_file;
 pub mod sealed_material;
 pub mod sealing_key;
+pub mod share;
 pub mod shipment;
 pub mod snapshot_file;
 pub mod snapshot_transfer;
 pub mod trail;
 pub mod wrapped_key;
+pub mod xks_request;
+pub mod xks_response;
+pub mod xks_signature;
 
 /// A valid input for a target, stored as a file in its corpus.
 pub struct Seed {
@@ -99,11 +104,16 @@ pub const TARGETS: &[Target] = targets![
     raft_message,
     replication_request,
     row,
+    seal_file,
     sealed_material,
     sealing_key,
+    share,
     shipment,
     snapshot_file,
     snapshot_transfer,
     trail,
     wrapped_key,
+    xks_request,
+    xks_response,
+    xks_signature,
 ];

@@ -15,8 +15,10 @@ pub mod region_links;
 pub mod replacement;
 pub mod scratch;
 pub mod soak;
+pub mod softhsm;
 pub mod summary;
 pub mod test_cluster;
+pub mod xks_proxy;
 
 pub use kms_local_cluster::{
     aws_profiles, certificates, client, cluster, demo, files, forming, names, process, wait,

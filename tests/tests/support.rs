@@ -7,6 +7,7 @@ pub(crate) mod every_operation;
 pub(crate) mod imports;
 pub(crate) mod raft_client;
 pub(crate) mod service_model;
+pub(crate) mod xks_proxy;
 
 use anyhow::Context;
 use kms_proto::admin::v1::RegionStatusResponse;

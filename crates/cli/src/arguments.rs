@@ -32,6 +32,7 @@ use crate::commands::key_management::import::ImportCommand;
 use crate::commands::key_management::keys::KeysCommand;
 use crate::commands::key_management::rotation::RotationCommand;
 use crate::commands::key_management::tags::TagsCommand;
+use crate::commands::key_stores::KeyStoresCommand;
 use crate::commands::local::completions::Completions;
 use crate::commands::local::context::ContextCommand;
 use crate::commands::local::man_pages::ManPages;
@@ -43,8 +44,10 @@ use crate::commands::recovery::backup::BackupCommand;
 use crate::commands::recovery::council::CouncilCommand;
 use crate::commands::recovery::failover::DisasterCommand;
 use crate::commands::region::RegionCommand;
+use crate::commands::seal::SealCommand;
 use crate::commands::setup::Setup;
 use crate::commands::status::Status;
+use crate::commands::xks::XksCommand;
 use crate::exit_code;
 use crate::options::Options;
 
@@ -117,6 +120,9 @@ pub(crate) enum Command {
     /// Import your own key material into a key of origin EXTERNAL
     #[command(subcommand)]
     Import(ImportCommand),
+    /// Manage custom key stores, which keep keys in HSMs or behind an XKS proxy
+    #[command(subcommand, visible_alias = "key-store")]
+    KeyStores(KeyStoresCommand),
     /// Create a replica of a multi-Region key in another region
     Replicate(Replicate),
     /// Make a replica the primary key, while both regions are up
@@ -124,6 +130,9 @@ pub(crate) enum Command {
     /// Manage a region's nodes and its pairing with other regions
     #[command(subcommand)]
     Region(RegionCommand),
+    /// Unseal nodes, and manage the seals that protect the root key
+    #[command(subcommand)]
+    Seal(SealCommand),
     /// Search, export and verify the audit trail
     #[command(subcommand)]
     Audit(AuditCommand),
@@ -142,6 +151,9 @@ pub(crate) enum Command {
     /// Manage the access keys that AWS clients sign with
     #[command(subcommand, visible_alias = "access-key")]
     AccessKeys(AccessKeysCommand),
+    /// Offer keys to AWS KMS or another cluster, as their external key store
+    #[command(subcommand)]
+    Xks(XksCommand),
     /// Show and manage the replication of multi-Region keys
     #[command(subcommand)]
     Replication(ReplicationCommand),
@@ -311,6 +323,12 @@ mod tests {
     fn invalid_and_conflicting_arguments_are_rejected() {
         for line in [
             "data-key K --spec AES_128 --bytes 16",
+            "key-stores create vault",
+            "key-stores create vault --hsm-cluster C",
+            "key-stores create vault --hsm-cluster C --trust-anchor f --path /kms/xks/v1",
+            "key-stores create outer --proxy U --proxy-config f --access-key-id A",
+            "key-stores create outer --proxy U --password-file f",
+            "key-stores update outer --secret-file f",
             "keys create --timeout 0",
             "keys list --endpoint http://localhost:7101",
             "keys list --limit 0",

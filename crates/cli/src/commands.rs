@@ -4,12 +4,15 @@ pub(crate) mod access;
 pub(crate) mod audit;
 pub(crate) mod crypto;
 pub(crate) mod key_management;
+pub(crate) mod key_stores;
 pub(crate) mod local;
 pub(crate) mod multi_region;
 pub(crate) mod recovery;
 pub(crate) mod region;
+pub(crate) mod seal;
 pub(crate) mod setup;
 pub(crate) mod status;
+pub(crate) mod xks;
 
 use crate::arguments::Command;
 use crate::failure::Failure;
@@ -20,6 +23,7 @@ pub(crate) async fn run(session: &Session, command: &Command) -> Result<(), Fail
     let running = Box::pin(dispatch(session, command));
     let name = match command {
         Command::Region(region::RegionCommand::Status { .. }) => "region status",
+        Command::Seal(seal::SealCommand::Status) => "seal status",
         Command::Replication(multi_region::replication::ReplicationCommand::Status { .. }) => {
             "replication status"
         }
@@ -39,6 +43,7 @@ async fn dispatch(session: &Session, command: &Command) -> Result<(), Failure> {
         Command::Rotation(command) => command.run(session).await,
         Command::Policy(command) => command.run(session).await,
         Command::Blocks(command) => command.run(session).await,
+        Command::Xks(command) => command.run(session).await,
         Command::Grants(command) => command.run(session).await,
         Command::Iam(command) => command.run(session).await,
         Command::Encrypt(command) => command.run(session).await,
@@ -55,9 +60,11 @@ async fn dispatch(session: &Session, command: &Command) -> Result<(), Failure> {
         Command::DataKeyPair(command) => command.run(session).await,
         Command::Random(command) => command.run(session).await,
         Command::Import(command) => command.run(session).await,
+        Command::KeyStores(command) => command.run(session).await,
         Command::Replicate(command) => command.run(session).await,
         Command::Promote(command) => command.run(session).await,
         Command::Region(command) => command.run(session).await,
+        Command::Seal(command) => command.run(session).await,
         Command::Audit(command) => command.run(session).await,
         Command::Backup(command) => command.run(session).await,
         Command::Council(command) => command.run(session).await,

@@ -45,6 +45,7 @@ mod vectors;
 pub mod wrap;
 #[cfg(test)]
 mod wycheproof;
+pub mod xks_proxy;
 
 pub use error::{CryptoError, Fault};
 pub use fields::Fields;

@@ -44,6 +44,8 @@ catalog! {
     /// Neither the observer nor any peer that was queried reaches the region.
     RegionUnreachable = "region_unreachable",
         "kms_peer_region_silent_seconds", "KmsPeerRegionSilent", "runbooks/lost-region";
+    /// A node is waiting for a seal to open.
+    NodeSealed = "node_sealed", "kms_sealed", "KmsNodeSealed", "runbooks/sealed-node";
     /// Some nodes respond, but none of them is in contact with a majority.
     NoQuorum = "no_quorum", "kms_raft_leads", "KmsRegionLeaderless", "runbooks/lost-quorum";
     /// The nodes that respond have empty data folders.
@@ -71,6 +73,14 @@ catalog! {
     NodeDown = "node_down", "up", "KmsNodeDown", "runbooks/lost-node";
     /// A node responds to operators, but rejects callers.
     NodeNotServing = "node_not_serving", "kms_serving", "KmsNodeNotServing", "runbooks/lost-node";
+    /// A custom key store has failed, or a node reaches none of its HSMs, or not its proxy.
+    KeyStoreUnavailable = "key_store_unavailable",
+        "kms_key_stores_unavailable", "KmsKeyStoreUnavailable", "guides/hsm-key-stores";
+    /// An HSM of a connected key store is out of service.
+    HsmDown = "hsm_down", "kms_hsm_up", "KmsHsmDown", "guides/hsm-key-stores";
+    /// An HSM key that still encrypts has used half of its encryptions.
+    HsmKeyNearLimit = "hsm_key_near_limit",
+        "kms_hsm_keys_near_limit", "KmsHsmKeyNearLimit", "guides/hsm-key-stores";
     /// After a failover, no copy of some keys could become primary.
     KeysWithoutPrimary = "keys_without_primary",
         "kms_keys_without_primary", "KmsKeysWithoutPrimary", "runbooks/lost-region";
@@ -89,6 +99,14 @@ catalog! {
     /// Files of an audit trail were deleted, replaced or truncated.
     AuditDamaged = "audit_damaged",
         "kms_audit_files_damaged_total", "KmsAuditFilesDamaged", "operations/audit";
+    /// A seal of a running node does not open.
+    SealFailing = "seal_failing", "kms_seals_failing", "KmsSealFailing", "runbooks/sealed-node";
+    /// Every seal of a node depends on an HSM or a KMS.
+    NoRecoverySeal = "no_recovery_seal", "kms_seals_self_contained", "KmsNoRecoverySeal", "operations/seals";
+    /// A seal has never opened on a node.
+    SealUntested = "seal_untested", "kms_seals_untested", "KmsSealUntested", "operations/seals";
+    /// The nodes of a region have different seals.
+    SealsDiffer = "seals_differ", "kms_seals", "KmsSealsDiffer", "operations/seals";
     /// No node is configured to write backups.
     BackupNotConfigured = "backup_not_configured",
         "kms_backup_age_seconds", "KmsBackupsNotConfigured", "operations/backups";
@@ -103,6 +121,8 @@ catalog! {
         "kms_peer_region_clock_offset_seconds", "KmsRegionClockOff", "operations/monitoring";
     /// The nodes of a region run different versions.
     VersionSkew = "version_skew", "kms_newest_feature_level", "KmsVersionsDiffer", "operations/upgrades";
+    /// A rotation of the root key or the wrapping key, or a destruction, has not finished.
+    RotationWaiting = "rotation_waiting", "kms_rotation_waiting", "KmsRotationWaiting", "operations/rotation";
 }
 
 impl ProblemKind {

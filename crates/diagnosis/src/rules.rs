@@ -2,9 +2,12 @@
 //! region that is down has one problem, not one for each peer that cannot replicate to it.
 
 mod availability;
+mod key_stores;
 mod nodes;
 mod recovery;
 mod replication;
+mod rotation;
+mod seals;
 
 pub(crate) use nodes::{backup_state, first_certificate_expiry, versions, worst_clock_offset_ms};
 pub(crate) use recovery::is_in_split_brain;
@@ -17,6 +20,9 @@ pub(crate) fn find_problems(topology: &Topology<'_>) -> Vec<Problem> {
     for region in &topology.regions {
         problems.extend(availability::check(topology, region));
         problems.extend(nodes::check(topology, region));
+        problems.extend(seals::check(topology, region));
+        problems.extend(rotation::check(topology, region));
+        problems.extend(key_stores::check(topology, region));
         problems.extend(recovery::check(topology, region));
         problems.extend(replication::check(topology, region));
     }

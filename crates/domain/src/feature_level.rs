@@ -168,3 +168,6 @@ pub const PEER_BLOCKS_LEVEL: u32 = 11;
 
 /// A restored region records when it was restored.
 pub const RESTORE_TIME_LEVEL: u32 = 11;
+
+/// Custom key stores and their keys exist.
+pub const KEY_STORES_LEVEL: u32 = 11;

@@ -9,13 +9,17 @@ mod grant_index;
 mod homes;
 mod iam;
 mod indexes;
+mod key_hierarchy;
+mod key_stores;
 mod lookup;
 mod losses;
+mod proxy_stores;
 mod resolve;
 mod status;
 
 pub use grant_index::GrantQuery;
 pub use indexes::Deadline;
+pub use key_hierarchy::hierarchy_events;
 pub use resolve::Resolved;
 pub use status::{ClaimStatus, CopyStatus, LossStatus, RegionStatus};
 
@@ -27,6 +31,7 @@ use crate::model::rows::{
     Answer, HpkeKeyRow, ImportParameters, KeyUsageRow, OutboxRow, PeerRegion, Region, Row, RowChange, RowKey,
     WrappingKeyRow,
 };
+use crate::vocabulary::KeyStoreId;
 use crate::vocabulary::{
     AccessKeyId, AccountId, AliasName, GrantId, HpkeKeyId, IamId, ImportTokenId, MaterialId, Principal,
     RegionName, WrappingKeyId,

@@ -11,6 +11,7 @@ pub mod grant_operation;
 pub mod iam_id;
 pub mod ids;
 pub mod import;
+pub mod key_store;
 mod names;
 pub mod operation;
 pub mod principal;
@@ -35,6 +36,7 @@ pub use ids::{
     WrappingKeyId,
 };
 pub use import::ImportType;
+pub use key_store::{ConnectionErrorCode, ConnectionState, KeyStoreException, KeyStoreId, KeyStoreType};
 pub use operation::Operation;
 pub use principal::Principal;
 pub use region::RegionName;

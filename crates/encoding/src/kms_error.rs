@@ -37,6 +37,10 @@ impl Wire for KmsError {
             Self::KeyUnavailable(arn) => Error::KeyUnavailable(arn.to_message()),
             Self::AccessDenied(text) => Error::AccessDenied(text.clone()),
             Self::Fenced(region) => Error::Fenced(region.to_string()),
+            Self::KeyStore(exception, text) => Error::KeyStore(pb::KeyStoreError {
+                exception: exception.to_field(),
+                text: text.clone(),
+            }),
             Self::DryRun => Error::DryRun(nothing),
             Self::RequestIdReused => Error::RequestIdReused(nothing),
             Self::RegionNotPaired(region) => Error::RegionNotPaired(region.to_string()),
@@ -87,6 +91,7 @@ impl Wire for KmsError {
             Error::KeyUnavailable(arn) => Self::KeyUnavailable(Wire::from_message(arn, name)?),
             Error::AccessDenied(text) => Self::AccessDenied(text),
             Error::Fenced(region) => Self::Fenced(Wire::from_message(region, name)?),
+            Error::KeyStore(error) => Self::KeyStore(Field::from_field(error.exception, name)?, error.text),
             Error::DryRun(_) => Self::DryRun,
             Error::RequestIdReused(_) => Self::RequestIdReused,
             Error::RegionNotPaired(region) => Self::RegionNotPaired(Wire::from_message(region, name)?),

@@ -39,6 +39,7 @@ impl Wire for Reply {
                     material_id: material_id.to_field(),
                 })
             }
+            Self::KeyStoreCreated { id } => Variant::KeyStoreCreated(id.to_message()),
             Self::GrantCreated { id } => Variant::GrantCreated(id.to_message()),
             Self::AccessKeyCreated { id } => Variant::AccessKeyCreated(id.to_string()),
             Self::IdentityAccepted(outcome) => Variant::IdentityAccepted(outcome.to_message()),
@@ -66,6 +67,9 @@ impl Wire for Reply {
             },
             Variant::KeyMaterialImported(imported) => Self::KeyMaterialImported {
                 material_id: Field::from_field(imported.material_id, name)?,
+            },
+            Variant::KeyStoreCreated(id) => Self::KeyStoreCreated {
+                id: Field::from_field(id, name)?,
             },
             Variant::GrantCreated(id) => Self::GrantCreated {
                 id: Wire::from_message(id, "grant")?,

@@ -5,6 +5,7 @@ use kms_domain::model::identity::IdentityId;
 use kms_domain::model::key::KeyName;
 use kms_domain::model::multi_region::RecordId;
 use kms_domain::model::peer_blocks::BlockTag;
+use kms_domain::vocabulary::KeyStoreId;
 use kms_domain::vocabulary::ids::KeyIdKind;
 use kms_domain::vocabulary::{
     AccessKeyId, AccountId, AliasName, GrantId, IamId, ImportTokenId, MaterialId, Principal, RegionName,
@@ -77,6 +78,12 @@ impl Part for AccessKeyId {
 }
 
 impl Part for IamId {
+    fn push_to(&self, bytes: &mut Vec<u8>) {
+        bytes.extend_from_slice(self.as_str().as_bytes());
+    }
+}
+
+impl Part for KeyStoreId {
     fn push_to(&self, bytes: &mut Vec<u8>) {
         bytes.extend_from_slice(self.as_str().as_bytes());
     }

@@ -40,7 +40,7 @@ messages! {
     };
     Key => KeyRow {
         name, spec, usage, origin, creation_date, description, policy, tags, enabled, deletion, rotation, current_material,
-        next_material_sequence, multi_region, revisions, import,
+        next_material_sequence, multi_region, revisions, import, store,
     } written by without_default_import read by with_default_import;
     Revisions => Revisions { authz, tags, description, material };
     Deletion => Deletion { pending_window_days, shown_date, deadline, is_final };

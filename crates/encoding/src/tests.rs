@@ -8,4 +8,5 @@ mod protocol_text;
 mod round_trip;
 mod sample;
 mod sample_commands;
+mod sample_key_stores;
 mod sample_rows;

@@ -43,7 +43,7 @@ numbers! {
     WrappingKeySpec { Rsa2048, Rsa3072, Rsa4096 }
     StateProblem {
         PendingDeletion, PendingReplicaDeletion, NotPendingDeletion, PendingImport, Unavailable, Creating, Updating,
-        RotationPending, NoImportedMaterialToRotateTo, ImportedMaterialPending, Destroyed,
+        RotationPending, NoImportedMaterialToRotateTo, ImportedMaterialPending, Destroyed, Offered,
     }
 }
 

@@ -12,6 +12,7 @@ use kms_domain::vocabulary::{
     AccessKeyId, AccountId, AliasName, GrantId, GrantOperation, IamId, ImportTokenId, Incarnation, Malformed,
     MaterialId, Principal, RegionName, Timestamp,
 };
+use kms_domain::vocabulary::{ConnectionErrorCode, ConnectionState, KeyStoreException, KeyStoreId};
 use prost::Message;
 
 use super::DecodeError;
@@ -157,8 +158,12 @@ texts!(
     AccessKeyId,
     AccountId,
     AliasName,
+    ConnectionErrorCode,
+    ConnectionState,
     GrantOperation,
     IamId,
+    KeyStoreException,
+    KeyStoreId,
     Operation,
     Principal,
     RegionName

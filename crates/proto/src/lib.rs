@@ -38,6 +38,11 @@ mod concord {
                     ));
                 }
             }
+            pub mod rotation {
+                pub mod v1 {
+                    include!(concat!(env!("OUT_DIR"), "/concord.kms.internal.rotation.v1.rs"));
+                }
+            }
             pub mod trail {
                 pub mod v1 {
                     include!(concat!(env!("OUT_DIR"), "/concord.kms.internal.trail.v1.rs"));
@@ -81,6 +86,10 @@ pub mod internal {
     /// Calls between regions.
     pub mod replication {
         pub use crate::concord::kms::internal::replication::v1;
+    }
+    /// The transfer of a new root key between nodes.
+    pub mod rotation {
+        pub use crate::concord::kms::internal::rotation::v1;
     }
     /// Queries between nodes for their audit trails.
     pub mod trail {

@@ -30,13 +30,17 @@ mod tests {
     use prost_types::field_descriptor_proto::Type;
 
     /// The names and types of secret fields in the public APIs.
-    const SECRET: [(&str, Type); 6] = [
+    const SECRET: [(&str, Type); 10] = [
+        ("shares", Type::String),
+        ("passphrase", Type::String),
         ("json", Type::String),
         ("plaintext", Type::Bytes),
         ("private_key_plaintext", Type::Bytes),
         ("message", Type::Bytes),
         ("shared_secret", Type::Bytes),
         ("secret_access_key", Type::String),
+        ("key_store_password", Type::String),
+        ("raw_secret_access_key", Type::String),
     ];
 
     /// Lists the messages in a descriptor set that have a secret field.

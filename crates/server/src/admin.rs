@@ -14,16 +14,20 @@ mod council;
 mod create_backup;
 mod describe_replication;
 mod identities;
+mod key_hierarchy;
 mod key_overrides;
+mod key_stores;
 mod link_key;
 mod list_wrapping_keys;
 mod membership;
+mod proxy_stores;
 mod raft_errors;
 mod raise_feature_level;
 pub(crate) mod recovery;
 mod region_identity;
 mod region_pairs;
 mod region_status;
+mod seals;
 mod trigger_snapshot;
 
 use crate::audit::{Audit, AuditPayload, Unaudited};
@@ -32,8 +36,10 @@ use crate::config::Config;
 use crate::errors::{OperationError, status};
 use crate::grpc::request_id;
 use crate::identity::{Operator, Peer};
+use crate::key_stores::KeyStores;
 use crate::keyring::Keyring;
 use crate::node::{ListenerTls, Readiness};
+use crate::seal::manager::SealManager;
 use crate::service::Call;
 use crate::service::handler::handle_call;
 use call::{AdminCall, OperatorCall};
@@ -65,6 +71,8 @@ pub(crate) struct AdminParts {
     pub(crate) replication: kms_replication::Handle,
     pub(crate) disk: Arc<DataFolder>,
     pub(crate) keyring: Arc<Keyring>,
+    pub(crate) seals: Arc<SealManager>,
+    pub(crate) key_stores: Arc<KeyStores>,
     pub(crate) clock: Clock,
     pub(crate) audit: Arc<Audit>,
     pub(crate) backup_age: crate::backup::BackupAge,

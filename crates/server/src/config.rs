@@ -5,14 +5,20 @@
 //! `docs/reference/configuration.md` describes every setting.
 
 mod files;
+mod hsm_clusters;
 mod limits;
 mod validate;
+mod xks_endpoints;
+mod xks_listener;
 
 #[cfg(test)]
 mod tests;
 
 pub use files::Findings;
+pub(crate) use hsm_clusters::read_trust_anchor;
 pub use limits::{Consensus, Limits};
+pub use xks_endpoints::XksEndpoint;
+pub use xks_listener::XksListener;
 
 use crate::tls::TlsFiles;
 use kms_domain::vocabulary::{NodeId, RegionName};
@@ -57,6 +63,9 @@ pub enum ConfigError {
 #[derive(Debug, Clone, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Config {
+    /// The file that the settings were read from. A node rereads its `[seal]` section.
+    #[serde(skip)]
+    pub path: PathBuf,
     /// The name of the whole installation. It is part of every certificate identity.
     pub cluster: String,
     /// The region this node belongs to.
@@ -71,12 +80,14 @@ pub struct Config {
     /// The log format and levels.
     #[serde(default)]
     pub log: Log,
-    /// Where the root key is stored.
-    pub seal: Seal,
+    /// The seals that protect the root key.
+    pub seal: kms_seal::SealConfig,
     /// The listener for the gRPC API.
     pub client: Listener,
     /// The listener for the AWS-compatible API. It is disabled if absent.
     pub http: Option<HttpListener>,
+    /// The listener for the XKS proxy API. It is disabled if absent.
+    pub xks: Option<XksListener>,
     /// The listener for the admin API.
     pub admin: Listener,
     /// The listener for the other nodes of the region.
@@ -105,6 +116,12 @@ pub struct Config {
     pub services: BTreeMap<String, String>,
     /// The web identity providers whose signing keys this node may fetch. If absent, it fetches none.
     pub web_identity: Option<WebIdentity>,
+    /// The external key store proxies that this node may contact.
+    #[serde(default)]
+    pub xks_endpoints: Vec<XksEndpoint>,
+    /// The clusters of HSMs that accounts may attach as custom key stores.
+    #[serde(default)]
+    pub hsm_clusters: Vec<kms_hsm::ClusterConfig>,
 }
 
 /// Rate limits for one node, in requests per second. An absent value means no limit.
@@ -228,26 +245,6 @@ pub enum LogFormat {
     Json,
 }
 
-/// Where the root key is stored.
-#[derive(Debug, Clone, Deserialize)]
-#[serde(tag = "provider", rename_all = "snake_case", deny_unknown_fields)]
-pub enum Seal {
-    /// A file that only the server's user can read (mode 0600).
-    File {
-        /// The root key file, created by `kmsd seal init`.
-        path: PathBuf,
-    },
-}
-
-impl Seal {
-    /// The root key file.
-    pub fn path(&self) -> &Path {
-        match self {
-            Self::File { path } => path,
-        }
-    }
-}
-
 /// A mutual TLS listener: its address, its certificate and the CAs of its clients.
 ///
 /// The Raft listener's certificate is also the node's client certificate. Other nodes learn the Raft address
@@ -295,13 +292,7 @@ impl HttpListener {
     /// Returns the certificate and key files, or `None` for plain HTTP.
     pub fn tls_files(&self) -> Option<TlsFiles> {
         let (certificate, key) = self.certificate.clone().zip(self.key.clone())?;
-        Some(TlsFiles {
-            certificate,
-            key,
-            ca: None,
-            crl: None,
-            uri: None,
-        })
+        Some(TlsFiles::without_ca(certificate, key))
     }
 }
 
@@ -374,6 +365,7 @@ impl Config {
             path: path.to_owned(),
             source: Box::new(source),
         })?;
+        path.clone_into(&mut config.path);
         config.resolve_paths(path.parent().unwrap_or(Path::new(".")));
         match config.first_problem() {
             None => Ok(config),
@@ -404,7 +396,10 @@ impl Config {
     }
 
     fn resolve_paths(&mut self, folder: &Path) {
-        let Seal::File { path } = &mut self.seal;
+        for cluster in &mut self.hsm_clusters {
+            cluster.resolve_paths(folder);
+        }
+        self.seal.resolve_paths(folder);
         let (client, admin) = (&mut self.client, &mut self.admin);
         let (raft, replication) = (&mut self.raft, &mut self.replication);
         let of_http = self.http.iter_mut();
@@ -421,10 +416,11 @@ impl Config {
         let optional = optional
             .chain(backups)
             .chain(issuers)
+            .chain(self.xks_endpoints.iter_mut().flat_map(XksEndpoint::paths_mut))
+            .chain(self.xks.iter_mut().flat_map(XksListener::paths_mut))
             .chain(&mut self.audit.folder);
         let paths = [
             &mut self.data_dir,
-            path,
             &mut client.certificate,
             &mut client.key,
             &mut client.ca,

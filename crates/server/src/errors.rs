@@ -4,7 +4,7 @@
 use crate::web_identity::TokenError;
 use kms_crypto::{CryptoError, Fault};
 use kms_domain::KmsError;
-use kms_domain::vocabulary::{KeyArn, RegionName};
+use kms_domain::vocabulary::{KeyArn, KeyStoreException, RegionName};
 use kms_proto::protocol_text::{CAUSE_KEY, CAUSE_UNCONFIRMED_CHANGE};
 use kms_raft::{ProposeError, ReadError};
 use std::collections::HashMap;
@@ -204,11 +204,33 @@ const fn kms_code(error: &KmsError) -> Code {
         | KmsError::InvalidSignature
         | KmsError::InvalidMac
         | KmsError::InvalidKeyUsage(_) => Code::InvalidArgument,
+        KmsError::KeyStore(exception, _) => key_store_code(*exception),
         KmsError::ExpiredImportToken => Code::FailedPrecondition,
         KmsError::KeyUnavailable(_) | KmsError::Fenced(_) => Code::Unavailable,
         KmsError::DependencyTimeout(_) => Code::DeadlineExceeded,
         KmsError::StaleGuard => Code::Aborted,
         KmsError::Internal(_) => Code::Internal,
+    }
+}
+
+const fn key_store_code(exception: KeyStoreException) -> Code {
+    use KeyStoreException as E;
+    match exception {
+        E::NotFound | E::ClusterNotFound | E::XksKeyNotFound => Code::NotFound,
+        E::NameInUse | E::ClusterInUse | E::XksKeyAlreadyInUse | E::XksProxyUriInUse => Code::AlreadyExists,
+        E::ClusterNotRelated | E::IncorrectTrustAnchor | E::XksProxyIncorrectAuthenticationCredential => {
+            Code::InvalidArgument
+        }
+        E::InvalidState
+        | E::HasKeys
+        | E::ClusterInvalidConfiguration
+        | E::XksKeyInvalidConfiguration
+        | E::XksKeyInvalidResponse
+        | E::XksProxyInvalidConfiguration
+        | E::XksProxyInvalidResponse
+        | E::XksProxyUriUnreachable
+        | E::OperationFailed => Code::FailedPrecondition,
+        E::KeyUnavailable => Code::Unavailable,
     }
 }
 

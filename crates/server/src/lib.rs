@@ -19,9 +19,11 @@ pub mod errors;
 mod faults;
 pub mod feature_level;
 pub mod grpc;
+mod hierarchy;
 pub mod http;
 mod iam;
 pub mod identity;
+mod key_stores;
 pub mod keyring;
 mod leader;
 pub mod logging;
@@ -32,6 +34,7 @@ pub mod seal;
 pub mod service;
 pub mod tls;
 pub mod web_identity;
+mod xks_proxy;
 
 #[cfg(test)]
 mod testing;

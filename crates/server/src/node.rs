@@ -10,6 +10,7 @@ pub(crate) mod prometheus;
 mod readiness;
 mod region_time;
 mod run;
+mod sealed;
 mod shutdown;
 mod signals;
 mod start;
@@ -24,7 +25,9 @@ pub(crate) use start::{open_copy_of_disk, open_disk_to_restore};
 use crate::audit::Audit;
 use crate::clock::Clock;
 use crate::config::Config;
+use crate::key_stores::KeyStores;
 use crate::keyring::Keyring;
+use crate::seal::manager::SealManager;
 use crate::service::cache::MaterialCache;
 use crate::service::last_uses::PendingUses;
 use crate::service::usage::KeyUsages;
@@ -41,6 +44,8 @@ pub struct ListenerTls {
     pub client: Arc<ReloadingTls>,
     /// For the AWS-compatible API. `None` if that listener is disabled or uses plain HTTP.
     pub http: Option<Arc<ReloadingTls>>,
+    /// For the XKS proxy API. `None` if that listener is disabled.
+    pub xks: Option<Arc<ReloadingTls>>,
     /// For the admin API.
     pub admin: Arc<ReloadingTls>,
     /// For connections between the nodes of this region.
@@ -62,6 +67,10 @@ pub(crate) struct Running {
     pub disk: Arc<DataFolder>,
     /// The root key, and access to the region's keys that it protects.
     pub keyring: Arc<Keyring>,
+    /// The seals of the root key.
+    pub(crate) seals: Arc<SealManager>,
+    /// The connections to HSMs and external key store proxies.
+    pub(crate) key_stores: Arc<KeyStores>,
     /// The cache of unwrapped key material.
     pub cache: Arc<MaterialCache>,
     /// Key uses that are not yet recorded in the log.

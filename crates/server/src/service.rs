@@ -32,7 +32,6 @@ use self::authorization::{AuthorizedKey, Authorizer};
 use self::cache::MaterialCache;
 use self::change::{AppliedChange, AuthorizedChange, ChangeRequest, commit_change, request_key};
 pub(crate) use self::conditions::Members;
-use self::marker::Markers;
 use self::rates::Rates;
 use self::spare_pairs::SparePairs;
 use self::unflushed_uses::UnflushedUses;
@@ -43,13 +42,13 @@ use crate::audit::Audit;
 use crate::clock::Clock;
 use crate::config::Config;
 use crate::errors::OperationError;
+use crate::key_stores::KeyStores;
 use crate::keyring::Keyring;
 use crate::tls::ReloadingTls;
 use crate::web_identity::{Fetcher, WebIdentities};
 use confirmation::{ChangeTarget, TimedOutRegions};
 use kms_authz::{Action, Caller, ConfiguredServices, Context};
 use kms_crypto::data_key_pair::DataKeyPair;
-use kms_crypto::import_token::ImportTokens;
 use kms_crypto::{KeyMaterial, MaterialName};
 use kms_domain::model::error::StateProblem;
 use kms_domain::model::key::{Key, KeyName, Material, WrappedMaterial};
@@ -70,7 +69,7 @@ use usable_key::CheckedKey;
 
 /// If the authorization decision is older than this when the response is ready, the request is authorized and
 /// run again.
-const DECISION_AGE_MAX: Duration = Duration::from_secs(1);
+pub(crate) const DECISION_AGE_MAX: Duration = Duration::from_secs(1);
 
 /// A longer `User-Agent` header is truncated. The header is ASCII.
 const USER_AGENT_BYTES_MAX: usize = 512;
@@ -80,9 +79,8 @@ pub struct Service {
     node: Node,
     pub(crate) replication: kms_replication::Handle,
     pub(crate) keyring: Arc<Keyring>,
+    pub(crate) key_stores: Arc<KeyStores>,
     cache: Arc<MaterialCache>,
-    pub(crate) markers: Markers,
-    pub(crate) import_tokens: ImportTokens,
     pub(crate) usage: Arc<KeyUsages>,
     pending_uses: Arc<last_uses::PendingUses>,
     pub(crate) unflushed_uses: UnflushedUses,
@@ -113,6 +111,7 @@ pub(crate) struct ServiceParts<'a> {
     pub(crate) raft: &'a Node,
     pub(crate) replication: &'a kms_replication::Handle,
     pub(crate) keyring: &'a Arc<Keyring>,
+    pub(crate) key_stores: &'a Arc<KeyStores>,
     pub(crate) cache: &'a Arc<MaterialCache>,
     pub(crate) usage: &'a Arc<KeyUsages>,
     pub(crate) pending_uses: &'a Arc<last_uses::PendingUses>,
@@ -130,9 +129,8 @@ impl Service {
         Self {
             node: node.clone(),
             replication: parts.replication.clone(),
-            markers: Markers::new(keyring.marker_key()),
-            import_tokens: ImportTokens::new(keyring.import_token_key()),
             keyring: Arc::clone(keyring),
+            key_stores: Arc::clone(parts.key_stores),
             cache: Arc::clone(parts.cache),
             usage: Arc::clone(parts.usage),
             pending_uses: Arc::clone(parts.pending_uses),
@@ -229,7 +227,8 @@ impl Service {
         respond(&Authorizer::new(call, &timed_view.view.state))
     }
 
-    async fn read_view(&self, deadline: Instant) -> Result<TimedView, OperationError> {
+    /// Reads a linearizable view, once this node has caught up with peer regions.
+    pub(crate) async fn read_view(&self, deadline: Instant) -> Result<TimedView, OperationError> {
         self.await_catch_up(deadline).await?;
         let view = self.node.read(deadline).await?;
         #[cfg(feature = "faults")]

@@ -7,7 +7,7 @@ use kms_tests::bench::operations::Operation;
 use kms_tests::bench::run::{Settings, report, run};
 use kms_tests::bench::scale::memory;
 use kms_tests::bench::timing;
-use kms_tests::bench::{audit, decisions, drain, http};
+use kms_tests::bench::{audit, decisions, drain, hsm, http, rotation};
 use kms_tests::cluster::Cluster;
 use kms_tests::process::wait_for_stop_signal;
 use kms_tests::replacement::wait_for_leader;
@@ -34,8 +34,8 @@ struct Arguments {
     /// Only check that every operation works, without thresholds (about 20 seconds).
     #[arg(long)]
     smoke: bool,
-    /// Number of keys for the restart, size and drain benchmarks.
-    #[arg(long, default_value_t = 100_000)]
+    /// Number of keys for the restart, size, drain and rotation benchmarks.
+    #[arg(long, global = true, default_value_t = 100_000)]
     keys: u64,
     /// Measure only this operation and the echo server; skip the restart and replication benchmarks.
     #[arg(long)]
@@ -67,6 +67,10 @@ enum Part {
     Decisions,
     /// Measure how fast two regions catch up on `--keys` multi-Region keys that changed while they were down.
     Drain,
+    /// Measure Encrypt with HSM keys against the same tokens without a node, and ordinary keys while the HSMs hang.
+    Hsm,
+    /// Measure Encrypt while a region with `--keys` keys rotates its wrapping key and its root key.
+    Rotation,
     /// Test whether the time to reject a ciphertext or MAC reveals which check failed (Welch's t-test).
     Timing {
         /// Number of samples for each kind of corruption. RSA uses a twentieth of this.
@@ -138,12 +142,25 @@ async fn bench(arguments: &Arguments) -> anyhow::Result<ExitCode> {
     };
     let (regions, nodes) = match arguments.part {
         Some(Part::Drain) => (&THREE_REGIONS[..], 1),
+        Some(Part::Hsm | Part::Rotation) => (&REGIONS[..1], 3),
         _ => (&REGIONS[..], 3),
     };
     let mut cluster = TestCluster::make("bench", regions, nodes, |plan| plan.http_tls = true).await?;
     let (name, id) = audit::UNRECORDED;
     for node in cluster.nodes() {
         cluster.set_environment(&node, vec![(name.to_owned(), id.to_owned())]);
+    }
+    let mut tokens = None;
+    if let Some(Part::Hsm) = arguments.part {
+        tokens = hsm::Tokens::add_to(&cluster)?;
+        if tokens.is_none() {
+            cluster.passed();
+            anyhow::ensure!(
+                arguments.smoke,
+                "this benchmark needs the packages softhsm2 and opensc"
+            );
+            return Ok(ExitCode::SUCCESS);
+        }
     }
     let folder = cluster.folder().to_owned();
     writeln!(out, "nodes per region: {nodes}; files in {}", folder.display())?;
@@ -154,6 +171,11 @@ async fn bench(arguments: &Arguments) -> anyhow::Result<ExitCode> {
             Some(Part::Audit) => audit::cost(&cluster, &leader, &settings).await?,
             Some(Part::Search { records }) => audit::long_trail(&cluster, &leader, records).await?,
             Some(Part::Decisions) => decisions::decisions(&cluster, &leader, &settings).await?,
+            Some(Part::Hsm) => {
+                let tokens = tokens.as_ref().context("there are no tokens")?;
+                hsm::measure(&cluster, &leader, tokens, &settings).await?
+            }
+            Some(Part::Rotation) => rotation::measure(&cluster, &leader, &settings).await?,
             Some(Part::Drain) => {
                 cluster.bring_up().await?;
                 drain::drain(&cluster, arguments.keys, settings.rest).await?

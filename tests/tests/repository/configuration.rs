@@ -49,10 +49,23 @@ impl Loader<'_> {
     fn keys_of(&self, table: &str) -> anyhow::Result<Vec<String>> {
         let header = match table {
             "" => String::new(),
-            // The provider selects the other keys, and the error does not list it.
-            "seal" => "[seal]\nprovider = \"file\"\n".to_owned(),
+            // The provider selects the other keys, and the error lists only those.
+            "seal" => {
+                let mut keys = vec!["provider".to_owned(), "allow_new_secrets".to_owned()];
+                for provider in ["file", "shamir", "pkcs11", "kms"] {
+                    keys.extend(self.keys_after(format!("[seal]\nprovider = \"{provider}\"\n"))?);
+                }
+                return Ok(keys);
+            }
+            "hsm_clusters" => "[[hsm_clusters]]\n".to_owned(),
+            "hsm_clusters.members" => "[[hsm_clusters]]\n[[hsm_clusters.members]]\n".to_owned(),
             _ => format!("[{table}]\n"),
         };
+        self.keys_after(header)
+    }
+
+    /// Returns the keys that may follow `header`.
+    fn keys_after(&self, header: String) -> anyhow::Result<Vec<String>> {
         std::fs::write(self.file, header + "probe = 1\n")?;
         let mut command = Command::new(self.binary);
         let output = command
@@ -65,10 +78,7 @@ impl Loader<'_> {
             .lines()
             .find_map(|line| line.split_once("unknown field `probe`"));
         let keys = code_spans(expected.unwrap_or_default().1);
-        Ok(keys
-            .chain((table == "seal").then_some("provider"))
-            .map(str::to_owned)
-            .collect())
+        Ok(keys.map(str::to_owned).collect())
     }
 
     /// Adds the dotted names of all keys at or below `name`, which is empty for the top level.

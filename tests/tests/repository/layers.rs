@@ -15,6 +15,9 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("kms-diagnosis", &["kms-proto", "kms-text"]),
     ("kms-encoding", &["kms-domain", "kms-proto"]),
     ("kms-storage", &[]),
+    ("kms-hsm", &[]),
+    ("kms-xks", &[]),
+    ("kms-seal", &["kms-crypto", "kms-hsm", "kms-text"]),
     ("kms-backup", &["kms-crypto"]),
     ("kms-trail", &["kms-crypto"]),
     (
@@ -41,15 +44,19 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "kms-text",
             "kms-trail",
             "kms-local-cluster",
+            "kms-hsm",
+            "kms-seal",
+            "kms-xks",
         ],
     ),
-    ("kms-setup", &["kms-text"]),
+    ("kms-setup", &["kms-seal", "kms-text"]),
     (
         "kms-cli",
         &[
             "kms-backup",
             "kms-diagnosis",
             "kms-proto",
+            "kms-seal",
             "kms-setup",
             "kms-text",
             "kms-trail",
@@ -63,6 +70,7 @@ const ONLY_IN: &[(&str, &[&str])] = &[
     ("openraft", &["kms-raft"]),
     ("sled", &["kms-storage"]),
     ("redb", &["kms-storage"]),
+    ("cryptoki", &["kms-hsm"]),
 ];
 
 /// The package in `tests/dependency-features`.
@@ -108,7 +116,7 @@ fn crate_dependencies_match_the_architecture() {
     let known: BTreeSet<&str> = ALLOWED
         .iter()
         .map(|(name, _)| *name)
-        .chain(["kms-tests", "kms-fuzz", FEATURES_PACKAGE])
+        .chain(["kms-tests", "kms-fuzz", "kms-faulty-pkcs11", FEATURES_PACKAGE])
         .collect();
     assert_eq!(
         members, known,

@@ -33,15 +33,10 @@ fn supported_operations_match_the_api() {
 }
 
 #[test]
-fn unsupported_operations_complete_the_service_model() {
+fn api_has_the_operations_of_the_service_model() {
     let model: BTreeSet<String> = Operation::ALL.iter().map(ToString::to_string).collect();
-    let api = api_methods();
-    assert!(
-        api.is_subset(&model),
-        "the API has methods that AWS does not have"
-    );
-    assert_lists_exactly(PAGE, listed_under("Unsupported operations"), &(&model - &api));
-    let counts = format!("{} of the {} operations", api.len(), model.len());
+    assert_eq!(api_methods(), model);
+    let counts = format!("all {} operations", model.len());
     for page in [PAGE, "README.md"] {
         assert!(
             super::files::read(page).unwrap().contains(&counts),

@@ -41,6 +41,7 @@ pub(super) const GROUPS: &[Group] = &[
             "tags",
             "rotation",
             "import",
+            "key-stores",
             "replicate",
             "promote",
         ],
@@ -55,6 +56,7 @@ pub(super) const GROUPS: &[Group] = &[
             "status",
             "setup",
             "region",
+            "seal",
             "council",
             "replication",
             "disaster",
@@ -63,6 +65,7 @@ pub(super) const GROUPS: &[Group] = &[
             "accounts",
             "access-keys",
             "blocks",
+            "xks",
         ],
     },
     Group {

@@ -9,12 +9,18 @@ use super::identities::{
     put_provider_keys, record_last_uses, set_access_key_status, set_account_status,
 };
 use super::import::{delete_imported_key_material, import_key_material, put_import_parameters};
+use super::key_hierarchy;
+use super::key_stores::{
+    connect_key_store, count_encryptions, create_key_in_store, create_key_store, delete_key_store,
+    update_key_store,
+};
 use super::keys::{
     cancel_key_deletion, create_key, create_service_key, disable_key, enable_key, put_key_policy,
     record_key_usage, schedule_key_deletion, tag_resource, untag_resource, update_key_description,
 };
 use super::messages::{accept_identity, accept_shipment, record_identity_receipt, record_receipt};
 use super::multi_region::{link_key, replicate_key, update_primary_region};
+use super::proxy_stores;
 use super::recovery::{
     abandon_replicas, exclude_replicas, join_council, lift_fence, record_return, record_rollback,
     remake_replicas, restore_blocks, settle_loss, settle_rolled_back, take_homes,

@@ -3,12 +3,21 @@
 use super::council::{BallotId, Motion, Resolution};
 use super::grant::Grant;
 use super::identity::{Block, IdentityId};
+use super::key_hierarchy::{HierarchyChange, RewrapSecrets};
+pub use super::key_store::{
+    CountEncryptions, CreateKeyInStore, CreateKeyStore, RecordRejectedPassword, ReportKeyStoreConnection,
+    UpdateKeyStore,
+};
 use super::last_use::LastUse;
 use super::peer_blocks::{BlockTag, PeerBlock};
+pub use super::proxy_store::{
+    AddProxyCredential, CreateProxyStore, DeleteProxyStore, OfferKey, RemoveProxyCredential, WithdrawKey,
+};
 use super::rows::{HpkeKeyRow, ImportParameters, KeyUsageRow, PeerRegion, WrappingKeyRow};
 use crate::model::iam::{IamResource, ProviderKeys};
 use crate::model::key::{KeyName, WrappedMaterial};
 use crate::model::multi_region::{HandoverProof, IdentityReceipt, IdentityShipment, Receipt, Shipment};
+use crate::vocabulary::KeyStoreId;
 use crate::vocabulary::tags::Tags;
 use crate::vocabulary::{
     AccessKeyId, AccountId, AliasName, GrantId, HpkeKeyId, IamId, ImportTokenId, ImportType, Incarnation,

@@ -161,6 +161,54 @@ macro_rules! every_command {
             11 UpdatePeerBlocks(UpdatePeerBlocks) { region, store, discard } by update_peer_blocks::handle();
             /// A peer region has returned blocks that were in force here before a restore.
             11 RestoreBlocks(RestoreBlocks) { blocks } by restore_blocks::handle();
+            /// Advances a rotation of the wrapping key or the root key by one step.
+            11 ChangeKeyHierarchy(Box<HierarchyChange>) by key_hierarchy::change(proposal);
+            /// Moves the secrets of some rows to the current wrapping key.
+            11 RewrapSecrets(RewrapSecrets) by key_hierarchy::rewrap();
+            /// Creates a proxy store.
+            11 CreateProxyStore(CreateProxyStore) {
+                name, account, path_prefix, aws_region
+            } by proxy_stores::create(proposal);
+            /// Deletes a proxy store.
+            11 DeleteProxyStore(DeleteProxyStore) { store } by proxy_stores::delete();
+            /// Offers a key through a proxy store.
+            11 OfferKey(OfferKey) { store, offer } by proxy_stores::offer_key();
+            /// Ends the offer of a key.
+            11 WithdrawKey(WithdrawKey) { store, key_id } by proxy_stores::withdraw_key();
+            /// Adds a credential to a proxy store.
+            11 AddProxyCredential(AddProxyCredential) { store, credential } by proxy_stores::add_credential();
+            /// Removes a credential from a proxy store.
+            11 RemoveProxyCredential(RemoveProxyCredential) {
+                store, access_key_id
+            } by proxy_stores::remove_credential();
+            /// CreateCustomKeyStore.
+            11 CreateKeyStore(Box<CreateKeyStore>) {
+                id, account, name, backend, secret
+            } by create_key_store::handle(proposal);
+            /// UpdateCustomKeyStore.
+            11 UpdateKeyStore(Box<UpdateKeyStore>) {
+                id, revision, name, backend, secret
+            } by update_key_store::handle(proposal);
+            /// DeleteCustomKeyStore.
+            11 DeleteKeyStore(KeyStoreId) by delete_key_store::handle();
+            /// ConnectCustomKeyStore.
+            11 ConnectKeyStore(KeyStoreId) by connect_key_store::connect();
+            /// DisconnectCustomKeyStore.
+            11 DisconnectKeyStore(KeyStoreId) by connect_key_store::disconnect();
+            /// Records a step of the attempt to connect a custom key store.
+            11 ReportKeyStoreConnection(ReportKeyStoreConnection) {
+                id, revision, event
+            } by connect_key_store::report();
+            /// Records that an HSM rejected the password of a custom key store.
+            11 RecordRejectedPassword(RecordRejectedPassword) {
+                id, secret_revision, member, code
+            } by connect_key_store::record_rejection();
+            /// CreateKey in a custom key store.
+            11 CreateKeyInStore(Box<CreateKeyInStore>) {
+                key, store, store_revision
+            } by create_key_in_store::handle(proposal);
+            /// Adds to the encryption counts of HSM keys.
+            11 CountEncryptions(CountEncryptions) { counts } by count_encryptions::handle();
         }
     };
 }

@@ -1,7 +1,7 @@
 //! The errors that callers can receive. Each variant maps to exactly one AWS exception.
 
 use super::identity::IdentityId;
-use crate::vocabulary::{AliasArn, KeyArn, RegionName};
+use crate::vocabulary::{AliasArn, KeyArn, KeyStoreException, RegionName};
 
 /// Why a key's state does not allow an operation; the wording follows AWS KMS.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -29,6 +29,8 @@ pub enum StateProblem {
     ImportedMaterialPending,
     /// The key was deleted after the backup from which its region was restored.
     Destroyed,
+    /// A proxy store offers the key, which therefore cannot be scheduled for deletion.
+    Offered,
 }
 
 /// An error for a caller. Its message may contain ids and limits, but never key material, plaintext or
@@ -153,6 +155,9 @@ pub enum KmsError {
     /// The region is not paired with this one, or its pinned identity differs from the one in the message.
     #[error("region {0} is not paired with this region")]
     RegionNotPaired(RegionName),
+    /// An error of a custom key store or one of its keys: the exception and its message.
+    #[error("{1}")]
+    KeyStore(KeyStoreException, String),
     /// Another kind of resource, such as a grant or an IAM resource, does not exist.
     #[error("{0}")]
     NotFound(String),
@@ -189,6 +194,10 @@ impl StateProblem {
             }
             Self::ImportedMaterialPending => {
                 "has imported key material that is pending rotation; rotate to it or delete it first."
+            }
+            Self::Offered => {
+                "is the external key of another KMS. It cannot be scheduled for deletion until an operator runs \
+                 `kmsctl xks withdraw` for each proxy store that offers it."
             }
             Self::Destroyed => {
                 "was deleted after the backup from which its region was restored. The deletion cannot be \
@@ -233,6 +242,7 @@ impl KmsError {
             Self::AccessDenied(_) => "AccessDeniedException",
             Self::AccessKeyEnded => "UnrecognizedClientException",
             Self::IdentityNotFound(_) => "NotFoundException",
+            Self::KeyStore(exception, _) => exception.as_str(),
             Self::DryRun => "DryRunOperationException",
             Self::DependencyTimeout(_) => "DependencyTimeoutException",
             Self::StaleGuard | Self::Internal(_) => "KMSInternalException",

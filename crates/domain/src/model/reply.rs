@@ -2,7 +2,7 @@
 
 use super::council::CouncilAnswer;
 use crate::model::multi_region::{AcceptOutcome, IdentityOutcome, RecordStamp};
-use crate::vocabulary::{AccessKeyId, GrantId, KeyId, MaterialId, Timestamp};
+use crate::vocabulary::{AccessKeyId, GrantId, KeyId, KeyStoreId, MaterialId, Timestamp};
 
 /// The results that only apply can determine. The server reads the rest of a response from the state.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -38,6 +38,11 @@ pub enum Reply {
     GrantCreated {
         /// The new grant, or the identical one that already existed.
         id: GrantId,
+    },
+    /// The result of CreateCustomKeyStore.
+    KeyStoreCreated {
+        /// The new key store.
+        id: KeyStoreId,
     },
     /// The outcome of a shipment about an identity.
     IdentityAccepted(IdentityOutcome),

@@ -58,6 +58,16 @@ macro_rules! every_row_kind {
             23 PeerBlock(region: RegionName, tag: BlockTag) $crate::model::peer_blocks::PeerBlock in peer_blocks wraps [];
             /// The last use of an access key or role.
             24 LastUse(of: IdentityId) $crate::model::last_use::LastUse in last_uses wraps [];
+            /// A custom key store with its wrapped password or credential.
+            100 KeyStore(id: KeyStoreId) $crate::model::key_store::KeyStore in key_stores wraps [wrapped_parts];
+            /// A deleted HSM key, whose objects the nodes destroy in every HSM.
+            101 DeletedHsmKey(store: KeyStoreId, key: KeyName) $crate::model::key_store::DeletedHsmKey in deleted_hsm_keys wraps [];
+            /// The number of encryptions under an HSM key.
+            102 EncryptionCount(key: KeyName) $crate::model::key_store::EncryptionCount in encryption_counts wraps [];
+            /// A proxy store, with its offered keys and its wrapped credentials.
+            120 ProxyStore(name: String) $crate::model::proxy_store::ProxyStore in proxy_stores wraps [wrapped_parts];
+            /// The progress of wrapping key rotation, root key rotation and destruction.
+            130 KeyHierarchy(number: u64) $crate::model::key_hierarchy::KeyHierarchy in key_hierarchy wraps [wrapped_parts];
         }
     };
 }

@@ -6,6 +6,7 @@ use super::protocol_text::StoredReason;
 use super::reply::Reply;
 use crate::model::key::{Alias, Key, KeyName, Material, WrappedMaterial};
 use crate::model::multi_region::{RecordId, Tombstone};
+use crate::vocabulary::KeyStoreId;
 use crate::vocabulary::{
     AccessKeyId, AccountId, AliasName, GrantId, HpkeKeyId, IamId, ImportTokenId, Incarnation, MaterialId,
     Operation, Principal, RegionName, Timestamp, WrappingAlgorithm, WrappingKeyId, WrappingKeySpec,
@@ -53,6 +54,18 @@ macro_rules! rows {
             pub fn wrapped(&self) -> Vec<&WrappedMaterial> {
                 match self {
                     $($(Self::$kind(row) => row.$wrapped(),)?)+
+                    _ => Vec::new(),
+                }
+            }
+
+            /// The same secrets as [`Row::wrapped`], in the same order, so that they can be replaced.
+            pub(crate) fn wrapped_mut(&mut self) -> Vec<&mut WrappedMaterial> {
+                match self {
+                    $($(Self::$kind(row) => {
+                        // Mentioning the method limits this arm to the kinds that have secrets.
+                        let _ = stringify!($wrapped);
+                        Arc::make_mut(row).wrapped_parts_mut()
+                    })?)+
                     _ => Vec::new(),
                 }
             }
@@ -118,7 +131,7 @@ pub struct WrappingKeyRow {
     pub root_key_id: [u8; 16],
     /// The wrapped bytes.
     pub wrapped: Arc<[u8]>,
-    /// Whether the key is no longer used to wrap new material.
+    /// Always false: the row is removed when the key retires.
     pub retired: bool,
 }
 
@@ -226,6 +239,10 @@ pub struct ImportParameters {
 impl ImportParameters {
     pub(crate) fn wrapped_parts(&self) -> Vec<&WrappedMaterial> {
         vec![&self.private_wrapped]
+    }
+
+    pub(crate) fn wrapped_parts_mut(&mut self) -> Vec<&mut WrappedMaterial> {
+        vec![&mut self.private_wrapped]
     }
 }
 

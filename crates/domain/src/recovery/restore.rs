@@ -74,6 +74,8 @@ impl State {
             // Drop the old incarnation's claims. Every copy claims again after readmission.
             Row::Outbox(row) if is_claim(&row.record) => None,
             Row::Key(key) => Some(Row::Key(Arc::new(restored_key(&key, fresh.time)))),
+            Row::KeyStore(store) => Some(Row::KeyStore(Arc::new(store.after_restore()))),
+            Row::KeyHierarchy(row) => Some(Row::KeyHierarchy(Arc::new(row.after_restore()))),
             other => Some(other),
         });
         let own = [

@@ -7,6 +7,7 @@ use crate::model::iam::IamResource;
 use crate::model::identity::{AccessKey, AccessKeyStatus, AccountStatus};
 use crate::model::key::{DeletionDeadline, Key, KeyName, Material};
 use crate::model::rows::{Answer, ImportParameters, Row};
+use crate::vocabulary::KeyStoreId;
 use crate::vocabulary::{
     AccessKeyId, AccountId, AliasName, GrantId, IamId, IamKind, ImportTokenId, MaterialId, Principal,
     RegionName, Timestamp,
@@ -46,6 +47,9 @@ pub(crate) struct Indexes {
     pub(crate) grants_by_retiring: OrdSet<(String, KeyName, GrantId)>,
     pub(crate) grants_by_name: OrdSet<(KeyName, String, GrantId)>,
     pub(crate) grants_per_key: OrdMap<KeyName, u64>,
+    pub(crate) secrets_per_wrapping_key: OrdMap<crate::vocabulary::WrappingKeyId, u64>,
+    /// Keys by their custom key store and external key id.
+    pub(crate) keys_by_store: OrdSet<(KeyStoreId, Option<String>, KeyName)>,
 }
 
 /// An event that is scheduled for a log time.
@@ -65,10 +69,17 @@ pub enum Deadline {
 
 impl Indexes {
     pub(crate) fn add_row(&mut self, row: &Row) {
+        for secret in row.wrapped() {
+            *self
+                .secrets_per_wrapping_key
+                .entry(secret.wrapping_key)
+                .or_insert(0) += 1;
+        }
         match row {
             Row::Key(key) => {
                 *self.keys_per_account.entry(key.name.account).or_insert(0) += 1;
                 self.keys_by_holder.extend(holders_of(key));
+                self.keys_by_store.extend(store_entry(key));
                 self.deadlines.extend(deadlines_of(key));
                 if starts_at_next_pulse(key) {
                     self.deletions_to_start.insert(key.name);
@@ -114,6 +125,9 @@ impl Indexes {
     }
 
     pub(crate) fn remove_row(&mut self, row: &Row) {
+        for secret in row.wrapped() {
+            decrement(&mut self.secrets_per_wrapping_key, &secret.wrapping_key);
+        }
         match row {
             Row::Key(key) => {
                 decrement(&mut self.keys_per_account, &key.name.account);
@@ -125,6 +139,9 @@ impl Indexes {
                 }
                 self.deletions_to_start.remove(&key.name);
                 self.unconfirmed.remove(&key.name);
+                if let Some(entry) = store_entry(key) {
+                    self.keys_by_store.remove(&entry);
+                }
             }
             Row::Material(row) => {
                 self.materials_by_sequence.remove(&(row.key, row.sequence));
@@ -242,6 +259,11 @@ fn decrement<K: Ord + Clone>(counts: &mut OrdMap<K, u64>, key: &K) {
     } else {
         counts.insert(key.clone(), left);
     }
+}
+
+fn store_entry(key: &Key) -> Option<(KeyStoreId, Option<String>, KeyName)> {
+    let store = key.store.as_ref()?;
+    Some((store.id, store.xks_key_id.clone(), key.name))
 }
 
 fn starts_at_next_pulse(key: &Key) -> bool {

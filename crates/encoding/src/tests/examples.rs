@@ -32,11 +32,16 @@ mod council;
 mod iam;
 mod identities;
 mod imports;
+mod key_hierarchy;
+mod key_stores;
+mod proxy_stores;
 
 use council::{council_commands, council_rows};
 use iam::{guarded_by_policies, iam_commands, iam_rows};
 use identities::{guarded_by_identities, identity_commands, identity_rows};
 use imports::{import_commands, import_rows};
+use key_stores::{key_store_commands, key_store_rows};
+use proxy_stores::{proxy_store_commands, proxy_store_row};
 
 const NOW: Timestamp = Timestamp(1_795_000_000_123);
 
@@ -282,6 +287,9 @@ pub(super) fn proposals() -> Vec<(&'static str, Proposal)> {
     commands.extend(identity_commands());
     commands.extend(council_commands());
     commands.extend(iam_commands());
+    commands.extend(key_hierarchy::hierarchy_commands());
+    commands.extend(key_store_commands());
+    commands.extend(proxy_store_commands());
     commands.push((
         "linked-record",
         Command::AcceptShipment(Box::new(linked_shipment())),
@@ -513,6 +521,7 @@ fn key_row() -> Key {
         current_material: Some(material_id()),
         import: Some(Import::default()),
         next_material_sequence: 4,
+        store: None,
         multi_region: Some(multi_region),
         revisions: Revisions {
             authz: 1,
@@ -621,6 +630,9 @@ pub(super) fn rows() -> Vec<(&'static str, Row)> {
     rows.extend(identity_rows());
     rows.extend(iam_rows());
     rows.extend(council_rows());
+    rows.push(key_hierarchy::hierarchy_row());
+    rows.extend(key_store_rows());
+    rows.push(proxy_store_row());
     rows
 }
 

@@ -185,7 +185,7 @@ impl<M: Sample> Sample for AccessKeyRecord<M> {
 }
 
 /// The number of `Command` variants.
-pub(super) const COMMAND_KINDS: usize = 66;
+pub(super) const COMMAND_KINDS: usize = 83;
 
 /// The number of a command's kind, below [`COMMAND_KINDS`].
 pub(super) const fn command_kind(command: &Command) -> usize {
@@ -256,6 +256,23 @@ pub(super) const fn command_kind(command: &Command) -> usize {
         Command::UpdatePeerBlocks(_) => 63,
         Command::RestoreBlocks(_) => 64,
         Command::RecordLastUses(_) => 65,
+        Command::CreateKeyStore(_) => 66,
+        Command::UpdateKeyStore(_) => 67,
+        Command::DeleteKeyStore(_) => 68,
+        Command::ConnectKeyStore(_) => 69,
+        Command::DisconnectKeyStore(_) => 70,
+        Command::ReportKeyStoreConnection(_) => 71,
+        Command::RecordRejectedPassword(_) => 72,
+        Command::CreateKeyInStore(_) => 73,
+        Command::CountEncryptions(_) => 74,
+        Command::CreateProxyStore(_) => 75,
+        Command::DeleteProxyStore(_) => 76,
+        Command::OfferKey(_) => 77,
+        Command::WithdrawKey(_) => 78,
+        Command::AddProxyCredential(_) => 79,
+        Command::RemoveProxyCredential(_) => 80,
+        Command::ChangeKeyHierarchy(_) => 81,
+        Command::RewrapSecrets(_) => 82,
     }
 }
 
@@ -327,6 +344,23 @@ impl Sample for Command {
             62 => Self::ReprieveKey(source.draw()),
             63 => Self::UpdatePeerBlocks(source.draw()),
             64 => Self::RestoreBlocks(source.draw()),
+            66 => Self::CreateKeyStore(source.draw()),
+            67 => Self::UpdateKeyStore(source.draw()),
+            68 => Self::DeleteKeyStore(source.draw()),
+            69 => Self::ConnectKeyStore(source.draw()),
+            70 => Self::DisconnectKeyStore(source.draw()),
+            71 => Self::ReportKeyStoreConnection(source.draw()),
+            72 => Self::RecordRejectedPassword(source.draw()),
+            73 => Self::CreateKeyInStore(source.draw()),
+            74 => Self::CountEncryptions(source.draw()),
+            75 => Self::CreateProxyStore(source.draw()),
+            76 => Self::DeleteProxyStore(source.draw()),
+            77 => Self::OfferKey(source.draw()),
+            78 => Self::WithdrawKey(source.draw()),
+            79 => Self::AddProxyCredential(source.draw()),
+            80 => Self::RemoveProxyCredential(source.draw()),
+            81 => Self::ChangeKeyHierarchy(source.draw()),
+            82 => Self::RewrapSecrets(source.draw()),
             _ => Self::RecordLastUses(source.draw()),
         }
     }

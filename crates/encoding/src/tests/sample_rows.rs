@@ -117,6 +117,7 @@ impl Sample for Key {
             next_material_sequence: source.draw(),
             multi_region: source.draw(),
             revisions: source.draw(),
+            store: source.draw(),
         }
     }
 }
@@ -201,12 +202,13 @@ impl Sample for StateProblem {
             Self::NoImportedMaterialToRotateTo,
             Self::ImportedMaterialPending,
             Self::Destroyed,
+            Self::Offered,
         ])
     }
 }
 
 /// The number of `Row` variants.
-pub(super) const ROW_KINDS: usize = 24;
+pub(super) const ROW_KINDS: usize = 29;
 
 /// The number of a row's kind, below [`ROW_KINDS`].
 pub(super) const fn row_kind(row: &Row) -> usize {
@@ -235,6 +237,11 @@ pub(super) const fn row_kind(row: &Row) -> usize {
         Row::Block(_) => 21,
         Row::PeerBlock(_) => 22,
         Row::LastUse(_) => 23,
+        Row::KeyStore(_) => 24,
+        Row::DeletedHsmKey(_) => 25,
+        Row::EncryptionCount(_) => 26,
+        Row::ProxyStore(_) => 27,
+        Row::KeyHierarchy(_) => 28,
     }
 }
 
@@ -264,13 +271,18 @@ impl Sample for Row {
             20 => Self::ProviderKeys(Arc::new(source.draw())),
             21 => Self::Block(Arc::new(source.draw())),
             22 => Self::PeerBlock(Arc::new(source.draw())),
+            24 => Self::KeyStore(Arc::new(source.draw())),
+            25 => Self::DeletedHsmKey(Arc::new(source.draw())),
+            26 => Self::EncryptionCount(Arc::new(source.draw())),
+            27 => Self::ProxyStore(Arc::new(source.draw())),
+            28 => Self::KeyHierarchy(Arc::new(source.draw())),
             _ => Self::LastUse(Arc::new(source.draw())),
         }
     }
 }
 
 /// The number of `Reply` variants.
-pub(super) const REPLY_KINDS: usize = 13;
+pub(super) const REPLY_KINDS: usize = 14;
 
 /// The number of a reply's kind, below [`REPLY_KINDS`].
 pub(super) const fn reply_kind(reply: &Reply) -> usize {
@@ -288,6 +300,7 @@ pub(super) const fn reply_kind(reply: &Reply) -> usize {
         Reply::IdentityAccepted(_) => 10,
         Reply::Council(_) => 11,
         Reply::GrantCreated { .. } => 12,
+        Reply::KeyStoreCreated { .. } => 13,
     }
 }
 
@@ -318,6 +331,7 @@ impl Sample for Reply {
             9 => Self::AccessKeyCreated { id: source.draw() },
             10 => Self::IdentityAccepted(source.draw()),
             11 => Self::Council(source.draw()),
+            13 => Self::KeyStoreCreated { id: source.draw() },
             _ => Self::GrantCreated { id: source.draw() },
         }
     }
@@ -404,7 +418,7 @@ impl Sample for AcceptOutcome {
 }
 
 /// The number of `KmsError` variants.
-pub(super) const ERROR_KINDS: usize = 38;
+pub(super) const ERROR_KINDS: usize = 39;
 
 /// The number of an error's kind, below [`ERROR_KINDS`].
 pub(super) const fn error_kind(error: &KmsError) -> usize {
@@ -447,6 +461,7 @@ pub(super) const fn error_kind(error: &KmsError) -> usize {
         KmsError::ArnNotFound(_) => 35,
         KmsError::Fenced(_) => 36,
         KmsError::NotFound(_) => 37,
+        KmsError::KeyStore(..) => 38,
     }
 }
 
@@ -490,6 +505,7 @@ impl Sample for KmsError {
             34 => Self::IdentityConflict(source.draw()),
             35 => Self::ArnNotFound(source.draw()),
             36 => Self::Fenced(source.draw()),
+            38 => Self::KeyStore(source.draw(), source.draw()),
             _ => Self::NotFound(source.draw()),
         }
     }

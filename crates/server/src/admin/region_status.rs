@@ -55,7 +55,9 @@ impl AdminCall {
                 let waits_for = self.fence_reason(&view.state);
                 waits_for.unwrap_or_else(|| "it is about to serve again".to_owned())
             }),
+            key_hierarchy: crate::hierarchy::status(&view.state, &self.raft.member_ids()),
             health: Some(self.health(&view).await),
+            seals: Some(self.seals.status()),
             audit_trail: {
                 let trail = self.audit.status();
                 Some(v1::AuditTrailStatus {

@@ -2,16 +2,21 @@
 
 #[path = "kmsd/dev.rs"]
 mod dev;
+#[path = "kmsd/hsm.rs"]
+mod hsm;
+#[path = "kmsd/hsm_worker.rs"]
+mod hsm_worker;
 #[path = "kmsd/install_dev_key.rs"]
 mod install_dev_key;
+#[path = "kmsd/restore.rs"]
+mod restore;
+#[path = "kmsd/seal.rs"]
+mod seal;
 
 use anyhow::Context;
-use clap::{Args, CommandFactory, Parser, Subcommand};
-use kms_server::backup::{self, Restored, Source};
-use kms_server::clock::Clock;
+use clap::{CommandFactory, Parser, Subcommand};
 use kms_server::config::{Config, Mode};
-use kms_server::keyring::Keyring;
-use kms_server::{logging, memory, node, seal};
+use kms_server::{logging, memory, node};
 use std::io::Write;
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -47,87 +52,39 @@ enum Command {
     /// Install the fixed access key of `kmsd dev` in a stopped node
     #[command(hide = true)]
     InstallDevKey(install_dev_key::InstallDevKey),
+    /// Manage the HSMs of custom key stores
+    Hsm {
+        #[command(subcommand)]
+        command: hsm::HsmCommand,
+    },
+    /// Load one PKCS#11 module on behalf of another kmsd
+    #[command(hide = true)]
+    HsmWorker(hsm_worker::HsmWorker),
     /// Validate a configuration file
     CheckConfig {
         /// The configuration file
         #[arg(long)]
         config: PathBuf,
-        /// Also check its certificates, root key and data folder. Run this on the node, as the node's user
+        /// Also check its certificates, seals and data folder. Run this on the node, as the node's user
         #[arg(long)]
         files: bool,
     },
     /// Restore a region into one node's empty data folder, from a backup or from a surviving node's disk
     ///
     /// Add the other nodes afterwards. See docs/runbooks/lost-disks.md.
-    Restore(Restore),
+    Restore(restore::Restore),
     /// Verify a backup by decrypting every key in it with the region's root key
-    VerifyBackup {
-        /// The configuration file of any node in the backup's region
-        #[arg(long)]
-        config: PathBuf,
-        /// The backup file
-        file: PathBuf,
-    },
+    VerifyBackup(restore::VerifyBackup),
     /// Write the manual pages into an existing folder
     ManPages {
         /// The folder, such as /usr/local/share/man/man1
         folder: PathBuf,
     },
-    /// Manage the region's root key
+    /// Create a region's root key and seals, or import them
     Seal {
         #[command(subcommand)]
-        command: SealCommand,
+        command: seal::SealCommand,
     },
-}
-
-#[derive(Args)]
-struct Restore {
-    /// The node's configuration file. Its node id must be higher than any that the region has ever used
-    #[arg(long)]
-    config: PathBuf,
-    #[command(flatten)]
-    source: RestoreSource,
-    /// The address at which other nodes reach this node's Raft listener [default: raft.listen]
-    #[arg(long, value_name = "HOST:PORT")]
-    raft_address: Option<String>,
-}
-
-#[derive(Args)]
-#[group(required = true, multiple = false, id = "source")]
-struct RestoreSource {
-    /// The backup file
-    #[arg(long, value_name = "BACKUP")]
-    from: Option<PathBuf>,
-    /// The data folder of a stopped node of the region, which is only read. Choose the node that was in
-    /// contact with the others most recently
-    #[arg(long, value_name = "FOLDER")]
-    from_survivor: Option<PathBuf>,
-}
-
-#[derive(Subcommand)]
-enum SealCommand {
-    /// Generate a region's root key file. Run this once per region; it never overwrites a file
-    Init(SealInit),
-}
-
-#[derive(Args)]
-#[group(required = true, multiple = false, id = "place")]
-struct SealDestination {
-    /// Write the key to the seal.path of this configuration file. The node must have no data yet
-    #[arg(long)]
-    config: Option<PathBuf>,
-    /// Write the key to this file. Copy it to every node of the region over a secure channel
-    #[arg(long)]
-    out: Option<PathBuf>,
-}
-
-#[derive(Args)]
-struct SealInit {
-    #[command(flatten)]
-    place: SealDestination,
-    /// With --out: mark the key as a development key, which production nodes refuse
-    #[arg(long, requires = "out")]
-    development: bool,
 }
 
 fn main() -> ExitCode {
@@ -166,17 +123,17 @@ fn run_command() -> anyhow::Result<()> {
             run(load(&config)?)
         }
         Command::Dev(dev) => dev.run(),
+        Command::Hsm { command } => command.run(),
+        Command::HsmWorker(worker) => worker.run(),
         Command::InstallDevKey(install) => install.run(),
-        Command::Restore(restore) => run_restore(&restore),
-        Command::VerifyBackup { config, file } => verify_backup(&load(&config)?, &file),
+        Command::Restore(restore) => restore.run(),
+        Command::VerifyBackup(verify) => verify.run(),
         Command::ManPages { folder } => {
             clap_mangen::generate_to(Arguments::command(), folder).context("cannot write the manual pages")
         }
         Command::CheckConfig { config, files: false } => load(&config).map(drop),
         Command::CheckConfig { config, files: true } => check_files(&load(&config)?),
-        Command::Seal {
-            command: SealCommand::Init(init),
-        } => seal_init(&init),
+        Command::Seal { command } => command.run(),
     }
 }
 
@@ -214,75 +171,6 @@ fn check_files(config: &Config) -> anyhow::Result<()> {
     Ok(())
 }
 
-fn run_restore(arguments: &Restore) -> anyhow::Result<()> {
-    let config = load(&arguments.config)?;
-    memory::protect(config.mode)?;
-    let listens = config.raft.listen;
-    let address = match &arguments.raft_address {
-        Some(address) => address.clone(),
-        None if listens.ip().is_unspecified() => {
-            anyhow::bail!(
-                "raft.listen is {listens}, which other nodes cannot connect to: pass --raft-address HOST:PORT"
-            )
-        }
-        None => listens.to_string(),
-    };
-    let now = Clock::new(&config.data_dir).own();
-    let source = match (&arguments.source.from, &arguments.source.from_survivor) {
-        (Some(file), _) => Source::Backup(file.clone()),
-        (None, Some(folder)) => Source::Survivor(folder.clone()),
-        (None, None) => anyhow::bail!("--from or --from-survivor is required"),
-    };
-    let restoring = backup::restore(&config, &source, &address, now);
-    let restored = runtime()?.block_on(restoring).context("nothing was restored")?;
-    let mut out = std::io::stdout().lock();
-    let Restored {
-        as_of,
-        keys,
-        node_id,
-        has_peers,
-        access_warning,
-        audit_trails,
-    } = restored;
-    writeln!(out, "{audit_trails}")?;
-    let as_of = jiff::Timestamp::from_millisecond(i64::try_from(as_of.0)?)?;
-    writeln!(
-        out,
-        "Restored {} as of {as_of}, with {}. It is fenced, so it does not use its keys yet.\nStart this node with \
-         `kmsd run`, and add the other nodes with `kmsctl region add-node`, using ids from {} up. Then run:",
-        config.region,
-        kms_text::count(keys, "key"),
-        node_id + 1
-    )?;
-    let region = &config.region;
-    match has_peers {
-        false => writeln!(out, "  kmsctl --context {region} region unfence")?,
-        true => writeln!(
-            out,
-            "  kmsctl --context OTHER region pair --with {region} --mutual    # in every other region\n  kmsctl \
-             --context OTHER disaster readmit {region}    # in one of them\nIf all regions were restored, run \
-             `kmsctl council refound` in one region instead of `disaster readmit`."
-        )?,
-    }
-    writeln!(out, "\n{access_warning}")?;
-    Ok(())
-}
-
-fn verify_backup(config: &Config, file: &std::path::Path) -> anyhow::Result<()> {
-    memory::protect(config.mode)?;
-    let keyring = Keyring::new(seal::load(config)?)?;
-    let contents = backup::read(file, &config.cluster, &config.region, &keyring)?;
-    let mut out = std::io::stdout().lock();
-    writeln!(
-        out,
-        "{} is intact: decrypted {} and {}",
-        file.display(),
-        kms_text::count(contents.state.key_count(), "key"),
-        kms_text::count(contents.state.access_key_count(), "access key")
-    )?;
-    Ok(())
-}
-
 /// Runs a node. Memory is locked before any secret is loaded.
 fn run(config: Config) -> anyhow::Result<()> {
     logging::start(&config.log)?;
@@ -313,26 +201,6 @@ fn runtime() -> std::io::Result<tokio::runtime::Runtime> {
     #[cfg(tokio_unstable)]
     builder.disable_lifo_slot();
     builder.build()
-}
-
-fn seal_init(init: &SealInit) -> anyhow::Result<()> {
-    match (&init.place.config, &init.place.out) {
-        (Some(config), _) => {
-            let config = load(config)?;
-            memory::protect(config.mode)?;
-            seal::init(&config)?;
-        }
-        (None, Some(out)) => {
-            let mode = match init.development {
-                true => Mode::Development,
-                false => Mode::Production,
-            };
-            memory::protect(Mode::Development)?;
-            seal::init_file(out, mode)?;
-        }
-        (None, None) => anyhow::bail!("--config or --out is required"),
-    }
-    Ok(())
 }
 
 #[cfg(test)]

@@ -225,5 +225,6 @@ fn relative_paths_start_at_the_files_folder() {
         config.replication.ca,
         folder.path().join("state/replication-ca-bundle.pem")
     );
-    assert_eq!(config.seal.path(), Path::new("/etc/concord/root.key"));
+    let files: Vec<_> = config.seal.files().map(|(_, path)| path).collect();
+    assert_eq!(files, [Path::new("/etc/concord/root.key")]);
 }

@@ -22,11 +22,14 @@ impl Config {
     pub(super) fn first_problem(&self) -> Option<Problem> {
         self.identity_problem()
             .or_else(|| self.address_problem())
+            .or_else(|| self.xks.as_ref()?.problem())
             .or_else(|| self.consensus_problem())
             .or_else(|| self.limits_problem())
             .or_else(|| self.backup_problem())
             .or_else(|| self.audit_problem())
             .or_else(|| self.services_problem())
+            .or_else(|| super::xks_endpoints::first_problem(&self.xks_endpoints))
+            .or_else(|| self.hsm_clusters_problem())
     }
 
     fn services_problem(&self) -> Option<Problem> {
@@ -105,6 +108,7 @@ impl Config {
         ]
         .into_iter()
         .chain(http)
+        .chain(self.xks.as_ref().map(|xks| ("xks.listen", xks.listen)))
         .collect();
         for (position, (setting, address)) in listens.iter().enumerate() {
             if self.mode == Mode::Development && !address.ip().is_loopback() {

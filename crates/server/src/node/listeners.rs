@@ -6,12 +6,14 @@ use crate::admin::{AdminParts, AdminService};
 use crate::audit::{Audit, TrailService};
 use crate::config::HttpListener;
 use crate::grpc::{IamService, KmsService};
+use crate::hierarchy::{Hierarchy, TransferService};
 use crate::http::{Authenticator, AwsApi, AwsListener, BodyLimits, RegionForwarder};
 use crate::identity::{self, IdentityError, Peer};
 use crate::keyring::Keyring;
 use crate::service::unflushed_uses::UsageService;
 use crate::service::{Service, ServiceParts};
 use crate::tls::{Identify, ReloadingTls, http2_server, incoming};
+use crate::xks_proxy::XksProxy;
 use kms_proto::admin::v1::admin_server::AdminServer;
 use kms_proto::kms::v1::iam_server::IamServer;
 use kms_proto::kms::v1::kms_server::KmsServer;
@@ -35,11 +37,11 @@ impl ListenerTls {
     /// Returns the certificates of every listener that uses TLS.
     pub fn all(&self) -> impl Iterator<Item = &Arc<ReloadingTls>> {
         let always = [&self.client, &self.admin, &self.raft, &self.replication];
-        always.into_iter().chain(&self.http)
+        always.into_iter().chain(&self.http).chain(&self.xks)
     }
 }
 
-/// The running listeners. The public ones (client, HTTP, admin) stop before the internal ones (Raft,
+/// The running listeners. The public ones (client, HTTP, XKS, admin) stop before the internal ones (Raft,
 /// replication), which the requests in flight still need.
 pub(super) struct Listeners {
     public: Vec<JoinHandle<()>>,
@@ -63,6 +65,7 @@ pub(super) async fn listen(running: &Running) -> Result<Listeners, NodeError> {
         raft: &running.raft,
         replication: &running.replication,
         keyring: &running.keyring,
+        key_stores: &running.key_stores,
         cache: &running.cache,
         usage: &running.usage,
         pending_uses: &running.pending_uses,
@@ -79,6 +82,9 @@ pub(super) async fn listen(running: &Running) -> Result<Listeners, NodeError> {
         .push(replication(running, forwarded_requests, stop.clone()).await?);
     let stop = &listeners.stop_public;
     listeners.public.push(admin(running, stop.clone()).await?);
+    listeners
+        .public
+        .extend(xks(running, &service, stop.clone()).await?);
     listeners
         .public
         .push(client(running, service, stop.clone()).await?);
@@ -156,8 +162,29 @@ async fn aws_clients(
         tracing::warn!(address = %http.listen, "serving the AWS API in plain HTTP, without TLS");
     }
     let listener = bind("http", http.listen).await?;
-    let listening = AwsListener::new(api, tls, limits);
+    let listening = AwsListener::new("http", api, tls, limits);
     Ok(tokio::spawn(listening.serve(listener, stop)))
+}
+
+/// Opens the listener of the XKS proxy, if it is configured.
+async fn xks(
+    running: &Running,
+    service: &Arc<Service>,
+    stop: CancellationToken,
+) -> Result<Option<JoinHandle<()>>, NodeError> {
+    let config = &running.config;
+    let Some((xks, tls)) = config.xks.as_ref().zip(running.tls.xks.clone()) else {
+        return Ok(None);
+    };
+    let proxy = XksProxy::new(
+        (config, xks),
+        Arc::clone(service),
+        running.raft.clone(),
+        running.readiness.clone(),
+    );
+    let listener = bind("xks", xks.listen).await?;
+    let listening = AwsListener::new("xks", proxy, Some(tls), &config.limits);
+    Ok(Some(tokio::spawn(listening.serve(listener, stop))))
 }
 
 async fn client(
@@ -195,6 +222,8 @@ async fn admin(running: &Running, stop: CancellationToken) -> Result<JoinHandle<
     let limit = running.config.limits.request_bytes_max;
     let service = AdminService::new(AdminParts {
         backup_age: running.backup_age.clone(),
+        seals: Arc::clone(&running.seals),
+        key_stores: Arc::clone(&running.key_stores),
         config: running.config.clone(),
         raft: running.raft.clone(),
         replication: running.replication.clone(),
@@ -233,6 +262,7 @@ async fn raft(running: &Running, stop: CancellationToken) -> Result<JoinHandle<(
     let usage = UsageService::server(running.raft.clone(), Arc::clone(&running.usage));
     let mut routes = Routes::new(running.raft.service())
         .add_service(trails)
+        .add_service(TransferService::server(Hierarchy::new(running)))
         .add_service(usage);
     routes = with_health(routes, running, RAFT).await;
     let (cluster, own_region) = (running.config.cluster.clone(), running.config.region.clone());

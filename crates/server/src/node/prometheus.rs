@@ -53,8 +53,14 @@ kms_council_resolution Number of the newest council resolution in this region; 0
 kms_disk_changes_refused 1 if the data disk is full and the node accepts only revocations, else 0.
 kms_disk_free_bytes Free space on the disk of the data folder.
 kms_disk_kept_aside_bytes Space that is reserved for the Raft log on the data disk. It counts as used.
+kms_hsm_call_duration_seconds Time that an HSM took for an operation, including failed ones.
+kms_hsm_calls_total Operations sent to an HSM, by outcome.
+kms_hsm_keys_near_limit HSM keys that have used half of their 2^32 encryptions, and still encrypt on this node.
+kms_hsm_up 1 if the node has the HSM in service, 0 if not, and NaN after its key store was disconnected.
+kms_hsm_worker_starts_total Worker processes that the node has started for an HSM.
 kms_http_refused_total Requests of AWS clients that were rejected before reaching an operation, by reason.
 kms_image_rebuilds_total Starts at which the state image was rebuilt from the snapshot and the log.
+kms_key_stores_unavailable Custom key stores with keys that have failed, or that the node cannot use.
 kms_key_usages_dropped_total Key uses that were dropped, and that GetKeyLastUsage will not report.
 kms_keys Keys in the region, in any state.
 kms_keys_without_primary Keys whose primary was lost and that have no new primary yet.
@@ -87,11 +93,23 @@ kms_replication_outbox_rows Records that this peer region has not acknowledged.
 kms_replication_received_total Replication messages received from a peer region, by outcome.
 kms_replication_shipments_total Replication messages that a peer region has responded to, by outcome.
 kms_rotations_blocked Keys whose rotation is waiting for a lagging replica.
+kms_seal_wrong_secrets_total Shares and passphrases that did not open a seal.
+kms_sealed 1 if the node is waiting for a seal to open, else 0.
+kms_seals Seals of the root key that the node uses.
+kms_seals_failing Automatic seals that did not open at the last attempt. An unreadable seal file or root key file counts as one.
+kms_seals_self_contained Seals that open without an HSM or a KMS.
+kms_seals_untested Seals that have never opened on this node.
 kms_serving 1 if the node serves callers, else 0.
 kms_snapshot_bytes Size of the node's newest snapshot.
 kms_split_brain_peers Reachable peer regions whose failover decisions conflict with this region's.
 kms_undone_changes Keys with changes that a failover rolled back, and that were not adopted or discarded yet.
 kms_uptime_seconds Time since the node started.
+kms_xks_call_seconds Duration of calls to external key store proxies, by key store and operation.
+kms_xks_calls_total Calls to external key store proxies, by key store, operation and outcome.
+kms_xks_certificate_expires_timestamp_seconds Unix time at which the certificate of a key store's proxy expires.
+kms_xks_credential_set_timestamp_seconds Unix time at which an external key store's credential was set.
+kms_xks_proxy_request_seconds Duration of requests to this node's XKS proxy, by operation.
+kms_xks_proxy_requests_total Requests to this node's XKS proxy, by proxy store, operation and outcome.
 process_cpu_seconds_total CPU time that the process has used.
 process_max_fds Limit on open file descriptors.
 process_open_fds Open file descriptors.

@@ -16,6 +16,7 @@ use crate::limits::{
 };
 use crate::model::command::Pulse;
 use crate::model::key::{Deletion, DeletionDeadline, Key, KeyName};
+use crate::model::key_store::DeletedHsmKey;
 use crate::model::multi_region::{Role, Tombstone};
 use crate::model::rows::{Answer, Row, RowKey};
 use crate::multi_region::outbox::mark_dirty;
@@ -122,6 +123,17 @@ fn destroy(state: &State, changes: &mut Changes, key: &Key, log_time: Timestamp)
         changes.remove(RowKey::Grant(name, grant.id));
     }
     changes.remove(RowKey::KeyUsage(name));
+    if let Some((store, material_id)) = state.key_store_of(key).zip(key.current_material)
+        && store.hsm().is_some()
+    {
+        changes.remove(RowKey::EncryptionCount(name));
+        changes.put(Row::DeletedHsmKey(Arc::new(DeletedHsmKey {
+            store: store.id,
+            key: name,
+            material_id,
+            deleted_at: log_time,
+        })));
+    }
     changes.remove(RowKey::Aside(name));
     for peer in state.peers() {
         if state.outbox_row(&peer.name, &name.into()).is_some() {

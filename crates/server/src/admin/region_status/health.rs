@@ -48,6 +48,7 @@ impl AdminCall {
             break_glass: state.newest_loss().is_some_and(|loss| {
                 loss.motion.is_break_glass() && !loss.motion.lost.contains(&self.config.region)
             }),
+            key_stores: self.key_stores.health(state),
             keys_without_primary: None,
             keys_with_rolled_back_changes: None,
             peers: state.peers().map(|peer| self.peer_health(state, peer)).collect(),
