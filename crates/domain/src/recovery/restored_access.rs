@@ -60,6 +60,7 @@ impl State {
             ..access
         });
         let all = self.key_access_created_until(until).into_iter().chain(identities);
+        let all = all.chain(self.proxy_access_created_until(until));
         all.filter(|access| access.count > 0).collect()
     }
 
@@ -89,6 +90,30 @@ impl State {
             RestoredAccess::of("imported key materials", "deleted", imported, |row| {
                 format!("{}/{}", row.key, row.material_id)
             }),
+        ]
+    }
+
+    fn proxy_access_created_until(&self, until: Timestamp) -> [RestoredAccess; 2] {
+        let stores = || {
+            self.proxy_stores()
+                .filter(move |store| store.creation_date <= until)
+        };
+        let offers = stores().flat_map(|store| store.keys.iter().map(move |offer| (store, offer)));
+        let credentials = stores().flat_map(|store| store.credentials.iter().map(move |held| (store, held)));
+        let credentials = credentials.filter(|(_, held)| held.creation_date <= until);
+        [
+            RestoredAccess::of(
+                "keys offered by proxy stores",
+                "withdrawn",
+                offers,
+                |(store, offer)| format!("{}/{}", store.name, offer.key_id),
+            ),
+            RestoredAccess::of(
+                "proxy store credentials",
+                "removed",
+                credentials,
+                |(store, held)| format!("{}/{}", store.name, held.access_key_id),
+            ),
         ]
     }
 

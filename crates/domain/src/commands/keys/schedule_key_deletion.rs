@@ -3,6 +3,7 @@
 use crate::commands::Outcome;
 use crate::limits::PENDING_WINDOW_DAYS;
 use crate::model::command::ScheduleKeyDeletion;
+use crate::model::error::StateProblem;
 use crate::model::key::{Deletion, DeletionDeadline};
 use crate::rules::keys::{key_for_revocation, replace_key};
 use crate::{Changes, Effect, KmsError, Operation, Proposal, Reply, State};
@@ -17,6 +18,10 @@ pub(crate) fn handle(state: &State, proposal: &Proposal, command: &ScheduleKeyDe
             PENDING_WINDOW_DAYS.start(),
             PENDING_WINDOW_DAYS.end()
         )));
+    }
+    if state.is_offered(&command.key) {
+        let (_, arn) = state.existing_key(&command.key)?;
+        return Err(KmsError::InvalidState(arn, StateProblem::Offered));
     }
     let mut deletion = Deletion::after_days(days, proposal.time);
     if key.has_replicas() {
