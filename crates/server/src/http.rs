@@ -38,6 +38,7 @@ mod sts;
 pub(crate) use api::AwsApi;
 pub(crate) use authenticate::Authenticator;
 pub(crate) use body::BodyLimits;
+pub(crate) use connection::{HandledRequest, RequestHandler};
 pub(crate) use forwarding::RegionForwarder;
 pub(crate) use kms::is_change;
 pub(crate) use listener::AwsListener;

@@ -1,11 +1,12 @@
 //! TLS for inbound and outbound connections.
 //!
 //! The server uses rustls with AWS-LC and supports TLS 1.2 and 1.3. Every listener requires a client
-//! certificate, except the one for AWS clients, which sign their requests instead. The standard verifiers
+//! certificate, except those for AWS clients and the XKS proxy, whose requests are signed. The standard verifiers
 //! check chains, validity periods and DNS names. [`crate::identity`] interprets the certificate's URI.
 
 mod accept;
 mod coalesce;
+mod common_name;
 mod credentials;
 mod dial;
 mod lifetime;
@@ -18,7 +19,10 @@ mod tests;
 
 pub use accept::{Connection, Identify, incoming};
 pub(crate) use credentials::certificates;
-pub use credentials::{Credentials, DEVELOPMENT_CA_ORGANIZATION, TlsError, TlsFiles, is_development_ca};
+pub use credentials::{
+    Clients, Credentials, DEVELOPMENT_CA_ORGANIZATION, TlsError, TlsFiles, is_development_ca,
+};
 pub use dial::{NodeDialler, RegionDialler};
+pub(crate) use lifetime::CertificateBoundStream;
 pub use reload::{ReloadingTls, check, reload_periodically};
 pub use serve::http2_server;

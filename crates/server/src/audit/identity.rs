@@ -24,6 +24,11 @@ pub(super) fn identity_of<'a>(caller: &'a Caller, state: &State) -> Identity<'a>
             kind: "Operator".into(),
             ..plain
         },
+        Caller::ProxyStore { access_key_id, .. } => Identity {
+            kind: "ProxyStore".into(),
+            access_key_id: Some(access_key_id.as_str().into()),
+            ..plain
+        },
         Caller::AccessKey { id, .. } => Identity {
             principal_id: state
                 .access_key(id)

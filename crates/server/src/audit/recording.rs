@@ -139,11 +139,11 @@ impl<'a, A: Copy + Into<Action>> Recording<'a, A> {
         (key.account == account || matches!(self.call.context.caller, Caller::Operator(_))).then_some(key)
     }
 
-    /// Adds the keys that a change affected although no decision named them: a new key, a new replica, and
-    /// the key that lost an alias.
+    /// Adds the keys that a change affected although no decision named them: a new key, a new replica, an
+    /// offered or withdrawn key, and the key that lost an alias.
     fn add_changed_keys(&self, event: &mut Event<'_>, response: Option<&RawValue>) {
         let response = response.and_then(|json| serde_json::from_str::<Value>(json.get()).ok());
-        let created = ["/keyMetadata/arn", "/replicaKeyMetadata/arn"]
+        let created = ["/keyMetadata/arn", "/replicaKeyMetadata/arn", "/offeredKeyArn"]
             .into_iter()
             .filter_map(|place| {
                 let arn: KeyArn = response.as_ref()?.pointer(place)?.as_str()?.parse().ok()?;

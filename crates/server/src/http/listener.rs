@@ -1,9 +1,10 @@
-//! Accepts the connections of AWS clients, over TLS or plain TCP, with limits on their number and duration.
+//! Accepts the connections of AWS clients and of the XKS proxy's callers, over TLS or plain TCP, with limits on
+//! their number and duration.
 
 use super::connection::{Protocols, RequestHandler};
 use super::open_connections::OpenConnections;
 use crate::config::Limits;
-use crate::tls::ReloadingTls;
+use crate::tls::{CertificateBoundStream, ReloadingTls};
 use futures_util::FutureExt;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -13,13 +14,12 @@ use tokio::task::JoinSet;
 use tokio_rustls::TlsAcceptor;
 use tokio_util::sync::CancellationToken;
 
-const NAME: &str = "http";
-
 /// How long to wait before accepting again after an error, such as running out of file descriptors.
 const ACCEPT_BACKOFF: Duration = Duration::from_millis(50);
 
-/// The listener for AWS clients, with the settings that its connections share.
+/// A listener for signed HTTP requests, with the settings that its connections share.
 pub(crate) struct AwsListener<A> {
+    name: &'static str,
     api: Arc<A>,
     tls: Option<Arc<ReloadingTls>>,
     protocols: Protocols,
@@ -29,12 +29,13 @@ pub(crate) struct AwsListener<A> {
 
 impl<A: RequestHandler> AwsListener<A> {
     /// Creates a listener for `api`. It serves plain HTTP if `tls` is `None`.
-    pub(crate) fn new(api: A, tls: Option<Arc<ReloadingTls>>, limits: &Limits) -> Self {
+    pub(crate) fn new(name: &'static str, api: A, tls: Option<Arc<ReloadingTls>>, limits: &Limits) -> Self {
         Self {
+            name,
             api: Arc::new(api),
             tls,
             protocols: Protocols::new(limits),
-            connections: OpenConnections::new(limits.connections_max),
+            connections: OpenConnections::new(name, limits.connections_max),
             handshake_time: limits.handshake(),
         }
     }
@@ -59,7 +60,7 @@ impl<A: RequestHandler> AwsListener<A> {
                     ));
                 }
                 Err(error) => {
-                    tracing::warn!(listener = NAME, %error, "cannot accept a connection");
+                    tracing::warn!(listener = listening.name, %error, "cannot accept a connection");
                     tokio::time::sleep(ACCEPT_BACKOFF).await;
                 }
             }
@@ -91,19 +92,41 @@ impl<A: RequestHandler> AwsListener<A> {
             accepted = tokio::time::timeout(self.handshake_time, accepting) => accepted,
             () = open.evicted() => return,
         };
-        match accepted {
-            Ok(Ok(stream)) => self.protocols.serve((stream, address), api, open, stop).await,
-            _ => {
-                count_rejected_connection("handshake");
-                tracing::debug!(listener = NAME, peer = %address, "TLS handshake failed");
+        let stream = match accepted.unwrap_or_else(|elapsed| Err(elapsed.into())) {
+            Ok(stream) => stream,
+            Err(error) => return self.report_failed_handshake(address, &error),
+        };
+        match stream.get_ref().1.peer_certificates().map(<[_]>::to_vec) {
+            None => self.protocols.serve((stream, address), api, open, stop).await,
+            Some(chain) => {
+                let stream = CertificateBoundStream::new(stream, Arc::clone(tls), chain);
+                self.protocols.serve((stream, address), api, open, stop).await;
             }
+        }
+    }
+
+    /// Only a rejected client certificate is logged by default. Port scans and TCP health checks cause the other
+    /// failures.
+    fn report_failed_handshake(&self, peer: SocketAddr, error: &std::io::Error) {
+        count_rejected_connection(self.name, "handshake");
+        match error
+            .get_ref()
+            .and_then(|cause| cause.downcast_ref::<rustls::Error>())
+        {
+            Some(
+                reason @ (rustls::Error::InvalidCertificate(_) | rustls::Error::NoCertificatesPresented),
+            ) => {
+                tracing::info!(listener = self.name, %peer, %reason, "connection rejected");
+            }
+            _ => tracing::debug!(listener = self.name, %peer, %error, "TLS handshake failed"),
         }
     }
 }
 
 /// Counts a connection that failed its handshake or was evicted.
-pub(super) fn count_rejected_connection(reason: &'static str) {
-    metrics::counter!("kms_connections_refused_total", "listener" => NAME, "reason" => reason).increment(1);
+pub(super) fn count_rejected_connection(listener: &'static str, reason: &'static str) {
+    metrics::counter!("kms_connections_refused_total", "listener" => listener, "reason" => reason)
+        .increment(1);
 }
 
 #[cfg(test)]

@@ -14,6 +14,7 @@ const UNAUTHENTICATED_ONE_IN: usize = 4;
 
 /// The open connections of one listener.
 pub(super) struct OpenConnections {
+    listener: &'static str,
     unauthenticated_max: usize,
     authenticated_max: usize,
     registry: Mutex<Registry>,
@@ -35,10 +36,11 @@ pub(super) struct OpenConnection {
 }
 
 impl OpenConnections {
-    /// Allows at most `max` connections.
-    pub(super) fn new(max: usize) -> Arc<Self> {
+    /// Allows at most `max` connections to the listener with this name.
+    pub(super) fn new(listener: &'static str, max: usize) -> Arc<Self> {
         let unauthenticated_max = (max / UNAUTHENTICATED_ONE_IN).max(1);
         Arc::new(Self {
+            listener,
             unauthenticated_max,
             authenticated_max: max.saturating_sub(unauthenticated_max),
             registry: Mutex::default(),
@@ -53,7 +55,7 @@ impl OpenConnections {
         while registry.unauthenticated.len() >= self.unauthenticated_max {
             if let Some((_, oldest)) = registry.unauthenticated.pop_first() {
                 oldest.cancel();
-                count_rejected_connection("limit");
+                count_rejected_connection(self.listener, "limit");
             }
         }
         let number = registry.next;
@@ -112,7 +114,7 @@ mod tests {
 
     #[test]
     fn oldest_unauthenticated_connection_is_evicted_first() {
-        let all = OpenConnections::new(8);
+        let all = OpenConnections::new("http", 8);
         let (authenticated, old) = (all.register(), all.register());
         authenticated.mark_authenticated();
         authenticated.mark_authenticated();
@@ -127,7 +129,7 @@ mod tests {
 
     #[test]
     fn closed_connections_free_their_slots() {
-        let all = OpenConnections::new(4);
+        let all = OpenConnections::new("http", 4);
         for _ in 0..3 {
             let newcomer = all.register();
             drop(newcomer);
@@ -146,7 +148,7 @@ mod tests {
 
     #[test]
     fn connection_stays_evictable_when_authenticated_slots_are_full() {
-        let all = OpenConnections::new(2);
+        let all = OpenConnections::new("http", 2);
         let first = all.register();
         first.mark_authenticated();
         let second = all.register();

@@ -3,18 +3,22 @@
 //! A flood of connections must never leave the log or a snapshot without a descriptor, because a failed write
 //! stops the node.
 
+use crate::config::Config;
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
 
 /// The descriptors reserved for storage, outgoing connections and the runtime.
 const RESERVED: u64 = 512;
 
-/// The listeners that share the remaining descriptors: client, HTTP, admin, Raft and replication.
+/// The listeners that share the remaining descriptors: client, HTTP, admin, Raft and replication. The XKS proxy
+/// adds one.
 const LISTENERS: u64 = 5;
 
 /// Raises the open file limit as far as needed and permitted. Returns how many connections each listener may
-/// have: `wanted`, or fewer if the limit is too low.
-pub(super) fn connections_allowed(wanted: usize) -> usize {
-    let needed = RESERVED + LISTENERS * wanted as u64;
+/// have: the configured number, or fewer if the limit is too low.
+pub(super) fn connections_allowed(config: &Config) -> usize {
+    let wanted = config.limits.connections_max;
+    let listeners = LISTENERS + u64::from(config.xks.is_some());
+    let needed = RESERVED + listeners * wanted as u64;
     let allowed = match getrlimit(Resource::RLIMIT_NOFILE) {
         Ok((soft, hard)) if soft < needed => raise(soft, needed.min(hard), hard),
         Ok((soft, _)) => soft,
@@ -23,7 +27,7 @@ pub(super) fn connections_allowed(wanted: usize) -> usize {
             return wanted;
         }
     };
-    let connections = connections_per_listener(allowed, wanted);
+    let connections = connections_per_listener(allowed, listeners, wanted);
     if connections < wanted {
         tracing::warn!(
             wanted,
@@ -42,8 +46,8 @@ fn raise(soft: u64, to: u64, hard: u64) -> u64 {
 }
 
 /// Returns each listener's share of `open_files`, between 1 and `wanted`.
-fn connections_per_listener(open_files: u64, wanted: usize) -> usize {
-    let each = open_files.saturating_sub(RESERVED) / LISTENERS;
+fn connections_per_listener(open_files: u64, listeners: u64, wanted: usize) -> usize {
+    let each = open_files.saturating_sub(RESERVED) / listeners;
     usize::try_from(each).unwrap_or(usize::MAX).clamp(1, wanted)
 }
 
@@ -53,12 +57,15 @@ mod tests {
 
     #[test]
     fn connection_limit_leaves_descriptors_for_storage() {
-        assert_eq!(connections_per_listener(1_000_000, 10_000), 10_000);
-        assert_eq!(connections_per_listener(1_024, 10_000), 102);
-        assert_eq!(connections_per_listener(512, 10_000), 1);
-        assert_eq!(connections_per_listener(0, 10_000), 1);
+        assert_eq!(connections_per_listener(1_000_000, LISTENERS, 10_000), 10_000);
+        assert_eq!(connections_per_listener(1_024, LISTENERS, 10_000), 102);
+        assert_eq!(connections_per_listener(512, LISTENERS, 10_000), 1);
+        assert_eq!(connections_per_listener(0, LISTENERS, 10_000), 1);
         for open_files in [1_024, 4_096, 65_536] {
-            assert!(connections_per_listener(open_files, 10_000) as u64 * LISTENERS + RESERVED <= open_files);
+            assert!(
+                connections_per_listener(open_files, LISTENERS, 10_000) as u64 * LISTENERS + RESERVED
+                    <= open_files
+            );
         }
     }
 }

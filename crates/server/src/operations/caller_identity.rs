@@ -42,7 +42,10 @@ impl Service {
                 }
                 Caller::Session(session) if session.name.is_empty() => Some(session.of.to_string()),
                 Caller::Session(session) => Some(format!("{}:{}", session.of, session.name)),
-                Caller::WebIdentity(_) | Caller::Administrator(_) | Caller::Operator(_) => None,
+                Caller::WebIdentity(_)
+                | Caller::Administrator(_)
+                | Caller::Operator(_)
+                | Caller::ProxyStore { .. } => None,
             };
             Ok(CallerIdentity {
                 principal: caller.principal().clone(),

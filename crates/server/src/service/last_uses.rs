@@ -67,7 +67,10 @@ impl Service {
         match caller {
             Caller::AccessKey { id, .. } => self.record_use(IdentityId::AccessKey(*id), service),
             Caller::Session(session) => self.record_use(IdentityId::IamResource(session.of), service),
-            Caller::Administrator(_) | Caller::Operator(_) | Caller::WebIdentity(_) => {}
+            Caller::Administrator(_)
+            | Caller::Operator(_)
+            | Caller::WebIdentity(_)
+            | Caller::ProxyStore { .. } => {}
         }
     }
 

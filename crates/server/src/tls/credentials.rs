@@ -1,5 +1,6 @@
 //! Loads and validates a listener's certificate files, and builds rustls configurations from them.
 
+use super::common_name::CommonNameVerifier;
 use super::revocation::{self, RevocationList};
 use crate::config::Listener;
 use crate::identity;
@@ -64,6 +65,37 @@ pub struct TlsFiles {
     pub crl: Option<PathBuf>,
     /// The URI that the listener's own certificate must have, on listeners where other nodes check it.
     pub uri: Option<String>,
+    /// The clients that the listener serves.
+    pub clients: Clients,
+}
+
+/// The kind of a listener's clients, which determines the HTTP versions that it offers.
+#[derive(Debug, Clone)]
+pub enum Clients {
+    /// gRPC clients, over HTTP/2.
+    Grpc,
+    /// AWS clients, over HTTP/2 or HTTP/1.1.
+    Aws,
+    /// Callers of the XKS proxy, over HTTP/1.1. The specification does not define exactly how an HTTP/2 request
+    /// is signed.
+    Xks {
+        /// The subject common names that their certificates may have, if the listener has CAs.
+        common_names: Vec<String>,
+    },
+}
+
+impl TlsFiles {
+    /// The files of a certificate whose peers need none of their own.
+    pub fn without_ca(certificate: PathBuf, key: PathBuf) -> Self {
+        Self {
+            certificate,
+            key,
+            ca: None,
+            crl: None,
+            uri: None,
+            clients: Clients::Aws,
+        }
+    }
 }
 
 impl From<&Listener> for TlsFiles {
@@ -74,6 +106,7 @@ impl From<&Listener> for TlsFiles {
             ca: Some(listener.ca.clone()),
             crl: listener.crl.clone(),
             uri: None,
+            clients: Clients::Grpc,
         }
     }
 }
@@ -119,6 +152,11 @@ impl Credentials {
         })
     }
 
+    /// Returns the certificate chain and its private key.
+    pub fn into_chain_and_key(self) -> (Vec<CertificateDer<'static>>, PrivateKeyDer<'static>) {
+        (self.chain, self.key)
+    }
+
     /// Checks that none of the CAs is a development CA.
     ///
     /// # Errors
@@ -155,8 +193,7 @@ impl Credentials {
         end_of(&self.validity)
     }
 
-    /// Builds the server configuration. With CAs, it requires a client certificate and HTTP/2. Without CAs,
-    /// it requests no certificate and also offers HTTP/1.1.
+    /// Builds the server configuration. It requires a client certificate if and only if there are CAs.
     ///
     /// # Errors
     /// If the key does not match the certificate.
@@ -169,16 +206,23 @@ impl Credentials {
             Some(ca) => {
                 let roots =
                     roots(self.issuers.iter().map(|i| &i.certificate)).map_err(|e| self.mismatch(e))?;
-                builder
-                    .with_client_cert_verifier(client_verifier(roots, Vec::new()).map_err(|e| file(ca, e))?)
+                let chains = client_verifier(roots, Vec::new()).map_err(|e| file(ca, e))?;
+                builder.with_client_cert_verifier(match &self.files.clients {
+                    Clients::Grpc | Clients::Aws => chains,
+                    Clients::Xks { common_names } => Arc::new(CommonNameVerifier {
+                        chains,
+                        names: common_names.clone(),
+                    }),
+                })
             }
         };
         let mut config = builder
             .with_single_cert(self.chain.clone(), self.key.clone_key())
             .map_err(|e| self.mismatch(e))?;
-        config.alpn_protocols = match self.files.ca {
-            None => vec![b"h2".to_vec(), b"http/1.1".to_vec()],
-            Some(_) => vec![b"h2".to_vec()],
+        config.alpn_protocols = match self.files.clients {
+            Clients::Grpc => vec![b"h2".to_vec()],
+            Clients::Aws => vec![b"h2".to_vec(), b"http/1.1".to_vec()],
+            Clients::Xks { .. } => vec![b"http/1.1".to_vec()],
         };
         // Disable session resumption. It skips the verifier, so an expired certificate or a removed CA would
         // stay usable.

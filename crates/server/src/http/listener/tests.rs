@@ -56,7 +56,7 @@ async fn serve(limits: &Limits, tls: Option<Arc<ReloadingTls>>, may_answer: Opti
         arrived: Arc::clone(&arrived),
         may_answer,
     };
-    let listening = AwsListener::new(echo, tls, limits);
+    let listening = AwsListener::new("http", echo, tls, limits);
     let ended = tokio::spawn(listening.serve(listener, stop.clone()));
     Serving {
         address,
@@ -225,10 +225,7 @@ async fn tls_needs_no_client_certificate_and_rejects_plain_http() {
     let authority = Authority::new("test");
     let issued = authority.issue("localhost", &[]);
     let files = listener_files(folder.path(), "http", &issued, &authority.pem());
-    let files = TlsFiles {
-        ca: None,
-        ..TlsFiles::from(&files)
-    };
+    let files = TlsFiles::without_ca(files.certificate, files.key);
     let tls = Arc::new(ReloadingTls::load("test", files, Mode::Development).unwrap());
     let serving = serve(&quick(), Some(tls), None).await;
 
