@@ -3,7 +3,7 @@
 use crate::Seed;
 use crate::fixed_rng::FixedRng;
 use crate::inputs::mutate;
-use kms_crypto::symmetric::{self, CIPHERTEXT_BYTES_MAX, CIPHERTEXT_OVERHEAD_BYTES, CiphertextHeader};
+use kms_crypto::symmetric::{self, CIPHERTEXT_BYTES_MAX, CiphertextHeader, external, hsm};
 use kms_crypto::{KeyMaterial, MaterialName, SecretBytes};
 use kms_domain::vocabulary::{EncryptionContext, KeyId, KeySpec, MaterialId};
 use std::sync::LazyLock;
@@ -31,7 +31,8 @@ static SAMPLES: LazyLock<[Sample; 2]> = LazyLock::new(|| {
 });
 
 /// Decrypts the input as a ciphertext, and as a mutation of each valid one. Checks that only the original
-/// ciphertexts decrypt, and only with their encryption context.
+/// ciphertexts decrypt, and only with their encryption context, and that ciphertexts of custom key stores are
+/// reassembled from their parts unchanged.
 pub fn ciphertext(bytes: &[u8]) -> bool {
     for sample in SAMPLES.iter() {
         let changed = mutate(&sample.ciphertext, bytes);
@@ -46,14 +47,19 @@ fn decrypts(ciphertext: &[u8]) -> bool {
     let Ok(header) = CiphertextHeader::parse(ciphertext) else {
         return false;
     };
-    let lengths = CIPHERTEXT_OVERHEAD_BYTES + 1..=CIPHERTEXT_BYTES_MAX;
-    assert!(lengths.contains(&ciphertext.len()));
+    assert!(ciphertext.len() <= CIPHERTEXT_BYTES_MAX);
     let material = MATERIAL.as_symmetric().expect("symmetric material");
     let name = MaterialName {
         key_id: header.key_id,
         material_id: header.material_id,
         ..SAMPLES[0].name
     };
+    if let Ok(parts) = hsm::parse(&name, ciphertext) {
+        assert_eq!(hsm::assemble(&name, parts).as_deref(), Ok(ciphertext));
+    }
+    if let Ok(parts) = external::parse(&name, ciphertext) {
+        assert_eq!(external::assemble(&name, parts).as_deref(), Ok(ciphertext));
+    }
     let elsewhere = symmetric::decrypt(material, &name, &EncryptionContext::default(), ciphertext);
     assert!(
         elsewhere.is_err(),

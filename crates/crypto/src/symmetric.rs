@@ -3,6 +3,9 @@
 //! The key derivation binds the header, partition, account and encryption context. It excludes the region,
 //! the ARN and the wrapping key, because every region that holds the material must be able to decrypt.
 
+pub mod external;
+pub mod hsm;
+
 use crate::envelope::{self, Binding, OVERHEAD_BYTES};
 use crate::error::CryptoError;
 use crate::fields::Fields;
@@ -21,12 +24,23 @@ pub const CIPHERTEXT_BYTES_MAX: usize = 6_144;
 pub const CIPHERTEXT_OVERHEAD_BYTES: usize = PREFIX_BYTES + OVERHEAD_BYTES;
 
 const VERSION: u8 = 1;
-const SUITE: u8 = 1;
 const KIND_UUID: u8 = 0;
 const KIND_MULTI_REGION: u8 = 1;
 const PREFIX_BYTES: usize = 3 + 16 + 32;
 
-/// The unencrypted header of a ciphertext.
+/// The format of what follows the header. Each key uses one suite, which depends on its origin.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[repr(u8)]
+pub enum Suite {
+    /// An envelope under material that this service holds.
+    Ordinary = 1,
+    /// AES-GCM in an HSM. See [`hsm`].
+    Hsm = 2,
+    /// An ordinary ciphertext that an external key store has encrypted again.
+    External = 3,
+}
+
+/// The unencrypted header of a ciphertext of any suite.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct CiphertextHeader {
     /// The key that the header names.
@@ -41,18 +55,23 @@ impl CiphertextHeader {
     /// # Errors
     /// [`CryptoError::InvalidCiphertext`] if the version, suite, key kind or length is invalid.
     pub fn parse(ciphertext: &[u8]) -> Result<Self, CryptoError> {
-        let lengths = CIPHERTEXT_OVERHEAD_BYTES + 1..=CIPHERTEXT_BYTES_MAX;
-        if !lengths.contains(&ciphertext.len()) {
-            return Err(CryptoError::InvalidCiphertext);
-        }
+        const ORDINARY: u8 = Suite::Ordinary as u8;
+        const HSM: u8 = Suite::Hsm as u8;
+        const EXTERNAL: u8 = Suite::External as u8;
+
         let ([version, suite, kind], rest) = ciphertext
             .split_first_chunk::<3>()
             .ok_or(CryptoError::InvalidCiphertext)?;
-        let kind = match (*version, *suite, *kind) {
-            (VERSION, SUITE, KIND_UUID) => KeyIdKind::Uuid,
-            (VERSION, SUITE, KIND_MULTI_REGION) => KeyIdKind::MultiRegion,
+        // Keys in custom key stores are never multi-Region keys.
+        let (kind, overhead_bytes) = match (*version, *suite, *kind) {
+            (VERSION, ORDINARY, KIND_UUID) => (KeyIdKind::Uuid, CIPHERTEXT_OVERHEAD_BYTES),
+            (VERSION, ORDINARY, KIND_MULTI_REGION) => (KeyIdKind::MultiRegion, CIPHERTEXT_OVERHEAD_BYTES),
+            (VERSION, HSM | EXTERNAL, KIND_UUID) => (KeyIdKind::Uuid, PREFIX_BYTES),
             _ => return Err(CryptoError::InvalidCiphertext),
         };
+        if !(overhead_bytes + 1..=CIPHERTEXT_BYTES_MAX).contains(&ciphertext.len()) {
+            return Err(CryptoError::InvalidCiphertext);
+        }
         let (&bytes, rest) = rest
             .split_first_chunk::<16>()
             .ok_or(CryptoError::InvalidCiphertext)?;
@@ -64,18 +83,33 @@ impl CiphertextHeader {
             material_id: MaterialId(material),
         })
     }
+}
 
-    fn to_bytes(self) -> Vec<u8> {
-        let kind = match self.key_id.kind {
-            KeyIdKind::Uuid => KIND_UUID,
-            KeyIdKind::MultiRegion => KIND_MULTI_REGION,
-        };
-        [
-            &[VERSION, SUITE, kind],
-            self.key_id.bytes.as_slice(),
-            &self.material_id.0,
-        ]
-        .concat()
+/// Returns the header of the ciphertexts of `name`.
+pub(crate) fn prefix(suite: Suite, name: &MaterialName) -> Vec<u8> {
+    let kind = match name.key_id.kind {
+        KeyIdKind::Uuid => KIND_UUID,
+        KeyIdKind::MultiRegion => KIND_MULTI_REGION,
+    };
+    [
+        &[VERSION, suite as u8, kind],
+        name.key_id.bytes.as_slice(),
+        &name.material_id.0,
+    ]
+    .concat()
+}
+
+/// Returns what follows the header of `ciphertext`, after checking that it names this suite and material.
+pub(crate) fn strip_prefix<'c>(
+    suite: Suite,
+    name: &MaterialName,
+    ciphertext: &'c [u8],
+) -> Result<&'c [u8], CryptoError> {
+    let header = CiphertextHeader::parse(ciphertext)?;
+    let is_named = (header.key_id, header.material_id) == (name.key_id, name.material_id);
+    match ciphertext.split_at_checked(PREFIX_BYTES) {
+        Some((&[_, found, ..], rest)) if is_named && found == suite as u8 => Ok(rest),
+        _ => Err(CryptoError::InvalidCiphertext),
     }
 }
 
@@ -93,17 +127,14 @@ pub fn encrypt(
     if !(1..=PLAINTEXT_BYTES_MAX).contains(&plaintext.len()) {
         return Err(CryptoError::PlaintextLength);
     }
-    let header = CiphertextHeader {
-        key_id: name.key_id,
-        material_id: name.material_id,
-    };
+    let header = prefix(Suite::Ordinary, name);
     let context = context.canonical_bytes();
     let bound = bound_bytes(&name.account, &context);
     let binding = Binding {
         bound: bound.as_bytes(),
         aad: &context,
     };
-    envelope::encrypt(&material.0, &header.to_bytes(), &binding, plaintext, rng)
+    envelope::encrypt(&material.0, &header, &binding, plaintext, rng)
 }
 
 /// Decrypts the output of [`encrypt`], given the same material, name and encryption context.
@@ -116,10 +147,7 @@ pub fn decrypt(
     context: &EncryptionContext,
     ciphertext: &[u8],
 ) -> Result<SecretBytes, CryptoError> {
-    let header = CiphertextHeader::parse(ciphertext)?;
-    if (header.key_id, header.material_id) != (name.key_id, name.material_id) {
-        return Err(CryptoError::InvalidCiphertext);
-    }
+    strip_prefix(Suite::Ordinary, name, ciphertext)?;
     let context = context.canonical_bytes();
     let bound = bound_bytes(&name.account, &context);
     let binding = Binding {
