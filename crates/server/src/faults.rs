@@ -17,6 +17,20 @@ pub(crate) fn skips_syncs() -> bool {
     *FAULT == "skipped-sync"
 }
 
+/// Returns whether the `low-hsm-limits` fault is active, which lets tests reach the timeout of connecting a
+/// key store and the limit of encryptions under one key.
+pub(crate) fn lowers_hsm_limits() -> bool {
+    *FAULT == "low-hsm-limits"
+}
+
+/// Aborts the process if the fault `abort-hsm-key-STEP` names this step of creating an HSM key, such as
+/// `Stored(1)`.
+pub(crate) fn abort_key_creation_at(step: kms_hsm::CreateStep) {
+    if FAULT.strip_prefix("abort-hsm-key-") == Some(&format!("{step:?}")) {
+        std::process::abort();
+    }
+}
+
 /// Returns `fresh`, or with the `stale-read` fault a view from up to `STALE_FOR` ago.
 pub(crate) fn read(fresh: Arc<View>) -> Arc<View> {
     static CACHED: Mutex<Option<(Instant, Arc<View>)>> = Mutex::new(None);

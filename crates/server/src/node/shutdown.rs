@@ -22,6 +22,7 @@ pub(super) async fn shut_down(running: &Running, mut listeners: Listeners, last_
     }
     tokio::join!(
         key_usages::flush_at_shutdown(&running.raft, &running.clock, &running.usage),
+        running.key_stores.hsm.flush_at_shutdown(),
         last_uses.flush_at_shutdown()
     );
     running.audit.sign().await;

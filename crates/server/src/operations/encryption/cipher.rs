@@ -1,21 +1,23 @@
 //! Key lookup, encryption and decryption, shared by Encrypt, Decrypt, ReEncrypt and the data key operations.
 //!
 //! Symmetric keys produce this service's ciphertext format. RSA keys produce plain RSA-OAEP.
+//! The calls to custom key stores are boxed, so that they do not enlarge the future of every other call.
 
 use crate::errors::OperationError;
+use crate::key_stores::hsm::HsmKey;
 use crate::service::authorization::{AuthorizedKey, Authorizer};
 use crate::service::call::Call;
 use crate::service::usable_key::CheckedKey;
-use crate::service::validation::{ECHO_CHARS_MAX, KeyForms, blob_within, one_of};
+use crate::service::validation::{ECHO_CHARS_MAX, KeyForms, blob_within, one_of, stop_if_dry_run};
 use crate::service::{Service, material_name};
 use kms_crypto::{CryptoError, KeyMaterial, MaterialName, SecretBytes, rsa_oaep, symmetric};
 use kms_domain::KmsError;
 use kms_domain::limits::CIPHERTEXT_BYTES_MAX;
-use kms_domain::model::key::{KeyName, Material};
+use kms_domain::model::key::KeyName;
 use kms_domain::multi_region::may_hold_more;
 use kms_domain::vocabulary::ids::KeyIdKind;
 use kms_domain::vocabulary::{
-    EncryptionAlgorithm, EncryptionContext, KeyId, KeyReference, KeyUsage, MaterialId, RegionName,
+    EncryptionAlgorithm, EncryptionContext, KeyId, KeyOrigin, KeyReference, KeyUsage, MaterialId, RegionName,
 };
 use std::sync::Arc;
 use tokio::time::Instant;
@@ -35,29 +37,32 @@ pub(super) struct Encrypted {
     pub(super) material_id: Option<MaterialId>,
 }
 
-/// An authorized, usable key with its unwrapped material. It may outlive the view that authorized it, because
+/// An authorized, usable key and the means to use it. It may outlive the view that authorized it, because
 /// the service authorizes again if an operation takes too long.
 pub(super) struct EncryptionKey {
     pub(super) key: KeyName,
     pub(super) key_arn: String,
     algorithm: EncryptionAlgorithm,
     name: MaterialName,
-    material: Arc<KeyMaterial>,
+    holder: Holder,
+}
+
+/// Where a key's cryptographic operations run.
+enum Holder {
+    /// In this process.
+    Local(Arc<KeyMaterial>),
+    /// In an HSM.
+    Hsm(Box<HsmKey>),
+    /// The inner layer in this process, and the outer layer behind an XKS proxy.
+    External(Arc<KeyMaterial>, Box<CheckedKey>),
 }
 
 impl EncryptionKey {
-    fn new(
-        key: &CheckedKey,
-        algorithm: EncryptionAlgorithm,
-        row: &Material,
-        material: Arc<KeyMaterial>,
-    ) -> Self {
-        Self {
-            key: key.name(),
-            key_arn: key.arn().to_string(),
-            algorithm,
-            name: material_name(row),
-            material,
+    /// The key in its HSMs, if it is an HSM key.
+    pub(super) fn in_hsm(&self) -> Option<&HsmKey> {
+        match &self.holder {
+            Holder::Hsm(key) => Some(key),
+            Holder::Local(_) | Holder::External(..) => None,
         }
     }
 
@@ -127,25 +132,77 @@ impl Service {
     /// Loads the current material of a key that has been checked for use with `algorithm`.
     pub(super) fn encryption_key(
         &self,
-        key: &CheckedKey,
+        key: CheckedKey,
         algorithm: EncryptionAlgorithm,
     ) -> Result<EncryptionKey, OperationError> {
-        let (row, material) = self.current_material(key)?;
-        Ok(EncryptionKey::new(key, algorithm, row, material))
+        if key.row().origin == KeyOrigin::AwsCloudHsm {
+            self.key_stores.hsm.check_may_encrypt(&key)?;
+        }
+        let unavailable = |key: &CheckedKey| KmsError::KeyUnavailable(key.arn().clone());
+        let current = key.row().current_material.ok_or_else(|| unavailable(&key))?;
+        self.load_key(key, algorithm, current)?
+            .map_err(|unknown| unavailable(&unknown.key).into())
     }
 
-    /// Encrypts `plaintext`. This runs inline, because the RSA public key operation is fast.
-    pub(super) fn encrypt_bytes(
+    /// Loads one material of a key. The key's origin decides where it is used, never the ciphertext.
+    fn load_key(
         &self,
+        key: CheckedKey,
+        algorithm: EncryptionAlgorithm,
+        id: MaterialId,
+    ) -> Result<DecryptionKeyLookup, OperationError> {
+        let origin = key.row().origin;
+        let found = match origin {
+            KeyOrigin::AwsCloudHsm => match key.state().material(&key.name(), &id) {
+                Some(row) => Some((
+                    material_name(row),
+                    Holder::Hsm(Box::new(self.key_stores.hsm.key(&key, row)?)),
+                )),
+                None => None,
+            },
+            _ => (self.material(&key, &id)?)
+                .map(|(row, material)| (material_name(row), Holder::Local(material))),
+        };
+        let Some((name, holder)) = found else {
+            return Ok(Err(Box::new(UnknownMaterial { key, id })));
+        };
+        Ok(Ok(EncryptionKey {
+            key: key.name(),
+            key_arn: key.arn().to_string(),
+            algorithm,
+            name,
+            holder: match (origin, holder) {
+                (KeyOrigin::ExternalKeyStore, Holder::Local(inner)) => Holder::External(inner, Box::new(key)),
+                (_, holder) => holder,
+            },
+        }))
+    }
+
+    /// Encrypts `plaintext`. A dry run checks its length, but never reaches a custom key store.
+    pub(super) async fn encrypt_bytes(
+        &self,
+        call: &Call,
         key: &EncryptionKey,
         context: &EncryptionContext,
         plaintext: &[u8],
+        dry_run: Option<bool>,
     ) -> Result<Encrypted, OperationError> {
-        let ciphertext = match &*key.material {
-            KeyMaterial::Symmetric(symmetric) => self
-                .keyring
-                .with_rng(|rng| symmetric::encrypt(symmetric, &key.name, context, plaintext, rng))?,
-            rsa => rsa_oaep::encrypt(rsa, key.algorithm, plaintext).map_err(|e| oaep_error(key, e))?,
+        let ciphertext = match &key.holder {
+            Holder::Local(material) => {
+                let ciphertext = self.encrypt_locally(key, material, context, plaintext)?;
+                stop_if_dry_run(dry_run)?;
+                ciphertext
+            }
+            Holder::Hsm(in_hsm) => {
+                stop_if_dry_run(dry_run)?;
+                Box::pin(self.key_stores.hsm.encrypt(in_hsm, context, plaintext)).await?
+            }
+            Holder::External(material, checked) => {
+                stop_if_dry_run(dry_run)?;
+                let inner = self.encrypt_locally(key, material, context, plaintext)?;
+                let proxies = &self.key_stores.external;
+                Box::pin(proxies.encrypt(call, checked, &key.name, context, &inner)).await?
+            }
         };
         Ok(Encrypted {
             ciphertext,
@@ -153,6 +210,22 @@ impl Service {
             key_arn: key.key_arn.clone(),
             material_id: key.material_id(),
         })
+    }
+
+    /// Encrypts in this process. This runs inline, because the RSA public key operation is fast.
+    fn encrypt_locally(
+        &self,
+        key: &EncryptionKey,
+        material: &KeyMaterial,
+        context: &EncryptionContext,
+        plaintext: &[u8],
+    ) -> Result<Vec<u8>, OperationError> {
+        match material {
+            KeyMaterial::Symmetric(symmetric) => Ok(self
+                .keyring
+                .with_rng(|rng| symmetric::encrypt(symmetric, &key.name, context, plaintext, rng))?),
+            rsa => rsa_oaep::encrypt(rsa, key.algorithm, plaintext).map_err(|e| oaep_error(key, rsa, e)),
+        }
     }
 
     /// Finds and authorizes the key that decrypts a ciphertext. Errors take precedence in this order:
@@ -201,14 +274,7 @@ impl Service {
         }
         let key = key.into_usable_with(request.algorithm)?;
         let header = header.ok_or(KmsError::InvalidCiphertext)?;
-        let found = self.material(&key, &header.material_id)?;
-        Ok(match found {
-            Some((row, material)) => Ok(EncryptionKey::new(&key, request.algorithm, row, material)),
-            None => Err(Box::new(UnknownMaterial {
-                key,
-                id: header.material_id,
-            })),
-        })
+        self.load_key(key, request.algorithm, header.material_id)
     }
 
     /// Returns the key from `lookup`, or the error for missing material. The ciphertext is invalid only if no
@@ -257,24 +323,36 @@ impl Service {
         };
         let key = authorizer.key(request.key_member, text, KeyForms::Any)?;
         let key = key.into_usable_with(request.algorithm)?;
-        let (row, material) = self.current_material(&key)?;
-        Ok(EncryptionKey::new(&key, request.algorithm, row, material))
+        self.encryption_key(key, request.algorithm)
     }
 
-    /// Decrypts the ciphertext. Every cryptographic failure becomes the same InvalidCiphertextException.
+    /// Decrypts the ciphertext. Every cryptographic failure becomes the same InvalidCiphertextException, except
+    /// those that the XKS specification assigns another error.
     pub(super) async fn decrypt_bytes(
         &self,
         call: &Call,
         key: &EncryptionKey,
         request: &DecryptionInput<'_>,
     ) -> Result<SecretBytes, OperationError> {
-        let decrypted = match &*key.material {
+        let (context, ciphertext) = (request.context, request.ciphertext);
+        let material = match &key.holder {
+            Holder::Local(material) => material,
+            Holder::Hsm(in_hsm) => return Box::pin(in_hsm.decrypt(context, ciphertext)).await,
+            Holder::External(material, checked) => {
+                let proxies = &self.key_stores.external;
+                let inner = Box::pin(proxies.decrypt(call, checked, &key.name, context, ciphertext)).await?;
+                return (material.as_symmetric())
+                    .and_then(|material| symmetric::decrypt(material, &key.name, context, &inner).ok())
+                    .ok_or_else(|| proxies.invalid_inner_ciphertext(checked));
+            }
+        };
+        let decrypted = match &**material {
             KeyMaterial::Symmetric(symmetric) => {
-                symmetric::decrypt(symmetric, &key.name, request.context, request.ciphertext)
+                symmetric::decrypt(symmetric, &key.name, context, ciphertext)
             }
             _ => {
-                let (algorithm, ciphertext) = (key.algorithm, request.ciphertext.to_vec());
-                self.private_operation(call, &key.material, move |rsa| {
+                let (algorithm, ciphertext) = (key.algorithm, ciphertext.to_vec());
+                self.private_operation(call, material, move |rsa| {
                     rsa_oaep::decrypt(rsa, algorithm, &ciphertext)
                 })
                 .await?
@@ -285,12 +363,12 @@ impl Service {
 }
 
 /// Converts an RSA-OAEP error. As in AWS KMS, the message for an oversized plaintext gives the limit.
-fn oaep_error(key: &EncryptionKey, error: CryptoError) -> OperationError {
+fn oaep_error(key: &EncryptionKey, material: &KeyMaterial, error: CryptoError) -> OperationError {
     match error {
         CryptoError::OaepPlaintextLength { max_bytes } => KmsError::Validation(format!(
             "Algorithm {} and key spec {} cannot encrypt data larger than {max_bytes} bytes.",
             key.algorithm,
-            key.material.spec()
+            material.spec()
         ))
         .into(),
         other => other.into(),

@@ -47,21 +47,30 @@ pub(super) fn number_of_random_bytes(number: i32) -> Result<NumberOfBytes, KmsEr
 }
 
 impl Service {
-    /// Generates a data key and returns it with its ciphertext.
+    /// Generates a data key and returns it with its ciphertext. The data key of an HSM key comes from the HSM.
     pub(super) async fn data_key(
         &self,
         call: &Call,
         target: &DataKeyTarget<'_>,
         length: NumberOfBytes,
     ) -> Result<(SecretBytes, Encrypted), OperationError> {
-        self.use_key(call, |authorizer| {
-            let key = self.data_key_encryption_key(authorizer, target)?;
-            let data_key = self.keyring.with_rng(|rng| generate_data_key(length, rng));
-            let encrypted = self.encrypt_bytes(&key, target.context, data_key.expose())?;
-            let key = encrypted.key;
-            Ok(((data_key, encrypted), key))
-        })
-        .await
+        let generated = self.read_then_run(
+            call,
+            |authorizer| self.data_key_encryption_key(authorizer, target),
+            |key| async move {
+                let data_key = match key.in_hsm() {
+                    Some(in_hsm) => Box::pin(in_hsm.generate_data_key(length.get())).await?,
+                    None => self.keyring.with_rng(|rng| generate_data_key(length, rng)),
+                };
+                let encrypted = self
+                    .encrypt_bytes(call, &key, target.context, data_key.expose(), None)
+                    .await?;
+                Ok((data_key, encrypted))
+            },
+        );
+        let (data_key, encrypted) = generated.await?;
+        self.record_key_use(call, encrypted.key);
+        Ok((data_key, encrypted))
     }
 
     /// Authorizes and loads the KMS key that encrypts a data key. A dry run stops here.
@@ -74,7 +83,7 @@ impl Service {
         let key = authorizer
             .with_encryption_context(target.context)
             .usable_key(target.key_id, algorithm)?;
-        let key = self.encryption_key(&key, algorithm)?;
+        let key = self.encryption_key(key, algorithm)?;
         stop_if_dry_run(target.dry_run)?;
         Ok(key)
     }

@@ -36,14 +36,17 @@ impl Service {
         })
         .await?;
         let pair = self.generate_pair(call, spec).await?;
-        let encrypted = self
-            .use_key(call, |authorizer| {
-                let key = self.data_key_encryption_key(authorizer, target)?;
-                let encrypted = self.encrypt_bytes(&key, target.context, pair.private_key_der.expose())?;
-                let key = encrypted.key;
-                Ok((encrypted, key))
-            })
-            .await?;
+        let private_key = pair.private_key_der.expose();
+        let encrypted = self.read_then_run(
+            call,
+            |authorizer| self.data_key_encryption_key(authorizer, target),
+            |key| async move {
+                self.encrypt_bytes(call, &key, target.context, private_key, None)
+                    .await
+            },
+        );
+        let encrypted = encrypted.await?;
+        self.record_key_use(call, encrypted.key);
         Ok((pair, encrypted))
     }
 

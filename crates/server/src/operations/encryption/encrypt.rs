@@ -2,7 +2,7 @@
 
 use super::cipher::algorithm;
 use crate::errors::OperationError;
-use crate::service::validation::{blob_within, grant_tokens, new_encryption_context, stop_if_dry_run};
+use crate::service::validation::{blob_within, grant_tokens, new_encryption_context};
 use crate::service::{Call, Service};
 use kms_domain::limits::PLAINTEXT_BYTES_MAX;
 use kms_proto::kms::v1;
@@ -24,20 +24,23 @@ impl Service {
             request.encryption_algorithm.as_deref(),
             &context,
         )?;
-        self.use_key(call, |authorizer| {
-            let key = authorizer
-                .with_encryption_context(&context)
-                .usable_key(&request.key_id, algorithm)?;
-            let key = self.encryption_key(&key, algorithm)?;
-            let encrypted = self.encrypt_bytes(&key, &context, &plaintext)?;
-            stop_if_dry_run(request.dry_run)?;
-            let response = v1::EncryptResponse {
-                ciphertext_blob: encrypted.ciphertext,
-                key_id: encrypted.key_arn,
-                encryption_algorithm: algorithm.to_string(),
-            };
-            Ok((response, encrypted.key))
+        let (context, plaintext, dry_run) = (&context, plaintext.as_slice(), request.dry_run);
+        let encrypted = self.read_then_run(
+            call,
+            |authorizer| {
+                let key = authorizer
+                    .with_encryption_context(context)
+                    .usable_key(&request.key_id, algorithm)?;
+                self.encryption_key(key, algorithm)
+            },
+            |key| async move { self.encrypt_bytes(call, &key, context, plaintext, dry_run).await },
+        );
+        let encrypted = encrypted.await?;
+        self.record_key_use(call, encrypted.key);
+        Ok(v1::EncryptResponse {
+            ciphertext_blob: encrypted.ciphertext,
+            key_id: encrypted.key_arn,
+            encryption_algorithm: algorithm.to_string(),
         })
-        .await
     }
 }

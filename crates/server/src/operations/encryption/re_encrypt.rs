@@ -5,9 +5,7 @@ use super::cipher::{
 };
 use crate::errors::OperationError;
 use crate::service::authorization::Authorizer;
-use crate::service::validation::{
-    KeyForms, encryption_context, grant_tokens, new_encryption_context, stop_if_dry_run,
-};
+use crate::service::validation::{KeyForms, encryption_context, grant_tokens, new_encryption_context};
 use crate::service::{Call, Service};
 use kms_authz::{Action, Parameter, Parameters};
 use kms_domain::KmsError;
@@ -93,15 +91,22 @@ impl Service {
                     .with_parameters(&of_source);
                 let source_key = self.decryption_key(&source_authorizer, &input)?;
                 let destination = destination.into_usable_with(to)?;
-                Ok((source_key, self.encryption_key(&destination, to)?))
+                Ok((source_key, self.encryption_key(destination, to)?))
             },
             |(source_key, destination_key)| {
                 let (input, context) = (&input, &destination_context);
                 async move {
                     let source_key = self.require_material(call, source_key).await?;
                     let plaintext = self.decrypt_bytes(call, &source_key, input).await?;
-                    let encrypted = self.encrypt_bytes(&destination_key, context, plaintext.expose())?;
-                    stop_if_dry_run(request.dry_run)?;
+                    let encrypted = self
+                        .encrypt_bytes(
+                            call,
+                            &destination_key,
+                            context,
+                            plaintext.expose(),
+                            request.dry_run,
+                        )
+                        .await?;
                     Ok((source_key, encrypted))
                 }
             },

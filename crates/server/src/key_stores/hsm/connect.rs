@@ -1,0 +1,139 @@
+//! Takes an HSM key store from `CONNECTING` to `CONNECTED` or `FAILED`.
+//!
+//! An HSM locks a PIN after a few wrong attempts, so only the leader presents an untested password. It
+//! commits `LoginStarted` first. If it then crashes, no node knows whether the HSM rejected the password, and
+//! the attempt fails instead of being repeated.
+
+use super::{HsmStores, POLL_INTERVAL, current_row};
+use crate::errors::OperationError;
+use kms_domain::Command;
+use kms_domain::model::key_store::{
+    ConnectionEvent, ConnectionFailure, KeyStore, RecordRejectedPassword, ReportKeyStoreConnection,
+};
+use kms_domain::vocabulary::{ConnectionErrorCode, ConnectionState, KeyStoreId};
+use kms_hsm::{Cause, ClusterConfig, MemberError};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::{Instant, sleep};
+
+/// How long unreachable HSMs are retried, and how long the leader waits for another node's login.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// The pause before trying unreachable HSMs, or a proposal, again.
+const RETRY_PAUSE: Duration = Duration::from_secs(1);
+
+impl HsmStores {
+    /// Runs on every node until the attempt with this revision has ended.
+    pub(super) async fn connect(self: Arc<Self>, id: KeyStoreId, revision: u64) {
+        let deadline = Instant::now() + connect_timeout();
+        loop {
+            let view = self.parts.raft.view();
+            let Some(store) = current_row(&view.state, id, revision, ConnectionState::Connecting) else {
+                return;
+            };
+            let config = match self.config_of(store) {
+                Ok(config) => config,
+                Err(detail) => {
+                    return self
+                        .fail(store, ConnectionErrorCode::ClusterNotFound, detail)
+                        .await;
+                }
+            };
+            let is_leader = self.parts.raft.is_leader();
+            if is_leader && !store.login_started {
+                match self.password(&view.state, store) {
+                    Ok(password) => self.log_in(store, config, &password, deadline).await,
+                    Err(detail) => self.fail(store, ConnectionErrorCode::InternalError, detail).await,
+                }
+            } else if is_leader && Instant::now() >= deadline {
+                let detail = "the node that was testing the password stopped before it reported the result; \
+                              check the password, then disconnect and connect again";
+                self.fail(store, ConnectionErrorCode::InternalError, detail.to_owned())
+                    .await;
+            }
+            sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    /// Tests the password and the HSMs once, and commits the outcome.
+    async fn log_in(&self, store: &KeyStore, config: &ClusterConfig, password: &str, deadline: Instant) {
+        let claim = self.parts.propose(report(store, ConnectionEvent::LoginStarted));
+        if claim.await.is_err() {
+            return sleep(RETRY_PAUSE).await;
+        }
+        let Err(error) = kms_hsm::check_connection(config, &self.worker, password).await else {
+            tracing::info!(store = %store.id, cluster = %config.id, "the HSM key store is connected");
+            return self.commit(report(store, ConnectionEvent::Connected)).await;
+        };
+        match error.cause {
+            Cause::PinRejected => {
+                tracing::warn!(store = %store.id, %error, "an HSM rejected the key store's password");
+                self.commit(rejection(store, error.member)).await;
+            }
+            // A timeout is not retried, because an HSM may delay its rejection of a wrong password.
+            Cause::Unreachable if Instant::now() < deadline => {
+                self.commit(report(store, ConnectionEvent::LoginEnded)).await;
+                sleep(RETRY_PAUSE).await;
+            }
+            _ => {
+                let detail = format!("node {}: {error}", self.parts.raft.node_id());
+                self.fail(store, error_code(&error), detail).await;
+            }
+        }
+    }
+
+    async fn fail(&self, store: &KeyStore, code: ConnectionErrorCode, detail: String) {
+        tracing::warn!(store = %store.id, %code, %detail, "cannot connect the HSM key store");
+        let failure = ConnectionEvent::Failed(ConnectionFailure { code, detail });
+        self.commit(report(store, failure)).await;
+    }
+
+    /// Proposes a command until it is applied, or rejected because the key store has changed.
+    async fn commit(&self, command: Command) {
+        while let Err(error) = self.parts.propose(command.clone()).await {
+            if matches!(error, OperationError::Kms(_)) {
+                return;
+            }
+            tracing::warn!(%error, "cannot record the outcome of connecting a key store; will retry");
+            sleep(RETRY_PAUSE).await;
+        }
+    }
+}
+
+fn connect_timeout() -> Duration {
+    #[cfg(feature = "faults")]
+    if crate::faults::lowers_hsm_limits() {
+        return CONNECT_TIMEOUT / 12;
+    }
+    CONNECT_TIMEOUT
+}
+
+pub(super) fn report(store: &KeyStore, event: ConnectionEvent) -> Command {
+    Command::ReportKeyStoreConnection(ReportKeyStoreConnection {
+        id: store.id,
+        revision: store.revision,
+        event,
+    })
+}
+
+/// Builds the record that `member` has rejected the store's password. A locked PIN is never recorded: the
+/// token's flags show it without a login, and the HSM must return to service once it is unlocked.
+pub(super) fn rejection(store: &KeyStore, member: String) -> Command {
+    Command::RecordRejectedPassword(RecordRejectedPassword {
+        id: store.id,
+        secret_revision: store.secret_revision,
+        member,
+        code: ConnectionErrorCode::InvalidCredentials,
+    })
+}
+
+const fn error_code(error: &MemberError) -> ConnectionErrorCode {
+    match error.cause {
+        Cause::PinRejected => ConnectionErrorCode::InvalidCredentials,
+        Cause::PinLocked => ConnectionErrorCode::UserLockedOut,
+        Cause::UserNotFound => ConnectionErrorCode::UserNotFound,
+        Cause::NotPrepared => ConnectionErrorCode::InsufficientCloudHsmHsms,
+        Cause::Unreachable | Cause::TimedOut => ConnectionErrorCode::NetworkErrors,
+        _ => ConnectionErrorCode::InternalError,
+    }
+}
