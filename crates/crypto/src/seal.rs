@@ -1,8 +1,5 @@
-//! Seal providers, which protect a region's root key at rest.
-//!
-//! A provider converts a root key to storable bytes and back. It never derives the key. The stored bytes name
-//! their provider, so several providers can hold the same root key during a migration. Only the file provider
-//! is implemented. The server reads and writes the file itself, with mode 0600. See "Keys that wrap keys" in
+//! The root key file, and access to the root key's bytes for the `kms-seal` crate, which reads and writes
+//! that file and implements the other seal providers. See "Keys that wrap keys" in
 //! docs/reference/formats.md.
 
 use crate::error::CryptoError;
@@ -19,11 +16,17 @@ const CHECKSUM_BYTES: usize = 32;
 /// Length of a root key file, in bytes.
 pub const ROOT_FILE_BYTES: usize = HEADER_BYTES + KEY_BYTES + CHECKSUM_BYTES;
 
+/// Returns the bytes of a root key, for a seal provider to encrypt or split. [`RootKey::from_parts`] is the
+/// inverse.
+pub const fn key_of(root: &RootKey) -> &SecretKey256 {
+    &root.key
+}
+
 /// The method that seals a root key. The numbers are stored and must never change.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[repr(u8)]
 pub enum SealKind {
-    /// The plaintext key, protected only by file permissions. Intended for development.
+    /// The plaintext key, protected only by file permissions.
     File = 1,
     /// Wrapped under a passphrase (RFC 9106).
     Argon2id = 2,
@@ -79,7 +82,7 @@ pub trait SealProvider {
     fn unseal(&self, sealed: &[u8]) -> Result<RootKey, CryptoError>;
 }
 
-/// The `file` provider, which stores the key in plaintext. Intended for development.
+/// The `file` provider, which stores the key in plaintext.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct FileSeal;
 
