@@ -1,7 +1,7 @@
 //! The byte format of a backup.
 
 use kms_crypto::Fields;
-use kms_crypto::wrap::BackupId;
+use kms_crypto::wrap::{BackupId, RootKey, RootKeyId};
 use prost::Message;
 use sha2::{Digest, Sha256};
 
@@ -77,6 +77,17 @@ pub struct Head {
     /// Keys in the region, in every state.
     #[prost(uint64, tag = "12")]
     pub keys: u64,
+    /// The seals of the root key, as `kms-seal` encodes them. They never include a plain key. Backups of earlier
+    /// releases have none.
+    #[prost(bytes = "vec", tag = "13")]
+    pub seals: Vec<u8>,
+}
+
+impl Head {
+    /// Returns the id of the root key that the backup needs, or `None` if the header is malformed.
+    pub fn root_key_id(&self) -> Option<RootKeyId> {
+        RootKey::id_of(&self.wrapped_key).ok()
+    }
 }
 
 /// The last frame of a backup. Never reuse a field number.

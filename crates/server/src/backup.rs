@@ -7,7 +7,7 @@ mod restore;
 mod schedule;
 mod survivor;
 
-pub use contents::{Contents, ContentsError, read};
+pub use contents::{ContentsError, seals_in, verify};
 pub(crate) use create::BackupCreator;
 pub use restore::{Restored, Source, restore};
 pub(crate) use schedule::{BackupAge, run_schedule};

@@ -15,7 +15,7 @@ pub(super) type Pieces = Pin<Box<dyn Stream<Item = Result<v1::BackupPiece, Statu
 impl AdminCall {
     /// Starts a backup that contains every acknowledged change.
     pub(super) async fn create_backup(&self, _: v1::CreateBackupRequest) -> Result<Pieces, OperationError> {
-        let creator = BackupCreator::new(&self.raft, &self.keyring, &self.clock);
+        let creator = BackupCreator::new(&self.raft, &self.keyring, self.seals.store(), &self.clock);
         let pieces = creator.begin(Instant::now() + QUORUM_TIMEOUT).await?;
         Ok(Box::pin(stream::unfold(pieces, |mut pieces| async move {
             let piece = pieces.recv().await?;

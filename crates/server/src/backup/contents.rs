@@ -1,27 +1,33 @@
 //! Reads a backup with the region's root key, and verifies every frame, row and wrapped secret in it.
 
+use crate::config::Config;
 use crate::errors::OperationError;
 use crate::keyring::Keyring;
-use crate::seal::SealError;
-use kms_backup::{Damage, Reader, rows};
+use crate::seal::offline::{Search, keyring_of, seals_of};
+use kms_backup::{Damage, Head, Reader, rows};
 use kms_crypto::CryptoError;
-use kms_crypto::wrap::{BackupId, BackupKey};
+use kms_crypto::wrap::{BackupId, BackupKey, RootKeyId};
 use kms_domain::State;
 use kms_domain::vocabulary::RegionName;
 use kms_raft::{FEATURE_LEVEL, decode_row, state_hash};
+use kms_seal::{Seal, SealError, Seals, Secret, decode_seals};
 use kms_storage::StorageError;
 use std::fs::File;
 use std::io::BufReader;
 use std::path::{Path, PathBuf};
 
 /// The data that a region is restored from.
-pub struct Contents {
+pub(super) struct Contents {
     /// The index of the last log entry that the state includes.
     pub(super) log_index: u64,
     /// The region's state.
-    pub state: State,
+    pub(super) state: State,
     /// The region's Raft membership, encoded.
     pub(super) members: Vec<u8>,
+    /// The keyring that opens the state.
+    pub(super) keyring: Keyring,
+    /// The seals that came with the state.
+    pub(super) seals: Vec<Seal>,
 }
 
 /// The reason why a backup or a surviving data folder cannot be read or restored.
@@ -43,11 +49,9 @@ pub enum ContentsError {
         /// The configuration's region.
         expected: RegionName,
     },
-    /// The backup was created with a different root key.
-    #[error(
-        "cannot decrypt the backup with this root key: use the one that the region had at the time ({0})"
-    )]
-    RootKey(CryptoError),
+    /// No seal yields the root key. The message lists those that would.
+    #[error("cannot decrypt {0}: {1}")]
+    RootKey(PathBuf, String),
     /// The data needs a feature level that this version does not support.
     #[error("it needs feature level {0}, but this kmsd supports up to {FEATURE_LEVEL}: use a newer version")]
     TooNew(u32),
@@ -57,7 +61,7 @@ pub enum ContentsError {
     /// A wrapped secret cannot be decrypted.
     #[error("cannot decrypt {0}: {1}")]
     Wrapped(String, OperationError),
-    /// The root key cannot be loaded.
+    /// Seals cannot be read or stored.
     #[error(transparent)]
     Seal(#[from] SealError),
     /// A data folder cannot be read or written.
@@ -74,16 +78,39 @@ impl From<CryptoError> for ContentsError {
     }
 }
 
-/// Reads and fully verifies a backup of the given cluster and region.
+/// Returns the seals that a backup carries.
+///
+/// # Errors
+/// If they are malformed, or have a newer format.
+pub fn seals_in(head: &Head) -> Result<Vec<Seal>, SealError> {
+    match head.seals.is_empty() {
+        true => Ok(Vec::new()),
+        false => decode_seals(&head.seals),
+    }
+}
+
+/// Fully verifies a backup of the configured region. Returns its state and the id of its root key. Without a
+/// `secret`, it tries the automatic seals and then prompts. The process's memory must already be protected.
 ///
 /// # Errors
 /// See [`ContentsError`].
-pub fn read(
+pub async fn verify(
+    config: &Config,
     path: &Path,
-    cluster: &str,
-    region: &RegionName,
-    keyring: &Keyring,
+    secret: Option<&Secret>,
+) -> Result<(State, RootKeyId), ContentsError> {
+    let contents = read(path, config, &seals_of(config), secret).await?;
+    Ok((contents.state, contents.keyring.root().id()))
+}
+
+/// Obtains a backup's root key, and reads and verifies the backup.
+pub(super) async fn read(
+    path: &Path,
+    config: &Config,
+    node: &Seals,
+    secret: Option<&Secret>,
 ) -> Result<Contents, ContentsError> {
+    let (cluster, region) = (config.cluster.as_str(), &config.region);
     let file = File::open(path).map_err(|error| ContentsError::File(path.to_owned(), error))?;
     let damaged = |damage| ContentsError::Damaged(path.to_owned(), damage);
     let mut reader = Reader::open(BufReader::new(file)).map_err(damaged)?;
@@ -104,8 +131,21 @@ pub fn read(
         .as_slice()
         .try_into()
         .map_err(|_| inconsistent("the backup id is malformed"))?;
-    let key = BackupKey::unwrap(keyring.root(), cluster, region, id, &head.wrapped_key)
-        .map_err(ContentsError::RootKey)?;
+    let search = Search {
+        node,
+        // Shares and root key files need no seal, so unreadable seals do not rule out a restore.
+        seals: seals_in(&head).unwrap_or_default(),
+        wanted: Some(
+            head.root_key_id()
+                .ok_or_else(|| inconsistent("the backup's key is malformed"))?,
+        ),
+    };
+    let unsealed = search.run(secret).await;
+    let unsealed = unsealed.map_err(|problem| ContentsError::RootKey(path.to_owned(), problem))?;
+    let keyring = keyring_of(unsealed.keys)?;
+    let key = BackupKey::unwrap(&keyring.root(), cluster, region, id, &head.wrapped_key)
+        .map_err(|_| inconsistent("its root key does not decrypt the backup's key"))?;
+
     let (mut members, mut found) = (None, Vec::new());
     while let Some((number, encrypted)) = reader.next_frame().map_err(damaged)? {
         let frame = key
@@ -132,33 +172,23 @@ pub fn read(
     if signer != Some((&head.incarnation, &head.signing_public)) {
         return Err(inconsistent("it is not signed by its region's key"));
     }
-    verify_secrets(&state, keyring)?;
+    verify_secrets(&state, &keyring)?;
     Ok(Contents {
         log_index: head.log_index,
         state,
         members: members.ok_or_else(|| inconsistent("the list of the region's nodes is missing"))?,
+        keyring,
+        seals: unsealed.seals,
     })
 }
 
-/// Checks that the signing key, all key material and all access key secrets can be decrypted. Discards the
-/// plaintexts.
+/// Checks that the region's own keys and every wrapped secret can be decrypted. Discards the plaintexts.
 pub(super) fn verify_secrets(state: &State, keyring: &Keyring) -> Result<(), ContentsError> {
-    let wrapped = |what: String| move |error: OperationError| ContentsError::Wrapped(what, error);
-    keyring
-        .signing_key(state)
-        .map_err(wrapped("the region's signing key".to_owned()))?;
-    for key in state.keys() {
-        for material in state.materials_of(key.name, 0) {
-            let what = || wrapped(format!("material {} of key {}", material.material_id, key.name));
-            if material.wrapped.is_some() {
-                keyring.unwrap_material(state, key, material).map_err(what())?;
-            }
-            keyring.unwrap_commitment(state, key, material).map_err(what())?;
-        }
-    }
-    for access_key in state.access_keys().filter(|row| row.secret.is_some()) {
-        let opened = keyring.unwrap_access_key_secret(state, access_key);
-        opened.map_err(wrapped(format!("access key {}", access_key.id)))?;
+    let verified = keyring.verify_region_keys(state);
+    verified.map_err(|error| ContentsError::Wrapped("the region's own keys".to_owned(), error))?;
+    for row in state.rows() {
+        let verified = keyring.verify_row(state, &row);
+        verified.map_err(|error| ContentsError::Wrapped(format!("the secret in {:?}", row.key()), error))?;
     }
     Ok(())
 }

@@ -8,10 +8,11 @@ use crate::errors::OperationError;
 use crate::keyring::Keyring;
 use bytes::Bytes;
 use kms_backup::{Head, Writer, append_row};
-use kms_crypto::wrap::BackupKey;
+use kms_crypto::wrap::{BackupKey, RootKeyId};
 use kms_domain::KmsError;
 use kms_domain::vocabulary::Timestamp;
 use kms_raft::{Node, View, encode_row};
+use kms_seal::{Seal, Seals, encode_seals};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::mpsc::{Receiver, Sender, channel};
@@ -34,25 +35,44 @@ const NICE: i32 = 15;
 pub(crate) type Pieces = Receiver<Result<Vec<u8>, String>>;
 
 /// Creates backups of the running region.
+#[derive(Clone)]
 pub(crate) struct BackupCreator {
     pub(super) raft: Node,
     keyring: Arc<Keyring>,
+    seals: Seals,
     pub(super) clock: Clock,
 }
 
 impl BackupCreator {
-    pub(crate) fn new(raft: &Node, keyring: &Arc<Keyring>, clock: &Clock) -> Self {
+    pub(crate) fn new(raft: &Node, keyring: &Arc<Keyring>, seals: &Seals, clock: &Clock) -> Self {
         Self {
             raft: raft.clone(),
             keyring: Arc::clone(keyring),
+            seals: seals.clone(),
             clock: clock.clone(),
         }
+    }
+
+    /// Returns when the root key was last replaced or a seal last added. An older backup may need a secret or an
+    /// HSM that is no longer kept. This reads files.
+    pub(super) fn seals_changed_at(&self) -> Option<Timestamp> {
+        let view = self.raft.view();
+        let root_key = self.keyring.root_of(&view.state).ok()?.id();
+        let seals = self.seals.list().unwrap_or_default().into_iter();
+        let added = seals
+            .filter(|seal| seal.root_key == root_key)
+            .map(|seal| Timestamp(seal.created_at_ms));
+        let former = view
+            .state
+            .key_hierarchy()
+            .and_then(|keys| keys.former_root_keys.last());
+        added.chain(former.map(|former| former.replaced_at)).max()
     }
 
     /// Starts a backup that contains every acknowledged change.
     pub(crate) async fn begin(&self, deadline: Instant) -> Result<Pieces, OperationError> {
         let (view, members) = self.raft.state_to_back_up(deadline).await?;
-        let keyring = Arc::clone(&self.keyring);
+        let (keyring, seals) = (Arc::clone(&self.keyring), self.seals.clone());
         let now = self.clock.now();
         let (pieces, receiver) = channel(PIECES_WAITING_MAX);
         let work = move || {
@@ -60,7 +80,8 @@ impl BackupCreator {
             if let Err(error) = rustix::process::nice(NICE) {
                 tracing::debug!(%error, "cannot lower the priority of the backup thread");
             }
-            if let Err(Stopped::Failed(error)) = write_backup(&view, &members, &keyring, now, &pieces) {
+            if let Err(Stopped::Failed(error)) = write_backup(&view, &members, &keyring, &seals, now, &pieces)
+            {
                 tracing::error!(%error, "cannot create a backup");
                 // The receiver may have been dropped.
                 let _ = pieces.blocking_send(Err(error.to_string()));
@@ -86,10 +107,22 @@ impl<E: Into<OperationError>> From<E> for Stopped {
     }
 }
 
+/// Encodes the node's seals of a root key. A backup without them is still worth having, because shares and root
+/// key files open it.
+fn encoded_seals(seals: &Seals, root_key: RootKeyId) -> Vec<u8> {
+    let mut seals: Vec<Seal> = seals.list().unwrap_or_else(|error| {
+        tracing::error!(%error, "the backup will not carry the region's seals");
+        Vec::new()
+    });
+    seals.retain(|seal| seal.root_key == root_key);
+    encode_seals(&seals)
+}
+
 fn write_backup(
     view: &View,
     members: &Bytes,
     keyring: &Keyring,
+    seals: &Seals,
     now: Timestamp,
     pieces: &Sender<Result<Vec<u8>, String>>,
 ) -> Result<(), Stopped> {
@@ -103,7 +136,8 @@ fn write_backup(
         .region()
         .ok_or_else(|| KmsError::Bootstrap("the region is not bootstrapped".into()))?;
     let key = keyring.with_rng(|rng| BackupKey::generate(rng));
-    let wrapped = keyring.with_rng(|rng| key.wrap(keyring.root(), &region.cluster, &region.name, rng))?;
+    let root = keyring.root_of(state)?;
+    let wrapped = keyring.with_rng(|rng| key.wrap(&root, &region.cluster, &region.name, rng))?;
     let head = Head {
         id: key.id().to_vec(),
         cluster: region.cluster.clone(),
@@ -117,6 +151,7 @@ fn write_backup(
         wrapped_key: wrapped,
         software_version: env!("CARGO_PKG_VERSION").to_owned(),
         keys: state.key_count() as u64,
+        seals: encoded_seals(seals, root.id()),
     };
     let (mut writer, piece) = Writer::begin(*key.id(), &head);
     send(piece)?;

@@ -5,12 +5,13 @@ use super::contents::{Contents, ContentsError, read};
 use super::survivor::read_survivor;
 use crate::audit;
 use crate::config::Config;
-use crate::keyring::Keyring;
 use crate::node::open_disk_to_restore;
-use crate::seal;
+use crate::seal::offline::seals_of;
+use kms_crypto::wrap::RootKeyId;
 use kms_domain::State;
 use kms_domain::vocabulary::Timestamp;
 use kms_raft::{NodeId, first_free_node_id, member_ids, write_restored_state};
+use kms_seal::{Seal, Secret};
 use std::path::PathBuf;
 
 /// The source of the state to restore.
@@ -37,28 +38,36 @@ pub struct Restored {
     pub access_warning: String,
     /// A description of which former nodes' audit trails were kept.
     pub audit_trails: String,
+    /// The root key of the restored region.
+    pub root_key: RootKeyId,
+    /// The node's seals of that key.
+    pub seals: Vec<Seal>,
 }
 
 /// Restores the region's state into the configured data folder, which must be empty. `address` is the Raft
-/// address at which other nodes reach this node. The process's memory must already be protected.
+/// address at which other nodes reach this node. Without a `secret`, it tries the automatic seals and then
+/// prompts. The process's memory must already be protected.
 ///
 /// # Errors
 /// See [`ContentsError`]. An interrupted restore can be run again.
 pub async fn restore(
     config: &Config,
     from: &Source,
+    secret: Option<&Secret>,
     address: &str,
     now: Timestamp,
 ) -> Result<Restored, ContentsError> {
-    let keyring = Keyring::new(seal::load(config)?)?;
+    let node = seals_of(config);
     let contents = match from {
-        Source::Backup(file) => read(file, &config.cluster, &config.region, &keyring)?,
-        Source::Survivor(folder) => read_survivor(folder, config, &keyring).await?,
+        Source::Backup(file) => read(file, config, &node, secret).await?,
+        Source::Survivor(folder) => read_survivor(folder, config, &node, secret).await?,
     };
     let Contents {
         log_index,
         state,
         members,
+        keyring,
+        seals,
     } = contents;
     let free = first_free_node_id(&members)?;
     if config.node_id < free {
@@ -76,6 +85,12 @@ pub async fn restore(
         .restored_as(&incarnation)
         .ok_or_else(|| ContentsError::Inconsistent("the region was never bootstrapped".to_owned()))?;
     let disk = open_disk_to_restore(config, &keyring).await?;
+    // The seals are stored after the folder has proved to be empty, and before the state that needs them.
+    let root = keyring.root();
+    let is_of_root = |seal: &Seal| seal.root_key == root.id();
+    for seal in seals.into_iter().filter(is_of_root) {
+        node.store(seal, &root)?;
+    }
     let survivor = match from {
         Source::Survivor(folder) => Some(folder.as_path()),
         Source::Backup(_) => None,
@@ -89,6 +104,8 @@ pub async fn restore(
         node_id: config.node_id,
         has_peers: state.peers().next().is_some(),
         access_warning: access_warning(&state),
+        root_key: root.id(),
+        seals: node.list()?.into_iter().filter(is_of_root).collect(),
     };
     let address = address.to_owned();
     let writing = tokio::task::spawn_blocking(move || {

@@ -171,8 +171,8 @@ pub(crate) async fn run_schedule(creator: BackupCreator, config: Config, reporte
     tokio::join!(create_when_due(&creator, &config, backup, &found), report_age);
 }
 
-/// Creates a backup whenever the newest one is older than the interval, while this node is the leader and the
-/// region is not fenced.
+/// Creates a backup whenever the newest one is older than the interval, the root key or a seal, while this node
+/// is the leader and the region is not fenced.
 async fn create_when_due(
     creator: &BackupCreator,
     config: &Config,
@@ -200,8 +200,12 @@ async fn create_when_due(
             .state
             .region()
             .is_some_and(|region| !region.fenced);
-        if !(serves && creator.raft.is_leader())
-            || newest.is_some_and(|newest| now.duration_since(newest).unsigned_abs() < interval)
+        if !(serves && creator.raft.is_leader()) {
+            continue;
+        }
+        if let Some(newest) = newest
+            && now.duration_since(newest).unsigned_abs() < interval
+            && !seals_changed_between(creator, newest, now).await
         {
             continue;
         }
@@ -230,6 +234,18 @@ async fn create_when_due(
             }
         }
     }
+}
+
+/// Whether the seals changed in this period. It excludes the second that has just begun, because a backup's name
+/// has no fraction of a second.
+async fn seals_changed_between(creator: &BackupCreator, start: Timestamp, end: Timestamp) -> bool {
+    let creator = creator.clone();
+    let changed = tokio::task::spawn_blocking(move || creator.seals_changed_at()).await;
+    let second = changed
+        .ok()
+        .flatten()
+        .and_then(|time| i64::try_from(time.0 / 1_000).ok());
+    second.is_some_and(|second| (start.as_second()..end.as_second()).contains(&second))
 }
 
 #[cfg(test)]

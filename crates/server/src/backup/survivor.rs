@@ -3,9 +3,13 @@
 
 use super::contents::{Contents, ContentsError, verify_secrets};
 use crate::config::Config;
-use crate::keyring::Keyring;
 use crate::node::open_copy_of_disk;
+use crate::seal::offline::{Search, keyring_of, seals_in};
+use kms_crypto::SecretKey256;
+use kms_crypto::seal::key_of;
+use kms_crypto::wrap::RootKey;
 use kms_raft::{FEATURE_LEVEL, surviving_state};
+use kms_seal::{Seals, Secret, decode_seals, encode_seals};
 use std::path::Path;
 
 /// The subfolder of the new data folder that holds a temporary copy of the surviving one.
@@ -16,7 +20,8 @@ const COPY: &str = "survivor";
 pub(super) async fn read_survivor(
     folder: &Path,
     config: &Config,
-    keyring: &Keyring,
+    node: &Seals,
+    secret: Option<&Secret>,
 ) -> Result<Contents, ContentsError> {
     let real = |path: &Path| path.canonicalize().ok();
     let both = real(folder).zip(real(&config.data_dir));
@@ -28,7 +33,7 @@ pub(super) async fn read_survivor(
         ));
     }
     let copy = config.data_dir.join(COPY);
-    let read = read(folder, &copy, config, keyring).await;
+    let read = read(folder, &copy, config, node, secret).await;
     if copy.exists() {
         let removed = std::fs::remove_dir_all(&copy);
         removed.map_err(|error| ContentsError::File(copy, error))?;
@@ -40,9 +45,21 @@ async fn read(
     folder: &Path,
     copy: &Path,
     config: &Config,
-    keyring: &Keyring,
+    node: &Seals,
+    secret: Option<&Secret>,
 ) -> Result<Contents, ContentsError> {
-    let disk = open_copy_of_disk(folder, copy, keyring)?;
+    // Shares and root key files need no seal, so a damaged seal file does not rule out a restore.
+    let found = seals_in(config, folder).list().unwrap_or_default();
+    let search = Search {
+        node,
+        // This omits the file seals, and the results of the surviving node's tests.
+        seals: decode_seals(&encode_seals(&found))?,
+        wanted: None,
+    };
+    let unsealed = search.run(secret).await;
+    let unsealed = unsealed.map_err(|problem| ContentsError::RootKey(folder.to_owned(), problem))?;
+    let keyring = keyring_of(unsealed.keys)?;
+    let disk = open_copy_of_disk(folder, copy, &keyring)?;
     let owner = disk.identity();
     if (&owner.cluster, owner.region.as_str()) != (&config.cluster, config.region.as_str()) {
         return Err(ContentsError::OtherRegion {
@@ -60,10 +77,21 @@ async fn read(
     if level > FEATURE_LEVEL {
         return Err(ContentsError::TooNew(level));
     }
-    verify_secrets(&state, keyring)?;
+    // A folder that was in the middle of a rotation opens with two root keys. The restored region keeps one.
+    let root = keyring.root_of(&state);
+    let root = root.map_err(|error| ContentsError::RootKey(folder.to_owned(), error.to_string()))?;
+    let key = SecretKey256::copy_of(key_of(&root).expose());
+    let keyring = keyring_of(
+        key.map(|key| RootKey::from_parts(root.id(), key))
+            .into_iter()
+            .collect(),
+    )?;
+    verify_secrets(&state, &keyring)?;
     Ok(Contents {
         log_index,
         state,
         members: members.to_vec(),
+        keyring,
+        seals: unsealed.seals,
     })
 }

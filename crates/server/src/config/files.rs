@@ -2,9 +2,9 @@
 //! reports all of them.
 
 use super::{Config, HttpListener};
-use crate::seal::{self, StorageRoot};
+use crate::keyring::Keyring;
+use crate::seal::offline;
 use crate::tls::{self, TlsFiles};
-use kms_crypto::wrap::RootKey;
 use kms_storage::{DataFolder, FolderOwner, LogOptions, StorageError};
 
 /// The result of checking the configured files.
@@ -20,14 +20,15 @@ pub struct Findings {
 }
 
 impl Config {
-    /// Checks the certificates, the root key, and the backup and data folders. To test the root key, it opens
+    /// Checks the certificates, the seals, and the backup and data folders. To test the root key, it opens
     /// the data folder as start-up does. The process's memory must already be protected.
     pub fn check_files(&self) -> Findings {
         let mut found = Findings::default();
         let http = self.http.as_ref().and_then(HttpListener::tls_files);
-        let listeners: [(_, Option<TlsFiles>); 5] = [
+        let listeners: [(_, Option<TlsFiles>); 6] = [
             ("client", Some((&self.client).into())),
             ("http", http),
+            ("xks", self.xks.as_ref().map(super::XksListener::tls_files)),
             ("admin", Some((&self.admin).into())),
             ("raft", Some(self.node_tls_files(&self.raft))),
             (
@@ -50,6 +51,11 @@ impl Config {
         {
             found.problems.push(format!("web_identity: {error}"));
         }
+        let endpoints = self.xks_endpoints.iter();
+        found
+            .problems
+            .extend(endpoints.filter_map(|endpoint| endpoint.load_tls().err()));
+        self.check_hsm_files(&mut found);
         if let Some(backup) = self.backup.as_ref().filter(|backup| !backup.folder.is_dir()) {
             let missing = format!("backup: the folder {} does not exist", backup.folder.display());
             match backup.create_folder {
@@ -61,32 +67,52 @@ impl Config {
                     .push(format!("{missing}, and backup.create_folder is false")),
             }
         }
-        match seal::load(self) {
-            Err(error) => found.problems.push(error.to_string()),
-            Ok(root_key) => match self.open_data(&root_key) {
-                Ok(()) => {}
-                Err(StorageError::Locked(_)) => found.is_running = true,
-                Err(error) => {
-                    let file = match error {
-                        StorageError::RootKey(_) => self.seal.path(),
-                        _ => &self.data_dir,
-                    };
-                    found.problems.push(format!("{}: {error}", file.display()));
-                }
-            },
+        if let Err(error) = self.check_seals(&mut found) {
+            found.problems.push(error.to_string());
         }
         found
     }
 
+    /// Tries the automatic seals, and tests the keys that they yield against the data folder.
+    fn check_seals(&self, found: &mut Findings) -> Result<(), Box<dyn std::error::Error>> {
+        let opened = offline::open_automatic(self)?;
+        let failures = opened.failures.iter().map(ToString::to_string);
+        let seals = offline::seals_of(self).list().unwrap_or_default();
+        if opened.keys.is_empty() {
+            found.problems.extend(failures);
+            let reason = match seals.is_empty() {
+                true => "it has no seals yet",
+                false => "no automatic seal opens",
+            };
+            found
+                .warnings
+                .push(format!("seal: the node will start sealed, because {reason}"));
+            return Ok(());
+        }
+        found.warnings.extend(failures);
+        match self.open_data(&offline::keyring_of(opened.keys)?) {
+            Ok(()) => {}
+            Err(StorageError::Locked(_)) => found.is_running = true,
+            Err(error @ StorageError::RootKey(_)) => {
+                let automatic = seals.iter().filter(|seal| seal.provider().is_automatic());
+                let sources: Vec<String> = automatic.map(kms_seal::Seal::detail).collect();
+                found.problems.push(format!("{}: {error}", sources.join(", ")));
+            }
+            Err(error) => found
+                .problems
+                .push(format!("{}: {error}", self.data_dir.display())),
+        }
+        Ok(())
+    }
+
     /// Opens and closes the data folder, if it has been formatted.
-    fn open_data(&self, root_key: &RootKey) -> Result<(), StorageError> {
+    fn open_data(&self, keyring: &Keyring) -> Result<(), StorageError> {
         let identity = FolderOwner {
             cluster: self.cluster.clone(),
             region: self.region.to_string(),
             node_id: self.node_id,
         };
-        let root_key = StorageRoot(root_key);
-        match DataFolder::open(&self.data_dir, &identity, &root_key, LogOptions::default()) {
+        match DataFolder::open(&self.data_dir, &identity, keyring, LogOptions::default()) {
             Ok(_) | Err(StorageError::NotFormatted(_)) => Ok(()),
             Err(error) => Err(error),
         }

@@ -1,10 +1,10 @@
 //! Errors that prevent a node from starting, or force it to stop.
 
 use crate::memory::MemoryError;
-use crate::seal::SealError;
 use crate::tls::TlsError;
 use kms_crypto::CryptoError;
 use kms_raft::StartError;
+use kms_seal::SealError;
 use kms_storage::StorageError;
 use std::io;
 use std::net::SocketAddr;

@@ -28,8 +28,8 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 pub(crate) enum BackupCommand {
     /// Back up the region's state to a file while the region keeps serving requests
     #[command(after_help = "\
-The backup can be decrypted only with the region's root key, so keep a copy of that key as well.
-`kmsd restore` restores a region from the backup.
+The backup can be decrypted only with the region's current root key. It carries that key's seals, but never a
+root key file, so keep the shares, the passphrase or that file as well. `kmsd restore` restores a region from it.
 
 Example:
   kmsctl -c us-east-1 backup create --out us-east-1.backup")]
@@ -58,6 +58,8 @@ const BACKUP: &[Column] = &[
     ("state hash", "/StateHash"),
     ("feature level", "/FeatureLevel"),
     ("signed by", "/SigningKeySha256"),
+    ("root key", "/RootKeyId"),
+    ("opened by", "/OpenedBy"),
 ];
 
 impl BackupCommand {
@@ -103,6 +105,12 @@ fn check_file(path: &Path) -> Result<Checked, Failure> {
 fn summary_json(checked: &Checked) -> Value {
     let head = &checked.head;
     let (seconds, millis) = (head.made_at_ms / 1_000, head.made_at_ms % 1_000);
+    let seals = kms_seal::decode_seals(&head.seals).unwrap_or_default();
+    let ways = seals.iter().map(|seal| format!("{seal} ({})", seal.detail()));
+    let ways: Vec<String> = ways.chain(["a root key file with that key".to_owned()]).collect();
+    let seals = seals.iter().map(
+        |seal| json!({ "Name": seal.name.as_str(), "Provider": seal.provider().as_str(), "Detail": seal.detail() }),
+    );
     json!({
         "Region": head.region,
         "Cluster": head.cluster,
@@ -115,6 +123,9 @@ fn summary_json(checked: &Checked) -> Value {
         "Bytes": checked.bytes,
         "LogIndex": head.log_index,
         "StateHash": base16ct::lower::encode_string(&head.state_hash),
+        "RootKeyId": head.root_key_id().map(|id| id.to_string()),
+        "Seals": seals.collect::<Vec<_>>(),
+        "OpenedBy": ways.join(", or "),
         "FeatureLevel": head.feature_level,
         "SoftwareVersion": head.software_version,
         "SigningKeySha256": base16ct::lower::encode_string(&Sha256::digest(&head.signing_public)),

@@ -18,7 +18,8 @@ use kms_raft::{Dial, DialError, Node, NodeId, NodeOptions, RaftSettings};
 use kms_server::clock::Clock;
 use kms_server::config::{Config, Mode};
 use kms_server::keyring::Keyring;
-use kms_server::{feature_level, memory, seal};
+use kms_server::seal::offline;
+use kms_server::{feature_level, memory};
 use kms_storage::{DataFolder, FolderOwner, ImageOptions, LogOptions, SnapshotOptions};
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -53,7 +54,11 @@ impl InstallDevKey {
         let secret = std::io::read_to_string(std::io::stdin())?;
         kms_local_cluster::dev::FixedAccessKey::new(self.access_key_id.as_str(), &secret)?;
         let secret = SecretBytes::copy_of(secret.as_bytes());
-        let keyring = Keyring::new(seal::load(&config)?)?;
+        let opened = offline::open_automatic(&config)?;
+        if let Some(failure) = opened.failures.first().filter(|_| opened.keys.is_empty()) {
+            anyhow::bail!("{failure}");
+        }
+        let keyring = offline::keyring_of(opened.keys)?;
         crate::runtime()?.block_on(async {
             let clock = Clock::new(&config.data_dir);
             let started = Node::start(node_options(&config, &keyring, clock.clone())?).await?;
@@ -136,12 +141,11 @@ fn node_options(config: &Config, keyring: &Keyring, clock: Clock) -> anyhow::Res
         region: config.region.to_string(),
         node_id: config.node_id,
     };
-    let root = seal::StorageRoot(keyring.root());
     Ok(NodeOptions {
         disk: Arc::new(DataFolder::open_or_format(
             &config.data_dir,
             &owner,
-            &root,
+            keyring,
             LogOptions::default(),
         )?),
         dial: Arc::new(NoPeers),

@@ -1,0 +1,165 @@
+//! `kmsd restore` and `kmsd verify-backup`. `kms_server::backup` does the work.
+
+use anyhow::Context;
+use clap::Args;
+use kms_seal::{Provider, Secret, Settings};
+use kms_server::backup::{self, Restored, Source};
+use kms_server::clock::Clock;
+use kms_server::config::Config;
+use kms_server::memory;
+use kms_server::seal::offline::read_secret;
+use kms_text::count;
+use std::io::Write;
+use std::path::PathBuf;
+
+/// The secret of a seal. Without one, the commands try the automatic seals, and then prompt.
+#[derive(Args)]
+#[group(multiple = false, id = "secret")]
+struct SecretFiles {
+    /// Open the root key with the shares in this file, or - for standard input. Repeat it for more files
+    #[arg(long, value_name = "FILE")]
+    share_file: Vec<PathBuf>,
+    /// Open the root key with the passphrase in this file, or - for standard input
+    #[arg(long, value_name = "FILE")]
+    passphrase_file: Option<PathBuf>,
+}
+
+impl SecretFiles {
+    fn read(&self) -> anyhow::Result<Option<Secret>> {
+        Ok(read_secret(&self.share_file, self.passphrase_file.as_deref())?)
+    }
+}
+
+#[derive(Args)]
+pub(crate) struct Restore {
+    /// The node's configuration file. Its node id must be higher than any that the region has ever used
+    #[arg(long)]
+    config: PathBuf,
+    #[command(flatten)]
+    source: RestoreSource,
+    /// The address at which other nodes reach this node's Raft listener [default: raft.listen]
+    #[arg(long, value_name = "HOST:PORT")]
+    raft_address: Option<String>,
+    #[command(flatten)]
+    secret: SecretFiles,
+}
+
+#[derive(Args)]
+#[group(required = true, multiple = false, id = "source")]
+struct RestoreSource {
+    /// The backup file
+    #[arg(long, value_name = "BACKUP")]
+    from: Option<PathBuf>,
+    /// The data folder of a stopped node of the region, which is only read. Choose the node that was in
+    /// contact with the others most recently
+    #[arg(long, value_name = "FOLDER")]
+    from_survivor: Option<PathBuf>,
+}
+
+impl Restore {
+    pub(crate) fn run(&self) -> anyhow::Result<()> {
+        let config = crate::load(&self.config)?;
+        memory::protect(config.mode)?;
+        let listens = config.raft.listen;
+        let address = match &self.raft_address {
+            Some(address) => address.clone(),
+            None if listens.ip().is_unspecified() => anyhow::bail!(
+                "raft.listen is {listens}, which other nodes cannot connect to: pass --raft-address HOST:PORT"
+            ),
+            None => listens.to_string(),
+        };
+        let source = match (&self.source.from, &self.source.from_survivor) {
+            (Some(file), _) => Source::Backup(file.clone()),
+            (None, Some(folder)) => Source::Survivor(folder.clone()),
+            (None, None) => anyhow::bail!("--from or --from-survivor is required"),
+        };
+        let secret = self.secret.read().context("nothing was restored")?;
+        let now = Clock::new(&config.data_dir).own();
+        let restoring = Box::pin(backup::restore(&config, &source, secret.as_ref(), &address, now));
+        let restored = crate::runtime()?
+            .block_on(restoring)
+            .context("nothing was restored")?;
+        report(&config, restored)
+    }
+}
+
+fn report(config: &Config, restored: Restored) -> anyhow::Result<()> {
+    let Restored {
+        as_of,
+        keys,
+        node_id,
+        has_peers,
+        access_warning,
+        audit_trails,
+        root_key,
+        seals,
+    } = restored;
+    let region = &config.region;
+    let mut out = std::io::stdout().lock();
+    writeln!(out, "{audit_trails}")?;
+    if seals.iter().any(|seal| seal.provider() != Provider::File) {
+        writeln!(out, "The node has these seals of root key {root_key}:")?;
+        for seal in &seals {
+            writeln!(out, "  {seal}: {}", seal.detail())?;
+        }
+        writeln!(
+            out,
+            "Once it runs, `kmsctl --context {region} seal unseal` opens it if no automatic seal does. Run that \
+             command for each new node too, before you add it."
+        )?;
+    }
+    let as_of = jiff::Timestamp::from_millisecond(i64::try_from(as_of.0)?)?;
+    writeln!(
+        out,
+        "Restored {region} as of {as_of}, with {}. It is fenced, so it does not use its keys yet.\nStart this node \
+         with `kmsd run`, and add the other nodes with `kmsctl region add-node`, using ids from {} up. Then run:",
+        count(keys, "key"),
+        node_id + 1
+    )?;
+    match has_peers {
+        false => writeln!(out, "  kmsctl --context {region} region unfence")?,
+        true => writeln!(
+            out,
+            "  kmsctl --context OTHER region pair --with {region} --mutual    # in every other region\n  kmsctl \
+             --context OTHER disaster readmit {region}    # in one of them\nIf all regions were restored, run \
+             `kmsctl council refound` in one region instead of `disaster readmit`."
+        )?,
+    }
+    writeln!(out, "\n{access_warning}")?;
+    Ok(())
+}
+
+#[derive(Args)]
+pub(crate) struct VerifyBackup {
+    /// The configuration file of any node in the backup's region
+    #[arg(long)]
+    config: PathBuf,
+    #[command(flatten)]
+    secret: SecretFiles,
+    /// Use only this root key file, such as one from before a rotation
+    #[arg(long, value_name = "FILE", conflicts_with = "secret")]
+    root_key_file: Option<PathBuf>,
+    /// The backup file
+    file: PathBuf,
+}
+
+impl VerifyBackup {
+    pub(crate) fn run(&self) -> anyhow::Result<()> {
+        let mut config = crate::load(&self.config)?;
+        memory::protect(config.mode)?;
+        if let Some(path) = self.root_key_file.clone() {
+            config.seal.entries = [(Provider::File.into(), Settings::File { path })].into();
+        }
+        let secret = self.secret.read()?;
+        let verifying = Box::pin(backup::verify(&config, &self.file, secret.as_ref()));
+        let (state, root_key) = crate::runtime()?.block_on(verifying)?;
+        writeln!(
+            std::io::stdout(),
+            "{} is intact: decrypted {} and {} with root key {root_key}",
+            self.file.display(),
+            count(state.key_count(), "key"),
+            count(state.access_key_count(), "access key")
+        )?;
+        Ok(())
+    }
+}
