@@ -1,6 +1,7 @@
 //! Generates a node's `kmsd.toml`. Its paths are relative to the node's folder.
 
 use crate::topology::{Listener, Node, Topology};
+use std::collections::BTreeMap;
 
 /// Returns the configuration of `node`. `region` lists all nodes of its region.
 pub(crate) fn node_config(topology: &Topology, node: &Node, region: &[Node]) -> anyhow::Result<String> {
@@ -11,10 +12,13 @@ pub(crate) fn node_config(topology: &Topology, node: &Node, region: &[Node]) -> 
     };
     let endpoint = |node: &Node| format!("\"https://{}\"", node.address(Listener::Replication));
     let endpoints: Vec<String> = region.iter().map(endpoint).collect();
+    let seal = match topology.seal_section(&node.region) {
+        Some(section) => toml::to_string(&BTreeMap::from([("seal", section)]))?,
+        None => "[seal]\nprovider = \"file\"\npath = \"root.key\"\n".to_owned(),
+    };
     let mut text = format!(
         "# Written by `kmsctl setup`. docs/reference/configuration.md describes every setting.\n\
-         cluster = \"{}\"\nregion = \"{}\"\nnode_id = {}\nmode = \"{}\"\ndata_dir = {}\n\n\
-         [seal]\nprovider = \"file\"\npath = \"root.key\"\n\n",
+         cluster = \"{}\"\nregion = \"{}\"\nnode_id = {}\nmode = \"{}\"\ndata_dir = {}\n\n{seal}\n",
         topology.cluster,
         node.region,
         node.id,

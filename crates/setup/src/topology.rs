@@ -32,6 +32,14 @@ every_h = 24                    # Optional: hours between backups [default: 24]
 keep = 7                        # Optional: backups kept per region [default: 7]
 create_folder = false           # Optional: false fails while the folder is missing [default: true]
 
+# [seal.hsm]                    # Optional: the [seal] section of every kmsd.toml. With it, `kmsd seal init`
+# provider = "pkcs11"           # creates the root key on a node, and setup writes no root key file
+# module = "/usr/lib/vendor/libpkcs11.so"
+# token_label = "concord"
+# pin_file = "/etc/concord/hsm.pin"
+# [region_seal.us-east-1]       # Optional: replaces the whole [seal] section in one region
+# provider = "shamir"
+
 [regions.us-east-1]             # One section per region, with NODE_ID = "HOST" or "HOST:PORT"
 1 = "kms-1.example.com"         # HOST is a DNS name or an IPv4 address
 2 = "kms-2.example.com"         # PORT is a base: the node listens on PORT+1 to PORT+6 [default: 7100]
@@ -61,6 +69,11 @@ pub struct Topology {
     pub valid_days: u16,
     /// Scheduled backups, if any.
     pub backup: Option<Backup>,
+    /// See [`Topology::seal_section`].
+    seal: Option<toml::Table>,
+    /// The `[seal]` sections of individual regions.
+    #[serde(default)]
+    region_seal: BTreeMap<String, toml::Table>,
     /// Each node's `HOST` or `HOST:PORT`, by region and then by node id.
     pub regions: BTreeMap<String, BTreeMap<String, String>>,
 }
@@ -193,6 +206,12 @@ impl Topology {
     /// Returns whether the nodes run in development mode.
     pub fn is_development(&self) -> bool {
         self.mode == "development"
+    }
+
+    /// Returns the `[seal]` section of a region's nodes, or `None` if they use a root key file that `kmsctl setup`
+    /// generates.
+    pub fn seal_section(&self, region: &str) -> Option<&toml::Table> {
+        self.region_seal.get(region).or(self.seal.as_ref())
     }
 
     /// Returns the nodes of a region, ordered by id.

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! AUTHORITIES/<name>-ca.pem, -ca-key.pem   the CAs of callers and operators, and two for each region
-//! OUT/<region>/root.key                    the region's root key
+//! OUT/<region>/root.key                    the region's root key, unless the topology configures its seals
 //! OUT/<region>/node-<id>/                  one node's kmsd.toml, root.key and tls/
 //! OUT/operators/<name>/                    one operator's kmsctl.toml and certificates
 //! ```
@@ -102,9 +102,10 @@ impl Writer<'_> {
         }
         let root_key = folder.join("root.key");
         anyhow::ensure!(
-            root_key.exists() || !has_key(&own("raft")),
+            root_key.exists() || !has_key(&own("raft")) || self.topology.seal_section(region).is_some(),
             "the root key of {region} is missing from {}. Copy root.key from one of the region's nodes: a new \
-             key could not decrypt the region's data",
+             key could not decrypt the region's data. If the region now uses other seals, describe them in the \
+             topology's [seal] section",
             root_key.display()
         );
         Ok(())
@@ -114,18 +115,42 @@ impl Writer<'_> {
         let nodes = self.topology.nodes_of(region)?;
         let folder = self.paths.out.join(region);
         private_folder(&folder)?;
+        if self.topology.seal_section(region).is_none() {
+            self.root_key_files(&folder, &nodes)?;
+        }
+        nodes.iter().try_for_each(|node| self.node(node, &nodes))
+    }
+
+    /// Generates a region's root key file if it is missing, and copies it to the folders of its nodes.
+    fn root_key_files(&mut self, folder: &Path, nodes: &[Node]) -> anyhow::Result<()> {
         let root_key = folder.join("root.key");
         if !root_key.exists() {
             generate_root_key(&self.paths.kmsd, &root_key, self.topology.is_development())?;
             self.written.push(root_key.clone());
         }
-        for node in &nodes {
-            self.node(node, &nodes, &root_key)?;
+        let contents = std::fs::read(&root_key)?;
+        let (existing, missing): (Vec<_>, Vec<_>) = nodes
+            .iter()
+            .map(|node| folder.join(format!("node-{}/root.key", node.id)))
+            .partition(|copy| copy.exists());
+        for copy in existing {
+            anyhow::ensure!(
+                std::fs::read(&copy)?.trim_ascii_end() == contents.trim_ascii_end(),
+                "{} differs from the region's root key {}. After a root key rotation, both must be copies of the \
+                 file on a running node. If you are recreating the region, move its old node folders elsewhere first",
+                copy.display(),
+                root_key.display()
+            );
+        }
+        for copy in missing {
+            private_folder(copy.parent().unwrap_or(folder))?;
+            write_private(&copy, &contents)?;
+            self.written.push(copy);
         }
         Ok(())
     }
 
-    fn node(&mut self, node: &Node, region: &[Node], root_key: &Path) -> anyhow::Result<()> {
+    fn node(&mut self, node: &Node, region: &[Node]) -> anyhow::Result<()> {
         let folder = self
             .paths
             .out
@@ -149,19 +174,6 @@ impl Writer<'_> {
                 _ => kms_text::read(self.authority(&authority)?.certificate())?,
             };
             self.write_if_changed(&tls.join(format!("{listener}-ca.pem")), &trusted)?;
-        }
-        let own_key = folder.join("root.key");
-        if own_key.exists() {
-            anyhow::ensure!(
-                std::fs::read(&own_key)?.trim_ascii_end() == std::fs::read(root_key)?.trim_ascii_end(),
-                "{} differs from the region's root key {}. If you are recreating the region, move its old node \
-                 folders elsewhere first",
-                own_key.display(),
-                root_key.display()
-            );
-        } else {
-            write_private(&own_key, &std::fs::read(root_key)?)?;
-            self.written.push(own_key);
         }
         self.write_config(&folder, "kmsd.toml", &node_config(self.topology, node, region)?)
     }

@@ -2,6 +2,7 @@
 
 mod apply;
 pub(super) mod manual;
+mod seals;
 
 use anyhow::Context;
 use kms_tests::cluster::Binaries;

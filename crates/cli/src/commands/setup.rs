@@ -9,11 +9,13 @@ mod guards;
 mod installation;
 mod regions;
 mod report;
+mod seals;
 mod survey;
 
 use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
+use kms_setup::record::RegionRecord;
 use kms_setup::topology::{EXAMPLE, Topology};
 use kms_setup::write::{Paths, write};
 use serde_json::json;
@@ -83,8 +85,8 @@ impl Setup {
         };
         let written = write(&topology, &paths).map_err(usage)?;
         let written: Vec<String> = written.iter().map(|path| path.display().to_string()).collect();
-        let next = next_steps(&absolute(plan)?, &paths, &written);
-        let warnings = topology.warnings();
+        let next = next_steps(&topology, &absolute(plan)?, &paths, &written);
+        let warnings = [topology.warnings(), seals::leftover_files(&topology, &paths.out)].concat();
         let value = json!({ "Written": written, "Next": next, "Warnings": warnings });
         output::print(format, &value, || {
             let mut text = match written.is_empty() {
@@ -99,18 +101,42 @@ impl Setup {
     }
 }
 
-fn next_steps(plan: &Path, paths: &Paths, written: &[String]) -> String {
+fn next_steps(topology: &Topology, plan: &Path, paths: &Paths, written: &[String]) -> String {
     let mut text = String::new();
     for current in written.iter().filter_map(|path| path.strip_suffix(".new")) {
         text += &format!("{current} differs from the topology and was kept. Merge {current}.new into it.\n");
     }
+    let (without_file, with_file): (Vec<_>, Vec<_>) = topology
+        .regions
+        .keys()
+        .partition(|region| topology.seal_section(region).is_some());
+    let is_new = |region: &&String| !RegionRecord::path(&paths.out, region).exists();
+    let new: Vec<&str> = without_file
+        .into_iter()
+        .filter(is_new)
+        .map(String::as_str)
+        .collect();
+    let init = match new.is_empty() {
+        true => String::new(),
+        false => format!(
+            "   In each new region ({}), create the root key and its seals on exactly one node, and keep any \
+             shares:\n   kmsd seal init --config kmsd.toml\n",
+            new.join(", ")
+        ),
+    };
+    let keep = match with_file.is_empty() {
+        true => "in a safe place.",
+        false => {
+            "and each region's root.key in a safe place. Backups cannot be restored without the root key."
+        }
+    };
     text + &format!(
         "To restore a region or replace a node, continue with its runbook instead of these steps.\n\
          1. Copy each new folder REGION/node-N to its machine and start the node there:\n   \
-         kmsd run --config kmsd.toml\n\
+         kmsd run --config kmsd.toml\n{init}\
          2. When all nodes are running, finish the installation:\n   \
          kmsctl setup apply {} --out {}\n\
-         Keep {} and each region's root.key in a safe place. Backups cannot be restored without the root key.",
+         Keep {} {keep}",
         shell_word(plan),
         shell_word(&paths.out),
         paths.authorities.display()

@@ -54,6 +54,32 @@ fn invalid_fields_are_rejected_by_name() {
 }
 
 #[test]
+fn seal_sections_are_validated_and_chosen_by_region() {
+    let start = EXAMPLE.find("# [seal").unwrap();
+    let (before, sections) = EXAMPLE.split_at(start);
+    let text = format!("{before}\n{sections}\n[regions.eu-west-1]\n1 = \"b\"\n").replace("\n# ", "\n");
+    let topology = read(&text).unwrap();
+    assert!(topology.seal_section("eu-west-1").unwrap().contains_key("hsm"));
+    assert!(!topology.seal_section("us-east-1").unwrap().contains_key("hsm"));
+    for (valid, invalid, message) in [
+        ("pin_file", "pin", "seal.hsm: unknown field `pin`"),
+        (
+            "\"shamir\"",
+            "\"shares\"",
+            "in region_seal.us-east-1: seal: unknown provider",
+        ),
+        (
+            "region_seal.us-east-1",
+            "region_seal.us-east-2",
+            "has no [regions.NAME]",
+        ),
+    ] {
+        let error = read(&text.replacen(valid, invalid, 1)).unwrap_err();
+        assert!(error.contains(message), "{invalid}: {error}");
+    }
+}
+
+#[test]
 fn overlapping_ports_are_rejected_across_regions() {
     let two = |first: &str, second: &str| {
         read(&format!(

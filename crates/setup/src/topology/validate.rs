@@ -1,6 +1,8 @@
 //! Rejects topologies that cannot run, and warns about those that are risky.
 
 use super::{Listener, Node, Topology};
+use anyhow::Context;
+use kms_seal::SealConfig;
 use std::net::Ipv4Addr;
 
 /// `kmsd` advertises at most this many replication endpoints per region.
@@ -49,7 +51,22 @@ impl Topology {
             "home_region {:?} has no [regions.NAME] section",
             self.home_region()
         );
+        self.validate_seals()?;
         pairs(&self.nodes()?).try_for_each(|(first, second)| check_distinct(first, second))
+    }
+
+    fn validate_seals(&self) -> anyhow::Result<()> {
+        if let Some(section) = &self.seal {
+            SealConfig::try_from(section.clone())?;
+        }
+        for (region, section) in &self.region_seal {
+            anyhow::ensure!(
+                self.regions.contains_key(region),
+                "region_seal.{region} has no [regions.NAME] section"
+            );
+            SealConfig::try_from(section.clone()).with_context(|| format!("in region_seal.{region}"))?;
+        }
+        Ok(())
     }
 
     /// Returns the risks of a valid topology, each with its remedy.
@@ -62,6 +79,13 @@ impl Topology {
                     .to_owned(),
             );
         }
+        let with_file = self
+            .regions
+            .keys()
+            .filter(|region| self.seal_section(region).is_none());
+        warnings.extend(with_file.filter(|_| !self.region_seal.is_empty()).map(|region| {
+            format!("unlike other regions, {region} keeps its root key in a plain file. Add [region_seal.{region}].")
+        }));
         if self.regions.len() == 2 {
             warnings.push(
                 "two regions have no majority once one is lost, so failover needs --break-glass. Add a third \

@@ -1,7 +1,7 @@
 //! `kmsctl setup apply`: the arguments and the order of the steps.
 //!
 //! Each step compares the topology with what the nodes report and does only what is missing, so the command
-//! can be interrupted and repeated at any point. The guards all run before the first change.
+//! can be interrupted and repeated at any point. The guards all run before the first change to a region.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -11,7 +11,7 @@ use kms_setup::topology::Topology;
 
 use super::installation::Installation;
 use super::report::Report;
-use super::{absolute, account, council, guards, regions, survey, usage};
+use super::{absolute, account, council, guards, regions, seals, survey, usage};
 use crate::failure::Failure;
 use crate::output::Format;
 use crate::parse;
@@ -56,8 +56,12 @@ impl Apply {
 }
 
 async fn run_steps(installation: &Installation, report: &mut Report) -> Result<(), Failure> {
+    seals::distribute(installation, report).await?;
     let mut all = survey::survey(installation).await?;
     guards::check(installation, &all)?;
+    for region in &all {
+        seals::check_root_keys(installation, region, report);
+    }
     for region in &mut all {
         regions::bootstrap(installation, region, report).await?;
     }

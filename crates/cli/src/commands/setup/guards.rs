@@ -10,39 +10,48 @@ use kms_setup::record::RegionRecord;
 use kms_setup::topology::Listener;
 
 use super::installation::Installation;
-use super::survey::{LiveRegion, Region};
+use super::survey::{LiveRegion, NodeStatus, Region};
 use crate::failure::Failure;
 
-const RESTORE: &str = "Follow docs/runbooks/lost-disks.md.";
+pub(super) const RESTORE: &str = "Follow docs/runbooks/lost-disks.md.";
 
 /// The most voters that the Bootstrap call accepts.
 const FIRST_VOTERS_MAX: usize = 7;
 
-fn refuse(reason: &str, remedy: &str) -> Result<(), Failure> {
+pub(super) fn refuse(reason: &str, remedy: &str) -> Result<(), Failure> {
     Err(Failure::PartlyDone(format!(
         "{reason}. Nothing was changed.\n{remedy}"
     )))
 }
 
+/// Checks that the node that responded is the one that the topology lists at its address.
+pub(super) fn check_identity(
+    installation: &Installation,
+    (node, status): &NodeStatus,
+) -> Result<(), Failure> {
+    if (&status.cluster, &status.region, status.node_id)
+        == (&installation.topology.cluster, &node.region, node.id)
+    {
+        return Ok(());
+    }
+    let reason = format!(
+        "{} should be {node}, but is node {} in {} of cluster {}",
+        node.address(Listener::Admin),
+        status.node_id,
+        status.region,
+        status.cluster
+    );
+    refuse(
+        &reason,
+        "Correct the topology, or start that machine with its own folder.",
+    )
+}
+
 /// Checks that the nodes are those of the topology, belong to one incarnation, and are not fenced.
 pub(super) fn check_nodes(installation: &Installation, region: &Region) -> Result<(), Failure> {
     let name = &region.name;
-    for (node, status) in &region.nodes {
-        if (&status.cluster, &status.region, status.node_id)
-            != (&installation.topology.cluster, name, node.id)
-        {
-            let reason = format!(
-                "{} should be {node}, but is node {} in {} of cluster {}",
-                node.address(Listener::Admin),
-                status.node_id,
-                status.region,
-                status.cluster
-            );
-            return refuse(
-                &reason,
-                "Correct the topology, or start that machine with its own folder.",
-            );
-        }
+    for node @ (_, status) in &region.nodes {
+        check_identity(installation, node)?;
         if let Some(reason) = &status.fenced_reason {
             return refuse(&format!("{name} is fenced: {reason}"), RESTORE);
         }

@@ -11,6 +11,7 @@ use crate::output::{self, Format};
 /// The kind of a step. The variant names are the values of the JSON member `Step`.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Step {
+    Seals,
     Bootstrap,
     Pair,
     Council,

@@ -14,7 +14,7 @@ use kms_setup::topology::{Listener, Node};
 use tokio::task::JoinSet;
 
 use super::installation::{Installation, admin_call, ready_if};
-use super::{file_error, guards, usage};
+use super::{file_error, guards, seals, usage};
 use crate::connection::Connection;
 use crate::exit_code::ExitCode;
 use crate::failure::Failure;
@@ -124,8 +124,9 @@ pub(super) async fn read_council(admin: &Connection) -> Result<Council, Failure>
 /// Waits until every node responds, and returns the state of each region in order of name.
 pub(super) async fn survey(installation: &Installation) -> Result<Vec<Region>, Failure> {
     let nodes = installation.topology.nodes().map_err(usage)?;
-    let statuses = installation.retry("all nodes to respond", async || {
+    let statuses = installation.retry("all nodes to be ready", async || {
         let statuses = query_nodes(installation, &nodes).await?;
+        seals::require_unsealed(installation, &statuses)?;
         for region in statuses.chunk_by(|a, b| a.0.region == b.0.region) {
             ready_if(is_state_known(region), || {
                 format!(

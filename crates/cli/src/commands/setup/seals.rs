@@ -1,0 +1,233 @@
+//! The step of `kmsctl setup apply` that gives new nodes their region's seals, and the checks of root keys.
+//!
+//! `kmsd seal init` creates a region's seals on one node. They contain no secret, so the root key passes neither
+//! through the operator's machine nor through a file.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+
+use kms_proto::admin::v1::{ExportSealsRequest, InstallSealsRequest, RegionStatusResponse, SealStatus};
+use kms_seal::{Provider, parse_root_key_file};
+use kms_setup::record::RegionRecord;
+use kms_setup::topology::Topology;
+use zeroize::Zeroizing;
+
+use super::guards::{RESTORE, check_identity, refuse};
+use super::installation::{Installation, admin_call, ready_if};
+use super::report::{Report, Step};
+use super::survey::{CALL_TIMEOUT, NodeStatus, Region, query_nodes};
+use super::{shell_word, usage};
+use crate::failure::Failure;
+
+fn is_sealed(status: &RegionStatusResponse) -> bool {
+    status.seals.as_ref().is_some_and(|seals| seals.sealed)
+}
+
+fn seals_of(status: &RegionStatusResponse) -> impl Iterator<Item = &SealStatus> {
+    status.seals.iter().flat_map(|node| &node.seals)
+}
+
+/// Returns the root keys of the node's seals that can be copied, which are all but its files.
+fn stored_root_keys(status: &RegionStatusResponse) -> BTreeSet<&str> {
+    let stored = seals_of(status).filter(|seal| seal.provider != Provider::File.as_str());
+    stored.map(|seal| seal.root_key_id.as_str()).collect()
+}
+
+fn root_key(status: &RegionStatusResponse) -> Option<&str> {
+    status.seals.as_ref()?.root_key_id.as_deref()
+}
+
+/// Copies each region's seals to its sealed nodes that have none.
+pub(super) async fn distribute(installation: &Installation, report: &mut Report) -> Result<(), Failure> {
+    let nodes = installation.topology.nodes().map_err(usage)?;
+    let statuses = installation.retry("all nodes to respond", async || {
+        query_nodes(installation, &nodes).await
+    });
+    let statuses = statuses.await?;
+    statuses
+        .iter()
+        .try_for_each(|node| check_identity(installation, node))?;
+    let mut copies = Vec::new();
+    for region in statuses.chunk_by(|a, b| a.0.region == b.0.region) {
+        let Some((source, held)) = find_source(installation, region)? else {
+            continue;
+        };
+        for (node, status) in region
+            .iter()
+            .filter(|(_, status)| stored_root_keys(status).is_empty())
+        {
+            if is_sealed(status) {
+                copies.push((source, node));
+                continue;
+            }
+            // A node that its root key file has unsealed accepts seals only from `seal add`.
+            for seal in seals_of(held).filter(|seal| seal.provider != Provider::File.as_str()) {
+                report.warn(format!(
+                    "{node} lacks a seal that node {} has. Run: kmsctl --context {} seal add {}",
+                    source.id,
+                    node.region,
+                    kms_text::escape_for_terminal(&seal.name)
+                ));
+            }
+        }
+    }
+    for (source, node) in copies {
+        let from = installation.connect(&source.region, [source], CALL_TIMEOUT)?;
+        let to = installation.connect(&node.region, [node], CALL_TIMEOUT)?;
+        let copy = async || {
+            let seals = admin_call!(from, Reads, export_seals, ExportSealsRequest {})
+                .await?
+                .seals;
+            admin_call!(to, Safe, install_seals, InstallSealsRequest { seals }).await
+        };
+        installation
+            .retry(&format!("{node} to accept the seals"), copy)
+            .await?;
+        report.done(
+            Step::Seals,
+            &format!("copied the seals of node {} to {node}", source.id),
+        )?;
+    }
+    Ok(())
+}
+
+/// Returns the node whose seals the others should have, or `None` if the region has only root key files.
+fn find_source<'a>(
+    installation: &Installation,
+    region: &'a [NodeStatus],
+) -> Result<Option<&'a NodeStatus>, Failure> {
+    let Some((first, _)) = region.first() else {
+        return Ok(None);
+    };
+    let name = &first.region;
+    let holders: Vec<_> = region
+        .iter()
+        .filter(|(_, status)| !stored_root_keys(status).is_empty())
+        .collect();
+    let members = region.iter().filter(|(_, status)| !status.incarnation.is_empty());
+    if let Some(member) =
+        members.max_by_key(|(_, status)| (!stored_root_keys(status).is_empty(), status.applied_index))
+    {
+        return Ok(Some(member).filter(|(_, status)| !stored_root_keys(status).is_empty()));
+    }
+    let existed = RegionRecord::read(&installation.out, name)
+        .map_err(usage)?
+        .incarnation
+        .is_some();
+    let has_nothing = |(_, status): &NodeStatus| is_sealed(status) && seals_of(status).next().is_none();
+    if installation.topology.seal_section(name).is_some() && region.iter().all(has_nothing) {
+        match existed {
+            true => refuse(
+                &format!("no node of {name} has seals, but the region existed before"),
+                &format!("If a node still has its data, run `kmsd seal import` on it. Otherwise: {RESTORE}"),
+            )?,
+            false => refuse(
+                &format!("{name} has no root key yet"),
+                "On exactly one of its nodes, run `kmsd seal init --config kmsd.toml`. Then run this command again.",
+            )?,
+        }
+    }
+    for pair in holders.windows(2) {
+        if let [(one, own), (other, theirs)] = pair
+            && stored_root_keys(own).is_disjoint(&stored_root_keys(theirs))
+        {
+            refuse(
+                &format!("{one} and {other} have seals of different root keys"),
+                match existed {
+                    true => "Unseal the region with `kmsctl seal unseal`, and run this command again.",
+                    false => {
+                        "Run `kmsd seal init` on only one node. Stop the others, empty their data folders, \
+                              and start them again."
+                    }
+                },
+            )?;
+        }
+    }
+    Ok(holders.first().copied())
+}
+
+/// Makes [`Installation::retry`] wait while a node is sealed. A sealed node does not report whether it has data.
+pub(super) fn require_unsealed(installation: &Installation, statuses: &[NodeStatus]) -> Result<(), Failure> {
+    let sealed: Vec<&NodeStatus> = statuses.iter().filter(|(_, status)| is_sealed(status)).collect();
+    let needs_operator = |(_, status): &&&NodeStatus| {
+        seals_of(status).next().is_some() && seals_of(status).all(|seal| !seal.automatic)
+    };
+    let regions: BTreeSet<&str> = sealed
+        .iter()
+        .filter(needs_operator)
+        .map(|(node, _)| node.region.as_str())
+        .collect();
+    if !regions.is_empty() {
+        let config = shell_word(&installation.operator.join("kmsctl.toml"));
+        let commands = regions
+            .iter()
+            .map(|region| format!("\n  kmsctl --config {config} --context {region} seal unseal"));
+        return Err(Failure::PartlyDone(format!(
+            "some nodes are sealed, and need shares or a passphrase. Unseal them, and run this command again:{}",
+            commands.collect::<String>()
+        )));
+    }
+    ready_if(sealed.is_empty(), || {
+        let reasons = sealed
+            .iter()
+            .map(|(node, status)| format!("{node}: {}", status.not_serving_reason()));
+        reasons.collect::<Vec<_>>().join("\n")
+    })
+}
+
+/// Warns about a new node or a generated file that has another root key than the region, as after a rotation.
+pub(super) fn check_root_keys(installation: &Installation, region: &Region, report: &mut Report) {
+    let name = &region.name;
+    let members = region
+        .nodes
+        .iter()
+        .filter(|(_, status)| !status.incarnation.is_empty());
+    let newest = members.max_by_key(|(_, status)| status.applied_index);
+    let Some(current) = newest.and_then(|(_, status)| root_key(status)) else {
+        return;
+    };
+    for (node, status) in region
+        .nodes
+        .iter()
+        .filter(|(_, status)| status.incarnation.is_empty())
+    {
+        if let Some(other) = root_key(status).filter(|id| *id != current) {
+            report.warn(format!(
+                "{node} has root key {other}, but {name} uses {current}, so it cannot join. Stop it, empty its data \
+                 folder, replace any root key file with that of a running node, and start it again."
+            ));
+        }
+    }
+    let file = installation.out.join(name).join("root.key");
+    let contents = std::fs::read(&file).map(Zeroizing::new).ok();
+    let keys = contents.and_then(|contents| parse_root_key_file(&contents).ok());
+    if installation.topology.seal_section(name).is_none()
+        && keys.is_some_and(|keys| keys.iter().all(|(key, _)| key.id().to_string() != current))
+    {
+        report.warn(format!(
+            "{} does not hold root key {current}, which {name} now uses. Keep it for older backups, and replace it \
+             and its copies in the node folders with the file of a running node.",
+            file.display()
+        ));
+    }
+}
+
+/// Returns a warning for each region that has moved to other seals, but whose generated root key file remains.
+pub(super) fn leftover_files(topology: &Topology, out: &Path) -> Vec<String> {
+    let moved = topology
+        .regions
+        .keys()
+        .filter(|region| topology.seal_section(region).is_some());
+    let files = moved
+        .map(|region| out.join(region).join("root.key"))
+        .filter(|file| file.exists());
+    files
+        .map(|file| {
+            format!(
+                "{} is a plain root key that setup no longer uses. Delete it and its copies in the node folders, \
+                 unless an older backup needs it.",
+                file.display()
+            )
+        })
+        .collect()
+}
