@@ -9,7 +9,9 @@ pub(crate) mod usable;
 pub use table::{Ability, Refusal, Verdict, verdict};
 pub use usable::{UsableKey, check_state};
 
+use crate::State;
 use crate::model::key::{DeletionDeadline, Key};
+use crate::vocabulary::ConnectionState;
 
 /// The state of a key, as DescribeKey shows it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -25,7 +27,7 @@ pub enum KeyState {
     PendingReplicaDeletion,
     /// The key has origin EXTERNAL and lacks imported key material.
     PendingImport,
-    /// The key's custom key store is disconnected.
+    /// The key's custom key store is not connected.
     Unavailable,
     /// The key is a new replica that has not received all key material yet.
     Creating,
@@ -61,8 +63,21 @@ impl KeyState {
     }
 }
 
+impl State {
+    /// The state that DescribeKey reports and that operations are checked against. A key whose custom key
+    /// store is not connected is Unavailable, unless it is pending deletion.
+    pub fn key_state(&self, key: &Key) -> KeyState {
+        match self.key_store_of(key) {
+            Some(store) if store.state != ConnectionState::Connected && key.deletion.is_none() => {
+                KeyState::Unavailable
+            }
+            _ => key.state(),
+        }
+    }
+}
+
 impl Key {
-    /// The state that DescribeKey reports and that operations are checked against.
+    /// The key's state apart from its custom key store, which [`State::key_state`] also considers.
     ///
     /// If several conditions apply, the most restrictive one wins. Disabled therefore takes precedence over
     /// Updating: a key that is disabled during a slow handover must not encrypt.

@@ -4,14 +4,18 @@ use super::KeyState;
 use super::table::{Ability, Refusal, Verdict, verdict};
 use crate::model::error::StateProblem;
 use crate::model::key::{Key, KeyName};
-use crate::vocabulary::{KeyArn, KeyOrigin, KeySpec};
+use crate::model::key_store::proxy_not_connected;
+use crate::vocabulary::{KeyArn, KeyOrigin, KeySpec, KeyStoreException};
 use crate::{KmsError, Operation, State};
 use std::sync::Arc;
 
 /// Checks that the key's state allows `operation`. For UpdateAlias, pass the **new** target key. Does not
 /// check key usage, algorithms or the caller's permissions.
-pub fn check_state(key: &Key, operation: Operation, arn: &KeyArn) -> Result<(), KmsError> {
-    match verdict(operation, key.state()) {
+pub fn check_state(state: &State, key: &Key, operation: Operation, arn: &KeyArn) -> Result<(), KmsError> {
+    if key.store.is_some() && is_refused_in_key_stores(operation) {
+        return Err(wrong_origin(key, arn));
+    }
+    match verdict(operation, state.key_state(key)) {
         None | Some(Verdict::Ok) => Ok(()),
         Some(Verdict::No(refusal)) => Err(refuse(refusal, key, arn)),
         Some(Verdict::If(ability)) => check_ability(ability, key, operation, arn),
@@ -25,6 +29,25 @@ pub fn check_state(key: &Key, operation: Operation, arn: &KeyArn) -> Result<(), 
             Err(refuse(refusal, key, arn))
         }
     }
+}
+
+/// Whether keys in custom key stores do not support the operation, whatever their state.
+const fn is_refused_in_key_stores(operation: Operation) -> bool {
+    matches!(
+        operation,
+        Operation::GenerateDataKeyPair
+            | Operation::GenerateDataKeyPairWithoutPlaintext
+            | Operation::GetPublicKey
+            | Operation::GetParametersForImport
+            | Operation::ImportKeyMaterial
+            | Operation::DeleteImportedKeyMaterial
+            | Operation::EnableKeyRotation
+            | Operation::DisableKeyRotation
+            | Operation::RotateKeyOnDemand
+            | Operation::ListKeyRotations
+            | Operation::ReplicateKey
+            | Operation::UpdatePrimaryRegion
+    )
 }
 
 fn check_ability(ability: Ability, key: &Key, operation: Operation, arn: &KeyArn) -> Result<(), KmsError> {
@@ -60,6 +83,9 @@ fn refuse(refusal: Refusal, key: &Key, arn: &KeyArn) -> KmsError {
         Refusal::PendingDeletion => StateProblem::PendingDeletion,
         Refusal::NotPendingDeletion => StateProblem::NotPendingDeletion,
         Refusal::PendingImport => StateProblem::PendingImport,
+        Refusal::Unavailable if key.origin == KeyOrigin::ExternalKeyStore => {
+            return proxy_not_connected(KeyStoreException::OperationFailed);
+        }
         Refusal::Unavailable => StateProblem::Unavailable,
         Refusal::Creating => StateProblem::Creating,
         Refusal::Updating => StateProblem::Updating,
@@ -92,7 +118,7 @@ impl<'a> UsableKey<'a> {
     pub fn check(state: &'a State, name: &KeyName, operation: Operation) -> Result<Self, KmsError> {
         let (key, arn) = state.existing_key(name)?;
         state.check_fence()?;
-        check_state(key, operation, &arn)?;
+        check_state(state, key, operation, &arn)?;
         Ok(Self { key, arn, operation })
     }
 

@@ -8,6 +8,7 @@ pub use material::{Import, Imported, Material, WrappedMaterial};
 pub use name::KeyName;
 pub use rotation::{PendingRotation, Rotation, RotationKind};
 
+use super::key_store::StoreBinding;
 use super::policy_text::PolicyText;
 use crate::model::multi_region::{Link, MultiRegion, Role};
 use crate::vocabulary::tags::Tags;
@@ -48,6 +49,8 @@ pub struct Key {
     pub next_material_sequence: u64,
     /// The replication state of a multi-Region key.
     pub multi_region: Option<MultiRegion>,
+    /// The custom key store that holds the key, if any.
+    pub store: Option<Box<StoreBinding>>,
     /// Change counters for different parts of the key.
     pub revisions: Revisions,
 }

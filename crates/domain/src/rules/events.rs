@@ -9,7 +9,7 @@ use crate::{Command, Proposal, State};
 pub fn key_events(state: &State, proposal: &Proposal, changes: &[RowChange]) -> Vec<KeyEvent> {
     let events = changes.iter().filter_map(|change| {
         let (key, kind) = match (&change.before, &change.after) {
-            (None, Some(Row::Key(key))) if !matches!(proposal.command, Command::CreateKey(_)) => {
+            (None, Some(Row::Key(key))) if !is_requested_creation(&proposal.command) => {
                 (key.name, KeyEventKind::Created)
             }
             (Some(Row::Key(key)), None) => (key.name, KeyEventKind::Deleted),
@@ -25,6 +25,10 @@ pub fn key_events(state: &State, proposal: &Proposal, changes: &[RowChange]) -> 
         Some(KeyEvent { key, time, kind })
     });
     events.collect()
+}
+
+const fn is_requested_creation(command: &Command) -> bool {
+    matches!(command, Command::CreateKey(_) | Command::CreateKeyInStore(_))
 }
 
 fn update(state: &State, proposal: &Proposal, before: &Key, after: &Key) -> Option<KeyEventKind> {

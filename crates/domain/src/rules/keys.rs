@@ -29,7 +29,7 @@ pub(crate) fn key_for_revocation<'a>(
     if key.state() == KeyState::Updating && waited_ms >= HANDOVER_WAIT_MS {
         return Ok(key);
     }
-    check_state(key, operation, &arn)?;
+    check_state(state, key, operation, &arn)?;
     Ok(key)
 }
 

@@ -9,7 +9,7 @@ use crate::model::multi_region::{
     Receipt, SharedImport, SharedRecord, Shipment, ShipmentBody,
 };
 use crate::vocabulary::time::DAY_MS;
-use crate::vocabulary::{Epoch, ImportType, KeyId, KeyOrigin, MaterialId, RegionName};
+use crate::vocabulary::{Epoch, ImportType, KeyId, KeyOrigin, KeyStoreId, MaterialId, RegionName};
 use crate::{Command, State};
 use std::sync::Arc;
 
@@ -41,8 +41,15 @@ pub(super) fn fit_to_state(state: &State, command: &mut Command) {
                 end.id = grant.id;
             }
         }
+        Command::UpdateKeyStore(update) => update.revision = store_revision(state, update.id),
+        Command::ReportKeyStoreConnection(report) => report.revision = store_revision(state, report.id),
+        Command::CreateKeyInStore(create) => create.store_revision = store_revision(state, create.store.id),
         _ => {}
     }
+}
+
+fn store_revision(state: &State, id: KeyStoreId) -> u64 {
+    state.key_store(&id).map_or(0, |store| store.revision)
 }
 
 /// Sets all clock readings to one time, up to 100 days after log time.

@@ -3,6 +3,7 @@
 
 use super::any_command::{commands, names, times};
 use super::any_identity::{identity_commands, identity_messages};
+use super::any_key_store::key_store_commands;
 use super::any_message::{messages, pairing};
 use super::fit_to_state::fit_to_state;
 use super::test_region::{TestRegion, make_imported, make_multi_region, visible_rows};
@@ -10,7 +11,7 @@ use crate::model::identity::IdentityId;
 use crate::model::identity::{AccessKeyStatus, AccountStatus};
 use crate::model::key::KeyName;
 use crate::model::multi_region::{RecordId, Role};
-use crate::vocabulary::KeyOrigin;
+use crate::vocabulary::{ConnectionState, KeyOrigin, KeyStoreType};
 use crate::{Command, Guard, KeyState, Proposal, RequestKey, Row, RowKey, State};
 use proptest::collection::vec;
 use proptest::prelude::{ProptestConfig, Strategy, prop_oneof, proptest};
@@ -51,7 +52,11 @@ fn proposals(commands: impl Strategy<Value = Command>) -> impl Strategy<Value = 
 }
 
 fn one_region() -> impl Strategy<Value = Vec<Step>> {
-    steps(prop_oneof![3 => commands(), 1 => identity_commands()])
+    steps(prop_oneof![
+        3 => commands(),
+        1 => identity_commands(),
+        2 => key_store_commands(),
+    ])
 }
 
 fn among_peers() -> impl Strategy<Value = Vec<Step>> {
@@ -68,6 +73,7 @@ fn among_peers() -> impl Strategy<Value = Vec<Step>> {
 /// - two single-Region keys
 /// - a primary without replicas, a primary with replicas, and a replica
 /// - with imported material: a single-Region key, a primary with replicas, and a replica
+/// - a key in a connected HSM key store, next to a connected external key store without keys
 fn populated_region() -> State {
     let mut region = TestRegion::new();
     for peer in ["eu-west-1", "ap-southeast-1"] {
@@ -87,6 +93,12 @@ fn populated_region() -> State {
         multi_region.epoch.region = "eu-west-1".parse().expect("region");
     });
     add_imported_keys(&mut region);
+    let hsm = region.add_store(KeyStoreType::AwsCloudHsm, 0);
+    let external = region.add_store(KeyStoreType::ExternalKeyStore, 1);
+    for id in [hsm, external] {
+        region.bring_store_to(id, ConnectionState::Connected);
+    }
+    region.add_key_to(hsm, 4);
     region.state
 }
 
@@ -212,6 +224,7 @@ fn check_rows_match_their_keys(log: &[Step]) {
                 Row::Material(material) => material.key,
                 Row::ImportParameters(parameters) => parameters.key,
                 Row::KeyUsage(usage) => usage.key,
+                Row::EncryptionCount(count) => count.key,
                 Row::Grant(grant) => grant.key,
                 Row::Outbox(outbox) => match outbox.record {
                     RecordId::Key(key) => key,
@@ -328,7 +341,34 @@ fn check_identity_history(log: &[Step]) {
     });
 }
 
+fn check_key_stores(log: &[Step]) {
+    replay(log, |before, _, after| {
+        for store in after.key_stores() {
+            assert_eq!(store.failure.is_some(), store.state == ConnectionState::Failed);
+            let is_connecting = store.state == ConnectionState::Connecting;
+            assert!(is_connecting || !store.login_started);
+            assert!(!is_connecting || store.rejected_by.is_empty());
+        }
+        for key in after.keys().filter(|key| key.store.is_some()) {
+            let store = after.key_store_of(key).expect("a key store outlives its keys");
+            assert_eq!(
+                (key.origin, key.name.account),
+                (store.backend.origin(), store.account)
+            );
+            assert_eq!(after.materials_of(key.name, 0).count(), 1);
+            if let Some(external) = key.store.as_ref().and_then(|binding| binding.xks_key_id.as_ref()) {
+                assert_eq!(after.key_with_external_id(store.id, external), Some(key.name));
+            }
+        }
+        for key in before.keys().filter(|key| key.origin == KeyOrigin::AwsCloudHsm) {
+            let store = before.key_store_of(key).expect("an HSM key has a key store");
+            assert!(after.key(&key.name).is_some() || after.deleted_hsm_key(store.id, &key.name).is_some());
+        }
+    });
+}
+
 fn check_all(log: &[Step]) {
+    check_key_stores(log);
     check_identity_history(log);
     check_determinism_and_rebuild(log);
     check_refusals_change_nothing(log);

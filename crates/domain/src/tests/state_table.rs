@@ -124,7 +124,7 @@ fn check_in_state(
     let (region, mut key) = key_in(state);
     change(&mut key);
     let arn = region.arn(key.name);
-    check_state(&key, operation, &arn).map_err(|e| {
+    check_state(&region.state, &key, operation, &arn).map_err(|e| {
         let text = e.to_string();
         let about_the_key = text.strip_prefix(&format!("{arn} ")).unwrap_or(&text);
         (e.exception(), about_the_key.to_owned())
@@ -138,7 +138,7 @@ fn refused(exception: &'static str, text: &str) -> Result<(), (&'static str, Str
 #[test]
 fn each_state_is_derived_from_the_row() {
     for state in KeyState::ALL {
-        // No custom key store exists yet, so no key is Unavailable.
+        // Unavailable depends on the row of the key's custom key store.
         if *state != KeyState::Unavailable {
             assert_eq!(key_in(*state).1.state(), *state);
         }

@@ -7,8 +7,8 @@ use crate::rules::identities::home_account;
 use crate::vocabulary::AccountId;
 use crate::{Changes, KmsError, Reply, State};
 
-/// Marks the account as deleted, unless it already is. Fails if it has keys or active access keys in this
-/// region. Its keys in other regions remain, but can no longer be used.
+/// Marks the account as deleted, unless it already is. Fails if it has keys, custom key stores or active
+/// access keys in this region. Its keys in other regions remain, but can no longer be used.
 pub(crate) fn handle(state: &State, id: &AccountId) -> Outcome {
     let held = home_account(state, *id)?;
     let mut changes = Changes::none();
@@ -21,6 +21,13 @@ pub(crate) fn handle(state: &State, id: &AccountId) -> Outcome {
         return Err(KmsError::IdentityConflict(format!(
             "cannot delete account {id}: it still has resources in this region (keys: {keys}, active access \
              keys: {access_keys}). Delete its keys, and delete or disable its access keys"
+        )));
+    }
+    if let Some(store) = state.key_stores_of(*id).next() {
+        return Err(KmsError::IdentityConflict(format!(
+            "cannot delete account {id}: it still has the custom key store {} in this region. Delete its key \
+             stores",
+            store.id
         )));
     }
     let account = Account {

@@ -4,6 +4,7 @@ use crate::commands::Outcome;
 use crate::fault_injection::keys_per_account;
 use crate::model::command::CreateKey;
 use crate::model::key::{Import, Key, KeyName, Material, Revisions, Rotation};
+use crate::model::key_store::StoreBinding;
 use crate::model::multi_region::{MultiRegion, Role};
 use crate::model::rows::{Region, Row};
 use crate::rules::region::current_region;
@@ -16,13 +17,19 @@ use std::sync::Arc;
 
 /// Creates the key and, unless its origin is EXTERNAL, its first material.
 pub(crate) fn handle(state: &State, proposal: &Proposal, command: &CreateKey) -> Outcome {
-    create(state, proposal, command, Rotation::default())
+    create(state, proposal, command, Rotation::default(), None)
 }
 
-/// Creates a key with these initial rotation settings.
-pub(super) fn create(state: &State, proposal: &Proposal, command: &CreateKey, rotation: Rotation) -> Outcome {
+/// Creates a key with these initial rotation settings, and in this custom key store if there is one.
+pub(crate) fn create(
+    state: &State,
+    proposal: &Proposal,
+    command: &CreateKey,
+    rotation: Rotation,
+    store: Option<&StoreBinding>,
+) -> Outcome {
     let region = current_region(state)?;
-    check_shape(command)?;
+    check_shape(command, store.is_some())?;
     check_description(&command.description)?;
     check_policy(&command.policy)?;
     check_tags(&command.tags)?;
@@ -30,6 +37,7 @@ pub(super) fn create(state: &State, proposal: &Proposal, command: &CreateKey, ro
     check_free(state, &command.name)?;
     let key = Key {
         rotation,
+        store: store.cloned().map(Box::new),
         ..new_key(state, region, proposal, command)
     };
     check_text_bytes(&key)?;
@@ -54,7 +62,7 @@ pub(super) fn create(state: &State, proposal: &Proposal, command: &CreateKey, ro
 }
 
 /// Checks that the spec, usage, origin, id format and presence of material are consistent.
-fn check_shape(command: &CreateKey) -> Result<(), KmsError> {
+fn check_shape(command: &CreateKey, has_store: bool) -> Result<(), KmsError> {
     let CreateKey {
         spec, usage, origin, ..
     } = command;
@@ -63,9 +71,9 @@ fn check_shape(command: &CreateKey) -> Result<(), KmsError> {
             "KeyUsage {usage} is not compatible with KeySpec {spec}"
         )));
     }
-    if matches!(origin, KeyOrigin::AwsCloudHsm | KeyOrigin::ExternalKeyStore) {
+    if matches!(origin, KeyOrigin::AwsCloudHsm | KeyOrigin::ExternalKeyStore) && !has_store {
         return Err(KmsError::UnsupportedOperation(format!(
-            "Origin {origin} requires a custom key store, which this service does not support."
+            "Origin {origin} requires a custom key store."
         )));
     }
     let imported = *origin == KeyOrigin::External;
@@ -125,6 +133,7 @@ fn new_key(state: &State, region: &Region, proposal: &Proposal, command: &Create
         multi_region: command
             .multi_region
             .map(|incarnation| first_primary(state, region, incarnation)),
+        store: None,
         revisions: Revisions::default(),
     }
 }

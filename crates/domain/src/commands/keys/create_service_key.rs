@@ -36,7 +36,7 @@ pub(crate) fn handle(state: &State, proposal: &Proposal, command: &CreateService
         next_date: Some(state.log_time().plus_days(PERIOD_DAYS)),
         ..Rotation::default()
     };
-    let (reply, mut changes) = create_key::create(state, proposal, &command.key, rotation)?;
+    let (reply, mut changes) = create_key::create(state, proposal, &command.key, rotation, None)?;
     let revision = next_revision(state, &mut changes)?;
     changes.put(Row::Alias(Arc::new(Alias {
         account,

@@ -48,6 +48,7 @@ pub(crate) fn create_replica(
         current_material: None,
         import: (record.origin == KeyOrigin::External).then(Import::default),
         next_material_sequence: 0,
+        store: None,
         multi_region: Some(MultiRegion {
             role: Role::Replica,
             epoch: record.stamp.epoch.clone(),
