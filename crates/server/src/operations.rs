@@ -6,6 +6,7 @@ pub mod caller_identity;
 mod encryption;
 mod grants;
 mod import;
+mod key_stores;
 mod keys;
 mod multi_region;
 mod policies;

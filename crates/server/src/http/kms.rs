@@ -40,17 +40,12 @@ where
     Ok(json::write(&answer))
 }
 
-fn unsupported(operation: Operation) -> Refusal {
-    let text = format!("{operation} is not supported by this service.");
-    OperationError::Kms(KmsError::UnsupportedOperation(text)).into()
-}
-
 macro_rules! operations {
     ($($method:ident $name:ident $kind:ident $request:ident -> $response:ident;)+) => {
         /// Runs an authenticated KMS request.
         ///
         /// # Errors
-        /// If the body is not a valid request, or the operation fails or is not supported.
+        /// If the body is not a valid request, or the operation fails.
         pub(crate) async fn execute(
             service: &Service,
             operation: Operation,
@@ -64,7 +59,6 @@ macro_rules! operations {
                     // Boxed, or every call's future would be as large as that of the largest operation.
                     Box::pin(execute_typed((&MEASURES, &service.audit), call, body, handler)).await
                 })+
-                _ => Err(unsupported(operation)),
             }
         }
 
@@ -72,13 +66,8 @@ macro_rules! operations {
         pub(crate) fn is_change(operation: Operation) -> bool {
             match operation {
                 $(Operation::$name => stringify!($kind) == "change",)+
-                _ => false,
             }
         }
-
-        /// The operations that are implemented.
-        #[cfg(test)]
-        const IMPLEMENTED: &[Operation] = &[$(Operation::$name),+];
     };
 }
 
@@ -87,32 +76,6 @@ kms_proto::every_kms_operation!(operations);
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn only_custom_key_store_operations_are_unsupported() {
-        let missing: Vec<&str> = Operation::ALL
-            .iter()
-            .filter(|operation| !IMPLEMENTED.contains(operation))
-            .map(|operation| operation.as_str())
-            .collect();
-        assert_eq!(Operation::ALL.len(), 56);
-        assert_eq!(
-            missing,
-            [
-                "CreateCustomKeyStore",
-                "DescribeCustomKeyStores",
-                "UpdateCustomKeyStore",
-                "DeleteCustomKeyStore",
-                "ConnectCustomKeyStore",
-                "DisconnectCustomKeyStore",
-            ]
-        );
-        let error = unsupported(Operation::CreateCustomKeyStore).to_json_error();
-        assert_eq!(
-            (error.code, error.status.as_u16()),
-            ("UnsupportedOperationException", 400)
-        );
-    }
 
     #[test]
     fn only_operations_that_modify_state_are_changes() {

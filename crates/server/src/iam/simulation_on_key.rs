@@ -125,16 +125,10 @@ fn invalid(why: impl ToString) -> OperationError {
 
 fn action_named(name: &str) -> Result<Action, OperationError> {
     use Operation as O;
+    use kms_domain::key_states::{KeyState, verdict};
     let is_on_key = |operation: &Operation| {
-        !matches!(
-            operation,
-            O::ReEncrypt
-                | O::CreateKey
-                | O::ListKeys
-                | O::ListAliases
-                | O::ListRetirableGrants
-                | O::GenerateRandom
-        )
+        let has_key_states = verdict(*operation, KeyState::Enabled).is_some();
+        has_key_states && !matches!(operation, O::ReEncrypt | O::ListAliases)
     };
     let operations = Operation::ALL.iter().copied().filter(is_on_key).map(Action::Kms);
     let mut all = operations.chain([Action::ReEncryptFrom, Action::ReEncryptTo]);

@@ -388,7 +388,7 @@ impl AuthorizedKey {
 
     /// Checks that the key state allows the operation.
     pub fn check_state(&self) -> Result<(), KmsError> {
-        check_state(self.row(), self.operation, self.arn())
+        check_state(self.state(), self.row(), self.operation, self.arn())
     }
 
     /// Builds a change that carries `command` and the guard of this authorization.

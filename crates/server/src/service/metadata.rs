@@ -18,7 +18,11 @@ pub fn timestamp(at: Timestamp) -> prost_types::Timestamp {
 
 /// Builds the metadata of a key in this region.
 pub fn key_metadata(state: &State, key: &Key, arn: &KeyArn) -> v1::KeyMetadata {
-    let key_state = key.state();
+    let key_state = state.key_state(key);
+    let store = state.key_store_of(key);
+    let xks_key_id = key.store.as_ref().and_then(|store| store.xks_key_id.clone());
+    let shows_material =
+        key.spec == KeySpec::SymmetricDefault && key_state != KeyState::Creating && store.is_none();
     let deletion = key.deletion.as_ref();
     let imported = earliest_import_expiry(state, key);
     let awaits_replicas = deletion.is_some_and(|d| d.deadline == DeletionDeadline::AwaitingReplicas);
@@ -56,11 +60,13 @@ pub fn key_metadata(state: &State, key: &Key, arn: &KeyArn) -> v1::KeyMetadata {
         pending_deletion_window_in_days: deletion
             .filter(|_| awaits_replicas)
             .and_then(|d| i32::try_from(d.pending_window_days).ok()),
-        current_key_material_id: (key.spec == KeySpec::SymmetricDefault && key_state != KeyState::Creating)
+        current_key_material_id: shows_material
             .then(|| key.current_material.map(|id| id.to_string()))
             .flatten(),
         protected: key.multi_region.is_some().then(|| is_protected(state, &key.name)),
-        ..Default::default()
+        custom_key_store_id: store.map(|store| store.id.to_string()),
+        cloud_hsm_cluster_id: store.and_then(|store| Some(store.hsm()?.cluster_id.clone())),
+        xks_key_configuration: xks_key_id.map(|id| v1::XksKeyConfiguration { id }),
     }
 }
 

@@ -1,8 +1,10 @@
 //! The CreateKey operation.
 
+mod in_store;
+
 use crate::errors::OperationError;
 use crate::service::authorization::{Authorizer, region_of};
-use crate::service::change::{AuthorizedChange, request_key};
+use crate::service::change::{AppliedChange, AuthorizedChange, request_key};
 use crate::service::metadata::key_metadata;
 use crate::service::policies::{SubmittedPolicy, stored_or_default};
 use crate::service::validation::{one_of, tags, text_within};
@@ -15,7 +17,7 @@ use kms_domain::model::key::KeyName;
 use kms_domain::rules::validation::tags_from_list;
 use kms_domain::vocabulary::tags::Tags;
 use kms_domain::vocabulary::{KeyArn, KeyId, KeyOrigin, KeySpec, KeyUsage, MaterialId};
-use kms_domain::{Command, KmsError, Operation, Reply};
+use kms_domain::{Command, KmsError, Operation, Reply, State};
 use kms_proto::kms::v1;
 
 /// The parsed request parameters.
@@ -45,21 +47,10 @@ impl Service {
             KeyId::uuid(uuid_v4(random))
         };
         let name = KeyName { account, key_id };
-        let material = self.first_material(call, &request, (name, &options)).await?;
-        let changed = self
-            .change(
-                call,
-                &request,
-                |authorizer| {
-                    let allowed = authorize_creation(authorizer, name, &options)?;
-                    let stored_text = stored_or_default(options.policy.as_ref(), allowed.state(), account)?;
-                    let bypass = request.bypass_policy_lockout_safety_check;
-                    authorizer.check_lockout(&Resource::AbsentKey(name), &stored_text, bypass)?;
-                    Ok(allowed)
-                },
-                |allowed| self.decide_create_key(allowed, name, &options, material.as_ref()),
-            )
-            .await?;
+        let changed = match request.custom_key_store_id {
+            Some(_) => Box::pin(self.create_key_in_store(call, &request, name, &options)).await?,
+            None => self.create_ordinary_key(call, &request, name, &options).await?,
+        };
         let Reply::KeyCreated { key_id } = changed.reply else {
             return Err(KmsError::Internal("unexpected reply to CreateKey".into()).into());
         };
@@ -75,6 +66,24 @@ impl Service {
         Ok(v1::CreateKeyResponse {
             key_metadata: Some(key_metadata(state, key, &arn)),
         })
+    }
+
+    /// Commits a key that is not in a custom key store.
+    async fn create_ordinary_key(
+        &self,
+        call: &Call,
+        request: &v1::CreateKeyRequest,
+        name: KeyName,
+        options: &KeyOptions,
+    ) -> Result<AppliedChange<Authorized>, OperationError> {
+        let material = self.first_material(call, request, (name, options)).await?;
+        self.change(
+            call,
+            request,
+            |authorizer| authorize_with_policy(authorizer, request, name, options),
+            |allowed| self.decide_create_key(allowed, name, options, material.as_ref()),
+        )
+        .await
     }
 
     /// Generates the key's first material, or returns `None` for an imported key. RSA generation is
@@ -121,19 +130,7 @@ impl Service {
         };
         let material = material.map(wrap).transpose()?;
         let wrapping_key = material.as_ref().map(|material| material.wrapped.wrapping_key);
-        let command = CreateKey {
-            name,
-            spec: options.spec,
-            usage: options.usage,
-            origin: options.origin,
-            description: options.description.clone(),
-            policy: stored_or_default(options.policy.as_ref(), allowed.state(), name.account)?,
-            tags: options.tags.clone(),
-            multi_region: options
-                .multi_region
-                .then(|| kms_domain::vocabulary::Incarnation(self.keyring.random_bytes::<16>())),
-            material,
-        };
+        let command = self.create_key_command(allowed.state(), name, options, material)?;
         let decided =
             AuthorizedChange::new(allowed, Command::CreateKey(Box::new(command))).while_absent(name);
         Ok(match wrapping_key {
@@ -141,6 +138,42 @@ impl Service {
             None => decided,
         })
     }
+
+    fn create_key_command(
+        &self,
+        state: &State,
+        name: KeyName,
+        options: &KeyOptions,
+        material: Option<NewMaterial>,
+    ) -> Result<CreateKey, OperationError> {
+        Ok(CreateKey {
+            name,
+            spec: options.spec,
+            usage: options.usage,
+            origin: options.origin,
+            description: options.description.clone(),
+            policy: stored_or_default(options.policy.as_ref(), state, name.account)?,
+            tags: options.tags.clone(),
+            multi_region: options
+                .multi_region
+                .then(|| kms_domain::vocabulary::Incarnation(self.keyring.random_bytes::<16>())),
+            material,
+        })
+    }
+}
+
+/// Authorizes the creation, and checks that the key policy does not lock the caller out.
+fn authorize_with_policy(
+    authorizer: &Authorizer<'_>,
+    request: &v1::CreateKeyRequest,
+    name: KeyName,
+    options: &KeyOptions,
+) -> Result<Authorized, OperationError> {
+    let allowed = authorize_creation(authorizer, name, options)?;
+    let stored_text = stored_or_default(options.policy.as_ref(), allowed.state(), name.account)?;
+    let bypass = request.bypass_policy_lockout_safety_check;
+    authorizer.check_lockout(&Resource::AbsentKey(name), &stored_text, bypass)?;
+    Ok(allowed)
 }
 
 /// Authorizes CreateKey, and also TagResource if the request has tags.
@@ -187,9 +220,7 @@ fn parse(request: &v1::CreateKeyRequest, sessions_by_id: bool) -> Result<KeyOpti
         None => KeyOrigin::AwsKms,
         Some(text) => one_of("origin", text, KeyOrigin::ALL, KeyOrigin::as_str)?,
     };
-    if request.custom_key_store_id.is_some() || request.xks_key_id.is_some() {
-        return Err(KmsError::UnsupportedOperation("Custom key stores are not supported yet.".into()).into());
-    }
+    in_store::check_store_members(request, origin)?;
     if !spec.usages().contains(&usage) {
         return Err(
             KmsError::Validation(format!("KeyUsage {usage} is not compatible with KeySpec {spec}")).into(),
@@ -209,16 +240,14 @@ fn parse(request: &v1::CreateKeyRequest, sessions_by_id: bool) -> Result<KeyOpti
     })
 }
 
-/// Checks that the origin is supported for this spec. Custom key stores are not supported.
+/// Checks that the origin is supported for this spec.
 fn check_origin(spec: KeySpec, origin: KeyOrigin) -> Result<(), KmsError> {
     match origin {
         KeyOrigin::AwsKms => Ok(()),
         KeyOrigin::External if spec.can_be_imported() => Ok(()),
-        KeyOrigin::External => Err(KmsError::UnsupportedOperation(format!(
+        KeyOrigin::AwsCloudHsm | KeyOrigin::ExternalKeyStore if spec == KeySpec::SymmetricDefault => Ok(()),
+        _ => Err(KmsError::UnsupportedOperation(format!(
             "KeySpec {spec} is not supported for Origin {origin}."
-        ))),
-        KeyOrigin::AwsCloudHsm | KeyOrigin::ExternalKeyStore => Err(KmsError::UnsupportedOperation(format!(
-            "Origin {origin} is not supported yet."
         ))),
     }
 }
