@@ -71,6 +71,9 @@ pub(crate) enum Failure {
     /// The command ran, but could not process some keys because of their state.
     #[error("{0}")]
     PartlyDone(String),
+    /// The attempt to connect a custom key store failed.
+    #[error("{0}")]
+    KeyStoreNotConnected(String),
     /// A local file, or standard input or output, could not be used.
     #[error("{doing}: {source}")]
     Local {
@@ -138,7 +141,7 @@ impl Failure {
             Self::Unreachable { .. } | Self::NoResponse { .. } | Self::NotYet(_) | Self::SetupTimedOut(_) => {
                 ExitCode::Unavailable
             }
-            Self::PartlyDone(_) => ExitCode::Conflict,
+            Self::PartlyDone(_) | Self::KeyStoreNotConnected(_) => ExitCode::Conflict,
             Self::Damaged(_) => ExitCode::BadCiphertext,
             Self::PolicyProblems(_) => ExitCode::Refused,
             Self::TrailLost(_) => ExitCode::NotFound,
@@ -196,6 +199,11 @@ impl Failure {
             } => Some(advice_for_unknown_outcome(*repeat, invocation_id)),
             Self::SetupTimedOut(_) | Self::SetupUntrusted(_) => None,
             Self::NotYet(_) => Some("run `kmsctl replication status` to see what is pending".to_owned()),
+            Self::KeyStoreNotConnected(_) => Some(
+                "run `kmsctl key-stores status` as an operator to see the cause; then disconnect the key store, \
+                 fix the cause and connect again"
+                    .to_owned(),
+            ),
             Self::TrailLost(_) => {
                 Some("record the loss with `kmsctl audit acknowledge-loss NODE --reason TEXT`".to_owned())
             }
@@ -266,6 +274,9 @@ fn advice_for_exception(exception: &str) -> Option<&'static str> {
     Some(match exception {
         "NotFoundException" => {
             "run `kmsctl keys list` or `kmsctl aliases list`, or select another region with `--context`"
+        }
+        "CustomKeyStoreNotFoundException" | "CustomKeyStoreInvalidStateException" => {
+            "run `kmsctl key-stores list` to see the account's key stores and their states"
         }
         "DisabledException" => "run `kmsctl keys enable KEY` to enable the key",
         "KMSInvalidStateException" => "run `kmsctl keys describe KEY` to see the key's state",

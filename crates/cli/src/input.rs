@@ -77,6 +77,15 @@ pub(crate) const SIGNED_MESSAGE: Input = Input::plain(
 /// The message of GenerateMac and VerifyMac.
 pub(crate) const AUTHENTICATED_MESSAGE: Input =
     Input::plain("a message", "generate and verify the MAC of its digest");
+/// The password, secret access key or proxy configuration of a custom key store.
+pub(crate) const KEY_STORE_SECRET: Input = Input::plain("a password or credential", "");
+
+/// The certificate of an HSM cluster. The limit fits 5,000 characters as UTF-16.
+pub(crate) const TRUST_ANCHOR: Input = Input {
+    bytes_max: 10_002,
+    ..Input::plain("a trust anchor certificate", "")
+};
+
 /// The input of Decrypt and ReEncrypt.
 pub(crate) const CIPHERTEXT: Input = Input::blob("a ciphertext");
 /// The signature of Verify.

@@ -135,6 +135,14 @@ impl Kms for Service {
         update_key_description: kms::UpdateKeyDescriptionRequest => kms::UpdateKeyDescriptionResponse,
         schedule_key_deletion: kms::ScheduleKeyDeletionRequest => kms::ScheduleKeyDeletionResponse,
         cancel_key_deletion: kms::CancelKeyDeletionRequest => kms::CancelKeyDeletionResponse,
+        create_custom_key_store: kms::CreateCustomKeyStoreRequest => kms::CreateCustomKeyStoreResponse,
+        describe_custom_key_stores:
+            kms::DescribeCustomKeyStoresRequest => kms::DescribeCustomKeyStoresResponse,
+        update_custom_key_store: kms::UpdateCustomKeyStoreRequest => kms::UpdateCustomKeyStoreResponse,
+        delete_custom_key_store: kms::DeleteCustomKeyStoreRequest => kms::DeleteCustomKeyStoreResponse,
+        connect_custom_key_store: kms::ConnectCustomKeyStoreRequest => kms::ConnectCustomKeyStoreResponse,
+        disconnect_custom_key_store:
+            kms::DisconnectCustomKeyStoreRequest => kms::DisconnectCustomKeyStoreResponse,
         re_encrypt: kms::ReEncryptRequest => kms::ReEncryptResponse {
             ciphertext_blob: b"re-encrypted".to_vec(),
             key_id: ARN.to_owned(),

@@ -7,6 +7,7 @@ use kms_proto::kms::v1::GenerateRandomRequest;
 use kms_proto::kms::v1::kms_client::KmsClient;
 use zeroize::Zeroizing;
 
+use crate::commands::key_stores::optional_id_of;
 use crate::connection::Repeat;
 use crate::failure::Failure;
 use crate::output::Format;
@@ -26,13 +27,16 @@ pub(crate) struct Random {
     /// Write the bytes to this file (mode 0600) [default: standard output]
     #[arg(long, value_name = "FILE")]
     out: Option<PathBuf>,
+    /// Generate the bytes in the HSMs of this key store (ID or name)
+    #[arg(long, value_name = "KEY_STORE")]
+    custom_key_store_id: Option<String>,
 }
 
 impl Random {
     pub(crate) async fn run(&self, session: &Session) -> Result<(), Failure> {
         let request = GenerateRandomRequest {
             number_of_bytes: Some(self.bytes),
-            custom_key_store_id: None,
+            custom_key_store_id: optional_id_of(session, self.custom_key_store_id.as_deref()).await?,
             recipient: None,
         };
         let send = async |channel, request| KmsClient::new(channel).generate_random(request).await;

@@ -11,6 +11,7 @@ use kms_proto::kms::v1::{
 };
 use serde_json::Value;
 
+use crate::commands::key_stores::optional_id_of;
 use crate::commands::multi_region::wait::describe;
 use crate::connection::Repeat;
 use crate::failure::Failure;
@@ -83,7 +84,8 @@ missing. For that, pass an --invocation-id on the first attempt too.
 
 Examples:
   kmsctl keys create --spec ECC_NIST_P256 --usage SIGN_VERIFY --description 'release signing'
-  kmsctl keys create --replica eu-west-1 --replica sa-east-1 --description 'orders'")]
+  kmsctl keys create --replica eu-west-1 --replica sa-east-1 --description 'orders'
+  kmsctl keys create --custom-key-store-id vault --description 'payments'")]
 pub(crate) struct CreateKey {
     /// Description of the key
     #[arg(long)]
@@ -117,11 +119,12 @@ pub(crate) struct CreateKey {
     /// Tag to add to the key; may be repeated
     #[arg(long = "tag", value_name = "KEY=VALUE", value_parser = parse::tag)]
     tags: Vec<Tag>,
-    /// ID of the custom key store for the key material
-    #[arg(long, value_name = "ID")]
+    /// ID or name of the custom key store that holds the key; implies --origin AWS_CLOUDHSM, or
+    /// EXTERNAL_KEY_STORE with --xks-key-id
+    #[arg(long, value_name = "KEY_STORE")]
     custom_key_store_id: Option<String>,
     /// ID of the key in the external key manager (origin EXTERNAL_KEY_STORE)
-    #[arg(long, value_name = "ID")]
+    #[arg(long, value_name = "ID", requires = "custom_key_store_id")]
     xks_key_id: Option<String>,
 }
 
@@ -147,6 +150,8 @@ pub(crate) const KEY: &[Column] = &[
     ("key agreement algorithms", "/KeyAgreementAlgorithms"),
     ("encapsulation algorithms", "/EncapsulationAlgorithms"),
     ("custom key store", "/CustomKeyStoreId"),
+    ("HSM cluster", "/CloudHsmClusterId"),
+    ("external key", "/XksKeyConfiguration/Id"),
     ("multi-Region", "/MultiRegion"),
     ("role", "/MultiRegionConfiguration/MultiRegionKeyType"),
     ("primary region", "/MultiRegionConfiguration/PrimaryKey/Region"),
@@ -221,14 +226,19 @@ pub(crate) fn read_policy(path: Option<&PathBuf>) -> Result<Option<String>, Fail
 }
 
 async fn create(session: &Session, arguments: &CreateKey) -> Result<(), Failure> {
+    let store = arguments.custom_key_store_id.as_deref();
+    let origin_of_store = store.map(|_| match arguments.xks_key_id {
+        Some(_) => "EXTERNAL_KEY_STORE".to_owned(),
+        None => "AWS_CLOUDHSM".to_owned(),
+    });
     let request = CreateKeyRequest {
         policy: read_policy(arguments.policy.as_ref())?,
         description: arguments.description.clone(),
         key_usage: arguments.usage.clone(),
         customer_master_key_spec: None,
         key_spec: arguments.spec.clone(),
-        origin: arguments.origin.clone(),
-        custom_key_store_id: arguments.custom_key_store_id.clone(),
+        origin: arguments.origin.clone().or(origin_of_store),
+        custom_key_store_id: optional_id_of(session, store).await?,
         bypass_policy_lockout_safety_check: arguments.bypass_policy_lockout_safety_check.then_some(true),
         tags: arguments.tags.clone(),
         multi_region: (arguments.multi_region || !arguments.replicas.is_empty()).then_some(true),

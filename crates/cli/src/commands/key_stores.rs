@@ -1,0 +1,185 @@
+//! `kmsctl key-stores`: manages custom key stores, whose keys are in HSMs or behind an XKS proxy.
+
+mod connect;
+mod orphans;
+mod settings;
+mod status;
+
+use clap::Subcommand;
+use kms_proto::kms::v1::kms_client::KmsClient;
+use kms_proto::kms::v1::{
+    CustomKeyStoresListEntry, DeleteCustomKeyStoreRequest, DescribeCustomKeyStoresRequest,
+    DisconnectCustomKeyStoreRequest,
+};
+
+use crate::confirm::confirm;
+use crate::connection::{Connection, Repeat};
+use crate::failure::Failure;
+use crate::output::Column;
+use crate::pages::{self, Page};
+use crate::session::Session;
+use crate::{json, output};
+
+/// Commands on custom key stores.
+#[derive(Debug, Subcommand)]
+pub(crate) enum KeyStoresCommand {
+    /// Create a key store for a cluster of HSMs or for an XKS proxy
+    Create(Box<settings::Create>),
+    /// List the account's key stores in this region
+    List {
+        #[command(flatten)]
+        page: Page,
+    },
+    /// Show a key store's settings and connection state
+    Describe {
+        /// ID or name of the key store
+        key_store: String,
+    },
+    /// Change a key store's name, settings, password or credential
+    Update(Box<settings::Update>),
+    /// Connect a key store, and wait for the outcome
+    Connect(connect::Connect),
+    /// Disconnect a key store; its keys are unavailable on all nodes once the command returns
+    Disconnect {
+        /// ID or name of the key store
+        key_store: String,
+    },
+    /// Delete a disconnected key store that has no keys
+    Delete {
+        /// ID or name of the key store
+        key_store: String,
+        /// Do not ask for confirmation
+        #[arg(long)]
+        yes: bool,
+    },
+    /// Show what every node reports about the key stores and their HSMs or proxies
+    Status(status::Status),
+    /// List objects in the HSMs of a key store that belong to no key
+    Orphans(orphans::Orphans),
+}
+
+const LIST: &[Column] = &[
+    ("ID", "/CustomKeyStoreId"),
+    ("NAME", "/CustomKeyStoreName"),
+    ("TYPE", "/CustomKeyStoreType"),
+    ("STATE", "/ConnectionState"),
+    ("ERROR CODE", "/ConnectionErrorCode"),
+];
+
+const STORE: &[Column] = &[
+    ("id", "/CustomKeyStoreId"),
+    ("name", "/CustomKeyStoreName"),
+    ("type", "/CustomKeyStoreType"),
+    ("state", "/ConnectionState"),
+    ("error code", "/ConnectionErrorCode"),
+    ("cause", "/ConnectionErrorDetail"),
+    ("created", "/CreationDate"),
+    ("restored from a backup", "/Restored"),
+    ("HSM cluster", "/CloudHsmClusterId"),
+    ("proxy endpoint", "/XksProxyConfiguration/UriEndpoint"),
+    ("proxy path", "/XksProxyConfiguration/UriPath"),
+    ("access key id", "/XksProxyConfiguration/AccessKeyId"),
+];
+
+impl KeyStoresCommand {
+    pub(crate) async fn run(&self, session: &Session) -> Result<(), Failure> {
+        match self {
+            Self::Create(command) => command.run(session).await,
+            Self::List { page } => list(session, page).await,
+            Self::Describe { key_store } => print(session, &describe(&session.kms()?, key_store).await?),
+            Self::Update(command) => command.run(session).await,
+            Self::Connect(command) => command.run(session).await,
+            Self::Disconnect { key_store } => disconnect(session, key_store).await,
+            Self::Delete { key_store, yes } => delete(session, key_store, *yes).await,
+            Self::Status(command) => command.run(session).await,
+            Self::Orphans(command) => command.run(session).await,
+        }
+    }
+}
+
+/// Whether `text` has the form of a key store's id. Any other text is a name.
+fn is_id(text: &str) -> bool {
+    let digits = text.strip_prefix("cks-");
+    digits.is_some_and(|digits| digits.len() == 17 && digits.bytes().all(|digit| digit.is_ascii_hexdigit()))
+}
+
+/// Describes the key store with this id or name.
+async fn describe(connection: &Connection, key_store: &str) -> Result<CustomKeyStoresListEntry, Failure> {
+    let request = DescribeCustomKeyStoresRequest {
+        custom_key_store_id: is_id(key_store).then(|| key_store.to_owned()),
+        custom_key_store_name: (!is_id(key_store)).then(|| key_store.to_owned()),
+        ..Default::default()
+    };
+    let send = async |channel, request| KmsClient::new(channel).describe_custom_key_stores(request).await;
+    let mut stores = connection
+        .call(Repeat::Reads, request, send)
+        .await?
+        .custom_key_stores;
+    stores.pop().ok_or(Failure::Incomplete("CustomKeyStores"))
+}
+
+/// Returns the id of the key store with this id or name. Only a name needs a request.
+async fn id_of(connection: &Connection, key_store: &str) -> Result<String, Failure> {
+    match is_id(key_store) {
+        true => Ok(key_store.to_owned()),
+        false => Ok(describe(connection, key_store).await?.custom_key_store_id),
+    }
+}
+
+/// Like [`id_of`], for an option of another command.
+pub(crate) async fn optional_id_of(
+    session: &Session,
+    key_store: Option<&str>,
+) -> Result<Option<String>, Failure> {
+    match key_store {
+        Some(key_store) => id_of(&session.kms()?, key_store).await.map(Some),
+        None => Ok(None),
+    }
+}
+
+fn print(session: &Session, store: &CustomKeyStoresListEntry) -> Result<(), Failure> {
+    let value = json::of(store);
+    output::print(session.format(), &value, || output::record(&value, STORE))
+}
+
+async fn list(session: &Session, page: &Page) -> Result<(), Failure> {
+    let connection = session.kms()?;
+    let response = page
+        .fetch("CustomKeyStores", async |limit, marker| {
+            let request = DescribeCustomKeyStoresRequest {
+                limit,
+                marker,
+                ..Default::default()
+            };
+            let send =
+                async |channel, request| KmsClient::new(channel).describe_custom_key_stores(request).await;
+            Ok(json::of(&connection.call(Repeat::Reads, request, send).await?))
+        })
+        .await?;
+    output::print(session.format(), &response, || {
+        output::list(pages::rows(&response, "CustomKeyStores"), LIST)
+    })
+}
+
+async fn disconnect(session: &Session, key_store: &str) -> Result<(), Failure> {
+    let connection = session.kms()?;
+    let request = DisconnectCustomKeyStoreRequest {
+        custom_key_store_id: id_of(&connection, key_store).await?,
+    };
+    let send = async |channel, request| KmsClient::new(channel).disconnect_custom_key_store(request).await;
+    connection.call(Repeat::Safe, request, send).await?;
+    output::done(session.format(), &format!("{key_store} is disconnected"))
+}
+
+async fn delete(session: &Session, key_store: &str, yes: bool) -> Result<(), Failure> {
+    let connection = session.kms()?;
+    let id = id_of(&connection, key_store).await?;
+    let question = format!("Delete the key store {id}? Its HSMs or its proxy are not affected.");
+    confirm(&question, yes)?;
+    let request = DeleteCustomKeyStoreRequest {
+        custom_key_store_id: id,
+    };
+    let send = async |channel, request| KmsClient::new(channel).delete_custom_key_store(request).await;
+    connection.call(Repeat::Safe, request, send).await?;
+    output::done(session.format(), &format!("deleted {key_store}"))
+}
