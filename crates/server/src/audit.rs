@@ -10,6 +10,7 @@
 //! | Searching and reading across the region's nodes | `search.rs`, `peers.rs` |
 //! | Size limits of a record | `size.rs` |
 //! | Automatic key events | `automatic.rs` |
+//! | Calls to a sealed node | `unsealing.rs` |
 //! | Trails of former nodes | `copying.rs`, `restore.rs` |
 
 mod automatic;
@@ -24,6 +25,7 @@ mod recording;
 mod restore;
 mod search;
 mod size;
+mod unsealing;
 
 pub(crate) use decisions::reasons;
 pub(crate) use files::TrailFiles;
@@ -31,6 +33,7 @@ pub(crate) use payload::{AuditPayload, Unaudited};
 pub(crate) use peers::TrailService;
 pub(crate) use restore::begin_after_restore;
 pub(crate) use search::Position;
+pub(crate) use unsealing::SealedCalls;
 
 use crate::clock::Clock;
 use crate::config::{Config, Mode};

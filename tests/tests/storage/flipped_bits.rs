@@ -71,7 +71,9 @@ async fn start(cluster: &Cluster, node: &NodeName, acknowledged: &[Ledger]) -> a
                 assert_eq!(decrypted, *plaintext);
                 return Ok(Outcome::Served);
             }
-            Err(error) if begun.elapsed() > DECIDED_WITHIN => {
+            Err(error)
+                if begun.elapsed() > DECIDED_WITHIN || fs::read_to_string(&log)?.contains("sealed: ") =>
+            {
                 let logged = fs::read_to_string(&log)?;
                 return Ok(Outcome::Refused(format!("{error:#}\n{logged}")));
             }

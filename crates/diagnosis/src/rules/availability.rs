@@ -3,6 +3,7 @@
 use kms_text::{count, plural};
 
 use super::recovery::is_in_split_brain;
+use super::seals::is_sealed;
 use crate::text::{duration, list};
 use crate::topology::{Link, LinkState, Region, Topology};
 use crate::{Problem, ProblemKind, Reachability};
@@ -24,10 +25,15 @@ pub(super) fn check(topology: &Topology<'_>, region: &Region<'_>) -> Vec<Problem
             problems.push(unreachable_from_here(topology, region, &links));
         }
         problems.extend(peer_link_down(topology, region, &links));
+    } else if region.nodes.iter().any(|node| is_sealed(node)) && region.failures.is_empty() {
+        // The sealed nodes are the cause, and have a problem of their own.
     } else if region.best_node().is_some() {
         problems.push(no_quorum(topology, region));
     } else if !region.nodes.is_empty() {
-        problems.push(not_bootstrapped(topology, region, &links));
+        // A sealed node does not know whether it has data.
+        if !region.nodes.iter().any(|node| is_sealed(node)) {
+            problems.push(not_bootstrapped(topology, region, &links));
+        }
     } else if was_queried || links.iter().any(|link| link.state != LinkState::Unknown) {
         problems.push(region_unreachable(topology, region, &links));
     }

@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 use kms_proto::admin::v1::NodeHealth;
 use kms_text::{count, plural};
 
+use super::seals::is_sealed;
 use crate::text::{duration, list, nodes, offset};
 use crate::topology::{Region, Topology, audit_problem};
 use crate::{BackupState, Problem, ProblemKind};
@@ -85,7 +86,10 @@ fn node_down(topology: &Topology<'_>, region: &Region<'_>) -> Option<Problem> {
 }
 
 fn node_not_serving(topology: &Topology<'_>, region: &Region<'_>) -> Option<Problem> {
-    let audited = region.nodes.iter().filter(|node| audit_problem(node).is_none());
+    let audited = region
+        .nodes
+        .iter()
+        .filter(|node| audit_problem(node).is_none() && !is_sealed(node));
     let sentences: Vec<String> = audited
         .filter_map(|node| {
             let reason = node.not_serving_reason.as_ref()?;

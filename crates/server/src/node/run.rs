@@ -2,12 +2,14 @@
 
 use super::last_uses::LastUseFlusher;
 use super::signals::{StopSignals, subscribe_to_hangup};
-use super::start::{StartedNode, start};
+use super::start::{StartedNode, load_tls, start};
 use super::{
-    NodeError, key_usages, listeners, open_files, prometheus, readiness, region_time, shutdown, systemd,
+    NodeError, key_usages, listeners, open_files, prometheus, readiness, region_time, sealed, shutdown,
+    systemd,
 };
 use crate::backup::{self, BackupCreator};
 use crate::config::Config;
+use crate::hierarchy::Hierarchy;
 use crate::leader::{self, Leader};
 use crate::tls::reload_periodically;
 use std::sync::Arc;
@@ -18,10 +20,24 @@ use std::sync::Arc;
 /// Returns the reason why the node did not start or had to stop.
 pub async fn run(mut config: Config) -> Result<(), NodeError> {
     let recorder = prometheus::install()?;
-    config.limits.connections_max = open_files::connections_allowed(config.limits.connections_max);
+    config.limits.connections_max = open_files::connections_allowed(&config);
     let mut signals = StopSignals::subscribe()?;
     let hangup = subscribe_to_hangup()?;
-    let StartedNode { running, effects } = start(config).await?;
+    let tls = load_tls(&config)?;
+    let certificates = tls.all().map(Arc::clone).collect();
+    tokio::spawn(reload_periodically(
+        certificates,
+        config.limits.certificate_reload(),
+        hangup,
+    ));
+    let unsealed = tokio::select! {
+        unsealed = Box::pin(sealed::unseal(&config, &tls, &recorder)) => unsealed?,
+        () = signals.received() => {
+            systemd::report_stopping();
+            return Ok(());
+        }
+    };
+    let StartedNode { running, effects } = start(config, tls, unsealed).await?;
     let (raft, replication, clock) = (&running.raft, &running.replication, &running.clock);
     let (keyring, audit) = (&running.keyring, &running.audit);
     tokio::spawn(readiness::follow(
@@ -32,9 +48,6 @@ pub async fn run(mut config: Config) -> Result<(), NodeError> {
         running.readiness.clone(),
     ));
     tokio::spawn(Arc::clone(audit).sign_periodically());
-    let certificates = running.tls.all().map(Arc::clone).collect();
-    let reload_period = running.config.limits.certificate_reload();
-    tokio::spawn(reload_periodically(certificates, reload_period, hangup));
     tokio::spawn(key_usages::flush_periodically(
         raft.clone(),
         clock.clone(),
@@ -48,7 +61,7 @@ pub async fn run(mut config: Config) -> Result<(), NodeError> {
     };
     tokio::spawn(last_uses.clone().flush_periodically());
     tokio::spawn(region_time::follow(raft.clone(), clock.clone()));
-    let backups = BackupCreator::new(raft, keyring, clock);
+    let backups = BackupCreator::new(raft, keyring, running.seals.store(), clock);
     tokio::spawn(backup::run_schedule(
         backups,
         running.config.clone(),
@@ -67,6 +80,7 @@ pub async fn run(mut config: Config) -> Result<(), NodeError> {
         clock: clock.clone(),
     };
     let duties = leader.start();
+    Hierarchy::new(&running).start();
     let listeners = listeners::listen(&running).await?;
     prometheus::serve(recorder, running.config.metrics.listen, running.as_ref().into()).await?;
     tracing::info!(

@@ -1,16 +1,17 @@
-//! Start-up: loads the certificates and the root key, opens the data folder and the audit trail, and starts
-//! Raft and replication. Each error names the step that failed. No listener is open yet.
+//! The steps of start-up: loading the certificates, opening the data folder and the audit trail, and starting
+//! Raft and replication. Each error names the step that failed. `sealed.rs` obtains the root key.
 
 mod disk;
 
+use super::sealed::Unsealed;
 use super::{ListenerTls, NodeError, Readiness, Running};
 use crate::audit::{Audit, TrailFiles};
 use crate::backup::BackupAge;
 use crate::clock::Clock;
 use crate::config::{Config, HttpListener};
 use crate::feature_level;
+use crate::key_stores::{KeyStores, Parts};
 use crate::keyring::Keyring;
-use crate::seal::{self, StorageRoot};
 use crate::service::cache::MaterialCache;
 use crate::tls::{NodeDialler, RegionDialler, ReloadingTls, TlsFiles};
 use crate::web_identity::Fetcher;
@@ -35,16 +36,23 @@ pub(super) struct StartedNode {
     pub(super) effects: mpsc::Receiver<EmittedEffect>,
 }
 
-/// Starts every part of the node except the listeners. The process's memory must already be protected.
-pub(super) async fn start(config: Config) -> Result<StartedNode, NodeError> {
+/// Starts every part of an unsealed node except the listeners.
+pub(super) async fn start(
+    config: Config,
+    tls: ListenerTls,
+    unsealed: Unsealed,
+) -> Result<StartedNode, NodeError> {
     #[cfg(feature = "faults")]
     inject_key_quota(&config.data_dir);
-    let tls = load_tls(&config)?;
     let issuers = Fetcher::new(config.web_identity.as_ref()).map_err(NodeError::WebIdentity)?;
-    let keyring = Arc::new(Keyring::new(seal::load(&config)?)?);
-    tracing::info!(root_key = %keyring.root().id(), "root key loaded");
+    let Unsealed {
+        seals,
+        keyring,
+        disk,
+        calls,
+        opened,
+    } = unsealed;
     let clock = Clock::new(&config.data_dir);
-    let disk = open_disk(&config, &keyring).await?;
     let trail = open_trail(&config, &disk, &clock).await?;
     let recorder = trail.event_recorder(&config, &disk);
     let Started { node, effects } =
@@ -58,8 +66,20 @@ pub(super) async fn start(config: Config) -> Result<StartedNode, NodeError> {
         Arc::clone(&keyring),
         clock.clone(),
     ));
+    audit.record_unsealing(&calls, opened).await;
     let replication = start_replication(&config, &tls, &node, &keyring, (&clock, &audit));
+    let parts = Parts {
+        raft: node.clone(),
+        keyring: Arc::clone(&keyring),
+        clock: clock.clone(),
+    };
+    let key_stores = KeyStores::start(&config, parts).map_err(|problem| NodeError::Process {
+        what: "key stores",
+        source: std::io::Error::other(problem),
+    })?;
     let running = Running {
+        key_stores,
+        seals,
         raft: node,
         replication,
         disk,
@@ -95,7 +115,8 @@ fn inject_key_quota(data_dir: &Path) {
     }
 }
 
-fn load_tls(config: &Config) -> Result<ListenerTls, NodeError> {
+/// Loads the certificates of every listener.
+pub(super) fn load_tls(config: &Config) -> Result<ListenerTls, NodeError> {
     let load = |listener, files: TlsFiles| {
         ReloadingTls::load(listener, files, config.mode)
             .map(Arc::new)
@@ -104,6 +125,11 @@ fn load_tls(config: &Config) -> Result<ListenerTls, NodeError> {
     let http = config.http.as_ref().and_then(HttpListener::tls_files);
     Ok(ListenerTls {
         http: http.map(|files| load("http", files)).transpose()?,
+        xks: config
+            .xks
+            .as_ref()
+            .map(|xks| load("xks", xks.tls_files()))
+            .transpose()?,
         client: load("client", (&config.client).into())?,
         admin: load("admin", (&config.admin).into())?,
         raft: load("raft", config.node_tls_files(&config.raft))?,
@@ -115,11 +141,10 @@ fn load_tls(config: &Config) -> Result<ListenerTls, NodeError> {
 }
 
 /// Opens the data folder, or formats it if it is new. Both can take long, so they run on a blocking thread.
-async fn open_disk(config: &Config, keyring: &Arc<Keyring>) -> Result<Arc<DataFolder>, NodeError> {
+pub(super) async fn open_disk(config: &Config, keyring: &Arc<Keyring>) -> Result<Arc<DataFolder>, NodeError> {
     let (path, identity, keyring) = (config.data_dir.clone(), owner(config), Arc::clone(keyring));
     let opened = tokio::task::spawn_blocking(move || {
-        let root = StorageRoot(keyring.root());
-        DataFolder::open_or_format(&path, &identity, &root, log_options(&path))
+        DataFolder::open_or_format(&path, &identity, &*keyring, log_options(&path))
     });
     let disk = opened.await.map_err(|e| NodeError::Process {
         what: "opening the data folder",
@@ -138,12 +163,7 @@ pub(crate) async fn open_disk_to_restore(
     keyring: &Keyring,
 ) -> Result<DataFolder, StorageError> {
     let path = &config.data_dir;
-    DataFolder::begin_restore(
-        path,
-        &owner(config),
-        &StorageRoot(keyring.root()),
-        log_options(path),
-    )
+    DataFolder::begin_restore(path, &owner(config), keyring, log_options(path))
 }
 
 /// Copies the data folder `disk` to `copy`, and opens the copy.
@@ -155,7 +175,7 @@ pub(crate) fn open_copy_of_disk(
     copy: &Path,
     keyring: &Keyring,
 ) -> Result<DataFolder, StorageError> {
-    DataFolder::open_copy(disk, copy, &StorageRoot(keyring.root()), LogOptions::default())
+    DataFolder::open_copy(disk, copy, keyring, LogOptions::default())
 }
 
 fn owner(config: &Config) -> FolderOwner {

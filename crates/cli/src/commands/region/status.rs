@@ -252,6 +252,8 @@ fn role(node: &Value, best: &Value) -> &'static str {
         .find(|member| member["NodeId"] == node["NodeId"] && member["StoreId"] == node["StoreId"]);
     if node.get("Error").is_some() {
         "unreachable"
+    } else if node["Seals"]["Sealed"] == true {
+        "sealed"
     } else if is_leader(node) {
         "leader"
     } else {
@@ -302,6 +304,7 @@ mod tests {
                 json!({"NodeId": 9, "StoreId": "c", "Members": [{"NodeId": 9, "StoreId": "c"}]}),
                 "not a member",
             ),
+            (json!({"NodeId": 1, "Seals": {"Sealed": true}}), "sealed"),
             (json!({"Error": "x"}), "unreachable"),
         ] {
             assert_eq!(role(&node, &best), expected, "{node}");

@@ -1,0 +1,146 @@
+//! `kmsctl seal unseal`.
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use clap::Args;
+use kms_proto::admin::v1::admin_client::AdminClient;
+use kms_proto::admin::v1::{NodeSeals, RegionStatusResponse, SealSecret, UnsealRequest};
+use tokio::time::{Instant, sleep, timeout_at};
+
+use super::nodes::{Node, Nodes, each, incomplete, report};
+use super::secrets::SecretArgs;
+use crate::commands::region::status::query_node;
+use crate::connection::Repeat;
+use crate::failure::Failure;
+use crate::output;
+use crate::session::Session;
+
+/// How long to wait for a node to open its data folder, or to try the seals that it has just received.
+const START_TIMEOUT: Duration = Duration::from_secs(30);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+/// Arguments of `kmsctl seal unseal`.
+#[derive(Args, Debug)]
+#[command(after_help = "\
+A new node that has no seals first receives those of another node, and needs no secret if one of them opens
+automatically. See docs/runbooks/sealed-node.md.
+
+Example:
+  kmsctl -c us-east-1 seal unseal")]
+pub(crate) struct Unseal {
+    #[command(flatten)]
+    secret: SecretArgs,
+    /// Prompt for a passphrase, even if the nodes also accept shares
+    #[arg(long, conflicts_with = "share_files")]
+    ask_passphrase: bool,
+}
+
+impl Unseal {
+    pub(super) async fn run(&self, session: &Session) -> Result<(), Failure> {
+        let mut nodes = Nodes::survey(session).await?;
+        let copied = nodes.copy_seals_to_new_nodes().await?;
+        if !copied.is_empty() {
+            nodes.nodes.retain(|node| copied.contains(&node.id));
+            each(&nodes.nodes, |node| async move {
+                Ok(poll(&node, has_tried_its_seals).await)
+            })
+            .await;
+            nodes = Nodes::survey(session).await?;
+        }
+        let (sealed, unsealed): (Vec<_>, Vec<_>) =
+            nodes.nodes.into_iter().partition(|node| node.seals.sealed);
+        let mut outcomes = Vec::new();
+        for node in &unsealed {
+            let text = if copied.contains(&node.id) {
+                "unsealed automatically"
+            } else {
+                "was not sealed"
+            };
+            outcomes.push((node.id, Ok(text.to_owned())));
+        }
+        if !sealed.is_empty() {
+            let secret = self.read_secret(&sealed)?;
+            let results = each(&sealed, |node| unseal(node, secret.clone())).await;
+            // If the secret opened nothing, its error is the whole result.
+            if results.iter().all(|(_, result)| result.is_err()) {
+                outcomes.clear();
+            }
+            outcomes.extend(results);
+        }
+        report(session, outcomes, &nodes.missing)
+    }
+
+    fn read_secret(&self, sealed: &[Rc<Node>]) -> Result<SealSecret, Failure> {
+        let accepts = |provider| {
+            sealed
+                .iter()
+                .any(|node| node.current_seals().any(|seal| seal.provider == provider))
+        };
+        let provider = match (accepts("shamir"), accepts("passphrase")) {
+            (false, false) => {
+                let reason =
+                    |node: &Rc<Node>| format!("node {}: {}", node.id, node.status.not_serving_reason());
+                let reasons: Vec<String> = sealed.iter().map(reason).collect();
+                let heading = "the sealed nodes have no seal that shares or a passphrase could open";
+                return Err(incomplete(heading, &reasons, "See docs/runbooks/sealed-node.md."));
+            }
+            (true, _) if !self.ask_passphrase => "shamir",
+            _ => "passphrase",
+        };
+        if self.secret.provider().is_none() {
+            let ids: Vec<String> = sealed.iter().map(|node| node.id.to_string()).collect();
+            output::print_stderr(&format!(
+                "Sealed nodes of {}: {}",
+                sealed[0].status.region,
+                ids.join(", ")
+            ));
+        }
+        self.secret.read(provider)
+    }
+}
+
+/// Submits the secret, and waits until the node has opened its data folder with it.
+async fn unseal(node: Rc<Node>, secret: SealSecret) -> Result<String, Failure> {
+    let send = async |channel, request| AdminClient::new(channel).unseal(request).await;
+    let request = UnsealRequest { secret: Some(secret) };
+    let Some(name) = node.connection.call(Repeat::Safe, request, send).await?.name else {
+        return Ok("unsealed meanwhile".to_owned());
+    };
+    match poll(&node, |seals| !seals.sealed).await {
+        Some(status) if status.seals.as_ref().is_some_and(|seals| seals.sealed) => {
+            Err(Failure::PartlyDone(format!(
+                "seal \"{name}\" opened, but the node is still {}",
+                status.not_serving_reason()
+            )))
+        }
+        Some(_) => Ok(format!("unsealed with seal \"{name}\"")),
+        None => Err(Failure::PartlyDone(format!(
+            "seal \"{name}\" opened, but the node has not responded since. It may still be loading its data: \
+             run `kmsctl status`, and read its log"
+        ))),
+    }
+}
+
+fn has_tried_its_seals(node: &NodeSeals) -> bool {
+    let mut automatic = node.seals.iter().filter(|seal| seal.automatic);
+    !node.sealed || automatic.all(|seal| seal.problem.is_some())
+}
+
+/// Queries the node until its seals satisfy `is_done` or `START_TIMEOUT` has passed. Returns the last status,
+/// or `None` if the node has stopped responding.
+async fn poll(node: &Node, is_done: impl Fn(&NodeSeals) -> bool) -> Option<RegionStatusResponse> {
+    let deadline = Instant::now() + START_TIMEOUT;
+    loop {
+        let limit = deadline.max(Instant::now() + crate::session::TIMEOUT);
+        let status = timeout_at(limit, query_node(&node.connection))
+            .await
+            .ok()
+            .and_then(Result::ok);
+        let seals = status.as_ref().and_then(|status| status.seals.as_ref());
+        if seals.is_some_and(&is_done) || Instant::now() >= deadline {
+            return status;
+        }
+        sleep(POLL_INTERVAL).await;
+    }
+}

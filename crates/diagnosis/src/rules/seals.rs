@@ -1,0 +1,236 @@
+//! Nodes that are sealed, and seals that may not open at the next restart.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use kms_proto::admin::v1::{NodeSeals, RegionStatusResponse, SealStatus};
+use kms_text::plural;
+
+use crate::text::{list, nodes};
+use crate::topology::{Region, Topology};
+use crate::{Problem, ProblemKind};
+
+type Rule = fn(&Topology<'_>, &Region<'_>) -> Option<Problem>;
+
+const RULES: &[Rule] = &[
+    node_sealed,
+    seal_failing,
+    no_recovery_seal,
+    seal_untested,
+    seals_differ,
+];
+
+pub(super) fn check(topology: &Topology<'_>, region: &Region<'_>) -> Vec<Problem> {
+    RULES.iter().filter_map(|rule| rule(topology, region)).collect()
+}
+
+/// Whether the node is waiting for its root key. It cannot know then whether it has data.
+pub(super) fn is_sealed(node: &RegionStatusResponse) -> bool {
+    node.seals.as_ref().is_some_and(|seals| seals.sealed)
+}
+
+/// The id of each unsealed node that reports its seals, with the seals of the root key that it uses.
+fn unsealed<'a>(region: &Region<'a>) -> Vec<(u64, &'a NodeSeals, Vec<&'a SealStatus>)> {
+    let nodes = region.nodes.iter().copied();
+    let reports = nodes.filter_map(|node| {
+        let report = node.seals.as_ref()?;
+        let in_use = report.root_key_id.as_ref()?;
+        let seals = report.seals.iter().filter(|seal| seal.root_key_id == *in_use);
+        Some((node.node_id, report, seals.collect()))
+    });
+    reports.collect()
+}
+
+/// Groups node ids by a text, so that each text is reported once.
+fn grouped<K: Ord>(entries: impl IntoIterator<Item = (K, u64)>) -> Option<BTreeMap<K, Vec<u64>>> {
+    let mut groups: BTreeMap<K, Vec<u64>> = BTreeMap::new();
+    for (key, id) in entries {
+        groups.entry(key).or_default().push(id);
+    }
+    (!groups.is_empty()).then_some(groups)
+}
+
+fn node_sealed(topology: &Topology<'_>, region: &Region<'_>) -> Option<Problem> {
+    let sealed = || region.nodes.iter().filter(|node| is_sealed(node));
+    let sentences = grouped(sealed().map(|node| (node.not_serving_reason(), node.node_id)))?;
+    let sentences = sentences.iter().map(|(reason, ids)| {
+        // The problem has its own command, which names the context.
+        let cause = reason
+            .split(". To ")
+            .next()
+            .unwrap_or_default()
+            .trim_start_matches("sealed: ");
+        let verb = plural(ids.len(), "is", "are");
+        format!("In {}, {} {verb} sealed: {cause}.", region.name, nodes(ids))
+    });
+    let is_serving = topology.is_up(region);
+    let problem = Problem::warning(
+        ProblemKind::NodeSealed,
+        region,
+        sentences.collect::<Vec<_>>().join(" "),
+    )
+    .failing_if(!is_serving)
+    .effect(match is_serving {
+        true => {
+            "A sealed node serves no requests and does not vote. Do not restart the other nodes.".to_owned()
+        }
+        false => format!(
+            "Every request to {} fails. Its data is intact: do not bootstrap or restore it.",
+            region.name
+        ),
+    })
+    .advice("A node unseals within 30 seconds once its HSM, KMS or root key file is back.");
+    let has_stored = |node: &&RegionStatusResponse| {
+        node.seals
+            .iter()
+            .flat_map(|node| &node.seals)
+            .any(|seal| seal.provider != "file")
+    };
+    Some(match region.nodes.iter().any(has_stored) {
+        true => problem.run("unseal now", [topology.command(region, &["seal", "unseal"])]),
+        false => problem,
+    })
+}
+
+fn seal_failing(topology: &Topology<'_>, region: &Region<'_>) -> Option<Problem> {
+    let (mut failures, mut is_at_risk) = (Vec::new(), false);
+    for (id, report, seals) in unsealed(region) {
+        is_at_risk |= seals.iter().all(|seal| seal.problem.is_some());
+        let of_seals = seals.iter().filter_map(|seal| {
+            Some(format!(
+                "seal {} does not open: {}",
+                seal.name,
+                seal.problem.as_ref()?
+            ))
+        });
+        let no_seal = seals
+            .is_empty()
+            .then(|| "no seal holds the root key: its file may be gone".to_owned());
+        failures.extend(
+            of_seals
+                .chain(report.problem.clone().or(no_seal))
+                .map(|text| (text, id)),
+        );
+    }
+    let sentences = grouped(failures)?.into_iter();
+    let sentences = sentences.map(|(text, ids)| format!("On {} of {}, {text}.", nodes(&ids), region.name));
+    let problem = Problem::warning(
+        ProblemKind::SealFailing,
+        region,
+        sentences.collect::<Vec<_>>().join(" "),
+    )
+    .failing_if(is_at_risk)
+    .effect(match is_at_risk {
+        true => {
+            "Callers are not affected yet, but a node has no seal that opens. Do not restart it: its \
+                     memory may hold the last copy of the root key."
+        }
+        false => "Callers are not affected, but a node that restarts may stay sealed.",
+    })
+    .advice("Repair the seal, or add a new one with `kmsctl seal add` and then remove it.");
+    Some(problem.run(
+        "try the seals again",
+        [topology.command(region, &["seal", "test"])],
+    ))
+}
+
+fn no_recovery_seal(topology: &Topology<'_>, region: &Region<'_>) -> Option<Problem> {
+    let mut dependent = unsealed(region);
+    dependent.retain(|(_, _, seals)| !seals.is_empty() && !seals.iter().any(|seal| seal.self_contained));
+    let ids: Vec<u64> = dependent.iter().map(|(id, ..)| *id).collect();
+    if ids.is_empty() {
+        return None;
+    }
+    let summary = format!(
+        "Every seal on {} of {} depends on an HSM or a KMS.",
+        nodes(&ids),
+        region.name
+    );
+    let folder = format!("{}-shares", region.name);
+    let arguments = [
+        "seal",
+        "add",
+        "recovery",
+        "--provider",
+        "shamir",
+        "--shares-out",
+        &folder,
+    ];
+    let problem = Problem::warning(ProblemKind::NoRecoverySeal, region, summary)
+        .effect("Callers are not affected. If those are lost, nothing can decrypt the region's disks and backups.")
+        .run("create recovery shares", [topology.command(region, &arguments)]);
+    Some(problem)
+}
+
+fn seal_untested(topology: &Topology<'_>, region: &Region<'_>) -> Option<Problem> {
+    let reports = unsealed(region);
+    let untested = grouped(reports.iter().flat_map(|(id, _, seals)| {
+        let seals = seals.iter().filter(|seal| !seal.tested && seal.problem.is_none());
+        seals.map(|seal| (seal.name.as_str(), *id))
+    }))?;
+    let sentences = untested.iter();
+    let sentences = sentences.map(|(name, ids)| {
+        format!(
+            "Seal {name} has never been tested on {} of {}.",
+            nodes(ids),
+            region.name
+        )
+    });
+    let commands = untested
+        .keys()
+        .map(|name| topology.command(region, &["seal", "test", name]));
+    let problem = Problem::warning(
+        ProblemKind::SealUntested,
+        region,
+        sentences.collect::<Vec<_>>().join(" "),
+    )
+    .effect("Callers are not affected, but the seal may not open when it is needed.")
+    .run("test it", commands);
+    Some(problem)
+}
+
+fn seals_differ(topology: &Topology<'_>, region: &Region<'_>) -> Option<Problem> {
+    let mut reports = unsealed(region);
+    // A node without any seal is reported as failing.
+    reports.retain(|(_, _, seals)| !seals.is_empty());
+    // Each node creates its own automatic seals, but all must accept the same shares and passphrases.
+    let mut variants: BTreeMap<&str, BTreeSet<_>> = BTreeMap::new();
+    for seal in reports.iter().flat_map(|(_, _, seals)| seals) {
+        let created_at = seal
+            .created_at
+            .filter(|_| !seal.automatic)
+            .map(|at| (at.seconds, at.nanos));
+        variants
+            .entry(&seal.name)
+            .or_default()
+            .insert((&seal.provider, created_at));
+    }
+    let mut sentences = Vec::new();
+    for (name, variants) in &variants {
+        let lacking = reports
+            .iter()
+            .filter(|(_, _, seals)| seals.iter().all(|seal| seal.name != *name));
+        let lacking: Vec<u64> = lacking.map(|(id, ..)| *id).collect();
+        if !lacking.is_empty() {
+            sentences.push(format!(
+                "Seal {name} is missing on {} of {}.",
+                nodes(&lacking),
+                region.name
+            ));
+        } else if variants.len() > 1 {
+            let providers: BTreeSet<_> = variants.iter().map(|(provider, _)| provider).collect();
+            sentences.push(format!(
+                "The nodes of {} have different {} seals named {name}.",
+                region.name,
+                list(providers)
+            ));
+        }
+    }
+    let summary = (!sentences.is_empty()).then(|| sentences.join(" "))?;
+    let problem = Problem::warning(ProblemKind::SealsDiffer, region, summary)
+        .effect("Callers are not affected, but what unseals one node may not unseal another.")
+        .advice("Repeat the `kmsctl seal add` or `kmsctl seal remove` that did not reach every node.");
+    Some(problem.run(
+        "see each node's seals",
+        [topology.command(region, &["seal", "status"])],
+    ))
+}

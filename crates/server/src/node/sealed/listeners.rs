@@ -1,0 +1,118 @@
+//! The two listeners of a sealed node: the admin API with its health service, and the metrics.
+
+use super::service::SealedService;
+use crate::config::Config;
+use crate::identity::{self, Peer};
+use crate::node::listeners::bind;
+use crate::node::{ListenerTls, NodeError};
+use crate::tls::{Identify, http2_server, incoming};
+use axum::Router;
+use axum::http::header::CONTENT_TYPE;
+use axum::routing::get;
+use kms_proto::admin::v1::admin_server::{AdminServer, SERVICE_NAME};
+use metrics_exporter_prometheus::PrometheusHandle;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::net::TcpListener;
+use tokio::task::JoinSet;
+use tokio::time::{sleep, timeout};
+use tokio_util::sync::CancellationToken;
+use tonic::service::Routes;
+use tonic_health::ServingStatus;
+use tonic_health::server::HealthReporter;
+
+/// The names for which the health service responds. The empty one stands for the whole listener.
+const HEALTH_NAMES: [&str; 2] = ["", SERVICE_NAME];
+/// How long the calls in flight may delay the start of the unsealed node. One of them has unsealed it.
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
+/// The longest wait for an address to become free, and the pause between checks.
+const RELEASE_TIMEOUT: Duration = Duration::from_secs(5);
+const RELEASE_POLL_INTERVAL: Duration = Duration::from_millis(10);
+
+/// The running listeners. Dropping this value aborts them.
+pub(super) struct SealedListeners {
+    tasks: JoinSet<()>,
+    stop: CancellationToken,
+    health: HealthReporter,
+    addresses: [SocketAddr; 2],
+}
+
+impl SealedListeners {
+    pub(super) async fn open(
+        config: &Config,
+        tls: &ListenerTls,
+        recorder: &PrometheusHandle,
+        service: SealedService,
+    ) -> Result<Self, NodeError> {
+        let (mut tasks, stop) = (JoinSet::new(), CancellationToken::new());
+        let (health, health_service) = tonic_health::server::health_reporter();
+        for name in HEALTH_NAMES {
+            health.set_service_status(name, ServingStatus::NotServing).await;
+        }
+        let admin = AdminServer::new(service).max_decoding_message_size(config.limits.request_bytes_max);
+        let cluster = config.cluster.clone();
+        let identify: Identify<_> = Arc::new(move |_, chain, address| {
+            let identity = identity::operator(&cluster, chain)?;
+            Ok(Peer { identity, address })
+        });
+        let listener = bind("admin", config.admin.listen).await?;
+        let connections = incoming(
+            "admin",
+            listener,
+            Arc::clone(&tls.admin),
+            identify,
+            &config.limits,
+        );
+        let serving = http2_server(&config.limits)
+            .add_routes(Routes::new(admin).add_service(health_service))
+            .serve_with_incoming_shutdown(connections, stop.clone().cancelled_owned());
+        tasks.spawn(async {
+            if let Err(error) = serving.await {
+                tracing::error!(listener = "admin", %error, "a listener has failed");
+            }
+        });
+
+        metrics::gauge!("kms_serving").set(0.0);
+        let recorder = recorder.clone();
+        let scrape =
+            move || std::future::ready(([(CONTENT_TYPE, "text/plain; version=0.0.4")], recorder.render()));
+        let listener = bind("metrics", config.metrics.listen).await?;
+        let serving = axum::serve(listener, Router::new().route("/metrics", get(scrape)))
+            .with_graceful_shutdown(stop.clone().cancelled_owned());
+        tasks.spawn(async {
+            if let Err(error) = serving.await {
+                tracing::error!(%error, "the metrics listener has failed");
+            }
+        });
+        Ok(Self {
+            tasks,
+            stop,
+            health,
+            addresses: [config.admin.listen, config.metrics.listen],
+        })
+    }
+
+    /// Closes the connections, so that their clients reconnect to the unsealed node, and waits until the
+    /// addresses are free.
+    pub(super) async fn close(mut self) {
+        self.stop.cancel();
+        // This ends the streams of clients that watch the node's health.
+        for name in HEALTH_NAMES {
+            self.health.clear_service_status(name).await;
+        }
+        let draining = async { while self.tasks.join_next().await.is_some() {} };
+        if timeout(DRAIN_TIMEOUT, draining).await.is_err() {
+            self.tasks.shutdown().await;
+        }
+        // A separate task owns each socket. If one stays bound, opening the next listener reports it.
+        let released = async {
+            for address in self.addresses {
+                while TcpListener::bind(address).await.is_err() {
+                    sleep(RELEASE_POLL_INTERVAL).await;
+                }
+            }
+        };
+        let _ = timeout(RELEASE_TIMEOUT, released).await;
+    }
+}

@@ -1,0 +1,149 @@
+//! A region survives an HSM that hangs and one that is wiped. The second part follows the runbook.
+
+use super::support::{
+    REGION, Witness, add_entry, add_pkcs11, add_shamir, assert_fails, configure, pkcs11_entry, problems,
+    remove, restart, restart_all, seal, seal_names, sealed_reason,
+};
+use crate::recovery::backups::raft_address;
+use crate::support::SETTLED;
+use crate::support::documented_commands::run;
+use kms_tests::cluster::Cluster;
+use kms_tests::files::write_private;
+use kms_tests::names::NodeName;
+use kms_tests::softhsm::{Fault, PIN, SoftHsm};
+use kms_tests::summary::figure;
+use kms_tests::test_cluster::TestCluster;
+use kms_tests::wait::until;
+use std::fs;
+use std::time::{Duration, Instant};
+
+const RUNBOOK: &str = include_str!("../../../docs/runbooks/sealed-node.md");
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn region_recovers_from_a_wiped_token_with_shares() -> anyhow::Result<()> {
+    let (Some(old), Some(new)) = (SoftHsm::new("hsm-a"), SoftHsm::new("hsm-b")) else {
+        return Ok(());
+    };
+    let mut cluster = TestCluster::start("seal-lost-hsm", &[REGION], 3).await?;
+    let (nodes, witness) = (cluster.nodes(), Witness::create(&cluster, REGION).await?);
+    add_pkcs11(&cluster, REGION, "hsm-a", &old)?;
+    let shares = add_shamir(&cluster, REGION, "recovery")?;
+    for (share, holder) in shares.iter().zip(["alice.txt", "bob.txt", "carol.txt"]) {
+        fs::copy(share, cluster.folder().join(holder))?;
+    }
+    hanging_token_delays_no_other_seal(&cluster, &nodes[2], &old).await?;
+    remove(&cluster, REGION, "file")?;
+    node_unseals_when_its_token_returns(&cluster, &nodes[2], &old).await?;
+    witness.check(&cluster).await?;
+
+    let wiping = async {
+        old.wipe();
+        assert_fails(seal(&cluster, REGION, &["test"]), &["concord-seal"]);
+        problems(&cluster, &["seal_failing"]).await
+    };
+    witness.under_load(&cluster, wiping).await?;
+    // The shares are now the last seal that opens.
+    assert_fails(
+        remove(&cluster, REGION, "recovery"),
+        &["Seal \"hsm-a\" does not open"],
+    );
+
+    restart(&cluster, &nodes[1..])?;
+    for node in &nodes[1..] {
+        let reason = sealed_reason(&cluster, node, "concord-seal").await?;
+        assert!(
+            reason.contains("pkcs11 seal \"hsm-a\"") && reason.ends_with("kmsctl seal unseal"),
+            "{reason}"
+        );
+    }
+    run(&cluster, RUNBOOK, "## 1. Find out why the node is sealed").await?;
+    let unsealed = run(&cluster, RUNBOOK, "## 2. Unseal with shares").await?;
+    assert_eq!(
+        unsealed.matches("unsealed with seal \"recovery\"").count(),
+        2,
+        "{unsealed}"
+    );
+    witness.check(&cluster).await?;
+
+    let entry = pkcs11_entry(&cluster, "hsm-b", &new)?;
+    configure(&cluster, REGION, &entry)?;
+    wrong_pin_reaches_the_token_once(&cluster, &new)?;
+    run(&cluster, RUNBOOK, "## 3. Replace a lost HSM or KMS key").await?;
+    assert_eq!(seal_names(&cluster)?, [["hsm-b", "recovery"]; 3]);
+    restart_all(&cluster, REGION)?;
+    witness.check(&cluster).await?;
+    run(&cluster, RUNBOOK, "## Verify").await?;
+    problems(&cluster, &[]).await?;
+
+    // A new node needs only the settings of the HSM.
+    let added = cluster.plan_node(REGION)?;
+    add_entry(&cluster, &added, &entry)?;
+    cluster.start(&added)?;
+    sealed_reason(&cluster, &added, "").await?;
+    assert!(seal(&cluster, REGION, &["unseal"])?.contains("node 4: unsealed automatically"));
+    cluster.kmsctl(&[
+        "region",
+        "add-node",
+        &format!("4={}", raft_address(&cluster, &added)),
+    ])?;
+    witness.check(&cluster).await?;
+    cluster.passed();
+    Ok(())
+}
+
+/// Returns how long the node takes from now to leave the sealed state.
+async fn time_to_unseal(cluster: &Cluster, node: &NodeName) -> anyhow::Result<Duration> {
+    let begun = Instant::now();
+    until("the node to unseal", SETTLED, || async {
+        anyhow::ensure!(
+            cluster
+                .status(node)
+                .await?
+                .seals
+                .is_some_and(|seals| !seals.sealed)
+        );
+        Ok(begun.elapsed())
+    })
+    .await
+}
+
+async fn hanging_token_delays_no_other_seal(
+    cluster: &Cluster,
+    node: &NodeName,
+    hsm: &SoftHsm,
+) -> anyhow::Result<()> {
+    hsm.inject(Fault::Hang);
+    restart(cluster, std::slice::from_ref(node))?;
+    time_to_unseal(cluster, node).await?;
+    // The attempt on the token has not even timed out yet.
+    let seals = cluster.status(node).await?.seals.unwrap_or_default().seals;
+    assert!(seals.iter().all(|seal| seal.problem.is_none()), "{seals:?}");
+    hsm.heal();
+    Ok(())
+}
+
+async fn node_unseals_when_its_token_returns(
+    cluster: &Cluster,
+    node: &NodeName,
+    hsm: &SoftHsm,
+) -> anyhow::Result<()> {
+    hsm.inject(Fault::Hang);
+    restart(cluster, std::slice::from_ref(node))?;
+    sealed_reason(cluster, node, "pkcs11 seal \"hsm-a\": it has not responded yet").await?;
+    problems(cluster, &["node_sealed"]).await?;
+    hsm.heal();
+    let taken = time_to_unseal(cluster, node).await?;
+    figure("unsealing", &format!("{taken:.1?} after a hanging HSM returned"));
+    assert!(taken < Duration::from_secs(30), "{taken:?}");
+    Ok(())
+}
+
+fn wrong_pin_reaches_the_token_once(cluster: &Cluster, hsm: &SoftHsm) -> anyhow::Result<()> {
+    let pin_file = cluster.folder().join("hsm-b.pin");
+    write_private(&pin_file, b"not-the-pin")?;
+    for _ in 0..2 {
+        assert_fails(seal(cluster, REGION, &["add", "hsm-b"]), &["rejected the PIN"]);
+    }
+    assert_eq!(hsm.failed_logins(), 1);
+    write_private(&pin_file, PIN.as_bytes())
+}
