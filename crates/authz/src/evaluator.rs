@@ -84,8 +84,11 @@ fn caller_denial(state: &State, caller: &Caller, now: Timestamp) -> Option<Reaso
             revision,
         } if !access_key_is_valid(state, principal, id, *revision) => return Some(Reason::AccessKeyEnded),
         Caller::Session(session) if session.expires_at <= now => return Some(Reason::AccessKeyEnded),
-        Caller::AccessKey { .. } | Caller::Session(_) | Caller::WebIdentity(_) | Caller::Administrator(_) => {
-        }
+        Caller::AccessKey { .. }
+        | Caller::Session(_)
+        | Caller::WebIdentity(_)
+        | Caller::Administrator(_)
+        | Caller::ProxyStore { .. } => {}
     }
     if !account_is_active(state, caller.principal().account()) {
         return Some(Reason::AccountNotActive);
@@ -107,7 +110,10 @@ fn is_blocked(state: &State, caller: &Caller) -> bool {
         }
         Caller::Session(session) if session.inherited.has_blocked_origin(state) => return true,
         Caller::Session(session) => (None, Some(session.of)),
-        Caller::Administrator(_) | Caller::WebIdentity(_) | Caller::Operator(_) => (None, None),
+        Caller::Administrator(_)
+        | Caller::WebIdentity(_)
+        | Caller::Operator(_)
+        | Caller::ProxyStore { .. } => (None, None),
     };
     let all = [Some(account), proof, who.map(IdentityId::IamResource)];
     all.iter().flatten().any(|id| state.block(id).is_some())

@@ -217,7 +217,9 @@ impl<'a> RequestFacts<'a> {
                 Some(session) => one(format!("{id}:{}", session.name)),
                 None => Fact::One(id.into()),
             },
-            "username" if role_session.is_some() => Fact::Absent,
+            "username" if role_session.is_some() || matches!(context.caller, Caller::ProxyStore { .. }) => {
+                Fact::Absent
+            }
             "username" => match session.and(self.identity.user) {
                 Some(user) => Fact::One(user.name.as_str().into()),
                 None => Fact::One(arn.rsplit('/').next().unwrap_or_default().into()),

@@ -153,7 +153,7 @@ impl<'s> Identity<'s> {
 fn principal_id(state: &State, caller: &Caller) -> Option<IamId> {
     match caller {
         // A certificate holder has no policies of its own.
-        Caller::Administrator(_) | Caller::Operator(_) => None,
+        Caller::Administrator(_) | Caller::Operator(_) | Caller::ProxyStore { .. } => None,
         Caller::AccessKey { id, .. } => state.access_key(id).and_then(|row| row.user),
         Caller::Session(session) => Some(session.of),
         Caller::WebIdentity(identity) => Some(identity.provider_id),

@@ -34,6 +34,15 @@ pub enum Caller {
     /// The holder of a certificate from the admin CA, who administers the region and has no permissions on
     /// keys.
     Operator(Principal),
+    /// Another KMS that signed an XKS request with a proxy store's credential. The server admits it only to
+    /// the keys that the store offers. On those, it is restricted only by the key policy, like an
+    /// administrator of the store's account.
+    ProxyStore {
+        /// `arn:aws:iam::ACCOUNT:proxy-store/NAME`.
+        principal: Principal,
+        /// The credential's access key id.
+        access_key_id: String,
+    },
 }
 
 impl Caller {
@@ -42,6 +51,7 @@ impl Caller {
         match self {
             Self::Administrator(principal)
             | Self::AccessKey { principal, .. }
+            | Self::ProxyStore { principal, .. }
             | Self::Operator(principal) => principal,
             Self::Session(session) => &session.principal,
             Self::WebIdentity(identity) => &identity.provider,
@@ -54,7 +64,7 @@ impl Caller {
         match self {
             Self::Operator(_) => return,
             // The user, role or provider row is added when the policies are collected.
-            Self::Administrator(_) | Self::WebIdentity(_) => {}
+            Self::Administrator(_) | Self::WebIdentity(_) | Self::ProxyStore { .. } => {}
             Self::Session(session) => session.inherited.guard_origins(state, guard),
             Self::AccessKey { id, .. } => {
                 let revision = state.access_key(id).map(|row| row.revision);

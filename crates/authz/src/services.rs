@@ -49,7 +49,10 @@ impl ServicePrincipals {
                     .iam_resource(&session.of)
                     .map_or_else(Self::default, |row| configured_as(&row.arn())),
             },
-            Caller::Administrator(_) | Caller::WebIdentity(_) | Caller::Operator(_) => Self::default(),
+            Caller::Administrator(_)
+            | Caller::WebIdentity(_)
+            | Caller::Operator(_)
+            | Caller::ProxyStore { .. } => Self::default(),
         }
     }
 }

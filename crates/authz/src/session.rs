@@ -77,7 +77,10 @@ impl InheritedAttributes {
                 self.origins.push(IdentityId::IamResource(session.of));
                 self.origins.extend(&session.inherited.origins);
             }
-            Caller::Administrator(_) | Caller::WebIdentity(_) | Caller::Operator(_) => {}
+            Caller::Administrator(_)
+            | Caller::WebIdentity(_)
+            | Caller::Operator(_)
+            | Caller::ProxyStore { .. } => {}
         }
         self.origins
             .push(IdentityId::Account(caller.principal().account()));
