@@ -110,7 +110,7 @@ def refusals_are_those_of_aws():
     arn = f"arn:aws:kms:{HERE}:111122223333:key/{unknown}"
     assert refused("NotFoundException", 400, client.describe_key, KeyId=unknown) == f"Key '{arn}' does not exist"
     assert refused("InvalidCiphertextException", 400, client.decrypt, CiphertextBlob=b"x" * 200) == ""
-    refused("UnsupportedOperationException", 400, client.describe_custom_key_stores)
+    refused("CustomKeyStoreNotFoundException", 400, client.describe_custom_key_stores, CustomKeyStoreName="x")
     refused("DryRunOperationException", 400, client.encrypt, KeyId=key, Plaintext=b"x", DryRun=True)
     unchecked = session(HERE).client("kms", config=CLIENT.merge(Config(parameter_validation=False)))
     message = refused("ValidationException", 400, unchecked.describe_key)

@@ -34,9 +34,9 @@ def codes_of(operation):
     """What an operation may answer, by the service model and docs/reference/http.md."""
     model = MODEL.operation_model(operation)
     beyond = {code for of, code in BEYOND_THE_MODEL if of == operation}
-    # A few are not built yet.
-    unbuilt = {"UnsupportedOperationException"} if re.search("Grant|KeyPolic|CustomKeyStore", operation) else set()
-    return {shape.name for shape in model.error_shapes} | OF_EVERY_REQUEST | beyond | unbuilt
+    # These refuse some parameters, such as service principals and VPC endpoint services.
+    unsupported = {"UnsupportedOperationException"} if re.search("Grant|KeyPolic|CustomKeyStore", operation) else set()
+    return {shape.name for shape in model.error_shapes} | OF_EVERY_REQUEST | beyond | unsupported
 
 
 def check_headers(answer):

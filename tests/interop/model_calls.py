@@ -1,5 +1,7 @@
 """KMS by its service model: an unmodified boto3 calls every operation, and every answer is walked against the model.
 
+The operations on custom key stores need HSMs and a proxy, so key_store_calls.py calls those.
+
 Usage: model_calls.py REGION OTHER_REGION
 AWS_CONFIG_FILE and AWS_SHARED_CREDENTIALS_FILE name the profiles. Prints one line for each promise that was kept, then
 all that was not, and ends with 1 if there is any of that.
@@ -13,12 +15,12 @@ warnings.simplefilter("error")
 
 from aws_model import answers, calls, complete, errors
 from aws_model.report import Report
-from aws_model.walk import Record
+from aws_model.walk import BEYOND_THE_MODEL, Record
 from aws_model.world import World
 
 
 def main(here, there):
-    report, record = Report(), Record(built=set(calls.CALLS))
+    report, record = Report(), Record(BEYOND_THE_MODEL)
     logging.getLogger().addHandler(report)
     world = World(here, there, record)
     model = world.kms.meta.service_model
@@ -29,8 +31,6 @@ def main(here, there):
             if errors.is_provokable(operation, shape.name):
                 promise = f"{operation} refuses with {shape.name}"
                 report.keep(promise, errors.provoke, world, operation, shape.name)
-    for operation in sorted(set(model.operation_names) - set(calls.CALLS)):
-        report.keep(f"{operation} is unsupported", calls.is_unsupported, world, operation)
     for answer in answers.ANSWERS:
         report.keep(answer.__name__, answer, world)
     for proof in complete.PROOFS:

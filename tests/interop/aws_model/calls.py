@@ -23,6 +23,17 @@ AGREEMENT = {"KeyAgreementAlgorithm": "ECDH"}
 ENCAPSULATION = {"EncapsulationAlgorithm": "ML_KEM"}
 
 UNSUPPORTED = "UnsupportedOperationException"
+UNKNOWN_KEY_STORE = "cks-1234567890abcdef0"
+
+# The operations that key_store_calls.py calls.
+KEY_STORE_OPERATIONS = {
+    "CreateCustomKeyStore",
+    "DescribeCustomKeyStores",
+    "UpdateCustomKeyStore",
+    "DeleteCustomKeyStore",
+    "ConnectCustomKeyStore",
+    "DisconnectCustomKeyStore",
+}
 
 
 @dataclasses.dataclass(frozen=True)
@@ -347,7 +358,7 @@ def _revoke(world, key):
 
 _NO_RECIPIENT = {"Recipient": (RECIPIENT, UNSUPPORTED)}
 _NO_MODIFIERS = {"DryRunModifiers": (["IGNORE_CIPHERTEXT"], "ValidationException")}
-_NO_KEY_STORE = {"CustomKeyStoreId": ("cks-1234567890abcdef0", UNSUPPORTED)}
+_NO_KEY_STORE = {"CustomKeyStoreId": (UNKNOWN_KEY_STORE, "CustomKeyStoreNotFoundException")}
 _SEALING = {"EncryptionContext": CONTEXT, **COMMON}
 
 CALLS = {
@@ -355,7 +366,8 @@ CALLS = {
         None,
         _nothing,
         _create_key_in_full,
-        {**_NO_KEY_STORE, "XksKeyId": ("x", UNSUPPORTED)},
+        # The full input has the origin AWS_KMS.
+        {"CustomKeyStoreId": (UNKNOWN_KEY_STORE, "ValidationException"), "XksKeyId": ("x", "ValidationException")},
         key_member=None,
     ),
     "DescribeKey": _about_a_key("symmetric", GrantTokens=["token"]),
@@ -455,9 +467,3 @@ def answers_minimal_and_full_input(world, operation):
     for member, (value, code) in calls.refuses.items():
         full = calls.full(world, calls.new_key(world))[0]
         refused(code, method, **full, **{member: value})
-
-
-def is_unsupported(world, operation):
-    """An operation that is not built yet says so, whatever its input is."""
-    message = refused(UNSUPPORTED, method_of(world.unchecked, operation))
-    assert message == f"{operation} is not supported by this service.", message

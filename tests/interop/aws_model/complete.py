@@ -1,6 +1,6 @@
 """Proves from the record of what was asked and answered that nothing of botocore's service model was left out."""
 
-from aws_model.calls import CALLS
+from aws_model.calls import CALLS, KEY_STORE_OPERATIONS
 from aws_model.errors import NOT_HERE, NOWHERE, SPECIAL, is_provokable
 from aws_model.walk import BEYOND_THE_MODEL
 
@@ -24,7 +24,7 @@ OF_SERVICES = {"GranteeServicePrincipal", "RetiringServicePrincipal"}
 
 _NO_RECIPIENT = "a Recipient is refused until supported"
 _NO_SERVICES = "grants are for users, roles and accounts"
-_NO_KEY_STORES = "custom key stores are not supported yet"
+_NO_KEY_STORES = "only for a key in a custom key store, which key_store_calls.py creates"
 
 # Members of answers that are never there.
 NEVER_ANSWERED = {
@@ -46,13 +46,11 @@ NEVER_ANSWERED = {
 }
 
 
-def every_operation_is_called_or_unsupported(model, record):
+def every_operation_is_called(model, record):
     assert len(model.operation_names) == OPERATIONS, len(model.operation_names)
     assert set(CALLS) <= set(model.operation_names), set(CALLS) - set(model.operation_names)
     _none([name for name in CALLS if not record.succeeded[name]], "never succeeded")
-    not_built = set(model.operation_names) - set(CALLS)
-    unsupported = {name for name, code in record.refused if code == "UnsupportedOperationException"}
-    _none(not_built - unsupported, "are neither called nor unsupported")
+    _none(set(model.operation_names) - set(CALLS) - KEY_STORE_OPERATIONS, "are not called")
 
 
 def every_operation_takes_its_minimal_input(model, record):
@@ -137,7 +135,7 @@ def _none(found, what):
 
 
 PROOFS = [
-    every_operation_is_called_or_unsupported,
+    every_operation_is_called,
     every_operation_takes_its_minimal_input,
     every_member_of_every_input_is_taken_or_refused_for_itself,
     every_error_of_every_operation_is_provoked_or_has_a_reason,

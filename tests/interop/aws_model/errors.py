@@ -4,7 +4,7 @@ A rule provokes an error of any operation; what is special to one operation stan
 """
 
 from aws_model import calls
-from aws_model.calls import CALLS
+from aws_model.calls import CALLS, RECIPIENT, UNKNOWN_KEY_STORE
 from aws_model.world import UNKNOWN_KEY, refused
 
 DRY_RUN = "The request would have succeeded, but the DryRun option is set."
@@ -14,7 +14,7 @@ WIDE = "\U0001f511"
 ALIASES_PER_KEY = 50
 ROTATIONS_ON_DEMAND = 25
 
-_NO_KEY_STORES = "custom key stores are not supported, so that every CustomKeyStoreId is refused as unsupported"
+_NO_KEY_STORES = "needs a custom key store, which the tests in tests/tests/key_stores have"
 
 _IN_ANY_STATE = "a key in any state has a policy, which can be replaced"
 
@@ -23,7 +23,6 @@ NOWHERE = {
     "DependencyTimeoutException": "needs a region without a quorum",
     "KMSInternalException": "is a defect, or a disk that fails",
     "KeyUnavailableException": "needs a key in a custom key store or a region that is fenced",
-    "CustomKeyStoreNotFoundException": _NO_KEY_STORES,
     "CustomKeyStoreInvalidStateException": _NO_KEY_STORES,
     "CloudHsmClusterInvalidConfigurationException": _NO_KEY_STORES,
     "XksKeyInvalidConfigurationException": _NO_KEY_STORES,
@@ -293,6 +292,7 @@ SPECIAL = {
     ("CancelKeyDeletion", "KMSInvalidStateException"): _key_not_pending_deletion,
     ("CreateAlias", "AlreadyExistsException"): _alias_twice,
     ("CreateAlias", "LimitExceededException"): _key_full_of_aliases,
+    ("CreateKey", "CustomKeyStoreNotFoundException"): _with(Origin="AWS_CLOUDHSM", CustomKeyStoreId=UNKNOWN_KEY_STORE),
     ("CreateKey", "LimitExceededException"): _with(Policy=_LONG_POLICY),
     ("CreateKey", "UnsupportedOperationException"): _with(KeySpec="SM2", KeyUsage="SIGN_VERIFY"),
     ("Decapsulate", "InvalidCiphertextException"): _silently(SharedSecretCiphertextBlob=b"x"),
@@ -305,7 +305,8 @@ SPECIAL = {
     ("EnableKeyRotation", "UnsupportedOperationException"): _asymmetric_key,
     ("GenerateDataKeyPair", "UnsupportedOperationException"): _with(KeyPairSpec="SM2"),
     ("GenerateDataKeyPairWithoutPlaintext", "UnsupportedOperationException"): _with(KeyPairSpec="SM2"),
-    ("GenerateRandom", "UnsupportedOperationException"): _with(CustomKeyStoreId="cks-1234567890abcdef0"),
+    ("GenerateRandom", "CustomKeyStoreNotFoundException"): _with(CustomKeyStoreId=UNKNOWN_KEY_STORE),
+    ("GenerateRandom", "UnsupportedOperationException"): _with(Recipient=RECIPIENT),
     ("GetParametersForImport", "UnsupportedOperationException"): _wrong_origin,
     ("GetPublicKey", "UnsupportedOperationException"): _symmetric_key,
     ("ImportKeyMaterial", "IncorrectKeyMaterialException"): _other_bytes,

@@ -37,8 +37,8 @@ _CONTENT_TYPE = "application/x-amz-json-1.1"
 class Record:
     """What was asked and answered so far, and what was wrong with it."""
 
-    def __init__(self, built):
-        self.built = built
+    def __init__(self, beyond_the_model):
+        self.beyond_the_model = beyond_the_model
         self.faults = []
         self.succeeded = collections.defaultdict(list)
         self.refused = collections.defaultdict(list)
@@ -67,7 +67,8 @@ class Record:
             if body:
                 faults.append(f"has a body, and its model has no output: {body!r}")
             return
-        answer = _read(body, faults)
+        # As in AWS, a response without members may have no body.
+        answer = _read(body, faults) if body or model.output_shape.members else {}
         _walk(model.output_shape, answer, model.name, faults, self.answered)
         lost = set(answer) ^ (set(parsed) - {"ResponseMetadata"})
         if lost:
@@ -89,9 +90,7 @@ class Record:
             faults.append(f"{code} is not among the errors of its model: {message}")
 
     def _codes_of(self, model):
-        if model.name not in self.built:
-            return {"UnsupportedOperationException"}
-        beyond = {code for operation, code in BEYOND_THE_MODEL if operation == model.name}
+        beyond = {code for operation, code in self.beyond_the_model if operation == model.name}
         return {shape.name for shape in model.error_shapes} | OF_EVERY_OPERATION | beyond
 
 

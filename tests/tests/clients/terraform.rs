@@ -6,7 +6,7 @@ use anyhow::Context;
 use kms_tests::cluster::ACCOUNT;
 use kms_tests::summary::{figure, skipped};
 use kms_tests::test_cluster::TestCluster;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
 use std::time::Instant;
 
@@ -14,12 +14,46 @@ const HERE: &str = "us-east-1";
 const THERE: &str = "eu-west-1";
 const GUARANTEE: &str = "Terraform";
 
-struct Terraform<'a> {
+/// Returns the file system mirror that contains the `hashicorp/aws` provider, or `None` after reporting a skip.
+pub(crate) fn provider_mirror() -> Option<PathBuf> {
+    let providers = std::env::var_os("CONCORD_TERRAFORM_PROVIDERS");
+    if providers.is_none() {
+        skipped(GUARANTEE, "neither it nor its AWS provider is installed here");
+    }
+    providers.map(PathBuf::from)
+}
+
+pub(crate) struct Terraform<'a> {
     folder: &'a Path,
     variables: Vec<(&'static str, String)>,
 }
 
-impl Terraform<'_> {
+impl<'a> Terraform<'a> {
+    /// Creates `folder` with these files of `tests/terraform`, and runs `terraform init`.
+    pub(crate) fn init(
+        folder: &'a Path,
+        providers: &Path,
+        files: &[&str],
+        variables: Vec<(&'static str, String)>,
+    ) -> anyhow::Result<Self> {
+        std::fs::create_dir(folder)?;
+        for file in files {
+            let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("terraform").join(file);
+            std::fs::copy(
+                &source,
+                folder.join(source.file_name().context("a file has a name")?),
+            )?;
+        }
+        let mirror = format!(
+            "provider_installation {{\n  filesystem_mirror {{ path = \"{}\" }}\n}}\n",
+            providers.display()
+        );
+        std::fs::write(folder.join("terraform.rc"), mirror)?;
+        let terraform = Self { folder, variables };
+        terraform.succeed(&["init"])?;
+        Ok(terraform)
+    }
+
     fn run(&self, arguments: &[&str]) -> anyhow::Result<Output> {
         // Options must precede operands: `state rm -no-color ADDRESS`.
         let (command, rest) = arguments.split_at(if arguments.first() == Some(&"state") { 2 } else { 1 });
@@ -38,7 +72,7 @@ impl Terraform<'_> {
         run.context("cannot run terraform")
     }
 
-    fn succeed(&self, arguments: &[&str]) -> anyhow::Result<String> {
+    pub(crate) fn succeed(&self, arguments: &[&str]) -> anyhow::Result<String> {
         let run = self.run(arguments)?;
         let (printed, errors) = (
             String::from_utf8_lossy(&run.stdout),
@@ -49,7 +83,7 @@ impl Terraform<'_> {
     }
 
     /// Checks that the real resources match the configuration.
-    fn assert_empty_plan(&self) -> anyhow::Result<()> {
+    pub(crate) fn assert_empty_plan(&self) -> anyhow::Result<()> {
         let plan = self.run(&["plan", "-detailed-exitcode"])?;
         let printed = String::from_utf8_lossy(&plan.stdout);
         anyhow::ensure!(plan.status.code() == Some(0), "the plan is not empty: {printed}");
@@ -59,9 +93,7 @@ impl Terraform<'_> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_kms_resource_is_created_changed_imported_and_destroyed() -> anyhow::Result<()> {
-    // A file system mirror that contains the `hashicorp/aws` provider.
-    let Some(providers) = std::env::var_os("CONCORD_TERRAFORM_PROVIDERS") else {
-        skipped(GUARANTEE, "neither it nor its AWS provider is installed here");
+    let Some(providers) = provider_mirror() else {
         return Ok(());
     };
     let mut cluster = TestCluster::start("terraform", &[HERE, THERE], 1).await?;
@@ -69,28 +101,15 @@ async fn every_kms_resource_is_created_changed_imported_and_destroyed() -> anyho
     cluster.run_concurrently();
     let signer = cluster.create_administrator(ACCOUNT).await?;
     let folder = cluster.folder().join("terraform");
-    std::fs::create_dir(&folder)?;
-    let written = Path::new(env!("CARGO_MANIFEST_DIR")).join("terraform");
-    for file in ["main.tf", "iam.tf"] {
-        std::fs::copy(written.join(file), folder.join(file))?;
-    }
-    let mirror = format!(
-        "provider_installation {{\n  filesystem_mirror {{ path = \"{}\" }}\n}}\n",
-        providers.display()
-    );
-    std::fs::write(folder.join("terraform.rc"), mirror)?;
     let endpoint = |region| cluster.http_endpoint(region).context("a region has an endpoint");
-    let terraform = Terraform {
-        folder: &folder,
-        variables: vec![
-            ("TF_VAR_one", endpoint(HERE)?),
-            ("TF_VAR_two", endpoint(THERE)?),
-            ("AWS_ACCESS_KEY_ID", signer.access_key_id.clone()),
-            ("AWS_SECRET_ACCESS_KEY", signer.secret_access_key.clone()),
-        ],
-    };
+    let variables = vec![
+        ("TF_VAR_one", endpoint(HERE)?),
+        ("TF_VAR_two", endpoint(THERE)?),
+        ("AWS_ACCESS_KEY_ID", signer.access_key_id.clone()),
+        ("AWS_SECRET_ACCESS_KEY", signer.secret_access_key.clone()),
+    ];
     let since = Instant::now();
-    terraform.succeed(&["init"])?;
+    let terraform = Terraform::init(&folder, &providers, &["main.tf", "iam.tf"], variables)?;
     let applied = terraform.succeed(&["apply", "-auto-approve"])?;
     anyhow::ensure!(applied.contains("22 added"), "{applied}");
     terraform.assert_empty_plan()?;

@@ -122,7 +122,10 @@ pub(super) async fn unsupported_origins_and_specs_are_refused(keys: &Keys) -> an
         let response = try_to_create(&mut kms, request).await;
         assert_eq!(
             refusal(response),
-            expected_refusal(UNSUPPORTED, format!("Origin {origin} is not supported yet."))
+            expected_refusal(
+                VALIDATION,
+                format!("CustomKeyStoreId is required for Origin {origin}.")
+            )
         );
     }
     sm2_is_refused(keys).await
