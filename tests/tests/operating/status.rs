@@ -2,6 +2,7 @@
 //! and run the commands that it prints. They share clusters between problems to save time.
 
 mod disks;
+mod key_stores;
 mod nodes;
 mod regions;
 
@@ -150,8 +151,12 @@ fn every_problem_in_the_manual_has_a_scenario() {
     let manual = include_str!("../../../docs/operations/monitoring.md");
     let scenarios = [
         include_str!("status/disks.rs"),
+        include_str!("status/key_stores.rs"),
         include_str!("status/nodes.rs"),
         include_str!("status/regions.rs"),
+        include_str!("../seals/lost_hsm.rs"),
+        include_str!("../seals/providers.rs"),
+        include_str!("../seals/shares.rs"),
     ]
     .concat();
     let section = manual

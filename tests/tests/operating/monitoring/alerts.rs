@@ -51,6 +51,23 @@ const SYNTHETIC: &[(&str, &str)] = &[
         "KmsVersionsDiffer",
         "kms_newest_feature_level{node=\"a\"} 11\nkms_newest_feature_level{node=\"b\"} 12\n",
     ),
+    ("KmsKeyStoreUnavailable", "kms_key_stores_unavailable 1\n"),
+    ("KmsHsmKeyNearLimit", "kms_hsm_keys_near_limit 1\n"),
+    ("KmsNodeSealed", "kms_sealed{node=\"s\"} 1\n"),
+    (
+        "KmsSealFailing",
+        "kms_sealed{node=\"a\"} 0\nkms_seals_failing{node=\"a\"} 1\n",
+    ),
+    (
+        "KmsNoRecoverySeal",
+        "kms_seals{node=\"a\"} 2\nkms_seals_self_contained{node=\"a\"} 0\n",
+    ),
+    ("KmsSealUntested", "kms_seals_untested{node=\"a\"} 1\n"),
+    (
+        "KmsSealsDiffer",
+        "kms_sealed{node=\"b\"} 0\nkms_seals{node=\"b\"} 1\n",
+    ),
+    ("KmsRotationWaiting", "kms_rotation_waiting 1\n"),
     ("KmsKeysWithoutPrimary", "kms_keys_without_primary 2\n"),
     ("KmsChangesUndone", "kms_undone_changes 2\n"),
     ("KmsBackupOld", "kms_backup_age_seconds 200000\n"),
@@ -132,10 +149,16 @@ async fn synthetic(prometheus: &Prometheus) -> anyhow::Result<Vec<&'static str>>
         prometheus.wait_for(alert, SYNTHETIC_REGION).await?;
         fired.push(*alert);
     }
-    // These alerts exclude each other and KmsBackupOld, so they are tested one at a time.
+    // The backup alerts exclude each other and KmsBackupOld, and only nodes that have a key store export
+    // the metrics of the others.
     for (alert, metrics) in [
         ("KmsBackupsNotConfigured", "kms_region_fenced 0\n"),
         ("KmsBackupMissing", "kms_backup_age_seconds inf\n"),
+        ("KmsHsmDown", "kms_hsm_up{member=\"hsm-a\"} 0\n"),
+        (
+            "KmsXksCertificateExpires",
+            "kms_xks_certificate_expires_timestamp_seconds{store=\"cks-1\"} 1\n",
+        ),
     ] {
         prometheus.set_synthetic_metrics(metrics);
         prometheus.wait_for(alert, SYNTHETIC_REGION).await?;

@@ -1,0 +1,7 @@
+//! HSM key stores, with two SoftHSM tokens behind a PKCS#11 module that misbehaves on demand.
+
+mod connecting;
+mod copies;
+mod faults;
+mod operations;
+mod passwords;
