@@ -41,6 +41,10 @@ pub enum Fault {
     LostToken,
     /// The PIN is locked, and the sessions are lost.
     LockedPin,
+    /// The token reports that one more wrong PIN would lock it.
+    LastPinAttempt,
+    /// A login is checked and counted, but never returns.
+    HangAfterLogin,
     /// The token writes an IV of its own into the caller's buffer.
     IvInPlace,
     /// The token generates a 16-byte IV and appends it after the tag.
@@ -144,6 +148,8 @@ impl SoftHsm {
             Fault::LostSessions => "none".to_owned(),
             Fault::LostToken => "lost-token".to_owned(),
             Fault::LockedPin => "locked-pin".to_owned(),
+            Fault::LastPinAttempt => "last-pin-attempt".to_owned(),
+            Fault::HangAfterLogin => "hang-after-login".to_owned(),
             Fault::IvInPlace => "iv-in-place".to_owned(),
             Fault::IvAppended => "iv-appended".to_owned(),
         });

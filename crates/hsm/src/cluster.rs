@@ -32,7 +32,8 @@ const WAIT_MAX: Duration = Duration::from_secs(2);
 /// An AES-256 key in the HSMs of a cluster.
 #[derive(Clone)]
 pub struct HsmKey {
-    /// The name by which the HSMs know it: up to [`NAME_BYTES_MAX`] printable ASCII characters, without spaces.
+    /// The name by which the HSMs know it: up to [`NAME_BYTES_MAX`] printable ASCII characters, without
+    /// spaces.
     pub name: String,
     /// The key, wrapped under the cluster's transfer key. Empty if the vendor copies keys.
     pub wrapped: Vec<u8>,
@@ -71,43 +72,39 @@ pub struct Ciphertext {
 /// Tests a password and the configuration on one member after another. A wrong password costs one login.
 ///
 /// # Errors
-/// Fails at the first member that refuses the login or does not match `gcm_iv`. Other failures are returned
-/// only if no member works.
+/// Fails at the first member that refuses the login, does not match `gcm_iv`, or does not respond to a login
+/// with a password that no member has accepted. Other failures are returned only if no member works.
 pub async fn check_connection(
     config: &ClusterConfig,
     worker: &WorkerCommand,
     password: &str,
 ) -> Result<(), MemberError> {
     let pin = config.pin_for(password);
-    let mut results = Vec::new();
+    let (mut is_accepted, mut any_works, mut first_failure) = (false, false, None);
     for member in &config.members {
-        let result = async {
-            let connection = Connection::open(member, worker, 1).await?;
-            connection.login(&pin, false).await?;
-            test_token(&connection, config).await?;
-            connection.end().await;
-            Ok::<(), MemberError>(())
+        let result = match Connection::open(member, worker, 1).await {
+            Ok(connection) => match connection.login(&pin, false).await {
+                Ok(()) => {
+                    is_accepted = true;
+                    test_token(&connection, config).await
+                }
+                // An HSM may delay its rejection of a wrong PIN.
+                Err(error) if error.cause == Cause::TimedOut && !is_accepted => return Err(error),
+                Err(error) => Err(error),
+            },
+            Err(error) => Err(error),
         };
-        let result = result.await;
-        if let Err(error) = &result
-            && let Cause::PinRejected | Cause::PinLocked | Cause::UserNotFound | Cause::IvMismatch =
-                error.cause
-        {
-            return result;
+        match result {
+            Ok(()) => any_works = true,
+            Err(error) => match error.cause {
+                Cause::PinRejected | Cause::PinLocked | Cause::UserNotFound | Cause::IvMismatch => {
+                    return Err(error);
+                }
+                _ => first_failure = first_failure.or(Some(error)),
+            },
         }
-        results.push(result);
     }
-    let no_members = || {
-        Err(MemberError::new(
-            &config.id,
-            Cause::Unreachable,
-            "the cluster has no members",
-        ))
-    };
-    results
-        .into_iter()
-        .reduce(|first, next| if next.is_ok() { next } else { first })
-        .unwrap_or_else(no_members)
+    first_failure.filter(|_| !any_works).map_or(Ok(()), Err)
 }
 
 /// The HSMs of one key store, as one process uses them. Dropping it ends the workers.
@@ -188,8 +185,8 @@ impl Cluster {
         self.stop.closed().await;
     }
 
-    /// Prevents further logins to a member, because it has rejected the PIN elsewhere. A worker that is logged
-    /// in continues to serve.
+    /// Prevents further logins to a member, because it has rejected the PIN elsewhere. A worker that is
+    /// logged in continues to serve.
     pub fn forbid_login(&self, member: &str) {
         self.members
             .iter()
@@ -210,7 +207,8 @@ impl Cluster {
     /// Encrypts with AES-GCM. A member that lacks the key receives it first.
     ///
     /// # Errors
-    /// Returns [`HsmError::Busy`], [`HsmError::Unavailable`], or [`HsmError::InvalidInput`] for too much data.
+    /// Returns [`HsmError::Busy`], [`HsmError::Unavailable`], or [`HsmError::InvalidInput`] for too much
+    /// data.
     pub async fn encrypt(&self, key: &HsmKey, aad: &[u8], plaintext: &[u8]) -> Result<Ciphertext, HsmError> {
         check_size(aad.len().max(plaintext.len()))?;
         let operation = Operation::Encrypt(crypt(key, aad, &[], plaintext));

@@ -58,7 +58,7 @@ pub enum Cause {
     TimedOut = 1,
     /// The HSM rejected the PIN.
     PinRejected = 2,
-    /// The HSM has locked the PIN.
+    /// The HSM has locked the PIN, or would after one more wrong attempt.
     PinLocked = 3,
     /// The token has no user PIN.
     UserNotFound = 4,

@@ -341,7 +341,11 @@ impl Member {
         let order = RandomState::new();
         missing.sort_by_cached_key(|key| order.hash_one(&key.name));
         for (index, key) in missing.iter().enumerate() {
-            connection.call(Operation::LoadKey(key.into())).await?;
+            let loaded = connection.call(Operation::LoadKey(key.into())).await;
+            loaded.map_err(|error| {
+                let detail = format!("it cannot receive the key {}: {}", key.name, error.detail);
+                self.error(error.cause, &detail)
+            })?;
             // An HSM that accepts no key stays down with its error.
             if index == 0 {
                 self.set_state(MemberState::Filling, None);

@@ -47,7 +47,8 @@ struct Hsm<'a> {
 /// replaces or deletes a key, so it can be repeated. Returns whether the transfer key is trusted.
 ///
 /// # Errors
-/// Fails at the first rejected PIN, so that a wrong one costs one login. Also fails if there is no key to copy.
+/// Fails at the first rejected PIN, so that a wrong one costs one login. Also fails if there is no key to
+/// copy.
 pub async fn prepare(
     config: &ClusterConfig,
     worker: &WorkerCommand,

@@ -1,7 +1,8 @@
-//! The messages between a client and its worker. A frame is a 4-byte big-endian length and a protobuf message.
+//! The messages between a client and its worker. A frame is a 4-byte big-endian length and a protobuf
+//! message.
 //!
-//! Both ends are the same binary, so the messages can change freely. Secret fields are [`Bytes`], which decode
-//! as slices of the frame instead of copies. The frame is zeroized when its last slice is dropped.
+//! Both ends are the same binary, so the messages can change freely. Secret fields are [`Bytes`], which
+//! decode as slices of the frame instead of copies. The frame is zeroized when its last slice is dropped.
 
 use crate::{Cause, OaepHash};
 use prost::bytes::Bytes;

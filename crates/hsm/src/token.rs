@@ -68,7 +68,8 @@ impl Token {
     /// Decrypts with RSA-OAEP under the private key with this label.
     ///
     /// # Errors
-    /// Returns [`Cause::Refused`] for another key's ciphertext, a damaged one, or a hash that the token lacks.
+    /// Returns [`Cause::Refused`] for another key's ciphertext, a damaged one, or a hash that the token
+    /// lacks.
     pub async fn rsa_decrypt(
         &self,
         label: &str,

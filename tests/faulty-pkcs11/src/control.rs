@@ -14,6 +14,8 @@ pub(crate) enum Fault {
     DeviceError,
     LostToken,
     LockedPin,
+    LastPinAttempt,
+    HangAfterLogin,
     IvInPlace,
     IvAppended,
 }
@@ -50,6 +52,8 @@ impl Control {
             "device-error" => Fault::DeviceError,
             "lost-token" => Fault::LostToken,
             "locked-pin" => Fault::LockedPin,
+            "last-pin-attempt" => Fault::LastPinAttempt,
+            "hang-after-login" => Fault::HangAfterLogin,
             "iv-in-place" => Fault::IvInPlace,
             "iv-appended" => Fault::IvAppended,
             _ => return None,

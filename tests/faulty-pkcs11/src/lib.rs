@@ -66,14 +66,18 @@ macro_rules! real {
     };
 }
 
+fn hang() -> ! {
+    loop {
+        std::thread::park();
+    }
+}
+
 /// Applies the faults that affect the whole device, and otherwise performs `call`.
 fn on_device(call: impl FnOnce(Control) -> CK_RV) -> CK_RV {
     LazyLock::force(&EPOCH);
     let control = Control::read();
     match control.fault {
-        Fault::Hang => loop {
-            std::thread::park();
-        },
+        Fault::Hang => hang(),
         Fault::DeviceError => ck::CKR_DEVICE_ERROR,
         _ => call(control),
     }
@@ -165,9 +169,14 @@ unsafe extern "C" fn C_GetSlotList(
 unsafe extern "C" fn C_GetTokenInfo(slot: CK_SLOT_ID, info: *mut ck::CK_TOKEN_INFO) -> CK_RV {
     on_device(|control| {
         let result = locked(|| real!(C_GetTokenInfo(slot, info)));
-        if result == CKR_OK && control.fault == Fault::LockedPin {
+        let flags = match control.fault {
+            Fault::LockedPin => ck::CKF_USER_PIN_LOCKED,
+            Fault::LastPinAttempt => ck::CKF_USER_PIN_FINAL_TRY,
+            _ => 0,
+        };
+        if result == CKR_OK {
             // SAFETY: the real module has just filled `info`.
-            unsafe { (*info).flags |= ck::CKF_USER_PIN_LOCKED };
+            unsafe { (*info).flags |= flags };
         }
         result
     })
@@ -179,12 +188,15 @@ unsafe extern "C" fn C_Login(
     pin: Buffer,
     length: CK_ULONG,
 ) -> CK_RV {
-    stored_operation(|fault| {
+    operation(|fault| {
         let result = match fault {
             Fault::LockedPin => ck::CKR_PIN_LOCKED,
-            _ => real!(C_Login(session, user, pin, length)),
+            _ => locked(|| real!(C_Login(session, user, pin, length))),
         };
         log(if result == CKR_OK { "login" } else { "failed login" });
+        if fault == Fault::HangAfterLogin {
+            hang();
+        }
         result
     })
 }

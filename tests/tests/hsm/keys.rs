@@ -44,9 +44,9 @@ async fn key_is_in_both_hsms_or_in_none() -> anyhow::Result<()> {
 
     // The second HSM fails after the first has stored the key, and is still down for the next attempt.
     let fail = |step| {
-        (step == stored(1))
-            .then(|| pair.b.inject(Fault::LostToken))
-            .unwrap_or_default()
+        if step == stored(1) {
+            pair.b.inject(Fault::LostToken);
+        }
     };
     for name in ["two", "three"] {
         let result = cluster.create_key_with_progress(name, fail).await;

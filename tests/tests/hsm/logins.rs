@@ -79,8 +79,17 @@ async fn each_connection_failure_has_its_cause() -> anyhow::Result<()> {
     broken.program = "/missing/kmsd".into();
     expect(&config, &broken, Cause::ModuleNotLoaded, "/missing/kmsd").await;
 
+    let logins = (pair.a.login_attempts(), pair.b.login_attempts());
+    pair.a.inject(Fault::HangAfterLogin);
+    expect(&config, &worker, Cause::TimedOut, "did not respond").await;
+    pair.a.inject(Fault::LastPinAttempt);
+    expect(&config, &worker, Cause::PinLocked, "one more wrong PIN").await;
     pair.a.inject(Fault::LockedPin);
     expect(&config, &worker, Cause::PinLocked, "locked").await;
+    assert_eq!(
+        (pair.a.login_attempts(), pair.b.login_attempts()),
+        (logins.0 + 1, logins.1)
+    );
     pair.a.wipe_without_user();
     expect(&config, &worker, Cause::UserNotFound, "no user PIN").await;
     Ok(())

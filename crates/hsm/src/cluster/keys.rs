@@ -28,7 +28,8 @@ impl Cluster {
     /// Creates a key in every member that is in service, and checks that two of them hold the same key.
     /// `name` must never have been used.
     ///
-    /// If the vendor's module presents all HSMs as one member, that module is responsible for the second copy.
+    /// If the vendor's module presents all HSMs as one member, that module is responsible for the second
+    /// copy.
     ///
     /// # Errors
     /// Returns [`HsmError::TooFewMembers`] after removing what it has stored, as far as the members respond.

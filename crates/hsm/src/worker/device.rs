@@ -33,7 +33,7 @@ pub(super) struct Device {
 }
 
 impl Device {
-    /// Loads the module and opens sessions. Fails if the token's flags show that a login cannot succeed.
+    /// Loads the module and opens sessions. Fails if the token's flags show that a login is futile or risky.
     pub(super) fn open(request: &Open) -> Result<(Self, Vec<Session>), Failure> {
         let path = Path::new(OsStr::from_bytes(&request.module));
         let not_loaded = |error: Error| {
@@ -51,6 +51,11 @@ impl Device {
         let (slot, token) = find_token(&module, &request.token_label)?;
         if token.user_pin_locked() {
             return Err(pin_locked());
+        }
+        // Logins whose outcome never arrived are repeated, and must not be able to lock the PIN.
+        if token.user_pin_final_try() {
+            let detail = "one more wrong PIN would lock it; log in once with the vendor's tools";
+            return Err(Failure::new(Cause::PinLocked, detail));
         }
         let sessions = (0..request.sessions.min(2 * SESSIONS_MAX)).map(|_| module.open_rw_session(slot));
         Ok((Self::default(), sessions.collect::<Result<_, _>>()?))
@@ -73,7 +78,8 @@ impl Device {
             Err(Error::Pkcs11(RvError::UserPinNotInitialized, _)) => {
                 return Err(Failure::new(Cause::UserNotFound, "the token has no user PIN"));
             }
-            // A vendor's own code may mean a wrong PIN, and repeating the login could then lock it.
+            // An unspecific code may mean a wrong PIN, and repeating the login could then lock it. The
+            // exception is CKR_GENERAL_ERROR, which SoftHSM returns when two processes log in at once.
             Err(
                 error @ Error::Pkcs11(
                     RvError::PinIncorrect
@@ -81,6 +87,8 @@ impl Device {
                     | RvError::PinLenRange
                     | RvError::PinExpired
                     | RvError::ArgumentsBad
+                    | RvError::FunctionFailed
+                    | RvError::UnknownErrorCode(_)
                     | RvError::VendorDefined(_),
                     _,
                 ),

@@ -1,8 +1,8 @@
 //! The AES keys in a token. Each is found by its label, which is a prefix and the key's name.
 //!
 //! Nodes that fill a token at the same instant may each store a copy of a key. Such duplicates stay until the
-//! key is deleted: a token may reuse the handle of a destroyed object, and a worker that had cached the handle
-//! would then encrypt under the wrong key.
+//! key is deleted: a token may reuse the handle of a destroyed object, and a worker that had cached the
+//! handle would then encrypt under the wrong key.
 
 use super::device::{Device, describe, is_device_error, label_of, new_id};
 use crate::protocol::{Failure, Key, Outcome};
@@ -116,7 +116,8 @@ impl Device {
             session.unwrap_key(&Mechanism::AesKeyWrap, transfer_key, &key.wrapped, &template)?
         };
         self.cache(session, &key.name, object).inspect_err(|_| {
-            // Every later call would otherwise add another unusable object. The first failure is the one to report.
+            // Every later call would otherwise add another unusable object. The first failure is the one to
+            // report.
             if !key.wrapped.is_empty() && self.test_encryption(session).is_ok() {
                 let _ = session.destroy_object(object);
             }

@@ -42,7 +42,10 @@ impl Device {
         ];
         let handle = match session.find_objects(&wanted)?[..] {
             [handle] => handle,
-            [] => return Err(no_transfer_key()),
+            [] => {
+                let detail = "it has no transfer key; run `kmsd hsm prepare`";
+                return Err(Failure::new(Cause::NotPrepared, detail));
+            }
             _ => {
                 let detail = "several objects have the label concord-transfer-key; keep only the cluster's";
                 return Err(Failure::new(Cause::Refused, detail));
@@ -53,11 +56,14 @@ impl Device {
         Ok(*lock(&self.transfer_key).insert(TransferKey { handle, trusted }))
     }
 
-    /// Fails if the transfer key was found earlier and has disappeared, as it does when a token is reset.
+    /// Fails if the transfer key was found earlier and has disappeared.
     pub(super) fn check_transfer_key(&self, session: &Session) -> Result<(), Failure> {
         let known = *lock(&self.transfer_key);
         match known {
-            Some(key) if label_of(session, key.handle)?.as_deref() != Some(LABEL) => Err(no_transfer_key()),
+            Some(key) if label_of(session, key.handle)?.as_deref() != Some(LABEL) => {
+                let detail = "its transfer key has disappeared, so the token was removed or reset";
+                Err(Failure::new(Cause::Unreachable, detail))
+            }
             _ => Ok(()),
         }
     }
@@ -126,8 +132,8 @@ impl Device {
         Ok(session.destroy_object(key)?)
     }
 
-    /// Returns the attributes of a new transfer key. It cannot decrypt, which would reveal wrapped keys. It is
-    /// extractable, because it must reach the HSMs that join later.
+    /// Returns the attributes of a new transfer key. It cannot decrypt, which would reveal wrapped keys. It
+    /// is extractable, because it must reach the HSMs that join later.
     fn transfer_template(&self) -> Result<Vec<Attribute>, Failure> {
         let mut template = vec![
             Attribute::Class(ObjectClass::SECRET_KEY),
@@ -163,11 +169,4 @@ fn stored_attributes() -> Result<Vec<Attribute>, Failure> {
         new_id()?,
         Attribute::Modifiable(false),
     ])
-}
-
-fn no_transfer_key() -> Failure {
-    Failure::new(
-        Cause::NotPrepared,
-        "it has no transfer key; run `kmsd hsm prepare`",
-    )
 }

@@ -13,8 +13,8 @@ use zeroize::Zeroizing;
 pub(crate) enum HsmCommand {
     /// Give every HSM of a cluster the transfer key, under which keys travel between them
     ///
-    /// The key is copied from an HSM that has it, and is never in plaintext outside an HSM. Nothing is replaced
-    /// or deleted, so the command can be repeated, and the nodes can keep running.
+    /// The key is copied from an HSM that has it, and is never in plaintext outside an HSM. Nothing is
+    /// replaced or deleted, so the command can be repeated, and the nodes can keep running.
     Prepare(Prepare),
 }
 
