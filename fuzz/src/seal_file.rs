@@ -5,8 +5,8 @@ use crate::fixed_rng::FixedRng;
 use kms_crypto::seal::{FileSeal, SealProvider};
 use kms_seal::{RootKey, decode_seals, encode_seals, parse_root_key_file};
 
-/// Checks that decoded seals encode to the same seals, that their descriptions and the errors are printable, and
-/// that a root key file yields only keys that it contains.
+/// Checks that decoded seals encode to the same seals, that their descriptions and the errors are printable,
+/// and that a root key file yields only keys that it contains.
 pub fn seal_file(bytes: &[u8]) -> bool {
     let seals = decode_seals(bytes);
     match &seals {

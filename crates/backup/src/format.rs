@@ -77,8 +77,8 @@ pub struct Head {
     /// Keys in the region, in every state.
     #[prost(uint64, tag = "12")]
     pub keys: u64,
-    /// The seals of the root key, as `kms-seal` encodes them. They never include a plain key. Backups of earlier
-    /// releases have none.
+    /// The seals of the root key, as `kms-seal` encodes them. They never include a plain key. Backups of
+    /// earlier releases have none.
     #[prost(bytes = "vec", tag = "13")]
     pub seals: Vec<u8>,
 }

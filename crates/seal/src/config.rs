@@ -238,7 +238,8 @@ impl KmsSettings {
         Ok(self)
     }
 
-    /// Returns the URL of the service. Requests contain the root key, so plain HTTP may not leave the machine.
+    /// Returns the URL of the service. Requests contain the root key, so plain HTTP may not leave the
+    /// machine.
     pub(crate) fn url(&self) -> Result<Uri, String> {
         let suffix = if self.region.starts_with("cn-") { ".cn" } else { "" };
         let of_aws = || format!("https://kms.{}.amazonaws.com{suffix}", self.region);

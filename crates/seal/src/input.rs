@@ -16,7 +16,8 @@ pub fn has_terminal() -> bool {
     io::stdin().is_terminal()
 }
 
-/// Reads the shares in `paths`, each of which may hold several. Without paths, it prompts until it has enough.
+/// Reads the shares in `paths`, each of which may hold several. Without paths, it prompts until it has
+/// enough.
 ///
 /// # Errors
 /// If a file cannot be read or has a damaged share, or there is no terminal to prompt at.

@@ -169,7 +169,8 @@ struct Document<Seals> {
     seals: Seals,
 }
 
-/// Encodes seals for another node or for a backup. It omits `file` seals, and the results of this node's tests.
+/// Encodes seals for another node or for a backup. It omits `file` seals, and the results of this node's
+/// tests.
 pub fn encode_seals(seals: &[Seal]) -> Vec<u8> {
     let portable = seals.iter().filter(|seal| seal.provider() != Provider::File);
     encode(&without_tests(portable.cloned()))

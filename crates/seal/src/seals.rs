@@ -1,7 +1,7 @@
 //! The seals of one node: those in its seal file, and the root key files that its configuration names.
 //!
-//! A configured file that holds a root key is always a seal, because anyone who reads it has the key. The seal
-//! file records the seals of the other providers.
+//! A configured file that holds a root key is always a seal, because anyone who reads it has the key. The
+//! seal file records the seals of the other providers.
 
 mod create;
 mod open;

@@ -1,8 +1,8 @@
 //! Shares of a root key (Shamir's secret sharing).
 //!
 //! The shares split the root key itself and describe their own set, so enough of them recover the key without
-//! any file. The scheme cannot detect an altered share, so each share has a checksum, and a check value of the
-//! key.
+//! any file. The scheme cannot detect an altered share, so each share has a checksum, and a check value of
+//! the key.
 
 mod text;
 

@@ -208,8 +208,8 @@ impl Topology {
         self.mode == "development"
     }
 
-    /// Returns the `[seal]` section of a region's nodes, or `None` if they use a root key file that `kmsctl setup`
-    /// generates.
+    /// Returns the `[seal]` section of a region's nodes, or `None` if they use a root key file that `kmsctl
+    /// setup` generates.
     pub fn seal_section(&self, region: &str) -> Option<&toml::Table> {
         self.region_seal.get(region).or(self.seal.as_ref())
     }

@@ -41,8 +41,8 @@ struct DecryptResponse {
     plaintext: String,
 }
 
-/// Encrypts the root key. A probe first reveals the key's ARN, so that the root key never goes to a key of the
-/// region itself, which could not decrypt it while the region is sealed.
+/// Encrypts the root key. A probe first reveals the key's ARN, so that the root key never goes to a key of
+/// the region itself, which could not decrypt it while the region is sealed.
 pub(crate) async fn seal(
     settings: &KmsSettings,
     place: &Place,

@@ -1,7 +1,7 @@
 //! The `pkcs11` provider: the root key encrypted with RSA-OAEP to a key pair in an HSM.
 //!
-//! Tokens lock after a few wrong PINs, and a sealed node retries forever. The node therefore records a rejected
-//! PIN on disk, and never sends it again.
+//! Tokens lock after a few wrong PINs, and a sealed node retries forever. The node therefore records a
+//! rejected PIN on disk, and never sends it again.
 
 use super::outcome_of;
 use super::passphrase::argon2id;
@@ -39,7 +39,8 @@ pub(crate) struct Hsm {
     pub(crate) logins: Logins,
 }
 
-/// Serializes the logins of one seal. It holds the digest of a rejected PIN that could not be written to disk.
+/// Serializes the logins of one seal. It holds the digest of a rejected PIN that could not be written to
+/// disk.
 pub(crate) type Logins = Arc<Mutex<Option<String>>>;
 
 impl Hsm {
@@ -168,8 +169,8 @@ impl Hsm {
         }
     }
 
-    /// Identifies a PIN for this token. The times of the PIN file would not do, because systemd and Kubernetes
-    /// write it again at every start.
+    /// Identifies a PIN for this token. The times of the PIN file would not do, because systemd and
+    /// Kubernetes write it again at every start.
     async fn digest_of(&self, pin: &Zeroizing<String>) -> Result<String> {
         let (pin, salt) = (
             pin.clone(),

@@ -64,7 +64,8 @@ impl Seals {
         Ok(seal)
     }
 
-    /// Splits the root key into new shares. The seal is not stored, so that the shares can be delivered first.
+    /// Splits the root key into new shares. The seal is not stored, so that the shares can be delivered
+    /// first.
     ///
     /// # Errors
     /// [`SealError::Crypto`].

@@ -32,7 +32,8 @@ const GROUP_CHARACTERS: usize = 4;
 const SHARES_IN_TEXT_MAX: usize = 2 * SHARES_MAX as usize;
 
 impl Share {
-    /// Finds every share in a text. It ignores letter case, spacing, punctuation, and notes between the shares.
+    /// Finds every share in a text. It ignores letter case, spacing, punctuation, and notes between the
+    /// shares.
     ///
     /// # Errors
     /// [`SealError::Share`] if there is no share, or one is incomplete or damaged.

@@ -53,8 +53,8 @@ impl BackupCreator {
         }
     }
 
-    /// Returns when the root key was last replaced or a seal last added. An older backup may need a secret or an
-    /// HSM that is no longer kept. This reads files.
+    /// Returns when the root key was last replaced or a seal last added. An older backup may need a secret or
+    /// an HSM that is no longer kept. This reads files.
     pub(super) fn seals_changed_at(&self) -> Option<Timestamp> {
         let view = self.raft.view();
         let root_key = self.keyring.root_of(&view.state).ok()?.id();
@@ -107,8 +107,8 @@ impl<E: Into<OperationError>> From<E> for Stopped {
     }
 }
 
-/// Encodes the node's seals of a root key. A backup without them is still worth having, because shares and root
-/// key files open it.
+/// Encodes the node's seals of a root key. A backup without them is still worth having, because shares and
+/// root key files open it.
 fn encoded_seals(seals: &Seals, root_key: RootKeyId) -> Vec<u8> {
     let mut seals: Vec<Seal> = seals.list().unwrap_or_else(|error| {
         tracing::error!(%error, "the backup will not carry the region's seals");

@@ -171,8 +171,8 @@ pub(crate) async fn run_schedule(creator: BackupCreator, config: Config, reporte
     tokio::join!(create_when_due(&creator, &config, backup, &found), report_age);
 }
 
-/// Creates a backup whenever the newest one is older than the interval, the root key or a seal, while this node
-/// is the leader and the region is not fenced.
+/// Creates a backup whenever the newest one is older than the interval, the root key or a seal, while this
+/// node is the leader and the region is not fenced.
 async fn create_when_due(
     creator: &BackupCreator,
     config: &Config,
@@ -236,8 +236,8 @@ async fn create_when_due(
     }
 }
 
-/// Whether the seals changed in this period. It excludes the second that has just begun, because a backup's name
-/// has no fraction of a second.
+/// Whether the seals changed in this period. It excludes the second that has just begun, because a backup's
+/// name has no fraction of a second.
 async fn seals_changed_between(creator: &BackupCreator, start: Timestamp, end: Timestamp) -> bool {
     let creator = creator.clone();
     let changed = tokio::task::spawn_blocking(move || creator.seals_changed_at()).await;

@@ -44,7 +44,7 @@ pub fn open_automatic(config: &Config) -> std::io::Result<Opened> {
 /// If there are none.
 pub fn keyring_of(keys: Vec<RootKey>) -> Result<Keyring, CryptoError> {
     let mut keys = keys.into_iter();
-    let keyring = Keyring::new(keys.next().ok_or(CryptoError::RootKey("no seal opened"))?)?;
+    let keyring = Keyring::new(keys.next().ok_or(CryptoError::RootKey("no seal opened"))?);
     for root in keys {
         keyring.add_root(root);
     }
@@ -68,8 +68,8 @@ pub(crate) struct Search<'a> {
 }
 
 impl Search<'_> {
-    /// Uses only `secret` if there is one, so that success proves that the secret suffices. Otherwise tries the
-    /// automatic seals, and then prompts at the terminal. The error lists every way to obtain the key.
+    /// Uses only `secret` if there is one, so that success proves that the secret suffices. Otherwise tries
+    /// the automatic seals, and then prompts at the terminal. The error lists every way to obtain the key.
     pub(crate) async fn run(mut self, secret: Option<&Secret>) -> Result<Unsealed, String> {
         self.add_seals_of_node();
         let opened = match secret {

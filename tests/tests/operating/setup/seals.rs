@@ -1,5 +1,5 @@
-//! The life of a region with each seal provider: setup, a root key rotation, a new node, and restores after the
-//! loss of every disk.
+//! The life of a region with each seal provider: setup, a root key rotation, a new node, and restores after
+//! the loss of every disk.
 
 mod site;
 

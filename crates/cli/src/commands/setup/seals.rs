@@ -1,7 +1,7 @@
 //! The step of `kmsctl setup apply` that gives new nodes their region's seals, and the checks of root keys.
 //!
-//! `kmsd seal init` creates a region's seals on one node. They contain no secret, so the root key passes neither
-//! through the operator's machine nor through a file.
+//! `kmsd seal init` creates a region's seals on one node. They contain no secret, so the root key passes
+//! neither through the operator's machine nor through a file.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -146,7 +146,8 @@ fn find_source<'a>(
     Ok(holders.first().copied())
 }
 
-/// Makes [`Installation::retry`] wait while a node is sealed. A sealed node does not report whether it has data.
+/// Makes [`Installation::retry`] wait while a node is sealed. A sealed node does not report whether it has
+/// data.
 pub(super) fn require_unsealed(installation: &Installation, statuses: &[NodeStatus]) -> Result<(), Failure> {
     let sealed: Vec<&NodeStatus> = statuses.iter().filter(|(_, status)| is_sealed(status)).collect();
     let needs_operator = |(_, status): &&&NodeStatus| {
@@ -212,7 +213,8 @@ pub(super) fn check_root_keys(installation: &Installation, region: &Region, repo
     }
 }
 
-/// Returns a warning for each region that has moved to other seals, but whose generated root key file remains.
+/// Returns a warning for each region that has moved to other seals, but whose generated root key file
+/// remains.
 pub(super) fn leftover_files(topology: &Topology, out: &Path) -> Vec<String> {
     let moved = topology
         .regions

@@ -1,5 +1,5 @@
-//! The credentials of a `kms` seal, in the format of `~/.aws/credentials`. The file is read for every call, so
-//! another program can keep temporary credentials in it up to date.
+//! The credentials of a `kms` seal, in the format of `~/.aws/credentials`. The file is read for every call,
+//! so another program can keep temporary credentials in it up to date.
 
 use crate::{Result, SealError, files};
 use aws_credential_types::Credentials;

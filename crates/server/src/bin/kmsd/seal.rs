@@ -31,7 +31,8 @@ pub(crate) enum SealCommand {
         /// A copy of seal/seals.json from another node's data folder, or a backup
         #[arg(required_unless_present = "share_file")]
         file: Option<PathBuf>,
-        /// Instead, recreate the seal of the shares in this file, or - for standard input. Repeat it for more files
+        /// Instead, recreate the seal of the shares in this file, or - for standard input. Repeat it for more
+        /// files
         #[arg(long, value_name = "FILE", conflicts_with = "file")]
         share_file: Vec<PathBuf>,
     },

@@ -193,8 +193,8 @@ impl Site {
         Ok(())
     }
 
-    /// Kills the nodes, moves the first one's data to `survivor`, and deletes their folders. Then generates the
-    /// files of one new node, and returns its id.
+    /// Kills the nodes, moves the first one's data to `survivor`, and deletes their folders. Then generates
+    /// the files of one new node, and returns its id.
     pub(super) fn lose_nodes(&mut self) -> anyhow::Result<u16> {
         self.stop();
         drop(fs::remove_dir_all(self.path("survivor")));
