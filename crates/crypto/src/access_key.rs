@@ -3,7 +3,7 @@
 
 use crate::error::CryptoError;
 use crate::fields::Fields;
-use crate::wrap::WrappingKey;
+use crate::wrap::{SecretContext, WrappingKey};
 use crate::{CryptoRng, SecretBytes};
 use base64ct::{Base64, Encoding};
 use kms_domain::vocabulary::{AccessKeyId, AccountId, RegionName};
@@ -49,6 +49,14 @@ pub struct AccessKeyContext<'a> {
 }
 
 impl AccessKeyContext<'_> {
+    /// Returns the context in the form that all wrapped secrets share.
+    pub fn of_secret(&self) -> SecretContext {
+        SecretContext {
+            purpose: PURPOSE,
+            fields: self.fields(),
+        }
+    }
+
     fn fields(&self) -> Fields {
         Fields::new(CONTEXT_LABEL)
             .text(self.cluster)

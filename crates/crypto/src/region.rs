@@ -12,6 +12,7 @@ mod hpke_key;
 mod identity;
 mod log_position;
 mod possession;
+mod root_transfer;
 mod session;
 mod shipment;
 mod signing;
@@ -24,6 +25,7 @@ pub use hpke_key::{HpkeKeyPair, HpkePublicKey, SignedHpkeKey};
 pub use identity::{RegionIdentity, RegionLife};
 pub use log_position::log_position_fields;
 pub use possession::possession;
+pub use root_transfer::{TransferKey, decrypt_root_key, encrypt_root_key};
 pub use session::{SessionKey, SessionKeyContext};
 pub use shipment::{
     SHIPMENT_BYTES_MAX, ShipmentContext, ShipmentHeader, decrypt_commitment, decrypt_material,

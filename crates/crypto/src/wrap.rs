@@ -7,10 +7,12 @@
 //! moved to another row, key, account, region or purpose therefore fails to unwrap.
 
 mod backup;
+mod mac_keys;
 mod root;
 mod wrapping;
 
 pub use backup::{BackupId, BackupKey};
+pub use mac_keys::MacKeys;
 pub use root::{RootKey, RootKeyId};
 pub use wrapping::{MaterialContext, WrappingKey};
 
@@ -24,6 +26,15 @@ const SUITE: u8 = 1;
 const KIND_ROOT: u8 = 2;
 const KIND_WRAPPING: u8 = 3;
 const KIND_BACKUP: u8 = 4;
+
+/// The purpose and the location that a wrapped secret other than key material is bound to.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct SecretContext {
+    /// The kind of secret.
+    pub purpose: &'static str,
+    /// Identifies the row that stores it.
+    pub fields: Fields,
+}
 
 fn prefix(kind: u8, key_id: &[u8]) -> Vec<u8> {
     [&[VERSION, SUITE, kind], key_id].concat()

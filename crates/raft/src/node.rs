@@ -17,6 +17,7 @@ mod propose;
 mod quorum;
 mod read;
 mod read_queue;
+mod root_key;
 mod snapshot_now;
 mod start;
 mod status;
@@ -30,7 +31,7 @@ use futures_util::future::BoxFuture;
 use kms_domain::Proposal;
 use kms_domain::vocabulary::Timestamp;
 use kms_proto::internal::raft::v1::raft_internal_server::RaftInternalServer;
-use kms_storage::{DataFolder, LogStore, SnapshotStore, StoreId};
+use kms_storage::{DataFolder, ImageProgress, LogStore, SnapshotStore, StoreId};
 use tokio::sync::{Semaphore, watch};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -78,6 +79,7 @@ pub(crate) struct Inner {
     pub(crate) inbox: SnapshotInbox,
     disk: Arc<DataFolder>,
     snapshots: SnapshotStore,
+    image: ImageProgress,
     pub(crate) cancel: CancellationToken,
 }
 
@@ -100,8 +102,7 @@ pub(crate) struct Core {
     proposals_waiting_bytes: Semaphore,
     /// Held while this node changes the membership.
     changing: tokio::sync::Mutex<()>,
-    /// The id of this node's root key. Not secret.
-    pub(crate) root_key_id: [u8; 16],
+    root_key_ids: std::sync::Mutex<root_key::RootKeyIds>,
     /// The highest feature level that this binary supports.
     pub(crate) feature_level: u32,
     started_at: Instant,

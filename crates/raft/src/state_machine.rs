@@ -14,8 +14,11 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt};
 use kms_domain::model::key_event::KeyEvent;
+use kms_domain::model::key_hierarchy::HierarchyEvent;
 use kms_domain::model::rows::RowChange;
 use kms_domain::rules::events::key_events;
+use kms_domain::state::hierarchy_events;
+use kms_domain::vocabulary::Timestamp;
 use kms_domain::{KmsError, Reply, State};
 use kms_storage::{SnapshotStore, StateHash, StorageError};
 use openraft::OptionalSend;
@@ -54,6 +57,7 @@ pub(crate) struct Recovered {
 struct Unwritten {
     changes: Vec<(Bytes, Option<Bytes>)>,
     events: Vec<(u64, KeyEvent)>,
+    milestones: Vec<(u64, Timestamp, HierarchyEvent)>,
 }
 
 /// Applies committed entries. It is the only writer of the state.
@@ -159,6 +163,10 @@ impl StateMachine {
                 unwritten
                     .events
                     .extend(events.into_iter().map(|event| (index, event)));
+                let milestones = hierarchy_events(&applied.changes).into_iter();
+                unwritten
+                    .milestones
+                    .extend(milestones.map(|event| (index, proposal.time, event)));
                 self.effects.emit(index, applied.effects);
                 Some(applied.result)
             }
@@ -170,6 +178,9 @@ impl StateMachine {
     async fn write(&mut self, unwritten: Unwritten) {
         if !unwritten.events.is_empty() {
             self.recorder.record(unwritten.events).await;
+        }
+        if !unwritten.milestones.is_empty() {
+            self.recorder.record_milestones(unwritten.milestones).await;
         }
         if let Some(applied) = self.applied {
             self.image

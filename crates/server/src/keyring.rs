@@ -2,21 +2,27 @@
 //! regions, and the signing key.
 //!
 //! The state stores these keys wrapped under the root key. The keyring unwraps them on first use and keeps
-//! them in locked memory until the process exits. It performs no authorization.
+//! them in locked memory until they retire or the process exits. It performs no authorization.
 
 mod access_keys;
 mod generate;
 mod import;
+mod key_stores;
+mod proxy_credentials;
+mod roots;
+mod secrets;
 mod sessions;
 #[cfg(test)]
 mod tests;
+
+pub(crate) use roots::StorageRoot;
 
 pub use generate::HPKE_VALIDITY_DAYS;
 
 use crate::errors::OperationError;
 use kms_crypto::region::{HpkeKeyPair, RegionSigningKey, SessionKey, handover_fields};
-use kms_crypto::wrap::{MaterialContext, RootKey, WrappingKey};
-use kms_crypto::{CryptoError, CryptoRng, Fields, KeyMaterial, MaterialName, SecretKey256};
+use kms_crypto::wrap::{MacKeys, MaterialContext, RootKey, RootKeyId, SecretContext, WrappingKey};
+use kms_crypto::{CryptoError, CryptoRng, Fields, KeyMaterial, MaterialName};
 use kms_domain::model::error::StateProblem;
 use kms_domain::model::key::{Key, KeyName, Material, WrappedMaterial};
 use kms_domain::model::multi_region::HandoverProof;
@@ -27,6 +33,7 @@ use kms_replication::{KeyRing, KeyRingError};
 use moka::sync::Cache;
 use rand::rand_core::UnwrapErr;
 use rand::rngs::SysRng;
+use roots::Roots;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -37,56 +44,62 @@ const SESSION_KEYS_MAX: u64 = 10_000;
 const HPKE_PURPOSE: &str = "hpke-private";
 const SIGNING_PURPOSE: &str = "region-signing";
 const PLACE_LABEL: &str = "concord.kms/region-private/v1";
-const MARKER_PURPOSE: &str = "pagination-marker";
-const IMPORT_TOKEN_PURPOSE: &str = "import-token";
 const IMPORT_WRAPPING_PURPOSE: &str = "import-wrapping-private";
 const IMPORT_WRAPPING_LABEL: &str = "concord.kms/import-wrapping-place/v1";
 
-/// The keys unwrapped so far. The bytes of a key id never change, so entries are never evicted.
+/// The keys unwrapped so far. The bytes of a key id never change, even when the root key does.
 #[derive(Default)]
 struct KeyCache {
     wrapping: BTreeMap<WrappingKeyId, Arc<WrappingKey>>,
     hpke: BTreeMap<HpkeKeyId, Arc<HpkeKeyPair>>,
     signing: BTreeMap<Incarnation, Arc<RegionSigningKey>>,
+    mac: Option<Arc<MacKeys>>,
 }
 
 /// The root key and the region keys that it protects, unwrapped on first use.
 pub struct Keyring {
-    root: RootKey,
-    marker_key: SecretKey256,
-    import_token_key: SecretKey256,
+    roots: Mutex<Roots>,
     cache: Mutex<KeyCache>,
     session_keys: Cache<[u8; 32], Arc<SessionKey>>,
 }
 
 impl Keyring {
     /// Creates a keyring from the region's root key.
-    ///
-    /// # Errors
-    /// [`CryptoError::Library`] if key derivation fails.
-    pub fn new(root: RootKey) -> Result<Self, CryptoError> {
-        Ok(Self {
-            marker_key: root.derive(MARKER_PURPOSE)?,
-            import_token_key: root.derive(IMPORT_TOKEN_PURPOSE)?,
-            root,
+    pub fn new(root: RootKey) -> Self {
+        Self {
+            roots: Mutex::new(Roots {
+                current: Arc::new(root),
+                others: BTreeMap::new(),
+            }),
             cache: Mutex::default(),
             session_keys: Cache::new(SESSION_KEYS_MAX),
-        })
+        }
     }
 
-    /// The root key, from which the storage layer derives its keys.
-    pub const fn root(&self) -> &RootKey {
-        &self.root
-    }
-
-    /// The key that authenticates pagination markers. It is the same on all nodes of the region.
-    pub fn marker_key(&self) -> &[u8; 32] {
-        self.marker_key.expose()
-    }
-
-    /// The key that authenticates import tokens. It is the same on all nodes of the region.
-    pub fn import_token_key(&self) -> &[u8; 32] {
-        self.import_token_key.expose()
+    /// Returns the region's MAC keys. They are the same on all nodes, and survive every rotation.
+    ///
+    /// # Errors
+    /// If the region is not bootstrapped or the wrapping key cannot be unwrapped.
+    pub fn mac_keys(&self, state: &State) -> Result<Arc<MacKeys>, OperationError> {
+        if let Some(cached) = &self.cache().mac {
+            return Ok(Arc::clone(cached));
+        }
+        let region = region_of(state)?;
+        let keys = Arc::new(match state.key_hierarchy() {
+            Some(row) => {
+                let key = self.wrapping_key(state, row.mac_keys.wrapping_key)?;
+                MacKeys::unwrap(&key, region, &row.mac_keys.bytes)?
+            }
+            None => {
+                let (root, key) = (
+                    self.root_of(state)?,
+                    self.wrapping_key(state, region.wrapping_key)?,
+                );
+                MacKeys::derive(&root, &key, &region.cluster)?
+            }
+        });
+        self.cache().mac = Some(Arc::clone(&keys));
+        Ok(keys)
     }
 
     /// Calls `use_it` with the operating system's random number generator.
@@ -169,7 +182,11 @@ impl Keyring {
         let row = state
             .wrapping_key(id)
             .ok_or_else(|| missing("wrapping key", id))?;
-        Ok(self.unwrap_wrapping_key(region_of(state)?, row)?)
+        self.unwrap_wrapping_key(region_of(state)?, row).map_err(|error| {
+            // A node that lacks a new root key obtains it shortly, so the caller should retry.
+            let lacking = self.required_root(RootKeyId(row.root_key_id)).err();
+            lacking.unwrap_or_else(|| error.into())
+        })
     }
 
     /// Returns the region's HPKE key pair with this id.
@@ -198,9 +215,9 @@ impl Keyring {
             return Ok(Arc::clone(cached));
         }
         let (cluster, name) = (&region.cluster, &region.name);
-        let key = self
-            .root
-            .unwrap_wrapping_key(cluster, name, row.id, &row.wrapped)?;
+        let key =
+            self.root_that_wrapped(&row.wrapped)?
+                .unwrap_wrapping_key(cluster, name, row.id, &row.wrapped)?;
         let key = Arc::new(key);
         self.cache().wrapping.insert(row.id, Arc::clone(&key));
         Ok(key)
@@ -211,9 +228,11 @@ impl Keyring {
             return Ok(Arc::clone(cached));
         }
         let place = private_place(region).number(row.id);
-        let seed = self
-            .root
-            .unwrap(HPKE_PURPOSE, place.as_bytes(), &row.private_wrapped)?;
+        let seed = self.root_that_wrapped(&row.private_wrapped)?.unwrap(
+            HPKE_PURPOSE,
+            place.as_bytes(),
+            &row.private_wrapped,
+        )?;
         let pair = Arc::new(HpkeKeyPair::from_private_bytes(row.id, &seed)?);
         if pair.public().to_bytes() != row.public[..] {
             return Err(CryptoError::StoredFormat(
@@ -230,7 +249,9 @@ impl Keyring {
         }
         let place = private_place(region);
         let wrapped = &region.signing_private_wrapped;
-        let seed = self.root.unwrap(SIGNING_PURPOSE, place.as_bytes(), wrapped)?;
+        let seed = self
+            .root_that_wrapped(wrapped)?
+            .unwrap(SIGNING_PURPOSE, place.as_bytes(), wrapped)?;
         let key = Arc::new(RegionSigningKey::from_private_bytes(&seed)?);
         if *key.verifying_key().as_bytes() != region.signing_public {
             return Err(CryptoError::StoredFormat(

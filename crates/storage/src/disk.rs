@@ -3,6 +3,7 @@
 //! ```text
 //! audit/       the audit trail, unless it is configured elsewhere (see kms-trail)
 //! lock         locked while a process uses the folder
+//! seal/        the sealed copies of the root key (see kms-seal)
 //! reserve      disk space reserved for the log
 //! log.redb     log, vote, committed log id, purge point, snapshot index, identity, boot count, peers,
 //!              log positions of other regions, superseded marker
@@ -21,6 +22,7 @@ mod format;
 mod owner;
 mod peers;
 mod regions;
+mod root_keys;
 mod superseded;
 mod trail;
 
@@ -347,13 +349,16 @@ fn refuse_unfinished_restore(path: &Path) -> Result<(), StorageError> {
 /// The folder that a newly created file system has in its root.
 const FILE_SYSTEM_FOLDER: &str = "lost+found";
 
+/// The folder of the node's seals, which must exist before a restore can be unsealed.
+const SEAL_FOLDER: &str = "seal";
+
 /// Checks that the folder is empty, or empties it if it holds an interrupted restore. Never deletes other
 /// data.
 fn prepare_for_restore(path: &Path, was_interrupted: bool) -> Result<(), StorageError> {
     let cannot = || format!("cannot empty {}", path.display());
     for entry in fs::read_dir(path).map_err(StorageError::io(cannot()))? {
         let entry = entry.map_err(StorageError::io(cannot()))?;
-        let preserved = [LOCK_FILE, RESTORING_FILE, FILE_SYSTEM_FOLDER];
+        let preserved = [LOCK_FILE, RESTORING_FILE, FILE_SYSTEM_FOLDER, SEAL_FOLDER];
         if preserved.iter().any(|name| entry.file_name() == *name) {
             continue;
         }

@@ -58,6 +58,11 @@ impl StorageCipher {
         Self { key, node_id }
     }
 
+    /// Returns the storage key, so that it can be wrapped under another root key.
+    pub(crate) fn key(&self) -> &[u8; 32] {
+        &self.key
+    }
+
     /// Returns the additional data for a log entry or row: (node id, kind, row key or index, term).
     pub(crate) fn row_aad(&self, kind: &str, key: &[u8], term: u64) -> Vec<u8> {
         Fields::new("concord.storage/v1")

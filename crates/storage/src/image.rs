@@ -189,6 +189,26 @@ impl ImageStore {
     pub fn persisted_index(&self) -> Option<u64> {
         self.owner.shared.persisted_index()
     }
+
+    /// Returns a handle that does not keep the writer running.
+    pub fn progress(&self) -> ImageProgress {
+        ImageProgress(Arc::clone(&self.owner.shared))
+    }
+}
+
+/// Requests a rebuild of the image, and observes it.
+pub struct ImageProgress(Arc<Shared>);
+
+impl ImageProgress {
+    /// Has the image deleted and written again, starting when the next entry is applied.
+    pub fn request_rebuild(&self, reason: &str) {
+        self.0.mark_for_rebuild(reason);
+    }
+
+    /// Returns whether a rebuild is outstanding. A disabled image is never rebuilt.
+    pub fn is_rebuilding(&self) -> bool {
+        self.0.is_rebuilding()
+    }
 }
 
 impl Drop for Owner {

@@ -27,7 +27,9 @@ pub use disk::{Boot, DATA_FORMAT_VERSION, DataFolder, FolderOwner, PeerPresence,
 pub use disk_space::{DiskCalls, DiskSpace, PlainDisk, ReservedSpace, Writable, allocate_by_writing};
 pub use encryption::{ENCRYPTION_OVERHEAD_BYTES, RootKey, RootKeyError, StorageCipher};
 pub use error::StorageError;
-pub use image::{ImageBatch, ImageMeta, ImageOptions, ImageOutcome, ImageRows, ImageStore, OnRow};
+pub use image::{
+    ImageBatch, ImageMeta, ImageOptions, ImageOutcome, ImageProgress, ImageRows, ImageStore, OnRow,
+};
 pub use log::{FatalHook, LogMark, LogOptions, LogRecord, LogStore};
 pub use snapshot::{
     SNAPSHOT_FORMAT_VERSION, SnapshotChunk, SnapshotInfo, SnapshotOptions, SnapshotReader, SnapshotReceiver,

@@ -279,6 +279,11 @@ impl LogStore {
         self.shared().reserve.folder()
     }
 
+    /// Returns the database, for the unencrypted rows. redb makes their writer wait for the log's.
+    pub(crate) fn database(&self) -> &Database {
+        &self.shared().database
+    }
+
     pub(crate) fn reserve(&self) -> &Reserve {
         &self.shared().reserve
     }

@@ -6,7 +6,7 @@
 
 mod access;
 mod audit;
-mod aws_client;
+pub(crate) mod aws_client;
 mod expected;
 mod keys;
 

@@ -1,5 +1,6 @@
 //! `kmsctl region`: manages a region's nodes and its pairing with other regions.
 
+pub(super) mod hierarchy;
 mod narrow;
 mod nodes;
 mod pair;
@@ -114,6 +115,20 @@ what the region writes afterwards. Without this command, the region raises the l
     Snapshot,
     /// List the wrapping keys, which encrypt key material at rest
     WrappingKeys,
+    /// Show the root key and the wrapping key, the progress of their rotation, and what has been destroyed
+    KeyHierarchy,
+    /// Replace the wrapping key, now or on a schedule
+    RotateWrappingKey(hierarchy::RotateWrappingKey),
+    /// End the sessions from before the last wrapping key rotation, so that the old keys can retire
+    EndSessions {
+        #[command(flatten)]
+        patience: hierarchy::progress::Patience,
+        /// Do not ask for confirmation
+        #[arg(long, short)]
+        yes: bool,
+    },
+    /// Make the material of deleted keys unrecoverable from the nodes' disks
+    DestroyDeletedKeys(hierarchy::DestroyDeletedKeys),
 }
 
 impl RegionCommand {
@@ -137,6 +152,10 @@ impl RegionCommand {
             Self::Unfence(unfence) => unfence.run(session).await,
             Self::Snapshot => nodes::snapshot(session).await,
             Self::WrappingKeys => nodes::wrapping_keys(session).await,
+            Self::KeyHierarchy => hierarchy::show(session).await,
+            Self::RotateWrappingKey(command) => command.run(session).await,
+            Self::EndSessions { patience, yes } => hierarchy::end_sessions(session, *yes, patience).await,
+            Self::DestroyDeletedKeys(command) => command.run(session).await,
         }
     }
 }

@@ -1,6 +1,7 @@
 //! Authenticates the copies of its blocks (deny list entries) that a region stores in its peers.
 
 use super::RegionLife;
+use crate::SecretKey256;
 use crate::envelope::derive;
 use crate::error::CryptoError;
 use crate::fields::Fields;
@@ -9,8 +10,8 @@ use aws_lc_rs::hmac;
 
 const LABEL: &str = "concord.kms/block-copy/v1";
 
-/// The MAC key for copies of blocks. It is derived from a wrapping key, which a restore preserves, unlike the
-/// region's signing key.
+/// The MAC key for copies of blocks. It is derived from the region's first wrapping key and kept in
+/// [`crate::wrap::MacKeys`], so every backup contains it, unlike the region's signing key.
 pub struct BlockCopyKey(hmac::Key);
 
 impl BlockCopyKey {
@@ -19,8 +20,18 @@ impl BlockCopyKey {
     /// # Errors
     /// [`CryptoError::Library`].
     pub fn derive(wrapping_key: &WrappingKey, cluster: &str) -> Result<Self, CryptoError> {
-        let key = derive(&wrapping_key.key, LABEL.as_bytes(), cluster.as_bytes())?;
-        Ok(Self(hmac::Key::new(hmac::HMAC_SHA256, key.expose())))
+        Ok(Self::from_bytes(&Self::derive_bytes(wrapping_key, cluster)?))
+    }
+
+    pub(crate) fn derive_bytes(
+        wrapping_key: &WrappingKey,
+        cluster: &str,
+    ) -> Result<SecretKey256, CryptoError> {
+        derive(&wrapping_key.key, LABEL.as_bytes(), cluster.as_bytes())
+    }
+
+    pub(crate) fn from_bytes(key: &SecretKey256) -> Self {
+        Self(hmac::Key::new(hmac::HMAC_SHA256, key.expose()))
     }
 
     /// Computes the MAC of an encoded block that is in force in the incarnation `owner`.

@@ -1,7 +1,7 @@
 //! The root key. Each region has one, shared by all its nodes. A seal provider holds it, and it never enters
 //! Raft.
 
-use super::{KIND_ROOT, WrappingKey, decrypt_bound, encrypt_bound, parse_key_id, prefix};
+use super::{KIND_ROOT, SecretContext, WrappingKey, decrypt_bound, encrypt_bound, parse_key_id, prefix};
 use crate::error::CryptoError;
 use crate::fields::Fields;
 use crate::{CryptoRng, SecretBytes, SecretKey256};
@@ -36,7 +36,7 @@ pub struct RootKey {
 }
 
 impl RootKey {
-    /// Generates a root key. `seal init` does this once per region.
+    /// Generates a root key.
     pub fn generate(rng: &mut dyn CryptoRng) -> Self {
         let mut id = [0; 16];
         rng.fill_bytes(&mut id);
@@ -108,6 +108,14 @@ impl RootKey {
         let key = SecretKey256::copy_of(bytes.expose())
             .ok_or(CryptoError::StoredFormat("a wrapping key must be 32 bytes"))?;
         Ok(WrappingKey::from_parts(id, key))
+    }
+
+    /// Returns the context that the region's wrapping key with this id is bound to.
+    pub fn wrapping_key_context(cluster: &str, region: &RegionName, id: WrappingKeyId) -> SecretContext {
+        SecretContext {
+            purpose: WRAPPING_KEY_PURPOSE,
+            fields: wrapping_key_context(cluster, region, id),
+        }
     }
 
     /// Derives a key for short-lived data, such as the MACs of pagination markers. All nodes of a region

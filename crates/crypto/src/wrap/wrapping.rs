@@ -1,6 +1,6 @@
 //! Wrapping keys, which protect a region's key material in rows, the log and snapshots.
 
-use super::{KIND_WRAPPING, decrypt_bound, encrypt_bound, parse_key_id, prefix};
+use super::{KIND_WRAPPING, SecretContext, decrypt_bound, encrypt_bound, parse_key_id, prefix};
 use crate::error::CryptoError;
 use crate::fields::Fields;
 use crate::material::{KeyMaterial, MaterialCommitment, MaterialName};
@@ -28,6 +28,16 @@ pub struct MaterialContext<'a> {
     pub origin: KeyOrigin,
     /// The version of the row's encoding, so that an old row is not read as a new one.
     pub row_format: u64,
+}
+
+impl MaterialContext<'_> {
+    /// Returns the context of this material's commitment.
+    pub fn of_commitment(&self) -> SecretContext {
+        SecretContext {
+            purpose: COMMITMENT_PURPOSE,
+            fields: commitment_context(self),
+        }
+    }
 }
 
 /// A region's key that wraps key material at rest.
@@ -61,13 +71,38 @@ impl WrappingKey {
         material: &KeyMaterial,
         rng: &mut dyn CryptoRng,
     ) -> Result<Vec<u8>, CryptoError> {
+        self.wrap_material_bytes(context, material.bytes(), rng)
+    }
+
+    /// Like [`WrappingKey::wrap_material`], for bytes that need not be valid for the key's spec.
+    ///
+    /// # Errors
+    /// [`CryptoError::Library`].
+    pub fn wrap_material_bytes(
+        &self,
+        context: &MaterialContext<'_>,
+        bytes: &[u8],
+        rng: &mut dyn CryptoRng,
+    ) -> Result<Vec<u8>, CryptoError> {
         encrypt_bound(
             &self.key,
             &self.prefix(),
             &self.bound_material(context),
-            material.bytes(),
+            bytes,
             rng,
         )
+    }
+
+    /// Like [`WrappingKey::unwrap_material`], without parsing the plaintext.
+    ///
+    /// # Errors
+    /// [`CryptoError::Unwrap`] for every failure.
+    pub fn unwrap_material_bytes(
+        &self,
+        context: &MaterialContext<'_>,
+        wrapped: &[u8],
+    ) -> Result<SecretBytes, CryptoError> {
+        decrypt_bound(&self.key, &self.prefix(), &self.bound_material(context), wrapped)
     }
 
     /// Unwraps the output of [`WrappingKey::wrap_material`].
@@ -80,8 +115,7 @@ impl WrappingKey {
         context: &MaterialContext<'_>,
         wrapped: &[u8],
     ) -> Result<KeyMaterial, CryptoError> {
-        let bytes = decrypt_bound(&self.key, &self.prefix(), &self.bound_material(context), wrapped)?;
-        KeyMaterial::from_bytes(context.spec, &bytes)
+        KeyMaterial::from_bytes(context.spec, &self.unwrap_material_bytes(context, wrapped)?)
     }
 
     /// Wraps a commitment, binding it to the cluster, region and name of its material.

@@ -62,6 +62,10 @@ impl AccessKey {
     pub(crate) fn wrapped_parts(&self) -> Vec<&WrappedMaterial> {
         self.secret.iter().collect()
     }
+
+    pub(crate) fn wrapped_parts_mut(&mut self) -> Vec<&mut WrappedMaterial> {
+        self.secret.iter_mut().collect()
+    }
 }
 
 /// Whether an access key is accepted.

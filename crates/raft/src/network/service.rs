@@ -144,10 +144,12 @@ impl RaftInternal for RaftService {
             .admit(request, CallerRequirement::RegionNode)
             .await?;
         let initialized = self.node.core.raft.is_initialized().await.map_err(stopped)?;
+        let (root_key_id, other_root_key_ids) = self.node.core.reported_root_keys();
         Ok(Response::new(pb::IdentifyResponse {
             header: self.header(),
             initialized,
-            root_key_id: Bytes::copy_from_slice(&self.node.core.root_key_id),
+            root_key_id,
+            other_root_key_ids,
             applied_index: Some(self.node.core.applied_index()),
             feature_level: self.node.core.feature_level,
             raises_feature_level: self.node.core.raises_feature_level(),

@@ -33,7 +33,7 @@ pub(super) struct Identified {
     pub(super) initialized: bool,
     /// The highest feature level that its binary supports.
     pub(super) feature_level: u32,
-    /// An error message, if it holds a different root key than this node.
+    /// An error message, if it lacks the region's root key.
     pub(super) other_root_key: Option<String>,
 }
 
@@ -74,7 +74,7 @@ impl Core {
                 Err(error) => return Err(unreachable_message(&error, node_id, address)),
             }
         };
-        let other_root_key = self.other_root_key(node_id, &response.root_key_id);
+        let other_root_key = self.other_root_key(node_id, &response);
         let refused = |error: PeerRejection| {
             format!("{error}: a node id cannot be reused with a different disk; give the node a new id")
         };
@@ -91,21 +91,6 @@ impl Core {
             initialized: response.initialized,
             feature_level: feature_level_of(&response),
             other_root_key,
-        })
-    }
-
-    /// Returns an error message if a node holds a different root key. Such a node could not unwrap the
-    /// region's keys, and as the leader it would halt rotation and replication.
-    fn other_root_key(&self, node_id: NodeId, found: &[u8]) -> Option<String> {
-        let own = &self.root_key_id;
-        (found != own).then(|| {
-            format!(
-                "node {node_id} holds root key {}, but this node holds {}: generate the root key once, copy \
-                 its file to every node of the region, and empty the data folder of any node that was \
-                 started with a different key",
-                hex(found),
-                hex(own)
-            )
         })
     }
 

@@ -56,8 +56,10 @@ impl Node {
         self.require_leader(deadline).await?;
         let (core, node_id) = (&self.inner.core, new.node_id);
         let membership = core.settled_membership(deadline).await?;
+        let root_key = core.required_root_key();
         let member = self.member_to_add(new, &membership, deadline).await?;
         core.change(&Goal::Learner(node_id, member), deadline).await?;
+        core.check_root_key_unchanged(node_id, root_key)?;
         let voters: BTreeSet<NodeId> = membership.voter_ids().collect();
         if !voters.contains(&node_id) {
             self.wait_until_caught_up(node_id, deadline).await?;

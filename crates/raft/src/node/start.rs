@@ -11,6 +11,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::observe::observe;
 use super::read_queue::ReadQueue;
+use super::root_key::RootKeyIds;
 use super::{Clock, Core, Inner, Node, QuorumContact, boot_count, change, introduction, levels, read};
 use crate::error::StartError;
 use crate::log_store::RaftLog;
@@ -95,6 +96,7 @@ impl Node {
         levels::check_level_supported(&recovered.state, feature_level).map_err(StartError::State)?;
         let leads = Arc::new(AtomicBool::new(false));
         let (effects, effects_rx) = mpsc::channel(EFFECTS_WAITING_MAX);
+        let image_progress = image.progress();
         let feed = ImageFeed::new(image, &recovered.membership);
         let effects = EffectSender::new(effects, Arc::clone(&leads));
         let machine = StateMachine::new(
@@ -133,7 +135,10 @@ impl Node {
             changing: tokio::sync::Mutex::default(),
             settings,
             observed: observed.clone(),
-            root_key_id,
+            root_key_ids: std::sync::Mutex::new(RootKeyIds {
+                current: root_key_id,
+                others: Vec::new(),
+            }),
             feature_level,
             started_at: Instant::now(),
             quorum_contact: QuorumContact::default(),
@@ -150,6 +155,7 @@ impl Node {
             inbox,
             disk,
             snapshots,
+            image: image_progress,
             cancel,
         });
         Ok(Started {

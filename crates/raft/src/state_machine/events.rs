@@ -2,6 +2,8 @@
 
 use futures_util::future::BoxFuture;
 use kms_domain::model::key_event::KeyEvent;
+use kms_domain::model::key_hierarchy::HierarchyEvent;
+use kms_domain::vocabulary::Timestamp;
 
 /// Records automatic key events at least once.
 ///
@@ -11,6 +13,11 @@ use kms_domain::model::key_event::KeyEvent;
 pub trait EventRecorder: Send + Sync {
     /// Makes the events durable. Each comes with the index of its log entry. Apply waits for this call.
     fn record(&self, events: Vec<(u64, KeyEvent)>) -> BoxFuture<'_, ()>;
+
+    /// Likewise records the milestones of wrapping key and root key rotations, each with its entry's time.
+    fn record_milestones(&self, _: Vec<(u64, Timestamp, HierarchyEvent)>) -> BoxFuture<'_, ()> {
+        Box::pin(async {})
+    }
 }
 
 /// Discards all events, for a node that has no audit trail.

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kms_crypto::region::{BlockCopyKey, RegionLife};
+use kms_crypto::wrap::MacKeys;
 use kms_domain::feature_level::PEER_BLOCKS_LEVEL;
 use kms_domain::limits::{BLOCKS_PER_COMMAND_MAX, PEER_BLOCKS_MAX};
 use kms_domain::model::command::RestoreBlocks;
@@ -175,13 +176,20 @@ fn own_key(shared: &Shared) -> Result<(Arc<Region>, BlockCopyKey), ReplicationEr
     let own = state
         .region()
         .filter(|_| state.fence_reason() != Some(FenceReason::NewIncarnation));
-    // Every backup contains the first wrapping key.
-    let Some((own, row)) = own.zip(state.wrapping_keys().next()) else {
+    let stored = state.key_hierarchy().map(|row| &row.mac_keys);
+    let row = match stored {
+        Some(stored) => state.wrapping_key(stored.wrapping_key),
+        None => state.wrapping_keys().next(),
+    };
+    let Some((own, row)) = own.zip(row) else {
         return Err(ReplicationError::Region("its state is out of date".to_owned()));
     };
     let wrapping_key = shared.key_ring.wrapping_key(own, row);
     let wrapping_key = wrapping_key.map_err(|error| ReplicationError::KeyRing(error.0))?;
-    let key = BlockCopyKey::derive(&wrapping_key, &own.cluster);
+    let key = match stored {
+        Some(stored) => MacKeys::unwrap(&wrapping_key, own, &stored.bytes).map(|keys| keys.block_copies()),
+        None => BlockCopyKey::derive(&wrapping_key, &own.cluster),
+    };
     let key = key.map_err(|error| ReplicationError::KeyRing(error.to_string()))?;
     Ok((Arc::clone(own), key))
 }

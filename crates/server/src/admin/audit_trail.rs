@@ -59,7 +59,7 @@ impl AdminCall {
         if !(1..=EVENTS_MAX).contains(&limit) {
             return Err(KmsError::Validation(format!("limit must be between 1 and {EVENTS_MAX}")).into());
         }
-        let markers = crate::service::marker::Markers::new(self.keyring.marker_key());
+        let markers = crate::service::marker::Markers::for_operators(&self.keyring)?;
         let position = match &request.marker {
             None => Position::now(self.clock.now()),
             Some(marker) => {

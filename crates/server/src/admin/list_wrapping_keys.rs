@@ -2,10 +2,7 @@
 
 use super::call::AdminCall;
 use crate::errors::OperationError;
-use kms_domain::State;
-use kms_domain::vocabulary::WrappingKeyId;
 use kms_proto::admin::v1;
-use std::collections::BTreeMap;
 
 impl AdminCall {
     /// Lists the region's wrapping keys, with the number of secrets that each one wraps.
@@ -15,7 +12,6 @@ impl AdminCall {
     ) -> Result<v1::ListWrappingKeysResponse, OperationError> {
         let view = self.view().await?;
         let state = &view.state;
-        let references = references(state);
         let current = state.region().map(|region| region.wrapping_key);
         let wrapping_keys = state
             .wrapping_keys()
@@ -23,7 +19,7 @@ impl AdminCall {
                 id: row.id.to_string(),
                 state: status(row.retired, current == Some(row.id)).to_owned(),
                 root_key_id: kms_crypto::wrap::RootKeyId(row.root_key_id).to_string(),
-                reference_count: references.get(&row.id).copied().unwrap_or(0),
+                reference_count: state.secrets_wrapped_by(row.id),
             })
             .collect();
         Ok(v1::ListWrappingKeysResponse { wrapping_keys })
@@ -36,14 +32,4 @@ const fn status(retired: bool, current: bool) -> &'static str {
         (false, true) => "Current",
         (false, false) => "Retiring",
     }
-}
-
-fn references(state: &State) -> BTreeMap<WrappingKeyId, u64> {
-    let mut counts = BTreeMap::new();
-    for row in state.rows() {
-        for wrapped in row.wrapped() {
-            *counts.entry(wrapped.wrapping_key).or_insert(0) += 1;
-        }
-    }
-    counts
 }

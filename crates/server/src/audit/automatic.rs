@@ -3,10 +3,14 @@
 //! Every node records each event when it applies the log entry, so no leader's crash can lose one. All copies
 //! have the same `eventID`, and searches show one of them.
 
+mod milestones;
+
 use super::recording::{KMS_SOURCE, key_resource};
 use futures_util::future::{BoxFuture, join_all};
 use kms_domain::model::key::RotationKind;
 use kms_domain::model::key_event::{KeyEvent, KeyEventKind};
+use kms_domain::model::key_hierarchy::HierarchyEvent;
+use kms_domain::vocabulary::Timestamp;
 use kms_raft::EventRecorder;
 use kms_trail::{Entry, Event, Identity, NOTE, Query, Record, Term, Trail, digest_of};
 use serde_json::json;
@@ -34,26 +38,33 @@ pub(super) struct KeyEventRecorder {
 
 impl EventRecorder for KeyEventRecorder {
     fn record(&self, events: Vec<(u64, KeyEvent)>) -> BoxFuture<'_, ()> {
-        Box::pin(async move {
-            let entries: Vec<Entry> = events
-                .into_iter()
-                .filter_map(|(index, event)| self.entry(index, event))
-                .collect();
-            let writes = join_all(entries.into_iter().map(|entry| self.trail.write(entry)));
-            // After a timeout or a disk error, the trail keeps the records in memory and writes them later.
-            match tokio::time::timeout(WRITE_TIMEOUT, writes).await {
-                Ok(results) => {
-                    if let Some(error) = results.into_iter().find_map(Result::err) {
-                        tracing::warn!(%error, "cannot write automatic key events to the audit trail now");
-                    }
-                }
-                Err(_) => tracing::warn!("the audit trail is slow to write automatic key events"),
-            }
-        })
+        let entries = events
+            .into_iter()
+            .filter_map(|(index, event)| self.entry(index, event));
+        Box::pin(self.write(entries.collect()))
+    }
+
+    fn record_milestones(&self, events: Vec<(u64, Timestamp, HierarchyEvent)>) -> BoxFuture<'_, ()> {
+        let entries = events.into_iter();
+        let entries = entries.filter_map(|(index, time, event)| self.milestone_entry(index, time, event));
+        Box::pin(self.write(entries.collect()))
     }
 }
 
 impl KeyEventRecorder {
+    async fn write(&self, entries: Vec<Entry>) {
+        let writes = join_all(entries.into_iter().map(|entry| self.trail.write(entry)));
+        // After a timeout or a disk error, the trail keeps the records in memory and writes them later.
+        match tokio::time::timeout(WRITE_TIMEOUT, writes).await {
+            Ok(results) => {
+                if let Some(error) = results.into_iter().find_map(Result::err) {
+                    tracing::warn!(%error, "cannot write automatic key events to the audit trail now");
+                }
+            }
+            Err(_) => tracing::warn!("the audit trail is slow to write automatic key events"),
+        }
+    }
+
     /// Returns the record of an event of the log entry at `log_index`, unless the trail already has it.
     fn entry(&self, log_index: u64, KeyEvent { key, time, kind }: KeyEvent) -> Option<Entry> {
         let mut details = json!({ "keyId": key.key_id.to_string() });
@@ -79,12 +90,7 @@ impl KeyEventRecorder {
         // Nodes of all versions must derive the same id.
         let material = details["keyMaterialId"].as_str().unwrap_or_default();
         let seed = format!("{log_index} {name} {} {material}", resource.arn);
-        let [a, b, c, d, e, f, g, h, i, j, ..] = digest_of(seed.as_bytes()).0;
-        let id = Builder::from_unix_timestamp_millis(time.0, &[a, b, c, d, e, f, g, h, i, j]);
-        let id = id.into_uuid().to_string();
-        if Some(log_index) <= self.last_index_at_start && self.has_recorded(&id, &resource.arn, time.0) {
-            return None;
-        }
+        let id = self.new_event_id(log_index, &seed, Some(&resource.arn), time)?;
         let seconds = i64::try_from(time.0 / 1_000).unwrap_or(i64::MAX);
         let event = Event {
             event_time: jiff::Timestamp::from_second(seconds)
@@ -110,10 +116,21 @@ impl KeyEventRecorder {
         Some(Entry::new(&event, Record::Outcome(id.clone())))
     }
 
+    /// Derives an event's id from `seed`. Returns `None` if the trail already has that event.
+    fn new_event_id(&self, log_index: u64, seed: &str, arn: Option<&str>, time: Timestamp) -> Option<String> {
+        let [a, b, c, d, e, f, g, h, i, j, ..] = digest_of(seed.as_bytes()).0;
+        let id = Builder::from_unix_timestamp_millis(time.0, &[a, b, c, d, e, f, g, h, i, j]);
+        let id = id.into_uuid().to_string();
+        let is_recorded = Some(log_index) <= self.last_index_at_start && self.has_recorded(&id, arn, time.0);
+        (!is_recorded).then_some(id)
+    }
+
     /// A node that restarts applies some entries again. Searches hide a repetition that this check misses.
-    fn has_recorded(&self, id: &str, arn: &str, time_ms: u64) -> bool {
+    fn has_recorded(&self, id: &str, arn: Option<&str>, time_ms: u64) -> bool {
+        let mut terms = vec![Term::Id(id), Term::ReadOnly(false)];
+        terms.extend(arn.map(Term::Resource));
         let query = Query {
-            terms: vec![Term::Id(id), Term::Resource(arn), Term::ReadOnly(false)],
+            terms,
             from_ms: time_ms.saturating_sub(CLOCK_SKEW_MS),
             to_ms: u64::MAX,
             before: u64::MAX,

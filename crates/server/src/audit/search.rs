@@ -94,15 +94,15 @@ impl Source {
     }
 }
 
-/// Returns the id and the key of an automatic event, of which each node has a copy.
-fn automatic(line: &TrailLine) -> Option<(String, String)> {
+/// Returns the id of an automatic event, of which each node has a copy, and its key if it has one.
+fn automatic(line: &TrailLine) -> Option<(String, Option<String>)> {
     let text = Some(&line.text).filter(|text| text.contains(SERVICE))?;
     let event = serde_json::from_str::<Event<'_>>(text)
         .ok()
         .filter(Event::is_automatic)?;
     Some((
         event.event_id.to_string(),
-        event.resources.first()?.arn.to_string(),
+        event.resources.first().map(|key| key.arn.to_string()),
     ))
 }
 
@@ -212,7 +212,7 @@ impl Audit {
         filter: &AuditFilter,
         unfinished: &[(Source, u64)],
     ) {
-        let mut copies: BTreeMap<(String, String), Vec<(usize, u64)>> = BTreeMap::new();
+        let mut copies: BTreeMap<_, Vec<(usize, u64)>> = BTreeMap::new();
         for (index, (node, line)) in events.iter().enumerate() {
             if let Some(event) = automatic(line) {
                 copies.entry(event).or_default().push((index, *node));
@@ -222,7 +222,7 @@ impl Audit {
         for ((id, arn), mut copies) in copies {
             let filter = AuditFilter {
                 event_id: Some(id),
-                resource: Some(arn),
+                resource: arn.or_else(|| filter.resource.clone()),
                 read_only: Some(false),
                 ..filter.clone()
             };

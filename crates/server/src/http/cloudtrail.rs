@@ -113,10 +113,11 @@ impl AwsApi {
         let account = call.account();
         let filter = filter_of(&lookup, account)?;
         let service = &self.service;
+        let markers = service.markers()?;
         let position = match &lookup.next_token {
             None => Position::now(service.clock.now()),
             Some(token) => {
-                let position = service.markers.verify(LISTING, account, token).ok();
+                let position = markers.verify(LISTING, account, token).ok();
                 let position = position.and_then(|text| Position::from_text(&text));
                 position.ok_or_else(|| {
                     cloudtrail_error("InvalidNextTokenException", "The NextToken is not valid.")
@@ -142,7 +143,7 @@ impl AwsApi {
             events: silent.chain(events).collect(),
             next_token: page
                 .next
-                .map(|next| service.markers.sign(LISTING, account, &next.to_text())),
+                .map(|next| markers.sign(LISTING, account, &next.to_text())),
         })
     }
 }

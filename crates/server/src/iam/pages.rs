@@ -73,9 +73,9 @@ impl Iam {
     ) -> Result<(Vec<E>, Option<String>), OperationError> {
         let (name, account) = (self.call.action.name, self.account());
         let items = self.form.number("MaxItems", (1, 1_000), default_items)?;
-        let after = self.form.get("Marker");
+        let (after, markers) = (self.form.get("Marker"), self.service.markers()?);
         let after = after
-            .map(|marker| self.service.markers.verify(name, account, marker))
+            .map(|marker| markers.verify(name, account, marker))
             .transpose()?;
         let mut rows = rows
             .filter(|row| after.as_ref().is_none_or(|after| sort_key_of(row) > *after))
@@ -89,7 +89,7 @@ impl Iam {
             entries.push(entry(row));
         }
         let marker = last.filter(|_| rows.peek().is_some());
-        let marker = marker.map(|sort_key| self.service.markers.sign(name, account, &sort_key));
+        let marker = marker.map(|sort_key| markers.sign(name, account, &sort_key));
         Ok((entries, marker))
     }
 

@@ -1,6 +1,6 @@
 //! Wraps and unwraps secret access keys under the region's wrapping key.
 
-use super::{Keyring, region_of};
+use super::{Keyring, SecretContext, region_of};
 use crate::errors::OperationError;
 use kms_crypto::SecretBytes;
 use kms_crypto::access_key::{AccessKeyContext, generate_access_key_secret};
@@ -50,6 +50,12 @@ impl Keyring {
         let place = place(region, access_key.principal.account(), access_key.id);
         Ok(wrapping_key.unwrap_access_key_secret(&place, &wrapped.bytes)?)
     }
+}
+
+/// Returns the context of the access key's secret, unless it has been deleted.
+pub(super) fn contexts(region: &Region, row: &AccessKey) -> Vec<SecretContext> {
+    let context = |_| place(region, row.principal.account(), row.id).of_secret();
+    row.secret.iter().map(context).collect()
 }
 
 fn place(region: &Region, account: AccountId, id: AccessKeyId) -> AccessKeyContext<'_> {

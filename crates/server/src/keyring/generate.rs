@@ -1,12 +1,13 @@
-//! Generates region keys at bootstrap, on restore and for HPKE key renewal.
+//! Generates region keys at bootstrap, on restore, for HPKE key renewal and for wrapping key rotation.
 
 use super::{HPKE_PURPOSE, Keyring, PLACE_LABEL, SIGNING_PURPOSE, region_of};
 use crate::errors::OperationError;
 use kms_crypto::region::{HpkeKeyPair, RegionLife, RegionSigningKey, SignedHpkeKey};
-use kms_crypto::wrap::WrappingKey;
+use kms_crypto::wrap::{RootKey, WrappingKey};
 use kms_crypto::{CryptoError, Fields};
 use kms_domain::State;
 use kms_domain::model::command::Bootstrap;
+use kms_domain::model::key::WrappedMaterial;
 use kms_domain::model::rows::{HpkeKeyRow, WrappingKeyRow};
 use kms_domain::recovery::NewIncarnation;
 use kms_domain::vocabulary::{HpkeKeyId, Incarnation, RegionName, Timestamp, WrappingKeyId};
@@ -35,21 +36,14 @@ impl Keyring {
             region: region.clone(),
             incarnation: Incarnation(self.random_bytes()),
         };
-        let (signing, signing_private_wrapped) = self.generate_signing_key(cluster, &life)?;
-        let wrapping_key = self.with_rng(|rng| WrappingKey::generate(FIRST_WRAPPING_KEY, rng));
-        let wrapped =
-            self.with_rng(|rng| self.root.wrap_wrapping_key(cluster, region, &wrapping_key, rng))?;
+        let root = self.root();
+        let (signing, signing_private_wrapped) = self.generate_signing_key(&root, cluster, &life)?;
         Ok(Bootstrap {
             cluster: cluster.to_owned(),
             region: region.clone(),
             incarnation: life.incarnation,
-            wrapping_key: WrappingKeyRow {
-                id: FIRST_WRAPPING_KEY,
-                root_key_id: self.root.id().0,
-                wrapped: wrapped.into(),
-                retired: false,
-            },
-            hpke_key: self.hpke_row(cluster, &life, FIRST_HPKE_KEY, now, &signing)?,
+            wrapping_key: self.wrapping_key_row(&root, cluster, region, FIRST_WRAPPING_KEY)?,
+            hpke_key: self.hpke_row(&root, cluster, &life, FIRST_HPKE_KEY, now, &signing)?,
             signing_public: *signing.verifying_key().as_bytes(),
             signing_private_wrapped,
             feature_level,
@@ -68,27 +62,68 @@ impl Keyring {
             region: region.name.clone(),
             incarnation: Incarnation(self.random_bytes()),
         };
-        let (signing, signing_private_wrapped) = self.generate_signing_key(&region.cluster, &life)?;
+        let root = self.root_that_wrapped(&region.signing_private_wrapped)?;
+        let (signing, signing_private_wrapped) = self.generate_signing_key(&root, &region.cluster, &life)?;
         Ok(NewIncarnation {
             incarnation: life.incarnation,
             signing_public: *signing.verifying_key().as_bytes(),
             signing_private_wrapped,
-            hpke_key: self.hpke_row(&region.cluster, &life, region.hpke_key + 1, now, &signing)?,
+            hpke_key: self.hpke_row(&root, &region.cluster, &life, region.hpke_key + 1, now, &signing)?,
             feature_level: kms_raft::FEATURE_LEVEL,
             time: now,
+        })
+    }
+
+    /// Generates the region's next wrapping key.
+    ///
+    /// # Errors
+    /// If the region is not bootstrapped or this node lacks its root key.
+    pub fn next_wrapping_key(&self, state: &State) -> Result<WrappingKeyRow, OperationError> {
+        let (root, region) = (self.root_of(state)?, region_of(state)?);
+        Ok(self.wrapping_key_row(&root, &region.cluster, &region.name, region.wrapping_key + 1)?)
+    }
+
+    fn wrapping_key_row(
+        &self,
+        root: &RootKey,
+        cluster: &str,
+        region: &RegionName,
+        id: WrappingKeyId,
+    ) -> Result<WrappingKeyRow, CryptoError> {
+        let key = self.with_rng(|rng| WrappingKey::generate(id, rng));
+        let wrapped = self.with_rng(|rng| root.wrap_wrapping_key(cluster, region, &key, rng))?;
+        Ok(WrappingKeyRow {
+            id,
+            root_key_id: root.id().0,
+            wrapped: wrapped.into(),
+            retired: false,
+        })
+    }
+
+    /// Wraps the region's MAC keys, so that they can be stored before its first rotation.
+    ///
+    /// # Errors
+    /// If the region is not bootstrapped or the wrapping key cannot be unwrapped.
+    pub fn wrap_mac_keys(&self, state: &State) -> Result<WrappedMaterial, OperationError> {
+        let (keys, region) = (self.mac_keys(state)?, region_of(state)?);
+        let key = self.wrapping_key(state, region.wrapping_key)?;
+        Ok(WrappedMaterial {
+            wrapping_key: key.id(),
+            bytes: self.with_rng(|rng| keys.wrap(&key, region, rng))?.into(),
         })
     }
 
     /// Generates the signing key of an incarnation. Also returns its private key wrapped under the root key.
     fn generate_signing_key(
         &self,
+        root: &RootKey,
         cluster: &str,
         life: &RegionLife,
     ) -> Result<(RegionSigningKey, Arc<[u8]>), CryptoError> {
         let signing = self.with_rng(|rng| RegionSigningKey::generate(rng))?;
         let place = private_place(cluster, life);
         let private = signing.private_bytes();
-        let wrapped = self.with_rng(|rng| self.root.wrap(SIGNING_PURPOSE, place.as_bytes(), private, rng))?;
+        let wrapped = self.with_rng(|rng| root.wrap(SIGNING_PURPOSE, place.as_bytes(), private, rng))?;
         Ok((signing, wrapped.into()))
     }
 
@@ -102,12 +137,13 @@ impl Keyring {
             region: region.name.clone(),
             incarnation: region.incarnation,
         };
-        let signing = self.signing_key(state)?;
-        Ok(self.hpke_row(&region.cluster, &life, region.hpke_key + 1, now, &signing)?)
+        let (root, signing) = (self.root_of(state)?, self.signing_key(state)?);
+        Ok(self.hpke_row(&root, &region.cluster, &life, region.hpke_key + 1, now, &signing)?)
     }
 
     fn hpke_row(
         &self,
+        root: &RootKey,
         cluster: &str,
         life: &RegionLife,
         id: HpkeKeyId,
@@ -125,8 +161,7 @@ impl Keyring {
         )?;
         let place = private_place(cluster, life).number(id);
         let private = pair.private_bytes();
-        let private_wrapped =
-            self.with_rng(|rng| self.root.wrap(HPKE_PURPOSE, place.as_bytes(), private, rng))?;
+        let private_wrapped = self.with_rng(|rng| root.wrap(HPKE_PURPOSE, place.as_bytes(), private, rng))?;
         Ok(HpkeKeyRow {
             id,
             public: pair.public().to_bytes().into(),

@@ -1,7 +1,7 @@
 //! Wraps and unwraps the secrets of key material import: commitments to imported material, and the private
 //! keys of import key pairs.
 
-use super::{IMPORT_WRAPPING_LABEL, IMPORT_WRAPPING_PURPOSE, Keyring, place, region_of};
+use super::{IMPORT_WRAPPING_LABEL, IMPORT_WRAPPING_PURPOSE, Keyring, SecretContext, place, region_of};
 use crate::errors::OperationError;
 use kms_crypto::import::ImportKeyPair;
 use kms_crypto::{Fields, MaterialCommitment};
@@ -64,16 +64,7 @@ impl Keyring {
         token: &ImportTokenId,
         pair: &ImportKeyPair,
     ) -> Result<WrappedMaterial, OperationError> {
-        let region = region_of(state)?;
-        let wrapping_key = self.wrapping_key(state, region.wrapping_key)?;
-        let place = import_key_place(region, key, token);
-        let bytes = self.with_rng(|rng| {
-            wrapping_key.wrap(IMPORT_WRAPPING_PURPOSE, place.as_bytes(), pair.bytes(), rng)
-        })?;
-        Ok(WrappedMaterial {
-            wrapping_key: region.wrapping_key,
-            bytes: bytes.into(),
-        })
+        self.wrap_secret(state, &context(region_of(state)?, key, token), pair.bytes())
     }
 
     /// Unwraps the import key pair stored in `row`.
@@ -85,20 +76,22 @@ impl Keyring {
         state: &State,
         row: &ImportParameters,
     ) -> Result<ImportKeyPair, OperationError> {
-        let region = region_of(state)?;
-        let wrapping_key = self.wrapping_key(state, row.private_wrapped.wrapping_key)?;
-        let place = import_key_place(region, &row.key, &row.id);
-        let wrapped = &row.private_wrapped.bytes;
-        let bytes = wrapping_key.unwrap(IMPORT_WRAPPING_PURPOSE, place.as_bytes(), wrapped)?;
+        let context = context(region_of(state)?, &row.key, &row.id);
+        let bytes = self.unwrap_secret(state, &context, &row.private_wrapped)?;
         Ok(ImportKeyPair::from_bytes(row.wrapping_key_spec, &bytes)?)
     }
 }
 
-fn import_key_place(region: &Region, key: &KeyName, token: &ImportTokenId) -> Fields {
-    Fields::new(IMPORT_WRAPPING_LABEL)
+/// Returns the context of the private key of an import key pair.
+pub(super) fn context(region: &Region, key: &KeyName, token: &ImportTokenId) -> SecretContext {
+    let fields = Fields::new(IMPORT_WRAPPING_LABEL)
         .text(&region.cluster)
         .region(&region.name)
         .account(&key.account)
         .key_id(&key.key_id)
-        .bytes(&token.0)
+        .bytes(&token.0);
+    SecretContext {
+        purpose: IMPORT_WRAPPING_PURPOSE,
+        fields,
+    }
 }

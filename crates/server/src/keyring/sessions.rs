@@ -134,7 +134,9 @@ impl Keyring {
         let region = region_of(state)?;
         let key = if source == region.name {
             let key_id = WrappingKey::id_of(own).map_err(|_| invalid())?;
-            state.wrapping_key(key_id).ok_or_else(invalid)?;
+            if !state.accepts_sessions_of(key_id) {
+                return Err(invalid());
+            }
             let wrapping_key = self.wrapping_key(state, key_id)?;
             let opened = wrapping_key.unwrap(PURPOSE, place(region, id).as_bytes(), own);
             opened.and_then(|key| SessionKey::from_bytes(&key)).map(Arc::new)

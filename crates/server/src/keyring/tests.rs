@@ -42,13 +42,14 @@ fn same_root(root: &RootKey) -> RootKey {
 
 #[test]
 fn nodes_with_the_same_root_key_unwrap_the_region_keys() {
-    let first = Keyring::new(root()).ok().unwrap();
-    let second = Keyring::new(same_root(first.root())).ok().unwrap();
+    let first = Keyring::new(root());
+    let second = Keyring::new(same_root(&first.root()));
     let state = bootstrapped(&first);
     let region = state.region().unwrap();
 
     assert!(second.check_root_key(&state).is_ok());
-    assert_eq!(second.marker_key(), first.marker_key());
+    let markers = |keyring: &Keyring| *keyring.mac_keys(&state).ok().unwrap().markers();
+    assert_eq!(markers(&second), markers(&first));
     assert!(second.hpke_key_pair(&state, region.hpke_key).is_ok());
     let (from, to) = (epoch(1), epoch(2));
     let proof = second
@@ -62,8 +63,8 @@ fn nodes_with_the_same_root_key_unwrap_the_region_keys() {
 
 #[test]
 fn wrong_root_key_cannot_unwrap_the_region_keys() {
-    let state = bootstrapped(&Keyring::new(root()).ok().unwrap());
-    let other = Keyring::new(root()).ok().unwrap();
+    let state = bootstrapped(&Keyring::new(root()));
+    let other = Keyring::new(root());
     assert!(other.check_root_key(&state).is_err());
     assert!(other.hpke_key_pair(&state, 1).is_err());
     assert!(other.signing_key(&state).is_err());
@@ -71,7 +72,7 @@ fn wrong_root_key_cannot_unwrap_the_region_keys() {
 
 #[test]
 fn generating_material_before_bootstrap_fails_with_advice() {
-    let keyring = Keyring::new(root()).ok().unwrap();
+    let keyring = Keyring::new(root());
     let state = State::default();
     let error = keyring
         .generate_material(&state, key(), KeySpec::SymmetricDefault, KeyOrigin::AwsKms)
@@ -81,7 +82,7 @@ fn generating_material_before_bootstrap_fails_with_advice() {
 
 #[test]
 fn first_and_renewed_hpke_keys_verify_under_region_identity() {
-    let keyring = Keyring::new(root()).ok().unwrap();
+    let keyring = Keyring::new(root());
     let state = bootstrapped(&keyring);
     let region = state.region().unwrap();
     let identity = RegionIdentity {
@@ -121,8 +122,8 @@ fn epoch(counter: u64) -> Epoch {
 
 #[test]
 fn access_key_secret_unwraps_only_in_its_own_row() {
-    let first = Keyring::new(root()).ok().unwrap();
-    let second = Keyring::new(same_root(first.root())).ok().unwrap();
+    let first = Keyring::new(root());
+    let second = Keyring::new(same_root(&first.root()));
     let state = bootstrapped(&first);
     let row = |id: u8, principal: &str, secret| AccessKey {
         id: AccessKeyId::from_random([id; 10]),

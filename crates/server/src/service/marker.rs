@@ -1,7 +1,11 @@
 //! Opaque pagination markers. An HMAC binds each marker to its listing and account, and detects tampering.
 
+use super::Service;
+use crate::errors::OperationError;
+use crate::keyring::Keyring;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use kms_crypto::import_token::ImportTokens;
 use kms_domain::KmsError;
 use kms_domain::vocabulary::AccountId;
 
@@ -13,7 +17,27 @@ pub struct Markers {
     key: aws_lc_rs::hmac::Key,
 }
 
+impl Service {
+    /// Returns the markers of listings and grant tokens, which stay valid across all key rotations.
+    pub(crate) fn markers(&self) -> Result<Markers, OperationError> {
+        Ok(Markers::new(
+            self.keyring.mac_keys(&self.node.view().state)?.markers(),
+        ))
+    }
+
+    /// Returns the issuer of import tokens, which stay valid across all key rotations.
+    pub(crate) fn import_tokens(&self) -> Result<ImportTokens, OperationError> {
+        let keys = self.keyring.mac_keys(&self.node.view().state)?;
+        Ok(ImportTokens::new(keys.import_tokens()))
+    }
+}
+
 impl Markers {
+    /// Returns the markers of operator calls. They also work before bootstrap, and end with the root key.
+    pub(crate) fn for_operators(keyring: &Keyring) -> Result<Self, kms_crypto::CryptoError> {
+        Ok(Self::new(keyring.root().marker_key()?.expose()))
+    }
+
     /// Creates an instance that uses this HMAC key.
     pub fn new(key: &[u8; 32]) -> Self {
         Self {

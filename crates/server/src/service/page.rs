@@ -49,7 +49,7 @@ impl Service {
         let Some(marker) = marker else {
             return Ok(None);
         };
-        let position = self.markers.verify(listing.name, listing.account, marker)?;
+        let position = self.markers()?.verify(listing.name, listing.account, marker)?;
         let position = position.parse().map_err(|_| KmsError::InvalidMarker)?;
         Ok(Some(position))
     }
@@ -61,22 +61,22 @@ impl Service {
         rows: impl Iterator<Item = R>,
         position_of: impl Fn(&R) -> String,
         entry: impl Fn(R) -> T,
-    ) -> Page<T> {
+    ) -> Result<Page<T>, OperationError> {
         let mut rows = rows.peekable();
         let mut entries = Vec::new();
         while let Some(row) = rows.next() {
             let position = position_of(&row);
             entries.push(entry(row));
             if entries.len() == listing.limit {
-                let next_marker = rows
-                    .peek()
-                    .map(|_| self.markers.sign(listing.name, listing.account, &position));
-                return Page { entries, next_marker };
+                let markers = rows.peek().map(|_| self.markers()).transpose()?;
+                let next_marker =
+                    markers.map(|markers| markers.sign(listing.name, listing.account, &position));
+                return Ok(Page { entries, next_marker });
             }
         }
-        Page {
+        Ok(Page {
             entries,
             next_marker: None,
-        }
+        })
     }
 }

@@ -20,25 +20,35 @@ use crate::random;
 
 const ROW_FORMAT: &str = "format";
 const ROW_IDENTITY: &str = "identity";
-const PURPOSE: &str = "storage";
+pub(super) const PURPOSE: &str = "storage";
 const FORMATTING_CACHE_BYTES: usize = 1 << 20;
 
 /// The stored identity of a data folder. Never reuse a field number.
 #[derive(Clone, PartialEq, Message)]
 pub(super) struct IdentityRow {
     #[prost(string, tag = "1")]
-    cluster: String,
+    pub(super) cluster: String,
     #[prost(string, tag = "2")]
     pub(super) region: String,
     #[prost(uint64, tag = "3")]
-    node_id: u64,
+    pub(super) node_id: u64,
     #[prost(bytes = "vec", tag = "4")]
-    store_id: Vec<u8>,
+    pub(super) store_id: Vec<u8>,
     #[prost(bytes = "vec", tag = "5")]
-    wrapped_storage_key: Vec<u8>,
+    pub(super) wrapped_storage_key: Vec<u8>,
+    /// The same key under other root keys, during a root key rotation.
+    #[prost(bytes = "vec", repeated, tag = "6")]
+    pub(super) other_wrapped_storage_keys: Vec<Vec<u8>>,
 }
 
-fn storage_key_aad(identity: &FolderOwner, store_id: StoreId) -> Vec<u8> {
+impl IdentityRow {
+    /// Returns every wrapped copy of the storage key.
+    pub(super) fn copies(&self) -> impl Iterator<Item = &Vec<u8>> {
+        std::iter::once(&self.wrapped_storage_key).chain(&self.other_wrapped_storage_keys)
+    }
+}
+
+pub(super) fn storage_key_aad(identity: &FolderOwner, store_id: StoreId) -> Vec<u8> {
     Fields::new("concord.storage-key/v1")
         .text(&identity.cluster)
         .text(&identity.region)
@@ -73,10 +83,11 @@ pub(super) fn format(
         node_id: identity.node_id,
         store_id: store_id.0.to_vec(),
         wrapped_storage_key,
+        other_wrapped_storage_keys: Vec::new(),
     };
     let database = table::open_database(&unfinished, FORMATTING_CACHE_BYTES, &Reserve::none(path))?;
     table::create_tables(&database)?;
-    write_clear(&database, ROW_IDENTITY, &row.encode_to_vec())?;
+    write_identity_row(&database, &row)?;
     write_clear(&database, ROW_FORMAT, &DATA_FORMAT_VERSION.to_be_bytes())?;
     drop(database);
     let complete = path.join(LOG_FILE);
@@ -125,6 +136,10 @@ pub(super) fn read_identity_row(database: &Database) -> Result<IdentityRow, Stor
         .map_err(|error| StorageError::Corrupt(format!("cannot decode the identity row: {error}")))
 }
 
+pub(super) fn write_identity_row(database: &Database, row: &IdentityRow) -> Result<(), StorageError> {
+    write_clear(database, ROW_IDENTITY, &row.encode_to_vec())
+}
+
 /// Reads the owner that is stored in the folder, without authenticating it.
 pub(super) fn owner_of(path: &Path) -> Result<FolderOwner, StorageError> {
     let log = path.join(LOG_FILE);
@@ -158,12 +173,11 @@ pub(super) fn read_identity(
     check_same("region", &expected.region, &row.region)?;
     check_same("node", &expected.node_id.to_string(), &row.node_id.to_string())?;
     let store_id = StoreId::from_slice(&row.store_id)?;
-    let key = root_key
-        .unwrap(
-            PURPOSE,
-            &storage_key_aad(expected, store_id),
-            &row.wrapped_storage_key,
-        )
+    let aad = storage_key_aad(expected, store_id);
+    let unwrap = |wrapped: &Vec<u8>| root_key.unwrap(PURPOSE, &aad, wrapped);
+    let mut others = row.other_wrapped_storage_keys.iter();
+    let key = unwrap(&row.wrapped_storage_key)
+        .or_else(|error| others.find_map(|other| unwrap(other).ok()).ok_or(error))
         .map_err(|error| StorageError::RootKey(error.to_string()))?;
     let mut storage_key = Zeroizing::new([0u8; 32]);
     if key.len() != storage_key.len() {

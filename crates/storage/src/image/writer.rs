@@ -169,6 +169,11 @@ impl Shared {
         self.lock().persisted_index
     }
 
+    pub(super) fn is_rebuilding(&self) -> bool {
+        let state = self.lock();
+        state.mode != Mode::Off && state.persisted_index.is_none()
+    }
+
     pub(super) fn close(&self) {
         self.lock().closing = true;
         self.work.notify_one();

@@ -13,14 +13,14 @@ use std::time::{Duration, SystemTime};
 use tokio::net::TcpStream;
 
 /// A client of one region.
-pub(super) struct AwsClient {
+pub(crate) struct AwsClient {
     host: String,
     region: String,
     clock_offset_ms: i64,
 }
 
 impl AwsClient {
-    pub(super) fn new(cluster: &Cluster, region: &str, clock_offset_ms: i64) -> anyhow::Result<Self> {
+    pub(crate) fn new(cluster: &Cluster, region: &str, clock_offset_ms: i64) -> anyhow::Result<Self> {
         let node = cluster.nodes_of(region).pop().context("the region has no node")?;
         Ok(Self {
             host: format!("127.0.0.1:{}", cluster.port(&node, Endpoint::Http)),
@@ -43,7 +43,7 @@ impl AwsClient {
     }
 
     /// Calls a KMS operation and returns its response or its error.
-    pub(super) async fn kms(
+    pub(crate) async fn kms(
         &self,
         caller: &Credentials,
         operation: &str,
@@ -59,7 +59,7 @@ impl AwsClient {
     }
 
     /// Calls an STS action that starts a session, and returns the session's credentials.
-    pub(super) async fn sts(
+    pub(crate) async fn sts(
         &self,
         caller: Option<&Credentials>,
         action: &str,

@@ -1,6 +1,7 @@
 //! Adds an HPKE key pair to this region.
 
 use crate::commands::Outcome;
+use crate::model::key_hierarchy::wrapping_root;
 use crate::model::rows::{HpkeKeyRow, Region, Row};
 use crate::rules::region::current_region;
 use crate::{Changes, KmsError, Proposal, Reply, State};
@@ -20,6 +21,10 @@ pub(crate) fn handle(state: &State, _proposal: &Proposal, hpke_key: &HpkeKeyRow)
             "HPKE key {} is not newer than key {}",
             hpke_key.id, region.hpke_key
         )));
+    }
+    // The root key may have been replaced since the proposer wrapped the private key.
+    if state.key_hierarchy().is_some() && wrapping_root(&hpke_key.private_wrapped) != state.root_key_id() {
+        return Err(KmsError::StaleGuard);
     }
     let mut changes = Changes::none();
     changes.put(Row::HpkeKey(Arc::new(hpke_key.clone())));

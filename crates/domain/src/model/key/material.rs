@@ -47,7 +47,7 @@ pub struct Material {
     pub sequence: u64,
     /// The wrapped bytes. `None` only for imported material whose bytes are not in this region.
     pub wrapped: Option<WrappedMaterial>,
-    /// Increases whenever `wrapped` changes, which invalidates cached copies.
+    /// Increases whenever the bytes are deleted or imported, which invalidates cached copies.
     pub revision: u64,
     /// When the material became current, as callers see it. `None` for the first material and for prepared
     /// material.
@@ -64,6 +64,11 @@ impl Material {
     pub(crate) fn wrapped_parts(&self) -> Vec<&WrappedMaterial> {
         let commitment = self.imported.as_ref().map(|imported| &imported.commitment);
         self.wrapped.iter().chain(commitment).collect()
+    }
+
+    pub(crate) fn wrapped_parts_mut(&mut self) -> Vec<&mut WrappedMaterial> {
+        let commitment = self.imported.as_mut().map(|imported| &mut imported.commitment);
+        self.wrapped.iter_mut().chain(commitment).collect()
     }
 }
 

@@ -78,7 +78,10 @@ impl AdminCall {
         }
         let newest = state.newest_resolution().map_or(0, |newest| newest.number);
         let subject = format!("{newest}/{subject}");
-        let markers = Markers::new(self.keyring.marker_key());
+        let markers = match Markers::for_operators(&self.keyring) {
+            Ok(markers) => markers,
+            Err(error) => return refuse(error.to_string()),
+        };
         if given.is_empty() {
             let approval = Approval {
                 at: self.clock.now(),

@@ -42,7 +42,7 @@ impl Service {
                         .filter_map(|name| state.alias(account, name));
                     self.page(&listing, rows, position_of, entry)
                 }
-            };
+            }?;
             Ok(v1::ListAliasesResponse {
                 truncated: page.next_marker.is_some(),
                 aliases: page.entries,

@@ -96,7 +96,7 @@ impl Service {
             return Err(KmsError::Internal("unexpected reply to CreateGrant".into()).into());
         };
         Ok(v1::CreateGrantResponse {
-            grant_token: token_of(&self.markers, &changed.allowed.name(), &id),
+            grant_token: token_of(&self.markers()?, &changed.allowed.name(), &id),
             grant_id: id.to_string(),
         })
     }

@@ -42,7 +42,7 @@ impl Service {
                 state.grants_on(name).filter(is_wanted),
                 |grant| grant.id.to_string(),
                 |grant| entry(state, region, grant),
-            );
+            )?;
             Ok(v1::ListGrantsResponse {
                 truncated: page.next_marker.is_some(),
                 grants: page.entries,

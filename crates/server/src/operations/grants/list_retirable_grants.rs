@@ -50,7 +50,7 @@ impl Service {
                     .filter(|grant| after.as_ref().is_none_or(|after| position_of(grant) > *after)),
                 position_of,
                 |grant| entry(state, region, grant),
-            );
+            )?;
             Ok(v1::ListGrantsResponse {
                 truncated: page.next_marker.is_some(),
                 grants: page.entries,

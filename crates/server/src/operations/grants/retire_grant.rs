@@ -37,7 +37,7 @@ impl Service {
         request: &v1::RetireGrantRequest,
     ) -> Result<(KeyName, GrantId), OperationError> {
         match (&request.grant_token, &request.key_id, &request.grant_id) {
-            (Some(token), None, None) => parse_token(&self.markers, token),
+            (Some(token), None, None) => parse_token(&self.markers()?, token),
             (None, Some(key), Some(id)) => match key.parse() {
                 Ok(KeyReference::KeyArn(arn)) => {
                     let (account, key_id) = (arn.account, arn.key_id);

@@ -69,7 +69,7 @@ impl Service {
         })?;
         Ok(v1::GetParametersForImportResponse {
             key_id: key.arn().to_string(),
-            import_token: self.import_tokens.issue(region, &key.name(), &token),
+            import_token: self.import_tokens()?.issue(region, &key.name(), &token),
             public_key: pair.public_key_der().to_vec(),
             parameters_valid_to: Some(timestamp(token.expires)),
         })

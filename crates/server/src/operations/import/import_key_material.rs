@@ -129,7 +129,7 @@ impl Service {
     ) -> Result<Arc<ImportParameters>, OperationError> {
         let state = key.state();
         let region = state.region().ok_or(KmsError::InvalidImportToken)?;
-        let token = self.import_tokens.verify(region, &key.name(), token)?;
+        let token = self.import_tokens()?.verify(region, &key.name(), token)?;
         if token.expires <= self.clock.now().max(state.log_time()) {
             return Err(KmsError::ExpiredImportToken.into());
         }

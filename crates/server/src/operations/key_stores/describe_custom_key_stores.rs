@@ -46,7 +46,7 @@ impl Service {
                 selected.into_iter().filter(|store| Some(store.id) > after),
                 |store| store.id.to_string(),
                 |store| entry(state, store),
-            );
+            )?;
             Ok(v1::DescribeCustomKeyStoresResponse {
                 truncated: page.next_marker.is_some(),
                 custom_key_stores: page.entries,

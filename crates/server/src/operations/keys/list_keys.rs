@@ -45,7 +45,7 @@ impl Service {
                         key_arn: arn.to_string(),
                     }
                 },
-            );
+            )?;
             Ok(v1::ListKeysResponse {
                 truncated: page.next_marker.is_some(),
                 keys: page.entries,

@@ -27,7 +27,7 @@ impl Service {
                     tag_key: tag_key.clone(),
                     tag_value: tag_value.clone(),
                 },
-            );
+            )?;
             Ok(v1::ListResourceTagsResponse {
                 truncated: page.next_marker.is_some(),
                 tags: page.entries,

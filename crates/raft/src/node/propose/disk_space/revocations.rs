@@ -4,6 +4,7 @@ use kms_domain::model::command::{SetAccessKeyStatus, SetAccountStatus};
 use kms_domain::model::council::Motion;
 use kms_domain::model::iam::IamResource;
 use kms_domain::model::identity::{AccessKeyStatus, AccountStatus};
+use kms_domain::model::key_hierarchy::HierarchyChange;
 use kms_domain::model::multi_region::{IdentityRecord, ShipmentBody};
 use kms_domain::{Command, State};
 
@@ -34,6 +35,14 @@ pub(super) fn may_use_reserve(state: &State, command: &Command) -> bool {
         | Command::UnpairRegion(_)
         | Command::AbandonReplicas(_)
         | Command::ExcludeReplicas(_)
+        | Command::DisconnectKeyStore(_)
+        | Command::DeleteKeyStore(_)
+        | Command::ReportKeyStoreConnection(_)
+        | Command::RecordRejectedPassword(_)
+        | Command::CountEncryptions(_)
+        | Command::DeleteProxyStore(_)
+        | Command::WithdrawKey(_)
+        | Command::RemoveProxyCredential(_)
         // The provider may have withdrawn a signing key.
         | Command::PutProviderKeys(_)
         // This command fences a region that was rolled back.
@@ -45,6 +54,12 @@ pub(super) fn may_use_reserve(state: &State, command: &Command) -> bool {
         | Command::PledgeBallot(_) => true,
         Command::VoteForMotion(vote) => dismisses(&vote.motion),
         Command::AdoptResolution(resolution) => dismisses(&resolution.motion),
+        // A report is how a node's full disk is shown as the reason why a rotation waits.
+        Command::ChangeKeyHierarchy(change) => matches!(
+            **change,
+            HierarchyChange::EndSessions(_) | HierarchyChange::CancelRootKey(_) | HierarchyChange::ReportRootKey(_)
+        ),
+        Command::OfferKey(offer) => !offer.grants_access(state),
         Command::LinkKey(link) => !link.links,
         Command::SettleAside(settle) => !settle.adopts,
         Command::PutIamResource(row) => state.iam_resource(&row.id).is_some_and(|held| {

@@ -1,0 +1,104 @@
+//! Rotates the wrapping key and the root key, and destroys deleted key material.
+//!
+//! Operators start a rotation (`admin/key_hierarchy.rs`). The tasks here find the remaining work by polling
+//! the state, so it continues after any crash or change of leader. docs/internals/key-hierarchy.md lists what
+//! each key protects, and explains the order of the steps.
+//!
+//! | File | Runs on | Task |
+//! |---|---|---|
+//! | `steps.rs` | The leader | Rotates on schedule, retires wrapping keys, commits and completes a root key |
+//! | `rewrap.rs` | The leader | Moves secrets to the current wrapping key |
+//! | `member.rs` | Every node | Seals the new root key, and erases the old one |
+//! | `transfer.rs` | Every node | Fetches and serves the new root key |
+
+mod member;
+mod rewrap;
+mod status;
+mod steps;
+mod transfer;
+
+pub(crate) use status::status;
+pub(crate) use transfer::TransferService;
+
+use crate::clock::Clock;
+use crate::errors::OperationError;
+use crate::keyring::Keyring;
+use crate::node::Running;
+use crate::seal::manager::SealManager;
+use crate::tls::NodeDialler;
+use kms_domain::model::key_hierarchy::HierarchyChange;
+use kms_domain::{Command, Guard, KmsError, Proposal};
+use kms_raft::{Node, View};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// How often each task examines this node's view of the state.
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+
+/// The timeout for a linearizable read or a proposal.
+const QUORUM_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The parts of the node that rotations use.
+pub(crate) struct Hierarchy {
+    raft: Node,
+    keyring: Arc<Keyring>,
+    seals: Arc<SealManager>,
+    clock: Clock,
+    dialler: NodeDialler,
+}
+
+impl Hierarchy {
+    pub(crate) fn new(running: &Running) -> Arc<Self> {
+        let config = &running.config;
+        Arc::new(Self {
+            raft: running.raft.clone(),
+            keyring: Arc::clone(&running.keyring),
+            seals: Arc::clone(&running.seals),
+            clock: running.clock.clone(),
+            dialler: NodeDialler::new(
+                Arc::clone(&running.tls.raft),
+                &config.cluster,
+                config.region.clone(),
+            ),
+        })
+    }
+
+    /// Starts the tasks. They run until the process exits, which is safe at any point.
+    pub(crate) fn start(self: Arc<Self>) {
+        tokio::spawn(member::run(Arc::clone(&self)));
+        tokio::spawn(rewrap::run(Arc::clone(&self)));
+        tokio::spawn(steps::run(Arc::clone(&self)));
+        tokio::spawn(status::export_metrics(self));
+    }
+
+    async fn read(&self) -> Result<Arc<View>, OperationError> {
+        Ok(self.raft.read(Instant::now() + QUORUM_TIMEOUT).await?)
+    }
+
+    /// Proposes a command, and waits until this node has applied it. All of these commands can be repeated.
+    async fn propose(&self, command: Command) -> Result<(), OperationError> {
+        let proposal = Proposal {
+            time: self.clock.now(),
+            principal: None,
+            request: None,
+            guard: Guard::default(),
+            command,
+        };
+        let applied = self
+            .raft
+            .propose(&proposal, Instant::now() + QUORUM_TIMEOUT)
+            .await?;
+        applied.reply?;
+        self.read().await.map(drop)
+    }
+
+    async fn change(&self, change: HierarchyChange) -> Result<(), OperationError> {
+        self.propose(Command::ChangeKeyHierarchy(Box::new(change))).await
+    }
+}
+
+async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, OperationError> {
+    let finished = tokio::task::spawn_blocking(work).await;
+    finished.map_err(|error| KmsError::Internal(format!("a step of a key rotation failed: {error}")).into())
+}

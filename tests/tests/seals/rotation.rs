@@ -1,0 +1,194 @@
+//! Rotation of the wrapping key and the root key, and destruction of deleted key material.
+
+mod destruction;
+mod disk_search;
+mod root_key;
+mod wrapping_key;
+
+use super::support::{REGION, files_in, text};
+use crate::compatibility::releases::aws_client::AwsClient;
+use crate::region::clocks::move_clock;
+use crate::support::imports::{USUAL_WRAPPING_KEY, get_parameters};
+use crate::support::{CALL, SETTLED, any_kms};
+use anyhow::{Context, ensure};
+use aws_credential_types::Credentials;
+use aws_lc_rs::rsa::{OAEP_SHA256_MGF1SHA256, OaepPublicEncryptingKey, PublicEncryptingKey};
+use kms_proto::admin::v1::{GetKeyHierarchyRequest, KeyHierarchy};
+use kms_proto::kms::v1::{CreateKeyRequest, ImportKeyMaterialRequest};
+use kms_tests::cluster::Cluster;
+use kms_tests::ledger::within;
+use kms_tests::replacement::wait_for_leader;
+use kms_tests::wait::until;
+use serde_json::{Value, json};
+use std::path::PathBuf;
+use std::process::Command;
+
+const HOUR_MS: i64 = 3_600_000;
+
+/// Runs `kmsctl region` in `REGION`.
+fn region(cluster: &Cluster, arguments: &[&str]) -> anyhow::Result<String> {
+    cluster.kmsctl(&[&["--context", REGION, "region"], arguments].concat())
+}
+
+/// Waits until the keys of `REGION` meet a condition, and returns them.
+async fn keys_when(
+    cluster: &Cluster,
+    what: &str,
+    condition: impl Fn(&KeyHierarchy) -> bool,
+) -> anyhow::Result<KeyHierarchy> {
+    until(what, SETTLED, || async {
+        let mut admin = cluster.admin(&wait_for_leader(cluster, REGION).await?)?;
+        let keys = admin
+            .get_key_hierarchy(within(GetKeyHierarchyRequest {}, CALL))
+            .await?
+            .into_inner();
+        ensure!(condition(&keys), "{keys:?}");
+        Ok(keys)
+    })
+    .await
+}
+
+async fn keys(cluster: &Cluster) -> anyhow::Result<KeyHierarchy> {
+    keys_when(cluster, "the region to describe its keys", |_| true).await
+}
+
+fn move_clocks(cluster: &Cluster, offset_ms: i64) -> anyhow::Result<()> {
+    cluster
+        .nodes()
+        .iter()
+        .try_for_each(|node| move_clock(cluster, node, offset_ms))
+}
+
+/// Starts a session of the greatest length.
+async fn session(cluster: &Cluster, user: &Credentials, offset_ms: i64) -> anyhow::Result<Credentials> {
+    let client = AwsClient::new(cluster, REGION, offset_ms)?;
+    let starting = || client.sts(Some(user), "GetSessionToken", &[("DurationSeconds", "129600")]);
+    until("a session", SETTLED, starting).await
+}
+
+/// Calls ListKeys over HTTP, and fails with the response if it is an error.
+async fn call_as(
+    cluster: &Cluster,
+    region: &str,
+    caller: &Credentials,
+    offset_ms: i64,
+) -> anyhow::Result<()> {
+    let response = AwsClient::new(cluster, region, offset_ms)?
+        .kms(caller, "ListKeys", &json!({ "Limit": 1 }))
+        .await?;
+    ensure!(response["Keys"].is_array(), "{response}");
+    Ok(())
+}
+
+async fn administrator(cluster: &Cluster) -> anyhow::Result<Credentials> {
+    let created = cluster.create_administrator(kms_tests::cluster::ACCOUNT).await?;
+    Ok(Credentials::from_keys(
+        created.access_key_id,
+        created.secret_access_key,
+        None,
+    ))
+}
+
+/// Creates a key without material, and the request that imports `material` into it.
+async fn prepare_import(cluster: &Cluster, material: &[u8]) -> anyhow::Result<ImportKeyMaterialRequest> {
+    let mut kms = any_kms(cluster, REGION)?;
+    let request = CreateKeyRequest {
+        origin: Some("EXTERNAL".to_owned()),
+        ..Default::default()
+    };
+    let key = kms
+        .create_key(within(request, CALL))
+        .await?
+        .into_inner()
+        .key_metadata
+        .context("no metadata")?;
+    let parameters = get_parameters(&mut kms, &key.key_id, "RSAES_OAEP_SHA_256", USUAL_WRAPPING_KEY).await?;
+    let public = OaepPublicEncryptingKey::new(PublicEncryptingKey::from_der(&parameters.public_key)?)?;
+    let mut wrapped = vec![0; public.ciphertext_size()];
+    public.encrypt(&OAEP_SHA256_MGF1SHA256, material, &mut wrapped, None)?;
+    Ok(parameters.request_of(wrapped))
+}
+
+/// Where a root key rotation writes its new shares and its new file.
+struct NewSecrets {
+    shares: PathBuf,
+    file: PathBuf,
+}
+
+impl NewSecrets {
+    fn new(cluster: &Cluster, name: &str) -> Self {
+        Self {
+            shares: cluster.folder().join(format!("{name}-shares")),
+            file: cluster.folder().join(format!("{name}.key")),
+        }
+    }
+
+    fn share_files(&self) -> anyhow::Result<Vec<PathBuf>> {
+        files_in(&self.shares)
+    }
+
+    /// Runs a command of `REGION` that begins the rotation.
+    fn begin(&self, cluster: &Cluster, command: &[&str]) -> anyhow::Result<String> {
+        let options = [
+            "--yes",
+            "--shares-out",
+            text(&self.shares),
+            "--key-file-out",
+            text(&self.file),
+        ];
+        cluster.kmsctl(&[&["--context", REGION], command, &options].concat())
+    }
+
+    /// Runs a command of `REGION` that presents the secrets.
+    fn resume(&self, cluster: &Cluster, command: &[&str]) -> anyhow::Result<String> {
+        let shares = self.share_files()?;
+        let shares = ["--share-file", text(&shares[0]), "--share-file", text(&shares[2])];
+        let file = ["--resume", "--key-file", text(&self.file)];
+        cluster.kmsctl(&[&["--context", REGION], command, &file, &shares].concat())
+    }
+}
+
+/// Waits until `kmsctl status` reports a problem, and returns its summary.
+async fn reported(cluster: &Cluster, code: &str) -> anyhow::Result<String> {
+    until(&format!("the problem {code}"), SETTLED, || async {
+        let mut command = Command::new(&cluster.binaries().kmsctl);
+        command.arg("--config").arg(cluster.kmsctl_config());
+        let report: Value =
+            serde_json::from_slice(&command.args(["status", "--output", "json"]).output()?.stdout)?;
+        let mut problems = report["Problems"].as_array().into_iter().flatten();
+        let problem = problems
+            .find(|problem| problem["Code"] == code)
+            .with_context(|| format!("{report:#}"))?;
+        Ok(problem["Summary"].to_string())
+    })
+    .await
+}
+
+/// Waits until the audit trail has all of `events`, verifies it, and returns its changes.
+async fn audited(cluster: &Cluster, events: &[&str]) -> anyhow::Result<String> {
+    let found = until("the events to reach the audit trail", SETTLED, || async {
+        let mut found = String::new();
+        for event in events {
+            let search = [
+                "--context",
+                REGION,
+                "audit",
+                "search",
+                "--event",
+                event,
+                "--output",
+                "json",
+            ];
+            let records = cluster.kmsctl(&search)?;
+            ensure!(
+                records.contains(&format!("\"{event}\"")),
+                "{event} is not in {records}"
+            );
+            found += &records;
+        }
+        Ok(found)
+    });
+    let found = found.await?;
+    cluster.kmsctl(&["--context", REGION, "audit", "verify"])?;
+    Ok(found)
+}
