@@ -62,6 +62,9 @@ pub(crate) enum Failure {
     /// The condition that `--wait` waited for was not met in time.
     #[error("{0}")]
     NotYet(String),
+    /// A rotation has not ended in time, or no node serves.
+    #[error("{0}")]
+    RotationWaiting(String),
     /// A step of `kmsctl setup apply` timed out. The message includes what to do next.
     #[error("{0}")]
     SetupTimedOut(String),
@@ -138,9 +141,11 @@ impl Failure {
                 ..
             }
             | Self::SetupUntrusted(_) => ExitCode::Denied,
-            Self::Unreachable { .. } | Self::NoResponse { .. } | Self::NotYet(_) | Self::SetupTimedOut(_) => {
-                ExitCode::Unavailable
-            }
+            Self::Unreachable { .. }
+            | Self::NoResponse { .. }
+            | Self::NotYet(_)
+            | Self::RotationWaiting(_)
+            | Self::SetupTimedOut(_) => ExitCode::Unavailable,
             Self::PartlyDone(_) | Self::KeyStoreNotConnected(_) => ExitCode::Conflict,
             Self::Damaged(_) => ExitCode::BadCiphertext,
             Self::PolicyProblems(_) => ExitCode::Refused,
@@ -199,6 +204,7 @@ impl Failure {
             } => Some(advice_for_unknown_outcome(*repeat, invocation_id)),
             Self::SetupTimedOut(_) | Self::SetupUntrusted(_) => None,
             Self::NotYet(_) => Some("run `kmsctl replication status` to see what is pending".to_owned()),
+            Self::RotationWaiting(_) => Some("run `kmsctl status` to see what to do".to_owned()),
             Self::KeyStoreNotConnected(_) => Some(
                 "run `kmsctl key-stores status` as an operator to see the cause; then disconnect the key store, \
                  fix the cause and connect again"

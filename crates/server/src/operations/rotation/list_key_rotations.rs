@@ -45,7 +45,7 @@ impl Service {
                     .filter(|m| all || m.rotation_date.is_some()),
                 |material| material.sequence.to_string(),
                 |material| entry(&key, material),
-            );
+            )?;
             Ok(v1::ListKeyRotationsResponse {
                 truncated: page.next_marker.is_some(),
                 rotations: page.entries,
