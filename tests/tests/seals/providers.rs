@@ -95,7 +95,7 @@ async fn each_provider_opens_the_region_and_migration_fails_no_call() -> anyhow:
 async fn regions_that_seal_each_other_come_back_with_shares() -> anyhow::Result<()> {
     let cluster = two_regions("seal-mutual").await?;
     let own = Box::pin(add_kms(&cluster, OTHER_REGION, "itself", OTHER_REGION)).await;
-    assert_fails(own.map(|()| String::new()), &["region"]);
+    assert_fails(own.map(|()| String::new()), &["cannot unseal itself"]);
     let shares = add_shamir(&cluster, REGION, "recovery")?;
     let mut witnesses = Vec::new();
     for (region, other) in [(REGION, OTHER_REGION), (OTHER_REGION, REGION)] {

@@ -103,15 +103,14 @@ pub(crate) async fn add_kms(
     name: &str,
     other_region: &str,
 ) -> anyhow::Result<()> {
-    let (credentials, file) = (
-        cluster.create_administrator(ACCOUNT).await?,
-        cluster.folder().join(format!("{region}-{name}.aws")),
-    );
-    let (id, secret) = (credentials.access_key_id, credentials.secret_access_key);
-    write_private(
-        &file,
-        format!("[default]\naws_access_key_id = {id}\naws_secret_access_key = {secret}\n").as_bytes(),
-    )?;
+    // A user can have only two access keys, so all seals share one.
+    let file = cluster.folder().join("seal-credentials");
+    if !file.exists() {
+        let credentials = cluster.create_administrator(ACCOUNT).await?;
+        let (id, secret) = (credentials.access_key_id, credentials.secret_access_key);
+        let profile = format!("[default]\naws_access_key_id = {id}\naws_secret_access_key = {secret}\n");
+        write_private(&file, profile.as_bytes())?;
+    }
     let key_id = create_key(&mut any_kms(cluster, other_region)?, false).await?;
     let endpoint = cluster.address(&cluster.nodes_of(other_region)[0], Endpoint::Http);
     let entry = format!(
