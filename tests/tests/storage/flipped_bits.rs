@@ -72,7 +72,8 @@ async fn start(cluster: &Cluster, node: &NodeName, acknowledged: &[Ledger]) -> a
                 return Ok(Outcome::Served);
             }
             Err(error)
-                if begun.elapsed() > DECIDED_WITHIN || fs::read_to_string(&log)?.contains("sealed: ") =>
+                if begun.elapsed() > DECIDED_WITHIN
+                    || fs::read_to_string(&log)?.contains("reason=sealed: ") =>
             {
                 let logged = fs::read_to_string(&log)?;
                 return Ok(Outcome::Refused(format!("{error:#}\n{logged}")));
