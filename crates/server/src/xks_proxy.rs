@@ -27,6 +27,7 @@ use kms_xks::messages::Operation;
 use kms_xks::proxy::{PresentedSignature, REQUEST_BYTES_MAX, Rejection, Route};
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, SystemTime};
 use tokio::time::Instant;
 
@@ -40,6 +41,8 @@ pub(crate) struct XksProxy {
     readiness: Readiness,
     bodies: BodyLimits,
     quorum_timeout: Duration,
+    /// The second, counted from 1970, in which a rejection was last logged.
+    last_logged: AtomicU64,
 }
 
 /// A request whose signature was verified, and the view in which its store was found.
@@ -75,7 +78,14 @@ impl XksProxy {
             readiness,
             bodies: BodyLimits::new(REQUEST_BYTES_MAX, config.limits.http_body()),
             quorum_timeout: Duration::from_millis(listener.quorum_ms_max),
+            last_logged: AtomicU64::new(0),
         }
+    }
+
+    /// Allows one log line per second, so that unauthenticated clients cannot fill the disk.
+    fn may_log(&self) -> bool {
+        let second = self.service.clock.now().0 / 1000;
+        self.last_logged.swap(second, Ordering::Relaxed) != second
     }
 
     fn ping(&self) -> Response<Bytes> {
@@ -171,7 +181,7 @@ impl RequestHandler for XksProxy {
         } else {
             let began = Instant::now();
             let result = self.execute(request.into_parts(), from, &mut progress).await;
-            progress.report(result.as_ref().err(), from, began.elapsed());
+            progress.report(self, result.as_ref().err(), from, began.elapsed());
             result.unwrap_or_else(Rejection::into_response)
         };
         HandledRequest {
@@ -194,7 +204,7 @@ impl Progress {
     }
 
     /// Counts a request. Logs the failures that concern a store but have no audit record.
-    fn report(&self, rejection: Option<&Rejection>, from: SocketAddr, elapsed: Duration) {
+    fn report(&self, proxy: &XksProxy, rejection: Option<&Rejection>, from: SocketAddr, elapsed: Duration) {
         let outcome = match (rejection, self.operation) {
             (Some(rejection), _) => rejection.name.as_str(),
             (None, Some(_)) => "ok",
@@ -211,7 +221,7 @@ impl Progress {
             .record(elapsed.as_secs_f64());
         let Some(reason) = rejection else { return };
         let is_audited = self.is_authenticated && self.operation != Some(Operation::GetHealthStatus);
-        if self.store.is_some() && !is_audited {
+        if self.store.is_some() && !is_audited && proxy.may_log() {
             tracing::info!(store, operation, peer = %from, %reason, "XKS request rejected");
         } else {
             tracing::debug!(store, operation, peer = %from, %reason, "XKS request failed");
