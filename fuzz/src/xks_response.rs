@@ -12,9 +12,9 @@ use kms_xks::client::response::Response;
 const AAD: [u8; 32] = [1; 32];
 const INNER: [u8; 132] = [2; 132];
 
-/// Reads the input as the body of a success and of an error, for each operation. Checks that an error is never
-/// a success, that every text for operators is short and printable, and that an accepted Encrypt response
-/// yields a ciphertext from which the same parts are read back.
+/// Reads the input as the body of a success and of an error, for each operation. Checks that an error is
+/// never a success, that every text for operators is short and printable, and that an accepted Encrypt
+/// response yields a ciphertext from which the same parts are read back.
 pub fn xks_response(bytes: &[u8]) -> bool {
     let body = Bytes::copy_from_slice(bytes);
     let error = Response {

@@ -83,7 +83,8 @@ async fn altered_decrypt_responses_fail(fixture: &Fixture) -> anyhow::Result<()>
             .with_context(context)?;
     }
 
-    // The proxy responds with the authentic inner layer of another message of the same key, context and length.
+    // The proxy responds with the authentic inner layer of another message of the same key, context and
+    // length.
     proxy.set_fault(Fault::None);
     let other = succeeds(|| caller.encrypt(key, b"attack at dusk")).await?;
     succeeds(|| caller.decrypt(&other)).await?;

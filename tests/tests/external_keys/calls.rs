@@ -136,8 +136,8 @@ impl Caller {
             .map(drop)
     }
 
-    /// Connects a disconnected key store, and checks the resulting state or connection error code. A key store
-    /// that fails is disconnected again.
+    /// Connects a disconnected key store, and checks the resulting state or connection error code. A key
+    /// store that fails is disconnected again.
     pub(super) async fn connects(&self, store: &str, expected: &str) -> anyhow::Result<()> {
         let deadline = Instant::now() + SETTLED;
         loop {

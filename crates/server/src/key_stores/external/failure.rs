@@ -133,8 +133,8 @@ impl Failure {
         }
     }
 
-    /// The wording is AWS's wherever the specification has the failure, because only the message tells callers
-    /// the cause.
+    /// The wording is AWS's wherever the specification has the failure, because only the message tells
+    /// callers the cause.
     fn message(&self) -> String {
         let text = match self {
             Self::Call(CallError::Proxy { name, .. }) => proxy_error_message(*name),
