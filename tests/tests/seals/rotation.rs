@@ -52,11 +52,21 @@ async fn keys(cluster: &Cluster) -> anyhow::Result<KeyHierarchy> {
     keys_when(cluster, "the region to describe its keys", |_| true).await
 }
 
-fn move_clocks(cluster: &Cluster, offset_ms: i64) -> anyhow::Result<()> {
-    cluster
-        .nodes()
-        .iter()
-        .try_for_each(|node| move_clock(cluster, node, offset_ms))
+/// Moves all clocks, and waits until the region's time has followed.
+async fn move_clocks(cluster: &Cluster, offset_ms: i64) -> anyhow::Result<()> {
+    let target = jiff::Timestamp::now().as_second() + offset_ms / 1_000 - 60;
+    for node in cluster.nodes() {
+        move_clock(cluster, &node, offset_ms)?;
+    }
+    until("the region's time to follow its clocks", SETTLED, || async {
+        let time = cluster
+            .status(&wait_for_leader(cluster, REGION).await?)
+            .await?
+            .log_time;
+        ensure!(time.unwrap_or_default().seconds > target, "it is {time:?}");
+        Ok(())
+    })
+    .await
 }
 
 /// Starts a session of the greatest length.

@@ -98,7 +98,9 @@ async fn destroyed_material_cannot_be_recovered_from_the_disks_with_the_root_key
         pending_window_in_days: Some(7),
     };
     kms.schedule_key_deletion(within(request, CALL)).await?;
-    move_clocks(&cluster, 8 * DAY_MS)?;
+    // The waiting period starts when the region's time next advances.
+    move_clocks(&cluster, DAY_MS).await?;
+    move_clocks(&cluster, 9 * DAY_MS).await?;
     let is_deleted = || async {
         let request = DescribeKeyRequest {
             key_id: generated.clone(),

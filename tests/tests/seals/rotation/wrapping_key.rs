@@ -6,23 +6,14 @@ use crate::support::{SETTLED, kmsctl_json, same_state_hash};
 use aws_credential_types::Credentials;
 use kms_proto::admin::v1::KeyHierarchy;
 use kms_tests::cluster::Cluster;
-use kms_tests::replacement::wait_for_leader;
 use kms_tests::test_cluster::TestCluster;
 use kms_tests::wait::until;
 
-/// Moves all clocks, and waits until the region's time has followed and `user` can call at that time.
+/// Moves all clocks, and waits until `user` can call at that time.
 async fn advance_to(cluster: &Cluster, user: &Credentials, offset_ms: i64) -> anyhow::Result<()> {
-    let target = jiff::Timestamp::now().as_second() + offset_ms / 1_000;
-    move_clocks(cluster, offset_ms)?;
-    until("the region's time to follow its clocks", SETTLED, || async {
-        let time = cluster
-            .status(&wait_for_leader(cluster, REGION).await?)
-            .await?
-            .log_time;
-        anyhow::ensure!(time.unwrap_or_default().seconds > target, "it is {time:?}");
-        call_as(cluster, REGION, user, offset_ms).await
-    })
-    .await
+    move_clocks(cluster, offset_ms).await?;
+    let calling = || call_as(cluster, REGION, user, offset_ms);
+    until("a call at the new time", SETTLED, calling).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
