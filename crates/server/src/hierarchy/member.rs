@@ -33,7 +33,7 @@ pub(super) async fn run(node: Arc<Hierarchy>) {
     let mut member = Member {
         node,
         announced: Vec::new(),
-        cleaned_up: None,
+        cleaned_up: [None; 2],
         rewriting: None,
     };
     let mut delay = POLL_INTERVAL;
@@ -60,8 +60,8 @@ struct Member {
     node: Arc<Hierarchy>,
     /// The root keys last announced, the current one first.
     announced: Vec<RootKeyId>,
-    /// The newest cancelled key that this process has cleaned up after.
-    cleaned_up: Option<RootId>,
+    /// The [`last_rotations`] that this process has cleaned up after.
+    cleaned_up: [Option<RootId>; 2],
     /// The rotation for whose destruction this process is rewriting its files, and the index to purge.
     rewriting: Option<(RootId, Option<u64>)>,
 }
@@ -91,8 +91,7 @@ impl Member {
         if let Some(rotation) = state.root_key_rotation() {
             return !rotation.is_done(self.node.raft.node_id()) || !self.holds(rotation.new_key);
         }
-        let cancelled = cancelled_keys(state);
-        cancelled.last() != self.cleaned_up.as_ref() || cancelled.iter().any(|id| self.holds(*id))
+        last_rotations(state) != self.cleaned_up || cancelled_keys(state).iter().any(|id| self.holds(*id))
     }
 
     async fn work(&mut self) -> Result<(), OperationError> {
@@ -251,7 +250,8 @@ impl Member {
         })
     }
 
-    /// Erases the keys of cancelled rotations.
+    /// Erases the keys of cancelled rotations, and makes the current key the one that opens the data folder.
+    /// A node that joined after a rotation may have formatted its folder with the former key.
     async fn clean_up(&mut self, state: &State) -> Result<(), OperationError> {
         let current = self.open_key(state.root_key_id().unwrap_or_default()).await?;
         self.announce_keys(state);
@@ -270,11 +270,13 @@ impl Member {
                 tracing::warn!(%error, "cannot erase the root key of a cancelled rotation");
             }
         }
+        let root_key = current.id();
         self.on_disk(current, DataFolder::keep_only_root_key).await?;
+        tracing::info!(%root_key, "only the current root key opens the data folder");
         cancelled
             .iter()
             .for_each(|id| self.node.keyring.forget_root(RootKeyId(*id)));
-        self.cleaned_up = cancelled.last().copied();
+        self.cleaned_up = last_rotations(state);
         Ok(())
     }
 
@@ -323,6 +325,12 @@ impl Member {
             .await?
             .map_err(disk_problem)
     }
+}
+
+/// Returns the root key that was last replaced, and the one that was last cancelled.
+fn last_rotations(state: &State) -> [Option<RootId>; 2] {
+    let replaced = state.key_hierarchy().and_then(|row| row.former_root_keys.last());
+    [replaced.map(|key| key.id), cancelled_keys(state).last().copied()]
 }
 
 fn cancelled_keys(state: &State) -> &[RootId] {

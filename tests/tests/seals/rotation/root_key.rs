@@ -23,6 +23,7 @@ use kms_tests::summary::figure;
 use kms_tests::test_cluster::TestCluster;
 use kms_tests::wait::until;
 use std::fs;
+use std::path::PathBuf;
 
 const ROTATE: [&str; 2] = ["seal", "rotate"];
 
@@ -34,6 +35,29 @@ async fn kill_leader(cluster: &Cluster) -> anyhow::Result<NodeName> {
     let leader = wait_for_leader(cluster, REGION).await?;
     cluster.kill(&leader)?;
     Ok(leader)
+}
+
+/// Configures a planned node with a root key file that no other node uses.
+fn give_own_key_file(cluster: &Cluster, node: &NodeName, contents: &[u8]) -> anyhow::Result<PathBuf> {
+    let config = cluster.node(node).config();
+    let file = config.with_extension("own.key");
+    write_private(&file, contents)?;
+    let settings = fs::read_to_string(&config)?;
+    let line = settings.lines().find(|line| line.contains("root.key")).unwrap();
+    let setting = format!("{}= {file:?}", line.split('=').next().unwrap());
+    fs::write(&config, settings.replace(line, &setting))?;
+    Ok(file)
+}
+
+async fn logged(cluster: &Cluster, node: &NodeName, words: &str) -> anyhow::Result<()> {
+    until(&format!("{node} to log {words:?}"), SETTLED, || async {
+        anyhow::ensure!(
+            fs::read_to_string(cluster.node(node).log())?.contains(words),
+            "not logged yet"
+        );
+        Ok(())
+    })
+    .await
 }
 
 async fn crash_leader(cluster: &Cluster) -> anyhow::Result<()> {
@@ -322,17 +346,7 @@ async fn nodes_join_during_a_rotation_and_old_backups_need_the_old_key() -> anyh
 
     // The node is given only the old key.
     let during = cluster.plan_node(REGION)?;
-    let (config, own_file) = (cluster.node(&during).config(), cluster.folder().join("own.key"));
-    write_private(&own_file, &old_file)?;
-    let settings = fs::read_to_string(&config)?;
-    let line = settings.lines().find(|line| line.contains("root.key")).unwrap();
-    fs::write(
-        &config,
-        settings.replace(
-            line,
-            &format!("{}= {own_file:?}", line.split('=').next().unwrap()),
-        ),
-    )?;
+    let own_file = give_own_key_file(&cluster, &during, &old_file)?;
     cluster.start(&during)?;
     add_node(&cluster, &during).await?;
     assert_fails(
@@ -353,7 +367,18 @@ async fn nodes_join_during_a_rotation_and_old_backups_need_the_old_key() -> anyh
 
     let after = start_new_node(&mut cluster, REGION).await?;
     add_node(&cluster, &after).await?;
-    restart(&cluster, &[during, after])?;
+
+    // This node formats its folder with the old key, joins with both, and then keeps only the new one.
+    let late = cluster.plan_node(REGION)?;
+    let late_file = give_own_key_file(&cluster, &late, &old_file)?;
+    cluster.start(&late)?;
+    logged(&cluster, &late, "data folder open").await?;
+    fs::write(&late_file, [old_file.clone(), fs::read(&new)?].concat())?;
+    restart(&cluster, std::slice::from_ref(&late))?;
+    add_node(&cluster, &late).await?;
+    logged(&cluster, &late, "only the current root key opens").await?;
+    fs::write(&late_file, fs::read(&new)?)?;
+    restart(&cluster, &[during, after, late])?;
     witness.check(&cluster).await?;
 
     cluster.stop_all()?;
