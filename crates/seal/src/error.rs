@@ -80,7 +80,7 @@ pub enum SealError {
     /// The seal file is damaged.
     #[error(
         "seal file {path}: {problem}. Move it elsewhere; `kmsctl seal unseal` or `kmsd seal import` then \
-         replaces it"
+         replaces it. If the node is unsealed, run `kmsctl seal add` for each seal instead"
     )]
     UnusableSealFile {
         /// The file.

@@ -157,8 +157,12 @@ pub(crate) fn replace(path: &Path, bytes: &[u8]) -> io::Result<()> {
     Ok(())
 }
 
-/// Deletes a file, and overwrites its contents.
+/// Deletes a file and any copy that an interrupted [`replace`] left, and overwrites their contents.
 pub(crate) fn erase(path: &Path) -> io::Result<()> {
+    let temporary = temporary_of(path);
+    if temporary.exists() {
+        erase(&temporary)?;
+    }
     let former = File::options().write(true).open(path);
     fs::remove_file(path)?;
     sync_folder_of(path)?;
@@ -175,9 +179,13 @@ fn overwrite(mut file: File) {
     }
 }
 
+fn temporary_of(path: &Path) -> PathBuf {
+    path.with_added_extension("unfinished")
+}
+
 /// Writes `bytes` beside `path`. Every writer uses the same name, so that a crash leaves no lasting copy.
 fn write_temporary(path: &Path, bytes: &[u8]) -> io::Result<PathBuf> {
-    let temporary = path.with_added_extension("unfinished");
+    let temporary = temporary_of(path);
     drop(fs::remove_file(&temporary));
     let mut file = File::options()
         .write(true)

@@ -53,15 +53,20 @@ impl BackupCreator {
         }
     }
 
-    /// Returns when the root key was last replaced or a seal last added. An older backup may need a secret or
-    /// an HSM that is no longer kept. This reads files.
+    /// Returns this node's seals of the current root key, or none if they cannot be read. This reads files.
+    pub(super) fn current_seals(&self) -> Vec<Seal> {
+        let root_key = self.raft.view().state.root_key_id().map(RootKeyId);
+        let mut seals = self.seals.list().unwrap_or_default();
+        seals.retain(|seal| Some(seal.root_key) == root_key);
+        seals
+    }
+
+    /// Returns when the root key was last replaced or a seal last created. An older backup may need a secret
+    /// or an HSM that is no longer kept. This reads files.
     pub(super) fn seals_changed_at(&self) -> Option<Timestamp> {
         let view = self.raft.view();
-        let root_key = self.keyring.root_of(&view.state).ok()?.id();
-        let seals = self.seals.list().unwrap_or_default().into_iter();
-        let added = seals
-            .filter(|seal| seal.root_key == root_key)
-            .map(|seal| Timestamp(seal.created_at_ms));
+        let seals = self.current_seals().into_iter();
+        let added = seals.map(|seal| Timestamp(seal.created_at_ms));
         let former = view
             .state
             .key_hierarchy()

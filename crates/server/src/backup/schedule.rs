@@ -1,9 +1,11 @@
 //! Scheduled backups: the leader writes them to the configured folder and deletes the oldest ones.
 
 use super::create::{BackupCreator, Pieces};
+use super::seals_in;
 use crate::clock::Clock;
 use crate::config::{Backup, Config};
 use jiff::Timestamp;
+use kms_seal::{Provider, Seal};
 use metrics::gauge;
 use std::fs::{self, File};
 use std::io::{self, Write};
@@ -83,6 +85,12 @@ impl BackupFolder {
     /// Returns the time of the newest backup.
     fn newest(&self, now: Timestamp) -> Option<Timestamp> {
         Some(self.list_until(now).ok()?.pop()?.0)
+    }
+
+    /// Returns the seals that the newest backup carries, or `None` if it cannot be read.
+    fn newest_seals(&self, now: Timestamp) -> Option<Vec<Seal>> {
+        let file = File::open(self.list_until(now).ok()?.pop()?.1).ok()?;
+        seals_in(kms_backup::Reader::open(io::BufReader::new(file)).ok()?.head()).ok()
     }
 
     /// Creates the folder if it is missing and that is allowed. A missing folder often means a missing mount.
@@ -205,14 +213,21 @@ async fn create_when_due(
         }
         if let Some(newest) = newest
             && now.duration_since(newest).unsigned_abs() < interval
-            && !seals_changed_between(creator, newest, now).await
+            && !is_outdated(creator, &backups, newest, now).await
         {
             continue;
         }
         let created = match creator.begin(Instant::now() + READ_TIMEOUT).await {
             Ok(pieces) => {
-                let keep = backup.keep;
-                let writing = tokio::task::spawn_blocking(move || backups.write(pieces, now, keep));
+                let (creator, keep) = (creator.clone(), backup.keep);
+                let writing = tokio::task::spawn_blocking(move || {
+                    // A backup without seals may be impossible to open, so it must not displace others.
+                    if creator.current_seals().is_empty() {
+                        tracing::error!("keeping all older backups, because this node has lost its seals");
+                        return backups.write(pieces, now, usize::MAX);
+                    }
+                    backups.write(pieces, now, keep)
+                });
                 let written = writing
                     .await
                     .map_err(io::Error::other)
@@ -236,16 +251,31 @@ async fn create_when_due(
     }
 }
 
-/// Whether the seals changed in this period. It excludes the second that has just begun, because a backup's
-/// name has no fraction of a second.
-async fn seals_changed_between(creator: &BackupCreator, start: Timestamp, end: Timestamp) -> bool {
-    let creator = creator.clone();
-    let changed = tokio::task::spawn_blocking(move || creator.seals_changed_at()).await;
-    let second = changed
-        .ok()
-        .flatten()
-        .and_then(|time| i64::try_from(time.0 / 1_000).ok());
-    second.is_some_and(|second| (start.as_second()..end.as_second()).contains(&second))
+/// Whether the newest backup, which was written at `newest`, predates the root key or lacks one of its seals.
+async fn is_outdated(
+    creator: &BackupCreator,
+    backups: &BackupFolder,
+    newest: Timestamp,
+    now: Timestamp,
+) -> bool {
+    let (creator, backups) = (creator.clone(), backups.clone());
+    let checked = tokio::task::spawn_blocking(move || {
+        let changed = creator.seals_changed_at();
+        let second = changed.and_then(|time| i64::try_from(time.0 / 1_000).ok());
+        // The current second is excluded, because a backup's name has no fraction of a second.
+        if second.is_some_and(|second| (newest.as_second()..now.as_second()).contains(&second)) {
+            return true;
+        }
+        // Shares and passphrases are stored some time after their creation, so a later backup can lack them.
+        let mut current = creator.current_seals();
+        current.retain(|seal| seal.provider() != Provider::File);
+        let lacks_one = |carried: Vec<Seal>| {
+            let is_carried = |seal: &Seal| carried.iter().any(|other| other.name == seal.name);
+            !current.iter().all(is_carried)
+        };
+        !current.is_empty() && backups.newest_seals(now).is_some_and(lacks_one)
+    });
+    checked.await.unwrap_or(false)
 }
 
 #[cfg(test)]

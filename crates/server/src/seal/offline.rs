@@ -99,8 +99,8 @@ impl Search<'_> {
             }
         };
         match opened {
-            Ok(root) => Ok(Unsealed {
-                keys: vec![root],
+            Ok(keys) => Ok(Unsealed {
+                keys,
                 seals: self.seals,
             }),
             Err(error) => Err(self.explain(&error.to_string())),
@@ -142,7 +142,7 @@ impl Search<'_> {
         }
     }
 
-    async fn open_with(&mut self, secret: &Secret) -> Result<RootKey, SealError> {
+    async fn open_with(&mut self, secret: &Secret) -> Result<Vec<RootKey>, SealError> {
         let (mut seal, root) = match (
             self.node.open_with_among(&self.seals, secret, self.wanted).await,
             secret,
@@ -164,7 +164,15 @@ impl Search<'_> {
         self.seals
             .retain(|other| (&other.name, other.root_key) != (&seal.name, seal.root_key));
         self.seals.push(seal);
-        Ok(root)
+        let mut keys = vec![root];
+        // During a root key rotation, one passphrase may open the seals of both keys.
+        if self.wanted.is_none() && matches!(secret, Secret::Passphrase(_)) {
+            let mut others = self.seals.clone();
+            others.retain(|other| keys.iter().all(|key| key.id() != other.root_key));
+            let opened = self.node.open_with_among(&others, secret, None).await;
+            keys.extend(opened.ok().map(|(_, root)| root));
+        }
+        Ok(keys)
     }
 
     fn unused_name(&self) -> SealName {

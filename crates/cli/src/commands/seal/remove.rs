@@ -90,6 +90,11 @@ impl Remove {
                     .to_owned(),
             );
         }
+        lines.push(
+            "Backups from before you added the remaining seals may open only with this one. Make a new \
+             backup first, with `kmsctl backup create`."
+                .to_owned(),
+        );
         lines.join("\n")
     }
 }
