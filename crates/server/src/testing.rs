@@ -156,9 +156,7 @@ pub(crate) fn bootstrapped_state() -> State {
 
 /// The state of a newly bootstrapped region, with the keyring that unwraps its keys.
 pub(crate) fn bootstrapped_state_with_keyring() -> (State, Keyring) {
-    let keyring = Keyring::new(RootKey::generate(&mut UnwrapErr(SysRng)))
-        .ok()
-        .unwrap();
+    let keyring = Keyring::new(RootKey::generate(&mut UnwrapErr(SysRng)));
     let region = "us-east-1".parse().unwrap();
     let now = Timestamp(1_700_000_000_000);
     let bootstrap = keyring.generate_bootstrap("local", &region, now, 1).unwrap();

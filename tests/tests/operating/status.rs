@@ -156,6 +156,7 @@ fn every_problem_in_the_manual_has_a_scenario() {
         include_str!("status/regions.rs"),
         include_str!("../seals/lost_hsm.rs"),
         include_str!("../seals/providers.rs"),
+        include_str!("../seals/rotation/root_key.rs"),
         include_str!("../seals/shares.rs"),
     ]
     .concat();

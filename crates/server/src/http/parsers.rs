@@ -20,7 +20,6 @@ pub fn round_trips(operation: Operation, body: &[u8]) -> Option<bool> {
         ($($method:ident $name:ident $kind:ident $request:ident -> $response:ident;)+) => {
             match operation {
                 $(Operation::$name => of::<v1::$request>(body),)+
-                _ => None,
             }
         };
     }
