@@ -208,6 +208,7 @@ mod tests {
         "MadeAt",
         "NotYetIn",
         "Note",
+        "OpenedBy",
         "Outcome",
         "Peer",
         "PrimaryAfterMs",

@@ -50,6 +50,7 @@ kms_certificate_expires_timestamp_seconds Unix time at which a listener's certif
 kms_clock_offset_seconds How far the node's clock is ahead of its region's time.
 kms_connections_refused_total Rejected connections, by listener and reason.
 kms_council_resolution Number of the newest council resolution in this region; 0 if there is no council.
+kms_destroyed_before_timestamp_seconds Unix time before which deleted key material has been destroyed, or 0.
 kms_disk_changes_refused 1 if the data disk is full and the node accepts only revocations, else 0.
 kms_disk_free_bytes Free space on the disk of the data folder.
 kms_disk_kept_aside_bytes Space that is reserved for the Raft log on the data disk. It counts as used.
@@ -92,6 +93,7 @@ kms_replication_lag_seconds Age of the oldest record that another region has not
 kms_replication_outbox_rows Records that this peer region has not acknowledged.
 kms_replication_received_total Replication messages received from a peer region, by outcome.
 kms_replication_shipments_total Replication messages that a peer region has responded to, by outcome.
+kms_rotation_waiting 1 if a root key rotation, a destruction or re-wrapping is waiting, else 0.
 kms_rotations_blocked Keys whose rotation is waiting for a lagging replica.
 kms_seal_wrong_secrets_total Shares and passphrases that did not open a seal.
 kms_sealed 1 if the node is waiting for a seal to open, else 0.
@@ -99,11 +101,13 @@ kms_seals Seals of the root key that the node uses.
 kms_seals_failing Automatic seals that did not open at the last attempt. An unreadable seal file or root key file counts as one.
 kms_seals_self_contained Seals that open without an HSM or a KMS.
 kms_seals_untested Seals that have never opened on this node.
+kms_secrets_to_rewrap Secrets that a replaced wrapping key still wraps.
 kms_serving 1 if the node serves callers, else 0.
 kms_snapshot_bytes Size of the node's newest snapshot.
 kms_split_brain_peers Reachable peer regions whose failover decisions conflict with this region's.
 kms_undone_changes Keys with changes that a failover rolled back, and that were not adopted or discarded yet.
 kms_uptime_seconds Time since the node started.
+kms_wrapping_keys_retiring Wrapping keys that have been replaced, but not erased yet.
 kms_xks_call_seconds Duration of calls to external key store proxies, by key store and operation.
 kms_xks_calls_total Calls to external key store proxies, by key store, operation and outcome.
 kms_xks_certificate_expires_timestamp_seconds Unix time at which the certificate of a key store's proxy expires.
