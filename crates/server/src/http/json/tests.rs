@@ -62,8 +62,9 @@ fn every_field_has_its_name_from_the_service_model() {
 #[test]
 fn no_shape_has_two_members_of_one_name() {
     for (shape, members) in ALL {
-        let names: BTreeSet<&str> = members.iter().map(|(_, name)| *name).collect();
-        assert_eq!(names.len(), members.len(), "{shape}");
+        let names = members.iter().map(|(_, name)| *name);
+        let names: Vec<&str> = names.filter(|name| *name != codec::NOT_IN_THE_MODEL).collect();
+        assert_eq!(BTreeSet::from_iter(&names).len(), names.len(), "{shape}");
     }
 }
 
