@@ -166,5 +166,11 @@ fn bound_bytes(account: &AccountId, canonical_context: &[u8]) -> Fields {
         .bytes(canonical_context)
 }
 
+/// Splits off a field that follows its one-byte length.
+fn split_counted(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
+    let (&length, rest) = bytes.split_first()?;
+    rest.split_at_checked(usize::from(length))
+}
+
 #[cfg(test)]
 mod tests;

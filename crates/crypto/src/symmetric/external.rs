@@ -8,7 +8,7 @@
 //! key is authentic too. The ciphertext therefore carries a digest of its own inner layer. The digest reveals
 //! nothing, even to a holder of the key's material, because the inner layer contains a random salt.
 
-use super::{CIPHERTEXT_OVERHEAD_BYTES, PLAINTEXT_BYTES_MAX, Suite, prefix, strip_prefix};
+use super::{CIPHERTEXT_OVERHEAD_BYTES, PLAINTEXT_BYTES_MAX, Suite, prefix, split_counted, strip_prefix};
 use crate::envelope::TAG_BYTES;
 use crate::error::CryptoError;
 use crate::fields::Fields;
@@ -127,12 +127,6 @@ fn split_parts(bytes: &[u8]) -> Option<Parts<'_>> {
         body,
         tag,
     })
-}
-
-/// Splits off a field that follows its one-byte length.
-fn split_counted(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
-    let (&length, rest) = bytes.split_first()?;
-    rest.split_at_checked(usize::from(length))
 }
 
 #[cfg(test)]

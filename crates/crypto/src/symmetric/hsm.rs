@@ -2,7 +2,7 @@
 //!
 //! The HSM performs AES-GCM. This module computes its additional data, and frames its output.
 
-use super::{PLAINTEXT_BYTES_MAX, Suite, prefix, strip_prefix};
+use super::{PLAINTEXT_BYTES_MAX, Suite, prefix, split_counted, strip_prefix};
 use crate::envelope::TAG_BYTES;
 use crate::error::CryptoError;
 use crate::fields::Fields;
@@ -63,9 +63,7 @@ pub fn assemble(name: &MaterialName, parts: Parts<'_>) -> Result<Vec<u8>, Crypto
 /// # Errors
 /// [`CryptoError::InvalidCiphertext`] if the header names another suite or material, or a length is invalid.
 pub fn parse<'c>(name: &MaterialName, ciphertext: &'c [u8]) -> Result<Parts<'c>, CryptoError> {
-    strip_prefix(Suite::Hsm, name, ciphertext)?
-        .split_first()
-        .and_then(|(&iv_length, rest)| rest.split_at_checked(usize::from(iv_length)))
+    split_counted(strip_prefix(Suite::Hsm, name, ciphertext)?)
         .map(|(iv, body_and_tag)| Parts { iv, body_and_tag })
         .filter(|parts| parts.checked_iv_length().is_some())
         .ok_or(CryptoError::InvalidCiphertext)
