@@ -17,7 +17,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, SemaphorePermit, watch};
 use tokio::time::{Instant, sleep_until};
 use zeroize::Zeroizing;
 
-/// What precedes the name of a key in its `CKA_LABEL`.
+/// The prefix of a key's name in its `CKA_LABEL`.
 pub const LABEL_PREFIX: &str = "concord:";
 
 /// The longest name of a key. With its prefix it fits the 126-byte labels of AWS CloudHSM.

@@ -34,7 +34,7 @@ pub struct MemberError {
     pub member: String,
     /// The kind of failure.
     pub cause: Cause,
-    /// What failed, for an operator.
+    /// A description of the failure, for an operator.
     pub detail: String,
 }
 

@@ -50,7 +50,7 @@ pub enum MemberState {
     Down(MemberError),
 }
 
-/// What the members of a cluster share.
+/// The state that the members of a cluster share.
 pub(crate) struct Common {
     pub(crate) config: ClusterConfig,
     pub(crate) worker: WorkerCommand,

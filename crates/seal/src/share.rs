@@ -30,7 +30,7 @@ pub struct Share {
     value: SecretKey256,
 }
 
-/// What all shares of a set have in common. None of it is secret.
+/// The properties that all shares of a set have in common. None is secret.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct ShareSet {
     pub(crate) id: SetId,

@@ -52,7 +52,7 @@ struct Authenticated {
     timed_view: TimedView,
 }
 
-/// What is known about a request so far, for metrics and logs.
+/// The facts about a request that are known so far, for metrics and logs.
 #[derive(Default)]
 struct Progress {
     operation: Option<Operation>,

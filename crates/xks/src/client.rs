@@ -60,7 +60,7 @@ pub struct Caller<'a> {
     pub metadata: &'a RequestMetadata,
 }
 
-/// What Encrypt returns and Decrypt requires.
+/// The output of Encrypt, and the input of Decrypt.
 #[derive(Debug, Clone)]
 pub struct Ciphertext {
     /// The initialization vector, of 12 or 16 bytes.

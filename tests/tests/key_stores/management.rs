@@ -26,7 +26,7 @@ const DAY_MS: i64 = 86_400_000;
 struct Scene {
     region: HsmRegion,
     proxy: TestProxy,
-    /// What the node's configuration says about the HSMs and the proxy.
+    /// The node's settings for the HSMs and the proxy.
     config: String,
 }
 

@@ -1,4 +1,4 @@
-//! What a sealed node does and does not do. It is sealed here because its root key file is missing or wrong.
+//! The behaviour of a sealed node. It is sealed here because its root key file is missing or wrong.
 
 use super::support::{REGION, Witness, assert_fails, files_in, problems, remove, seal, sealed_reason, text};
 use crate::recovery::backups::kmsd;

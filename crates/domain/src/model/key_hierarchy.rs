@@ -175,7 +175,7 @@ impl RootRotation {
 pub struct MemberReport {
     /// The reporting node.
     pub node_id: NodeId,
-    /// What the node is waiting for. `None` if it has done its part.
+    /// The reason why the node is waiting. `None` if it has done its part.
     pub problem: Option<String>,
 }
 

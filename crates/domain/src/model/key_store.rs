@@ -44,7 +44,7 @@ pub struct KeyStore {
     pub name: String,
     /// The creation time that callers see.
     pub creation_date: Timestamp,
-    /// What holds the keys. Its variant never changes.
+    /// The HSMs or the proxy that hold the keys. The variant never changes.
     pub backend: Backend,
     /// The HSMs' password or the proxy's secret access key, wrapped under the region's wrapping key.
     pub secret: WrappedMaterial,
@@ -68,7 +68,7 @@ pub struct KeyStore {
     pub restored: bool,
 }
 
-/// What holds the keys of a key store.
+/// The HSMs or the proxy that hold the keys of a key store.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Backend {
     /// A cluster of HSMs.
@@ -251,7 +251,7 @@ pub struct CreateKeyStore {
     pub account: AccountId,
     /// The name.
     pub name: String,
-    /// What holds the keys.
+    /// The HSMs or the proxy that hold the keys.
     pub backend: Backend,
     /// The password or secret access key, wrapped under the current wrapping key.
     pub secret: WrappedMaterial,
@@ -280,7 +280,7 @@ pub struct ReportKeyStoreConnection {
     pub id: KeyStoreId,
     /// The [`KeyStore::revision`] of the attempt.
     pub revision: u64,
-    /// What happened.
+    /// The step to record.
     pub event: ConnectionEvent,
 }
 

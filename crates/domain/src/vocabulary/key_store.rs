@@ -57,7 +57,7 @@ impl fmt::Debug for KeyStoreId {
 }
 
 names!(
-    /// What holds the keys of a custom key store.
+    /// The kind of a custom key store.
     KeyStoreType {
         /// A cluster of HSMs.
         AwsCloudHsm = "AWS_CLOUDHSM",

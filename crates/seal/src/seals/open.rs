@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use std::fmt;
 use tokio::task::JoinSet;
 
-/// What an operator supplies to open a seal.
+/// The secret with which an operator opens a seal.
 pub enum Secret {
     /// The shares of a `shamir` seal.
     Shares(Vec<Share>),

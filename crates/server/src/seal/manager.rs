@@ -38,7 +38,7 @@ pub(crate) struct SealManager {
     changed: watch::Sender<()>,
 }
 
-/// What the node last learned about its seals.
+/// The last known state of the node's seals.
 #[derive(Default)]
 struct State {
     /// `None` while the node is sealed.

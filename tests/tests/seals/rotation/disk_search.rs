@@ -116,7 +116,7 @@ impl Disks {
     }
 }
 
-/// What a root key has opened.
+/// The data that a root key has decrypted.
 pub(super) struct Opened {
     wrapped: BTreeSet<Vec<u8>>,
     wrapping_keys: Vec<WrappingKey>,

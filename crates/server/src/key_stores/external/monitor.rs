@@ -41,7 +41,7 @@ pub(crate) struct ProxyStatus {
     pub(crate) key_managers: Vec<(String, &'static str)>,
 }
 
-/// What a node knows about the health of one proxy.
+/// The health of one proxy, as this node sees it.
 #[derive(Default)]
 pub(super) struct Health {
     latest: Option<Checked>,

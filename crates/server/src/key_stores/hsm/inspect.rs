@@ -1,4 +1,4 @@
-//! What operators see of an HSM key store: the state of each HSM, and the objects that belong to no key.
+//! Reports on an HSM key store to operators: the state of each HSM, and the objects that belong to no key.
 
 use super::keys::object_name;
 use super::{HsmStores, PROPOSAL_TIMEOUT, counts};
