@@ -1,6 +1,8 @@
 //! Keeps secrets out of swap, core files and debuggers. Must run before any secret is loaded.
 
-use crate::config::Mode;
+mod swap;
+
+use crate::config::{Memory, Mode};
 // Linking this crate is enough to make the allocator return locked memory to the system.
 use kms_memory as _;
 use nix::errno::Errno;
@@ -8,45 +10,83 @@ use nix::sys::mman::{MlockAllFlags, mlockall};
 use nix::sys::prctl::set_dumpable;
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use nix::sys::sysinfo::sysinfo;
+use rustix::thread::{CapabilitySet, capabilities, set_capabilities};
 
 /// The address space that a busy node maps beyond the memory that it uses, for thread stacks and allocator
 /// arenas. All of it counts towards RLIMIT_MEMLOCK.
 const RESERVED_BYTES_MAX: u64 = 8 << 30;
 
-/// The operating system did not let the process protect its memory.
+/// The process cannot protect its memory.
 #[derive(Debug, thiserror::Error)]
-#[error(
-    "cannot {what}: {source}; production mode does not start without it. Raise RLIMIT_MEMLOCK to unlimited \
-     (systemd: LimitMEMLOCK=infinity) or grant CAP_IPC_LOCK"
-)]
-pub struct MemoryError {
-    what: &'static str,
-    source: nix::Error,
+pub enum MemoryError {
+    /// Core dumps or debuggers cannot be shut out.
+    #[error("cannot {what}: {source}")]
+    Exposed {
+        /// The step that failed.
+        what: &'static str,
+        /// The operating system's error.
+        source: Errno,
+    },
+    /// Memory cannot be locked.
+    #[error(
+        "cannot lock memory: {0}; production mode does not start without it. Raise RLIMIT_MEMLOCK to unlimited \
+         (systemd: LimitMEMLOCK=infinity), grant CAP_IPC_LOCK, or set memory = \"no-swap\" on a machine without swap"
+    )]
+    Unlocked(Errno),
+    /// The configuration relies on the absence of swap, but there is some.
+    #[error(
+        "memory = \"no-swap\" is set, but this process can use swap. Turn off the machine's swap, set \
+         memory.swap.max = 0 in the process's cgroup (systemd: MemorySwapMax=0), or use memory = \"locked\""
+    )]
+    Swap,
 }
 
-/// Locks all current and future memory, disables core dumps, and prevents other processes of the same user
-/// from reading this one's memory.
+/// Makes CAP_IPC_LOCK effective if the executable has it as a permitted file capability. Capabilities belong
+/// to threads, so call this before any thread starts.
+pub fn raise_lock_capability() {
+    if let Ok(mut sets) = capabilities(None)
+        && sets
+            .permitted
+            .difference(sets.effective)
+            .contains(CapabilitySet::IPC_LOCK)
+    {
+        sets.effective |= CapabilitySet::IPC_LOCK;
+        // If this fails, so does locking, which reports the remedy.
+        let _ = set_capabilities(None, sets);
+    }
+}
+
+/// Keeps all current and future memory out of swap, disables core dumps, and prevents other processes of the
+/// same user from reading this one's memory.
 ///
 /// # Errors
 /// In production mode, fails if any step fails. Development mode logs a warning and continues.
-pub fn protect(mode: Mode) -> Result<(), MemoryError> {
+pub fn protect(mode: Mode, memory: Memory) -> Result<(), MemoryError> {
+    let exposed = |what| move |source| MemoryError::Exposed { what, source };
     let steps = [
-        ("disable core dumps", setrlimit(Resource::RLIMIT_CORE, 0, 0)),
-        ("make the process undumpable", set_dumpable(false)),
-        ("lock memory", lock()),
+        setrlimit(Resource::RLIMIT_CORE, 0, 0).map_err(exposed("disable core dumps")),
+        set_dumpable(false).map_err(exposed("make the process undumpable")),
+        match memory {
+            Memory::Locked => lock().map_err(MemoryError::Unlocked),
+            Memory::NoSwap => swap::is_unavailable().then_some(()).ok_or(MemoryError::Swap),
+        },
     ];
-    for (what, outcome) in steps {
-        let Err(source) = outcome else { continue };
-        let error = MemoryError { what, source };
+    for error in steps.into_iter().filter_map(Result::err) {
         if mode == Mode::Production {
             return Err(error);
         }
-        tracing::warn!(
-            error = %source,
-            "cannot {what}; secrets may reach swap or core dumps (development mode)"
-        );
+        tracing::warn!(%error, "secrets may reach swap or core dumps (development mode)");
     }
     Ok(())
+}
+
+/// Protects an HSM worker, which reads no configuration. It shares the limits and the cgroup of its node, so
+/// whichever method protects the node also works for it.
+///
+/// # Errors
+/// In production mode, fails if neither method works.
+pub fn protect_worker(mode: Mode) -> Result<(), MemoryError> {
+    protect(mode, Memory::Locked).or_else(|unlocked| protect(mode, Memory::NoSwap).map_err(|_| unlocked))
 }
 
 /// Locks all memory, unless RLIMIT_MEMLOCK is low enough for a busy node to reach it. Allocations and new

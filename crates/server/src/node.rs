@@ -6,6 +6,8 @@ mod key_usages;
 mod last_uses;
 mod listeners;
 mod open_files;
+mod plain_http;
+mod probes;
 pub(crate) mod prometheus;
 mod readiness;
 mod region_time;
@@ -77,8 +79,10 @@ pub(crate) struct Running {
     pub usage: Arc<KeyUsages>,
     /// Uses of access keys and roles that are not yet recorded in every region.
     pub(crate) pending_uses: Arc<PendingUses>,
-    /// The age of the newest backup.
-    pub(crate) backup_age: crate::backup::BackupAge,
+    /// The region's scheduled backups, if they are configured.
+    pub(crate) backups: Option<Arc<crate::backup::Backups>>,
+    /// The object stores that background tasks cannot use.
+    pub(crate) store_health: crate::object_stores::StoreHealth,
     /// The wall clock.
     pub clock: Clock,
     /// This node's audit trail.

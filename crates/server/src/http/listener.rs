@@ -1,5 +1,4 @@
-//! Accepts the connections of AWS clients and of the XKS proxy's callers, over TLS or plain TCP, with limits on
-//! their number and duration.
+//! Accepts HTTP connections, over TLS or plain TCP, with limits on their number and duration.
 
 use super::connection::{Protocols, RequestHandler};
 use super::open_connections::OpenConnections;
@@ -17,8 +16,8 @@ use tokio_util::sync::CancellationToken;
 /// How long to wait before accepting again after an error, such as running out of file descriptors.
 const ACCEPT_BACKOFF: Duration = Duration::from_millis(50);
 
-/// A listener for signed HTTP requests, with the settings that its connections share.
-pub(crate) struct AwsListener<A> {
+/// An HTTP listener, with the settings that its connections share.
+pub(crate) struct HttpServer<A> {
     name: &'static str,
     api: Arc<A>,
     tls: Option<Arc<ReloadingTls>>,
@@ -27,7 +26,7 @@ pub(crate) struct AwsListener<A> {
     handshake_time: Duration,
 }
 
-impl<A: RequestHandler> AwsListener<A> {
+impl<A: RequestHandler> HttpServer<A> {
     /// Creates a listener for `api`. It serves plain HTTP if `tls` is `None`.
     pub(crate) fn new(name: &'static str, api: A, tls: Option<Arc<ReloadingTls>>, limits: &Limits) -> Self {
         Self {

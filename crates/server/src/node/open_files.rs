@@ -6,7 +6,7 @@
 use crate::config::Config;
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
 
-/// The descriptors reserved for storage, outgoing connections and the runtime.
+/// The descriptors reserved for storage, outgoing connections, metrics, probes and the runtime.
 const RESERVED: u64 = 512;
 
 /// The listeners that share the remaining descriptors: client, HTTP, admin, Raft and replication. The XKS proxy

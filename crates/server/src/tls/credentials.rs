@@ -403,17 +403,20 @@ pub(super) fn read_pem<T: PemObject>(path: &Path, kind: &str) -> Result<Vec<T>, 
     }
 }
 
-/// Rejects a private key file that the group or other users can access.
+/// Rejects a private key file that other users can access.
 fn check_key_permissions(path: &Path) -> Result<(), TlsError> {
-    let metadata = std::fs::metadata(path).map_err(|e| file(path, e.to_string()))?;
-    let mode = metadata.permissions().mode() & 0o777;
-    if mode & 0o077 != 0 {
-        return Err(file(
-            path,
-            format!("has mode {mode:04o}; a private key needs 0600 or stricter"),
-        ));
+    let failed = |error: std::io::Error| file(path, error.to_string());
+    let key = std::fs::File::open(path).map_err(failed)?;
+    let metadata = key.metadata().map_err(failed)?;
+    if kms_seal::is_private(&key, &metadata, path) {
+        return Ok(());
     }
-    Ok(())
+    let mode = metadata.permissions().mode() & 0o777;
+    let problem = format!(
+        "has mode {mode:04o}; a private key needs 0600 or stricter (in a Kubernetes Secret volume: \
+         defaultMode 0400 and an fsGroup)"
+    );
+    Err(file(path, problem))
 }
 
 pub(super) fn file(path: &Path, problem: impl Into<String>) -> TlsError {

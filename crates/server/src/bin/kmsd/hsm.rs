@@ -50,7 +50,7 @@ impl HsmCommand {
 impl Prepare {
     fn run(&self) -> anyhow::Result<()> {
         let config = crate::load(&self.config)?;
-        memory::protect(config.mode)?;
+        memory::protect(config.mode, config.memory)?;
         let cluster = self.choose_cluster(&config)?;
         let password = read_pin("Password of the key store", self.password_file.as_deref())?;
         let options = PrepareOptions {

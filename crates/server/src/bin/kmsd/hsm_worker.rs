@@ -22,7 +22,7 @@ impl HsmWorker {
     /// Serves until standard input is closed, which includes the death of the parent.
     pub(crate) fn run(&self) -> anyhow::Result<()> {
         anyhow::ensure!(!io::stdin().is_terminal(), "only kmsd itself runs this command");
-        memory::protect(match self.development {
+        memory::protect_worker(match self.development {
             true => Mode::Development,
             false => Mode::Production,
         })?;

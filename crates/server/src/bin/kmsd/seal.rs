@@ -6,7 +6,7 @@ use kms_seal::{
     ENCODED_BYTES_MAX, Passphrase, Provider, Quorum, RootKey, Seal, SealConfig, SealError, SealName, Seals,
     Settings, Share, create_root_key_file, decode_seals, input,
 };
-use kms_server::config::{Config, Mode};
+use kms_server::config::{Config, Memory, Mode};
 use kms_server::memory;
 use kms_server::seal::offline::seals_of;
 use rand::rand_core::UnwrapErr;
@@ -84,7 +84,7 @@ impl Init {
     fn run(&self) -> anyhow::Result<()> {
         let generate = || RootKey::generate(&mut UnwrapErr(SysRng));
         if let Some(out) = &self.place.out {
-            memory::protect(Mode::Development)?;
+            memory::protect(Mode::Development, Memory::Locked)?;
             return Ok(create_root_key_file(out, &generate(), self.development)?);
         }
         let config = crate::load(
@@ -93,7 +93,7 @@ impl Init {
                 .as_ref()
                 .context("--config or --out is required")?,
         )?;
-        memory::protect(config.mode)?;
+        memory::protect(config.mode, config.memory)?;
         let seals = seals_of(&config);
         check_is_new(&config, &seals)?;
         let planned = self.plan(&config.seal)?;
@@ -304,7 +304,7 @@ fn import(config: &Config, file: Option<&Path>, share_files: &[PathBuf]) -> anyh
     let found = match file {
         Some(file) => read_seals(file).with_context(|| format!("cannot read {}", file.display()))?,
         None => {
-            memory::protect(config.mode)?;
+            memory::protect(config.mode, config.memory)?;
             vec![
                 seals
                     .adopt_shares(SealName::recovery(), &input::read_shares(share_files)?)?

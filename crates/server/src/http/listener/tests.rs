@@ -56,7 +56,7 @@ async fn serve(limits: &Limits, tls: Option<Arc<ReloadingTls>>, may_answer: Opti
         arrived: Arc::clone(&arrived),
         may_answer,
     };
-    let listening = AwsListener::new("http", echo, tls, limits);
+    let listening = HttpServer::new("http", echo, tls, limits);
     let ended = tokio::spawn(listening.serve(listener, stop.clone()));
     Serving {
         address,

@@ -4,7 +4,7 @@ use super::service::SealedService;
 use crate::config::Config;
 use crate::identity::{self, Peer};
 use crate::node::listeners::bind;
-use crate::node::{ListenerTls, NodeError};
+use crate::node::{ListenerTls, NodeError, plain_http};
 use crate::tls::{Identify, http2_server, incoming};
 use axum::Router;
 use axum::http::header::CONTENT_TYPE;
@@ -77,14 +77,9 @@ impl SealedListeners {
         let recorder = recorder.clone();
         let scrape =
             move || std::future::ready(([(CONTENT_TYPE, "text/plain; version=0.0.4")], recorder.render()));
-        let listener = bind("metrics", config.metrics.listen).await?;
-        let serving = axum::serve(listener, Router::new().route("/metrics", get(scrape)))
-            .with_graceful_shutdown(stop.clone().cancelled_owned());
-        tasks.spawn(async {
-            if let Err(error) = serving.await {
-                tracing::error!(%error, "the metrics listener has failed");
-            }
-        });
+        let routes = Router::new().route("/metrics", get(scrape));
+        let address = config.metrics.listen;
+        tasks.spawn(plain_http::listen("metrics", address, routes, &config.limits, stop.clone()).await?);
         Ok(Self {
             tasks,
             stop,

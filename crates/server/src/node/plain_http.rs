@@ -1,0 +1,47 @@
+//! Serves the metrics and the probes: plain HTTP without authentication, with limits on connections.
+
+use super::NodeError;
+use super::listeners::bind;
+use crate::config::Limits;
+use crate::http::{HandledRequest, HttpServer, RequestHandler};
+use axum::Router;
+use http::Request;
+use http_body_util::{BodyExt, Full};
+use hyper::body::Incoming;
+use std::net::SocketAddr;
+use tokio_util::sync::CancellationToken;
+use tower::ServiceExt;
+
+/// A quarter of these are available without authentication. A further connection evicts the oldest.
+const CONNECTIONS_MAX: usize = 256;
+
+struct Routes(Router);
+
+impl RequestHandler for Routes {
+    async fn handle(&self, request: Request<Incoming>, _: SocketAddr) -> HandledRequest {
+        let Ok(response) = self.0.clone().oneshot(request).await;
+        let (head, body) = response.into_parts();
+        // The routes respond with complete texts, so collecting one cannot fail.
+        let body = body.collect().await.unwrap_or_default().to_bytes();
+        HandledRequest {
+            response: http::Response::from_parts(head, Full::new(body)),
+            is_authenticated: false,
+        }
+    }
+}
+
+/// Binds `address`, and returns the future that serves `routes` until `stop` is cancelled.
+pub(super) async fn listen(
+    name: &'static str,
+    address: SocketAddr,
+    routes: Router,
+    limits: &Limits,
+    stop: CancellationToken,
+) -> Result<impl Future<Output = ()> + use<>, NodeError> {
+    let limits = Limits {
+        connections_max: CONNECTIONS_MAX,
+        ..limits.clone()
+    };
+    let listener = bind(name, address).await?;
+    Ok(HttpServer::new(name, Routes(routes), None, &limits).serve(listener, stop))
+}
