@@ -1,4 +1,6 @@
-//! Installs the output of `scripts/package` into empty root directories, and sets up a region with each.
+//! Installs the output of `scripts/package` into empty root directories, and runs each.
+
+mod image;
 
 use crate::operating::setup::first_region;
 use anyhow::Context;
@@ -55,11 +57,19 @@ fn mode(path: &Path) -> anyhow::Result<u32> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn installed_package_and_archive_each_set_up_a_region() -> anyhow::Result<()> {
+async fn archive_package_and_image_each_serve_a_region() -> anyhow::Result<()> {
     let mut scratch = Scratch::new("packages")?;
     let built = binaries()?.kmsd;
     let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../scripts/package");
+    let image_base = std::env::var("CONCORD_IMAGE_BASE").ok();
+    let image_arguments = match &image_base {
+        Some(base) => vec!["--base", base],
+        None => vec!["--no-image"],
+    };
     let artifacts = run(Command::new(script)
+        // Compressing unoptimized binaries with xz would take longer than the rest of the test.
+        .env("DPKG_DEB_COMPRESSOR_TYPE", "none")
+        .args(image_arguments)
         .arg("--programs")
         .arg(built.parent().context("a folder")?)
         .arg("--out")
@@ -84,6 +94,13 @@ async fn installed_package_and_archive_each_set_up_a_region() -> anyhow::Result<
     set_up_region("archive", &local.join("bin"), scratch.path()).await?;
 
     let is_root = nix::unistd::Uid::effective().is_root();
+    match artifacts.last().filter(|_| is_root && image_base.is_some()) {
+        Some(archive) => image::check(archive, scratch.path()).await?,
+        None => skipped(
+            "the image",
+            "it needs mmdebstrap, umoci and skopeo, and root to run it",
+        ),
+    }
     let Some(package) = artifacts.get(1).filter(|_| is_root) else {
         skipped("the Debian package", "it needs dpkg, and root to install it");
         scratch.passed();
