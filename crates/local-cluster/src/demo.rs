@@ -46,13 +46,20 @@ pub fn next_steps(cluster: &Cluster) -> String {
     let config = cluster.kmsctl_config();
     let (kmsctl, config) = (cluster.binaries().kmsctl.display(), config.display());
     let region = cluster.regions().first().map_or("", String::as_str);
+    let state = cluster.folder().display();
+    let console = cluster.console_url(region).map(|url| {
+        format!(
+            "\n\nWeb console: {url}\n  Sign in with the first access key in {state}/aws-credentials.\n  \
+             For the operator console, run: {kmsctl} --config {config} console"
+        )
+    });
     format!(
         "Next steps:\n  export KMSCTL_CONFIG={config}\n  {kmsctl} status\n  {kmsctl} keys list\n  \
          export AWS_CONFIG_FILE={state}/aws-config AWS_SHARED_CREDENTIALS_FILE={state}/aws-credentials\n  \
          AWS_PROFILE=concord-{region} aws kms list-keys\n  \
          scripts/local-cluster --state {state} kill {region}/1\n  scripts/local-cluster --state {state} down\n\
-         The endpoints of all nodes are in {state}/endpoints.json",
-        state = cluster.folder().display(),
+         The endpoints of all nodes are in {state}/endpoints.json{}",
+        console.unwrap_or_default(),
     )
 }
 

@@ -40,6 +40,8 @@ pub struct Options {
     pub access_key: Option<FixedAccessKey>,
     /// A file of keys and aliases to create.
     pub seed: Option<PathBuf>,
+    /// The absolute path of a folder with the console's pages, to serve instead of the embedded ones.
+    pub console_folder: Option<PathBuf>,
 }
 
 /// Starts the regions, prints how to reach them, and serves until Ctrl-C or SIGTERM.
@@ -99,6 +101,8 @@ impl DevServer {
         };
         let cluster =
             Cluster::open_or_create(folder, binaries, Plan::new("dev", &names, 1, options.port_base))?;
+        let forwarded = self.forwarder.loopback_urls(&options.regions);
+        cluster.enable_console(&forwarded, options.console_folder.as_deref())?;
         // Each node exits when its pipe closes, even if this process is killed.
         let pipes: anyhow::Result<Vec<ChildStdin>> =
             cluster.nodes().iter().map(|node| start(&cluster, node)).collect();

@@ -8,6 +8,7 @@ pub mod aws_profiles;
 pub mod client;
 pub mod cluster;
 mod cluster_files;
+mod console;
 pub mod demo;
 pub mod dev;
 pub mod forming;

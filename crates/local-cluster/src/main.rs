@@ -6,7 +6,7 @@ use kms_local_cluster::cluster::THREE_REGIONS;
 use kms_local_cluster::cluster::{Binaries, Cluster, Endpoint, Plan};
 use kms_local_cluster::names::NodeName;
 use kms_local_cluster::{demo, hsm};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
 use std::path::{Path, PathBuf};
 
@@ -141,7 +141,11 @@ async fn run(arguments: Arguments) -> anyhow::Result<()> {
                 hsm::require_softhsm()?;
             }
             let plan = shape.plan(&state, &binaries)?;
+            let is_new = !Cluster::is_in(&state);
             let cluster = Cluster::open_or_create(&state, binaries, plan)?;
+            if is_new {
+                cluster.enable_console(&BTreeMap::new(), None)?;
+            }
             if hsm && !cluster.has_hsms() {
                 print_line("Preparing two SoftHSM tokens")?;
                 cluster.add_hsms()?;

@@ -5,7 +5,9 @@
 //! docs/reference/http.md describes it for callers.
 //!
 //! ```text
-//! listener ─> connection ─> api ─> request, sigv4::auth_headers   check the headers, before any lookup
+//! listener ─> connection ─> console                                the web console's static files
+//!                            │
+//!                           api ─> request, sigv4::auth_headers   check the headers, before any lookup
 //!                            ├──> authenticate                    look up the access key
 //!                            ├──> body                            read the body, within limits
 //!                            ├──> sigv4::verify                   verify the signature
@@ -21,6 +23,7 @@ mod body;
 mod body_memory;
 mod cloudtrail;
 mod connection;
+mod console;
 mod failed_tokens;
 mod forwarding;
 mod json;
@@ -39,9 +42,10 @@ pub(crate) use api::AwsApi;
 pub(crate) use authenticate::Authenticator;
 pub(crate) use body::BodyLimits;
 pub(crate) use connection::{HandledRequest, RequestHandler};
+pub(crate) use console::WithConsole;
 pub(crate) use forwarding::RegionForwarder;
 pub(crate) use kms::is_change;
-pub(crate) use listener::AwsListener;
+pub(crate) use listener::HttpServer;
 pub(crate) use query::percent_encoded;
 pub(crate) use refusal::Refusal;
 pub(crate) use sigv4::PresentedRequest;

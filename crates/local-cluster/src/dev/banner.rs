@@ -33,8 +33,10 @@ pub(super) fn print(cluster: &Cluster, options: &Options, forwarder: &Forwarder)
         "export AWS_REGION={first} AWS_DEFAULT_REGION={first}\n\
          export AWS_ACCESS_KEY_ID={id}\n\
          export AWS_SECRET_ACCESS_KEY={secret}\n\n\
+         Web console: {} (sign in with the access key above)\n\
          Profiles for all regions: AWS_CONFIG_FILE={} AWS_SHARED_CREDENTIALS_FILE={}\n\
          gRPC and operator commands: kmsctl --config {}\n\n",
+        cluster.console_url(first).unwrap_or_default(),
         cluster.aws_config().display(),
         cluster.aws_credentials().display(),
         cluster.kmsctl_config().display(),

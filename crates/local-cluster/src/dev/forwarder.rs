@@ -7,6 +7,7 @@
 use super::Options;
 use crate::cluster::{Cluster, Endpoint};
 use anyhow::Context;
+use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
@@ -57,6 +58,20 @@ impl Forwarder {
             });
         }
         Some(format!("http://{address}"))
+    }
+
+    /// Returns the URL of each of `regions` that is reachable on loopback. The console needs that, because
+    /// browsers cannot sign requests on other addresses without TLS.
+    pub(super) fn loopback_urls(&self, regions: &[String]) -> BTreeMap<String, String> {
+        let url = |index: usize| {
+            let ip = self.0.get(index)?.local_addr().ok()?.ip();
+            self.url(index)
+                .filter(|_| ip.is_loopback() || ip.is_unspecified())
+        };
+        let regions = regions.iter().enumerate();
+        regions
+            .filter_map(|(index, region)| Some((region.clone(), url(index)?)))
+            .collect()
     }
 
     /// Forwards connections until the future is dropped.

@@ -45,6 +45,9 @@ pub(crate) struct Dev {
     /// Read the 40-character secret of the fixed access key from this file
     #[arg(long, value_name = "FILE")]
     secret_access_key_file: Option<PathBuf>,
+    /// Serve the web console from this folder, such as crates/console/assets, so that edits need no build
+    #[arg(long, value_name = "DIR")]
+    console_folder: Option<PathBuf>,
 }
 
 impl Dev {
@@ -57,6 +60,7 @@ impl Dev {
             folder: self.folder,
             listen: self.listen,
             seed: self.seed,
+            console_folder: self.console_folder.map(std::path::absolute).transpose()?,
         };
         let runtime = tokio::runtime::Builder::new_current_thread()
             .enable_all()

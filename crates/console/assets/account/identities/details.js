@@ -1,0 +1,172 @@
+// The pages of one user, group, role or managed policy.
+
+/** @import { Child } from "../../shared/dom.js" */
+/** @import { Context } from "../../shared/router.js" */
+/** @import { AppliedPolicy, Identity } from "./principals.js" */
+import { infoDialog } from "../../shared/dialog.js";
+import { h } from "../../shared/dom.js";
+import { duration } from "../../shared/format.js";
+import { href } from "../../shared/router.js";
+import { table } from "../../shared/table.js";
+import { badge, card, command, copyable, facts, linkButton, load, page, time } from "../../shared/ui.js";
+import { awsCommand, iam, xmlChild, xmlList, xmlText } from "../api.js";
+import { kindAt } from "./lists.js";
+import { policyView } from "./policy-view.js";
+import { documentAt, listAll, managedDocument, policiesOf } from "./principals.js";
+
+/**
+ * @param {string} segment
+ * @param {string} id
+ */
+function link(segment, id) {
+  return h("a", { class: "break", href: href(["identities", segment, id]) }, id.split("/").at(-1));
+}
+
+/**
+ * @param {string} title
+ * @param {() => Promise<Child>} produce
+ */
+function tableCard(title, produce) {
+  return card({ title, flush: true }, load(produce));
+}
+
+/** @param {Context} context */
+export async function identityPage({ params: { kind: given, name = "" } }) {
+  const { kind, title, segment } = kindAt(given);
+  if (kind === "Policy") throw new Error("No page has this address.");
+  const input = { [`${kind}Name`]: name };
+  const result = await iam(`Get${kind}`, input);
+  const own = xmlChild(result, kind);
+  const boundary = xmlText(own, "PermissionsBoundary/PermissionsBoundaryArn");
+  const tags = xmlList(own, "Tags").map((tag) =>
+    h("div", {}, `${xmlText(tag, "Key")} = ${xmlText(tag, "Value")}`),
+  );
+  const isRole = kind === "Role";
+  const summary = facts([
+    ["ARN", copyable(xmlText(own, "Arn"), "ARN")],
+    ["Created", time(xmlText(own, "CreateDate"))],
+    kind !== "Group" && ["Permissions boundary", boundary && link("policies", boundary)],
+    isRole && ["Description", xmlText(own, "Description")],
+    isRole && ["Last used", lastUse(xmlChild(own, "RoleLastUsed"))],
+    isRole && ["Longest session", duration(Number(xmlText(own, "MaxSessionDuration")))],
+    tags.length > 0 && ["Tags", tags],
+  ]);
+  // A role's calls are recorded under the names of its sessions, so its own events are those that name it.
+  const search = isRole
+    ? { attribute: "ResourceName", value: xmlText(own, "Arn") }
+    : { attribute: "Username", value: name };
+  const actions =
+    kind !== "Group" && linkButton("View events", href(["audit"], search), { icon: "activity" });
+  return page(
+    { title: name, crumbs: [[title, href(["identities", segment])]], badges: badge(kind), actions },
+    card({ title: "Summary" }, summary),
+    tableCard("Permissions", () => policiesTable({ kind, name })),
+    kind === "User" && tableCard("Access keys", () => accessKeysTable(name)),
+    kind === "Group" && tableCard("Members", async () => membersTable(xmlList(result, "Users"))),
+    isRole &&
+      card(
+        { title: "Trust policy", description: "The callers that may assume this role." },
+        policyView(documentAt(own, "AssumeRolePolicyDocument"), "trust policy"),
+      ),
+    command(awsCommand(`Get${kind}`, input, { service: "iam" })),
+  );
+}
+
+/** @param {Element | undefined} use */
+function lastUse(use) {
+  const date = xmlText(use, "LastUsedDate");
+  return date ? [time(date, { relative: true }), ` in ${xmlText(use, "Region")}`] : "No use recorded";
+}
+
+/** @param {Identity} identity */
+async function policiesTable(identity) {
+  const opener = (/** @type {AppliedPolicy} */ { name, read }) => {
+    const document = () => load(async () => policyView(await read(), "policy"));
+    const onclick = () => infoDialog({ title: name, wide: true }, document());
+    return h("button", { type: "button", class: "link break", onclick }, name);
+  };
+  return table({
+    label: "Policies",
+    rows: await policiesOf(identity),
+    empty: "No policies",
+    columns: [
+      { label: "Policy", cell: opener },
+      { label: "Type", class: "nowrap", cell: ({ arn }) => (arn ? typeOf(arn) : "Inline") },
+      { label: "Attached", cell: ({ group }) => (group ? ["Through ", link("groups", group)] : "Directly") },
+    ],
+  });
+}
+
+/** @param {string} arn */
+function typeOf(arn) {
+  return arn.startsWith("arn:aws:iam::aws:") ? "AWS managed" : "Customer managed";
+}
+
+/** @param {string} UserName */
+async function accessKeysTable(UserName) {
+  const used = async (/** @type {Element} */ key) => {
+    const result = await iam("GetAccessKeyLastUsed", { AccessKeyId: xmlText(key, "AccessKeyId") });
+    return lastUse(xmlChild(result, "AccessKeyLastUsed"));
+  };
+  const status = (/** @type {string} */ text) => badge(text, text === "Active" ? "ok" : "neutral");
+  return table({
+    label: "Access keys",
+    rows: await listAll("ListAccessKeys", "AccessKeyMetadata", { UserName }),
+    empty: "No access keys",
+    columns: [
+      {
+        label: "Access key ID",
+        class: "nowrap",
+        cell: (key) => copyable(xmlText(key, "AccessKeyId"), "access key ID"),
+      },
+      { label: "Status", cell: (key) => status(xmlText(key, "Status")) },
+      { label: "Created", class: "nowrap", cell: (key) => time(xmlText(key, "CreateDate")) },
+      { label: "Last used", class: "nowrap", cell: (key) => load(() => used(key), { compact: true }) },
+    ],
+  });
+}
+
+/** @param {Element[]} users */
+function membersTable(users) {
+  const cell = (/** @type {Element} */ user) => link("users", xmlText(user, "UserName"));
+  return table({ label: "Members", rows: users, empty: "No members", columns: [{ label: "User", cell }] });
+}
+
+/** @param {Context} context */
+export async function policyPage({ params: { arn = "" } }) {
+  const policy = xmlChild(await iam("GetPolicy", { PolicyArn: arn }), "Policy");
+  const crumbs = [["Policies", href(["identities", "policies"])]];
+  const summary = facts([
+    ["ARN", copyable(arn, "ARN")],
+    ["Description", xmlText(policy, "Description")],
+    ["Version", xmlText(policy, "DefaultVersionId")],
+    ["Changed", time(xmlText(policy, "UpdateDate"))],
+  ]);
+  return page(
+    { title: xmlText(policy, "PolicyName"), crumbs, badges: badge(typeOf(arn)) },
+    card({ title: "Summary" }, summary),
+    card(
+      { title: "Document" },
+      load(async () => policyView(await managedDocument(arn), "policy")),
+    ),
+    tableCard("Attached to", () => attachmentsTable(arn)),
+    command(awsCommand("GetPolicy", { PolicyArn: arn }, { service: "iam" })),
+  );
+}
+
+/** @param {string} PolicyArn */
+async function attachmentsTable(PolicyArn) {
+  const result = await iam("ListEntitiesForPolicy", { PolicyArn, MaxItems: "1000" });
+  const rows = ["User", "Group", "Role"].flatMap((kind) =>
+    xmlList(result, `Policy${kind}s`).map((row) => ({ kind, name: xmlText(row, `${kind}Name`) })),
+  );
+  return table({
+    label: "Attachments",
+    rows,
+    empty: "Not attached to any identity",
+    columns: [
+      { label: "Name", cell: ({ kind, name }) => link(`${kind.toLowerCase()}s`, name) },
+      { label: "Type", cell: ({ kind }) => kind },
+    ],
+  });
+}
