@@ -79,6 +79,7 @@ impl RegionKeys {
             hpke_valid_until: NOW,
             issuing_ca_spki_sha256: [0x6d; 32],
             endpoints: vec!["https://127.0.0.1:7000".to_owned()],
+            pinned_only: false,
         }))
     }
 }

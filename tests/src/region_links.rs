@@ -1,8 +1,8 @@
 //! Routes traffic between regions through proxies, so that a test can inject faults into each link
 //! separately.
 //!
-//! A region connects to a peer at the addresses stored when they were paired. This module replaces those
-//! addresses with [`FaultProxy`]s: one for each pair of calling region and target node.
+//! This module pairs the regions again so that they connect only to pinned addresses, and pins
+//! [`FaultProxy`]s: one for each pair of calling region and target node.
 
 use crate::cluster::{Cluster, Endpoint};
 use crate::fault_proxy::FaultProxy;
@@ -81,6 +81,7 @@ async fn link(cluster: &Cluster, from: &str, to: &str) -> anyhow::Result<Vec<Fau
     let request = PairRegionRequest {
         identity: identity.into_inner().identity,
         endpoints: link.iter().map(|proxy| proxy.address().to_string()).collect(),
+        pinned_only: true,
     };
     cluster
         .admin(&caller)?

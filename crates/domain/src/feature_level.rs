@@ -171,3 +171,6 @@ pub const RESTORE_TIME_LEVEL: u32 = 11;
 
 /// Custom key stores and their keys exist.
 pub const KEY_STORES_LEVEL: u32 = 11;
+
+/// A region publishes its members' replication endpoints, and stores those that its peers publish.
+pub const PUBLISHED_ENDPOINTS_LEVEL: u32 = 11;

@@ -8,6 +8,7 @@ pub mod command;
 mod command_table;
 pub mod council;
 pub mod effect;
+pub mod endpoints;
 pub mod error;
 pub mod grant;
 pub mod guard;

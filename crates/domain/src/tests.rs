@@ -6,6 +6,7 @@ mod any_identity;
 mod any_key_store;
 mod any_message;
 mod deletion;
+mod endpoints;
 mod fit_to_state;
 mod grants;
 mod iam;

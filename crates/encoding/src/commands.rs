@@ -1,8 +1,8 @@
 //! The encoding of commands, and the feature level that each proposal needs.
 
 use kms_domain::feature_level::{
-    ABANDONMENT_LEVEL, BREAK_GLASS_LEVEL, IAM_LEVEL, LOSS_LEVEL, LOST_COPIES_LEVEL, READMISSION_LEVEL,
-    REFORM_COUNCIL_LEVEL,
+    ABANDONMENT_LEVEL, BREAK_GLASS_LEVEL, IAM_LEVEL, LOSS_LEVEL, LOST_COPIES_LEVEL,
+    PUBLISHED_ENDPOINTS_LEVEL, READMISSION_LEVEL, REFORM_COUNCIL_LEVEL,
 };
 use kms_domain::model::command;
 use kms_domain::model::command::{NewMaterial, RotateKey, SetAlias};
@@ -130,6 +130,7 @@ pub fn feature_level_of(proposal: &Proposal) -> u32 {
     let any_reforms_council =
         |resolutions: &[Resolution]| resolutions.iter().any(|r| r.motion.reforms_council());
     let content = match command {
+        Command::PairRegion(peer) if peer.pinned_only => PUBLISHED_ENDPOINTS_LEVEL,
         Command::VoteForMotion(vote) if vote.motion.reforms_council() => REFORM_COUNCIL_LEVEL,
         Command::AdoptResolution(resolution) if resolution.motion.reforms_council() => REFORM_COUNCIL_LEVEL,
         Command::JoinCouncil(joined) if any_reforms_council(&joined.resolutions) => REFORM_COUNCIL_LEVEL,

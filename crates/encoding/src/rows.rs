@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use kms_domain::model::endpoints::PublishedEndpoints;
 use kms_domain::model::grant::{Grant, GrantConstraint, GrantPrincipal};
 use kms_domain::model::iam::{IamResource, PolicyVersion, Provider, ProviderKeys};
 use kms_domain::model::identity::Block;
@@ -18,7 +19,7 @@ use kms_domain::model::rows::{
     Answer, HpkeKeyRow, ImportParameters, KeyUsageRow, OutboxRow, PeerRegion, Refusal, Region, UsedFor,
     WrappingKeyRow,
 };
-use kms_domain::vocabulary::{KeyOrigin, RegionName, Timestamp};
+use kms_domain::vocabulary::{KeyOrigin, NodeId, RegionName, Timestamp};
 use kms_domain::{Row, every_row_kind};
 use kms_proto::internal::state::v1 as pb;
 use pb::deletion::Deadline;
@@ -37,7 +38,9 @@ messages! {
     HpkeKeyRow => HpkeKeyRow { id, public, private_wrapped, valid_until, signature };
     PeerRegion => PeerRegion {
         name, incarnation, signing_public, hpke_key, hpke_public, hpke_valid_until, issuing_ca_spki_sha256, endpoints,
+        pinned_only,
     };
+    PublishedEndpoints => EndpointsRow { region, incarnation, version, members };
     Key => KeyRow {
         name, spec, usage, origin, creation_date, description, policy, tags, enabled, deletion, rotation, current_material,
         next_material_sequence, multi_region, revisions, import, store,
@@ -207,6 +210,20 @@ impl Wire for (RegionName, Yield) {
             signature: Field::from_field(message.signature, name)?,
         };
         Ok((Field::from_field(message.region, name)?, yielded))
+    }
+}
+
+impl Wire for (NodeId, String) {
+    type Message = pb::MemberEndpoint;
+    message_in_message!();
+
+    fn to_message(&self) -> pb::MemberEndpoint {
+        let (node_id, endpoint) = self.clone();
+        pb::MemberEndpoint { node_id, endpoint }
+    }
+
+    fn from_message(message: pb::MemberEndpoint, _: &'static str) -> Result<Self, DecodeError> {
+        Ok((message.node_id, message.endpoint))
     }
 }
 

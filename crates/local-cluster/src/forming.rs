@@ -151,6 +151,7 @@ impl Cluster {
         let request = PairRegionRequest {
             identity: identity.identity,
             endpoints: identity.endpoints,
+            pinned_only: false,
         };
         self.admin(&here)?
             .pair_region(within(request, READY_WITHIN))

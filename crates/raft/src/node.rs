@@ -7,6 +7,7 @@ mod bootstrap;
 mod change;
 mod clocks;
 mod confirm;
+mod endpoints;
 mod introduction;
 mod joining;
 mod leadership;
@@ -105,6 +106,8 @@ pub(crate) struct Core {
     root_key_ids: std::sync::Mutex<root_key::RootKeyIds>,
     /// The highest feature level that this binary supports.
     pub(crate) feature_level: u32,
+    /// The URL at which other regions reach this node.
+    pub(crate) advertise: String,
     started_at: Instant,
     /// When this node last had evidence of a quorum.
     pub(crate) quorum_contact: QuorumContact,

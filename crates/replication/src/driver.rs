@@ -1,5 +1,6 @@
 //! The sending side of replication. While this node leads, one task per paired region ships the records in
-//! that region's outbox. The driver also runs the heartbeat, council, failover and deny list tasks.
+//! that region's outbox. The driver also runs the heartbeat, council, failover, deny list and endpoint
+//! tasks.
 //!
 //! `kms-domain` decides what is due and what to send. Back-off, requests in flight and recent failures are
 //! kept only in memory, because a new leader can resume from the replicated state alone.
@@ -22,15 +23,17 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use kms_domain::model::endpoints::distinct_endpoints;
 use kms_domain::model::key::KeyName;
 use kms_domain::model::multi_region::RecordId;
+use kms_domain::model::rows::PeerRegion;
 use kms_domain::vocabulary::{RegionName, Timestamp};
 use tokio::sync::{Notify, Semaphore};
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
 pub use board::{Failure, PeerStatus};
-pub(crate) use connection::{call_with_timeout, client};
+pub(crate) use connection::{call_any, call_with_timeout, client};
 pub use council::CouncilError;
 pub use heartbeat::{HeartbeatResponse, PeerHeartbeat};
 pub(crate) use sending::outcome_name;
@@ -90,6 +93,18 @@ pub(crate) struct Shared {
 }
 
 impl Shared {
+    /// Returns a peer's endpoints in the order in which to try them: the one that answered the last heartbeat,
+    /// those that the peer published, and those that an operator pinned.
+    pub(crate) fn endpoints_of(&self, peer: &PeerRegion) -> Vec<String> {
+        let state = self.region.state();
+        let published = state.published_endpoints(&peer.name).into_iter();
+        let published = published.flat_map(|list| list.members.values());
+        let mut endpoints = distinct_endpoints(published.chain(&peer.endpoints));
+        let working = self.heartbeats.endpoint_of(&peer.name);
+        endpoints.sort_by_key(|endpoint| Some(endpoint) != working.as_ref());
+        endpoints
+    }
+
     fn wake(&self, peer: &RegionName) {
         let wakes = self.wakes.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(wake) = wakes.get(peer) {
@@ -136,8 +151,9 @@ pub fn start(options: Options) -> Handle {
     let council = council::follow(Arc::clone(&shared), cancel.clone());
     let losses = crate::recovery::claims::run_failover_tasks(Arc::clone(&shared), cancel.clone());
     let blocks = block_copies::maintain(Arc::clone(&shared), cancel.clone());
+    let endpoints = crate::endpoints::maintain(Arc::clone(&shared), cancel.clone());
     let supervisor = tokio::spawn(async {
-        tokio::join!(shipping, heartbeats, council, losses, blocks);
+        tokio::join!(shipping, heartbeats, council, losses, blocks, endpoints);
     });
     Handle {
         shared,
@@ -176,7 +192,7 @@ impl Handle {
     }
 
     /// Whether a paired region's last heartbeat response showed that it was rolled back.
-    pub(crate) fn is_rolled_back(&self, peer: &kms_domain::model::rows::PeerRegion) -> bool {
+    pub(crate) fn is_rolled_back(&self, peer: &PeerRegion) -> bool {
         self.shared.heartbeats.is_rolled_back(peer)
     }
 

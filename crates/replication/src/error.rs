@@ -35,6 +35,9 @@ pub enum ReplicationError {
     /// key.
     #[error("rejected the peer region's new HPKE key: {0}")]
     HpkeKey(String),
+    /// The endpoints that a peer published are malformed or not authentic.
+    #[error("rejected the peer region's endpoints: {0}")]
+    Endpoints(&'static str),
     /// A shipment cannot be decoded.
     #[error("cannot decode the shipment: {0}")]
     Shipment(String),

@@ -1,17 +1,18 @@
 //! Forwards AWS requests that arrive in one region but are signed for another. They are passed on unchanged,
 //! and the target region authenticates and handles them.
 
+use std::error::Error;
 use std::future::Future;
 use std::pin::Pin;
 use std::time::Duration;
 
 use kms_domain::vocabulary::RegionName;
 use kms_proto::internal::replication::v1::{HandOnRequest, HandOnResponse};
+use tonic::{ConnectError, Status};
 
 use crate::ReplicationError;
 use crate::driver::{Handle, call_with_timeout, client};
 use crate::frame::Route;
-use crate::limits::RESPONSE_BYTES_MAX;
 use crate::reseal::{life_of_peer, life_of_region};
 
 /// Time limit for a forwarded request. It keeps the response within the 5 seconds that callers are
@@ -25,8 +26,8 @@ pub trait ForwardedRequestHandler: Send + Sync + 'static {
 }
 
 impl Handle {
-    /// Forwards a request to another region and returns the response. If the request is `repeatable`, a
-    /// failed call is retried at the region's next endpoint.
+    /// Forwards a request to another region and returns the response. A failed call is retried at the
+    /// region's next endpoint if the request is `repeatable` or was never sent.
     ///
     /// # Errors
     /// If the region is not paired with this one, or does not respond.
@@ -49,9 +50,14 @@ impl Handle {
         };
         route.set_route_of(&mut request);
         let deadline = tokio::time::Instant::now() + ANSWER_TIMEOUT;
-        for endpoint in &peer.endpoints {
-            let client = client(peer, endpoint, shared.dial.as_ref())?;
-            let mut client = client.max_decoding_message_size(RESPONSE_BYTES_MAX);
+        for endpoint in shared.endpoints_of(peer) {
+            let mut client = match client(peer, &endpoint, shared.dial.as_ref()) {
+                Ok(client) => client,
+                Err(error) => {
+                    last = error;
+                    continue;
+                }
+            };
             let left = deadline.saturating_duration_since(tokio::time::Instant::now());
             // Leave time for another endpoint if this one hangs.
             let left = if repeatable {
@@ -59,14 +65,25 @@ impl Handle {
             } else {
                 left
             };
-            match call_with_timeout(left, client.hand_on(request.clone())).await {
+            let mut was_sent = true;
+            let call = async {
+                let outcome = client.hand_on(request.clone()).await;
+                was_sent = !outcome.as_ref().is_err_and(failed_to_connect);
+                outcome
+            };
+            match call_with_timeout(left, call).await {
                 Ok(answer) => return Ok(answer),
                 Err(error) => last = error,
             }
-            if !repeatable {
+            if (was_sent && !repeatable) || tokio::time::Instant::now() >= deadline {
                 break;
             }
         }
         Err(last)
     }
+}
+
+/// Whether a call failed while connecting. After any other failure, the peer may have received the request.
+fn failed_to_connect(status: &Status) -> bool {
+    std::iter::successors(status.source(), |&error| error.source()).any(|error| error.is::<ConnectError>())
 }

@@ -12,7 +12,7 @@ use kms_proto::internal::replication::v1 as pb;
 use tonic::Status;
 
 use crate::ReplicationError;
-use crate::driver::{Handle, call_with_timeout, client};
+use crate::driver::{Handle, call_any, call_with_timeout};
 use crate::frame::Route;
 use crate::reseal::{life_of_peer, life_of_region};
 
@@ -31,9 +31,10 @@ impl Handle {
     ) -> Result<(), ReplicationError> {
         let shared = &self.shared;
         let state = shared.region.state();
-        let mut last_error = ReplicationError::Dial("the region is not paired with this one".to_owned());
         let (Some(peer), Some(own)) = (state.peer(region), state.region()) else {
-            return Err(last_error);
+            return Err(ReplicationError::Dial(
+                "the region is not paired with this one".to_owned(),
+            ));
         };
         if self.is_rolled_back(peer) {
             return Err(ReplicationError::RolledBack);
@@ -43,15 +44,11 @@ impl Handle {
             from: life_of_region(own),
             to: life_of_peer(peer),
         };
-        let request = route.last_uses_request(uses.iter().map(to_message).collect());
-        for endpoint in &peer.endpoints {
-            let mut client = client(peer, endpoint, shared.dial.as_ref())?;
-            match call_with_timeout(REPORT_TIMEOUT, client.report_last_uses(request.clone())).await {
-                Ok(_) => return Ok(()),
-                Err(error) => last_error = error,
-            }
-        }
-        Err(last_error)
+        let request = &route.last_uses_request(uses.iter().map(to_message).collect());
+        let reported = call_any(shared, peer, |mut client| async move {
+            call_with_timeout(REPORT_TIMEOUT, client.report_last_uses(request.clone())).await
+        });
+        reported.await.map(drop)
     }
 }
 

@@ -15,6 +15,7 @@ mod block_copy;
 mod calling_region;
 mod dial;
 mod driver;
+mod endpoints;
 mod error;
 mod forwarding;
 mod frame;

@@ -1,11 +1,12 @@
 //! The interface through which replication reads and writes its own region. It is a trait so that tests can
 //! run without a Raft group.
 
+use std::collections::BTreeMap;
 use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
 
-use kms_domain::vocabulary::RegionName;
+use kms_domain::vocabulary::{NodeId, RegionName};
 use kms_domain::{KmsError, Proposal, Reply, State};
 use kms_raft::Node;
 use tokio::time::Instant;
@@ -45,6 +46,11 @@ pub trait LocalRegion: Send + Sync + 'static {
 
     /// Saves another region's encoded log position on this node's disk, replacing the previous one.
     fn note_seen<'a>(&'a self, region: &'a RegionName, seen: Vec<u8>) -> RegionFuture<'a, ()>;
+
+    /// Returns every voter, with its advertised endpoint if it reports one.
+    fn advertised_endpoints(&self) -> RegionFuture<'_, BTreeMap<NodeId, Option<String>>> {
+        Box::pin(async { Ok(BTreeMap::new()) })
+    }
 
     /// Whether this node believes that it is the leader.
     fn leads(&self) -> bool;
@@ -89,6 +95,10 @@ impl LocalRegion for Node {
                 .await;
             noted.map_err(|error| ReplicationError::Region(error.to_string()))
         })
+    }
+
+    fn advertised_endpoints(&self) -> RegionFuture<'_, BTreeMap<NodeId, Option<String>>> {
+        Box::pin(async move { Ok(Self::advertised_endpoints(self).await) })
     }
 
     fn leads(&self) -> bool {

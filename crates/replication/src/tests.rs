@@ -4,6 +4,7 @@
 #![allow(clippy::disallowed_methods)]
 
 mod block_copies;
+mod endpoints;
 mod fixture;
 mod framing;
 mod heartbeats;

@@ -19,7 +19,12 @@ const THERE: &str = "eu-west-1";
 const CALLS: usize = 1_000;
 
 /// A client that signs for `region` and calls the endpoint of `at`.
-fn client(cluster: &TestCluster, region: &str, at: &str, signer: &AwsCredentials) -> anyhow::Result<Client> {
+pub(crate) fn client(
+    cluster: &TestCluster,
+    region: &str,
+    at: &str,
+    signer: &AwsCredentials,
+) -> anyhow::Result<Client> {
     let endpoint = cluster.http_endpoint(at).context("a region has an endpoint")?;
     let credentials = Credentials::from_keys(
         signer.access_key_id.clone(),

@@ -126,7 +126,7 @@ async fn region_grows_and_lost_secrets_are_never_regenerated() -> anyhow::Result
     let done = kmsctl(&setup)?;
     assert_eq!(before, std::fs::read(&certificate)?);
     assert!(
-        done.contains("node-4/kmsd.toml") && done.contains("node-1/kmsd.toml.new"),
+        done.contains("node-4/kmsd.toml") && !done.contains("kmsd.toml.new"),
         "{done}"
     );
     nodes.start_all(&programs, &out)?;

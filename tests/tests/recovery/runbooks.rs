@@ -37,7 +37,7 @@ async fn runbooks_regain_the_quorum_and_replace_a_node() -> anyhow::Result<()> {
     let new_node = start_new_node(&mut cluster, REGION).await?;
     let page = LOST_NODE.replace("us-4.example.com:7103", &raft_address(&cluster, &new_node));
     run(&cluster, &page, "## 4. Add the new node").await?;
-    run(&cluster, &page, "## 6. Acknowledge the lost audit trail").await?;
+    run(&cluster, &page, "## 5. Acknowledge the lost audit trail").await?;
     let status = run(&cluster, &page, "## Verify").await?;
     assert!(status.contains("3/3"), "{status}");
     cluster.region_ready(REGION).await?;

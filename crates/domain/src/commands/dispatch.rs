@@ -26,8 +26,8 @@ use super::recovery::{
     remake_replicas, restore_blocks, settle_loss, settle_rolled_back, take_homes,
 };
 use super::regions::{
-    add_hpke_key, bootstrap, mark_all_dirty, pair_region, pulse, raise_feature_level, renew_peer_hpke_key,
-    unpair_region, update_peer_blocks,
+    add_hpke_key, bootstrap, mark_all_dirty, pair_region, pulse, put_endpoints, raise_feature_level,
+    renew_peer_hpke_key, unpair_region, update_peer_blocks,
 };
 use super::rotation::{
     disable_key_rotation, enable_key_rotation, rotate_key_automatically, rotate_key_on_demand,

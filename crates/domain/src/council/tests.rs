@@ -57,6 +57,7 @@ fn region(n: usize) -> TestRegion {
             hpke_valid_until: START,
             issuing_ca_spki_sha256: [0; 32],
             endpoints: vec!["https://localhost:1".to_owned()],
+            pinned_only: false,
         })));
     }
     region.state = crate::State::from_rows(rows);

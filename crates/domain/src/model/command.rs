@@ -1,6 +1,7 @@
 //! The commands that the log can carry. A node that reads an unknown command stops.
 
 use super::council::{BallotId, Motion, Resolution};
+use super::endpoints::PublishedEndpoints;
 use super::grant::Grant;
 use super::identity::{Block, IdentityId};
 use super::key_hierarchy::{HierarchyChange, RewrapSecrets};

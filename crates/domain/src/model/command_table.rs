@@ -209,6 +209,8 @@ macro_rules! every_command {
             } by create_key_in_store::handle(proposal);
             /// Adds to the encryption counts of HSM keys.
             11 CountEncryptions(CountEncryptions) { counts } by count_encryptions::handle();
+            /// Stores a newer list of the endpoints of this region's members, or of a peer's.
+            11 PutEndpoints(Box<PublishedEndpoints>) by put_endpoints::handle();
         }
     };
 }

@@ -68,6 +68,8 @@ macro_rules! every_row_kind {
             120 ProxyStore(name: String) $crate::model::proxy_store::ProxyStore in proxy_stores wraps [wrapped_parts];
             /// The progress of wrapping key rotation, root key rotation and destruction.
             130 KeyHierarchy(number: u64) $crate::model::key_hierarchy::KeyHierarchy in key_hierarchy wraps [wrapped_parts];
+            /// The replication endpoints that this region or a peer has published.
+            180 Endpoints(region: RegionName) $crate::model::endpoints::PublishedEndpoints in endpoints wraps [];
         }
     };
 }

@@ -168,8 +168,11 @@ pub struct PeerRegion {
     pub hpke_valid_until: Timestamp,
     /// SHA-256 of the SubjectPublicKeyInfo of the CA that issues its nodes' replication certificates.
     pub issuing_ca_spki_sha256: [u8; 32],
-    /// The replication endpoints of the peer's nodes, as `https://host:port`. They are tried in turn.
+    /// The replication endpoints of the peer's nodes, as `https://host:port`. They are tried in turn,
+    /// after those that the peer has [published](super::endpoints).
     pub endpoints: Vec<String>,
+    /// Whether the endpoints that the peer publishes are ignored.
+    pub pinned_only: bool,
 }
 
 /// An outbox entry: a peer has not acknowledged the current version of a record.

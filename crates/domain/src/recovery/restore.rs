@@ -71,6 +71,8 @@ impl State {
         let rows = self.rows().filter_map(|row| match row {
             // The old keys are replaced, and the old incarnation's Paxos promises do not bind the new one.
             Row::Region(_) | Row::HpkeKey(_) | Row::Ballot(_) => None,
+            // The new incarnation has other members.
+            Row::Endpoints(list) if list.region == *name => None,
             // Drop the old incarnation's claims. Every copy claims again after readmission.
             Row::Outbox(row) if is_claim(&row.record) => None,
             Row::Key(key) => Some(Row::Key(Arc::new(restored_key(&key, fresh.time)))),

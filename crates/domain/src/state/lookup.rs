@@ -2,6 +2,7 @@
 
 use super::State;
 use super::indexes::Deadline;
+use crate::model::endpoints::PublishedEndpoints;
 use crate::model::identity::{AccessKey, Account};
 use crate::model::key::{Alias, Key, KeyName, Material};
 use crate::model::multi_region::{RecordId, Tombstone};
@@ -335,6 +336,11 @@ impl State {
     /// Keys whose waiting period starts at the next Pulse.
     pub fn deletions_to_start(&self) -> impl Iterator<Item = &KeyName> {
         self.derived.deletions_to_start.iter()
+    }
+
+    /// The newest known endpoints of the members of this region or of a peer's pinned incarnation.
+    pub fn published_endpoints(&self, region: &RegionName) -> Option<&Arc<PublishedEndpoints>> {
+        self.endpoints.get(region)
     }
 
     /// The copies of a peer's blocks, from all of its incarnations.

@@ -35,6 +35,7 @@ pub(super) fn peer(name: &str, incarnation: u8) -> PeerRegion {
         hpke_valid_until: Timestamp(u64::MAX),
         issuing_ca_spki_sha256: [0; 32],
         endpoints: vec![format!("https://{name}.example:7000")],
+        pinned_only: false,
     }
 }
 

@@ -9,6 +9,7 @@ use kms_domain::model::command::{
     PutKeyPolicy, RaiseFeatureLevel, RenewPeerHpkeKey, ReplicateKey, RotateKey, ScheduleKeyDeletion,
     SetAlias, TagResource, UntagResource, UpdateKeyDescription, UpdatePrimaryRegion,
 };
+use kms_domain::model::endpoints::PublishedEndpoints;
 use kms_domain::model::key::{
     Alias, Deletion, DeletionDeadline, Import, Key, KeyName, Material, PendingRotation, Revisions, Rotation,
     RotationKind, WrappedMaterial,
@@ -178,6 +179,16 @@ fn peer_region() -> PeerRegion {
             "https://127.0.0.1:7000".to_owned(),
             "https://[::1]:7001".to_owned(),
         ],
+        pinned_only: false,
+    }
+}
+
+fn published_endpoints() -> PublishedEndpoints {
+    PublishedEndpoints {
+        region: other_region(),
+        incarnation: Incarnation([0x33; 16]),
+        version: 7,
+        members: [(4, "https://eu-4:7104".to_owned())].into(),
     }
 }
 
@@ -290,6 +301,10 @@ pub(super) fn proposals() -> Vec<(&'static str, Proposal)> {
     commands.extend(key_hierarchy::hierarchy_commands());
     commands.extend(key_store_commands());
     commands.extend(proxy_store_commands());
+    commands.push((
+        "put-endpoints",
+        Command::PutEndpoints(Box::new(published_endpoints())),
+    ));
     commands.push((
         "linked-record",
         Command::AcceptShipment(Box::new(linked_shipment())),
@@ -633,6 +648,7 @@ pub(super) fn rows() -> Vec<(&'static str, Row)> {
     rows.push(key_hierarchy::hierarchy_row());
     rows.extend(key_store_rows());
     rows.push(proxy_store_row());
+    rows.push(("endpoints", Row::Endpoints(Arc::new(published_endpoints()))));
     rows
 }
 

@@ -185,7 +185,7 @@ impl<M: Sample> Sample for AccessKeyRecord<M> {
 }
 
 /// The number of `Command` variants.
-pub(super) const COMMAND_KINDS: usize = 83;
+pub(super) const COMMAND_KINDS: usize = 84;
 
 /// The number of a command's kind, below [`COMMAND_KINDS`].
 pub(super) const fn command_kind(command: &Command) -> usize {
@@ -273,6 +273,7 @@ pub(super) const fn command_kind(command: &Command) -> usize {
         Command::RemoveProxyCredential(_) => 80,
         Command::ChangeKeyHierarchy(_) => 81,
         Command::RewrapSecrets(_) => 82,
+        Command::PutEndpoints(_) => 83,
     }
 }
 
@@ -361,6 +362,7 @@ impl Sample for Command {
             80 => Self::RemoveProxyCredential(source.draw()),
             81 => Self::ChangeKeyHierarchy(source.draw()),
             82 => Self::RewrapSecrets(source.draw()),
+            83 => Self::PutEndpoints(source.draw()),
             _ => Self::RecordLastUses(source.draw()),
         }
     }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use kms_domain::model::council::{
     BallotId, BallotRow, CouncilAnswer, CouncilMember, Motion, Resolution, Vote, VotedFor,
 };
+use kms_domain::model::endpoints::PublishedEndpoints;
 use kms_domain::model::error::StateProblem;
 use kms_domain::model::grant::{Grant, GrantConstraint, GrantPrincipal};
 use kms_domain::model::iam::{IamResource, PolicyVersion, Provider, ProviderKeys};
@@ -41,7 +42,7 @@ sampled! {
     HpkeKeyRow { id, public, private_wrapped, valid_until, signature }
     PeerRegion {
         name, incarnation, signing_public, hpke_key, hpke_public, hpke_valid_until, issuing_ca_spki_sha256,
-        endpoints,
+        endpoints, pinned_only,
     }
     Deletion { pending_window_days, shown_date, deadline, is_final }
     Rotation { automatic, period_days, next_date, on_demand_count, pending }
@@ -118,6 +119,17 @@ impl Sample for Key {
             multi_region: source.draw(),
             revisions: source.draw(),
             store: source.draw(),
+        }
+    }
+}
+
+impl Sample for PublishedEndpoints {
+    fn sample(source: &mut Source) -> Self {
+        Self {
+            region: source.draw(),
+            incarnation: source.draw(),
+            version: source.draw(),
+            members: source.draw::<Vec<(u64, String)>>().into_iter().collect(),
         }
     }
 }
@@ -208,7 +220,7 @@ impl Sample for StateProblem {
 }
 
 /// The number of `Row` variants.
-pub(super) const ROW_KINDS: usize = 29;
+pub(super) const ROW_KINDS: usize = 30;
 
 /// The number of a row's kind, below [`ROW_KINDS`].
 pub(super) const fn row_kind(row: &Row) -> usize {
@@ -242,6 +254,7 @@ pub(super) const fn row_kind(row: &Row) -> usize {
         Row::EncryptionCount(_) => 26,
         Row::ProxyStore(_) => 27,
         Row::KeyHierarchy(_) => 28,
+        Row::Endpoints(_) => 29,
     }
 }
 
@@ -276,6 +289,7 @@ impl Sample for Row {
             26 => Self::EncryptionCount(Arc::new(source.draw())),
             27 => Self::ProxyStore(Arc::new(source.draw())),
             28 => Self::KeyHierarchy(Arc::new(source.draw())),
+            29 => Self::Endpoints(Arc::new(source.draw())),
             _ => Self::LastUse(Arc::new(source.draw())),
         }
     }

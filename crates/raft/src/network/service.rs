@@ -153,6 +153,7 @@ impl RaftInternal for RaftService {
             applied_index: Some(self.node.core.applied_index()),
             feature_level: self.node.core.feature_level,
             raises_feature_level: self.node.core.raises_feature_level(),
+            advertise: self.node.core.advertise.clone(),
         }))
     }
 

@@ -45,6 +45,8 @@ pub struct NodeOptions {
     pub recorder: Arc<dyn EventRecorder>,
     /// The highest feature level that this binary supports: [`kms_encoding::FEATURE_LEVEL`], except in tests.
     pub feature_level: u32,
+    /// The URL at which other regions reach this node, for [`Node::advertised_endpoints`] on every member.
+    pub advertise: String,
 }
 
 /// A started node and its stream of effects.
@@ -80,6 +82,7 @@ impl Node {
             clock,
             recorder,
             feature_level,
+            advertise,
         } = options;
         let identity = disk.identity().clone();
         let config = settings
@@ -140,6 +143,7 @@ impl Node {
                 others: Vec::new(),
             }),
             feature_level,
+            advertise,
             started_at: Instant::now(),
             quorum_contact: QuorumContact::default(),
         });

@@ -301,6 +301,7 @@ impl TestRegion {
             clock: Arc::new(move || Timestamp(1_000_000 + node_id)),
             recorder: Arc::clone(&self.recorder),
             feature_level: self.feature_level,
+            advertise: format!("https://node-{node_id}:7104"),
         };
         let Started { node, effects } = Node::start(options).await?;
         let cuts = Arc::clone(&self.cuts);

@@ -22,7 +22,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tonic::transport::Channel;
 
-use super::connection::{call_with_timeout, client};
+use super::connection::{call_any, call_with_timeout};
 use super::council::propose;
 use super::{Handle, Shared};
 use crate::ReplicationError;
@@ -201,24 +201,17 @@ async fn list_copies(
     peer: &PeerRegion,
     request: &pb::CopyBlocksRequest,
 ) -> Result<(ReplicationInternalClient<Channel>, pb::CopyBlocksResponse), ReplicationError> {
-    let mut last = ReplicationError::Dial("the paired region has no endpoints".to_owned());
-    let mut known = shared.heartbeats.client_of(&peer.name);
-    let mut endpoints = peer.endpoints.iter();
-    loop {
-        let mut client = match known.take() {
-            Some(known) => known,
-            None => client(peer, endpoints.next().ok_or(last)?, shared.dial.as_ref())?,
-        };
-        match call_with_timeout(
-            shared.limits.heartbeat_timeout,
-            client.copy_blocks(request.clone()),
-        )
-        .await
-        {
-            Ok(held) => return Ok((client, held)),
-            Err(error) => last = error,
-        }
+    let list = |mut client: ReplicationInternalClient<Channel>| async move {
+        let listing = client.copy_blocks(request.clone());
+        let held = call_with_timeout(shared.limits.heartbeat_timeout, listing).await?;
+        Ok((client, held))
+    };
+    if let Some(known) = shared.heartbeats.client_of(&peer.name)
+        && let Ok(listed) = list(known).await
+    {
+        return Ok(listed);
     }
+    call_any(shared, peer, list).await
 }
 
 /// Enforces the copies from earlier incarnations whose tags verify.

@@ -64,7 +64,7 @@ impl Handle {
 /// Returns when one node of the peer reports nothing left to send, or when none of them is reachable.
 async fn wait_for_peer(shared: Arc<Shared>, peer: Arc<PeerRegion>) {
     let mut polls = JoinSet::new();
-    for endpoint in peer.endpoints.clone() {
+    for endpoint in shared.endpoints_of(&peer) {
         let (shared, peer) = (Arc::clone(&shared), Arc::clone(&peer));
         polls.spawn(async move { poll_endpoint(&shared, &peer, &endpoint).await });
     }

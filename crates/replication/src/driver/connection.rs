@@ -8,6 +8,7 @@ use kms_proto::internal::replication::v1::replication_internal_client::Replicati
 use tonic::transport::Channel;
 use tonic::{Response, Status};
 
+use super::Shared;
 use crate::ReplicationError;
 use crate::dial::DialRegion;
 use crate::limits::{REQUEST_BYTES_MAX, RESPONSE_BYTES_MAX};
@@ -20,11 +21,13 @@ pub(super) struct Connection {
     pub(super) client: ReplicationInternalClient<Channel>,
 }
 
-/// The current connection to one region. After it is discarded, the next endpoint is used.
+/// The current connection to one region. After it is discarded, another endpoint is used.
 #[derive(Default)]
 pub(super) struct Connections {
     current: Option<Connection>,
     dialed: u64,
+    /// The endpoints that have failed since the last success, or since all of them had failed.
+    failed: Vec<String>,
 }
 
 impl Connections {
@@ -32,43 +35,81 @@ impl Connections {
         self.current.as_ref()
     }
 
-    /// Returns the current connection if its endpoint is still configured, and otherwise creates one.
+    /// Returns the current connection if its endpoint is still one of the peer's. Otherwise connects to the
+    /// first endpoint that has not failed.
     pub(super) fn connect(
         &mut self,
         peer: &PeerRegion,
-        dial: &dyn DialRegion,
+        shared: &Shared,
     ) -> Result<&Connection, ReplicationError> {
-        let still_pinned = |connection: &Connection| peer.endpoints.contains(&connection.endpoint);
-        let connection = match self.current.take().filter(still_pinned) {
+        let endpoints = shared.endpoints_of(peer);
+        let is_listed = |connection: &Connection| endpoints.contains(&connection.endpoint);
+        let connection = match self.current.take().filter(is_listed) {
             Some(connection) => connection,
-            None => self.dial_next(peer, dial)?,
+            None => self.dial_next(peer, &endpoints, shared.dial.as_ref())?,
         };
         Ok(self.current.insert(connection))
     }
 
-    /// Discards a failed connection, so that the next endpoint is tried.
+    /// Discards a failed connection, so that another endpoint is tried.
     pub(super) fn discard(&mut self) {
-        self.current = None;
+        self.failed
+            .extend(self.current.take().map(|connection| connection.endpoint));
+    }
+
+    /// Records a successful call, so that the next failure starts again with the preferred endpoints.
+    pub(super) fn succeeded(&mut self) {
+        self.failed.clear();
     }
 
     fn dial_next(
         &mut self,
         peer: &PeerRegion,
+        endpoints: &[String],
         dial: &dyn DialRegion,
     ) -> Result<Connection, ReplicationError> {
-        let turns = peer.endpoints.len().max(1) as u64;
-        let turn = (self.dialed % turns) as usize;
+        self.failed.retain(|failed| endpoints.contains(failed));
+        if self.failed.len() >= endpoints.len() {
+            self.failed.clear();
+        }
+        let endpoint = endpoints.iter().find(|endpoint| !self.failed.contains(endpoint));
+        let endpoint = endpoint.ok_or_else(no_endpoints)?;
+        let client = client(peer, endpoint, dial).inspect_err(|_| self.failed.push(endpoint.clone()))?;
         self.dialed += 1;
-        let endpoint = peer
-            .endpoints
-            .get(turn)
-            .ok_or_else(|| ReplicationError::Dial("the paired region has no endpoints".to_owned()))?;
         Ok(Connection {
             number: self.dialed,
             endpoint: endpoint.clone(),
-            client: client(peer, endpoint, dial)?,
+            client,
         })
     }
+}
+
+fn no_endpoints() -> ReplicationError {
+    ReplicationError::Dial("the paired region has no endpoints".to_owned())
+}
+
+/// Makes a repeatable call at each of the peer's endpoints in turn, until it succeeds. If none does, returns
+/// the first error, because the later endpoints may belong to nodes that were replaced.
+pub(crate) async fn call_any<T, Calling>(
+    shared: &Shared,
+    peer: &PeerRegion,
+    call: impl Fn(ReplicationInternalClient<Channel>) -> Calling,
+) -> Result<T, ReplicationError>
+where
+    Calling: Future<Output = Result<T, ReplicationError>>,
+{
+    let mut first_error = None;
+    for endpoint in shared.endpoints_of(peer) {
+        let outcome = match client(peer, &endpoint, shared.dial.as_ref()) {
+            Ok(client) => call(client).await,
+            Err(error) => Err(error),
+        };
+        match outcome {
+            Ok(response) => return Ok(response),
+            Err(error) => first_error.get_or_insert(error),
+        };
+    }
+    Err(first_error.unwrap_or_else(no_endpoints))
 }
 
 /// Creates a client for one endpoint. It connects on first use.

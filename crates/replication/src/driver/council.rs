@@ -18,7 +18,7 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use super::connection::{call_with_timeout, client};
+use super::connection::{call_any, call_with_timeout};
 use super::{Handle, Shared};
 use crate::ReplicationError;
 use crate::frame::Route;
@@ -420,25 +420,20 @@ pub(crate) async fn call(
     question: Question,
 ) -> Result<pb::CouncilResponse, ReplicationError> {
     let not_paired = "the incarnation of the region that is a council member is not paired with this region";
-    let mut last = ReplicationError::Dial(not_paired.to_owned());
     let peer = state.peer(&member.region).filter(|_| is_known_as(state, member));
     let (Some(peer), Some(own)) = (peer, state.region()) else {
-        return Err(last);
+        return Err(ReplicationError::Dial(not_paired.to_owned()));
     };
     let route = Route {
         cluster: own.cluster.clone(),
         from: life_of_region(own),
         to: life_of_peer(peer),
     };
-    for endpoint in &peer.endpoints {
-        let mut client = client(peer, endpoint, shared.dial.as_ref())?;
-        let recipients = client.council(route.council_request(question.clone()));
-        match call_with_timeout(shared.limits.heartbeat_timeout, recipients).await {
-            Ok(answer) => return Ok(answer),
-            Err(error) => last = error,
-        }
-    }
-    Err(last)
+    let request = &route.council_request(question);
+    call_any(shared, peer, |mut client| async move {
+        call_with_timeout(shared.limits.heartbeat_timeout, client.council(request.clone())).await
+    })
+    .await
 }
 
 /// Proposes a command in this region and returns the council's reply. Any other successful reply is returned

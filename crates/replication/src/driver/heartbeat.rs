@@ -1,4 +1,5 @@
 //! Sends heartbeats to the paired regions, to track their reachability, feature level and log position.
+//! Heartbeats also carry this region's [endpoints](crate::endpoints).
 //!
 //! Every node sends them, so that the history survives the loss of the leader. The leader sends them most
 //! often.
@@ -21,6 +22,7 @@ use tonic::{Code, Response};
 use super::Shared;
 use super::connection::{Connections, call_with_timeout};
 use crate::ReplicationError;
+use crate::endpoints::signed_own;
 use crate::limits::HEARTBEAT_RESPONSE_BYTES_MAX;
 use crate::peer_metrics::PeerMetrics;
 use crate::recovery::peer_log_positions::PeerLogPosition;
@@ -96,6 +98,8 @@ struct Contact {
     rolled_back_incarnation: Option<Incarnation>,
     /// The client of the last heartbeat, if that succeeded without a problem.
     client: Option<ReplicationInternalClient<Channel>>,
+    /// The endpoint of that client.
+    endpoint: Option<String>,
     /// How many times the region has recovered from a failed heartbeat.
     recoveries: u64,
 }
@@ -127,6 +131,11 @@ impl Heartbeats {
     pub(super) fn client_of(&self, region: &RegionName) -> Option<ReplicationInternalClient<Channel>> {
         let regions = self.regions.lock().unwrap_or_else(PoisonError::into_inner);
         regions.get(region)?.client.clone()
+    }
+
+    pub(super) fn endpoint_of(&self, region: &RegionName) -> Option<String> {
+        let regions = self.regions.lock().unwrap_or_else(PoisonError::into_inner);
+        regions.get(region)?.endpoint.clone()
     }
 
     /// How many times the region has recovered from a failed heartbeat.
@@ -187,6 +196,7 @@ impl HeartbeatTask {
             silent: false,
             rolled_back_incarnation: None,
             client: None,
+            endpoint: None,
             recoveries: 0,
         };
         Self {
@@ -203,14 +213,21 @@ impl HeartbeatTask {
     async fn run(mut self) {
         let (leading, following) = self.shared.limits.heartbeat_interval;
         let mut last: Option<Instant> = None;
+        let mut last_published = None;
         loop {
             let state = self.shared.region.state();
             let Some((peer, own)) = state.peer(&self.region).cloned().zip(state.region().cloned()) else {
                 break;
             };
             let leads = self.shared.region.leads();
-            if leads || last.is_none_or(|last| last.elapsed() >= following) {
-                last = Some(Instant::now());
+            // A follower does not wait for its interval once the peer's members have changed or its endpoint
+            // has failed, because forwarded requests go to the endpoint of the last heartbeat.
+            let published = state.published_endpoints(&peer.name).cloned();
+            let is_searching =
+                self.connections.current().is_none() && self.known.since.elapsed() < SILENT_AFTER;
+            let is_urgent = published != last_published || is_searching;
+            if leads || is_urgent || last.is_none_or(|last| last.elapsed() >= following) {
+                (last, last_published) = (Some(Instant::now()), published);
                 let answer = self.greet(&peer, &own).await;
                 if let Ok(Some(answer)) = &answer
                     && leads
@@ -241,9 +258,10 @@ impl HeartbeatTask {
             incarnation: own.incarnation.0.to_vec(),
             known_life: known.map(|_| peer.incarnation.0.to_vec()).unwrap_or_default(),
             known_reach: known.cloned(),
+            endpoints: signed_own(&self.shared.region.state(), self.shared.key_ring.as_ref()),
             ..Default::default()
         };
-        let connection = self.connections.connect(peer, self.shared.dial.as_ref())?;
+        let connection = self.connections.connect(peer, &self.shared)?;
         let client = connection.client.clone();
         let mut client = client.max_decoding_message_size(HEARTBEAT_RESPONSE_BYTES_MAX);
         let call = async {
@@ -253,8 +271,9 @@ impl HeartbeatTask {
             }
         };
         let answer = call_with_timeout(self.shared.limits.heartbeat_timeout, call).await;
-        if answer.is_err() {
-            self.connections.discard();
+        match answer {
+            Ok(_) => self.connections.succeeded(),
+            Err(_) => self.connections.discard(),
         }
         answer
     }
@@ -313,6 +332,7 @@ impl HeartbeatTask {
             .current()
             .filter(|_| self.known.problem.is_none());
         self.known.client = connection.map(|connection| connection.client.clone());
+        self.known.endpoint = connection.map(|connection| connection.endpoint.clone());
         let offset_ms = self.known.response.map(|response| response.clock_offset_ms);
         PeerMetrics::of(&self.region).heartbeat(self.known.since.elapsed(), offset_ms);
         let has_recovered = had_problem && self.known.problem.is_none();

@@ -14,11 +14,13 @@ use kms_domain::model::rows::PeerRegion;
 use kms_domain::vocabulary::RegionName;
 use kms_domain::{Command, Guard, Proposal, State};
 use kms_proto::internal::replication::v1::SealingKeyResponse;
+use kms_proto::internal::replication::v1::replication_internal_client::ReplicationInternalClient;
 use tokio::time::Instant;
 use tonic::Request;
+use tonic::transport::Channel;
 
 use super::Shared;
-use super::connection::{call_with_timeout, client};
+use super::connection::{call_any, call_with_timeout};
 use crate::ReplicationError;
 use crate::frame::Route;
 use crate::limits::HPKE_KEY_RESPONSE_BYTES_MAX;
@@ -48,26 +50,19 @@ async fn refresh(shared: &Shared, region: &RegionName) -> Result<(), Replication
     let Some(peer) = state.peer(region) else {
         return Ok(());
     };
-    let mut last = ReplicationError::Dial("the paired region has no endpoints".to_owned());
-    for endpoint in &peer.endpoints {
-        match fetch(shared, &state, peer, endpoint).await {
-            Ok(answer) => return pin_if_newer(shared, &state, peer, &answer).await,
-            Err(error) => last = error,
-        }
-    }
-    Err(last)
+    let answer = call_any(shared, peer, |client| fetch(shared, &state, peer, client)).await?;
+    pin_if_newer(shared, &state, peer, &answer).await
 }
 
 async fn fetch(
     shared: &Shared,
     state: &State,
     peer: &PeerRegion,
-    endpoint: &str,
+    client: ReplicationInternalClient<Channel>,
 ) -> Result<SealingKeyResponse, ReplicationError> {
     let region = state
         .region()
         .ok_or_else(|| ReplicationError::Region("it is not bootstrapped".to_owned()))?;
-    let client = client(peer, endpoint, shared.dial.as_ref())?;
     let mut client = client.max_decoding_message_size(HPKE_KEY_RESPONSE_BYTES_MAX);
     let route = Route {
         cluster: region.cluster.clone(),

@@ -124,7 +124,7 @@ impl PeerTask {
             }
             let connected = match self.shared.heartbeats.is_rolled_back(peer) {
                 true => Err(ReplicationError::RolledBack),
-                false => self.connections.connect(peer, self.shared.dial.as_ref()),
+                false => self.connections.connect(peer, &self.shared),
             };
             let (client, number) = match connected {
                 Ok(connection) => (connection.client.clone(), connection.number),
@@ -176,6 +176,7 @@ impl PeerTask {
         self.schedule.put_back(done.left_over);
         match done.call {
             Some(Ok(())) => {
+                self.connections.succeeded();
                 self.back_off.reset();
                 self.entry.status.last_success = Some(at);
                 self.entry.status.last_failure = None;

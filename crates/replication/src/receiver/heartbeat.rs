@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use kms_domain::State;
+use kms_domain::model::rows::PeerRegion;
 use kms_domain::recovery::FenceReason;
 use kms_domain::vocabulary::MaterialId;
 use kms_proto::internal::replication::v1 as pb;
@@ -13,6 +15,7 @@ use super::Receiver;
 use crate::calling_region::pinned_region;
 use crate::key_name::decode_key_name;
 use crate::recovery::rollback_detection::{LogPosition, record_rollback_report, rollback_reporter};
+use crate::{ReplicationError, endpoints};
 
 impl Receiver {
     /// Builds the response from a linearizable read, so only a region with a quorum responds.
@@ -37,6 +40,9 @@ impl Receiver {
         {
             let witness = rollback_reporter(&state, &peer.name, known);
             record_rollback_report(self.region.as_ref(), &self.clock, &state, witness).await;
+        }
+        if let Err(error) = self.store_endpoints(&state, &peer, message, deadline).await {
+            tracing::warn!(peer = %peer.name, %error, "failed to record the peer region's endpoints");
         }
         let ended_by = state.replaced_by(&peer.name, &message.incarnation);
         let sought =
@@ -71,5 +77,25 @@ impl Receiver {
                 .map(|witness| witness.trail_heads())
                 .unwrap_or_default(),
         })
+    }
+
+    /// Stores the endpoints in a heartbeat if they are new. After a failure, the next heartbeat repeats them.
+    async fn store_endpoints(
+        &self,
+        state: &State,
+        peer: &PeerRegion,
+        heartbeat: &pb::GreetRequest,
+        deadline: Instant,
+    ) -> Result<(), ReplicationError> {
+        let is_rolled_back = self
+            .driver
+            .as_ref()
+            .is_some_and(|driver| driver.is_rolled_back(peer));
+        match endpoints::newer_of_peer(state, peer, heartbeat)? {
+            Some(list) if !is_rolled_back => {
+                endpoints::store(self.region.as_ref(), &self.clock, list, deadline).await
+            }
+            _ => Ok(()),
+        }
     }
 }

@@ -39,6 +39,8 @@ pub(super) struct TestRegion {
     pub(super) keys: TestKeys,
     log: Mutex<(State, u64)>,
     seen: Mutex<BTreeMap<RegionName, Vec<u8>>>,
+    /// Each voter, with its endpoint if it responds.
+    pub(super) voters: Mutex<BTreeMap<u64, Option<String>>>,
     leads: AtomicBool,
     reads: AtomicU64,
 }
@@ -117,6 +119,7 @@ impl TestRegion {
             keys,
             log: Mutex::new((State::default(), 0)),
             seen: Mutex::default(),
+            voters: Mutex::default(),
             leads: AtomicBool::new(true),
             reads: AtomicU64::new(0),
         });
@@ -192,6 +195,7 @@ impl TestRegion {
             hpke_valid_until: NOW,
             issuing_ca_spki_sha256: spki_of(&row.name),
             endpoints: endpoints.iter().map(|&endpoint| endpoint.to_owned()).collect(),
+            pinned_only: false,
         };
         self.apply(Command::PairRegion(Box::new(pinned))).unwrap();
     }
@@ -424,6 +428,10 @@ impl LocalRegion for TestRegion {
     fn note_seen<'a>(&'a self, region: &'a RegionName, seen: Vec<u8>) -> RegionFuture<'a, ()> {
         self.seen.lock().unwrap().insert(region.clone(), seen);
         Box::pin(async { Ok(()) })
+    }
+
+    fn advertised_endpoints(&self) -> RegionFuture<'_, BTreeMap<u64, Option<String>>> {
+        Box::pin(async { Ok(self.voters.lock().unwrap().clone()) })
     }
 
     fn leads(&self) -> bool {

@@ -14,7 +14,7 @@ use crate::{DialRegion, Handle, Limits, LocalRegion, Options, PeerHeartbeat, sta
 
 const LIVE: &str = "https://live";
 
-fn start_driver(source: &Arc<TestRegion>, dial: &Arc<TestDial>) -> Handle {
+pub(super) fn start_driver(source: &Arc<TestRegion>, dial: &Arc<TestDial>) -> Handle {
     start(Options {
         witness: None,
         region: Arc::clone(source) as Arc<dyn LocalRegion>,

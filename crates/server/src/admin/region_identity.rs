@@ -21,18 +21,28 @@ pub(super) struct SealingKeyParts<'a> {
 }
 
 impl AdminCall {
-    /// Returns this region's identity and replication endpoints.
+    /// Returns this region's identity and the replication endpoints to pin: the configured ones, or else those
+    /// that its members advertise.
     pub(super) async fn get_region_identity(
         &self,
         _: v1::GetRegionIdentityRequest,
     ) -> Result<v1::GetRegionIdentityResponse, OperationError> {
         let view = self.view().await?;
-        let replication = &self.config.replication;
+        let mut endpoints = self.config.replication.region_endpoints.clone();
+        if endpoints.is_empty() {
+            endpoints = self.replication.member_endpoints().await;
+        }
         Ok(v1::GetRegionIdentityResponse {
             identity: Some(identity(&self.tls.replication, &view.state)?),
-            endpoints: replication.region_authorities(),
+            endpoints: without_scheme(&endpoints),
         })
     }
+}
+
+/// Converts endpoints to the `host:port` form of the API.
+pub(super) fn without_scheme(endpoints: &[String]) -> Vec<String> {
+    let authority = |endpoint: &String| endpoint.strip_prefix("https://").unwrap_or(endpoint).to_owned();
+    endpoints.iter().map(authority).collect()
 }
 
 fn identity(tls: &ReloadingTls, state: &State) -> Result<v1::RegionIdentity, OperationError> {

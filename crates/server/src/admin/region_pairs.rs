@@ -1,11 +1,11 @@
 //! PairRegion, UnpairRegion, ListRegionPairs: the regions that this region trusts.
 //!
-//! An operator supplies each pinned identity. Only its HPKE key is renewed over the network, and only with a
-//! key that the pinned signing key has signed.
+//! An operator supplies each pinned identity. Only a new HPKE key and further endpoints arrive over the
+//! network, and only with a signature by the pinned signing key.
 
 use super::call::AdminCall;
 use super::convert::{time, timestamp};
-use super::region_identity::{SealingKeyParts, is_known_suite, sealing_key};
+use super::region_identity::{SealingKeyParts, is_known_suite, sealing_key, without_scheme};
 use crate::errors::OperationError;
 use kms_crypto::region::{RegionIdentity, RegionLife, RegionVerifyingKey, SignedHpkeKey};
 use kms_domain::model::rows::PeerRegion;
@@ -23,16 +23,7 @@ impl AdminCall {
         &self,
         request: v1::PairRegionRequest,
     ) -> Result<v1::PairRegionResponse, OperationError> {
-        let identity = request
-            .identity
-            .as_ref()
-            .ok_or_else(|| invalid("identity is missing"))?;
-        let peer = peer_region(
-            &self.config.cluster,
-            self.clock.now(),
-            identity,
-            &request.endpoints,
-        )?;
+        let peer = peer_region(&self.config.cluster, self.clock.now(), &request)?;
         self.command(&request, Command::PairRegion(Box::new(peer.clone())))
             .await?;
         Ok(v1::PairRegionResponse {
@@ -62,7 +53,14 @@ impl AdminCall {
         let pairs = view
             .state
             .peers()
-            .map(|peer| pair(&self.config.cluster, &self.replication, peer))
+            .map(|peer| {
+                let published = view.state.published_endpoints(&peer.name);
+                v1::RegionPair {
+                    published_endpoints: published
+                        .map_or_else(Vec::new, |list| without_scheme(&list.distinct())),
+                    ..pair(&self.config.cluster, &self.replication, peer)
+                }
+            })
             .collect();
         Ok(v1::ListRegionPairsResponse { pairs })
     }
@@ -72,9 +70,13 @@ impl AdminCall {
 fn peer_region(
     cluster: &str,
     now: Timestamp,
-    identity: &v1::RegionIdentity,
-    endpoints: &[String],
+    request: &v1::PairRegionRequest,
 ) -> Result<PeerRegion, OperationError> {
+    let endpoints = &request.endpoints;
+    let identity = request
+        .identity
+        .as_ref()
+        .ok_or_else(|| invalid("identity is missing"))?;
     if identity.cluster != cluster {
         let text = format!(
             "the identity belongs to cluster {:?}, not {cluster:?}",
@@ -113,6 +115,7 @@ fn peer_region(
             &identity.issuing_ca_spki_sha256,
         )?,
         endpoints: endpoints.iter().map(|e| with_scheme(e)).collect(),
+        pinned_only: request.pinned_only,
     })
 }
 
@@ -163,10 +166,11 @@ fn pair(cluster: &str, replication: &Handle, peer: &PeerRegion) -> v1::RegionPai
         signing_public_key: peer.signing_public.to_vec(),
         issuing_ca_spki_sha256: peer.issuing_ca_spki_sha256.to_vec(),
     };
-    let without_scheme = |e: &String| e.strip_prefix("https://").unwrap_or(e).to_owned();
     v1::RegionPair {
         identity: Some(identity),
-        endpoints: peer.endpoints.iter().map(without_scheme).collect(),
+        endpoints: without_scheme(&peer.endpoints),
+        published_endpoints: Vec::new(),
+        pinned_only: peer.pinned_only,
         greeting: replication.heartbeat(&peer.name).map(greeting),
     }
 }

@@ -18,7 +18,13 @@ use crate::failure::Failure;
 use crate::session::{Session, TIMEOUT};
 use crate::{json as message, output};
 
-pub(super) async fn pair(session: &Session, with: &str, mutual: bool, yes: bool) -> Result<(), Failure> {
+pub(super) async fn pair(
+    session: &Session,
+    with: &str,
+    mutual: bool,
+    pinned_only: bool,
+    yes: bool,
+) -> Result<(), Failure> {
     let here = session.admin(TIMEOUT)?;
     let there = session.admin_of(with, TIMEOUT)?;
     let their_identity = fetch_identity(&there).await?;
@@ -40,10 +46,10 @@ pub(super) async fn pair(session: &Session, with: &str, mutual: bool, yes: bool)
     if yes {
         output::print_stderr(&question);
     }
-    let pinned_here = pin(&here, &their_identity).await?;
+    let pinned_here = pin(&here, &their_identity, pinned_only).await?;
     let mut pairs = vec![message::of(&pinned_here)["Pair"].take()];
     if let Some(own_identity) = &own_identity {
-        pairs.push(message::of(&pin(&there, own_identity).await?)["Pair"].take());
+        pairs.push(message::of(&pin(&there, own_identity, pinned_only).await?)["Pair"].take());
     }
     output::print(session.format(), &json!({ "Pairs": pairs }), || {
         let names: Vec<&str> = pairs
@@ -84,6 +90,9 @@ pub(super) async fn peers(session: &Session) -> Result<(), Failure> {
                 let mut row = message::of(pair);
                 let identity = pair.identity.clone().unwrap_or_default();
                 row["SigningKeyFingerprint"] = json!(fingerprint(&identity.signing_public_key));
+                if pair.pinned_only {
+                    row["PublishedEndpoints"] = json!("ignored");
+                }
                 row["Heard"] = json!(pair.greeting.as_ref().map(format_last_response));
                 row
             })
@@ -98,12 +107,17 @@ pub(super) async fn peers(session: &Session) -> Result<(), Failure> {
         let pinned = [
             ("REGION", "/Identity/Name"),
             ("INCARNATION", "/Identity/Incarnation"),
-            ("ENDPOINTS", "/Endpoints"),
             ("SIGNING KEY", "/SigningKeyFingerprint"),
         ];
+        let endpoints = [
+            ("REGION", "/Identity/Name"),
+            ("PUBLISHED ENDPOINTS", "/PublishedEndpoints"),
+            ("PINNED ENDPOINTS", "/Endpoints"),
+        ];
         format!(
-            "{}\n\n{}",
+            "{}\n\n{}\n\n{}",
             narrow::list(&rows, &contacts),
+            output::list(&rows, &endpoints),
             output::list(&rows, &pinned)
         )
     })
@@ -128,13 +142,23 @@ async fn fetch_identity(connection: &Connection) -> Result<GetRegionIdentityResp
 async fn pin(
     connection: &Connection,
     response: &GetRegionIdentityResponse,
+    pinned_only: bool,
 ) -> Result<PairRegionResponse, Failure> {
     let request = PairRegionRequest {
         identity: response.identity.clone(),
         endpoints: response.endpoints.clone(),
+        pinned_only,
     };
     let send = async |channel, request| AdminClient::new(channel).pair_region(request).await;
-    connection.call(Repeat::Safe, request, send).await
+    let paired = connection.call(Repeat::Safe, request, send).await?;
+    if pinned_only && paired.pair.as_ref().is_none_or(|pair| !pair.pinned_only) {
+        return Err(Failure::Usage(
+            "the identity was pinned, but the node's version ignores --pinned-only: upgrade the region and \
+             repeat the command"
+                .to_owned(),
+        ));
+    }
+    Ok(paired)
 }
 
 /// Formats an identity with the fingerprints that an operator compares.

@@ -2,7 +2,7 @@
 
 use crate::commands::Outcome;
 use crate::limits::PEER_REGIONS_MAX;
-use crate::model::rows::{PeerRegion, Row};
+use crate::model::rows::{PeerRegion, Row, RowKey};
 use crate::multi_region::identities::home_row::mark_home_rows_dirty;
 use crate::multi_region::keys::materials::forget_holdings;
 use crate::multi_region::keys::resync::{forget_receipts, queue_key_for_peer, queue_pending_notices};
@@ -20,7 +20,8 @@ const ENDPOINT_CHARS_MAX: usize = 256;
 /// The size of an X-Wing public key, in bytes.
 const HPKE_PUBLIC_BYTES: usize = 1_216;
 
-/// Stores the peer's identity.
+/// Stores the peer's identity, and discards the endpoints that it has published. Its next heartbeat brings the
+/// current ones.
 ///
 /// For a new peer, this queues every identity whose home is this region. For a new incarnation of a peer, it
 /// also queues the keys, and discards the acknowledgements of the previous incarnation.
@@ -40,6 +41,9 @@ pub(crate) fn handle(state: &State, _proposal: &Proposal, peer: &PeerRegion) -> 
     if is_new_incarnation || state.peer(&peer.name).is_none() {
         queue_pending_notices(state, &mut changes, &peer.name);
         mark_home_rows_dirty(state, &mut changes, current_region(state)?, &peer.name);
+    }
+    if state.published_endpoints(&peer.name).is_some() {
+        changes.remove(RowKey::Endpoints(peer.name.clone()));
     }
     changes.put(Row::Peer(Arc::new(peer.clone())));
     changes.effect(Effect::Ship {

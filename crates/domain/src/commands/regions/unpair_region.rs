@@ -7,8 +7,8 @@ use crate::model::rows::RowKey;
 use crate::vocabulary::RegionName;
 use crate::{Changes, KmsError, Proposal, Reply, State};
 
-/// Removes the peer, its outbox entries and the copies of its blocks. Does nothing if it is not paired. If it
-/// is paired again later, it receives all identities again.
+/// Removes the peer, its outbox entries, its published endpoints and the copies of its blocks. Does nothing
+/// if it is not paired. If it is paired again later, it receives all identities again.
 pub(crate) fn handle(state: &State, _proposal: &Proposal, peer: &RegionName) -> Outcome {
     let mut changes = Changes::none();
     if state.peer(peer).is_none() {
@@ -47,6 +47,9 @@ pub(crate) fn handle(state: &State, _proposal: &Proposal, peer: &RegionName) -> 
     }
     for copy in state.peer_blocks(peer) {
         changes.remove(RowKey::PeerBlock(peer.clone(), copy.tag));
+    }
+    if state.published_endpoints(peer).is_some() {
+        changes.remove(RowKey::Endpoints(peer.clone()));
     }
     changes.remove(RowKey::Peer(peer.clone()));
     Ok((Reply::Done, changes))

@@ -60,6 +60,7 @@ impl SimRegion {
             hpke_valid_until: hpke_key.valid_until,
             issuing_ca_spki_sha256: [1; 32],
             endpoints: vec![format!("https://{}.example:7000", self.name)],
+            pinned_only: false,
         }
     }
 

@@ -50,7 +50,7 @@ impl InstallDevKey {
             config.mode == Mode::Development,
             "fixed access keys need mode = \"development\""
         );
-        memory::protect(config.mode)?;
+        memory::protect(config.mode, config.memory)?;
         let secret = std::io::read_to_string(std::io::stdin())?;
         kms_local_cluster::dev::FixedAccessKey::new(self.access_key_id.as_str(), &secret)?;
         let secret = SecretBytes::copy_of(secret.as_bytes());
@@ -156,6 +156,7 @@ fn node_options(config: &Config, keyring: &Keyring, clock: Clock) -> anyhow::Res
         clock: Arc::new(move || clock.own()),
         recorder: Arc::new(kms_raft::DiscardEvents),
         feature_level: feature_level::known(&config.data_dir),
+        advertise: config.replication.advertise.clone(),
     })
 }
 

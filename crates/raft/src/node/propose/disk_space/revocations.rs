@@ -43,6 +43,8 @@ pub(super) fn may_use_reserve(state: &State, command: &Command) -> bool {
         | Command::DeleteProxyStore(_)
         | Command::WithdrawKey(_)
         | Command::RemoveProxyCredential(_)
+        // Revocations reach a peer region only while its endpoints are known.
+        | Command::PutEndpoints(_)
         // The provider may have withdrawn a signing key.
         | Command::PutProviderKeys(_)
         // This command fences a region that was rolled back.

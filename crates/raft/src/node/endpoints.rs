@@ -1,0 +1,34 @@
+//! Collects the URLs at which other regions reach this region's voters.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+
+use super::Node;
+use crate::type_config::NodeId;
+
+/// Timeout for a member to report its URL.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(1);
+
+impl Node {
+    /// Queries every voter for its advertised URL. It is `None` for a voter that does not respond, or whose
+    /// version does not report one. Learners are left out, because they may be too far behind to serve.
+    pub async fn advertised_endpoints(&self) -> BTreeMap<NodeId, Option<String>> {
+        let core = &self.inner.core;
+        let membership = Arc::clone(&core.observed.membership.borrow());
+        let queries = membership.voter_ids().map(|voter| async move {
+            let advertised = match core.peer(voter).filter(|_| voter != self.node_id()) {
+                Some(peer) => peer
+                    .identify(RESPONSE_TIMEOUT)
+                    .await
+                    .ok()
+                    .map(|found| found.advertise),
+                None => (voter == self.node_id()).then(|| core.advertise.clone()),
+            };
+            (voter, advertised.filter(|url| !url.is_empty()))
+        });
+        join_all(queries).await.into_iter().collect()
+    }
+}
