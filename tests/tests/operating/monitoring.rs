@@ -1,5 +1,6 @@
-//! Clock monitoring, metrics and alert rules.
+//! Clock monitoring, metrics, alert rules and the dashboard.
 
 mod alerts;
+mod dashboard;
 mod prometheus;
 mod region_time;

@@ -149,11 +149,19 @@ async fn synthetic(prometheus: &Prometheus) -> anyhow::Result<Vec<&'static str>>
         prometheus.wait_for(alert, SYNTHETIC_REGION).await?;
         fired.push(*alert);
     }
-    // The backup alerts exclude each other and KmsBackupOld, and only nodes that have a key store export
-    // the metrics of the others.
+    // The backup alerts exclude each other and KmsBackupOld, and only nodes that have a key store or an
+    // object store export the metrics of the others.
     for (alert, metrics) in [
         ("KmsBackupsNotConfigured", "kms_region_fenced 0\n"),
         ("KmsBackupMissing", "kms_backup_age_seconds inf\n"),
+        (
+            "KmsObjectStoreFailing",
+            "kms_object_store_failing{purpose=\"backup\"} 1\n",
+        ),
+        (
+            "KmsAuditArchiveIncomplete",
+            "kms_audit_archive_lost_records_total COUNT\n",
+        ),
         ("KmsHsmDown", "kms_hsm_up{member=\"hsm-a\"} 0\n"),
         (
             "KmsXksCertificateExpires",
@@ -277,7 +285,7 @@ where
     .await
 }
 
-async fn sign_wrongly(cluster: &Cluster, node: &NodeName) -> anyhow::Result<()> {
+pub(super) async fn sign_wrongly(cluster: &Cluster, node: &NodeName) -> anyhow::Result<()> {
     let port = cluster.port(node, Endpoint::Http);
     let request = format!(
         "POST / HTTP/1.1\r\nHost: 127.0.0.1:{port}\r\nConnection: close\r\nContent-Length: 2\r\n\

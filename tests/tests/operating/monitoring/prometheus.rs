@@ -101,14 +101,23 @@ impl Prometheus {
 
     /// Whether any real node exports `metric`.
     pub(super) async fn has_real_metric(&self, metric: &str) -> anyhow::Result<bool> {
-        let query = format!("count({metric}%7Bregion!=%22{SYNTHETIC_REGION}%22%7D)");
+        let query = format!("count({metric}{{region!=\"{SYNTHETIC_REGION}\"}})");
         Ok(self.value(&query).await?.is_some())
     }
 
+    /// Evaluates an instant query, and returns its series.
+    pub(super) async fn query(&self, query: &str) -> anyhow::Result<Vec<serde_json::Value>> {
+        let encoded: String = form_urlencoded::byte_serialize(query.as_bytes()).collect();
+        let response = self.get_json(&format!("/api/v1/query?query={encoded}")).await?;
+        let series = response["data"]["result"].as_array();
+        series.cloned().with_context(|| format!("{query}: {response}"))
+    }
+
     async fn value(&self, query: &str) -> anyhow::Result<Option<String>> {
-        let response = self.get_json(&format!("/api/v1/query?query={query}")).await?;
-        Ok(response["data"]["result"][0]["value"][1]
-            .as_str()
+        let series = self.query(query).await?;
+        Ok(series
+            .first()
+            .and_then(|first| first["value"][1].as_str())
             .map(str::to_owned))
     }
 
