@@ -31,7 +31,7 @@ pub struct Authority {
 
 /// The subject and lifetime of a certificate to issue.
 pub struct Subject<'a> {
-    /// The only DNS name or IP address.
+    /// The DNS name or IP address.
     pub dns: &'a str,
     /// The only URI, in the `spiffe` scheme.
     pub uri: String,
@@ -155,8 +155,19 @@ impl Authority {
         name: &str,
         subject: &Subject<'_>,
     ) -> anyhow::Result<CertificateFiles> {
+        self.issue_with_aliases(folder, name, subject, &[])
+    }
+
+    /// Like [`Self::issue`], for a subject that has further DNS names or IP addresses.
+    pub(crate) fn issue_with_aliases(
+        &self,
+        folder: &Path,
+        name: &str,
+        subject: &Subject<'_>,
+        aliases: &[String],
+    ) -> anyhow::Result<CertificateFiles> {
         private_folder(folder)?;
-        let mut params = CertificateParams::new(vec![subject.dns.to_owned()])?;
+        let mut params = CertificateParams::new([&[subject.dns.to_owned()], aliases].concat())?;
         params
             .subject_alt_names
             .push(SanType::URI(subject.uri.clone().try_into()?));

@@ -1,9 +1,13 @@
 //! The topology file, which lists the regions, nodes and operators of an installation.
 
+mod kubernetes;
+mod storage;
 mod validate;
 
 #[cfg(test)]
 mod tests;
+
+pub use kubernetes::{Kubernetes, Pod};
 
 use crate::files::read_toml;
 use anyhow::Context;
@@ -32,6 +36,13 @@ every_h = 24                    # Optional: hours between backups [default: 24]
 keep = 7                        # Optional: backups kept per region [default: 7]
 create_folder = false           # Optional: false fails while the folder is missing [default: true]
 
+# [object_store]                # Optional: the S3 server, as in kmsd.toml. With it, [backup] can have
+# region = "us-east-1"          # url = "s3://BUCKET/PREFIX" instead of folder and create_folder
+# endpoint = "https://s3.example.com"
+# credentials_file = "/etc/concord/s3-credentials"
+# [audit]                       # Optional: the nodes copy their audit records to this bucket or folder
+# archive = "s3://BUCKET/PREFIX"
+
 # [seal.hsm]                    # Optional: the [seal] section of every kmsd.toml. With it, `kmsd seal init`
 # provider = "pkcs11"           # creates the root key on a node, and setup writes no root key file
 # module = "/usr/lib/vendor/libpkcs11.so"
@@ -44,6 +55,19 @@ create_folder = false           # Optional: false fails while the folder is miss
 1 = "kms-1.example.com"         # HOST is a DNS name or an IPv4 address
 2 = "kms-2.example.com"         # PORT is a base: the node listens on PORT+1 to PORT+6 [default: 7100]
 3 = "kms-3.example.com:7100"
+"#;
+
+/// The sections of a region that runs on Kubernetes, with every field. The help prints them.
+pub const KUBERNETES_EXAMPLE: &str = r#"[regions.eu-west-1]               # NODE_ID = "POD", where POD is the Helm release's name and a number from 0
+1 = "kms-eu-0"
+2 = "kms-eu-1"
+3 = "kms-eu-2"
+
+[kubernetes.eu-west-1]
+namespace = "concord"
+cluster_domain = "cluster.local"  # Optional [default: cluster.local]
+client_host = "kms.example.com"   # Optional: the name at which callers outside the cluster reach the region
+port_forward = 17100              # Optional: operators use local ports from here up, not the pods' DNS names
 "#;
 
 /// The contents of a topology file.
@@ -69,12 +93,19 @@ pub struct Topology {
     pub valid_days: u16,
     /// Scheduled backups, if any.
     pub backup: Option<Backup>,
+    /// The `[object_store]` section of every node, if any.
+    pub object_store: Option<toml::Table>,
+    /// The `[audit]` section of every node, if any. It sets only `archive`.
+    pub audit: Option<toml::Table>,
     /// See [`Topology::seal_section`].
     seal: Option<toml::Table>,
     /// The `[seal]` sections of individual regions.
     #[serde(default)]
     region_seal: BTreeMap<String, toml::Table>,
-    /// Each node's `HOST` or `HOST:PORT`, by region and then by node id.
+    /// The regions that run on Kubernetes.
+    #[serde(default)]
+    pub kubernetes: BTreeMap<String, Kubernetes>,
+    /// Each node's `HOST`, `HOST:PORT` or pod, by region and then by node id.
     pub regions: BTreeMap<String, BTreeMap<String, String>>,
 }
 
@@ -82,7 +113,8 @@ pub struct Topology {
 #[derive(Debug, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
 pub struct Backup {
-    folder: String,
+    folder: Option<String>,
+    url: Option<String>,
     every_h: Option<u32>,
     keep: Option<u32>,
     create_folder: Option<bool>,
@@ -111,6 +143,8 @@ pub struct Node {
     pub host: String,
     /// The base port. The listeners use the six ports above it.
     pub port_base: u16,
+    /// The node's pod, if its region runs on Kubernetes.
+    pub pod: Option<Pod>,
 }
 
 /// A listener of a node. The discriminant is its offset from the base port.
@@ -131,9 +165,7 @@ pub enum Listener {
 }
 
 impl Node {
-    fn parse(region: &str, id: &str, address: &str) -> anyhow::Result<Self> {
-        let number = id.parse().ok().filter(|id| *id > 0);
-        let id = number.with_context(|| format!("node id {id:?} in {region} must be a number from 1 up"))?;
+    fn parse(region: &str, id: u64, address: &str) -> anyhow::Result<Self> {
         let (host, port_base) = match address.rsplit_once(':') {
             None => (address, Some(PORT_BASE)),
             Some((host, port)) => (host, port.parse().ok().filter(|port| *port <= PORT_BASE_MAX)),
@@ -155,6 +187,7 @@ impl Node {
             id,
             host: host.to_owned(),
             port_base,
+            pod: None,
         })
     }
 
@@ -163,9 +196,20 @@ impl Node {
         format!("{}:{}", self.host, self.port(listener))
     }
 
-    /// Returns the `https://HOST:PORT` of a listener.
+    /// Returns the `https://HOST:PORT` at which operators reach a listener.
     pub fn url(&self, listener: Listener) -> String {
-        format!("https://{}", self.address(listener))
+        let host = self.forwarded_base().map_or(self.host.as_str(), |_| "localhost");
+        format!("https://{host}:{}", self.operator_port(listener))
+    }
+
+    /// Returns the port of [`Self::url`].
+    pub(crate) fn operator_port(&self, listener: Listener) -> u16 {
+        let base = self.forwarded_base().unwrap_or(self.port_base);
+        base.saturating_add(listener as u16)
+    }
+
+    fn forwarded_base(&self) -> Option<u16> {
+        self.pod.as_ref()?.forwarded_base
     }
 
     /// Returns the port of a listener.
@@ -214,15 +258,47 @@ impl Topology {
         self.region_seal.get(region).or(self.seal.as_ref())
     }
 
+    /// Returns the sections that the topology copies into the configuration of a region's nodes.
+    pub(crate) fn shared_sections(&self, region: &str) -> anyhow::Result<toml::Table> {
+        let sections = [
+            ("seal", self.seal_section(region).cloned()),
+            ("object_store", self.object_store.clone()),
+            ("audit", self.audit.clone()),
+            (
+                "backup",
+                self.backup.as_ref().map(toml::Table::try_from).transpose()?,
+            ),
+        ];
+        let present = sections
+            .into_iter()
+            .filter_map(|(name, section)| Some((name.to_owned(), section?.into())));
+        Ok(present.collect())
+    }
+
     /// Returns the nodes of a region, ordered by id.
     ///
     /// # Errors
     /// If a node id or an address is malformed. [`Topology::read`] has ruled that out.
     pub fn nodes_of(&self, region: &str) -> anyhow::Result<Vec<Node>> {
         let entries = self.regions.get(region).into_iter().flatten();
-        let nodes = entries.map(|(id, address)| Node::parse(region, id, address));
+        let nodes = entries.map(|(id, place)| {
+            let number = id.parse().ok().filter(|id| *id > 0);
+            let id =
+                number.with_context(|| format!("node id {id:?} in {region} must be a number from 1 up"))?;
+            match self.kubernetes.get(region) {
+                Some(section) => section.node(region, id, place),
+                None => Node::parse(region, id, place),
+            }
+        });
         let mut nodes = nodes.collect::<anyhow::Result<Vec<_>>>()?;
         nodes.sort_by_key(|node| node.id);
+        Ok(nodes)
+    }
+
+    /// Like [`Topology::nodes_of`], but on Kubernetes in the order of the pods, which a replacement keeps.
+    pub(crate) fn nodes_by_pod(&self, region: &str) -> anyhow::Result<Vec<Node>> {
+        let mut nodes = self.nodes_of(region)?;
+        nodes.sort_by_key(|node| node.pod.as_ref().map(|pod| pod.ordinal));
         Ok(nodes)
     }
 

@@ -6,15 +6,21 @@
 //! OUT/<region>/node-<id>/                  one node's kmsd.toml, root.key and tls/
 //! OUT/operators/<name>/                    one operator's kmsctl.toml and certificates
 //! ```
+//!
+//! A region on Kubernetes gets the files of `kubernetes.rs` instead of each node's `kmsd.toml` and `root.key`.
+
+mod kubernetes;
 
 use crate::certificates::{Authority, CertificateFiles, Subject, expiry_if_issued_to};
 use crate::files::{private_folder, write_private, write_public};
 use crate::node_config::node_config;
 use crate::root_key::generate_root_key;
 use crate::topology::{Listener, Node, Topology};
+use anyhow::Context;
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
+use zeroize::Zeroizing;
 
 /// The organization name of the CAs. Unlike `DEVELOPMENT_MARK`, production nodes accept it.
 const MARK: &str = "Concord KMS";
@@ -115,10 +121,12 @@ impl Writer<'_> {
         let nodes = self.topology.nodes_of(region)?;
         let folder = self.paths.out.join(region);
         private_folder(&folder)?;
+        let kubernetes = self.topology.kubernetes.get(region);
         if self.topology.seal_section(region).is_none() {
-            self.root_key_files(&folder, &nodes)?;
+            self.root_key_files(&folder, if kubernetes.is_some() { &[] } else { &nodes })?;
         }
-        nodes.iter().try_for_each(|node| self.node(node, &nodes))
+        nodes.iter().try_for_each(|node| self.node(node))?;
+        kubernetes.map_or(Ok(()), |section| self.release(region, section))
     }
 
     /// Generates a region's root key file if it is missing, and copies it to the folders of its nodes.
@@ -150,7 +158,7 @@ impl Writer<'_> {
         Ok(())
     }
 
-    fn node(&mut self, node: &Node, region: &[Node]) -> anyhow::Result<()> {
+    fn node(&mut self, node: &Node) -> anyhow::Result<()> {
         let folder = self
             .paths
             .out
@@ -162,20 +170,32 @@ impl Writer<'_> {
         let uri = format!("spiffe://{cluster}/region/{name}/node/{}", node.id);
         let raft_dns = format!("node-{}.{name}.{cluster}.concord.internal", node.id);
         let replication_dns = format!("{name}.{cluster}.concord.internal");
-        for (listener, authority, dns) in [
-            ("client", "client".to_owned(), &node.host),
-            ("admin", "admin".to_owned(), &node.host),
-            ("raft", format!("{name}-raft"), &raft_dns),
-            ("replication", format!("{name}-replication"), &replication_dns),
+        let (mut client_names, mut admin_names) = (vec![node.host.clone()], vec![node.host.clone()]);
+        if let Some((section, pod)) = self.topology.kubernetes.get(name).zip(node.pod.as_ref()) {
+            admin_names.extend(pod.forwarded_base.map(|_| "localhost".to_owned()));
+            client_names = [admin_names.clone(), section.client_names(&pod.release)].concat();
+        }
+        for (listener, authority, names) in [
+            ("client", "client".to_owned(), client_names),
+            ("admin", "admin".to_owned(), admin_names),
+            ("raft", format!("{name}-raft"), vec![raft_dns]),
+            (
+                "replication",
+                format!("{name}-replication"),
+                vec![replication_dns],
+            ),
         ] {
-            self.issue(&authority, &tls, listener, dns, &uri)?;
+            self.issue(&authority, &tls, listener, &names, &uri)?;
             let trusted = match listener {
                 "replication" => self.replication_authorities()?,
                 _ => kms_text::read(self.authority(&authority)?.certificate())?,
             };
             self.write_if_changed(&tls.join(format!("{listener}-ca.pem")), &trusted)?;
         }
-        self.write_config(&folder, "kmsd.toml", &node_config(self.topology, node, region)?)
+        match node.pod {
+            Some(_) => Ok(()),
+            None => self.write_config(&folder, "kmsd.toml", &node_config(self.topology, node)?),
+        }
     }
 
     /// Writes a configuration file. The operator may have edited an existing one, so different settings go to
@@ -203,39 +223,51 @@ impl Writer<'_> {
         Ok(all)
     }
 
-    /// Issues a certificate, unless the existing one has the same names and over a third of its lifetime
+    /// Issues a certificate, unless the existing one has all these names and over a third of its lifetime
     /// left.
     fn issue(
         &mut self,
         authority: &str,
         folder: &Path,
         name: &str,
-        dns: &str,
+        names: &[String],
         uri: &str,
     ) -> anyhow::Result<()> {
         let valid_for = DAY * u32::from(self.topology.valid_days);
         let files = CertificateFiles::in_folder(folder, name);
-        let is_valid = files.key.exists()
-            && expiry_if_issued_to(&files.certificate, dns, uri)
-                .is_some_and(|end| end > SystemTime::now() + valid_for / 3);
-        if is_valid {
+        let is_valid_for = |dns: &String| {
+            expiry_if_issued_to(&files.certificate, dns, uri)
+                .is_some_and(|end| end > SystemTime::now() + valid_for / 3)
+        };
+        if files.key.exists() && names.iter().all(is_valid_for) {
             return Ok(());
         }
+        let (dns, aliases) = names.split_first().context("a certificate needs a name")?;
         let subject = Subject {
             dns,
             uri: uri.to_owned(),
             valid_for,
         };
-        self.authority(authority)?.issue(folder, name, &subject)?;
+        self.authority(authority)?
+            .issue_with_aliases(folder, name, &subject, aliases)?;
         self.written.push(files.certificate);
         Ok(())
     }
 
     fn write_if_changed(&mut self, path: &Path, text: &str) -> anyhow::Result<()> {
-        if std::fs::read_to_string(path).is_ok_and(|existing| existing == text) {
+        self.write_if_changed_with(path, text, write_public)
+    }
+
+    fn write_if_changed_with(
+        &mut self,
+        path: &Path,
+        text: &str,
+        write: fn(&Path, &[u8]) -> anyhow::Result<()>,
+    ) -> anyhow::Result<()> {
+        if std::fs::read(path).is_ok_and(|existing| *Zeroizing::new(existing) == text.as_bytes()) {
             return Ok(());
         }
-        write_public(path, text.as_bytes())?;
+        write(path, text.as_bytes())?;
         self.written.push(path.to_owned());
         Ok(())
     }
@@ -247,27 +279,25 @@ impl Writer<'_> {
         let operator = format!("spiffe://{cluster}/operator/{name}");
         let caller = format!("spiffe://{cluster}/account/{account}/user/{name}");
         for (authority, file, uri) in [("admin", "operator", operator), ("client", "caller", caller)] {
-            self.issue(authority, &folder, file, "localhost", &uri)?;
+            self.issue(authority, &folder, file, &["localhost".to_owned()], &uri)?;
             let trusted = kms_text::read(self.authority(authority)?.certificate())?;
             self.write_if_changed(&folder.join(format!("{authority}-ca.pem")), &trusted)?;
         }
         let mut text = "# Written by `kmsctl setup`. Each context is one region.\n".to_owned();
         writeln!(text, "default_context = \"{}\"", self.topology.home_region())?;
         for region in self.topology.regions.keys() {
-            let nodes = self.topology.nodes_of(region)?;
+            let nodes = self.topology.nodes_by_pod(region)?;
             let list = |listener| {
-                let addresses = nodes
-                    .iter()
-                    .map(|node| format!("\"https://{}\"", node.address(listener)));
+                let addresses = nodes.iter().map(|node| format!("\"{}\"", node.url(listener)));
                 addresses.collect::<Vec<_>>().join(", ")
             };
             let http = nodes
                 .first()
-                .map(|node| node.address(Listener::Http))
+                .map(|node| node.url(Listener::Http))
                 .unwrap_or_default();
             write!(
                 text,
-                "\n[contexts.{region}]\nendpoints = [{}]\nadmin_endpoints = [{}]\nhttp_endpoint = \"https://{http}\"\n\
+                "\n[contexts.{region}]\nendpoints = [{}]\nadmin_endpoints = [{}]\nhttp_endpoint = \"{http}\"\n\
                  http_server_ca = \"client-ca.pem\"\nserver_ca = \"client-ca.pem\"\ncertificate = \"caller.pem\"\nkey = \
                  \"caller-key.pem\"\nadmin_server_ca = \"admin-ca.pem\"\nadmin_certificate = \"operator.pem\"\nadmin_key = \
                  \"operator-key.pem\"\n",

@@ -1,12 +1,13 @@
 //! `kmsctl setup` generates an installation's files from a topology file. `kmsctl setup apply` then takes the
 //! started nodes to a working installation. Neither uses `kmsctl.toml`, which is one of the generated files.
 
-mod account;
+pub(super) mod account;
 mod apply;
 mod aws_files;
 mod council;
 mod guards;
 mod installation;
+mod kubernetes;
 mod regions;
 mod report;
 mod seals;
@@ -16,7 +17,7 @@ use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
 use kms_setup::record::RegionRecord;
-use kms_setup::topology::{EXAMPLE, Topology};
+use kms_setup::topology::{EXAMPLE, KUBERNETES_EXAMPLE, Topology};
 use kms_setup::write::{Paths, write};
 use serde_json::json;
 
@@ -32,8 +33,9 @@ use crate::output::{self, Format};
     subcommand_negates_reqs = true,
     disable_help_subcommand = true,
     after_help = format!(
-        "A topology file with every field:\n\n{EXAMPLE}\nRun the command again after changing the topology, or to \
-         renew certificates. Valid files are kept.\nSee docs/operations/setup.md."
+        "A topology file with every field:\n\n{EXAMPLE}\nWith --kubernetes, describe a region like this:\n\n\
+         {KUBERNETES_EXAMPLE}\nRun the command again after changing the topology, or to \
+         renew certificates. Valid files are kept.\nSee docs/operations/setup.md and docs/operations/kubernetes.md."
     )
 )]
 pub(crate) struct Setup {
@@ -49,6 +51,9 @@ pub(crate) struct Setup {
     /// The kmsd binary, which generates the root keys [default: kmsd beside kmsctl, or in PATH]
     #[arg(long, value_name = "FILE")]
     kmsd: Option<PathBuf>,
+    /// Write Helm values and Secret manifests for the regions that have a [kubernetes.REGION] section
+    #[arg(long)]
+    kubernetes: bool,
     #[command(subcommand)]
     command: Option<SetupCommand>,
 }
@@ -74,6 +79,7 @@ impl Setup {
 
     fn generate(&self, format: Format, plan: &Path, out: &Path) -> Result<(), Failure> {
         let topology = Topology::read(plan).map_err(usage)?;
+        kubernetes::check_option(&topology, self.kubernetes)?;
         let out = absolute(out)?;
         let paths = Paths {
             authorities: self
@@ -85,7 +91,7 @@ impl Setup {
         };
         let written = write(&topology, &paths).map_err(usage)?;
         let written: Vec<String> = written.iter().map(|path| path.display().to_string()).collect();
-        let next = next_steps(&topology, &absolute(plan)?, &paths, &written);
+        let next = next_steps(&topology, &absolute(plan)?, &paths, &written)?;
         let warnings = [topology.warnings(), seals::leftover_files(&topology, &paths.out)].concat();
         let value = json!({ "Written": written, "Next": next, "Warnings": warnings });
         output::print(format, &value, || {
@@ -101,21 +107,46 @@ impl Setup {
     }
 }
 
-fn next_steps(topology: &Topology, plan: &Path, paths: &Paths, written: &[String]) -> String {
+fn next_steps(
+    topology: &Topology,
+    plan: &Path,
+    paths: &Paths,
+    written: &[String],
+) -> Result<String, Failure> {
     let mut text = String::new();
     for current in written.iter().filter_map(|path| path.strip_suffix(".new")) {
         text += &format!("{current} differs from the topology and was kept. Merge {current}.new into it.\n");
     }
-    let (without_file, with_file): (Vec<_>, Vec<_>) = topology
-        .regions
-        .keys()
-        .partition(|region| topology.seal_section(region).is_some());
-    let is_new = |region: &&String| !RegionRecord::path(&paths.out, region).exists();
-    let new: Vec<&str> = without_file
-        .into_iter()
-        .filter(is_new)
-        .map(String::as_str)
-        .collect();
+    if !topology.kubernetes.is_empty() {
+        text += &kubernetes::next_steps(topology, &paths.out, written)?;
+    }
+    let apply = format!(
+        "kmsctl setup apply {} --out {}",
+        shell_word(plan),
+        shell_word(&paths.out)
+    );
+    text += &match topology.kubernetes.len() == topology.regions.len() {
+        true => format!("When the pods of all new regions are ready, finish the installation:\n  {apply}\n"),
+        false => steps_on_machines(topology, &paths.out, &apply),
+    };
+    let mut regions = topology.regions.keys();
+    let keep = match regions.all(|region| topology.seal_section(region).is_some()) {
+        true => "in a safe place.",
+        false => {
+            "and each region's root.key in a safe place. Backups cannot be restored without the root key."
+        }
+    };
+    Ok(format!("{text}Keep {} {keep}", paths.authorities.display()))
+}
+
+fn steps_on_machines(topology: &Topology, out: &Path, apply: &str) -> String {
+    let needs_init = |region: &&str| {
+        topology.seal_section(region).is_some()
+            && !topology.kubernetes.contains_key(*region)
+            && !RegionRecord::path(out, region).exists()
+    };
+    let regions = topology.regions.keys().map(String::as_str);
+    let new: Vec<&str> = regions.filter(needs_init).collect();
     let init = match new.is_empty() {
         true => String::new(),
         false => format!(
@@ -124,22 +155,11 @@ fn next_steps(topology: &Topology, plan: &Path, paths: &Paths, written: &[String
             new.join(", ")
         ),
     };
-    let keep = match with_file.is_empty() {
-        true => "in a safe place.",
-        false => {
-            "and each region's root.key in a safe place. Backups cannot be restored without the root key."
-        }
-    };
-    text + &format!(
+    format!(
         "To restore a region or replace a node, continue with its runbook instead of these steps.\n\
          1. Copy each new folder REGION/node-N to its machine and start the node there:\n   \
          kmsd run --config kmsd.toml\n{init}\
-         2. When all nodes are running, finish the installation:\n   \
-         kmsctl setup apply {} --out {}\n\
-         Keep {} {keep}",
-        shell_word(plan),
-        shell_word(&paths.out),
-        paths.authorities.display()
+         2. When all nodes are running, finish the installation:\n   {apply}\n"
     )
 }
 

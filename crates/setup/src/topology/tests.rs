@@ -1,4 +1,4 @@
-use super::{EXAMPLE, Listener, Topology};
+use super::{EXAMPLE, KUBERNETES_EXAMPLE, Listener, Topology};
 
 /// A topology with only the fields that the first release required.
 const MINIMAL: &str = "cluster = \"prod\"\naccount = \"111122223333\"\noperators = [\"alice\"]\n[regions.us-east-1]\n1 = \"a\"\n";
@@ -57,7 +57,8 @@ fn invalid_fields_are_rejected_by_name() {
 fn seal_sections_are_validated_and_chosen_by_region() {
     let start = EXAMPLE.find("# [seal").unwrap();
     let (before, sections) = EXAMPLE.split_at(start);
-    let text = format!("{before}\n{sections}\n[regions.eu-west-1]\n1 = \"b\"\n").replace("\n# ", "\n");
+    let sections = format!("\n{sections}\n[regions.eu-west-1]\n1 = \"b\"\n").replace("\n# ", "\n");
+    let text = format!("{before}{sections}");
     let topology = read(&text).unwrap();
     assert!(topology.seal_section("eu-west-1").unwrap().contains_key("hsm"));
     assert!(!topology.seal_section("us-east-1").unwrap().contains_key("hsm"));
@@ -116,4 +117,63 @@ fn minimal_topology_gets_the_documented_defaults() {
         (minimal.mode, minimal.data_dir, minimal.valid_days),
         (example.mode, example.data_dir, example.valid_days)
     );
+}
+
+#[test]
+fn pods_get_the_charts_names_and_forwarded_ports() {
+    // Node 4 has replaced node 1.
+    let topology = read(&format!(
+        "{EXAMPLE}{}",
+        KUBERNETES_EXAMPLE.replace("\n1 = ", "\n4 = ")
+    ))
+    .unwrap();
+    let nodes = topology.nodes_of("eu-west-1").unwrap();
+    let raft = "kms-eu-0.kms-eu-nodes.concord.svc.cluster.local:7103";
+    assert_eq!(
+        (nodes[2].id, nodes[2].address(Listener::Raft).as_str()),
+        (4, raft)
+    );
+    assert_eq!(nodes[0].url(Listener::Admin), "https://localhost:17112");
+    for (region, url) in [
+        ("eu-west-1", "https://kms.example.com:7106"),
+        ("us-east-1", "https://kms-1.example.com:7106"),
+    ] {
+        assert_eq!(topology.http_url_of(region).unwrap(), url);
+    }
+}
+
+#[test]
+fn invalid_kubernetes_sections_are_rejected_by_name() {
+    let second = KUBERNETES_EXAMPLE
+        .replace("eu-west-1", "sa-east-1")
+        .replace("kms-eu", "kms-sa")
+        .replace("17100", "17200");
+    let text = format!("{EXAMPLE}{KUBERNETES_EXAMPLE}{second}");
+    read(&text).unwrap();
+    for (valid, invalid, message) in [
+        ("kms-eu-0", "kms.example.com", "must be a pod's name"),
+        ("kms-eu-0", "kms-eu-00", "must be a pod's name"),
+        ("kms-eu-2", "kms-eu-7", "must be a pod's name"),
+        ("kms-eu-1", "kms-eu-3", "no node runs in the pod kms-eu-1"),
+        ("kms-eu-1", "kms-eu-2", "no node runs in the pod kms-eu-1"),
+        ("kms-eu-1", "other-1", "no node runs in the pod kms-eu-1"),
+        ("kms-sa", "kms-eu", "both use the release name kms-eu"),
+        ("\"concord\"", "\"a b\"", "namespace \"a b\""),
+        (
+            "\"kms.example.com\"",
+            "\"kms.example.com:443\"",
+            "client_host must be",
+        ),
+        ("17200", "17150", "at least 70 apart"),
+        ("17200", "65500", "port_forward must be between"),
+        ("\"production\"", "\"development\"", "only in production mode"),
+        (
+            "kubernetes.sa-east-1",
+            "kubernetes.sa-east-2",
+            "has no [regions.NAME]",
+        ),
+    ] {
+        let error = read(&text.replace(valid, invalid)).unwrap_err();
+        assert!(error.contains(message), "{invalid}: {error}");
+    }
 }

@@ -29,11 +29,7 @@ impl Topology {
             self.mode
         );
         anyhow::ensure!(self.valid_days > 0, "valid_days must be at least 1");
-        if let Some(backup) = &self.backup {
-            anyhow::ensure!(!backup.folder.is_empty(), "backup.folder must not be empty");
-            anyhow::ensure!(backup.every_h != Some(0), "backup.every_h must be at least 1");
-            anyhow::ensure!(backup.keep != Some(0), "backup.keep must be at least 1");
-        }
+        self.check_storage()?;
         anyhow::ensure!(
             !self.regions.is_empty(),
             "add at least one [regions.NAME] section"
@@ -52,6 +48,7 @@ impl Topology {
             self.home_region()
         );
         self.validate_seals()?;
+        self.validate_kubernetes()?;
         pairs(&self.nodes()?).try_for_each(|(first, second)| check_distinct(first, second))
     }
 

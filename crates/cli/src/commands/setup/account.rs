@@ -119,16 +119,9 @@ async fn ensure_account(
         .iter()
         .find(|region| region.name == topology.home_region());
     let admin = &home.ok_or(Failure::Incomplete("HomeRegion"))?.live()?.admin;
-    let request = CreateAccountRequest {
-        account_id: id.clone(),
-        name: topology.cluster.chars().take(ACCOUNT_NAME_CHARS_MAX).collect(),
-    };
     let attempt = async || match find_account(admin, id).await? {
         Some(account) => Ok(account),
-        None => {
-            let response = admin_call!(admin, Safe, create_account, request.clone()).await?;
-            response.account.ok_or(Failure::Incomplete("Account"))
-        }
+        None => create_account(admin, id, &topology.cluster).await,
     };
     let account = installation
         .retry(&format!("account {id} to be created"), attempt)
@@ -243,7 +236,24 @@ fn principal(installation: &Installation) -> String {
     format!("arn:aws:iam::{}:user/{USER}", installation.topology.account)
 }
 
-async fn find_account(admin: &Connection, id: &str) -> Result<Option<Account>, Failure> {
+/// Creates the first account, which is named after its installation.
+pub(in crate::commands) async fn create_account(
+    admin: &Connection,
+    id: &str,
+    cluster: &str,
+) -> Result<Account, Failure> {
+    let request = CreateAccountRequest {
+        account_id: id.to_owned(),
+        name: cluster.chars().take(ACCOUNT_NAME_CHARS_MAX).collect(),
+    };
+    let response = admin_call!(admin, Safe, create_account, request).await?;
+    response.account.ok_or(Failure::Incomplete("Account"))
+}
+
+pub(in crate::commands) async fn find_account(
+    admin: &Connection,
+    id: &str,
+) -> Result<Option<Account>, Failure> {
     let mut marker = None;
     loop {
         let page = admin_call!(

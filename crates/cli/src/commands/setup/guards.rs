@@ -98,6 +98,14 @@ fn check_new(installation: &Installation, region: &Region) -> Result<(), Failure
             ),
         );
     }
+    // The chart's Job leaves no record here, so this command cannot tell a new region from a lost one.
+    if installation.topology.kubernetes.contains_key(name) {
+        return refuse(
+            &format!("the nodes of {name} have empty volumes, and only the Helm chart's Job bootstraps them"),
+            "If the region is new, wait for that Job, and run this command again. Otherwise restore the \
+             region. See docs/operations/kubernetes.md.",
+        );
+    }
     if region.nodes.len() > FIRST_VOTERS_MAX {
         return refuse(
             &format!(

@@ -171,7 +171,14 @@ async fn pin(
 ) -> Result<bool, Failure> {
     let (name, peer_name) = (&region.identity.name, &peer.identity.name);
     if let Some((_, endpoints)) = region.pin_of(peer_name) {
-        if without_scheme(endpoints) != without_scheme(&peer.endpoints) {
+        let follows_published = region.pairs.iter().any(|pair| {
+            let is_peer = pair
+                .identity
+                .as_ref()
+                .is_some_and(|pinned| pinned.name == *peer_name);
+            is_peer && !pair.published_endpoints.is_empty()
+        });
+        if !follows_published && without_scheme(endpoints) != without_scheme(&peer.endpoints) {
             report.warn(format!(
                 "{name} has pinned other endpoints than {peer_name} now advertises. To update them, run: kmsctl \
                  --context {name} region pair --with {peer_name}"
@@ -182,6 +189,7 @@ async fn pin(
     let request = PairRegionRequest {
         identity: Some(peer.identity.clone()),
         endpoints: peer.endpoints.clone(),
+        pinned_only: false,
     };
     let attempt = async || admin_call!(region.admin, Safe, pair_region, request.clone()).await;
     installation

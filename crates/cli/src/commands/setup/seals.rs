@@ -221,7 +221,7 @@ pub(super) fn leftover_files(topology: &Topology, out: &Path) -> Vec<String> {
         .keys()
         .filter(|region| topology.seal_section(region).is_some());
     let files = moved
-        .map(|region| out.join(region).join("root.key"))
+        .flat_map(|region| ["root.key", "secrets/root-key.yaml"].map(|file| out.join(region).join(file)))
         .filter(|file| file.exists());
     files
         .map(|file| {

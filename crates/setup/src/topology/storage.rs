@@ -1,0 +1,70 @@
+//! Validates the sections that say where backups and the audit archive go.
+
+use super::{Backup, Topology};
+use anyhow::{Context, bail, ensure};
+use kms_object_store::{Location, Settings};
+use serde::Deserialize;
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Audit {
+    archive: Location,
+}
+
+impl Topology {
+    /// Checks `[backup]`, `[audit]` and `[object_store]`.
+    pub(super) fn check_storage(&self) -> anyhow::Result<()> {
+        let backups = self.backup.as_ref().map(Backup::checked_location).transpose()?;
+        let audit = self.audit.clone().map(toml::Table::try_into::<Audit>);
+        let archive = audit
+            .transpose()
+            .context("[audit] is invalid")?
+            .map(|audit| audit.archive);
+        let bucket = backups.into_iter().chain(archive).find(Location::is_bucket);
+        match (self.object_store.clone(), bucket) {
+            (None, None) => Ok(()),
+            (None, Some(bucket)) => {
+                bail!("{bucket} is a bucket, so the topology needs an [object_store] section")
+            }
+            (Some(_), None) => {
+                bail!("[object_store] has no effect unless backup.url or audit.archive is a bucket")
+            }
+            (Some(section), Some(_)) => {
+                let settings: Settings = section.try_into().context("[object_store] is invalid")?;
+                settings
+                    .problem()
+                    .map_or(Ok(()), |(setting, problem)| bail!("{setting} {problem}"))
+            }
+        }
+    }
+}
+
+impl Backup {
+    fn checked_location(&self) -> anyhow::Result<Location> {
+        ensure!(self.every_h != Some(0), "backup.every_h must be at least 1");
+        ensure!(self.keep != Some(0), "backup.keep must be at least 1");
+        match (&self.folder, &self.url) {
+            (Some(folder), None) => {
+                ensure!(!folder.is_empty(), "backup.folder must not be empty");
+                ensure!(
+                    !folder.contains("s3://"),
+                    "backup.folder must be a path; for a bucket, set backup.url"
+                );
+                Ok(Location::Folder(folder.into()))
+            }
+            (None, Some(url)) => {
+                ensure!(
+                    self.create_folder.is_none(),
+                    "backup.create_folder has no effect with backup.url"
+                );
+                let url: Location = url.parse().context("backup.url is invalid")?;
+                ensure!(
+                    url.is_bucket(),
+                    "backup.url must have the form s3://BUCKET/PREFIX"
+                );
+                Ok(url)
+            }
+            _ => bail!("set exactly one of backup.folder and backup.url"),
+        }
+    }
+}
