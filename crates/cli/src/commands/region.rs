@@ -1,5 +1,6 @@
 //! `kmsctl region`: manages a region's nodes and its pairing with other regions.
 
+mod bootstrap;
 pub(super) mod hierarchy;
 mod narrow;
 mod nodes;
@@ -27,21 +28,8 @@ pub(crate) enum RegionCommand {
         #[arg(long, short)]
         verbose: bool,
     },
-    /// Create a region from new, empty nodes; run this only once per region
-    #[command(after_help = "\
-To rebuild a region that has existed before, see docs/runbooks/lost-disks.md instead.
-
-Example:
-  kmsctl -c us-east-1 region bootstrap --member 1=kms-1:7103 --member 2=kms-2:7103 --member 3=kms-3:7103")]
-    Bootstrap {
-        /// Initial voter: node ID and Raft address, optionally followed by ,STORE_ID to require a specific
-        /// disk; repeat for each node
-        #[arg(long = "member", required = true, value_name = "ID=HOST:PORT", value_parser = parse::member)]
-        members: Vec<NodeAddress>,
-        /// Name of the region [default: the context's name]
-        #[arg(long)]
-        region: Option<String>,
-    },
+    /// Create a region from new, empty nodes
+    Bootstrap(bootstrap::Bootstrap),
     /// Trust another region by pinning its identity in this region
     #[command(after_help = "\
 Keys and accounts replicate only between regions that have pinned each other.
@@ -55,6 +43,9 @@ Example:
         /// Also pin this region's identity in the other region
         #[arg(long)]
         mutual: bool,
+        /// Connect only to the pinned endpoints, such as a proxy, and ignore those that the peer publishes
+        #[arg(long)]
+        pinned_only: bool,
         /// Do not ask for confirmation
         #[arg(long, short)]
         yes: bool,
@@ -135,10 +126,13 @@ impl RegionCommand {
     pub(crate) async fn run(&self, session: &Session) -> Result<(), Failure> {
         match self {
             Self::Status { verbose } => status::run(session, *verbose).await,
-            Self::Bootstrap { members, region } => {
-                nodes::bootstrap(session, members, region.as_deref()).await
-            }
-            Self::Pair { with, mutual, yes } => pair::pair(session, with, *mutual, *yes).await,
+            Self::Bootstrap(command) => command.run(session).await,
+            Self::Pair {
+                with,
+                mutual,
+                pinned_only,
+                yes,
+            } => pair::pair(session, with, *mutual, *pinned_only, *yes).await,
             Self::Unpair { region, yes } => pair::unpair(session, region, *yes).await,
             Self::Identity => pair::identity(session).await,
             Self::Peers => pair::peers(session).await,

@@ -1,11 +1,11 @@
-//! The `kmsctl region` commands for bootstrap, membership, leadership, snapshots and wrapping keys.
+//! The `kmsctl region` commands for membership, leadership, snapshots and wrapping keys.
 
 use std::time::Duration;
 
 use kms_proto::admin::v1::admin_client::AdminClient;
 use kms_proto::admin::v1::{
-    AddNodeRequest, BootstrapRequest, ListWrappingKeysRequest, NodeAddress, RaiseFeatureLevelRequest,
-    RemoveNodeRequest, SetNodeAddressRequest, TransferLeaderRequest, TriggerSnapshotRequest,
+    AddNodeRequest, ListWrappingKeysRequest, NodeAddress, RaiseFeatureLevelRequest, RemoveNodeRequest,
+    SetNodeAddressRequest, TransferLeaderRequest, TriggerSnapshotRequest,
 };
 use serde_json::{Value, json};
 use tokio::time::Instant;
@@ -25,37 +25,6 @@ const ELECTION_WAIT: Duration = Duration::from_secs(5);
 
 /// The pause between status queries during that wait.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
-
-pub(super) async fn bootstrap(
-    session: &Session,
-    members: &[NodeAddress],
-    region: Option<&str>,
-) -> Result<(), Failure> {
-    let region = region.map_or_else(|| session.context_name(), Ok)?.to_owned();
-    let request = BootstrapRequest {
-        region: region.clone(),
-        members: members.to_vec(),
-    };
-    let send = async |channel, request| AdminClient::new(channel).bootstrap(request).await;
-    let value = message::of(
-        &session
-            .admin(LONG_TIMEOUT)?
-            .call(Repeat::Unsafe, request, send)
-            .await?,
-    );
-    output::print(session.format(), &value, || {
-        let lines = [
-            ("cluster", "/Cluster"),
-            ("incarnation", "/Incarnation"),
-            ("leader", "/LeaderId"),
-            ("wrapping key", "/WrappingKeyId"),
-        ];
-        format!(
-            "region {region} is bootstrapped\n{}",
-            output::record(&value, &lines)
-        )
-    })
-}
 
 /// Fails early if no node serves, because a membership change needs a leader with a quorum. Waits up to
 /// `ELECTION_WAIT` for an election that is under way.
