@@ -1,0 +1,48 @@
+# Gives each pod a DNS name. Other nodes and operators must also reach a node that is not ready.
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ .Release.Name }}-nodes
+  namespace: {{ .Release.Namespace | quote }}
+  labels:
+    {{- include "concord.labels" . | nindent 4 }}
+spec:
+  clusterIP: None
+  publishNotReadyAddresses: true
+  selector:
+    {{- include "concord.nodeLabels" . | nindent 4 }}
+  ports:
+    - { name: admin, port: 7102, targetPort: admin }
+    - { name: raft, port: 7103, targetPort: raft }
+    - { name: probes, port: 7107, targetPort: probes }
+---
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ .Release.Name }}
+  namespace: {{ .Release.Namespace | quote }}
+  labels:
+    {{- include "concord.labels" . | nindent 4 }}
+  annotations: {{ toJson .Values.clientService.annotations }}
+spec:
+  type: {{ .Values.clientService.type }}
+  selector:
+    {{- include "concord.nodeLabels" . | nindent 4 }}
+  ports:
+    - { name: client, port: 7101, targetPort: client }
+    - { name: https, port: 7106, targetPort: https }
+---
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ .Release.Name }}-replication
+  namespace: {{ .Release.Namespace | quote }}
+  labels:
+    {{- include "concord.labels" . | nindent 4 }}
+  annotations: {{ toJson .Values.replicationService.annotations }}
+spec:
+  type: {{ .Values.replicationService.type }}
+  selector:
+    {{- include "concord.nodeLabels" . | nindent 4 }}
+  ports:
+    - { name: replication, port: 7104, targetPort: replication }
