@@ -7,7 +7,7 @@ import { infoDialog } from "../../shared/dialog.js";
 import { h } from "../../shared/dom.js";
 import { duration } from "../../shared/format.js";
 import { href } from "../../shared/router.js";
-import { table } from "../../shared/table.js";
+import { pagedTable, table } from "../../shared/table.js";
 import { badge, card, command, copyable, facts, linkButton, load, page, time } from "../../shared/ui.js";
 import { awsCommand, iam, xmlChild, xmlList, xmlText } from "../api.js";
 import { kindAt } from "./lists.js";
@@ -35,8 +35,7 @@ export async function identityPage({ params: { kind: given, name = "" } }) {
   const { kind, title, segment } = kindAt(given);
   if (kind === "Policy") throw new Error("No page has this address.");
   const input = { [`${kind}Name`]: name };
-  const result = await iam(`Get${kind}`, input);
-  const own = xmlChild(result, kind);
+  const own = xmlChild(await iam(`Get${kind}`, input), kind);
   const boundary = xmlText(own, "PermissionsBoundary/PermissionsBoundaryArn");
   const tags = xmlList(own, "Tags").map((tag) =>
     h("div", {}, `${xmlText(tag, "Key")} = ${xmlText(tag, "Value")}`),
@@ -62,7 +61,7 @@ export async function identityPage({ params: { kind: given, name = "" } }) {
     card({ title: "Summary" }, summary),
     tableCard("Permissions", () => policiesTable({ kind, name })),
     kind === "User" && tableCard("Access keys", () => accessKeysTable(name)),
-    kind === "Group" && tableCard("Members", async () => membersTable(xmlList(result, "Users"))),
+    kind === "Group" && card({ title: "Members", flush: true }, membersTable(name)),
     isRole &&
       card(
         { title: "Trust policy", description: "The callers that may assume this role." },
@@ -126,10 +125,14 @@ async function accessKeysTable(UserName) {
   });
 }
 
-/** @param {Element[]} users */
-function membersTable(users) {
+/** @param {string} GroupName */
+function membersTable(GroupName) {
   const cell = (/** @type {Element} */ user) => link("users", xmlText(user, "UserName"));
-  return table({ label: "Members", rows: users, empty: "No members", columns: [{ label: "User", cell }] });
+  const fetchPage = async (/** @type {string | undefined} */ Marker) => {
+    const result = await iam("GetGroup", { GroupName, ...(Marker && { Marker }) });
+    return { rows: xmlList(result, "Users"), next: xmlText(result, "Marker") || undefined };
+  };
+  return pagedTable({ label: "Members", empty: "No members", columns: [{ label: "User", cell }], fetchPage });
 }
 
 /** @param {Context} context */
