@@ -1,0 +1,7 @@
+//! The web console, in a real browser against real clusters. The scenarios are in `tests/browser`.
+
+mod account;
+mod browser;
+mod keys;
+mod operator;
+mod serving;
