@@ -1,0 +1,207 @@
+// Calls that several pages share, and the dialog that confirms a change.
+
+/** @import { AliasListEntry, KeyMetadata, Operations, Tag } from "../../../types/kms.js" */
+/** @import { Child } from "../../shared/dom.js" */
+import { formDialog } from "../../shared/dialog.js";
+import { ApiError } from "../../shared/errors.js";
+import { command, toast } from "../../shared/ui.js";
+import { awsCommand, kms, session } from "../api.js";
+import { isKeyId, parseArn, SYMMETRIC } from "./model.js";
+
+/** The rows on one page of a list. */
+export const PAGE_ROWS = 25;
+
+/** The most entries that one call of a list operation returns. */
+export const LIST_ENTRIES_MAX = 1000;
+
+/**
+ * A call that has not been sent, with its equivalent command.
+ * @template [T=unknown]
+ * @typedef {{ send: (invocationId?: string) => Promise<T>, command: string, input: object }} Call
+ */
+
+/**
+ * @template {keyof Operations} O
+ * @param {O} operation
+ * @param {Operations[O]["input"]} input
+ * @param {string} [region]
+ * @returns {Call<Operations[O]["output"]>}
+ */
+export function call(operation, input, region) {
+  return {
+    send: (invocationId) => kms(operation, input, { region, invocationId }),
+    input,
+    command: awsCommand(operation, input, { region }),
+  };
+}
+
+/**
+ * Returns a function that sends the changes of one form. A change that failed without a verdict may have been
+ * applied, so submitting it again repeats its invocation id, and it takes effect once.
+ */
+export function changeSender() {
+  let unconfirmed = { request: "", invocationId: "" };
+  /**
+   * @template T
+   * @param {Call<T>} change
+   */
+  return async (change) => {
+    const request = change.command + JSON.stringify(change.input);
+    const invocationId = unconfirmed.request === request ? unconfirmed.invocationId : crypto.randomUUID();
+    try {
+      return await change.send(invocationId);
+    } catch (error) {
+      if (!(error instanceof ApiError && error.status === 400)) unconfirmed = { request, invocationId };
+      throw error;
+    }
+  };
+}
+
+/**
+ * Opens a dialog that sends calls in order. Resolves to whether they all succeeded.
+ * @param {{ title: string, submit: string, done: string, danger?: boolean, wide?: boolean,
+ *   typeToConfirm?: string, validate?: () => void }} options `validate` throws to reject the form.
+ * @param {() => Call[]} calls Builds the calls from the dialog's current values.
+ * @param {...Child} children
+ */
+export async function confirmChange({ done, validate, ...options }, calls, ...children) {
+  const send = changeSender();
+  const onSubmit = async () => {
+    validate?.();
+    for (const each of calls()) await send(each);
+  };
+  const changed = await formDialog({ ...options, onSubmit }, ...children, commandsOf(calls));
+  if (changed) toast(done);
+  return changed;
+}
+
+/**
+ * Shows the commands that are equivalent to some calls.
+ * @param {() => { command: string }[]} calls
+ */
+export function commandsOf(calls) {
+  return command(() =>
+    calls()
+      .map((each) => each.command)
+      .join("\n"),
+  );
+}
+
+/**
+ * @param {unknown} error
+ * @param {string} code
+ */
+export function hasCode(error, code) {
+  return error instanceof ApiError && error.code === code;
+}
+
+/**
+ * The result of a call whose failure must not fail the page.
+ * @template T
+ * @typedef {{ value: T, error?: undefined } | { value?: undefined, error: Error }} Outcome
+ */
+
+/**
+ * @template T
+ * @param {Promise<T>} promise
+ * @returns {Promise<Outcome<T>>}
+ */
+export function settle(promise) {
+  return promise.then(
+    (value) => ({ value }),
+    (error) => ({ error }),
+  );
+}
+
+/**
+ * @param {string} KeyId
+ * @param {{ region?: string, signal?: AbortSignal }} [options]
+ */
+export async function describeKey(KeyId, options) {
+  return (await kms("DescribeKey", { KeyId }, options)).KeyMetadata;
+}
+
+/**
+ * Returns the names of a key's aliases. A key has fewer than one call can list.
+ * @param {string} KeyId
+ * @param {{ region?: string, signal?: AbortSignal }} [options]
+ */
+export async function aliasesOf(KeyId, options) {
+  const { Aliases } = await kms("ListAliases", { KeyId, Limit: LIST_ENTRIES_MAX }, options);
+  return Aliases.map((alias) => alias.AliasName);
+}
+
+/**
+ * @param {string} KeyId
+ * @param {string} [region]
+ * @returns {Promise<Tag[]>}
+ */
+export async function tagsOf(KeyId, region) {
+  return (await kms("ListResourceTags", { KeyId, Limit: LIST_ENTRIES_MAX }, { region })).Tags;
+}
+
+/**
+ * @param {string} KeyId
+ * @param {string} [region]
+ */
+export async function policyOf(KeyId, region) {
+  return (await kms("GetKeyPolicy", { KeyId, PolicyName: "default" }, { region })).Policy;
+}
+
+/**
+ * Lists the account's aliases in order of name, with at most `callsMax` calls.
+ * @param {number} callsMax
+ * @param {AbortSignal} signal
+ * @param {string} [until] Stops after the page that reaches this name.
+ */
+export async function listAliases(callsMax, signal, until) {
+  /** @type {AliasListEntry[]} */
+  const aliases = [];
+  /** @type {string | undefined} */
+  let Marker;
+  for (let calls = 0; calls < callsMax; calls++) {
+    const page = await kms("ListAliases", { Limit: LIST_ENTRIES_MAX, Marker }, { signal });
+    aliases.push(...page.Aliases);
+    Marker = page.NextMarker;
+    if (!Marker || (until && (aliases.at(-1)?.AliasName ?? "") >= until)) return { aliases, complete: true };
+  }
+  return { aliases, complete: false };
+}
+
+/**
+ * The key that a page is about. A caller who may not describe a key can still have other permissions on it.
+ * @typedef {object} Key
+ * @property {string} id
+ * @property {string} arn
+ * @property {string} KeyId What to pass to calls: the id, or the ARN of another account's key.
+ * @property {Outcome<string[]>} aliases
+ * @property {KeyMetadata} [metadata]
+ * @property {Error} [error] Why `metadata` is absent.
+ * @property {import("./model.js").KeyKind} kind Assumed to be symmetric if `metadata` is absent.
+ * @property {boolean} readOnly Whether a service manages the key.
+ */
+
+/**
+ * Loads a key of this region by id, ARN or alias.
+ * @param {string} reference
+ * @param {AbortSignal} signal
+ * @returns {Promise<Key>}
+ */
+export async function loadKey(reference, signal) {
+  const { value: metadata, error } = await settle(describeKey(reference, { signal }));
+  const { region, account } = session();
+  const named = parseArn(metadata?.Arn ?? reference) ?? { account, name: reference };
+  if (error && !(error instanceof ApiError && error.denied && isKeyId(named.name))) throw error;
+  const arn = `arn:aws:kms:${region}:${named.account}:key/${named.name}`;
+  const isOwn = named.account === account;
+  return {
+    id: named.name,
+    arn,
+    KeyId: isOwn ? named.name : arn,
+    aliases: isOwn ? await settle(aliasesOf(named.name, { signal })) : { value: [] },
+    metadata,
+    error,
+    kind: metadata ?? { KeySpec: SYMMETRIC, KeyUsage: "ENCRYPT_DECRYPT" },
+    readOnly: metadata?.KeyManager === "AWS",
+  };
+}

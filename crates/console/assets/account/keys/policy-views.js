@@ -1,0 +1,119 @@
+// Shows a key policy's statements, the difference between two policies, and the editor.
+
+/** @import { Child } from "../../shared/dom.js" */
+import { h } from "../../shared/dom.js";
+import { count } from "../../shared/format.js";
+import { textarea } from "../../shared/forms.js";
+import { table } from "../../shared/table.js";
+import { badge } from "../../shared/ui.js";
+import { chips, none, principalName } from "./parts.js";
+import { diffPolicies } from "./policy-text.js";
+
+/** The unchanged lines that a diff shows around each change. */
+const CONTEXT_LINES = 4;
+
+/** @param {string} value */
+export function policyEditor(value) {
+  return textarea({
+    class: "mono policy-editor",
+    rows: 20,
+    value,
+    required: true,
+    wrap: "off",
+  });
+}
+
+/**
+ * @param {string} before
+ * @param {string} after
+ */
+export function diffView(before, after) {
+  const lines = diffPolicies(before, after);
+  /** @param {number} index */
+  const isShown = (index) =>
+    lines
+      .slice(Math.max(0, index - CONTEXT_LINES), index + CONTEXT_LINES + 1)
+      .some((line) => line.change !== "kept");
+  const rows = lines.map(({ change, text }, index) => {
+    if (!isShown(index)) return (index === 0 || isShown(index - 1)) && h("div", { class: "muted" }, "  ⋯");
+    if (change === "kept") return h("div", {}, `  ${text}`);
+    return h("div", { class: change }, `${change === "added" ? "+" : "−"} ${text}`);
+  });
+  /** @param {string} change */
+  const total = (change) => count(lines.filter((line) => line.change === change).length, "line");
+  return h(
+    "div",
+    { class: "stack tight" },
+    h("p", { class: "muted" }, `${total("added")} added, ${total("removed")} removed`),
+    h("div", { class: "diff policy-diff", tabindex: 0, role: "group", "aria-label": "Differences" }, rows),
+  );
+}
+
+/** @typedef {Record<string, unknown>} Statement */
+
+/**
+ * Returns the strings in a policy element, which may be one value, a list, or a map of either.
+ * @param {unknown} element
+ * @returns {string[]}
+ */
+function valuesOf(element) {
+  if (element === undefined || element === null) return [];
+  return typeof element === "object" ? Object.values(element).flatMap(valuesOf) : [String(element)];
+}
+
+/**
+ * Shows an element of a statement, or its negated form such as `NotAction`.
+ * @param {Statement} statement
+ * @param {string} name
+ * @param {(value: string) => string} [rename]
+ * @returns {Child}
+ */
+function elementView(statement, name, rename = (value) => value) {
+  const negated = statement[`Not${name}`];
+  const values = valuesOf(negated ?? statement[name]).map(rename);
+  return h(
+    "div",
+    { class: "wrapping-cell" },
+    negated !== undefined && h("strong", {}, "All except "),
+    values.join(", "),
+  );
+}
+
+/** @param {Statement} statement */
+function conditionsView(statement) {
+  const conditions = Object.entries(statement.Condition ?? {}).flatMap(([operator, tests]) =>
+    Object.entries(tests ?? {}).map(([key, values]) => `${key} ${operator} ${valuesOf(values).join(", ")}`),
+  );
+  const resources = valuesOf(statement.Resource);
+  if (statement.NotResource) conditions.push(`Resource is not ${valuesOf(statement.NotResource).join(", ")}`);
+  else if (!resources.includes("*")) conditions.push(`Resource is ${resources.join(", ")}`);
+  return conditions.length > 0 ? chips(conditions) : none();
+}
+
+/**
+ * Lists the statements of a stored policy, numbered as audit records number them.
+ * @param {string} policy
+ */
+export function statementsTable(policy) {
+  /** @type {Statement[]} */
+  const statements = [JSON.parse(policy).Statement ?? []].flat();
+  return table({
+    label: "Statements",
+    rows: statements.map((statement, index) => ({ statement, number: index + 1 })),
+    columns: [
+      {
+        label: "Statement",
+        cell: ({ statement, number }) =>
+          h("div", { class: "wrapping-cell" }, none(`${number}. `), String(statement.Sid ?? "Unnamed")),
+      },
+      {
+        label: "Effect",
+        cell: ({ statement }) =>
+          badge(String(statement.Effect), statement.Effect === "Allow" ? "ok" : "danger"),
+      },
+      { label: "Principals", cell: ({ statement }) => elementView(statement, "Principal", principalName) },
+      { label: "Actions", cell: ({ statement }) => elementView(statement, "Action") },
+      { label: "Conditions", cell: ({ statement }) => conditionsView(statement) },
+    ],
+  });
+}

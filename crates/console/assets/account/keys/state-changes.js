@@ -1,0 +1,72 @@
+// The dialogs that change whether a key can be used. Each resolves to whether it changed the key.
+
+/** @import { Key } from "./calls.js" */
+import { h } from "../../shared/dom.js";
+import { facts, load, notice } from "../../shared/ui.js";
+import { session } from "../api.js";
+import { call, confirmChange } from "./calls.js";
+import { lastUse, nameOf } from "./parts.js";
+
+/**
+ * Returns a sentence around the key's name.
+ * @param {string} before
+ * @param {Key} key
+ * @param {string} after
+ */
+function about(before, key, after) {
+  return h("p", {}, before, h("strong", { class: "break" }, nameOf(key)), after);
+}
+
+/** @param {Key} key */
+export function enableKey(key) {
+  return confirmChange(
+    { title: "Enable key", submit: "Enable key", done: "The key is enabled." },
+    () => [call("EnableKey", { KeyId: key.KeyId })],
+    about("Callers with permission can use ", key, " again at once."),
+  );
+}
+
+/** @param {Key} key */
+export function disableKey(key) {
+  const { region } = session();
+  return confirmChange(
+    { title: "Disable key", submit: "Disable key", done: "The key is disabled.", danger: true },
+    () => [call("DisableKey", { KeyId: key.KeyId })],
+    about("Cryptographic operations with ", key, ` fail in ${region} until you enable it again.`),
+    key.metadata?.MultiRegion &&
+      h("p", {}, "Copies in other regions stay enabled, unless they are linked to this one."),
+    facts([["Last use in this region", load(() => lastUse(key.KeyId), { compact: true })]]),
+  );
+}
+
+/** @param {Key} key */
+export function cancelDeletion(key) {
+  return confirmChange(
+    { title: "Cancel key deletion", submit: "Keep the key", done: "The deletion was canceled." },
+    () => [call("CancelKeyDeletion", { KeyId: key.KeyId })],
+    about("The key ", key, " will not be deleted. It stays disabled until you enable it."),
+  );
+}
+
+/**
+ * @param {Key} key
+ * @param {string} [KeyMaterialId] Defaults to the current material.
+ */
+export function deleteMaterial(key, KeyMaterialId) {
+  return confirmChange(
+    {
+      title: "Delete key material",
+      submit: "Delete key material",
+      done: "The key material was deleted.",
+      danger: true,
+      typeToConfirm: "delete",
+    },
+    () => [call("DeleteImportedKeyMaterial", { KeyId: key.KeyId, KeyMaterialId })],
+    about("This deletes imported material of ", key, ` in ${session().region}, without a waiting period.`),
+    notice(
+      "warning",
+      "Make sure that you have your own copy",
+      "If the key has used this material, it is unusable until you import exactly the same bytes again.",
+    ),
+  );
+}
