@@ -221,7 +221,7 @@ impl Pkcs11Settings {
 }
 
 impl KmsSettings {
-    fn validated(self) -> Result<Self, String> {
+    pub(crate) fn validated(self) -> Result<Self, String> {
         let is_allowed = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-';
         if self.region.is_empty() || !self.region.bytes().all(is_allowed) {
             return Err(format!(
@@ -238,8 +238,7 @@ impl KmsSettings {
         Ok(self)
     }
 
-    /// Returns the URL of the service. Requests contain the root key, so plain HTTP may not leave the
-    /// machine.
+    /// Returns the URL of the service. Requests contain keys, so plain HTTP may not leave the machine.
     pub(crate) fn url(&self) -> Result<Uri, String> {
         let suffix = if self.region.starts_with("cn-") { ".cn" } else { "" };
         let of_aws = || format!("https://kms.{}.amazonaws.com{suffix}", self.region);
@@ -260,7 +259,7 @@ impl KmsSettings {
             Some("https") => Ok(url),
             Some("http") if is_loopback => Ok(url),
             Some("http") => Err(format!(
-                "endpoint {text} would receive the root key unencrypted: use https://, or a loopback address"
+                "endpoint {text} would receive keys unencrypted: use https://, or a loopback address"
             )),
             _ => Err(malformed()),
         }

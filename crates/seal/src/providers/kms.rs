@@ -1,7 +1,8 @@
-//! The `kms` provider: the root key encrypted by AWS KMS or by another region.
+//! The `kms` provider: the root key encrypted by AWS KMS or by another region. The Kubernetes plugin shares
+//! its client.
 
 mod client;
-mod credentials;
+pub(crate) mod credentials;
 
 use crate::error::printable;
 use crate::seal::KmsCopy;
@@ -25,7 +26,7 @@ struct Request<'a> {
     plaintext: Option<&'a str>,
     #[serde(skip_serializing_if = "Option::is_none")]
     ciphertext_blob: Option<&'a str>,
-    encryption_context: BTreeMap<&'static str, String>,
+    encryption_context: Context,
 }
 
 #[derive(Deserialize)]
@@ -39,6 +40,43 @@ struct EncryptResponse {
 #[serde(rename_all = "PascalCase")]
 struct DecryptResponse {
     plaintext: String,
+}
+
+/// The encryption context of a call.
+type Context = BTreeMap<&'static str, String>;
+
+/// A client of Encrypt and Decrypt at one endpoint of a KMS. Each call reads the credentials and the CA
+/// again, and opens its own connection.
+#[derive(Debug, Clone)]
+pub struct KmsClient(KmsSettings);
+
+impl KmsClient {
+    /// Checks the settings and the files that they name, without connecting.
+    ///
+    /// # Errors
+    /// If a setting is invalid, or a file is unusable.
+    pub fn new(settings: KmsSettings) -> Result<Self> {
+        let settings = settings.validated().map_err(SealError::Invalid)?;
+        client::read_files(&settings, &settings.url().map_err(SealError::Invalid)?)?;
+        Ok(Self(settings))
+    }
+
+    /// Encrypts under the configured key.
+    ///
+    /// # Errors
+    /// If the call fails or takes more than ten seconds.
+    pub async fn encrypt(&self, context: Context, plaintext: &[u8]) -> Result<Vec<u8>> {
+        let encrypted = encrypt(&self.0, &self.0.key_id, context, plaintext).await?;
+        Ok(encrypted.ciphertext)
+    }
+
+    /// Decrypts with the key that the ciphertext names, which need not be the configured one.
+    ///
+    /// # Errors
+    /// If the call fails or takes more than ten seconds.
+    pub async fn decrypt(&self, context: Context, ciphertext: &[u8]) -> Result<Zeroizing<Vec<u8>>> {
+        decrypt(&self.0, context, ciphertext).await
+    }
 }
 
 /// Encrypts the root key. A probe first reveals the key's ARN, so that the root key never goes to a key of
@@ -65,20 +103,29 @@ pub(crate) async fn seal(
     .await
 }
 
-/// Decrypts a sealed root key. The request names no key, so that an alias may have moved, and a replica of a
-/// multi-Region key can stand in for the key.
+/// Decrypts a sealed root key.
 pub(crate) async fn open(
     settings: &KmsSettings,
     place: &Place,
     copy: &KmsCopy,
     id: RootKeyId,
 ) -> Result<Zeroizing<Vec<u8>>> {
-    let ciphertext = Base64::encode_string(&copy.ciphertext);
+    decrypt(settings, context(place, id), &copy.ciphertext).await
+}
+
+/// The request names no key, so that an alias may have moved, and a replica of a multi-Region key can stand
+/// in for the key.
+async fn decrypt(
+    settings: &KmsSettings,
+    encryption_context: Context,
+    ciphertext: &[u8],
+) -> Result<Zeroizing<Vec<u8>>> {
+    let ciphertext = Base64::encode_string(ciphertext);
     let request = Request {
         key_id: None,
         plaintext: None,
         ciphertext_blob: Some(&ciphertext),
-        encryption_context: context(place, id),
+        encryption_context,
     };
     let response: DecryptResponse = client::call(settings, "Decrypt", &request).await?;
     let plaintext = Base64::decode_vec(&Zeroizing::new(response.plaintext));
@@ -90,7 +137,7 @@ pub(crate) async fn open(
 async fn encrypt(
     settings: &KmsSettings,
     key_id: &str,
-    encryption_context: BTreeMap<&'static str, String>,
+    encryption_context: Context,
     plaintext: &[u8],
 ) -> Result<KmsCopy> {
     let plaintext = Zeroizing::new(Base64::encode_string(plaintext));
@@ -110,7 +157,7 @@ async fn encrypt(
 }
 
 /// Returns the encryption context, which key policies can require and audit records show.
-fn context(place: &Place, id: RootKeyId) -> BTreeMap<&'static str, String> {
+fn context(place: &Place, id: RootKeyId) -> Context {
     BTreeMap::from([
         ("concord:cluster", place.cluster.clone()),
         ("concord:region", place.region.clone()),

@@ -19,19 +19,21 @@ use rustls_pki_types::pem::PemObject;
 use rustls_pki_types::{CertificateDer, ServerName};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+use std::collections::VecDeque;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
+use tokio::task::JoinSet;
 use tokio_rustls::TlsConnector;
 use zeroize::Zeroizing;
 
 /// The time limit of a call, including connecting.
 const TIMEOUT: Duration = Duration::from_secs(10);
 
-/// How long one of the endpoint's addresses may take to accept a connection, if there are others to try.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
+/// How long one of the endpoint's addresses may take to accept a connection before the next one is tried too.
+const NEXT_ADDRESS_AFTER: Duration = Duration::from_millis(250);
 
 const BODY_BYTES_MAX: usize = 32 << 10;
 
@@ -56,11 +58,7 @@ pub(super) async fn call<T: DeserializeOwned>(
     let failed =
         |problem: &str| SealError::Provider(format!("{operation} at {server}: {}", printable(problem)));
 
-    let identity = credentials::read(&settings.credentials_file, settings.profile.as_deref())?.into();
-    let tls = match url.scheme_str() {
-        Some("http") => None,
-        _ => Some(connector(settings.ca.as_deref())?),
-    };
+    let (identity, tls) = read_files(settings, &url)?;
     let request = signed_request(&url, &settings.region, &identity, operation, input);
     let request = request.map_err(|error| failed(&error.to_string()))?;
     let (status, body) = match tokio::time::timeout(TIMEOUT, send(&url, tls, request)).await {
@@ -75,6 +73,16 @@ pub(super) async fn call<T: DeserializeOwned>(
         None | Some("") => failed(&format!("HTTP status {status}")),
         Some(exception) => failed(&format!("{exception}: {message}")),
     })
+}
+
+/// Reads the credentials and, if `url` uses TLS, the CA.
+pub(super) fn read_files(settings: &KmsSettings, url: &Uri) -> Result<(Identity, Option<TlsConnector>)> {
+    let identity = credentials::read(&settings.credentials_file, settings.profile.as_deref())?.into();
+    let tls = match url.scheme_str() {
+        Some("http") => None,
+        _ => Some(connector(settings.ca.as_deref())?),
+    };
+    Ok((identity, tls))
 }
 
 /// Returns the error for a response that cannot be parsed. It quotes nothing, because that could be the key.
@@ -164,14 +172,25 @@ async fn send(
 
 /// Connects to the first of the host's addresses that responds.
 async fn connect(host: &str, port: u16) -> Result<TcpStream, Failure> {
-    let addresses: Vec<_> = tokio::net::lookup_host((host, port)).await?.collect();
-    let (last, others) = addresses.split_last().ok_or("the host has no address")?;
-    for address in others {
-        if let Ok(Ok(socket)) = tokio::time::timeout(CONNECT_TIMEOUT, TcpStream::connect(*address)).await {
-            return Ok(socket);
+    let mut addresses: VecDeque<_> = tokio::net::lookup_host((host, port)).await?.collect();
+    let mut attempts = JoinSet::new();
+    let mut failure = Failure::from("the host has no address");
+    loop {
+        if let Some(address) = addresses.pop_front() {
+            attempts.spawn(TcpStream::connect(address));
+        }
+        match tokio::time::timeout(NEXT_ADDRESS_AFTER, attempts.join_next()).await {
+            Ok(Some(attempt)) => match attempt? {
+                Ok(socket) => {
+                    socket.set_nodelay(true)?;
+                    return Ok(socket);
+                }
+                Err(error) => failure = error.into(),
+            },
+            Ok(None) => return Err(failure),
+            Err(_) => {}
         }
     }
-    Ok(TcpStream::connect(*last).await?)
 }
 
 async fn exchange(
@@ -179,7 +198,7 @@ async fn exchange(
     request: Request<Full<Bytes>>,
 ) -> Result<(StatusCode, Zeroizing<Vec<u8>>), Failure> {
     let (mut sender, connection) = http1::handshake(TokioIo::new(Box::new(stream))).await?;
-    // The task ends when the sender is dropped.
+    // The task ends when the sender is dropped, also if the call is abandoned.
     tokio::spawn(connection);
     let (head, body) = sender.send_request(request).await?.into_parts();
     let body = Limited::new(body, BODY_BYTES_MAX).collect().await?;
