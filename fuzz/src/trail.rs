@@ -1,10 +1,11 @@
-//! Fuzzes the audit trail verifier and the parser of trail indexes.
+//! Fuzzes the audit trail verifier, and the parsers of trail indexes and of the audit archive's objects.
 
 use crate::Seed;
-use crate::inputs::mutate;
+use crate::inputs::{mutate, text};
 use crate::region_keys::LOCAL_KEYS;
+use kms_trail::archive::{Signer, Stream};
 use kms_trail::{Checkpoint, Event, Head, Hex, Note, Report, Verifier, digest_of, fuzzing, signed_fields};
-use std::sync::LazyLock;
+use std::sync::{Arc, LazyLock};
 
 /// The number of events before the signed checkpoint.
 const CALLS: u64 = 5;
@@ -36,6 +37,29 @@ static FIXTURE: LazyLock<Vec<u8>> = LazyLock::new(|| {
     fuzzing::chained(&events)
 });
 
+/// The path and the bytes of an object of the archive, which holds the fixture.
+static OBJECT: LazyLock<(String, Vec<u8>)> = LazyLock::new(|| {
+    let signer = Signer {
+        cluster: "concord-test".to_owned(),
+        region: "us-east-1".to_owned(),
+        stream: Stream {
+            incarnation: LOCAL_KEYS.life.incarnation.to_string(),
+            node: 1,
+        },
+        key: Arc::clone(&LOCAL_KEYS.signing),
+    };
+    fuzzing::archived(&signer, &FIXTURE)
+});
+
+/// Parses the input as an object, as its name and as a mutation of a valid object.
+fn is_archived(bytes: &[u8]) -> bool {
+    let (path, stored) = &*OBJECT;
+    if let Some(lines) = fuzzing::unarchived(path, &mutate(stored, bytes)) {
+        assert!(lines == *FIXTURE, "an altered object was accepted");
+    }
+    fuzzing::unarchived(path, bytes).is_some() || text(bytes).is_some_and(fuzzing::is_object_name)
+}
+
 fn lines(file: &[u8]) -> impl Iterator<Item = &[u8]> {
     file.split(|byte| *byte == b'\n').filter(|line| !line.is_empty())
 }
@@ -63,13 +87,20 @@ pub fn trail(bytes: &[u8]) -> bool {
         assert!(same, "verification missed a change to signed lines");
     }
     let report = verified(bytes);
-    fuzzing::is_index(bytes) || (!report.trails.is_empty() && report.findings.is_empty())
+    is_archived(bytes)
+        || fuzzing::is_index(bytes)
+        || (!report.trails.is_empty() && report.findings.is_empty())
 }
 
-/// A signed trail, and its index.
+/// A signed trail, its index, and its object in the archive.
 pub fn seeds() -> Vec<Seed> {
     vec![
         Seed::new("signed", FIXTURE.clone()),
         Seed::new("index", fuzzing::indexed(&FIXTURE)),
+        Seed::new("archived", OBJECT.1.clone()),
+        Seed::new(
+            "object-name",
+            b"2025-12-17T19/0000000001-1-1-1766000000000-1766000000000.jsonl.gz".to_vec(),
+        ),
     ]
 }

@@ -25,7 +25,7 @@ const VERSION: &str = "1.11";
 
 /// Initial capacities for an event's JSON and for its terms.
 const USUAL_BYTES: usize = 1_024;
-const USUAL_TERMS: usize = 12;
+const USUAL_TERMS: usize = 14;
 
 /// An audit record without its position in the chain. Member names are CloudTrail's where it has one.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
@@ -102,6 +102,9 @@ pub struct Event<'a> {
 pub struct Additional {
     /// The policy statements, grants and rules that allowed or denied the call.
     pub decided_by: Vec<String>,
+    /// The index of the log entry that made the change. It shows whether a backup contains the change.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub log_index: Option<u64>,
 }
 
 /// The caller, as CloudTrail's `userIdentity`.
@@ -218,9 +221,20 @@ pub enum Term<'a> {
     Id(&'a str),
     /// A record in the chain of changes.
     Copy,
+    /// Whether the call ended with an error.
+    Failed(bool),
+    /// An `errorCode`.
+    Error(&'a str),
+    /// A `requestID`.
+    Request(&'a str),
 }
 
 impl Term<'_> {
+    /// Whether the term describes a call's response. Earlier releases neither index nor search such terms.
+    pub const fn is_of_outcome(self) -> bool {
+        matches!(self, Self::Failed(_) | Self::Error(_) | Self::Request(_))
+    }
+
     /// Returns the FNV-1a hash that the index stores. Hashes can collide, so searches compare each match with
     /// the record itself.
     pub(crate) fn hash(self) -> u64 {
@@ -237,6 +251,10 @@ impl Term<'_> {
             Self::ReadOnly(false) => (8, "false"),
             Self::Id(value) => (9, value),
             Self::Copy => (10, ""),
+            Self::Failed(true) => (11, "true"),
+            Self::Failed(false) => (11, "false"),
+            Self::Error(value) => (12, value),
+            Self::Request(value) => (13, value),
         };
         let step = |hash: u64, byte: u8| (hash ^ u64::from(byte)).wrapping_mul(0x0000_0100_0000_01b3);
         std::iter::once(kind)
@@ -285,7 +303,10 @@ impl Event<'_> {
             Term::Name(&self.event_name),
             Term::Source(&self.event_source),
             Term::ReadOnly(self.read_only),
+            Term::Failed(self.error_code.is_some()),
         ]);
+        terms.extend(self.error_code.as_deref().map(Term::Error));
+        terms.extend(self.request_id.as_deref().map(Term::Request));
         let account = Some(&*self.recipient_account_id).filter(|account| !account.is_empty());
         terms.extend(account.map(Term::Account));
         if let Some(identity) = &self.user_identity {
@@ -342,7 +363,7 @@ impl Event<'_> {
     /// Whether the event records a change that was made or might have been made. A caller without permissions
     /// cannot cause such a record. Services start a session for each of their requests, so sessions do not
     /// count.
-    pub(crate) fn is_change(&self) -> bool {
+    pub fn is_change(&self) -> bool {
         let may_be_made = self.error_code.as_deref().is_none_or(|code| {
             UNDECIDED.contains(&code)
                 && (self.was_allowed() || self.error_message.as_deref() == Some(NODE_ENDED))
@@ -419,6 +440,9 @@ pub enum Note {
         /// The head of the node's chain of changes, if it has one.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         changes: Option<crate::Head>,
+        /// How many of the deleted lines had not reached the audit archive, if any.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        unarchived: Option<u64>,
     },
     /// The trail is writable again after a failure.
     WritingResumed {
@@ -435,6 +459,9 @@ pub enum Note {
         /// The key that signed their trails.
         #[serde(rename = "formerKey")]
         former_key: crate::Hex<32>,
+        /// The last log entry in the restored state.
+        #[serde(rename = "logIndex", default, skip_serializing_if = "Option::is_none")]
+        log_index: Option<u64>,
     },
     /// This node keeps a copy of a former node's trail, up to this line.
     TrailCopied(crate::Head),

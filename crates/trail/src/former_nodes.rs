@@ -59,6 +59,7 @@ impl FormerNodes {
             Note::RegionRestored {
                 former_nodes,
                 former_key,
+                ..
             } => {
                 let key = Digest(former_key.0).to_string();
                 self.former_keys.insert(place(node_of(*trail)), key);

@@ -1,5 +1,6 @@
 //! Gives `kms-fuzz` access to parsers that otherwise only read files.
 
+use crate::archive::{Name, Object, Signer};
 use crate::index::Index;
 use crate::line::write_line;
 use crate::{Digest, Event, Link};
@@ -28,6 +29,32 @@ pub fn note_event(note: &crate::Note) -> Event<'static> {
 /// Returns the encoded index of the lines.
 pub fn indexed(lines: &[u8]) -> Vec<u8> {
     crate::store::scan(1, lines).index.encode()
+}
+
+/// The only object of [`archived`].
+const OBJECT: Name = Name {
+    number: 1,
+    first: 1,
+    lines: 1,
+    earliest_ms: 1_766_000_000_000,
+    until_ms: 1_766_000_000_000,
+};
+
+/// Returns the path and the bytes of an archive's object with these lines.
+pub fn archived(signer: &Signer, lines: &[u8]) -> (String, Vec<u8>) {
+    let stored = Object::encode(signer, &OBJECT, 0, Digest::default(), lines);
+    (signer.stream.path(&OBJECT), stored.unwrap_or_default())
+}
+
+/// Returns the lines of an archive's object, if it is intact.
+pub fn unarchived(path: &str, stored: &[u8]) -> Option<Vec<u8>> {
+    Object::decode(path, stored).ok().map(|object| object.text)
+}
+
+/// Whether the text is a valid `HOUR/NAME` of an archive's object.
+pub fn is_object_name(text: &str) -> bool {
+    text.split_once('/')
+        .is_some_and(|(hour, name)| Name::parse(hour, name).is_some())
 }
 
 /// Whether the bytes decode to an index that encodes to the same bytes.

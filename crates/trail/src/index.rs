@@ -42,6 +42,8 @@ pub(crate) struct Index {
     pub(crate) blocks: Vec<Block>,
     /// The digest of the last line.
     pub(crate) last: Digest,
+    /// Whether request ids and errors are indexed, which earlier releases did not do.
+    pub(crate) has_outcome_terms: bool,
     terms: HashMap<u64, Vec<u32>>,
 }
 
@@ -49,6 +51,7 @@ impl Index {
     pub(crate) fn new(first: u64) -> Self {
         Self {
             first,
+            has_outcome_terms: true,
             ..Self::default()
         }
     }
@@ -129,6 +132,7 @@ impl Index {
             packed_bytes: self.packed_bytes,
             blocks: self.blocks.clone(),
             last: self.last,
+            has_outcome_terms: self.has_outcome_terms,
             terms: HashMap::new(),
         }
     }
@@ -196,6 +200,7 @@ impl Index {
             terms: terms.iter().map(|(term, _)| **term).collect(),
             counts: terms.iter().map(|(_, lines)| lines.len() as u32).collect(),
             lines: terms.iter().flat_map(|(_, lines)| deltas(lines)).collect(),
+            has_outcome_terms: self.has_outcome_terms,
             packed_bytes: self.packed_bytes,
         };
         let mut bytes = stored.encode_to_vec();
@@ -216,6 +221,7 @@ impl Index {
             last: Digest(stored.last.as_slice().try_into().ok()?),
             blocks: stored.blocks.iter().map(Block::from).collect(),
             packed_bytes: stored.packed_bytes,
+            has_outcome_terms: stored.has_outcome_terms,
             ..Self::default()
         };
         for length in stored.lengths {
@@ -256,6 +262,8 @@ struct Stored {
     lines: Vec<u32>,
     #[prost(uint32, tag = "8")]
     packed_bytes: u32,
+    #[prost(bool, tag = "9")]
+    has_outcome_terms: bool,
 }
 
 #[derive(Clone, PartialEq, Message)]

@@ -7,6 +7,7 @@
 //! FIRST.index       the index of a closed segment; rebuilt if it is missing
 //! changes/          the records of changes that were evicted for space, as a second chain
 //! former/ID/        copies of the trails of nodes that have left the region
+//! archived          how far the audit archive reached at the last upload
 //! ```
 //!
 //! Each line ends with its node, its sequence number and the SHA-256 of the previous line. Editing, deleting
@@ -22,18 +23,20 @@
 //! | Compression and retention | `maintenance.rs` |
 //! | Files that another process deleted or changed | `damage.rs` |
 //! | Keeping changes through a flood of other calls | `changes.rs` |
-//! | Trails of former nodes | [`Archive`], `former_nodes.rs` |
+//! | Trails of former nodes | [`FormerTrails`], `former_nodes.rs` |
+//! | The copy in object storage | [`archive`] |
 
 #![forbid(unsafe_code)]
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
-mod archive;
+pub mod archive;
 mod changes;
 mod checkpoint;
 mod damage;
 mod disk;
 mod event;
 mod former_nodes;
+mod former_trails;
 #[doc(hidden)]
 pub mod fuzzing;
 mod index;
@@ -49,7 +52,6 @@ mod verify;
 mod waking;
 mod writer;
 
-pub use archive::Archive;
 pub use changes::{changes_of, node_of};
 pub use checkpoint::{Checkpoint, Head, Hex, signed_fields};
 pub use disk::{Disk, PlainDisk};
@@ -58,8 +60,9 @@ pub use event::{
     SessionAttributes, SessionContext, SessionIssuer, Term,
 };
 pub use former_nodes::ADMIN_SOURCE;
+pub use former_trails::FormerTrails;
 pub use line::{Digest, Link, digest_of, link_of};
 pub use opening::TrailError;
-pub use search::{Line, Query};
+pub use search::{Line, Query, has_all};
 pub use trail::{Entry, Options, Record, Trail, TrailStatus, WriteError};
 pub use verify::{Finding, NodeReport, Report, Verifier, trail_name};

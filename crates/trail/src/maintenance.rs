@@ -127,7 +127,7 @@ impl SegmentMaintenance {
     }
 
     /// Deletes the oldest segment if it has expired or the trail exceeds its size limit. A note in the trail
-    /// records the deletion first.
+    /// records the deletion first. Only the size limit deletes lines that wait for the archive.
     fn remove_oldest(&self) -> io::Result<bool> {
         let now = (self.options.agreed_time)();
         // An unreadable segment counts as being as old as the next one.
@@ -150,8 +150,15 @@ impl SegmentMaintenance {
         let bytes = self.shared.store.disk_bytes() + of_changes.min(self.options.bytes_max / 2);
         let is_full = bytes > self.options.bytes_max;
         let oldest = self.shared.store.closed().values().next().cloned();
-        let oldest = oldest.filter(|_| is_full || is_old);
         let Some(oldest) = oldest else { return Ok(false) };
+        let unarchived = self.shared.archive.as_ref().map_or(0, |archive| {
+            let waiting_from = archive.status().archived.saturating_add(1);
+            oldest.next.saturating_sub(waiting_from.max(oldest.first))
+        });
+        let has_expired = is_old && unarchived == 0;
+        if !is_full && !has_expired {
+            return Ok(false);
+        }
         let folder = &self.options.folder;
         if !is_old && self.shared.keeps_changes {
             let evicted = Evicted::read(&self.shared.store, &oldest)?;
@@ -176,12 +183,20 @@ impl SegmentMaintenance {
                 digest,
             }),
             through: oldest.next - 1,
+            unarchived: (unarchived > 0).then_some(unarchived),
             digest: read_index(folder, oldest.first, oldest.is_compressed)?.last,
         };
         if !self.note(&note) {
             return Ok(false);
         }
         tracing::info!(through = oldest.next - 1, "deleted old audit records");
+        if let Some(archive) = self.shared.archive.as_ref().filter(|_| unarchived > 0) {
+            tracing::error!(
+                records = unarchived,
+                "the audit trail is at its size limit, and has deleted records that were not archived"
+            );
+            archive.status().lost += unarchived;
+        }
         self.shared.store.change_closed().remove(&oldest.first);
         if !is_old {
             self.shared.status().removed_early += oldest.next - oldest.first;

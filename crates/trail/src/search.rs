@@ -67,8 +67,11 @@ impl Store {
     /// Searches within the query's time range. Only the `indexed` terms are looked up in the index; all terms
     /// are checked against each candidate.
     fn search_between(&self, query: &Query<'_>, indexed: &[Term<'_>]) -> io::Result<Vec<Line>> {
-        let hashes = indexed.iter().copied().chain([Term::Outcomes]).map(Term::hash);
-        let hashes: Vec<u64> = hashes.collect();
+        let candidates = |index: &Index| {
+            let terms = indexed.iter().copied().chain([Term::Outcomes]);
+            let terms = terms.filter(|term| index.has_outcome_terms || !term.is_of_outcome());
+            index.lines_with(&terms.map(Term::hash).collect::<Vec<_>>())
+        };
         let mut search = Search {
             store: self,
             query,
@@ -77,7 +80,7 @@ impl Store {
         };
         let (active, lines) = {
             let active = self.active();
-            (active.without_terms(), active.lines_with(&hashes))
+            (active.without_terms(), candidates(&active))
         };
         search.check_lines(&active, &lines)?;
         let closed: Vec<_> = self.closed().values().rev().cloned().collect();
@@ -94,7 +97,7 @@ impl Store {
                     Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
                     index => index?,
                 };
-                search.check_lines(&index, &index.lines_with(&hashes))?;
+                search.check_lines(&index, &candidates(&index))?;
             }
         }
         Ok(search.found)
@@ -166,7 +169,8 @@ impl Search<'_> {
     }
 }
 
-fn has_all(text: &str, terms: &[Term<'_>]) -> bool {
+/// Whether a record matches all the terms.
+pub fn has_all(text: &str, terms: &[Term<'_>]) -> bool {
     let event: Event<'_> = serde_json::from_str(text).unwrap_or_default();
     terms.iter().all(|term| event.has(*term))
 }

@@ -1,3 +1,4 @@
+mod archive;
 mod auditing;
 mod retention;
 
@@ -35,6 +36,7 @@ fn options(folder: &Path) -> Options {
         segment_bytes: 20_000,
         keep_ms: 90 * DAY_MS,
         bytes_max: u64::MAX,
+        archive: None,
         known: None,
         clock: clock(1_766_000_000_000).1,
         agreed_time: Arc::new(|| None),

@@ -1,5 +1,6 @@
 //! The public handle of a trail, for writing, searching and reading.
 
+use crate::archive::{ArchiveStatus, Progress};
 use crate::changes::{self, changes_of};
 use crate::event::Note;
 use crate::maintenance::SegmentMaintenance;
@@ -37,6 +38,8 @@ pub struct Options {
     pub keep_ms: u64,
     /// The size limit of all segments on disk, in bytes.
     pub bytes_max: u64,
+    /// The location of the audit archive, if there is one. Lines then expire only after their upload.
+    pub archive: Option<String>,
     /// The newest line that the node has recorded outside the trail. It reveals a trail that was rolled back.
     pub known: Option<(u64, Digest)>,
     /// Returns the time for new lines, in milliseconds since the Unix epoch.
@@ -118,6 +121,8 @@ pub struct TrailStatus {
     pub removed_early: u64,
     /// Files that were found deleted, replaced or truncated since it was opened.
     pub files_damaged: u64,
+    /// The progress of its uploads, if it has an archive.
+    pub archive: Option<ArchiveStatus>,
 }
 
 /// The state that the writer shares with readers.
@@ -129,6 +134,7 @@ pub(crate) struct Shared {
     pub(crate) keeps_changes: bool,
     /// The chain of changes, once there is one.
     pub(crate) changes: OnceLock<Trail>,
+    pub(crate) archive: Option<Progress>,
 }
 
 impl Shared {
@@ -147,6 +153,7 @@ impl Shared {
             segment_bytes: main.segment_bytes / 2,
             bytes_max: main.bytes_max / 2,
             known: None,
+            archive: None,
             ..main.clone()
         };
         let changes = Trail::open_chain(options, false)?;
@@ -214,6 +221,7 @@ impl Trail {
             waiting: AtomicUsize::new(0),
             keeps_changes,
             changes: OnceLock::new(),
+            archive: (options.archive.as_ref()).map(|location| Progress::load(&options.folder, location)),
         });
         if keeps_changes && options.folder.join(changes::FOLDER).is_dir() {
             shared.open_changes(&options)?;
@@ -284,6 +292,10 @@ impl Trail {
         &self.shared.store
     }
 
+    pub(crate) fn archive_progress(&self) -> Option<&Progress> {
+        self.shared.archive.as_ref()
+    }
+
     /// Returns the chain of changes. It exists once the size limit has evicted the record of a change.
     pub fn changes(&self) -> Option<&Self> {
         self.shared.changes.get()
@@ -321,6 +333,16 @@ impl Trail {
         let closed = self.shared.store.closed();
         let first = active.blocks.first().map(|block| block.earliest_ms);
         status.oldest_ms = closed.values().next().map(|oldest| oldest.earliest_ms).or(first);
+        let oldest = closed.keys().next().copied().unwrap_or(active.first);
+        status.archive = self.archive_progress().map(|progress| {
+            let archive = *progress.status();
+            let waiting_from = oldest.max(archive.archived.saturating_add(1));
+            ArchiveStatus {
+                backlog: active.next().saturating_sub(waiting_from),
+                until_ms: archive.until_ms.max(status.oldest_ms.unwrap_or(0)),
+                ..archive
+            }
+        });
         status
     }
 

@@ -1,11 +1,14 @@
 //! Verifies trails. Each line is checked against its predecessor, the region's signatures, and the heads that
 //! other nodes have recorded.
 
+mod parts;
+
 use crate::changes::node_of;
 use crate::event::Note;
 use crate::former_nodes::{Absence, FormerNodes};
 use crate::line::digest_of;
 use crate::{Checkpoint, Digest, Event, Head, Link, NOTE, link_of};
+use parts::Parts;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt;
 use std::sync::Arc;
@@ -190,6 +193,8 @@ pub struct Verifier {
     /// The only key whose signatures count, as hexadecimal digits.
     trusted: Option<String>,
     former: FormerNodes,
+    /// Set if the trails may begin late and end early.
+    parts: Option<Parts>,
 }
 
 impl Verifier {
@@ -268,10 +273,14 @@ impl Verifier {
         reading.was_overdue |= reading.is_overdue();
         let expected = reading.report.last.saturating_add(1);
         let mut problem = None;
+        let jumps = self.parts.as_mut().is_some_and(Parts::take_jump);
         if is_first {
             reading.report.first = link.sequence;
             reading.report.first_ms = link.ms;
             reading.before_first = link.previous;
+        } else if jumps {
+            reading.recent.clear();
+            reading.unsigned.clear();
         } else if link.sequence > expected {
             problem = Some(match link.sequence - expected {
                 1 => format!("line {expected} is missing before it"),
@@ -286,7 +295,7 @@ impl Verifier {
         } else if link.previous != reading.last {
             problem = Some("the line before it was changed".to_owned());
         }
-        if link.sequence >= expected || is_first {
+        if link.sequence >= expected || is_first || jumps {
             reading.report.last = link.sequence;
             reading.report.last_ms = link.ms;
             reading.last = digest;
@@ -348,6 +357,7 @@ impl Verifier {
                 through,
                 digest,
                 changes,
+                ..
             }) => {
                 reading.removed.insert(through, digest);
                 if let Some(changes) = changes {
@@ -398,6 +408,9 @@ impl Verifier {
                         self.former.read_signed(&self.current, note);
                     }
                 }
+                if let Some(parts) = &mut self.parts {
+                    parts.record(&checkpoint.seen, reading.report.last_ms);
+                }
                 for seen in checkpoint.seen {
                     self.record_witness(seen, &witness);
                 }
@@ -428,7 +441,7 @@ impl Verifier {
             let named = reading.removed.range(first.saturating_sub(1)..).next();
             let is_named =
                 named.is_some_and(|(through, digest)| *through >= first || *digest == reading.before_first);
-            if first > 1 && !is_named {
+            if first > 1 && !is_named && self.parts.is_none() {
                 self.findings.push(Finding {
                     trail: trail.clone(),
                     sequence: first,
@@ -472,6 +485,9 @@ impl Verifier {
             }
             let last = reading.map_or(0, |reading| reading.report.last);
             found.extend(heads.iter().find_map(|((sequence, digest), witness)| {
+                if self.parts.is_some() {
+                    reading?.digest(*sequence)?;
+                }
                 let witness = || trail_name(witness);
                 let problem = match reading {
                     None => format!(
@@ -504,7 +520,7 @@ impl Verifier {
 
     /// Finds the members from before a restore whose trails are gone and that no other trail refers to.
     fn absent_since_restore(&self) -> Vec<(Finding, Absence)> {
-        let nodes = self.former.restored.iter();
+        let nodes = self.former.restored.iter().filter(|_| self.parts.is_none());
         let absent = nodes.filter(|node| !self.trails.contains_key(*node) && !self.seen.contains_key(*node));
         let findings = absent.map(|node| {
             let finding = Finding {

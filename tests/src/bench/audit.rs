@@ -170,6 +170,7 @@ async fn write_month(
         segment_bytes: 32 << 20,
         keep_ms: u64::MAX,
         bytes_max: u64::MAX,
+        archive: None,
         known: None,
         clock: Arc::new(move || clock.load(Ordering::Relaxed)),
         agreed_time: Arc::new(|| None),

@@ -198,3 +198,33 @@ async fn flipped_bit_is_reported_or_harmless() {
         fs::write(file, bytes).unwrap();
     }
 }
+
+#[tokio::test]
+async fn outcomes_are_found_with_an_index_of_an_earlier_release() {
+    let folder = tempfile::tempdir().unwrap();
+    let trail = Trail::open(options(folder.path())).unwrap();
+    let denied = Event {
+        error_code: Some("AccessDenied".into()),
+        request_id: Some("wanted".into()),
+        ..event("a", "key", 0)
+    };
+    let mut entry = Entry::new(&denied, Record::Plain);
+    let old_terms = denied.terms().into_iter().filter(|term| !term.is_of_outcome());
+    entry.terms = old_terms.map(Term::hash).collect();
+    trail.write(entry).await.unwrap();
+    write(&trail, 1, 50).await;
+    drop(trail);
+    let mut index = crate::store::read_index(folder.path(), 1, false).unwrap();
+    assert!(index.lines_with(&[Term::Request("wanted").hash()]).is_empty());
+    index.has_outcome_terms = false;
+    crate::store::save_index(folder.path(), &index);
+
+    let trail = Trail::open(options(folder.path())).unwrap();
+    for term in [
+        Term::Failed(true),
+        Term::Error("AccessDenied"),
+        Term::Request("wanted"),
+    ] {
+        assert_eq!(trail.search(&query(&[term])).unwrap().len(), 1, "{term:?}");
+    }
+}

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::store::raw_path;
-use crate::{Archive, Line, changes_of};
+use crate::{FormerTrails, Line, changes_of};
 use std::fs;
 
 fn small(folder: &Path) -> Trail {
@@ -95,10 +95,10 @@ async fn evicted_changes_are_found_unchanged_page_by_page() {
 
     let other = tempfile::tempdir().unwrap();
     drop(trail);
-    let archive = Archive::open(other.path()).unwrap();
-    archive.import(folder.path(), 2).unwrap();
-    assert_eq!(archive.trails(), [1, changes_of(1)]);
-    assert_eq!(archive.search(1, &of_key).unwrap(), pages);
+    let copies = FormerTrails::open(other.path()).unwrap();
+    copies.import(folder.path(), 2).unwrap();
+    assert_eq!(copies.trails(), [1, changes_of(1)]);
+    assert_eq!(copies.search(1, &of_key).unwrap(), pages);
 }
 
 #[tokio::test]
@@ -140,6 +140,7 @@ async fn only_a_signed_acknowledgement_excuses_a_loss() {
     let restored = Note::RegionRestored {
         former_nodes: vec![1],
         former_key: Hex([7; 32]),
+        log_index: None,
     };
     trail.note_to_sign(&restored).await.unwrap();
     sign(&trail, 2, Vec::new()).await;
@@ -166,9 +167,9 @@ async fn a_restored_node_moves_an_old_trail_out_of_its_folder() {
     write(&trail, 1, 50).await;
     let last = trail.last();
     drop(trail);
-    let archive = Archive::open(folder.path()).unwrap();
-    archive.import(folder.path(), 4).unwrap();
-    assert_eq!(archive.last(1), last);
+    let copies = FormerTrails::open(folder.path()).unwrap();
+    copies.import(folder.path(), 4).unwrap();
+    assert_eq!(copies.last(1), last);
     let trail = Trail::open(Options {
         node: 4,
         ..options(folder.path())
@@ -177,7 +178,7 @@ async fn a_restored_node_moves_an_old_trail_out_of_its_folder() {
     write(&trail, 1, 1).await;
     assert_eq!(trail.search(&query(&[Term::Name("Encrypt")])).unwrap().len(), 1);
     assert_eq!(
-        archive.search(1, &query(&[Term::Name("Encrypt")])).unwrap().len(),
+        copies.search(1, &query(&[Term::Name("Encrypt")])).unwrap().len(),
         50
     );
 }
