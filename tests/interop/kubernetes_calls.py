@@ -1,37 +1,23 @@
-"""The Kubernetes recipe of docs/guides/web-identity.md, against a real API server.
+"""The Kubernetes recipe of docs/guides/web-identity.md, against a real API server, after its first step.
 
-Usage: kubernetes_calls.py prepare FOLDER
-       kubernetes_calls.py use FOLDER PORT REGION KMSCTL KMSCTL_CONFIG
-`prepare` writes the API server's certificate, signing key and administrator token.
+Usage: kubernetes_calls.py FOLDER PORT REGION KMSCTL KMSCTL_CONFIG
+FOLDER holds the API server's CA and its administrator's token.
 """
 
 import json
 import os
 import pathlib
-import secrets
 import ssl
 import subprocess
 import sys
 import urllib.request
 
 import boto3
-from aws_calls import CLIENT, REFUSAL, allow, policy, refused
-from cryptography.hazmat.primitives import serialization
-from cryptography.hazmat.primitives.asymmetric import rsa
-from issuer import make_certificates
+from aws_calls import CLIENT, REFUSAL, refused
 from waiting import until
-from web_identity import SUBJECT, assume, client, turned_away
+from web_identity import assume, client, turned_away
 
-READY_WITHIN_S = 180
 RBAC = "rbac.authorization.k8s.io"
-
-
-def prepare(folder):
-    make_certificates(folder)
-    key = rsa.generate_private_key(65537, 2048)
-    pem = key.private_bytes(serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption())
-    (folder / "service-accounts.key").write_bytes(pem)
-    (folder / "tokens.csv").write_text(f"{secrets.token_hex()},admin,admin,system:masters\n", encoding="utf-8")
 
 
 class Kubernetes:
@@ -65,23 +51,14 @@ class Kubernetes:
 
 def use(folder, port, region, kmsctl, kmsctl_config):
     kubernetes, iam, kms = Kubernetes(folder, port), client(region, "iam"), client(region, "kms")
-    until("the API server to be ready", lambda: kubernetes.call("/readyz"), OSError, READY_WITHIN_S)
     kubernetes.call("/api/v1/namespaces", {"metadata": {"name": "shop"}})
     token, strangers_token = (kubernetes.service_account_token(name) for name in ("orders", "spy"))
 
     issuer = json.loads(kubernetes.call("/.well-known/openid-configuration"))["issuer"]
-    address = issuer.removeprefix("https://")
-    created = iam.create_open_id_connect_provider(Url=issuer, ClientIDList=["sts.amazonaws.com"])
-    provider = created["OpenIDConnectProviderArn"]
-    trust = {
-        "Effect": "Allow",
-        "Principal": {"Federated": provider},
-        "Action": "sts:AssumeRoleWithWebIdentity",
-        "Condition": {"StringEquals": {f"{address}:aud": "sts.amazonaws.com", f"{address}:sub": SUBJECT}},
-    }
-    role = iam.create_role(RoleName="orders-job", AssumeRolePolicyDocument=policy(trust))["Role"]["Arn"]
-    iam.put_role_policy(RoleName="orders-job", PolicyName="use", PolicyDocument=policy(allow(["kms:Encrypt", "kms:Decrypt"])))
-    key = kms.create_key()["KeyMetadata"]["Arn"]
+    (provider,) = (entry["Arn"] for entry in iam.list_open_id_connect_providers()["OpenIDConnectProviderList"])
+    assert provider.endswith(issuer.removeprefix("https://")), provider
+    role = iam.get_role(RoleName="orders-job")["Role"]["Arn"]
+    other_key = kms.create_key()["KeyMetadata"]["Arn"]
 
     def supply_keys(key_set):
         parameters = [f"OpenIDConnectProviderArn={provider}", f"KeySet={key_set}"]
@@ -110,11 +87,12 @@ def use(folder, port, region, kmsctl, kmsctl_config):
         "AWS_DEFAULT_REGION": region,
     }
     pod = boto3.Session().client("kms", config=CLIENT)
-    ciphertext = pod.encrypt(KeyId=key, Plaintext=b"order")["CiphertextBlob"]
+    ciphertext = pod.encrypt(KeyId="alias/orders", Plaintext=b"order")["CiphertextBlob"]
     assert pod.decrypt(CiphertextBlob=ciphertext)["Plaintext"] == b"order"
     refused("AccessDeniedException", pod.list_keys)
-    print("a pod's environment is enough to use a key")
+    refused("AccessDeniedException", pod.encrypt, KeyId=other_key, Plaintext=b"order")
+    print("a pod's environment is enough to use its key, and no other")
 
 
 if __name__ == "__main__":
-    {"prepare": prepare, "use": use}[sys.argv[1]](pathlib.Path(sys.argv[2]), *sys.argv[3:])
+    use(pathlib.Path(sys.argv[1]), *sys.argv[2:])
