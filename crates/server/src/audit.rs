@@ -12,7 +12,9 @@
 //! | Automatic key events | `automatic.rs` |
 //! | Calls to a sealed node | `unsealing.rs` |
 //! | Trails of former nodes | `copying.rs`, `restore.rs` |
+//! | Uploading to the audit archive | `archive.rs` |
 
+mod archive;
 mod automatic;
 mod checkpoints;
 mod copying;
@@ -42,7 +44,7 @@ use crate::tls::NodeDialler;
 use checkpoints::Heads;
 use kms_raft::Node;
 use kms_storage::{DataFolder, DiskSpace, ReservedSpace};
-use kms_trail::{Archive, Trail, TrailStatus};
+use kms_trail::{FormerTrails, Trail, TrailStatus};
 use peers::Peers;
 use serde_json::value::RawValue;
 use std::sync::{Arc, Mutex};
@@ -50,7 +52,8 @@ use std::sync::{Arc, Mutex};
 /// This node's audit trail, and everything needed to build, sign and search its records.
 pub(crate) struct Audit {
     trail: Arc<Trail>,
-    archive: Archive,
+    archiver: Option<archive::Archiver>,
+    former: FormerTrails,
     copies: Mutex<copying::Copies>,
     keep_ms: u64,
     /// Held while signing, so that checkpoints are written in order.
@@ -80,7 +83,8 @@ impl Audit {
         clock: Clock,
     ) -> Self {
         Self {
-            archive: files.archive,
+            archiver: (files.archive).map(|stored| archive::Archiver::new(config, stored, &files.trail)),
+            former: files.former,
             copies: Mutex::default(),
             keep_ms: files.keep_ms,
             signing: tokio::sync::Mutex::default(),

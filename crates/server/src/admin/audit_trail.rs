@@ -80,6 +80,7 @@ impl AdminCall {
         Ok(v1::SearchAuditTrailResponse {
             events: events.collect(),
             next_marker: next,
+            has_archive: self.audit.archive().is_some(),
             unsearched: unsearched
                 .map(|(node_id, problem)| v1::UnsearchedNode { node_id, problem })
                 .collect(),

@@ -65,7 +65,7 @@ pub(super) async fn copy_here(audit: &Arc<Audit>, node: u64) -> CopyAuditTrailRe
                     tokio::spawn(run(Arc::clone(audit), node, client, sender));
                     progress
                 }
-                Err(_) if !audit.is_member(node) && audit.archive.last(node) > 0 => {
+                Err(_) if !audit.is_member(node) && audit.former.last(node) > 0 => {
                     watch::channel(Progress::Finished).1
                 }
                 Err(problem) => watch::channel(Progress::Unreadable(problem)).1,
@@ -90,7 +90,7 @@ async fn run(audit: Arc<Audit>, node: u64, client: Client, progress: watch::Send
     if matches!(end, Progress::Unwritable(_)) && audit.is_member(node) {
         // The source still has its trail, and a partial copy would only waste scarce disk space.
         for trail in [changes_of(node), node] {
-            if let Err(error) = block_in_place(|| audit.archive.remove(trail)) {
+            if let Err(error) = block_in_place(|| audit.former.remove(trail)) {
                 tracing::warn!(node, %error, "cannot delete the partial copy of an audit trail");
             }
         }
@@ -127,7 +127,7 @@ async fn follow_until_removed(
         last_lines = catch_up().await;
     }
     for trail in &trails {
-        if let Some((sequence, digest)) = block_in_place(|| audit.archive.head(*trail))? {
+        if let Some((sequence, digest)) = block_in_place(|| audit.former.head(*trail))? {
             let note = Note::TrailCopied(Head {
                 region: audit.region.clone(),
                 node: *trail,
@@ -160,9 +160,9 @@ impl Audit {
             return;
         };
         let is_old = |ms: u64| now.0.saturating_sub(ms) > self.keep_ms;
-        for trail in self.archive.trails() {
+        for trail in self.former.trails() {
             let node = node_of(trail);
-            if !self.archive.latest_ms(node).is_some_and(is_old) || self.copies().contains_key(&node) {
+            if !self.former.latest_ms(node).is_some_and(is_old) || self.copies().contains_key(&node) {
                 continue;
             }
             if !self.is_member(node) {
@@ -177,9 +177,9 @@ impl Audit {
                 self.sign().await;
             }
             let remove = || {
-                self.archive
+                self.former
                     .remove(changes_of(node))
-                    .and_then(|()| self.archive.remove(node))
+                    .and_then(|()| self.former.remove(node))
             };
             if let Err(error) = block_in_place(remove) {
                 tracing::warn!(node, %error, "cannot delete the expired copy of an audit trail");
@@ -238,9 +238,9 @@ impl Audit {
         Ok(())
     }
 
-    /// Copies the lines that the source has now and the archive lacks.
+    /// Copies the lines that the source has now and the copy lacks.
     async fn catch_up(&self, client: &Client, selected: Option<u64>, trail: u64) -> Result<(), Progress> {
-        let from = self.archive.last(trail) + 1;
+        let from = self.former.last(trail) + 1;
         let mut response = fetch(client, selected, from).await?;
         let first = response
             .lines
@@ -249,7 +249,7 @@ impl Audit {
             .and_then(link_of);
         if first.is_some_and(|first| first.sequence > from) {
             // The source has expired lines since an earlier attempt. The gap would look like tampering.
-            block_in_place(|| self.archive.remove(trail))?;
+            block_in_place(|| self.former.remove(trail))?;
         }
         let (last, mut lines) = (response.last, Vec::new());
         loop {
@@ -257,7 +257,7 @@ impl Audit {
             lines.append(&mut response.lines);
             if !lines.is_empty() && (is_done || lines.len() >= SEGMENT_BYTES) {
                 self.check_free_space(lines.len() as u64)?;
-                block_in_place(|| self.archive.append(trail, &lines))?;
+                block_in_place(|| self.former.append(trail, &lines))?;
                 lines.clear();
             }
             if is_done {

@@ -6,7 +6,8 @@ use crate::config::Config;
 use crate::node::NodeError;
 use kms_raft::EventRecorder;
 use kms_storage::{DataFolder, DiskCalls, ReservedSpace};
-use kms_trail::{Archive, Digest, Disk, Options, Trail};
+use kms_trail::archive::StoredArchive;
+use kms_trail::{Digest, Disk, FormerTrails, Options, Trail};
 use std::fs::File;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -24,10 +25,11 @@ const DAY_MS: u64 = 24 * 3_600 * 1_000;
 const DISK_FULL_MESSAGE: &str = "the disk is full: the audit trail is using its reserved space, and \
                                  the node will refuse all requests when that runs out";
 
-/// The node's open trail, its reserved space, and the trails of former nodes.
+/// The node's open trail, its reserved space, its archive, and the trails of former nodes.
 pub(crate) struct TrailFiles {
     pub(super) trail: Arc<Trail>,
-    pub(super) archive: Archive,
+    pub(super) archive: Option<StoredArchive>,
+    pub(super) former: FormerTrails,
     pub(super) reserve: Arc<ReservedSpace>,
     pub(super) keep_ms: u64,
 }
@@ -51,9 +53,10 @@ impl TrailFiles {
         let reserve_bytes = (config.audit.reserve_mib << 20).min(bytes_max / SEGMENTS_MIN);
         let reserve = ReservedSpace::open(&folder, reserve_bytes, calls(&folder), DISK_FULL_MESSAGE)?;
         let reserve = Arc::new(reserve);
-        let archive = Archive::open(&folder);
-        let archive =
-            archive.map_err(|error| unusable(&format!("cannot read {}: {error}", folder.display())))?;
+        let former = FormerTrails::open(&folder);
+        let former =
+            former.map_err(|error| unusable(&format!("cannot read {}: {error}", folder.display())))?;
+        let archive = super::archive::configured(config).map_err(|error| unusable(&error))?;
         let (local, agreed) = (clock.clone(), clock.clone());
         let options = Options {
             folder,
@@ -63,6 +66,7 @@ impl TrailFiles {
             segment_bytes: u32::try_from(SEGMENT_BYTES.min(bytes_max / SEGMENTS_MIN)).unwrap_or(u32::MAX),
             keep_ms: u64::from(config.audit.keep_days) * DAY_MS,
             bytes_max,
+            archive: archive.as_ref().map(|archive| archive.location().to_string()),
             known: disk
                 .trail_head()?
                 .map(|(sequence, digest)| (sequence, Digest(digest))),
@@ -74,6 +78,7 @@ impl TrailFiles {
         };
         Ok(Self {
             archive,
+            former,
             reserve,
             keep_ms: options.keep_ms,
             trail: Arc::new(Trail::open(options).map_err(|error| unusable(&error))?),

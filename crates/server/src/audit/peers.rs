@@ -131,9 +131,9 @@ impl Audit {
         }
     }
 
-    /// Returns the ids of the archived trails. The copy of a member's trail is incomplete, and stays hidden.
+    /// Returns the ids of the former nodes' trails. The copy of a member's trail is incomplete, and stays hidden.
     pub(super) fn former_trails(&self) -> Vec<u64> {
-        let mut trails = self.archive.trails();
+        let mut trails = self.former.trails();
         trails.retain(|trail| !self.is_member(node_of(*trail)));
         trails
     }
@@ -153,12 +153,13 @@ impl Audit {
         let mut response = ReadAuditTrailResponse {
             lines: Vec::new(),
             next: from,
-            last: own.map_or_else(|| self.archive.last(id), |own| own.last()),
+            last: own.map_or_else(|| self.former.last(id), |own| own.last()),
             other_trails,
+            archived: self.trail.status().archive.map_or(0, |status| status.archived),
         };
         while response.lines.len() < READ_BYTES {
             let read = own.map_or_else(
-                || self.archive.read(id, response.next),
+                || self.former.read(id, response.next),
                 |own| own.read(response.next),
             );
             let Some((lines, next)) = read? else {

@@ -182,6 +182,12 @@ impl<'a, A: Copy + Into<Action>> Recording<'a, A> {
             resources.extend(named.map(|key| key_resource(key, region.as_str())));
         }
         let (code, message) = error.unzip();
+        let additional = Additional {
+            decided_by,
+            log_index: call
+                .log_index()
+                .filter(|_| code.is_none() && is_change(self.action)),
+        };
         let mut event = Event {
             user_identity: Some(identity_of(&context.caller, state)),
             event_source: source_of(self.action).into(),
@@ -191,7 +197,7 @@ impl<'a, A: Copy + Into<Action>> Recording<'a, A> {
             user_agent: context.user_agent.as_deref().map(|agent| clip(agent).into()),
             error_code: code.map(Cow::Owned),
             error_message: message.map(|message| clip(&message).to_owned().into()),
-            additional_event_data: (!decided_by.is_empty()).then_some(Additional { decided_by }),
+            additional_event_data: (additional != Additional::default()).then_some(additional),
             request_id: call
                 .response_id
                 .as_deref()

@@ -3,7 +3,7 @@
 
 use super::files::folder_of;
 use crate::config::Config;
-use kms_trail::{Archive, Head, Hex, Note, Options, PlainDisk, Trail, node_of};
+use kms_trail::{FormerTrails, Head, Hex, Note, Options, PlainDisk, Trail, node_of};
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
@@ -17,15 +17,16 @@ pub(crate) async fn begin_after_restore(
     config: &Config,
     survivor: Option<&Path>,
     (former_nodes, former_key): (Vec<u64>, [u8; 32]),
+    log_index: u64,
     now_ms: u64,
 ) -> io::Result<String> {
     let folder = folder_of(config);
-    let archive = Archive::open(&folder)?;
+    let former = FormerTrails::open(&folder)?;
     // A configured folder on another disk may still hold the trail of this machine's former node.
-    archive.import(&folder, config.node_id)?;
+    former.import(&folder, config.node_id)?;
     let mut outcome = Vec::new();
     if let Some(source) = survivor.map(|survivor| survivor.join("audit"))
-        && let Err(error) = archive.import(&source, config.node_id)
+        && let Err(error) = former.import(&source, config.node_id)
     {
         outcome.push(format!(
             "Warning: cannot copy the audit trail in {}: {error}.",
@@ -35,9 +36,10 @@ pub(crate) async fn begin_after_restore(
     let mut notes = vec![Note::RegionRestored {
         former_nodes: former_nodes.clone(),
         former_key: Hex(former_key),
+        log_index: Some(log_index),
     }];
-    for trail in archive.trails() {
-        notes.extend(archive.head(trail)?.map(|(sequence, digest)| {
+    for trail in former.trails() {
+        notes.extend(former.head(trail)?.map(|(sequence, digest)| {
             Note::TrailCopied(Head {
                 region: config.region.to_string(),
                 node: trail,
@@ -49,9 +51,15 @@ pub(crate) async fn begin_after_restore(
             outcome.push(format!("The audit trail of node {trail} is kept on this node."));
         }
     }
-    for node in former_nodes.iter().filter(|node| archive.last(**node) == 0) {
+    for node in former_nodes.iter().filter(|node| former.last(**node) == 0) {
         outcome.push(format!(
             "The audit trail of node {node} is not here: `kmsctl audit verify` reports it as lost."
+        ));
+    }
+    if let Some(archive) = &config.audit.archive {
+        outcome.push(format!(
+            "Once this node runs, `kmsctl region unfence --dry-run` lists the later revocations that the audit \
+             archive in {archive} has."
         ));
     }
     let trail = Trail::open(Options {
@@ -62,6 +70,7 @@ pub(crate) async fn begin_after_restore(
         segment_bytes: u32::MAX,
         keep_ms: u64::MAX,
         bytes_max: u64::MAX,
+        archive: None,
         known: None,
         clock: Arc::new(move || now_ms),
         agreed_time: Arc::new(|| None),

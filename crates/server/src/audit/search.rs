@@ -6,7 +6,7 @@ use super::automatic::SERVICE;
 use kms_domain::vocabulary::Timestamp;
 use kms_proto::admin::v1::AuditFilter;
 use kms_proto::internal::trail::v1::{SearchRequest, SearchResponse, TrailLine};
-use kms_trail::{Event, Query, Term, node_of};
+use kms_trail::{Event, Query, Term, has_all, node_of};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 
@@ -118,6 +118,9 @@ pub(crate) fn terms_of(filter: &AuditFilter) -> Vec<Term<'_>> {
         filter.event_source.as_deref().map(Term::Source),
         filter.read_only.map(Term::ReadOnly),
         filter.event_id.as_deref().map(Term::Id),
+        filter.failed.map(Term::Failed),
+        filter.error_code.as_deref().map(Term::Error),
+        filter.request_id.as_deref().map(Term::Request),
     ];
     terms.into_iter().flatten().collect()
 }
@@ -303,6 +306,11 @@ impl Audit {
             (found >= limit as usize || found > taken).then_some((source, before))
         });
         let unfinished: Vec<(Source, u64)> = unfinished.collect();
+        // Nodes of earlier releases ignore these criteria.
+        let mut terms = terms_of(filter);
+        terms.retain(|term| term.is_of_outcome());
+        page.events
+            .retain(|(_, line)| terms.is_empty() || has_all(&line.text, &terms));
         self.drop_duplicates(&mut page.events, filter, &unfinished).await;
         page.next = (!unfinished.is_empty()).then_some(next);
         page
@@ -319,7 +327,7 @@ impl Audit {
             limit: request.limit as usize,
         };
         let found = match request.former_node {
-            Some(node) => self.archive.search(node, &wanted)?,
+            Some(node) => self.former.search(node, &wanted)?,
             None => self.trail.search(&wanted)?,
         };
         let lines = found.into_iter().map(|line| TrailLine {
@@ -333,7 +341,7 @@ impl Audit {
             .filter(|trail| node_of(*trail) == *trail);
         Ok(SearchResponse {
             lines: lines.collect(),
-            former_nodes: former.map(|node| (node, self.archive.last(node))).collect(),
+            former_nodes: former.map(|node| (node, self.former.last(node))).collect(),
         })
     }
 }

@@ -6,7 +6,7 @@ use kms_domain::limits::REQUEST_ID_BYTES_MAX;
 use kms_domain::vocabulary::{AccountId, Principal};
 use kms_domain::{KmsError, Operation};
 use kms_raft::View;
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::time::Instant;
@@ -40,6 +40,8 @@ pub struct Call<A = Operation> {
     /// Whether the call has already been counted against the rate limits.
     pub(super) is_counted: AtomicBool,
     rulings: Mutex<Vec<Arc<Ruling>>>,
+    /// See [`Call::log_index`]; 0 if there is none.
+    log_index: AtomicU64,
 }
 
 /// A linearizable view of the state and the time at which it was read.
@@ -128,6 +130,7 @@ impl<A: Copy + Into<Action>> Call<A> {
             parameters: Parameters::default(),
             is_counted: AtomicBool::new(false),
             rulings: Mutex::default(),
+            log_index: AtomicU64::new(0),
         }
     }
 
@@ -149,6 +152,16 @@ impl<A: Copy + Into<Action>> Call<A> {
     /// Records an authorization decision for the audit trail and the guard.
     pub(crate) fn record_ruling(&self, ruling: &Arc<Ruling>) {
         self.rulings().push(Arc::clone(ruling));
+    }
+
+    /// Records, for the audit trail, that the log has the call's change at `index` or before.
+    pub(crate) fn record_log_index(&self, index: u64) {
+        self.log_index.fetch_max(index, Ordering::Relaxed);
+    }
+
+    /// The log index from which on the state has all of the call's changes, if it made any.
+    pub(crate) fn log_index(&self) -> Option<u64> {
+        Some(self.log_index.load(Ordering::Relaxed)).filter(|index| *index > 0)
     }
 
     /// The authorization decisions of the latest attempt.

@@ -197,6 +197,10 @@ pub(crate) async fn commit_change<A: Copy + Into<Action>, T>(
             Ok(Attempt::Completed(Err(refused), ..)) => return Err(refused.into()),
             Ok(Attempt::Completed(Ok(reply), allowed, location)) => {
                 let is_repeated = matches!(location, ResultLocation::In(_));
+                change.call.record_log_index(match &location {
+                    ResultLocation::In(view) => view.applied_index().unwrap_or(0),
+                    ResultLocation::At(log_index) => *log_index,
+                });
                 let view = match location {
                     ResultLocation::In(view) => view,
                     ResultLocation::At(log_index) => view_at(region, log_index, deadline).await?,
