@@ -1,7 +1,10 @@
 //! `kmsctl audit`: searches, follows, exports and verifies audit trails.
 
+pub(crate) mod archive;
 pub(crate) mod checking;
 pub(crate) mod copying;
+mod listing;
+pub(crate) mod revocations;
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -10,18 +13,18 @@ use std::time::Duration;
 use clap::{Args, Subcommand};
 use kms_proto::admin::v1::admin_client::AdminClient;
 use kms_proto::admin::v1::{AuditEvent, AuditFilter, SearchAuditTrailRequest, SearchAuditTrailResponse};
-use kms_trail::Event;
+use kms_trail::{Query, Term, has_all};
 use prost_types::Timestamp;
-use serde_json::{Value, json};
 
 use crate::connection::{Connection, Repeat};
 use crate::failure::Failure;
-use crate::output::Column;
+use crate::output::Format;
 use crate::session::Session;
 use crate::{output, parse};
+use listing::{Listing, event_of, show};
 
 /// The request timeout. It is long because a node reads files and may query the other nodes.
-const TIMEOUT: Duration = Duration::from_secs(30);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The polling interval of `tail`.
 const TAIL_INTERVAL: Duration = Duration::from_secs(1);
@@ -30,7 +33,9 @@ const TAIL_INTERVAL: Duration = Duration::from_secs(1);
 const PAGE_EVENTS: u32 = 1_000;
 
 /// The maximum size of one response, in bytes.
-const ANSWER_BYTES_MAX: usize = 64 << 20;
+pub(crate) const ANSWER_BYTES_MAX: usize = 64 << 20;
+
+const LIMIT_REACHED: &str = "there may be older events: raise --limit to see them";
 
 /// Commands on audit trails.
 #[derive(Debug, Subcommand)]
@@ -39,7 +44,9 @@ pub(crate) enum AuditCommand {
     #[command(after_help = "\
 Examples:
   kmsctl audit search --event Decrypt --user app --since 12h
-  kmsctl audit search --changes --since 7d --limit 1000 --lines")]
+  kmsctl audit search --changes --since 7d --limit 1000 --lines
+  kmsctl audit search --denied --since 1h
+  kmsctl audit search --archive --on KEY_ID --since 2027-01-01T00:00:00Z --until 2027-02-01T00:00:00Z")]
     Search {
         #[command(flatten)]
         criteria: EventFilter,
@@ -53,6 +60,11 @@ Examples:
         /// Print complete records as JSON, one per line
         #[arg(long)]
         lines: bool,
+        #[command(flatten)]
+        archive: archive::ArchiveOptions,
+        /// Also trust this region key for the archive; may be repeated
+        #[arg(long, requires = "archive", value_name = "PUBLIC_KEY")]
+        signed_by: Vec<String>,
     },
     /// Print new audit events as they occur, until Ctrl-C
     Tail {
@@ -65,19 +77,30 @@ Examples:
     /// Verify that no audit record was changed, removed or truncated
     #[command(after_help = "\
 Exits with status 8 if a trail was altered, and with status 3 if the trail of a former node was lost with
-its disk. Verifying files needs neither a running region nor a configuration.
+its disk or records never reached the archive. Verifying files or --archive LOCATION needs neither a
+running region nor a configuration.
 
 Examples:
   kmsctl audit verify --witness eu-west-1
-  kmsctl audit verify november.jsonl december.jsonl --signed-by PUBLIC_KEY")]
+  kmsctl audit verify november.jsonl december.jsonl --signed-by PUBLIC_KEY
+  kmsctl audit verify --archive --since 30d
+  kmsctl audit verify --archive s3://bucket/audit/prod/us-east-1 --object-store s3.toml --signed-by PUBLIC_KEY")]
+    #[command(group = clap::ArgGroup::new("stored").args(["files", "archive"]))]
     Verify {
         /// Exported files to verify, oldest first [default: verify the trails on the region's nodes]
-        #[arg(conflicts_with = "witness", value_name = "FILE")]
+        #[arg(conflicts_with_all = ["witness", "object_store"], value_name = "FILE")]
         files: Vec<PathBuf>,
         /// Require signatures by this region key, as printed by `kmsctl audit export`. Without it, any key is
-        /// accepted, including a forger's
-        #[arg(long, requires = "files", value_name = "PUBLIC_KEY")]
-        signed_by: Option<String>,
+        /// accepted, including a forger's, unless a running region names its key. With --archive, repeat it
+        /// for a region that has had several keys
+        #[arg(long, requires = "stored", value_name = "PUBLIC_KEY")]
+        signed_by: Vec<String>,
+        #[command(flatten)]
+        archive: archive::ArchiveOptions,
+        /// Verify the archive only from this time (2027-01-31T00:00:00Z) or age (30m, 12h, 7d)
+        #[arg(long, requires = "archive", conflicts_with = "files", value_name = "TIME")]
+        #[arg(value_parser = parse::time_or_age)]
+        since: Option<Timestamp>,
         #[command(flatten)]
         sources: checking::Sources,
     },
@@ -123,6 +146,18 @@ pub(crate) struct EventFilter {
     /// Only the event with this ID
     #[arg(long, value_name = "EVENT_ID")]
     id: Option<String>,
+    /// Only the request with this ID, which the caller received in its response
+    #[arg(long, value_name = "REQUEST_ID")]
+    request_id: Option<String>,
+    /// Only requests that ended with an error
+    #[arg(long)]
+    failed: bool,
+    /// Only requests that were denied; the same as --error AccessDenied
+    #[arg(long, conflicts_with = "error")]
+    denied: bool,
+    /// Only requests that ended with this error, such as DisabledException
+    #[arg(long, value_name = "CODE")]
+    error: Option<String>,
     /// Only operations that can change state
     #[arg(long)]
     changes: bool,
@@ -131,50 +166,116 @@ pub(crate) struct EventFilter {
     since: Option<Timestamp>,
 }
 
-const EVENTS: &[Column] = &[
-    ("TIME", "/Time"),
-    ("CALLER", "/Who"),
-    ("OPERATION", "/EventName"),
-    ("RESOURCES", "/Resources"),
-    ("SOURCE", "/Source"),
-    ("OUTCOME", "/Outcome"),
-    ("DECIDED BY", "/DecidedBy"),
-];
-
 impl AuditCommand {
-    /// Runs the command. `main` verifies files without a session, because that needs no configuration.
-    pub(crate) async fn run(&self, session: &Session) -> Result<(), Failure> {
+    /// Whether the command reads only files or an archive, and so needs no configuration.
+    pub(crate) fn is_offline(&self) -> bool {
+        match self {
+            Self::Search { archive, .. } => archive.is_direct(),
+            Self::Verify { files, archive, .. } => !files.is_empty() || archive.is_direct(),
+            Self::Tail { .. } | Self::Export { .. } | Self::AcknowledgeLoss { .. } => false,
+        }
+    }
+
+    /// Runs a command that [is offline](Self::is_offline).
+    pub(crate) fn run_offline(&self, format: Format) -> Result<(), Failure> {
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+        let runtime = runtime.map_err(Failure::local("cannot start the runtime"))?;
+        runtime.block_on(Box::pin(self.run_on_stored(format, None)))
+    }
+
+    /// Searches or verifies files or an archive.
+    async fn run_on_stored(&self, format: Format, session: Option<&Session>) -> Result<(), Failure> {
         match self {
             Self::Search {
                 criteria,
                 limit,
                 until,
                 lines,
+                archive,
+                signed_by,
             } => {
+                let query = Query {
+                    terms: criteria.terms(),
+                    from_ms: criteria.since.map_or(0, archive::ms_of),
+                    to_ms: until.map_or(u64::MAX, archive::ms_of),
+                    before: u64::MAX,
+                    limit: *limit as usize,
+                };
+                let source = archive.open(session)?;
+                archive::search(&source, signed_by, &query, format, *lines).await
+            }
+            Self::Verify {
+                files,
+                signed_by,
+                sources,
+                ..
+            } if !files.is_empty() => match signed_by.as_slice() {
+                [] => checking::verify_files(format, files, None, sources),
+                [key] => checking::verify_files(format, files, Some(key), sources),
+                _ => Err(Failure::Usage(
+                    "files take only one --signed-by: name the region's newest key".to_owned(),
+                )),
+            },
+            Self::Verify {
+                signed_by,
+                archive,
+                since,
+                sources,
+                ..
+            } => {
+                let since_ms = since.map_or(0, archive::ms_of);
+                archive::verify(&archive.open(session)?, signed_by, since_ms, sources, format).await
+            }
+            Self::Tail { .. } | Self::Export { .. } | Self::AcknowledgeLoss { .. } => {
+                Err(Failure::Usage("this command needs a running region".to_owned()))
+            }
+        }
+    }
+
+    /// Runs the command.
+    pub(crate) async fn run(&self, session: &Session) -> Result<(), Failure> {
+        let format = session.format();
+        match self {
+            Self::Search {
+                criteria,
+                limit,
+                until,
+                lines,
+                archive,
+                ..
+            } if !archive.is_selected() => {
                 let filter = AuditFilter {
                     to: *until,
                     ..criteria.filter()
                 };
-                match lines {
-                    // There may be millions of events, so each page is dropped once it is printed.
-                    true => search(session, &filter, *limit, |page| show(session, &page, true)).await,
-                    false => show(session, &collect_events(session, &filter, *limit).await?, false),
+                let mut listing = Listing::new(format, *lines);
+                let ends_at_archive =
+                    search(session, criteria, &filter, *limit, |page| listing.add(page)).await?;
+                listing.finish()?;
+                if ends_at_archive {
+                    output::print_stderr(
+                        "the audit archive may have more events: add --archive to search it",
+                    );
                 }
+                Ok(())
             }
             Self::Tail { criteria, lines } => tail(session, criteria, *lines).await,
-            Self::Verify { files, sources, .. } if files.is_empty() => {
+            Self::Verify {
+                files,
+                archive,
+                sources,
+                ..
+            } if files.is_empty() && !archive.is_selected() => {
                 checking::verify_region(session, sources).await
+            }
+            Self::Search { .. } | Self::Verify { .. } => {
+                Box::pin(self.run_on_stored(format, Some(session))).await
             }
             Self::AcknowledgeLoss {
                 nodes,
                 reason,
                 sources,
             } => checking::acknowledge_loss(session, sources, nodes, reason).await,
-            Self::Verify {
-                files,
-                signed_by,
-                sources,
-            } => checking::verify_files(session.format(), files, signed_by.as_deref(), sources),
             Self::Export { out, sources } => checking::export(session, sources, out).await,
         }
     }
@@ -190,8 +291,37 @@ impl EventFilter {
             event_name: self.event.clone(),
             event_id: self.id.clone(),
             read_only: self.changes.then_some(false),
+            failed: self.failed.then_some(true),
+            error_code: self.error_code().map(str::to_owned),
+            request_id: self.request_id.clone(),
             from: self.since,
             ..AuditFilter::default()
+        }
+    }
+
+    /// Returns the criteria other than the time, for records that this program filters itself.
+    fn terms(&self) -> Vec<Term<'_>> {
+        let terms = [
+            self.account.as_deref().map(Term::Account),
+            self.user.as_deref().map(Term::UserName),
+            self.access_key.as_deref().map(Term::AccessKey),
+            self.on.as_deref().map(Term::Resource),
+            self.event.as_deref().map(Term::Name),
+            self.id.as_deref().map(Term::Id),
+            self.changes.then_some(Term::ReadOnly(false)),
+            self.failed.then_some(Term::Failed(true)),
+            self.error_code().map(Term::Error),
+            self.request_id.as_deref().map(Term::Request),
+        ];
+        terms.into_iter().flatten().collect()
+    }
+
+    /// Returns the `errorCode` to select. As in CloudTrail, AccessDeniedException is recorded as AccessDenied.
+    fn error_code(&self) -> Option<&str> {
+        let code = self.error.as_deref();
+        match self.denied || code == Some("AccessDeniedException") {
+            true => Some("AccessDenied"),
+            false => code,
         }
     }
 }
@@ -214,14 +344,19 @@ async fn page(
     Ok(response)
 }
 
-/// Passes up to `remaining` matching events to `on_page`, one page at a time and newest first.
+/// Passes up to `remaining` matching events to `on_page`, one page at a time and newest first. Returns
+/// whether the nodes have no more events, but the region has an archive.
 async fn search(
     session: &Session,
+    criteria: &EventFilter,
     filter: &AuditFilter,
     mut remaining: u32,
     mut on_page: impl FnMut(Vec<AuditEvent>) -> Result<(), Failure>,
-) -> Result<(), Failure> {
+) -> Result<bool, Failure> {
     let connection = session.admin(TIMEOUT)?;
+    // Nodes of earlier releases ignore these criteria.
+    let mut terms = criteria.terms();
+    terms.retain(|term| term.is_of_outcome());
     let mut marker = None;
     loop {
         let request = SearchAuditTrailRequest {
@@ -229,31 +364,33 @@ async fn search(
             limit: Some(remaining.min(PAGE_EVENTS)),
             marker,
         };
-        let response = page(&connection, request).await?;
+        let mut response = page(&connection, request).await?;
+        let matches = |event: &AuditEvent| terms.is_empty() || has_all(&event.record, &terms);
+        response.events.retain(matches);
         remaining = remaining.saturating_sub(u32::try_from(response.events.len()).unwrap_or(remaining));
         on_page(response.events)?;
         marker = response.next_marker;
         if marker.is_some() && remaining == 0 {
-            output::print_stderr("there may be older events: raise --limit to see them");
+            output::print_stderr(LIMIT_REACHED);
         }
         if marker.is_none() || remaining == 0 {
-            return Ok(());
+            return Ok(remaining > 0 && response.has_archive);
         }
     }
 }
 
-/// Returns up to `limit` matching events, newest first.
+/// Returns all matching events, newest first.
 async fn collect_events(
     session: &Session,
+    criteria: &EventFilter,
     filter: &AuditFilter,
-    limit: u32,
 ) -> Result<Vec<AuditEvent>, Failure> {
     let mut events = Vec::new();
     let keep = |page| {
         events.extend(page);
         Ok(())
     };
-    search(session, filter, limit, keep).await?;
+    search(session, criteria, filter, u32::MAX, keep).await?;
     Ok(events)
 }
 
@@ -274,7 +411,7 @@ async fn tail(session: &Session, criteria: &EventFilter, lines: bool) -> Result<
             ..criteria.filter()
         };
         from = std::cmp::max_by_key(seconds_ago(10), from, |time| time.seconds);
-        let mut events = collect_events(session, &filter, u32::MAX).await?;
+        let mut events = collect_events(session, criteria, &filter).await?;
         // Deduplicate by event ID, because every node records its own copy of an automatic event. Records
         // without an ID are identified by their content.
         let id = |event: &AuditEvent| match event_of(event).event_id {
@@ -288,57 +425,8 @@ async fn tail(session: &Session, criteria: &EventFilter, lines: bool) -> Result<
         events.retain(|event| !before.contains(&id(event)) && !is_search(event));
         events.reverse();
         if !events.is_empty() {
-            show(session, &events, lines)?;
+            show(session.format(), &events, lines)?;
         }
         tokio::time::sleep(TAIL_INTERVAL).await;
     }
-}
-
-fn event_of(event: &AuditEvent) -> Event<'static> {
-    serde_json::from_str(&event.record).unwrap_or_default()
-}
-
-fn show(session: &Session, events: &[AuditEvent], lines: bool) -> Result<(), Failure> {
-    if lines {
-        return match events {
-            [] => Ok(()),
-            events => {
-                let records: Vec<&str> = events.iter().map(|event| event.record.as_str()).collect();
-                output::print_text(&records.join("\n"))
-            }
-        };
-    }
-    let rows: Vec<Value> = events.iter().map(row).collect();
-    output::print(session.format(), &json!({ "Events": rows }), || {
-        output::list(&rows, EVENTS)
-    })
-}
-
-/// Returns the summary columns of an event, together with its complete record.
-fn row(event: &AuditEvent) -> Value {
-    let record: Value = serde_json::from_str(&event.record).unwrap_or_default();
-    let (node, event) = (event.node_id, event_of(event));
-    let identity = event.user_identity.unwrap_or_default();
-    let who = match identity
-        .user_name
-        .or(identity.principal_id)
-        .or(identity.invoked_by)
-    {
-        Some(name) => format!("{}/{name}", identity.account_id),
-        None => format!("node {node}"),
-    };
-    // Show only the resource part of an ARN, because the prefix is the same on every line.
-    let name = |arn: &str| arn.splitn(6, ':').nth(5).unwrap_or(arn).to_owned();
-    let resources = event.resources.iter().map(|resource| name(&resource.arn));
-    json!({
-        "Time": record["eventTime"],
-        "Who": who,
-        "EventName": event.event_name,
-        "Resources": resources.collect::<Vec<_>>(),
-        "Source": event.source_ip_address,
-        "Outcome": event.error_code.as_deref().unwrap_or("ok"),
-        "DecidedBy": event.additional_event_data.unwrap_or_default().decided_by,
-        "NodeId": node,
-        "Record": record,
-    })
 }

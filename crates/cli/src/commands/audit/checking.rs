@@ -22,7 +22,7 @@ use crate::connection::{Connection, Repeat};
 use crate::failure::Failure;
 use crate::output::{Column, Format};
 use crate::session::Session;
-use crate::{json as message, output};
+use crate::{json as message, output, pages};
 
 const TRAILS: &[Column] = &[
     ("TRAIL", "/Trail"),
@@ -42,7 +42,7 @@ pub(crate) struct Sources {
     without: Vec<(String, u64)>,
     /// Compare with the trail positions that this peer region recorded, to detect a rollback of all disks
     #[arg(long, value_name = "CONTEXT")]
-    witness: Option<String>,
+    pub(super) witness: Option<String>,
 }
 
 fn node_of_region(text: &str) -> Result<(String, u64), &'static str> {
@@ -52,7 +52,7 @@ fn node_of_region(text: &str) -> Result<(String, u64), &'static str> {
 }
 
 impl Sources {
-    fn includes(&self, region: &str, trail: u64) -> bool {
+    pub(super) fn includes(&self, region: &str, trail: u64) -> bool {
         !self.without.contains(&(region.to_owned(), node_of(trail)))
     }
 
@@ -125,8 +125,18 @@ pub(super) async fn verify_region(session: &Session, sources: &Sources) -> Resul
     )
 }
 
+/// Returns the JSON of `kmsctl audit verify` without printing it, also if it has findings.
+pub(crate) async fn verification_report(
+    session: &Session,
+    witness: Option<String>,
+    without: Vec<(String, u64)>,
+) -> Result<Value, Failure> {
+    let report = check_trails(session, &Sources { without, witness }, &mut |_| Ok(())).await?;
+    Ok(report_json(&report))
+}
+
 /// Verifies exported files. This needs neither a region nor a configuration.
-pub(crate) fn verify_files(
+pub(super) fn verify_files(
     format: Format,
     files: &[PathBuf],
     key: Option<&str>,
@@ -262,7 +272,7 @@ async fn read_all(
     Ok(verifier)
 }
 
-async fn read(
+pub(super) async fn read(
     connection: &Connection,
     node_id: u64,
     trail: u64,
@@ -308,8 +318,11 @@ fn verify_file(path: &Path, verifier: &mut Verifier) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Prints the report, and fails if it contains findings or unacknowledged losses.
-fn print_report(format: Format, report: &Report) -> Result<(), Failure> {
+fn texts(findings: &[Finding]) -> Vec<String> {
+    findings.iter().map(ToString::to_string).collect()
+}
+
+fn report_json(report: &Report) -> Value {
     let trails = report.trails.iter().map(|(place, trail)| {
         json!({
             "Trail": trail_name(place),
@@ -321,30 +334,35 @@ fn print_report(format: Format, report: &Report) -> Result<(), Failure> {
             "SignedBy": trail.keys,
         })
     });
-    let trails: Vec<Value> = trails.collect();
-    let texts = |findings: &[Finding]| findings.iter().map(ToString::to_string).collect::<Vec<_>>();
-    let (findings, losses) = (texts(&report.findings), texts(&report.losses));
-    let acknowledged = texts(&report.acknowledged_losses);
-    let response = json!({ "Trails": trails, "Findings": findings, "Losses": losses, "AcknowledgedLosses": acknowledged });
+    json!({
+        "Trails": trails.collect::<Vec<_>>(),
+        "Findings": texts(&report.findings),
+        "Losses": texts(&report.losses),
+        "AcknowledgedLosses": texts(&report.acknowledged_losses),
+    })
+}
+
+/// Prints the report, and fails if it contains findings or unacknowledged losses.
+fn print_report(format: Format, report: &Report) -> Result<(), Failure> {
+    let response = report_json(report);
     output::print(format, &response, || {
         let notes = report
             .acknowledged_losses
             .iter()
             .map(|loss| format!("acknowledged as lost: {}", lost_trail(loss)));
-        let table = output::list(&trails, TRAILS);
+        let table = output::list(pages::rows(&response, "Trails"), TRAILS);
         std::iter::once(table).chain(notes).collect::<Vec<_>>().join("\n")
     })?;
     let lost = report
         .losses
         .iter()
         .map(|loss| format!("audit trail lost with its disk: {}", lost_trail(loss)));
-    let problems = findings
-        .iter()
-        .cloned()
+    let problems = texts(&report.findings)
+        .into_iter()
         .chain(lost)
         .collect::<Vec<_>>()
         .join("\n");
-    match (findings.is_empty(), losses.is_empty()) {
+    match (report.findings.is_empty(), report.losses.is_empty()) {
         (true, true) => Ok(()),
         (true, false) => Err(Failure::TrailLost(problems)),
         (false, _) => Err(Failure::Damaged(problems)),
@@ -360,7 +378,7 @@ fn lost_trail(loss: &Finding) -> String {
     }
 }
 
-fn time(ms: u64) -> String {
+pub(super) fn time(ms: u64) -> String {
     let seconds = i64::try_from(ms / 1_000).unwrap_or(i64::MAX);
     message::time(seconds, i32::try_from(ms % 1_000 * 1_000_000).unwrap_or_default())
 }

@@ -3,8 +3,9 @@
 use kms_proto::admin::v1::admin_client::AdminClient;
 use kms_proto::admin::v1::{LiftFenceRequest, LiftFenceResponse};
 use kms_text::count;
-use serde_json::Value;
+use serde_json::{Value, json};
 
+use crate::commands::audit::revocations::Revocations;
 use crate::commands::recovery::council::approval_instructions;
 use crate::commands::recovery::restored_access::report;
 use crate::confirm::confirm;
@@ -18,7 +19,8 @@ use crate::{json as message, output};
 #[derive(clap::Args, Debug)]
 #[command(after_help = "\
 A fenced region uses no keys. It lifts the fence automatically once it has been readmitted and has caught
-up with the other regions. Use --dry-run to see what it is waiting for.")]
+up with the other regions. Use --dry-run to see what it is waiting for. After a restore, --dry-run also
+lists the revocations that the audit archive has and the backup lacks.")]
 pub(crate) struct Unfence {
     /// Only show what the region is waiting for and how old its state is
     #[arg(long)]
@@ -52,14 +54,30 @@ impl Unfence {
             true => before,
             false => self.send(session, false).await?,
         };
-        let value = message::of(&response);
-        output::print(session.format(), &value, || match &response.approval {
+        let mut value = message::of(&response);
+        let mut text = match &response.approval {
             Some(approval) => format!("{}\n{}", warning(&response), approval_instructions(approval)),
             None if self.dry_run && response.fenced => {
                 format!("{}\n\n{}", warning(&response), fence_table(&value))
             }
             None => with_report(fence_table(&value), &value),
-        })
+        };
+        // The state of the fence is needed even if the archive cannot be read.
+        if let Some(as_of) = response.as_of.filter(|_| self.dry_run) {
+            match Box::pin(Revocations::since_backup(session, as_of)).await {
+                Ok(None) => {}
+                Ok(Some(revocations)) => {
+                    text = format!("{text}\n\n{revocations}");
+                    value["Archive"] = revocations.into_json();
+                }
+                Err(failure) => {
+                    value["Archive"] = json!({ "Unreadable": failure.to_string() });
+                    text =
+                        format!("{text}\n\nCannot search the audit archive for later revocations: {failure}");
+                }
+            }
+        }
+        output::print(session.format(), &value, || text)
     }
 
     async fn send(&self, session: &Session, dry_run: bool) -> Result<LiftFenceResponse, Failure> {

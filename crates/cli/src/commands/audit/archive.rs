@@ -1,0 +1,318 @@
+//! `kmsctl audit search --archive` and `verify --archive`. This program checks and filters the objects
+//! itself, whether it reads them from the store or through a node.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::path::PathBuf;
+
+use clap::Args;
+use kms_object_store::{Location, Settings, Store};
+use kms_proto::admin::v1::admin_client::AdminClient;
+use kms_proto::admin::v1::{
+    AuditEvent, GetRegionIdentityRequest, ListAuditArchiveRequest, ReadAuditArchiveRequest,
+    RegionStatusRequest, RegionStatusResponse,
+};
+use kms_trail::Query;
+use kms_trail::archive::{self, Catalog, Checks, Fetched, Origin, Restore, Source, StoredArchive, Stream};
+use prost_types::Timestamp;
+use serde_json::{Value, json};
+
+use super::checking::{self, Sources, time};
+use super::listing::Listing;
+use super::{ANSWER_BYTES_MAX, LIMIT_REACHED, TIMEOUT};
+use crate::connection::{Connection, Repeat};
+use crate::failure::Failure;
+use crate::output::{self, Column, Format};
+use crate::session::Session;
+
+const STREAMS: &[Column] = &[
+    ("INCARNATION", "/Incarnation"),
+    ("NODE", "/NodeId"),
+    ("OBJECTS", "/Objects"),
+    ("LINES", "/Lines"),
+    ("FROM", "/From"),
+    ("COMPLETE UNTIL", "/Until"),
+    ("LATER LINES", "/LaterLines"),
+    ("SIGNED BY", "/SignedBy"),
+];
+
+/// The options that select the audit archive.
+#[derive(Args, Debug, Default)]
+pub(crate) struct ArchiveOptions {
+    /// Read the audit archive instead of the nodes' trails. A node reads it for you, unless you name the
+    /// region's folder in it: s3://BUCKET/PREFIX/CLUSTER/REGION, or a path
+    #[arg(long, value_name = "LOCATION", num_args = 0..=1)]
+    archive: Option<Option<Location>>,
+    /// TOML file whose `object_store` section says how to reach the bucket of --archive, such as a kmsd.toml
+    #[arg(long, requires = "archive", value_name = "FILE")]
+    object_store: Option<PathBuf>,
+}
+
+impl ArchiveOptions {
+    pub(super) const fn is_selected(&self) -> bool {
+        self.archive.is_some()
+    }
+
+    /// Whether the archive is read without a region.
+    pub(super) const fn is_direct(&self) -> bool {
+        matches!(self.archive, Some(Some(_)))
+    }
+
+    pub(super) fn open(&self, session: Option<&Session>) -> Result<Archive, Failure> {
+        let location = self.archive.as_ref().and_then(Option::as_ref);
+        if location.is_some_and(Location::is_bucket) != self.object_store.is_some() {
+            return Err(Failure::Usage(
+                "--archive s3://... and --object-store FILE must be used together".to_owned(),
+            ));
+        }
+        let Some(location) = location else {
+            let session = session.ok_or_else(|| Failure::Usage("--archive needs a location".to_owned()))?;
+            return Ok(Archive::Region(session.admin(TIMEOUT)?));
+        };
+        let usage = |error: kms_object_store::Error| Failure::Usage(error.to_string());
+        let settings = self.object_store.as_deref().map(Settings::load);
+        let settings = settings.transpose().map_err(usage)?;
+        let store = Store::open(location, settings.as_ref()).map_err(usage)?;
+        Ok(Archive::Direct(Box::new(StoredArchive::new(
+            store,
+            String::new(),
+        ))))
+    }
+}
+
+/// One region's archive.
+pub(super) enum Archive {
+    Direct(Box<StoredArchive>),
+    /// A node of the region reads the store.
+    Region(Connection),
+}
+
+fn unreadable(error: kms_object_store::Error) -> Failure {
+    Failure::local("cannot read the audit archive")(io::Error::other(error))
+}
+
+async fn list(connection: &Connection, folder: &str, subfolders: bool) -> Result<Vec<String>, Failure> {
+    let request = ListAuditArchiveRequest {
+        folder: folder.to_owned(),
+        subfolders,
+    };
+    let send = async |channel, request| {
+        let client = AdminClient::new(channel).max_decoding_message_size(ANSWER_BYTES_MAX);
+        { client }.list_audit_archive(request).await
+    };
+    Ok(Box::pin(connection.call(Repeat::Reads, request, send))
+        .await?
+        .names)
+}
+
+impl Source for Archive {
+    type Error = Failure;
+
+    async fn folders(&self, folder: &str) -> Result<Vec<String>, Failure> {
+        match self {
+            Self::Direct(stored) => stored.folders(folder).await.map_err(unreadable),
+            Self::Region(connection) => list(connection, folder, true).await,
+        }
+    }
+
+    async fn objects(&self, folder: &str) -> Result<Vec<String>, Failure> {
+        match self {
+            Self::Direct(stored) => stored.objects(folder).await.map_err(unreadable),
+            Self::Region(connection) => list(connection, folder, false).await,
+        }
+    }
+
+    async fn fetch(&self, paths: &[String]) -> Result<Vec<Fetched>, Failure> {
+        let connection = match self {
+            Self::Direct(stored) => return stored.fetch(paths).await.map_err(unreadable),
+            Self::Region(connection) => connection,
+        };
+        let request = ReadAuditArchiveRequest {
+            paths: paths.to_vec(),
+        };
+        let send = async |channel, request| {
+            let client = AdminClient::new(channel).max_decoding_message_size(ANSWER_BYTES_MAX);
+            { client }.read_audit_archive(request).await
+        };
+        let response = Box::pin(connection.call(Repeat::Reads, request, send)).await?;
+        let objects = response.objects.into_iter();
+        Ok(objects
+            .map(|object| object.problem.map_or(Ok(object.contents), Err))
+            .collect())
+    }
+}
+
+impl Archive {
+    /// Returns the status of the region, if the archive is read through one.
+    pub(super) async fn region(&self) -> Result<Option<RegionStatusResponse>, Failure> {
+        let Self::Region(connection) = self else {
+            return Ok(None);
+        };
+        let send = async |channel, request| AdminClient::new(channel).region_status(request).await;
+        let status = connection.call(Repeat::Reads, RegionStatusRequest {}, send);
+        Ok(Some(status.await?))
+    }
+
+    /// Lists the archive. It trusts `keys` and the key of the running `region`, which began with `restore`.
+    pub(super) async fn catalog(
+        &self,
+        keys: &[String],
+        region: Option<&RegionStatusResponse>,
+        restore: Option<Restore>,
+    ) -> Result<Catalog, Failure> {
+        let mut catalog = Catalog::load(self).await?;
+        if let Self::Direct(stored) = self
+            && catalog.is_empty()
+        {
+            let folders = self.folders("").await?;
+            return Err(Failure::ArchiveIncomplete(format!(
+                "{} holds no region's audit archive. Name the folder that ends in CLUSTER/REGION (folders \
+                 here: {})",
+                stored.location(),
+                match folders.is_empty() {
+                    true => "none".to_owned(),
+                    false => folders.join(", "),
+                }
+            )));
+        }
+        if let (Self::Region(connection), Some(region)) = (self, region) {
+            let send = async |channel, request| AdminClient::new(channel).get_region_identity(request).await;
+            let identity = connection.call(Repeat::Reads, GetRegionIdentityRequest {}, send);
+            let key = identity.await?.identity.unwrap_or_default().signing_public_key;
+            let origin = Origin {
+                region: region.region.clone(),
+                key: base16ct::lower::encode_string(&key),
+                since_ms: u64::MAX,
+                restore,
+            };
+            catalog.trust_running(&region.incarnation, origin);
+        }
+        for key in keys {
+            let mut origins = catalog.origins().values();
+            if !origins.any(|origin| origin.key.eq_ignore_ascii_case(key)) {
+                return Err(Failure::Damaged(format!(
+                    "the archive has no incarnation that is signed by {key}"
+                )));
+            }
+            catalog.trust(key);
+        }
+        Ok(catalog)
+    }
+}
+
+pub(super) fn ms_of(time: Timestamp) -> u64 {
+    let ms = time.seconds.saturating_mul(1_000);
+    u64::try_from(ms.saturating_add(i64::from(time.nanos / 1_000_000))).unwrap_or(0)
+}
+
+/// Prints the matching events. Fails afterwards if an object was skipped because it is not intact.
+pub(super) async fn search(
+    source: &Archive,
+    keys: &[String],
+    query: &Query<'_>,
+    format: Format,
+    lines: bool,
+) -> Result<(), Failure> {
+    let region = source.region().await?;
+    let catalog = source.catalog(keys, region.as_ref(), None).await?;
+    for (_, warning) in catalog.untrusted() {
+        output::print_stderr(&format!("warning: {warning}"));
+    }
+    let (mut listing, mut shown) = (Listing::new(format, lines), 0);
+    let on_found = |found: Vec<archive::Found>| {
+        shown += found.len();
+        let events = found.into_iter().map(|found| AuditEvent {
+            node_id: found.node,
+            record: found.text,
+        });
+        listing.add(events.collect())
+    };
+    let problems = Box::pin(archive::search(source, &catalog, query, on_found)).await?;
+    listing.finish()?;
+    if shown == query.limit {
+        output::print_stderr(LIMIT_REACHED);
+    }
+    match problems.is_empty() {
+        true => Ok(()),
+        false => Err(Failure::Damaged(format!(
+            "these objects were not searched:\n{}",
+            problems.join("\n")
+        ))),
+    }
+}
+
+/// Returns the last line that each member has uploaded, which reveals the removal of its newest objects.
+async fn uploaded(
+    connection: &Connection,
+    region: &RegionStatusResponse,
+    sources: &Sources,
+) -> Result<BTreeMap<Stream, u64>, Failure> {
+    let mut uploaded = BTreeMap::new();
+    let members = region.members.iter().map(|member| member.node_id);
+    for node in members.filter(|node| sources.includes(&region.region, *node)) {
+        let incarnation = region.incarnation.clone();
+        let trail = checking::read(connection, node, node, u64::MAX).await?;
+        uploaded.insert(Stream { incarnation, node }, trail.archived);
+    }
+    Ok(uploaded)
+}
+
+/// Verifies the archive from `since_ms` on, and prints the report.
+pub(super) async fn verify(
+    source: &Archive,
+    keys: &[String],
+    since_ms: u64,
+    sources: &Sources,
+    format: Format,
+) -> Result<(), Failure> {
+    if sources.witness.is_some() {
+        return Err(Failure::Usage(
+            "--witness cannot be used with --archive".to_owned(),
+        ));
+    }
+    let region = source.region().await?;
+    let uploaded = match (source, &region) {
+        (Archive::Region(connection), Some(region)) => uploaded(connection, region, sources).await?,
+        _ => BTreeMap::new(),
+    };
+    let catalog = source.catalog(keys, region.as_ref(), None).await?;
+    let origins = catalog.origins();
+    let skips =
+        |stream: &Stream| (origins.values()).any(|origin| !sources.includes(&origin.region, stream.node));
+    let checks = Checks {
+        since_ms,
+        uploaded,
+        skips: &skips,
+    };
+    let mut report = Box::pin(archive::verify(source, &catalog, &checks, |_, _| ())).await?;
+    report.streams.retain(|summary| summary.objects > 0);
+    if report.streams.is_empty() {
+        report
+            .losses
+            .push("the archive has no intact object to verify".to_owned());
+    }
+    let streams = report.streams.iter().map(|summary| {
+        json!({
+            "Incarnation": summary.stream.incarnation,
+            "NodeId": summary.stream.node,
+            "Objects": summary.objects,
+            "Lines": (summary.first <= summary.last).then(|| format!("{} to {}", summary.first, summary.last)),
+            "From": time(summary.from_ms),
+            "Until": time(summary.until_ms),
+            "LaterLines": summary.unarchived,
+            "SignedBy": origins.get(&summary.stream.incarnation).map(|origin| &origin.key),
+        })
+    });
+    let streams: Vec<Value> = streams.collect();
+    let response = json!({ "Streams": streams, "Findings": report.findings, "Losses": report.losses });
+    output::print(format, &response, || output::list(&streams, STREAMS))?;
+    if keys.is_empty() && region.is_none() {
+        output::print_stderr("without --signed-by, any key was accepted, including a forger's");
+    }
+    let problems = [report.findings.as_slice(), &report.losses].concat().join("\n");
+    match (report.findings.is_empty(), report.losses.is_empty()) {
+        (true, true) => Ok(()),
+        (true, false) => Err(Failure::ArchiveIncomplete(problems)),
+        (false, _) => Err(Failure::Damaged(problems)),
+    }
+}

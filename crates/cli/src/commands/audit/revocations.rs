@@ -1,0 +1,424 @@
+//! Finds the revocations that a restore has undone, in the audit archive.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+
+use kms_proto::admin::v1::{AuditEvent, AuditFilter, RegionStatusResponse, SearchAuditTrailRequest};
+use kms_text::count;
+use kms_trail::archive::{self, Checks, Restore, Stream, StreamReport};
+use kms_trail::{Event, INTENT, link_of};
+use prost_types::Timestamp;
+use serde_json::{Value, json};
+
+use super::archive::{Archive, ms_of};
+use super::checking::time;
+use super::{TIMEOUT, listing, page};
+use crate::failure::Failure;
+use crate::output::{self, Column};
+use crate::pages;
+use crate::session::Session;
+
+/// How far a node's clock may have been behind the time of the restored state.
+const CLOCK_SKEW_MS: u64 = 60_000;
+
+/// The most revocations that are listed.
+const LISTED_MAX: usize = 10_000;
+
+/// Operations whose names begin like this remove access, or replace a policy and so may remove some.
+const REVOKING_PREFIXES: [&str; 8] = [
+    "Delete",
+    "Detach",
+    "Disconnect",
+    "Put",
+    "Remove",
+    "Retire",
+    "Revoke",
+    "Untag",
+];
+
+/// The other operations that do so.
+const REVOKING: [&str; 14] = [
+    "BlockIdentity",
+    "DisableKey",
+    "EndSessions",
+    "ResetKeyPolicy",
+    "ScheduleKeyDeletion",
+    "SetDefaultPolicyVersion",
+    "UnpairRegion",
+    "UpdateAlias",
+    "UpdateAssumeRolePolicy",
+    "UpdateGroup",
+    "UpdateOpenIDConnectProviderKeys",
+    "UpdateOpenIDConnectProviderThumbprint",
+    "UpdateUser",
+    "WithdrawKey",
+];
+
+/// Operations that reverse a revocation of the same subject, each with that revocation.
+const REVERSALS: [(&str, &str); 9] = [
+    ("CancelKeyDeletion", "ScheduleKeyDeletion"),
+    ("ConnectCustomKeyStore", "DisconnectCustomKeyStore"),
+    ("EnableKey", "DisableKey"),
+    ("EnableKey", "ScheduleKeyDeletion"),
+    ("OfferKey", "WithdrawKey"),
+    ("SetAccessKeyStatus", "SetAccessKeyStatus"),
+    ("SetAccountStatus", "SetAccountStatus"),
+    ("UnblockIdentity", "BlockIdentity"),
+    ("UpdateAccessKey", "UpdateAccessKey"),
+];
+
+const REVOCATIONS: &[Column] = &[
+    ("TIME", "/Time"),
+    ("CALLER", "/Who"),
+    ("OPERATION", "/EventName"),
+    ("OUTCOME", "/Outcome"),
+    ("REVERSED BY", "/ReversedBy"),
+    ("TARGET", "/Target"),
+];
+
+const NODES: &[Column] = &[
+    ("INCARNATION", "/Incarnation"),
+    ("NODE", "/NodeId"),
+    ("COMPLETE UNTIL", "/Until"),
+    ("LATER LINES", "/LaterLines"),
+];
+
+/// A change that the backup lacks.
+struct Change {
+    ms: u64,
+    name: String,
+    /// What a reversal must have in common with the revocation.
+    subject: String,
+    row: Value,
+}
+
+/// Collects the changes after a backup.
+#[derive(Default)]
+struct Changes {
+    /// The time of the restored state, and the incarnation and log index that it came from.
+    as_of_ms: u64,
+    incarnation: Option<String>,
+    log_index: Option<u64>,
+    /// The revocations by event id. One that has only an intent so far counts, because it may have been made.
+    revocations: BTreeMap<String, Change>,
+    reversals: Vec<Change>,
+    unlisted: u64,
+    others: u64,
+    /// The nodes of the incarnation that were added and removed.
+    added: BTreeSet<u64>,
+    removed: BTreeSet<u64>,
+}
+
+/// Whether the operation revokes access. Calls that set a status do so only for one of its values.
+fn is_revocation(name: &str, parameters: &Value) -> bool {
+    match name {
+        "SetAccountStatus" | "SetAccessKeyStatus" => parameters["enabled"] != true,
+        "UpdateAccessKey" => parameters["status"] != "Active",
+        "CreatePolicyVersion" => parameters["setAsDefault"] == true,
+        "RemoveNode" => false,
+        _ => REVOKING.contains(&name) || REVOKING_PREFIXES.iter().any(|prefix| name.starts_with(prefix)),
+    }
+}
+
+impl Change {
+    fn new(event: &Event<'_>, parameters: &Value, line: &[u8]) -> Option<Self> {
+        let link = link_of(line)?;
+        let mut row = listing::row(&AuditEvent {
+            node_id: link.node,
+            record: String::from_utf8_lossy(line).into_owned(),
+        });
+        let arns = event.resources.iter().map(|resource| resource.arn.to_string());
+        let is_shown = |name: &str| match name {
+            "keyId" => event.resources.is_empty(),
+            "policy" | "reason" => false,
+            _ => !name.ends_with("Document"),
+        };
+        let members = parameters.as_object().into_iter().flatten();
+        let details = members.filter(|(name, _)| is_shown(name)).map(|(name, value)| {
+            let value = value.as_str().map_or_else(|| value.to_string(), str::to_owned);
+            format!("{name}={value}")
+        });
+        row["Target"] = arns.chain(details).collect::<Vec<_>>().join(" ").into();
+        if event.event_type == INTENT || event.error_code.is_some() {
+            row["Outcome"] = "unknown".into();
+        }
+        let named = [
+            "accessKeyId",
+            "accountId",
+            "who",
+            "customKeyStoreId",
+            "store",
+            "key",
+        ];
+        let named: Vec<&str> = named
+            .iter()
+            .filter_map(|name| parameters[*name].as_str())
+            .collect();
+        Some(Self {
+            ms: link.ms,
+            name: event.event_name.to_string(),
+            subject: match event.resources.first() {
+                Some(resource) if named.is_empty() => resource.arn.to_string(),
+                _ => named.join(" "),
+            },
+            row,
+        })
+    }
+}
+
+impl Changes {
+    fn read(&mut self, stream: &Stream, line: &[u8]) {
+        let event = serde_json::from_slice::<Event<'_>>(line).ok();
+        let Some(event) = event.filter(|event| !event.read_only && !event.is_automatic()) else {
+            return;
+        };
+        // An outcome replaces its intent.
+        self.revocations.remove(&*event.event_id);
+        let is_restored = self.incarnation.as_ref() == Some(&stream.incarnation);
+        let index = event
+            .additional_event_data
+            .as_ref()
+            .and_then(|data| data.log_index);
+        let is_later = match index.zip(self.log_index).filter(|_| is_restored) {
+            Some((index, restored)) => index > restored,
+            None => link_of(line).is_none_or(|link| link.ms >= self.as_of_ms),
+        };
+        let parameters = event.request_parameters.as_ref();
+        let parameters: Value = parameters
+            .and_then(|json| serde_json::from_str(json.get()).ok())
+            .unwrap_or_default();
+        let (name, is_intent) = (&*event.event_name, event.event_type == INTENT);
+        if !is_later || !(is_intent || event.is_change()) || parameters["dryRun"] == true {
+            return;
+        }
+        let is_made = !is_intent && event.error_code.is_none();
+        if is_revocation(name, &parameters) {
+            if self.revocations.len() < LISTED_MAX {
+                let change = Change::new(&event, &parameters, line);
+                self.revocations
+                    .extend(change.map(|change| (event.event_id.to_string(), change)));
+            } else {
+                self.unlisted += u64::from(!is_intent);
+            }
+            return;
+        }
+        self.others += u64::from(!is_intent);
+        match name {
+            _ if !is_made => {}
+            "AddNode" if is_restored => self.added.extend(parameters["node"]["nodeId"].as_u64()),
+            "RemoveNode" if is_restored => self.removed.extend(parameters["nodeId"].as_u64()),
+            _ if REVERSALS.iter().any(|(reversal, _)| *reversal == name)
+                && self.reversals.len() < LISTED_MAX =>
+            {
+                self.reversals.extend(Change::new(&event, &parameters, line));
+            }
+            _ => {}
+        }
+    }
+
+    /// Returns the revocations in order of time, each with the first call that reversed it.
+    fn rows(&self) -> Vec<Value> {
+        let mut revocations: Vec<&Change> = self.revocations.values().collect();
+        revocations.sort_by_key(|revocation| revocation.ms);
+        let row = |revocation: &Change| {
+            let reversals = self.reversals.iter().filter(|later| {
+                later.ms > revocation.ms
+                    && later.subject == revocation.subject
+                    && REVERSALS.contains(&(later.name.as_str(), revocation.name.as_str()))
+            });
+            let mut row = revocation.row.clone();
+            row["ReversedBy"] = json!(reversals.min_by_key(|later| later.ms).map(|later| &later.name));
+            row
+        };
+        revocations.into_iter().map(row).collect()
+    }
+
+    /// Returns the time until which the archive has the calls of all nodes that were members to the end.
+    fn complete_until_ms(&self, members: &[u64], streams: &[StreamReport]) -> Option<u64> {
+        let streams = streams.iter();
+        let streams =
+            streams.filter(|summary| self.incarnation.as_ref() == Some(&summary.stream.incarnation));
+        let until: BTreeMap<u64, u64> = streams
+            .map(|summary| (summary.stream.node, summary.until_ms))
+            .collect();
+        let members = members.iter().chain(&self.added);
+        let remaining = members.filter(|node| !self.removed.contains(node));
+        remaining.map(|node| until.get(node).copied()).min()?
+    }
+}
+
+/// What the archive says about the time after the backup.
+pub(crate) struct Revocations(Value);
+
+impl Revocations {
+    /// Reads and verifies the earlier incarnations' records from `as_of` on. Returns `None` if the region has
+    /// no archive.
+    pub(crate) async fn since_backup(session: &Session, as_of: Timestamp) -> Result<Option<Self>, Failure> {
+        let connection = session.admin(TIMEOUT)?;
+        let source = Archive::Region(session.admin(TIMEOUT)?);
+        let has_archive = |region: &RegionStatusResponse| {
+            region
+                .audit_trail
+                .as_ref()
+                .is_some_and(|trail| trail.archive.is_some())
+        };
+        let Some(region) = source.region().await?.filter(has_archive) else {
+            return Ok(None);
+        };
+        // The archive may not have the note of the restore yet.
+        let request = SearchAuditTrailRequest {
+            filter: Some(AuditFilter {
+                event_name: Some("RegionRestored".to_owned()),
+                ..AuditFilter::default()
+            }),
+            limit: Some(1),
+            marker: None,
+        };
+        let notes = page(&connection, request).await?.events;
+        let restore = notes.first().and_then(|note| Restore::of(note.record.as_bytes()));
+        let catalog = source.catalog(&[], Some(&region), restore).await?;
+        let origins = catalog.origins();
+        let restore = origins
+            .get(&region.incarnation)
+            .and_then(|origin| origin.restore.as_ref());
+        let restored = origins
+            .iter()
+            .find(|(_, origin)| restore.is_some_and(|restore| restore.former_key == origin.key));
+        let mut changes = Changes {
+            as_of_ms: ms_of(as_of),
+            incarnation: restored.map(|(incarnation, _)| incarnation.clone()),
+            log_index: restore.and_then(|restore| restore.log_index),
+            ..Changes::default()
+        };
+        let checks = Checks {
+            since_ms: changes.as_of_ms.saturating_sub(CLOCK_SKEW_MS),
+            uploaded: BTreeMap::new(),
+            skips: &|stream| stream.incarnation == region.incarnation,
+        };
+        let on_line = |stream: &Stream, line: &[u8]| changes.read(stream, line);
+        let report = Box::pin(archive::verify(&source, &catalog, &checks, on_line)).await?;
+        let members = restore.map_or(&[][..], |restore| &restore.former_nodes);
+        let nodes = report.streams.iter();
+        let nodes = nodes.filter(|summary| summary.objects > 0 || members.contains(&summary.stream.node));
+        let nodes = nodes.map(|summary| {
+            json!({
+                "Incarnation": summary.stream.incarnation,
+                "NodeId": summary.stream.node,
+                "Until": (summary.until_ms > 0).then(|| time(summary.until_ms)),
+                "LaterLines": summary.unarchived,
+            })
+        });
+        let until_ms = changes.complete_until_ms(members, &report.streams);
+        let problems = [report.findings.as_slice(), &report.losses].concat();
+        Ok(Some(Self(json!({
+            "Revocations": changes.rows(),
+            "UnlistedRevocations": changes.unlisted,
+            "OtherChanges": changes.others,
+            "CompleteUntil": until_ms.filter(|ms| *ms > 0).map(time),
+            "Nodes": nodes.collect::<Vec<_>>(),
+            "Problems": problems,
+        }))))
+    }
+
+    pub(crate) fn into_json(self) -> Value {
+        self.0
+    }
+}
+
+impl fmt::Display for Revocations {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self(json) = self;
+        let (rows, problems) = (pages::rows(json, "Revocations"), pages::rows(json, "Problems"));
+        let unlisted = json["UnlistedRevocations"].as_u64().unwrap_or(0);
+        write!(
+            f,
+            "The audit archive has {} and {} that the backup lacks.",
+            count(rows.len() as u64 + unlisted, "revocation"),
+            count(&json["OtherChanges"], "other change")
+        )?;
+        if !rows.is_empty() {
+            write!(f, "\n\n{}", output::list(rows, REVOCATIONS))?;
+        }
+        if unlisted > 0 {
+            write!(f, "\n\n{unlisted} of them are not listed.")?;
+        }
+        f.write_str("\n\n`kmsctl audit search --archive --changes` shows every change. ")?;
+        match json["CompleteUntil"].as_str() {
+            Some(until) if problems.is_empty() => write!(
+                f,
+                "The archive is complete until {until}: later revocations may be missing."
+            )?,
+            Some(until) => write!(f, "The archive reaches until {until}, with the problems below.")?,
+            None => f.write_str("The archive lacks some nodes entirely, so revocations may be missing.")?,
+        }
+        write!(f, "\n\n{}", output::list(pages::rows(json, "Nodes"), NODES))?;
+        for problem in problems.iter().filter_map(Value::as_str) {
+            write!(f, "\nwarning: {problem}")?;
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Returns the names, outcomes and reversals that are listed for calls of (id, name, members), with a
+    /// backup at log index 10.
+    fn listed(calls: &[(&str, &str, Value)]) -> Vec<String> {
+        let stream = Stream {
+            incarnation: "old".to_owned(),
+            node: 1,
+        };
+        let mut changes = Changes {
+            incarnation: Some("old".to_owned()),
+            log_index: Some(10),
+            ..Changes::default()
+        };
+        for (ms, (id, name, members)) in (1..).zip(calls) {
+            let mut event = json!({ "eventID": id, "eventName": name, "eventType": "AwsApiCall" });
+            event
+                .as_object_mut()
+                .unwrap()
+                .extend(members.as_object().unwrap().clone());
+            let chain = json!({ "node": 1, "sequence": ms, "ms": ms, "previous": "00".repeat(32) });
+            let line = format!(
+                "{},\"chain\":{chain}}}",
+                event.to_string().strip_suffix('}').unwrap()
+            );
+            changes.read(&stream, line.as_bytes());
+        }
+        let text = |row: &Value| format!("{} {} {}", row["EventName"], row["Outcome"], row["ReversedBy"]);
+        changes
+            .rows()
+            .iter()
+            .map(|row| text(row).replace('"', ""))
+            .collect()
+    }
+
+    #[test]
+    fn only_revocations_that_the_backup_may_lack_are_listed() {
+        let at = |index: u64| json!({ "additionalEventData": { "logIndex": index } });
+        let intent = json!({ "eventType": INTENT });
+        let status =
+            |enabled: bool| json!({ "requestParameters": { "accessKeyId": "A", "enabled": enabled } });
+        let found = listed(&[
+            ("in the backup", "DisableKey", intent.clone()),
+            ("in the backup", "DisableKey", at(10)),
+            ("later", "RevokeGrant", intent.clone()),
+            ("later", "RevokeGrant", at(11)),
+            ("denied", "DeleteAlias", intent.clone()),
+            ("denied", "DeleteAlias", json!({ "errorCode": "AccessDenied" })),
+            ("no revocation", "CreateKey", at(12)),
+            ("disabled", "SetAccessKeyStatus", status(false)),
+            ("enabled", "SetAccessKeyStatus", status(true)),
+            ("interrupted", "BlockIdentity", intent),
+        ]);
+        let expected = [
+            "RevokeGrant ok null",
+            "SetAccessKeyStatus ok SetAccessKeyStatus",
+            "BlockIdentity unknown null",
+        ];
+        assert_eq!(found, expected);
+    }
+}
