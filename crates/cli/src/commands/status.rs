@@ -1,6 +1,6 @@
 //! `kmsctl status`: queries every context, and prints the diagnosis of `kms-diagnosis`.
 
-mod collect;
+pub(super) mod collect;
 mod render;
 
 pub(super) use collect::in_parallel;
@@ -73,7 +73,8 @@ async fn check(session: &Session) -> Result<(String, Report), Failure> {
     Ok((message::time(observations.now_s, 0), diagnose(&observations)))
 }
 
-fn to_json(time: &str, report: &Report) -> Value {
+/// Returns the JSON that `kmsctl status` prints.
+pub(super) fn to_json(time: &str, report: &Report) -> Value {
     let mut value = json!(report);
     value["Time"] = json!(time);
     value

@@ -101,8 +101,10 @@ impl AccessKeysCommand {
         match self {
             Self::Create(create) => create.run(session).await,
             Self::List { account, page } => list(session, account.as_ref(), page).await,
-            Self::Enable { access_key_id } => set_status(session, access_key_id, true).await,
-            Self::Disable { access_key_id } => set_status(session, access_key_id, false).await,
+            Self::Enable { access_key_id } => show(session, &set_status(session, access_key_id, true).await?),
+            Self::Disable { access_key_id } => {
+                show(session, &set_status(session, access_key_id, false).await?)
+            }
             Self::Delete { access_key_id, yes } => delete(session, access_key_id, *yes).await,
         }
     }
@@ -186,17 +188,19 @@ async fn list(session: &Session, account: Option<&String>, page: &Page) -> Resul
     })
 }
 
-async fn set_status(session: &Session, access_key_id: &str, enabled: bool) -> Result<(), Failure> {
+/// Enables or disables an access key, and returns it.
+pub(crate) async fn set_status(
+    session: &Session,
+    access_key_id: &str,
+    enabled: bool,
+) -> Result<AccessKey, Failure> {
     let request = SetAccessKeyStatusRequest {
         access_key_id: access_key_id.to_owned(),
         enabled,
     };
     let send = async |channel, request| AdminClient::new(channel).set_access_key_status(request).await;
     let response = session.admin(TIMEOUT)?.call(Repeat::Safe, request, send).await?;
-    show(
-        session,
-        &response.access_key.ok_or(Failure::Incomplete("AccessKey"))?,
-    )
+    response.access_key.ok_or(Failure::Incomplete("AccessKey"))
 }
 
 async fn delete(session: &Session, access_key_id: &str, yes: bool) -> Result<(), Failure> {

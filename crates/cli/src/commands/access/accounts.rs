@@ -76,8 +76,10 @@ impl AccountsCommand {
         match self {
             Self::Create { account_id, name } => create(session, account_id, name).await,
             Self::List { page } => list(session, page).await,
-            Self::Enable { account_id } => set_status(session, account_id, true).await,
-            Self::Disable { account_id } => set_status(session, account_id, false).await,
+            Self::Enable { account_id } => show(session, Some(set_status(session, account_id, true).await?)),
+            Self::Disable { account_id } => {
+                show(session, Some(set_status(session, account_id, false).await?))
+            }
             Self::Delete { account_id, yes } => delete(session, account_id, *yes).await,
         }
     }
@@ -111,14 +113,19 @@ async fn list(session: &Session, page: &Page) -> Result<(), Failure> {
     })
 }
 
-async fn set_status(session: &Session, account_id: &str, enabled: bool) -> Result<(), Failure> {
+/// Enables or disables an account, and returns it.
+pub(crate) async fn set_status(
+    session: &Session,
+    account_id: &str,
+    enabled: bool,
+) -> Result<Account, Failure> {
     let request = SetAccountStatusRequest {
         account_id: account_id.to_owned(),
         enabled,
     };
     let send = async |channel, request| AdminClient::new(channel).set_account_status(request).await;
     let response = session.admin(TIMEOUT)?.call(Repeat::Safe, request, send).await?;
-    show(session, response.account)
+    response.account.ok_or(Failure::Incomplete("Account"))
 }
 
 async fn delete(session: &Session, account_id: &str, yes: bool) -> Result<(), Failure> {

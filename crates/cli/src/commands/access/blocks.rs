@@ -2,7 +2,9 @@
 
 use clap::Subcommand;
 use kms_proto::admin::v1::admin_client::AdminClient;
-use kms_proto::admin::v1::{BlockIdentityRequest, ListBlocksRequest, UnblockIdentityRequest};
+use kms_proto::admin::v1::{
+    BlockIdentityRequest, BlockIdentityResponse, ListBlocksRequest, UnblockIdentityRequest,
+};
 
 use crate::connection::Repeat;
 use crate::failure::Failure;
@@ -47,15 +49,9 @@ const COLUMNS: &[Column] = &[
 
 impl BlocksCommand {
     pub(crate) async fn run(&self, session: &Session) -> Result<(), Failure> {
-        let connection = session.admin(TIMEOUT)?;
         match self {
             Self::Add { who, reason } => {
-                let request = BlockIdentityRequest {
-                    who: who.clone(),
-                    reason: reason.clone(),
-                };
-                let send = async |channel, request| AdminClient::new(channel).block_identity(request).await;
-                let response = connection.call(Repeat::Safe, request, send).await?;
+                let response = add(session, who, reason).await?;
                 if !response.peers_without_copy.is_empty() {
                     output::print_stderr(&format!(
                         "note: no copy of this block is stored yet in {}. It survives a restore of this \
@@ -68,13 +64,12 @@ impl BlocksCommand {
                 })
             }
             Self::Remove { who } => {
-                let request = UnblockIdentityRequest { who: who.clone() };
-                let send = async |channel, request| AdminClient::new(channel).unblock_identity(request).await;
-                connection.call(Repeat::Safe, request, send).await?;
+                remove(session, who).await?;
                 output::done(session.format(), &format!("{who} is no longer blocked"))
             }
             Self::List => {
                 let send = async |channel, request| AdminClient::new(channel).list_blocks(request).await;
+                let connection = session.admin(TIMEOUT)?;
                 let response = connection.call(Repeat::Reads, ListBlocksRequest {}, send).await?;
                 let response = message::of(&response);
                 output::print(session.format(), &response, || {
@@ -83,4 +78,26 @@ impl BlocksCommand {
             }
         }
     }
+}
+
+/// Adds an identity to the region's deny list.
+pub(crate) async fn add(
+    session: &Session,
+    who: &str,
+    reason: &str,
+) -> Result<BlockIdentityResponse, Failure> {
+    let request = BlockIdentityRequest {
+        who: who.to_owned(),
+        reason: reason.to_owned(),
+    };
+    let send = async |channel, request| AdminClient::new(channel).block_identity(request).await;
+    session.admin(TIMEOUT)?.call(Repeat::Safe, request, send).await
+}
+
+/// Removes an identity from the region's deny list.
+pub(crate) async fn remove(session: &Session, who: &str) -> Result<(), Failure> {
+    let request = UnblockIdentityRequest { who: who.to_owned() };
+    let send = async |channel, request| AdminClient::new(channel).unblock_identity(request).await;
+    session.admin(TIMEOUT)?.call(Repeat::Safe, request, send).await?;
+    Ok(())
 }

@@ -127,7 +127,7 @@ impl CouncilCommand {
     }
 }
 
-async fn get_council(connection: &Connection) -> Result<Option<Council>, Failure> {
+pub(crate) async fn get_council(connection: &Connection) -> Result<Option<Council>, Failure> {
     let send = async |channel, request| AdminClient::new(channel).get_council(request).await;
     Ok(connection
         .call(Repeat::Reads, GetCouncilRequest {}, send)

@@ -7,7 +7,7 @@ use clap::Args;
 use kms_proto::admin::v1::admin_client::AdminClient;
 use kms_proto::admin::v1::{
     GiveBackKeysRequest, GiveBackKeysResponse, ListUndoneChangesRequest, SettleLossRequest,
-    SettleUndoneChangesRequest, UndoneChanges,
+    SettleLossResponse, SettleUndoneChangesRequest, UndoneChanges,
 };
 use kms_text::count;
 use serde_json::{Value, json};
@@ -28,15 +28,19 @@ const SETTLE_TIMEOUT: Duration = Duration::from_secs(30);
 /// The time limit for one `give-back` request, which starts several hundred moves.
 const GIVE_BACK_TIMEOUT: Duration = Duration::from_secs(60);
 
+/// The text that the operator confirms before rolled-back changes are discarded.
+pub(crate) const DISCARD_WARNING: &str =
+    "The rolled-back changes will be discarded, and cannot be adopted afterwards.";
+
 /// The keys whose rolled-back changes are adopted or discarded.
 #[derive(Args, Debug)]
 pub(crate) struct KeySelection {
     /// Keys as `kmsctl disaster review` shows them
     #[arg(required_unless_present = "all", value_name = "ACCOUNT/KEY_ID")]
-    keys: Vec<String>,
+    pub(crate) keys: Vec<String>,
     /// Select all keys that `kmsctl disaster review` shows
     #[arg(long, conflicts_with = "keys")]
-    all: bool,
+    pub(crate) all: bool,
 }
 
 /// Arguments of `kmsctl disaster discard`.
@@ -106,7 +110,8 @@ pub(crate) async fn review(session: &Session, page: &Page) -> Result<(), Failure
     })
 }
 
-async fn fetch(session: &Session, page: &Page) -> Result<Value, Failure> {
+/// Returns the rolled-back changes as the JSON of ListUndoneChanges.
+pub(crate) async fn fetch(session: &Session, page: &Page) -> Result<Value, Failure> {
     let connection = session.admin(TIMEOUT)?;
     let fetched = page.fetch("Keys", async |limit, marker| {
         let request = ListUndoneChangesRequest { limit, marker };
@@ -117,7 +122,7 @@ async fn fetch(session: &Session, page: &Page) -> Result<Value, Failure> {
 }
 
 /// Adds the member `Undone` to a row: a short description of each rolled-back change.
-fn describe_changes(row: &Value) -> Value {
+pub(crate) fn describe_changes(row: &Value) -> Value {
     let mut undone = Vec::new();
     match row["RotationPeriodDays"].as_u64() {
         Some(0) => undone.push("automatic rotation turned off".to_owned()),
@@ -146,7 +151,12 @@ fn describe_changes(row: &Value) -> Value {
 }
 
 /// Applies the selected keys' rolled-back changes again if `adopt` is true, and otherwise discards them.
-pub(crate) async fn settle(session: &Session, selection: &KeySelection, adopt: bool) -> Result<(), Failure> {
+/// Returns the changes that remain.
+pub(crate) async fn settle_keys(
+    session: &Session,
+    selection: &KeySelection,
+    adopt: bool,
+) -> Result<Vec<Value>, Failure> {
     let all = match selection.all {
         true => fetch(session, &Page::ALL).await?,
         false => Value::Null,
@@ -171,7 +181,12 @@ pub(crate) async fn settle(session: &Session, selection: &KeySelection, adopt: b
         }
     }
     refused.map_or(Ok(()), Err)?;
-    let left: Vec<Value> = left.iter().map(message::of).collect();
+    Ok(left.iter().map(message::of).collect())
+}
+
+/// Runs `adopt` or `discard`, and prints the changes that remain.
+pub(crate) async fn settle(session: &Session, selection: &KeySelection, adopt: bool) -> Result<(), Failure> {
+    let left = settle_keys(session, selection, adopt).await?;
     output::print(session.format(), &json!({ "Left": left }), || {
         let rows: Vec<Value> = left.iter().map(describe_changes).collect();
         match rows.is_empty() {
@@ -188,30 +203,40 @@ impl Discard {
     /// Discards the selected keys' rolled-back changes.
     pub(crate) async fn run(&self, session: &Session) -> Result<(), Failure> {
         if is_interactive(self.yes) {
-            confirm(
-                "The rolled-back changes will be discarded, and cannot be adopted afterwards.",
-                false,
-            )?;
+            confirm(DISCARD_WARNING, false)?;
         }
         settle(session, &self.selection, false).await
     }
+}
+
+/// Describes what resolving a split brain does, for the operator to confirm.
+pub(crate) fn split_brain_warning(keep: &str) -> String {
+    format!(
+        "This region will take over the state of keys, accounts and access keys from {keep}. Key settings \
+         that were changed only here are rolled back (see `kmsctl disaster review`), and access keys that \
+         were created only here become inactive. Data encrypted here can still be decrypted, but the owner \
+         of an imported key may have to reimport its material."
+    )
+}
+
+/// Makes the region follow `keep`, without asking for confirmation.
+pub(crate) async fn settle_split_brain(session: &Session, keep: &str) -> Result<SettleLossResponse, Failure> {
+    let request = SettleLossRequest {
+        keep: keep.to_owned(),
+    };
+    let send = async |channel, request| AdminClient::new(channel).settle_loss(request).await;
+    session
+        .admin(SETTLE_TIMEOUT)?
+        .call(Repeat::Safe, request, send)
+        .await
 }
 
 impl Settle {
     /// Resolves a split brain: this region replaces its own resolutions with those of the `--keep` region.
     pub(crate) async fn run(&self, session: &Session) -> Result<(), Failure> {
         let keep = &self.keep;
-        let question = format!(
-            "This region will take over the state of keys, accounts and access keys from {keep}. Key \
-             settings that were changed only here are rolled back (see `kmsctl disaster review`), and \
-             access keys that were created only here become inactive. Data encrypted here can still be \
-             decrypted, but the owner of an imported key may have to reimport its material."
-        );
-        confirm(&question, self.yes)?;
-        let request = SettleLossRequest { keep: keep.clone() };
-        let send = async |channel, request| AdminClient::new(channel).settle_loss(request).await;
-        let connection = session.admin(SETTLE_TIMEOUT)?;
-        let response = connection.call(Repeat::Safe, request, send).await?;
+        confirm(&split_brain_warning(keep), self.yes)?;
+        let response = settle_split_brain(session, keep).await?;
         output::print(session.format(), &message::of(&response), || {
             format!(
                 "split brain resolved: this region now follows {keep} (resolution {})",
@@ -221,15 +246,22 @@ impl Settle {
     }
 }
 
+/// Describes what a failback does, for the operator to confirm.
+pub(crate) fn give_back_warning(region: &str) -> String {
+    format!("The primary keys that this region took over from {region} will move back to it.")
+}
+
+/// Fails back to `region`, without asking for confirmation.
+pub(crate) async fn fail_back(session: &Session, region: &str) -> Result<GiveBackKeysResponse, Failure> {
+    give_back(&session.admin(GIVE_BACK_TIMEOUT)?, region).await
+}
+
 impl GiveBack {
     /// Moves back all primary keys that were taken over from the region. Fails unless all have moved.
     pub(crate) async fn run(&self, session: &Session) -> Result<(), Failure> {
         let region = &self.region;
-        let question =
-            format!("The primary keys that this region took over from {region} will move back to it.");
-        confirm(&question, self.yes)?;
-        let connection = session.admin(GIVE_BACK_TIMEOUT)?;
-        let outcome = give_back(&connection, region).await?;
+        confirm(&give_back_warning(region), self.yes)?;
+        let outcome = fail_back(session, region).await?;
         let value = message::of(&outcome);
         output::print(session.format(), &value, || {
             let done = match outcome.moved {

@@ -5,7 +5,8 @@ use std::time::Duration;
 use clap::Subcommand;
 use kms_proto::admin::v1::admin_client::AdminClient;
 use kms_proto::admin::v1::{
-    GetLossesRequest, PromoteAfterLossRequest, PromoteAfterLossResponse, ReprieveKeyRequest,
+    GetLossesRequest, GetLossesResponse, PromoteAfterLossRequest, PromoteAfterLossResponse,
+    ReprieveKeyRequest,
 };
 use kms_text::count;
 use serde_json::{Value, json};
@@ -205,29 +206,38 @@ async fn reprieve(session: &Session, key: &str, reason: &str) -> Result<(), Fail
     output::done(session.format(), &message_text)
 }
 
+/// Describes what a failover or a readmission does, for the operator to confirm.
+pub(crate) fn warning(request: &PromoteAfterLossRequest) -> String {
+    let lost = request.lost.join(", ");
+    match request.break_glass {
+        None if request.readmits => format!(
+            "{lost} will rejoin the council and receive the changes that it missed. Its primary keys and \
+             accounts move to the other regions. The vote cannot be undone."
+        ),
+        Some(_) => {
+            "ALL other regions will be declared lost. Any that are still running keep accepting writes \
+                    (split brain) until you run `kmsctl disaster settle` in each."
+                .to_owned()
+        }
+        None => format!(
+            "The primary keys of {lost} will fail over to other regions, even if they are still being \
+             served there. Unacknowledged changes may be rolled back. The vote cannot be undone."
+        ),
+    }
+}
+
+/// Sends a failover, a readmission or their dry run, without asking for confirmation.
+pub(crate) async fn promote(
+    session: &Session,
+    request: PromoteAfterLossRequest,
+) -> Result<PromoteAfterLossResponse, Failure> {
+    let connection = session.admin(PROMOTION_TIMEOUT)?;
+    let send = async |channel, request| AdminClient::new(channel).promote_after_loss(request).await;
+    connection.call(Repeat::Unsafe, request, send).await
+}
+
 impl Promote {
     async fn run(&self, session: &Session) -> Result<(), Failure> {
-        let changes_nothing = self.dry_run || self.break_glass.as_deref() == Some("");
-        if !changes_nothing {
-            let lost = self.lost.join(", ");
-            let question = match self.break_glass {
-                None if self.readmits => format!(
-                    "{lost} will rejoin the council and receive the changes that it missed. Its primary \
-                     keys and accounts move to the other regions. The vote cannot be undone."
-                ),
-                Some(_) => {
-                    "ALL other regions will be declared lost. Any that are still running keep accepting \
-                     writes (split brain) until you run `kmsctl disaster settle` in each."
-                        .to_owned()
-                }
-                None => format!(
-                    "The primary keys of {lost} will fail over to other regions, even if they are still \
-                     being served there. Unacknowledged changes may be rolled back. The vote cannot be \
-                     undone."
-                ),
-            };
-            confirm(&question, self.yes)?;
-        }
         let request = PromoteAfterLossRequest {
             lost: self.lost.clone(),
             reason: self.reason.clone(),
@@ -239,9 +249,11 @@ impl Promote {
             break_glass: self.break_glass.clone(),
             readmits: self.readmits,
         };
-        let connection = session.admin(PROMOTION_TIMEOUT)?;
-        let send = async |channel, request| AdminClient::new(channel).promote_after_loss(request).await;
-        let response = connection.call(Repeat::Unsafe, request, send).await?;
+        let changes_nothing = self.dry_run || self.break_glass.as_deref() == Some("");
+        if !changes_nothing {
+            confirm(&warning(&request), self.yes)?;
+        }
+        let response = promote(session, request).await?;
         let value = message::of(&response);
         output::print(session.format(), &value, || self.text(&response, &value))
     }
@@ -286,10 +298,14 @@ impl Promote {
     }
 }
 
-async fn status(session: &Session) -> Result<(), Failure> {
+pub(crate) async fn get_losses(session: &Session) -> Result<GetLossesResponse, Failure> {
     let connection = session.admin(Duration::from_secs(20))?;
     let send = async |channel, request| AdminClient::new(channel).get_losses(request).await;
-    let response = connection.call(Repeat::Reads, GetLossesRequest {}, send).await?;
+    connection.call(Repeat::Reads, GetLossesRequest {}, send).await
+}
+
+async fn status(session: &Session) -> Result<(), Failure> {
+    let response = get_losses(session).await?;
     let value = message::of(&response);
     output::print(session.format(), &json!({ "Losses": value }), || {
         if response.resolution == 0 && response.unsettled.is_empty() {

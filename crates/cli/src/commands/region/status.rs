@@ -218,7 +218,7 @@ fn is_leader(node: &Value) -> bool {
 }
 
 /// Adds the derived members that the tables show to a node's status.
-fn with_summary(node: &Value, best: &Value) -> Value {
+pub(in crate::commands) fn with_summary(node: &Value, best: &Value) -> Value {
     let mut row = node.clone();
     row["Role"] = json!(role(node, best));
     if let (Some(applied), Some(newest)) = (node["AppliedIndex"].as_u64(), best["AppliedIndex"].as_u64()) {

@@ -34,27 +34,45 @@ pub(super) async fn observe(session: &Session) -> Result<Observations, Failure> 
     if session.has_endpoint() {
         contexts = selected.into_iter().collect();
     }
-    let queries = contexts.into_iter().map(|(name, context)| {
-        let observation = ContextObservation {
-            name: name.to_owned(),
-            endpoints: [&context.endpoints[..], &context.admin_endpoints].concat(),
-            ..ContextObservation::default()
-        };
-        let connection = match session.has_endpoint() {
-            true => session.admin(TIMEOUT),
-            false if context.admin_endpoints.is_empty() => {
-                Err(Failure::Usage("it has no admin_endpoints".to_owned()))
-            }
-            false => session.admin_of(name, TIMEOUT),
-        };
-        observe_context(observation, connection)
-    });
-    Ok(Observations {
-        contexts: LocalSet::new().run_until(in_parallel(queries)).await,
+    let queries = contexts
+        .into_iter()
+        .map(|(name, context)| observe_one(session, name, context));
+    let observed = LocalSet::new().run_until(in_parallel(queries)).await;
+    Ok(observations(session, observed))
+}
+
+/// Returns the future that queries the nodes of one context. It must run in a `LocalSet`.
+pub(in crate::commands) fn observe_one(
+    session: &Session,
+    name: &str,
+    context: &Context,
+) -> impl Future<Output = ContextObservation> + use<> {
+    let observation = ContextObservation {
+        name: name.to_owned(),
+        endpoints: [&context.endpoints[..], &context.admin_endpoints].concat(),
+        ..ContextObservation::default()
+    };
+    let connection = match session.has_endpoint() {
+        true => session.admin(TIMEOUT),
+        false if context.admin_endpoints.is_empty() => {
+            Err(Failure::Usage("it has no admin_endpoints".to_owned()))
+        }
+        false => session.admin_of(name, TIMEOUT),
+    };
+    observe_context(observation, connection)
+}
+
+/// Adds the time and the session's options to the observations of the contexts.
+pub(in crate::commands) fn observations(
+    session: &Session,
+    contexts: Vec<ContextObservation>,
+) -> Observations {
+    Observations {
+        contexts,
         now_s: jiff::Timestamp::now().as_second(),
         config_path: session.config_argument().map(|path| path.display().to_string()),
-        preferred_context: selected.map(|(name, _)| name.to_owned()),
-    })
+        preferred_context: session.context_name().ok().map(str::to_owned),
+    }
 }
 
 /// Runs the futures concurrently on the current `LocalSet`, and returns their results in the same order.
