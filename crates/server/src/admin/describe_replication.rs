@@ -2,6 +2,7 @@
 
 use super::call::AdminCall;
 use super::convert::{epoch, time};
+use super::recovery::failback::came_from;
 use crate::errors::OperationError;
 use kms_domain::model::key::KeyName;
 use kms_domain::model::multi_region::{ReplicaPhase, Role};
@@ -93,7 +94,10 @@ fn describe(
         .collect();
     let linked = key.link_in_force().into_iter().flat_map(|link| &link.aliases);
     let taken = linked.filter(|alias| !state.aliases_of_key(name).any(|own| own == *alias));
+    let lost_home = copy.lost_home.as_ref();
+    let taken_over_from = lost_home.filter(|region| came_from(state, key, region));
     Some(v1::KeyReplication {
+        taken_over_from: taken_over_from.map(ToString::to_string),
         key_id: name.key_id.to_string(),
         arn: state.key_arn(name).map(|arn| arn.to_string()).unwrap_or_default(),
         role: role(found.role).to_owned(),

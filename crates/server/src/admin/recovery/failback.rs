@@ -120,7 +120,8 @@ impl AdminCall {
     }
 }
 
-fn came_from(state: &State, key: &Arc<Key>, region: &RegionName) -> bool {
+/// Whether a failback to `region` would move the key's primary role.
+pub(crate) fn came_from(state: &State, key: &Arc<Key>, region: &RegionName) -> bool {
     let copy = key.multi_region.as_ref();
     copy.is_some_and(|copy| copy.lost_home.as_ref() == Some(region))
         && !key.is_replica()
