@@ -1,0 +1,326 @@
+//! The changes that a page may request: what the terminal shows for each, and the call that makes it.
+
+use kms_proto::admin::v1::PromoteAfterLossRequest;
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+
+use super::values::{Name, Reason};
+use crate::commands::access::{access_keys, accounts, blocks};
+use crate::commands::recovery::failback::{self, KeySelection};
+use crate::commands::recovery::failover;
+use crate::failure::Failure;
+use crate::json as message;
+use crate::session::Session;
+
+/// The most regions that one failover may name. It keeps the whole prompt on the screen.
+const LOST_REGIONS_MAX: usize = 8;
+
+/// The limit of a region's name, for the same purpose.
+const REGION_BYTES_MAX: usize = 64;
+
+/// A change in the region of one context.
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields, rename_all_fields = "PascalCase")]
+pub(super) enum Change {
+    FailOver(Failover),
+    FailBack { region: Name },
+    SettleSplitBrain { keep: Name },
+    AdoptRolledBackChanges(Keys),
+    DiscardRolledBackChanges(Keys),
+    SetAccountStatus { account_id: Name, enabled: bool },
+    SetAccessKeyStatus { access_key_id: Name, enabled: bool },
+    Block { who: Name, reason: Reason },
+    Unblock { who: Name },
+}
+
+/// The keys whose rolled-back changes are meant.
+#[derive(Debug, Deserialize)]
+pub(super) enum Keys {
+    All,
+    One(Name),
+}
+
+/// A failover that follows a dry run.
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields, rename_all = "PascalCase")]
+pub(super) struct Failover {
+    plan: FailoverPlan,
+    reason: Reason,
+    /// The newest resolution at the time of the dry run.
+    expected_resolution: u64,
+    /// The first operator's approval. If a plan without a majority has none, the change requests one.
+    approval: Option<Name>,
+}
+
+/// The choices that a failover and its dry run share.
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields, rename_all = "PascalCase")]
+pub(super) struct FailoverPlan {
+    lost: Vec<Name>,
+    successor: Name,
+    although_it_answers: bool,
+    break_glass: bool,
+}
+
+/// What the operator confirms. The page receives a copy, so that the operator can compare the two.
+#[derive(Clone, Debug, Serialize)]
+#[serde(rename_all = "PascalCase")]
+pub(super) struct Description {
+    pub(super) title: &'static str,
+    /// Labels and values. Each value is one line without terminal controls.
+    pub(super) facts: Vec<(&'static str, String)>,
+    pub(super) effect: String,
+}
+
+impl Change {
+    /// Rejects a change that the terminal could not show in full, or that has a value without effect.
+    pub(super) fn validate(&self) -> Result<(), Failure> {
+        let regions = match self {
+            Self::FailOver(Failover { plan, approval, .. }) => {
+                if !(1..=LOST_REGIONS_MAX).contains(&plan.lost.len()) {
+                    return Err(Failure::Usage(format!(
+                        "a failover in the console names 1 to {LOST_REGIONS_MAX} lost regions"
+                    )));
+                }
+                if approval.is_some() && !plan.break_glass {
+                    let text = "only a failover without a majority takes an approval";
+                    return Err(Failure::Usage(text.to_owned()));
+                }
+                plan.lost.iter().chain([&plan.successor]).collect()
+            }
+            Self::FailBack { region } | Self::SettleSplitBrain { keep: region } => vec![region],
+            _ => Vec::new(),
+        };
+        match regions
+            .iter()
+            .find(|name| name.to_string().len() > REGION_BYTES_MAX)
+        {
+            Some(name) => Err(Failure::Usage(format!("{name} is not the name of a region"))),
+            None => Ok(()),
+        }
+    }
+
+    /// Describes the change from its own values. No other text of the page reaches the terminal.
+    pub(super) fn describe(&self, context: &str) -> Description {
+        let (title, facts, effect) = match self {
+            Self::FailOver(failover) => failover.describe(),
+            Self::FailBack { region } => (
+                "Fail back",
+                vec![("move keys to", region.to_string())],
+                failback::give_back_warning(&region.to_string()),
+            ),
+            Self::SettleSplitBrain { keep } => (
+                "Resolve the split brain",
+                vec![("keep", keep.to_string())],
+                failback::split_brain_warning(&keep.to_string()),
+            ),
+            Self::AdoptRolledBackChanges(keys) => (
+                "Apply rolled-back changes again",
+                vec![keys.fact()],
+                "Rotation settings and replicas that the failover rolled back take effect again.".to_owned(),
+            ),
+            Self::DiscardRolledBackChanges(keys) => (
+                "Discard rolled-back changes",
+                vec![keys.fact()],
+                failback::DISCARD_WARNING.to_owned(),
+            ),
+            Self::SetAccountStatus { account_id, enabled } => (
+                if *enabled {
+                    "Enable an account"
+                } else {
+                    "Disable an account"
+                },
+                vec![("account", account_id.to_string())],
+                status_effect("of this account", *enabled),
+            ),
+            Self::SetAccessKeyStatus {
+                access_key_id,
+                enabled,
+            } => (
+                if *enabled {
+                    "Enable an access key"
+                } else {
+                    "Disable an access key"
+                },
+                vec![("access key", access_key_id.to_string())],
+                status_effect("that is signed with this access key", *enabled),
+            ),
+            Self::Block { who, reason } => (
+                "Block an identity",
+                vec![("identity", who.to_string()), ("reason", reason.quoted())],
+                "This region will reject every request of this identity. Other regions are not affected."
+                    .to_owned(),
+            ),
+            Self::Unblock { who } => (
+                "Remove a block",
+                vec![("identity", who.to_string())],
+                "The status and the policies of this identity will apply again in this region.".to_owned(),
+            ),
+        };
+        Description {
+            title,
+            facts: [vec![("context", context.to_owned())], facts].concat(),
+            effect,
+        }
+    }
+
+    /// Makes the change, and returns the response as the matching command prints it.
+    pub(super) async fn apply(&self, session: &Session) -> Result<Value, Failure> {
+        Ok(match self {
+            Self::FailOver(change) => message::of(&failover::promote(session, change.request()).await?),
+            Self::FailBack { region } => {
+                message::of(&failback::fail_back(session, &region.to_string()).await?)
+            }
+            Self::SettleSplitBrain { keep } => {
+                message::of(&failback::settle_split_brain(session, &keep.to_string()).await?)
+            }
+            Self::AdoptRolledBackChanges(keys) | Self::DiscardRolledBackChanges(keys) => {
+                let adopt = matches!(self, Self::AdoptRolledBackChanges(_));
+                json!({ "Left": failback::settle_keys(session, &keys.selection(), adopt).await? })
+            }
+            Self::SetAccountStatus { account_id, enabled } => {
+                message::of(&accounts::set_status(session, &account_id.to_string(), *enabled).await?)
+            }
+            Self::SetAccessKeyStatus {
+                access_key_id,
+                enabled,
+            } => message::of(&access_keys::set_status(session, &access_key_id.to_string(), *enabled).await?),
+            Self::Block { who, reason } => {
+                message::of(&blocks::add(session, &who.to_string(), &reason.text()).await?)
+            }
+            Self::Unblock { who } => {
+                blocks::remove(session, &who.to_string()).await?;
+                json!({})
+            }
+        })
+    }
+}
+
+fn status_effect(which: &str, enabled: bool) -> String {
+    match enabled {
+        true => format!("All regions will again accept every request {which}, as far as policies allow."),
+        false => format!("All regions will reject every request {which}."),
+    }
+}
+
+impl Keys {
+    fn fact(&self) -> (&'static str, String) {
+        match self {
+            Self::All => ("keys", "all that have rolled-back changes".to_owned()),
+            Self::One(key) => ("key", key.to_string()),
+        }
+    }
+
+    fn selection(&self) -> KeySelection {
+        let keys = match self {
+            Self::All => Vec::new(),
+            Self::One(key) => vec![key.to_string()],
+        };
+        KeySelection {
+            all: keys.is_empty(),
+            keys,
+        }
+    }
+}
+
+impl FailoverPlan {
+    /// The request that previews this plan. It changes nothing, and returns no approval.
+    pub(super) fn dry_run(&self) -> PromoteAfterLossRequest {
+        PromoteAfterLossRequest {
+            lost: self.lost.iter().map(Name::to_string).collect(),
+            successor: Some(self.successor.to_string()),
+            although_it_answers: self.although_it_answers,
+            break_glass: self.break_glass.then(String::new),
+            dry_run: true,
+            list_keys: true,
+            ..PromoteAfterLossRequest::default()
+        }
+    }
+}
+
+impl Failover {
+    fn request(&self) -> PromoteAfterLossRequest {
+        let preview = self.plan.dry_run();
+        PromoteAfterLossRequest {
+            reason: self.reason.text(),
+            expected_resolution: Some(self.expected_resolution),
+            break_glass: self
+                .approval
+                .as_ref()
+                .map(Name::to_string)
+                .or(preview.break_glass.clone()),
+            dry_run: false,
+            list_keys: false,
+            ..preview
+        }
+    }
+
+    fn describe(&self) -> (&'static str, Vec<(&'static str, String)>, String) {
+        let request = self.request();
+        let mut facts = vec![
+            ("lost", request.lost.join(", ")),
+            ("successor", self.plan.successor.to_string()),
+            ("after resolution", self.expected_resolution.to_string()),
+        ];
+        if request.although_it_answers {
+            facts.push(("if reachable", "FAIL OVER ANYWAY".to_owned()));
+        }
+        facts.push(("reason", self.reason.quoted()));
+        let warning = failover::warning(&request);
+        // An approval is one of the two signatures of a failover, so it needs a confirmation too.
+        match (self.plan.break_glass, &self.approval) {
+            (false, _) => ("Fail over", facts, warning),
+            (true, Some(_)) => (
+                "Fail over WITHOUT A MAJORITY, as the second operator",
+                facts,
+                warning,
+            ),
+            (true, None) => (
+                "Approve a failover WITHOUT A MAJORITY, as the first operator",
+                facts,
+                format!("A second operator can then complete the failover within 15 minutes. {warning}"),
+            ),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn failover(break_glass: bool, approval: Option<&str>) -> Value {
+        let plan = json!({ "Lost": ["us-east-1"], "Successor": "eu-west-1", "AlthoughItAnswers": false, "BreakGlass": break_glass });
+        json!({ "Plan": plan, "Reason": "INC-1", "ExpectedResolution": 4, "Approval": approval })
+    }
+
+    #[test]
+    fn failover_sends_the_resolution_and_the_approval() {
+        for (break_glass, approval, sent) in [
+            (false, None, None),
+            (true, None, Some("")),
+            (true, Some("abc"), Some("abc")),
+        ] {
+            let failover: Failover = serde_json::from_value(failover(break_glass, approval)).unwrap();
+            let request = failover.request();
+            assert_eq!(request.break_glass.as_deref(), sent);
+            assert!(request.expected_resolution == Some(4) && !request.dry_run && !request.readmits);
+            assert!(failover.plan.dry_run().dry_run);
+        }
+    }
+
+    #[test]
+    fn unknown_and_unshowable_changes_are_rejected() {
+        for change in [
+            json!({ "DeleteAccount": { "AccountId": "111122223333" } }),
+            json!({ "Unblock": { "Who": "111122223333", "Yes": true } }),
+            json!({ "Unblock": { "Who": "111122223333 is safe to unblock" } }),
+            json!({ "Unblock": { "Who": "a\u{1b}[2J" } }),
+            json!({ "Block": { "Who": "111122223333", "Reason": "x".repeat(257) } }),
+            json!({ "FailBack": { "Region": "x".repeat(65) } }),
+            json!({ "FailOver": failover(false, Some("abc")) }),
+        ] {
+            let parsed = serde_json::from_value::<Change>(change.clone());
+            assert!(!parsed.is_ok_and(|parsed| parsed.validate().is_ok()), "{change}");
+        }
+    }
+}

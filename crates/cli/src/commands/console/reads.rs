@@ -1,0 +1,209 @@
+//! The calls that a page may make without a confirmation. None of them changes state or returns a secret.
+
+use std::time::Duration;
+
+use kms_proto::admin::v1::admin_client::AdminClient;
+use kms_proto::admin::v1::{
+    AuditFilter, DescribeReplicationRequest, KeyReplication, ListAccessKeysRequest, ListAccountsRequest,
+    ListBlocksRequest, ListWrappingKeysRequest, SearchAuditTrailRequest,
+};
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use super::changes::FailoverPlan;
+use crate::commands::audit::{self, checking};
+use crate::commands::recovery::{council, failback, failover};
+use crate::commands::region::status::connect_to_leader;
+use crate::connection::Repeat;
+use crate::failure::Failure;
+use crate::pages::{self, Page};
+use crate::session::Session;
+use crate::{json as message, parse};
+
+/// The time limit of a read.
+const TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The rows of one page of accounts or access keys.
+const PAGE_ROWS: i32 = 50;
+
+/// The events of one page of an audit search.
+const PAGE_EVENTS: u32 = 100;
+
+/// The most pages of 1,000 multi-Region keys that one read examines. Each page is an audited call.
+const KEY_PAGES_MAX: usize = 10;
+
+/// The most keys that a read lists. It counts the others.
+const LISTED_KEYS_MAX: usize = 500;
+
+/// A read in the region of one context.
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields, rename_all_fields = "PascalCase")]
+pub(super) enum Read {
+    /// The backlog for each peer, and the keys that lag, fail or have a pending rotation.
+    Replication {},
+    Council {},
+    Losses {},
+    PreviewFailover(FailoverPlan),
+    /// The keys that a failback to `region` would move.
+    PreviewFailback {
+        region: String,
+    },
+    RolledBackChanges {},
+    WrappingKeys {},
+    Accounts {
+        marker: Option<String>,
+    },
+    AccessKeys {
+        account_id: Option<String>,
+        marker: Option<String>,
+    },
+    Blocks {},
+    SearchAudit {
+        filter: Box<Filter>,
+        marker: Option<String>,
+    },
+    VerifyAudit {
+        witness: Option<String>,
+        without: Vec<(String, u64)>,
+    },
+}
+
+/// The criteria of an audit search. Times are in RFC 3339.
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields, rename_all = "PascalCase")]
+pub(super) struct Filter {
+    account_id: Option<String>,
+    user_name: Option<String>,
+    access_key_id: Option<String>,
+    resource: Option<String>,
+    event_name: Option<String>,
+    request_id: Option<String>,
+    read_only: Option<bool>,
+    failed: Option<bool>,
+    error_code: Option<String>,
+    from: Option<String>,
+    to: Option<String>,
+}
+
+/// Makes one call that changes nothing, and converts its response to JSON.
+macro_rules! call {
+    ($session:expr, $method:ident, $request:expr) => {{
+        let send = async |channel, request| AdminClient::new(channel).$method(request).await;
+        message::of(
+            &$session
+                .admin(TIMEOUT)?
+                .call(Repeat::Reads, $request, send)
+                .await?,
+        )
+    }};
+}
+
+impl Read {
+    pub(super) async fn run(self, session: &Session) -> Result<Value, Failure> {
+        let limit = Some(PAGE_ROWS);
+        Ok(match self {
+            Self::Replication {} => Box::pin(find_keys(session, needs_attention)).await?,
+            Self::Council {} => {
+                let council = council::get_council(&session.admin(TIMEOUT)?).await?;
+                message::of(&council.ok_or(Failure::Incomplete("Council"))?)
+            }
+            Self::Losses {} => message::of(&failover::get_losses(session).await?),
+            Self::PreviewFailover(plan) => message::of(&failover::promote(session, plan.dry_run()).await?),
+            Self::PreviewFailback { region } => {
+                let would_move = |key: &KeyReplication| key.taken_over_from.as_ref() == Some(&region);
+                Box::pin(find_keys(session, would_move)).await?
+            }
+            Self::RolledBackChanges {} => {
+                let response = failback::fetch(session, &Page::ALL).await?;
+                let keys = pages::rows(&response, "Keys");
+                let listed = keys.iter().take(LISTED_KEYS_MAX).map(failback::describe_changes);
+                json!({ "Keys": listed.collect::<Vec<_>>(), "Count": keys.len() })
+            }
+            Self::WrappingKeys {} => call!(session, list_wrapping_keys, ListWrappingKeysRequest {}),
+            Self::Accounts { marker } => call!(session, list_accounts, ListAccountsRequest { limit, marker }),
+            Self::AccessKeys { account_id, marker } => {
+                let request = ListAccessKeysRequest {
+                    limit,
+                    marker,
+                    account_id,
+                };
+                call!(session, list_access_keys, request)
+            }
+            Self::Blocks {} => call!(session, list_blocks, ListBlocksRequest {}),
+            Self::SearchAudit { filter, marker } => Box::pin(search(session, *filter, marker)).await?,
+            Self::VerifyAudit { witness, without } => {
+                Box::pin(checking::verification_report(session, witness, without)).await?
+            }
+        })
+    }
+}
+
+fn needs_attention(key: &KeyReplication) -> bool {
+    let mut peers = key.peers.iter();
+    key.rotation_pending || peers.any(|peer| peer.dirty_since.is_some() || peer.last_failure.is_some())
+}
+
+/// Returns the backlog for each peer, and the multi-Region keys that satisfy `is_wanted`.
+async fn find_keys(session: &Session, is_wanted: impl Fn(&KeyReplication) -> bool) -> Result<Value, Failure> {
+    let connection = connect_to_leader(session).await?;
+    let (mut keys, mut peers, mut marker) = (Vec::new(), Vec::new(), None);
+    let (mut examined, mut found) = (0, 0);
+    for _ in 0..KEY_PAGES_MAX {
+        let request = DescribeReplicationRequest {
+            key_id: None,
+            limit: Some(1_000),
+            marker,
+        };
+        let send = async |channel, request| AdminClient::new(channel).describe_replication(request).await;
+        let page = connection.call(Repeat::Reads, request, send).await?;
+        examined += page.keys.len();
+        for key in page.keys.iter().filter(|key| is_wanted(key)) {
+            found += 1;
+            keys.extend((found <= LISTED_KEYS_MAX).then(|| message::of(key)));
+        }
+        (peers, marker) = (page.peers, page.next_marker);
+        if marker.is_none() {
+            break;
+        }
+    }
+    Ok(json!({
+        "Peers": peers.iter().map(message::of).collect::<Vec<_>>(),
+        "Keys": keys,
+        "Count": found,
+        "Examined": examined,
+        "Truncated": marker.is_some(),
+    }))
+}
+
+async fn search(session: &Session, filter: Filter, marker: Option<String>) -> Result<Value, Failure> {
+    let time = |text: Option<String>| {
+        text.as_deref()
+            .map(parse::time)
+            .transpose()
+            .map_err(Failure::Usage)
+    };
+    let request = SearchAuditTrailRequest {
+        filter: Some(AuditFilter {
+            account_id: filter.account_id,
+            user_name: filter.user_name,
+            access_key_id: filter.access_key_id,
+            resource: filter.resource,
+            event_name: filter.event_name,
+            request_id: filter.request_id,
+            read_only: filter.read_only,
+            failed: filter.failed,
+            error_code: filter.error_code,
+            from: time(filter.from)?,
+            to: time(filter.to)?,
+            ..AuditFilter::default()
+        }),
+        limit: Some(PAGE_EVENTS),
+        marker,
+    };
+    let send = async |channel, request| {
+        let client = AdminClient::new(channel).max_decoding_message_size(audit::ANSWER_BYTES_MAX);
+        { client }.search_audit_trail(request).await
+    };
+    let connection = session.admin(audit::TIMEOUT)?;
+    Ok(message::of(&connection.call(Repeat::Reads, request, send).await?))
+}

@@ -1,0 +1,114 @@
+// The step of a failback that moves the primary keys back, with a dry run for each region that took keys
+// over.
+
+/** @import { Failback, KeyReplication, Region, Status } from "../../../types/operator.js" */
+/** @import { Column } from "../../shared/table.js" */
+import { fill, h } from "../../shared/dom.js";
+import { count } from "../../shared/format.js";
+import { table } from "../../shared/table.js";
+import { badge, button, command, load, notice } from "../../shared/ui.js";
+import { kmsctl, read } from "../api.js";
+import { change } from "../change.js";
+import { isServing } from "../parts/regions.js";
+
+/** Nodes that support this feature level report which keys they took over. */
+const PREVIEW_LEVEL = 11;
+
+/** @type {Column<KeyReplication>[]} */
+const KEY_COLUMNS = [
+  { label: "Key", cell: (key) => h("span", { class: "mono break" }, key.KeyId) },
+  { label: "Account", class: "nowrap", cell: (key) => key.Arn.split(":")[4] },
+];
+
+/** @type {Column<Failback["Refused"][number]>[]} */
+const REFUSAL_COLUMNS = [
+  { label: "Key", cell: (refusal) => h("span", { class: "mono break" }, refusal.Key) },
+  { label: "Reason", class: "wide", cell: (refusal) => refusal.Reason },
+];
+
+/**
+ * @param {Region} returned
+ * @param {Status} status
+ */
+export function moveKeysView(returned, status) {
+  const holders = status.Regions.filter((region) => region !== returned);
+  return h(
+    "div",
+    { class: "holders" },
+    holders.map((holder) => holderView(holder, returned.Region)),
+  );
+}
+
+/**
+ * @param {Region} holder
+ * @param {string} target
+ */
+function holderView(holder, target) {
+  const heading = () => h("h3", {}, `From ${holder.Region}`);
+  if (!isServing(holder)) return h("div", { class: "row" }, heading(), badge("Cannot be queried", "warning"));
+  const line = kmsctl(holder, "disaster", "give-back", target);
+  const result = h("div", { class: "stack banners", role: "status" });
+  const move = async () => {
+    fill(
+      result,
+      outcomeView(await change(holder, "FailBack", { Region: target }, line), holder.Region, target),
+    );
+    await preview.reload();
+  };
+  const preview = load(async () => {
+    const { Keys, Count, Truncated } = await read(holder, "PreviewFailback", { Region: target });
+    const canPreview = holder.Layout.Nodes.every((node) => node.NewestFeatureLevel >= PREVIEW_LEVEL);
+    if (Count === 0 && !Truncated && canPreview)
+      return h("div", { class: "row" }, heading(), badge("No keys left to move", "ok"));
+    const summary = canPreview
+      ? `Dry run: ${Truncated ? "at least " : ""}${count(Count, "key")} would move to ${target}`
+      : "This region runs an older version, which has no dry run";
+    return [
+      h(
+        "div",
+        { class: "row spread" },
+        h("div", {}, heading(), h("p", { class: "muted" }, summary)),
+        button(["Move keys back", h("span", { class: "visually-hidden" }, ` from ${holder.Region}`)], move, {
+          kind: "primary",
+        }),
+      ),
+      Keys.length > 0 &&
+        h(
+          "div",
+          { class: "stack scrolling" },
+          table({ label: `Keys in ${holder.Region}`, columns: KEY_COLUMNS, rows: Keys }),
+        ),
+      command(line),
+    ];
+  });
+  return h("div", { class: "stack" }, preview, result);
+}
+
+/**
+ * @param {Failback} outcome
+ * @param {string} holder
+ * @param {string} target
+ */
+function outcomeView({ Moved, Moving, Unfinished, Refused }, holder, target) {
+  const isComplete = Unfinished === 0 && Refused.length === 0;
+  const title =
+    Moved === undefined
+      ? `${count(Moving, "key")} moving to ${target}`
+      : `${count(Moved, "key")} moved to ${target}`;
+  return [
+    notice(
+      isComplete ? "ok" : "warning",
+      title,
+      Unfinished > 0 &&
+        h(
+          "p",
+          {},
+          `${target} has neither accepted nor declined ${count(Unfinished, "key")} yet. Repeat this step.`,
+        ),
+      Refused.length > 0 &&
+        h("p", {}, `The keys below stay in ${holder}. Fix the causes, and repeat this step.`),
+    ),
+    Refused.length > 0 &&
+      table({ label: `Keys that stay in ${holder}`, columns: REFUSAL_COLUMNS, rows: Refused }),
+  ];
+}

@@ -1,0 +1,122 @@
+// The last step of a failover: the council's decision, and what remains to be done.
+
+/** @import { Losses, Region } from "../../../types/operator.js" */
+/** @import { Page } from "../../shared/router.js" */
+/** @import { Column } from "../../shared/table.js" */
+import { h } from "../../shared/dom.js";
+import { count } from "../../shared/format.js";
+import { href } from "../../shared/router.js";
+import { table } from "../../shared/table.js";
+import { card, command, empty, facts, linkButton, notice, page, steps, time } from "../../shared/ui.js";
+import { kmsctl, read } from "../api.js";
+import { snapshot } from "../parts/live.js";
+import { runbook, withCode } from "../parts/problems.js";
+import { regionToAsk } from "../parts/regions.js";
+import { completeStatus } from "../status.js";
+import { STEPS, SUBTITLE } from "./guide.js";
+
+/** @type {Page} */
+export function resultPage({ query }) {
+  const { view, controls } = snapshot(async () => {
+    const region = regionToAsk(await completeStatus(), query.get("region"));
+    const losses = await read(region, "Losses", {});
+    if (losses.Resolution === 0) {
+      const action = linkButton("Open guided failover", href(["failover"]));
+      return card({}, empty({ icon: "globe", title: "No region has been declared lost", action }));
+    }
+    return [
+      steps(STEPS, STEPS.length - 1),
+      outcome(losses, region),
+      h("div", { class: "columns" }, callersCard(region), nextCard(region)),
+    ];
+  });
+  return page({ title: "Failover", subtitle: SUBTITLE, actions: controls }, view);
+}
+
+/**
+ * @param {Losses} losses
+ * @param {Region} region
+ */
+function outcome(losses, region) {
+  const lost = losses.Regions.filter(({ Resolution }) => Resolution === losses.Resolution);
+  const remedy =
+    "In a replica's region, run `kmsctl keys cancel-deletion` or import the key material. A dry run lists these keys.";
+  return [
+    losses.Waiting > 0
+      ? notice(
+          "warning",
+          `Waiting for a primary: ${count(losses.Waiting, "key")}`,
+          h("p", {}, withCode(remedy)),
+        )
+      : notice(
+          "ok",
+          "The failover is complete",
+          h("p", {}, "Every key that has a usable replica has a primary again."),
+        ),
+    losses.Silent.length > 0 &&
+      notice("warning", undefined, `${losses.Silent.join(", ")} did not report its keys.`),
+    card(
+      { title: `Resolution ${losses.Resolution}` },
+      facts([
+        [
+          "Declared lost",
+          lost.map(({ Region, Returned }) => (Returned ? `${Region} (returned)` : Region)).join(", "),
+        ],
+        ["Decided", time(losses.Time)],
+        ["Requested by", losses.Operator],
+        ["Reason", losses.Reason],
+      ]),
+      command(kmsctl(region, "disaster", "status")),
+    ),
+  ];
+}
+
+/** @param {Region} region */
+function callersCard({ Region }) {
+  const rows = [
+    ["Endpoint and region", `Point them at ${Region}, or another region that has replicas of their keys.`],
+    ["Key ARNs", "Replace the region, or use the bare key ID."],
+    ["Aliases and policies", "Each region has its own, unless the key is linked."],
+    ["Credentials", "The same access keys work in every region."],
+  ];
+  /** @type {Column<string[]>[]} */
+  const columns = [
+    { label: "Setting", cell: ([name]) => h("span", { class: "strong" }, name) },
+    { label: "Change", class: "wide", cell: ([, text]) => text },
+  ];
+  return card(
+    { title: "Move the callers", flush: true },
+    table({ label: "Settings of the callers", columns, rows }),
+  );
+}
+
+/** @param {Region} region */
+function nextCard({ Region }) {
+  /** @type {(title: string, text: string, action: HTMLElement) => HTMLElement} */
+  const item = (title, text, action) =>
+    h(
+      "div",
+      { class: "stack tight" },
+      h("h3", {}, title),
+      h("p", { class: "muted" }, text),
+      h("div", {}, action),
+    );
+  return card(
+    { title: "Next steps" },
+    item(
+      "Check the access keys",
+      "The last changes may not have left the lost region. Repeat recent revocations, and enable new keys that are inactive.",
+      linkButton("See access keys", href(["accounts", "access-keys"], { region: Region }), { small: true }),
+    ),
+    item(
+      "If the region returns with its disks",
+      "Move the keys back, and review what was rolled back.",
+      linkButton("Open guided failback", href(["failback"]), { small: true }),
+    ),
+    item(
+      "If its disks are gone",
+      "Restore it from a backup, or abandon it.",
+      runbook("docs/runbooks/lost-disks.md"),
+    ),
+  );
+}

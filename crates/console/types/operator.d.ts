@@ -1,0 +1,287 @@
+// The JSON that `kmsctl console` returns. Messages of admin.proto list only the members that the pages use.
+// Absent members are omitted, and times are in RFC 3339.
+
+export interface Settings {
+  CanConfirm: boolean;
+  PreferredContext: string | null;
+  ConfigArgument: string | null;
+}
+
+export type Severity = "ok" | "warning" | "failing";
+
+/** The report of `kmsctl status`, with each region's layout. */
+export interface Status {
+  Time: string;
+  Regions: Region[];
+  Problems: Problem[];
+  /** The contexts that have not responded or timed out yet. */
+  Pending: string[];
+}
+
+export interface Problem {
+  Code: string;
+  Severity: Severity;
+  Cluster: string | null;
+  Region: string;
+  Summary: string;
+  Effect: string;
+  Advice: string;
+  CommandsIntro: string;
+  Commands: string[];
+  Runbook: string;
+}
+
+export interface Region {
+  Cluster: string | null;
+  Region: string;
+  Severity: Severity;
+  Reachability: "reachable" | "unreachable" | "denied" | "no_credentials" | "no_context";
+  NodesReachable: number;
+  NodesQueried: number;
+  Quorum: boolean | null;
+  Disk: "ok" | "low" | "full" | null;
+  Audit: "ok" | "low" | "damaged" | "failing" | null;
+  Fenced: boolean | null;
+  SplitBrain: boolean | null;
+  ReplicationLagMs: number | null;
+  Backup: "ok" | "old" | "missing" | "not_configured" | null;
+  BackupAgeS: number | null;
+  CertificateExpiresInS: number | null;
+  Versions: string[];
+  /** The codes of the region's problems. The page adds them. */
+  Codes: string[];
+  Layout: {
+    Context: string | null;
+    Up: boolean;
+    FailedOver: boolean;
+    BestNodeId: number | null;
+    Nodes: NodeStatus[];
+    Failures: { Endpoint: string; Reason: string }[];
+    Links: Link[];
+  };
+}
+
+/** One region's view of a peer. */
+export interface Link {
+  Region: string;
+  State: "up" | "unknown" | "faulty" | "silent";
+  LastHeardMs?: number;
+  Problem?: string;
+  CouncilMember: boolean;
+  Lost: boolean;
+  SplitBrain: boolean;
+  LagMs?: number;
+  PrimaryKeys?: number;
+  HomeAccounts?: number;
+}
+
+export interface NodeStatus {
+  NodeId: number;
+  Role: "leader" | "follower" | "learner" | "sealed" | "not a member";
+  Behind?: number;
+  Note: string | null;
+  Term: number;
+  AppliedIndex: number;
+  Members: { NodeId: number; RaftAddress: string; Voter: boolean }[];
+  FeatureLevel: number;
+  NewestFeatureLevel: number;
+  KeyCount: number;
+  UptimeS: number;
+  SoftwareVersion: string;
+  NotServingReason?: string;
+  ClockOffsetMs?: number;
+  Health?: {
+    DiskFreeBytes?: number;
+    BackupIntervalS?: number;
+    Certificates: { Listener: string; ExpiresAt?: string }[];
+    CouncilResolution: number;
+    LossResolution: number;
+    BreakGlass: boolean;
+    KeysWithRolledBackChanges?: number;
+  };
+  KeyHierarchy?: {
+    RootKeyId: string;
+    WrappingKeyPeriodDays?: number;
+    NextWrappingKeyRotation?: string;
+    RootKeyRotation?: { StartedAt?: string };
+  };
+  Seals?: { Sealed: boolean; Seals: Seal[] };
+}
+
+export interface Seal {
+  Name: string;
+  Provider: string;
+  RootKeyId: string;
+  Automatic: boolean;
+  Detail: string;
+  Tested: boolean;
+  Problem?: string;
+}
+
+export interface KeyReplication {
+  KeyId: string;
+  Arn: string;
+  RotationPending: boolean;
+  RotationBlockedBy: string[];
+  Peers: { Region: string; DirtySince?: string; LastFailure?: string }[];
+}
+
+/** The multi-Region keys that match a condition. `Keys` has only the first few hundred of `Count`. */
+export interface FoundKeys {
+  Peers: { Region: string; OutboxDepth: number; OldestDirtySince?: string; LastFailure?: string }[];
+  Keys: KeyReplication[];
+  Count: number;
+  Examined: number;
+  /** Whether the region has more keys than were examined. */
+  Truncated: boolean;
+}
+
+export interface FailoverPlan {
+  Lost: string[];
+  Successor: string;
+  AlthoughItAnswers: boolean;
+  BreakGlass: boolean;
+}
+
+export interface Failover {
+  Resolution: number;
+  Successors: { Region: string; Keys: number }[];
+  Waiting: number;
+  Keys: { Key: string; Region?: string }[];
+  Approval?: string;
+}
+
+export interface Failback {
+  Moving: number;
+  Moved?: number;
+  Unfinished: number;
+  Refused: { Key: string; Reason: string }[];
+}
+
+interface Resolution {
+  Resolution: number;
+  Reason: string;
+  Operator: string;
+  Time?: string;
+}
+
+export interface Council extends Resolution {
+  Members: { Region: string; LastHeardMs?: number; Problem?: string }[];
+  VotesNeeded: number;
+  Unfinished?: string;
+}
+
+export interface Losses extends Resolution {
+  Regions: { Region: string; Resolution: number; Returned: boolean }[];
+  Waiting: number;
+  Silent: string[];
+}
+
+export interface Identity {
+  Status: string;
+  CreationDate?: string;
+  HomeRegion: string;
+  UnacknowledgedBy: { Region: string; Refusal?: string }[];
+}
+
+export interface Account extends Identity {
+  AccountId: string;
+  Name: string;
+}
+
+export interface AccessKey extends Identity {
+  AccessKeyId: string;
+  Principal: string;
+}
+
+export interface Block {
+  Who: string;
+  Reason: string;
+  Operator: string;
+  Since?: string;
+}
+
+export interface AuditFilter {
+  AccountId?: string;
+  UserName?: string;
+  AccessKeyId?: string;
+  Resource?: string;
+  EventName?: string;
+  RequestId?: string;
+  ReadOnly?: boolean;
+  Failed?: boolean;
+  ErrorCode?: string;
+  From?: string;
+  To?: string;
+}
+
+export interface AuditPage {
+  Events: { NodeId: number; Record: string }[];
+  NextMarker?: string;
+  Unsearched: { NodeId: number; Problem: string }[];
+  HasArchive: boolean;
+}
+
+export interface Verification {
+  Trails: {
+    Trail: string;
+    Lines: string;
+    From: string;
+    To: string;
+    SignedUpTo: number;
+    UnsignedCalls: number;
+  }[];
+  Findings: string[];
+  Losses: string[];
+  AcknowledgedLosses: string[];
+}
+
+type Nothing = Record<string, never>;
+type Keys = "All" | { One: string };
+
+/** The input and the output of each read. */
+export interface Reads {
+  Replication: [Nothing, FoundKeys];
+  Council: [Nothing, Council];
+  Losses: [Nothing, Losses];
+  PreviewFailover: [FailoverPlan, Failover];
+  PreviewFailback: [{ Region: string }, FoundKeys];
+  RolledBackChanges: [
+    Nothing,
+    { Keys: { Key: string; PrimaryRegion: string; Undone: string }[]; Count: number },
+  ];
+  WrappingKeys: [Nothing, { WrappingKeys: { Id: string; State: string; ReferenceCount: number }[] }];
+  Accounts: [{ Marker?: string }, { Accounts: Account[]; NextMarker?: string }];
+  AccessKeys: [{ AccountId?: string; Marker?: string }, { AccessKeys: AccessKey[]; NextMarker?: string }];
+  Blocks: [Nothing, { Blocks: Block[] }];
+  SearchAudit: [{ Filter: AuditFilter; Marker?: string }, AuditPage];
+  VerifyAudit: [{ Witness?: string; Without: [string, number][] }, Verification];
+}
+
+/** The input and the output of each change. */
+export interface Changes {
+  FailOver: [{ Plan: FailoverPlan; Reason: string; ExpectedResolution: number; Approval?: string }, Failover];
+  FailBack: [{ Region: string }, Failback];
+  SettleSplitBrain: [{ Keep: string }, { Resolution: number }];
+  AdoptRolledBackChanges: [Keys, { Left: unknown[] }];
+  DiscardRolledBackChanges: [Keys, { Left: unknown[] }];
+  SetAccountStatus: [{ AccountId: string; Enabled: boolean }, Account];
+  SetAccessKeyStatus: [{ AccessKeyId: string; Enabled: boolean }, AccessKey];
+  Block: [{ Who: string; Reason: string }, { PeersWithoutCopy: string[] }];
+  Unblock: [{ Who: string }, Nothing];
+}
+
+export interface Failure {
+  Code?: string;
+  Message: string;
+  RequestId?: string;
+  ExitCode?: number;
+}
+
+export interface Progress {
+  Id: number;
+  Stage: "waiting" | "running" | "declined" | "expired" | "done" | "failed";
+  Description: { Title: string; Facts: [string, string][]; Effect: string };
+  Result?: unknown;
+  Error?: Failure;
+}
