@@ -5,7 +5,12 @@ use crate::{Result, SealError, files};
 use aws_credential_types::Credentials;
 use std::path::Path;
 
-pub(super) fn read(path: &Path, profile: Option<&str>) -> Result<Credentials> {
+/// Reads an access key from a private file in the format of `~/.aws/credentials`. Without a `profile`, it uses
+/// the only one, or `default`.
+///
+/// # Errors
+/// If the file cannot be read, is open to other users, or has no such key.
+pub fn read(path: &Path, profile: Option<&str>) -> Result<Credentials> {
     let text = files::read_private_text("credentials file", path)?;
     parse(&text, profile)
         .map_err(|problem| SealError::Provider(format!("credentials file {} {problem}", path.display())))

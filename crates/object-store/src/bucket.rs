@@ -1,0 +1,239 @@
+//! Objects in an S3-compatible bucket. The `object_store` crate builds and signs the requests.
+
+mod client;
+mod transport;
+
+pub(crate) use client::check_files;
+
+use crate::error::causes;
+use crate::location::{is_segment, join_key};
+use crate::store::Mode;
+use crate::{Entry, Error, ErrorKind, Result, Settings};
+use bytes::Bytes;
+use client::Clients;
+use object_store::list::{PaginatedListOptions, PaginatedListStore};
+use object_store::multipart::{MultipartStore, PartId};
+use object_store::path::Path;
+use object_store::{GetOptions, ListResult, ObjectStore, ObjectStoreExt, PutMode};
+use std::ops::{ControlFlow, Range};
+use std::sync::Arc;
+use transport::BodyBytesMax;
+
+/// The most keys in one page of a listing, which is also the limit of Amazon S3.
+const PAGE_KEYS_MAX: usize = 1_000;
+
+/// The most pages of one listing, so that a faulty server cannot make it endless.
+const PAGES_MAX: usize = 10_000;
+
+const RANGE_NOT_SATISFIABLE: u16 = 416;
+const NOT_IMPLEMENTED: u16 = 501;
+
+/// The keys of a bucket that start with one prefix.
+#[derive(Clone)]
+pub(crate) struct Bucket {
+    prefix: String,
+    clients: Arc<Clients>,
+}
+
+/// A multipart upload. Dropping it before it is complete aborts it, so that its parts are not kept.
+pub(crate) struct Multipart {
+    bucket: Bucket,
+    path: Path,
+    id: String,
+    parts: Vec<PartId>,
+    is_complete: bool,
+}
+
+impl Bucket {
+    pub(crate) fn new(settings: &Settings, bucket: &str, prefix: &str) -> Self {
+        Self {
+            prefix: prefix.to_owned(),
+            clients: Arc::new(Clients::new(settings, bucket)),
+        }
+    }
+
+    fn path(&self, name: &str) -> Result<Path> {
+        Path::parse(join_key(&self.prefix, name)).map_err(Error::invalid)
+    }
+
+    pub(crate) async fn write(&self, name: &str, bytes: Bytes, mode: Mode) -> Result<()> {
+        let (client, path) = (self.clients.current().await?, self.path(name)?);
+        if mode == Mode::Create {
+            let created = client.put_opts(&path, bytes.clone().into(), PutMode::Create.into());
+            match created.await.map_err(cause) {
+                // Some servers have no conditional writes.
+                Err(error) if error.status() == Some(NOT_IMPLEMENTED) => self.check_absent(name).await?,
+                created => return created.map(drop),
+            }
+        }
+        client.put(&path, bytes.into()).await.map(drop).map_err(cause)
+    }
+
+    async fn check_absent(&self, name: &str) -> Result<()> {
+        match self.read(name, 0..1).await {
+            Ok(_) => Err(Error::already_exists()),
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Uploads the next part of `name`. The first call starts the upload.
+    pub(crate) async fn append(
+        &self,
+        name: &str,
+        upload: Option<Multipart>,
+        bytes: Bytes,
+    ) -> Result<Multipart> {
+        let client = self.clients.current().await?;
+        let mut upload = match upload {
+            Some(upload) => upload,
+            None => {
+                self.check_absent(name).await?;
+                let path = self.path(name)?;
+                Multipart {
+                    id: client.create_multipart(&path).await.map_err(cause)?,
+                    bucket: self.clone(),
+                    path,
+                    parts: Vec::new(),
+                    is_complete: false,
+                }
+            }
+        };
+        let part = client.put_part(&upload.path, &upload.id, upload.parts.len(), bytes.into());
+        let part = part.await.map_err(cause)?;
+        upload.parts.push(part);
+        Ok(upload)
+    }
+
+    pub(crate) async fn complete(&self, mut upload: Multipart) -> Result<()> {
+        let (client, parts) = (self.clients.current().await?, std::mem::take(&mut upload.parts));
+        let completed = client.complete_multipart(&upload.path, &upload.id, parts).await;
+        upload.is_complete = completed.is_ok();
+        completed.map(drop).map_err(cause)
+    }
+
+    pub(crate) async fn get(&self, name: &str, bytes_max: u64) -> Result<Bytes> {
+        self.fetch(name, None, bytes_max).await
+    }
+
+    pub(crate) async fn read(&self, name: &str, range: Range<u64>) -> Result<Bytes> {
+        let length = range.end - range.start;
+        match self.fetch(name, Some(range), length).await {
+            Err(error) if error.status() == Some(RANGE_NOT_SATISFIABLE) => Ok(Bytes::new()),
+            result => result,
+        }
+    }
+
+    async fn fetch(&self, name: &str, range: Option<Range<u64>>, bytes_max: u64) -> Result<Bytes> {
+        let (client, path) = (self.clients.current().await?, self.path(name)?);
+        let mut options = GetOptions {
+            range: range.map(Into::into),
+            ..GetOptions::default()
+        };
+        options.extensions.insert(BodyBytesMax(bytes_max));
+        let response = client.get_opts(&path, options).await.map_err(cause)?;
+        response.bytes().await.map_err(cause)
+    }
+
+    pub(crate) async fn list(&self, folder: &str, after: &str, limit: usize) -> Result<Vec<Entry>> {
+        let mut entries = Vec::new();
+        let collect = |start: &str, page: ListResult| {
+            entries.extend(page.objects.iter().filter_map(|object| {
+                Some(Entry {
+                    name: child(start, &object.location).filter(|name| name.as_str() > after)?,
+                    bytes: object.size,
+                    modified: object.last_modified.into(),
+                })
+            }));
+            match entries.len() < limit {
+                true => ControlFlow::Continue(()),
+                false => ControlFlow::Break(()),
+            }
+        };
+        self.read_pages(folder, after, limit, collect).await?;
+        entries.sort_by(|first, second| first.name.cmp(&second.name));
+        entries.truncate(limit);
+        Ok(entries)
+    }
+
+    pub(crate) async fn folders(&self, folder: &str) -> Result<Vec<String>> {
+        let mut names = Vec::new();
+        let collect = |start: &str, page: ListResult| {
+            names.extend(page.common_prefixes.iter().filter_map(|path| child(start, path)));
+            ControlFlow::Continue(())
+        };
+        self.read_pages(folder, "", PAGE_KEYS_MAX, collect).await?;
+        names.sort_unstable();
+        names.dedup();
+        Ok(names)
+    }
+
+    /// Passes each page of a folder's listing to `collect`, together with the common start of its keys.
+    async fn read_pages(
+        &self,
+        folder: &str,
+        after: &str,
+        keys_wanted: usize,
+        mut collect: impl FnMut(&str, ListResult) -> ControlFlow<()>,
+    ) -> Result<()> {
+        let client = self.clients.current().await?;
+        let mut start = join_key(&self.prefix, folder);
+        if !start.is_empty() {
+            start.push('/');
+        }
+        let mut page_token = None;
+        for _ in 0..PAGES_MAX {
+            let options = PaginatedListOptions {
+                offset: (!after.is_empty() && page_token.is_none()).then(|| format!("{start}{after}")),
+                delimiter: Some("/".into()),
+                max_keys: Some(keys_wanted.clamp(1, PAGE_KEYS_MAX)),
+                page_token,
+                ..PaginatedListOptions::default()
+            };
+            let prefix = Some(start.as_str()).filter(|start| !start.is_empty());
+            let page = client.list_paginated(prefix, options).await.map_err(cause)?;
+            page_token = page.page_token.filter(|token| !token.is_empty());
+            if collect(&start, page.result).is_break() || page_token.is_none() {
+                return Ok(());
+            }
+        }
+        let message = format!("the listing has more than {PAGES_MAX} pages");
+        Err(Error::new(ErrorKind::TooLarge, message))
+    }
+
+    pub(crate) async fn delete(&self, name: &str) -> Result<()> {
+        let (client, path) = (self.clients.current().await?, self.path(name)?);
+        client.delete(&path).await.map_err(cause)
+    }
+}
+
+impl Drop for Multipart {
+    fn drop(&mut self) {
+        let runtime = tokio::runtime::Handle::try_current();
+        let Some(runtime) = runtime.ok().filter(|_| !self.is_complete) else {
+            return;
+        };
+        let (bucket, path, id) = (self.bucket.clone(), self.path.clone(), self.id.clone());
+        // If this fails too, only a lifecycle rule of the bucket removes the parts.
+        runtime.spawn(async move {
+            let client = bucket.clients.current().await?;
+            client.abort_multipart(&path, &id).await.map_err(cause)
+        });
+    }
+}
+
+/// Returns the name of `path` within the folder whose keys begin with `start`, if it is a valid one.
+fn child(start: &str, path: &Path) -> Option<String> {
+    let key: &str = path.as_ref();
+    let name = key.strip_prefix(start).filter(|name| is_segment(name));
+    name.map(str::to_owned)
+}
+
+/// Extracts the transport's error from the library's. Any other error means that a response was malformed.
+fn cause(error: object_store::Error) -> Error {
+    let own = causes(&error).find_map(|cause| cause.downcast_ref::<Error>());
+    own.cloned().unwrap_or_else(|| {
+        let innermost = causes(&error).last().map(ToString::to_string);
+        Error::malformed(&innermost.unwrap_or_default())
+    })
+}

@@ -1,0 +1,136 @@
+//! Builds the S3 client of a bucket, and builds it again when the credentials or the CAs change.
+
+use super::transport::Transport;
+use crate::blocking::Threads;
+use crate::{Error, Result, Settings};
+use aws_credential_types::Credentials;
+use object_store::aws::{AmazonS3, AmazonS3Builder, AwsCredential, Checksum};
+use object_store::{RetryConfig, StaticCredentialProvider};
+use rustls::crypto::aws_lc_rs::default_provider;
+use rustls::{ClientConfig, RootCertStore};
+use rustls_pki_types::CertificateDer;
+use rustls_pki_types::pem::PemObject;
+use std::sync::{Arc, Mutex, PoisonError};
+
+/// The source of a bucket's clients. A client keeps its connections open between requests.
+pub(super) struct Clients {
+    settings: Settings,
+    bucket: String,
+    threads: Threads,
+    newest: Mutex<Option<(Files, AmazonS3)>>,
+}
+
+/// The contents of the files that the settings name.
+#[derive(PartialEq)]
+struct Files {
+    credentials: Credentials,
+    authorities: Option<Vec<CertificateDer<'static>>>,
+}
+
+impl Clients {
+    pub(super) fn new(settings: &Settings, bucket: &str) -> Self {
+        Self {
+            settings: settings.clone(),
+            bucket: bucket.to_owned(),
+            threads: Threads::new(settings.timeout()),
+            newest: Mutex::new(None),
+        }
+    }
+
+    /// Returns a client for what the files contain now.
+    pub(super) async fn current(self: &Arc<Self>) -> Result<AmazonS3> {
+        let clients = Arc::clone(self);
+        let refresh = move || {
+            let files = Files::read(&clients.settings)?;
+            let mut newest = clients.newest.lock().unwrap_or_else(PoisonError::into_inner);
+            if let Some((_, client)) = newest.as_ref().filter(|(known, _)| *known == files) {
+                return Ok(client.clone());
+            }
+            let client = clients.build(&files)?;
+            *newest = Some((files, client.clone()));
+            Ok(client)
+        };
+        self.threads.run(refresh).await
+    }
+
+    fn build(&self, files: &Files) -> Result<AmazonS3> {
+        let settings = &self.settings;
+        let credential = AwsCredential {
+            key_id: files.credentials.access_key_id().to_owned(),
+            secret_key: files.credentials.secret_access_key().to_owned(),
+            token: files.credentials.session_token().map(str::to_owned),
+        };
+        let no_retries = RetryConfig {
+            max_retries: 0,
+            ..RetryConfig::default()
+        };
+        let builder = AmazonS3Builder::new()
+            // With credentials of its own, the library never looks for others.
+            .with_credentials(Arc::new(StaticCredentialProvider::new(credential)))
+            .with_region(&settings.region)
+            .with_bucket_name(&self.bucket)
+            // This makes the library use the endpoint as it is, whether the bucket is in its host or path.
+            .with_virtual_hosted_style_request(true)
+            .with_endpoint(settings.bucket_url(&self.bucket)?)
+            // Buckets with Object Lock reject uploads that have no checksum.
+            .with_checksum_algorithm(Checksum::SHA256)
+            .with_disable_bulk_delete(true)
+            .with_retry(no_retries)
+            .with_http_connector(Transport::new(files.tls(settings)?, settings.timeout()));
+        builder.build().map_err(Error::invalid)
+    }
+}
+
+/// Reads the files as a request would.
+pub(crate) fn check_files(settings: &Settings) -> Result<()> {
+    Files::read(settings)?.tls(settings).map(drop)
+}
+
+impl Files {
+    fn read(settings: &Settings) -> Result<Self> {
+        let path = &settings.credentials_file;
+        let credentials = kms_seal::read_aws_credentials(path, settings.profile.as_deref());
+        let credentials = credentials.map_err(Error::invalid)?;
+        // The client library panics if these cannot be the value of a header.
+        let sent = [Some(credentials.access_key_id()), credentials.session_token()];
+        if !sent
+            .into_iter()
+            .flatten()
+            .flat_map(str::bytes)
+            .all(|byte| byte.is_ascii_graphic())
+        {
+            return Err(Error::invalid(format!(
+                "credentials file {} has a character that is not printable ASCII",
+                path.display()
+            )));
+        }
+        let authorities = settings.ca.as_deref().map(|path| {
+            let pem = kms_text::read_pem(path);
+            let pem = pem.map_err(|error| Error::invalid(format!("CA file {}: {error}", path.display())))?;
+            Ok::<_, Error>(CertificateDer::pem_slice_iter(pem.as_bytes()).flatten().collect())
+        });
+        Ok(Self {
+            credentials,
+            authorities: authorities.transpose()?,
+        })
+    }
+
+    fn tls(&self, settings: &Settings) -> Result<ClientConfig> {
+        let mut trusted = RootCertStore::empty();
+        if settings.uses_tls() {
+            let system = || rustls_native_certs::load_native_certs().certs;
+            trusted.add_parsable_certificates(self.authorities.clone().unwrap_or_else(system));
+            if trusted.is_empty() {
+                let source = settings.ca.as_ref().map(|path| path.display().to_string());
+                return Err(Error::invalid(format!(
+                    "{} has no CA certificate; set object_store.ca to the PEM file of the server's CA",
+                    source.as_deref().unwrap_or("the system's trust store")
+                )));
+            }
+        }
+        let builder = ClientConfig::builder_with_provider(Arc::new(default_provider()))
+            .with_safe_default_protocol_versions()
+            .map_err(Error::invalid)?;
+        Ok(builder.with_root_certificates(trusted).with_no_client_auth())
+    }
+}

@@ -1,0 +1,237 @@
+//! The operations that buckets and folders have in common.
+
+use crate::bucket::Bucket;
+use crate::folder::Folder;
+use crate::location::{check_folder, check_name};
+use crate::{Download, Error, ErrorKind, Location, Result, Settings, Upload};
+use bytes::Bytes;
+use std::ops::Range;
+use std::time::SystemTime;
+
+/// An object in a listing.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Entry {
+    /// The last segment of the object's name.
+    pub name: String,
+    /// The object's size.
+    pub bytes: u64,
+    /// When the object was written, by the clock of the server or the file system.
+    pub modified: SystemTime,
+}
+
+/// What a write does if the object exists.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Mode {
+    Create,
+    Replace,
+}
+
+#[derive(Clone)]
+pub(crate) enum Backend {
+    Folder(Folder),
+    Bucket(Bucket),
+}
+
+/// The objects at one [`Location`].
+///
+/// A name is relative to the location, and has a slash between folders. Each of its segments consists of
+/// letters, digits and `._=+-`, and does not start with a dot. Listings omit objects with other names.
+///
+/// A call retries for about a second at most, so callers need their own retries. A write that failed with
+/// [`ErrorKind::Unreachable`] may still have taken effect.
+#[derive(Clone)]
+pub struct Store {
+    location: Location,
+    pub(crate) backend: Backend,
+}
+
+impl Store {
+    /// Prepares access to a location. It reads no file and contacts no server.
+    ///
+    /// # Errors
+    /// Fails if the location is a bucket and there are no settings.
+    pub fn open(location: &Location, settings: Option<&Settings>) -> Result<Self> {
+        let backend = match (location, settings) {
+            (Location::Folder(path), _) => Backend::Folder(Folder::new(path)),
+            (Location::Bucket { bucket, prefix }, Some(settings)) => {
+                Backend::Bucket(Bucket::new(settings, bucket, prefix))
+            }
+            (Location::Bucket { .. }, None) => {
+                let error = Error::invalid("the configuration has no [object_store] section");
+                return Err(error.during("use", location));
+            }
+        };
+        Ok(Self {
+            location: location.clone(),
+            backend,
+        })
+    }
+
+    /// Returns the store's location.
+    pub const fn location(&self) -> &Location {
+        &self.location
+    }
+
+    /// Whether the location is a folder that does not exist. All other calls fail while that is so.
+    ///
+    /// # Errors
+    /// Fails if the file system does not respond.
+    pub async fn is_missing_folder(&self) -> Result<bool> {
+        match &self.backend {
+            Backend::Folder(folder) => Ok(!folder.exists().await.map_err(self.failed("find", ""))?),
+            Backend::Bucket(_) => Ok(false),
+        }
+    }
+
+    /// Creates the location's folder. A prefix in a bucket needs no creation.
+    ///
+    /// # Errors
+    /// Fails if the folder cannot be created.
+    pub async fn create_folder(&self) -> Result<()> {
+        match &self.backend {
+            Backend::Folder(folder) => folder.create_root().await.map_err(self.failed("create", "")),
+            Backend::Bucket(_) => Ok(()),
+        }
+    }
+
+    /// Writes a new object. It succeeds too if the object exists with the same bytes, so it is safe to
+    /// repeat.
+    ///
+    /// # Errors
+    /// Fails with [`ErrorKind::AlreadyExists`] if the object exists with other bytes.
+    pub async fn create(&self, name: &str, bytes: Bytes) -> Result<()> {
+        let written = match self.write(name, bytes.clone(), Mode::Create).await {
+            Err(error) if error.kind() == ErrorKind::AlreadyExists => {
+                match self.get(name, bytes.len() as u64).await {
+                    Ok(existing) if existing == bytes => Ok(()),
+                    Err(error) if error.kind() != ErrorKind::TooLarge => return Err(error),
+                    _ => Err(Error::already_exists()),
+                }
+            }
+            written => written,
+        };
+        written.map_err(self.failed("write", name))
+    }
+
+    /// Writes an object, and replaces any that has the same name.
+    ///
+    /// # Errors
+    /// Fails if the store cannot be written.
+    pub async fn put(&self, name: &str, bytes: Bytes) -> Result<()> {
+        let written = self.write(name, bytes, Mode::Replace).await;
+        written.map_err(self.failed("write", name))
+    }
+
+    async fn write(&self, name: &str, bytes: Bytes, mode: Mode) -> Result<()> {
+        check_name(name)?;
+        match &self.backend {
+            Backend::Folder(folder) => folder.write(name, bytes, mode).await,
+            Backend::Bucket(bucket) => bucket.write(name, bytes, mode).await,
+        }
+    }
+
+    /// Starts a new object of any size.
+    pub fn upload(&self, name: &str) -> Upload {
+        Upload::new(self, name)
+    }
+
+    /// Reads a whole object.
+    ///
+    /// # Errors
+    /// Fails with [`ErrorKind::NotFound`] if there is no such object, and with [`ErrorKind::TooLarge`] if it
+    /// has more than `bytes_max`.
+    pub async fn get(&self, name: &str, bytes_max: u64) -> Result<Bytes> {
+        let reading = async {
+            check_name(name)?;
+            let bytes = match &self.backend {
+                Backend::Folder(folder) => folder.read(name, 0..bytes_max.saturating_add(1)).await?,
+                Backend::Bucket(bucket) => bucket.get(name, bytes_max).await?,
+            };
+            match bytes.len() as u64 > bytes_max {
+                true => Err(Error::too_large(bytes_max)),
+                false => Ok(bytes),
+            }
+        };
+        reading.await.map_err(self.failed("read", name))
+    }
+
+    /// Reads a part of an object. Returns fewer bytes, or none, if the object ends earlier.
+    ///
+    /// # Errors
+    /// Fails with [`ErrorKind::NotFound`] if there is no such object.
+    pub async fn get_range(&self, name: &str, range: Range<u64>) -> Result<Bytes> {
+        let reading = async {
+            check_name(name)?;
+            match &self.backend {
+                _ if range.is_empty() => Ok(Bytes::new()),
+                Backend::Folder(folder) => folder.read(name, range).await,
+                Backend::Bucket(bucket) => bucket.read(name, range).await,
+            }
+        };
+        reading.await.map_err(self.failed("read", name))
+    }
+
+    /// Opens an object of any size for sequential reading.
+    ///
+    /// # Errors
+    /// Fails with [`ErrorKind::NotFound`] if there is no such object.
+    pub async fn reader(&self, name: &str) -> Result<Download> {
+        Download::start(self, name).await
+    }
+
+    /// Lists the first `limit` objects directly in `folder` whose names sort after `after`, in order. An
+    /// empty `folder` is the location itself, and a subfolder that does not exist has no objects.
+    ///
+    /// # Errors
+    /// Fails if the store cannot be read.
+    pub async fn list(&self, folder: &str, after: Option<&str>, limit: usize) -> Result<Vec<Entry>> {
+        let after = after.unwrap_or_default();
+        let listing = async {
+            check_folder(folder)?;
+            match &self.backend {
+                Backend::Folder(root) => root.list(folder, after, limit).await,
+                Backend::Bucket(bucket) => bucket.list(folder, after, limit).await,
+            }
+        };
+        listing.await.map_err(self.failed("list", folder))
+    }
+
+    /// Lists the names of the subfolders directly in `folder`, in order.
+    ///
+    /// # Errors
+    /// Fails if the store cannot be read.
+    pub async fn folders(&self, folder: &str) -> Result<Vec<String>> {
+        let listing = async {
+            check_folder(folder)?;
+            match &self.backend {
+                Backend::Folder(root) => root.folders(folder).await,
+                Backend::Bucket(bucket) => bucket.folders(folder).await,
+            }
+        };
+        listing.await.map_err(self.failed("list", folder))
+    }
+
+    /// Deletes an object, if it exists. A bucket with versioning keeps it as an older version.
+    ///
+    /// # Errors
+    /// Fails if the store cannot be written.
+    pub async fn delete(&self, name: &str) -> Result<()> {
+        let deleting = async {
+            check_name(name)?;
+            match &self.backend {
+                Backend::Folder(folder) => folder.delete(name).await,
+                Backend::Bucket(bucket) => bucket.delete(name).await,
+            }
+        };
+        match deleting.await {
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
+            deleted => deleted.map_err(self.failed("delete", name)),
+        }
+    }
+
+    /// Returns a closure for `map_err` that names the operation and the object.
+    pub(crate) fn failed(&self, verb: &'static str, name: &str) -> impl FnOnce(Error) -> Error + use<> {
+        let subject = self.location.join(name);
+        move |error| error.during(verb, subject)
+    }
+}

@@ -1,0 +1,161 @@
+//! Responses that a healthy S3 server does not produce on demand.
+
+use super::settings;
+use crate::{ErrorKind, Store};
+use std::io::Write;
+use std::sync::{Arc, Mutex};
+use tempfile::NamedTempFile;
+use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
+use tokio::net::TcpListener;
+
+const TOKEN: &str = "FwoGZXIvYXdzEBYa";
+
+/// A server on loopback that sends fixed responses in order, and then stops responding.
+struct Server {
+    store: Store,
+    requests: Arc<Mutex<Vec<String>>>,
+    credentials: NamedTempFile,
+}
+
+impl Server {
+    async fn start(timeout_s: u64, responses: Vec<String>) -> Self {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap();
+        let mut credentials = NamedTempFile::new().unwrap();
+        let keys = "aws_access_key_id = ID\naws_secret_access_key = SECRET";
+        writeln!(credentials, "{keys}\naws_session_token = {TOKEN}").unwrap();
+        let mut settings = settings(&format!("endpoint = 'http://{address}'\ntimeout_s = {timeout_s}"));
+        credentials.path().clone_into(&mut settings.credentials_file);
+
+        let requests = Arc::new(Mutex::new(Vec::new()));
+        let received = Arc::clone(&requests);
+        tokio::spawn(async move {
+            for response in responses {
+                let mut socket = BufReader::new(listener.accept().await.unwrap().0);
+                let mut head = String::new();
+                while socket.read_line(&mut head).await.unwrap() > 2 {}
+                let length = head
+                    .lines()
+                    .find_map(|line| line.strip_prefix("content-length: "));
+                let mut body = vec![0; length.map_or(0, |length| length.parse().unwrap())];
+                socket.read_exact(&mut body).await.unwrap();
+                received.lock().unwrap().push(head);
+                socket.write_all(response.as_bytes()).await.unwrap();
+            }
+            std::future::pending::<()>().await;
+        });
+        Self {
+            store: Store::open(&"s3://bucket/prefix".parse().unwrap(), Some(&settings)).unwrap(),
+            requests,
+            credentials,
+        }
+    }
+
+    fn requests(&self) -> Vec<String> {
+        self.requests.lock().unwrap().clone()
+    }
+}
+
+fn response(status: u16, body: &str) -> String {
+    let length = body.len();
+    format!(
+        "HTTP/1.1 {status} -\r\nconnection: close\r\netag: \"1\"\r\nlocation: /elsewhere\r\n\
+         content-length: {length}\r\n\r\n{body}"
+    )
+}
+
+fn error(status: u16, code: &str, message: &str) -> String {
+    let body =
+        format!("<Error><Code>{code}</Code><Message>{message}</Message><Token-0>{TOKEN}</Token-0></Error>");
+    response(status, &body)
+}
+
+#[tokio::test]
+async fn error_response_is_described_without_secrets_or_controls() {
+    let message = format!("{TOKEN}\u{1b}[2J\n{}", "x".repeat(5_000));
+    let server = Server::start(60, vec![error(400, "InvalidToken", &message)]).await;
+    let error = server.store.get("a", 9).await.unwrap_err();
+    let text = error.to_string();
+    assert_eq!(error.kind(), ErrorKind::Denied);
+    assert!(text.starts_with("cannot read s3://bucket/prefix/a: the server responded with InvalidToken"));
+    assert!(text.ends_with("check the access key in object_store.credentials_file"));
+    assert!(
+        text.len() < 500 && !text.contains(TOKEN) && !text.contains(char::is_control),
+        "{text}"
+    );
+}
+
+#[tokio::test]
+async fn redirect_is_reported_and_not_followed() {
+    let server = Server::start(60, vec![response(307, ""), response(200, "moved")]).await;
+    let error = server.store.get("a", 9).await.unwrap_err().to_string();
+    assert!(
+        error.contains("HTTP status 307; check object_store.region"),
+        "{error}"
+    );
+    assert_eq!(server.requests().len(), 1);
+}
+
+#[tokio::test]
+async fn brief_failures_are_retried() {
+    let truncated = response(200, "whole").replace("whole", "wh");
+    let responses = vec![error(503, "SlowDown", ""), truncated, response(200, "whole")];
+    let server = Server::start(60, responses).await;
+    assert_eq!(server.store.get("a", 9).await.unwrap(), "whole");
+}
+
+#[tokio::test]
+async fn silent_server_times_out() {
+    let server = Server::start(1, Vec::new()).await;
+    let error = server.store.list("", None, 1).await.unwrap_err();
+    assert_eq!(error.kind(), ErrorKind::Unreachable);
+    assert!(
+        error.to_string().contains("did not respond within 1 s"),
+        "{error}"
+    );
+}
+
+#[tokio::test]
+async fn web_server_is_not_mistaken_for_an_empty_bucket() {
+    let page = "<html><body>Welcome</body></html>";
+    let server = Server::start(60, vec![response(404, page), response(200, page)]).await;
+    let errors = [
+        server.store.get("a", 9).await.unwrap_err(),
+        server.store.list("", None, 1).await.unwrap_err(),
+    ];
+    for error in errors {
+        assert_eq!(error.kind(), ErrorKind::Other);
+        assert!(error.to_string().contains("is an S3 server"), "{error}");
+    }
+}
+
+#[tokio::test]
+async fn server_without_conditional_writes_is_checked_before_writing() {
+    let responses = vec![
+        error(501, "NotImplemented", ""),
+        error(404, "NoSuchKey", ""),
+        response(200, ""),
+    ];
+    let server = Server::start(60, responses).await;
+    server.store.create("a", "new".into()).await.unwrap();
+    let requests = server.requests();
+    assert!(requests[0].contains("if-none-match: *") && requests[1].starts_with("GET /bucket/prefix/a "));
+    assert!(requests[2].starts_with("PUT ") && !requests[2].contains("if-none-match"));
+}
+
+#[tokio::test]
+async fn unusable_credentials_send_no_request() {
+    let server = Server::start(60, vec![response(200, "")]).await;
+    for (text, expected) in [
+        ("", "has no aws_access_key_id"),
+        (
+            "aws_access_key_id = I\u{1}D\naws_secret_access_key = SECRET",
+            "not printable",
+        ),
+    ] {
+        std::fs::write(&server.credentials, text).unwrap();
+        let error = server.store.get("a", 9).await.unwrap_err().to_string();
+        assert!(error.contains(expected) && !error.contains("SECRET"), "{error}");
+    }
+    assert!(server.requests().is_empty());
+}
