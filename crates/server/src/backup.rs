@@ -5,9 +5,11 @@ mod contents;
 mod create;
 mod restore;
 mod schedule;
+mod store;
 mod survivor;
 
 pub use contents::{ContentsError, seals_in, verify};
 pub(crate) use create::BackupCreator;
 pub use restore::{Restored, Source, restore};
-pub(crate) use schedule::{BackupAge, run_schedule};
+pub(crate) use schedule::Backups;
+pub use store::{BackupStore, StoreError, StoredBackup};

@@ -1,9 +1,12 @@
-//! CreateBackup: streams a backup file to the operator, at the pace at which the client reads it.
+//! CreateBackup streams a backup file to the operator, at the pace at which the client reads it. StoreBackup
+//! writes one to the location of the scheduled backups.
 
+use super::TRANSFER_TIMEOUT;
 use super::call::{AdminCall, QUORUM_TIMEOUT};
-use crate::backup::BackupCreator;
+use crate::backup::{BackupCreator, StoreError};
 use crate::errors::OperationError;
 use futures_util::{Stream, stream};
+use kms_domain::KmsError;
 use kms_proto::admin::v1;
 use std::pin::Pin;
 use tokio::time::Instant;
@@ -24,5 +27,51 @@ impl AdminCall {
                 .map_err(Status::internal);
             Some((piece, pieces))
         })))
+    }
+
+    /// Writes a backup as the schedule would. It continues even if the caller stops waiting.
+    pub(super) async fn store_backup(
+        &self,
+        _: v1::StoreBackupRequest,
+    ) -> Result<v1::StoreBackupResponse, OperationError> {
+        let node_id = self.config.node_id;
+        let backups = self.backups.clone().ok_or_else(|| {
+            KmsError::UnsupportedOperation(format!(
+                "node {node_id} has no [backup] section in its configuration; add one, or use --out FILE"
+            ))
+        })?;
+        // A node that lags must not mistake the region for an unfenced one.
+        self.view().await?;
+        let creator = BackupCreator::new(&self.raft, &self.keyring, self.seals.store(), &self.clock);
+        if !creator.is_state_current() {
+            let reason = "the region is fenced or not bootstrapped, so its state must not become the newest \
+                          stored backup; use --out FILE";
+            return Err(KmsError::UnsupportedOperation(reason.to_owned()).into());
+        }
+        let storing = tokio::spawn(Box::pin(async move {
+            let written = backups.write(&creator).await;
+            let written =
+                written.inspect_err(|error| tracing::error!(%error, "the requested backup failed"))?;
+            let pruned = backups.prune(&creator).await;
+            Ok::<_, StoreError>(v1::StoreBackupResponse {
+                location: written.location.to_string(),
+                size_bytes: written.bytes,
+                node_id,
+                warning: pruned
+                    .err()
+                    .map(|error| format!("older backups were kept: {error}")),
+            })
+        }));
+        match tokio::time::timeout(TRANSFER_TIMEOUT, storing).await {
+            Ok(Ok(Ok(response))) => Ok(response),
+            Ok(Ok(Err(error))) => Err(KmsError::DependencyTimeout(format!(
+                "node {node_id} did not store a backup: {error}"
+            ))
+            .into()),
+            Ok(Err(error)) => Err(KmsError::Internal(format!("the backup task failed: {error}")).into()),
+            Err(_) => Err(OperationError::Timeout(format!(
+                "node {node_id} is still writing the backup; `kmsctl status` shows its age when it is complete"
+            ))),
+        }
     }
 }

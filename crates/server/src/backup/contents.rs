@@ -9,12 +9,13 @@ use kms_crypto::CryptoError;
 use kms_crypto::wrap::{BackupId, BackupKey, RootKeyId};
 use kms_domain::State;
 use kms_domain::vocabulary::RegionName;
+use kms_object_store::{Download, Location};
 use kms_raft::{FEATURE_LEVEL, decode_row, state_hash};
 use kms_seal::{Seal, SealError, Seals, Secret, decode_seals};
 use kms_storage::StorageError;
 use std::fs::File;
-use std::io::BufReader;
-use std::path::{Path, PathBuf};
+use std::io::{BufReader, Read};
+use std::path::PathBuf;
 
 /// The data that a region is restored from.
 pub(super) struct Contents {
@@ -36,9 +37,12 @@ pub enum ContentsError {
     /// A file or folder cannot be accessed.
     #[error("{0}: {1}")]
     File(PathBuf, std::io::Error),
+    /// The backup cannot be read from its bucket.
+    #[error(transparent)]
+    Bucket(#[from] kms_object_store::Error),
     /// The backup file is damaged.
     #[error("{0}: {1}")]
-    Damaged(PathBuf, Damage),
+    Damaged(Location, Damage),
     /// The data belongs to another region or cluster.
     #[error("it belongs to region {found} of cluster {cluster}, but the configuration is for {expected}")]
     OtherRegion {
@@ -96,23 +100,28 @@ pub fn seals_in(head: &Head) -> Result<Vec<Seal>, SealError> {
 /// See [`ContentsError`].
 pub async fn verify(
     config: &Config,
-    path: &Path,
+    backup: &Location,
     secret: Option<&Secret>,
 ) -> Result<(State, RootKeyId), ContentsError> {
-    let contents = read(path, config, &seals_of(config), secret).await?;
+    let contents = read(backup, config, &seals_of(config), secret).await?;
     Ok((contents.state, contents.keyring.root().id()))
 }
 
 /// Obtains a backup's root key, and reads and verifies the backup.
 pub(super) async fn read(
-    path: &Path,
+    backup: &Location,
     config: &Config,
     node: &Seals,
     secret: Option<&Secret>,
 ) -> Result<Contents, ContentsError> {
     let (cluster, region) = (config.cluster.as_str(), &config.region);
-    let file = File::open(path).map_err(|error| ContentsError::File(path.to_owned(), error))?;
-    let damaged = |damage| ContentsError::Damaged(path.to_owned(), damage);
+    let file: Box<dyn Read + Send> = match backup {
+        Location::Folder(path) => {
+            Box::new(File::open(path).map_err(|error| ContentsError::File(path.clone(), error))?)
+        }
+        Location::Bucket { .. } => Box::new(Download::open(backup, config.object_store.as_ref()).await?),
+    };
+    let damaged = |damage| ContentsError::Damaged(backup.clone(), damage);
     let mut reader = Reader::open(BufReader::new(file)).map_err(damaged)?;
     let head = reader.head().clone();
     if (head.cluster.as_str(), head.region.as_str()) != (cluster, region.as_str()) {
@@ -141,7 +150,7 @@ pub(super) async fn read(
         ),
     };
     let unsealed = search.run(secret).await;
-    let unsealed = unsealed.map_err(|problem| ContentsError::RootKey(path.to_owned(), problem))?;
+    let unsealed = unsealed.map_err(|problem| ContentsError::RootKey(backup.to_string().into(), problem))?;
     let keyring = keyring_of(unsealed.keys)?;
     let key = BackupKey::unwrap(&keyring.root(), cluster, region, id, &head.wrapped_key)
         .map_err(|_| inconsistent("its root key does not decrypt the backup's key"))?;

@@ -53,6 +53,16 @@ impl BackupCreator {
         }
     }
 
+    /// Whether the region is bootstrapped and not fenced. A fenced region's state is stale: stored among the
+    /// scheduled backups, it would look like the newest one, and could displace a better one.
+    pub(crate) fn is_state_current(&self) -> bool {
+        self.raft
+            .view()
+            .state
+            .region()
+            .is_some_and(|region| !region.fenced)
+    }
+
     /// Returns this node's seals of the current root key, or none if they cannot be read. This reads files.
     pub(super) fn current_seals(&self) -> Vec<Seal> {
         let root_key = self.raft.view().state.root_key_id().map(RootKeyId);

@@ -10,6 +10,7 @@ use crate::seal::offline::seals_of;
 use kms_crypto::wrap::RootKeyId;
 use kms_domain::State;
 use kms_domain::vocabulary::Timestamp;
+use kms_object_store::Location;
 use kms_raft::{NodeId, first_free_node_id, member_ids, write_restored_state};
 use kms_seal::{Seal, Secret};
 use std::path::PathBuf;
@@ -17,8 +18,8 @@ use std::path::PathBuf;
 /// The source of the state to restore.
 #[derive(Debug)]
 pub enum Source {
-    /// A backup file.
-    Backup(PathBuf),
+    /// A backup, in a file or in a bucket.
+    Backup(Location),
     /// The data folder of a surviving node.
     Survivor(PathBuf),
 }
@@ -59,7 +60,7 @@ pub async fn restore(
 ) -> Result<Restored, ContentsError> {
     let node = seals_of(config);
     let contents = match from {
-        Source::Backup(file) => read(file, config, &node, secret).await?,
+        Source::Backup(backup) => read(backup, config, &node, secret).await?,
         Source::Survivor(folder) => read_survivor(folder, config, &node, secret).await?,
     };
     let Contents {
@@ -95,7 +96,7 @@ pub async fn restore(
         Source::Survivor(folder) => Some(folder.as_path()),
         Source::Backup(_) => None,
     };
-    let audit_trails = audit::begin_after_restore(config, survivor, former, now.0).await;
+    let audit_trails = audit::begin_after_restore(config, survivor, former, log_index, now.0).await;
     let restored = Restored {
         audit_trails: audit_trails
             .map_err(|error| ContentsError::Refused(format!("cannot begin the audit trail: {error}")))?,

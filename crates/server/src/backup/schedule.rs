@@ -1,15 +1,14 @@
-//! Scheduled backups: the leader writes them to the configured folder and deletes the oldest ones.
+//! Scheduled backups: the leader writes them to the configured folder or bucket and deletes the oldest ones.
 
-use super::create::{BackupCreator, Pieces};
+use super::create::BackupCreator;
 use super::seals_in;
+use super::store::{BackupStore, StoreError, StoredBackup, timestamp};
 use crate::clock::Clock;
-use crate::config::{Backup, Config};
+use crate::config::Config;
+use crate::object_stores::{Purpose, StoreHealth};
 use jiff::Timestamp;
 use kms_seal::{Provider, Seal};
 use metrics::gauge;
-use std::fs::{self, File};
-use std::io::{self, Write};
-use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use tokio::sync::watch;
@@ -18,6 +17,9 @@ use tokio::time::{Instant, MissedTickBehavior};
 /// How often the node checks whether a backup is due.
 const POLL_INTERVAL: Duration = Duration::from_secs(5);
 
+/// How often a bucket is listed while no backup is due. Providers charge for each listing.
+const BUCKET_LIST_INTERVAL: Duration = Duration::from_secs(30);
+
 /// The longest delay after a failed backup. The delay doubles up to this cap, so that a backup follows soon
 /// after a full disk is cleared.
 const RETRY_DELAY_MAX: Duration = Duration::from_secs(300);
@@ -25,308 +27,299 @@ const RETRY_DELAY_MAX: Duration = Duration::from_secs(300);
 /// The timeout for reading the state to back up.
 const READ_TIMEOUT: Duration = Duration::from_secs(10);
 
-const EXTENSION: &str = ".backup";
+/// How long a backup waits for the one that the node is already writing.
+const TURN_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// The format of the UTC time in a file name.
-const TIME: &str = "%Y%m%dT%H%M%SZ";
-
-/// The age in seconds of the newest backup, as the schedule last measured it: infinite if there is no backup.
-/// Status calls read this instead of the folder, whose mount may hang.
-#[derive(Clone, Default)]
-pub(crate) struct BackupAge(Arc<Mutex<Option<f64>>>);
-
-impl BackupAge {
-    /// Returns the age, or `None` before the first measurement.
-    pub(crate) fn seconds(&self) -> Option<f64> {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn set(&self, seconds: f64) {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some(seconds);
-        gauge!("kms_backup_age_seconds").set(seconds);
-    }
+/// A node's access to its region's stored backups, which the schedule and operators' requests share.
+pub(crate) struct Backups {
+    store: BackupStore,
+    interval: Duration,
+    keep: usize,
+    /// The time of the newest backup that the node knows of.
+    newest: watch::Sender<Option<Timestamp>>,
+    age_s: Mutex<Option<f64>>,
+    /// Held while a backup is written.
+    writing: tokio::sync::Mutex<()>,
 }
 
-/// The backups of one region in a folder.
-#[derive(Clone)]
-struct BackupFolder {
-    folder: PathBuf,
-    prefix: String,
-    node_id: u64,
-    create_folder: bool,
-}
+impl Backups {
+    /// Returns `None` if backups are not configured.
+    pub(crate) fn of(config: &Config) -> Option<Arc<Self>> {
+        let backup = config.backup.as_ref()?;
+        Some(Arc::new(Self {
+            store: BackupStore::open(config).ok()?,
+            interval: Duration::from_secs(u64::from(backup.every_h) * 3_600),
+            keep: backup.keep,
+            newest: watch::Sender::new(None),
+            age_s: Mutex::new(None),
+            writing: tokio::sync::Mutex::new(()),
+        }))
+    }
 
-impl BackupFolder {
-    fn new(config: &Config, backup: &Backup) -> Self {
-        Self {
-            folder: backup.folder.clone(),
-            prefix: format!("{}-{}-", config.cluster, config.region),
-            node_id: config.node_id,
-            create_folder: backup.create_folder,
+    /// Returns the age in seconds of the newest backup, as the schedule last measured it: infinite if there
+    /// is no backup, and `None` before the first measurement. It does not access the store, which may hang.
+    pub(crate) fn age_s(&self) -> Option<f64> {
+        *self.age_s.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Creates backups when they are due, and updates the age metric. The metric is updated independently, so
+    /// it keeps growing while the store hangs.
+    pub(crate) async fn run_schedule(self: Arc<Self>, creator: BackupCreator, health: StoreHealth) {
+        let mut newest = self.newest.subscribe();
+        let report_age = async {
+            loop {
+                drop(tokio::time::timeout(POLL_INTERVAL, newest.changed()).await);
+                let age = newest
+                    .borrow()
+                    .map(|newest| now(&creator.clock).duration_since(newest).as_secs_f64());
+                let age_s = age.unwrap_or(f64::INFINITY);
+                *self.age_s.lock().unwrap_or_else(PoisonError::into_inner) = Some(age_s);
+                gauge!("kms_backup_age_seconds").set(age_s);
+            }
+        };
+        let schedule = Schedule {
+            backups: &self,
+            creator: &creator,
+            listed_at: None,
+            carried: None,
+            must_prune: false,
+        };
+        tokio::join!(Box::pin(schedule.run(&health)), report_age);
+    }
+
+    /// Writes a backup that contains every acknowledged change, after any that this node is already writing.
+    pub(crate) async fn write(&self, creator: &BackupCreator) -> Result<StoredBackup, StoreError> {
+        let busy = |_| StoreError::Other("another backup is still being written".to_owned());
+        let turn = tokio::time::timeout(TURN_TIMEOUT, self.writing.lock());
+        let _writing = turn.await.map_err(busy)?;
+        // Names have no fraction of a second.
+        if self.newest().map(Timestamp::as_second) == Some(now(&creator.clock).as_second()) {
+            tokio::time::sleep(Duration::from_secs(1)).await;
         }
+        let time = Timestamp::from_second(now(&creator.clock).as_second()).unwrap_or(Timestamp::MAX);
+        let pieces = creator.begin(Instant::now() + READ_TIMEOUT).await;
+        let pieces = pieces.map_err(|error| StoreError::Other(error.to_string()))?;
+        let written = self.store.write(pieces, time).await?;
+        self.newest.send_replace(Some(time));
+        tracing::info!(file = %written.location, "the region was backed up");
+        Ok(written)
     }
 
-    /// Lists this region's backups, oldest first, with the time from each file name. Ignores backups dated
-    /// after `now`, which a wrong clock produced.
-    fn list_until(&self, now: Timestamp) -> io::Result<Vec<(Timestamp, PathBuf)>> {
-        let mut found = Vec::new();
-        for entry in fs::read_dir(&self.folder)? {
-            let path = entry?.path();
-            let name = path.file_name().and_then(|name| name.to_str());
-            let time = name
-                .and_then(|name| name.strip_prefix(&self.prefix)?.strip_suffix(EXTENSION))
-                .and_then(|time| Timestamp::strptime(format!("{TIME}%z"), format!("{time}+0000")).ok());
-            found.extend(time.filter(|time| *time <= now).map(|time| (time, path)));
-        }
-        found.sort();
-        Ok(found)
-    }
-
-    /// Returns the time of the newest backup.
-    fn newest(&self, now: Timestamp) -> Option<Timestamp> {
-        Some(self.list_until(now).ok()?.pop()?.0)
-    }
-
-    /// Returns the seals that the newest backup carries, or `None` if it cannot be read.
-    fn newest_seals(&self, now: Timestamp) -> Option<Vec<Seal>> {
-        let file = File::open(self.list_until(now).ok()?.pop()?.1).ok()?;
-        seals_in(kms_backup::Reader::open(io::BufReader::new(file)).ok()?.head()).ok()
-    }
-
-    /// Creates the folder if it is missing and that is allowed. A missing folder often means a missing mount.
-    fn ensure_folder(&self) -> io::Result<()> {
-        if self.folder.try_exists()? {
+    /// Deletes all but the newest `keep` backups.
+    pub(crate) async fn prune(&self, creator: &BackupCreator) -> Result<(), StoreError> {
+        let reader = creator.clone();
+        let has_seals = tokio::task::spawn_blocking(move || !reader.current_seals().is_empty());
+        // A backup without seals may be impossible to open, so it must not displace others.
+        if !has_seals.await.unwrap_or(false) {
+            tracing::error!("keeping all older backups, because this node has lost its seals");
             return Ok(());
         }
-        if !self.create_folder {
-            let reason = "the folder does not exist, and backup.create_folder is false: mount or create it";
-            return Err(io::Error::new(io::ErrorKind::NotFound, reason));
-        }
-        tracing::warn!(
-            folder = %self.folder.display(),
-            "creating the missing backup folder; if a mount is absent, backups now go to the local disk. \
-             Set backup.create_folder = false to prevent that"
-        );
-        fs::create_dir_all(&self.folder)
+        self.store.prune(now(&creator.clock), self.keep).await
     }
 
-    /// Writes a backup, and then deletes all but the newest `keep`. The file gets its final name only when it
-    /// is complete and durable.
-    fn write(&self, mut pieces: Pieces, now: Timestamp, keep: usize) -> io::Result<PathBuf> {
-        self.ensure_folder()?;
-        let path = self
-            .folder
-            .join(format!("{}{}{EXTENSION}", self.prefix, now.strftime(TIME)));
-        // Each node reuses one temporary name, so a file left by a crash is overwritten.
-        let unfinished = self
-            .folder
-            .join(format!("{}unfinished-{}", self.prefix, self.node_id));
-        let written = write_all(&unfinished, &mut pieces).and_then(|()| fs::rename(&unfinished, &path));
-        if let Err(error) = written {
-            // The file may not exist. If removing it fails, the next backup overwrites it.
-            let _ = fs::remove_file(&unfinished);
-            return Err(error);
-        }
-        File::open(&self.folder)?.sync_all()?;
-        let backups = self.list_until(now)?;
-        for (_, old) in backups.iter().take(backups.len().saturating_sub(keep)) {
-            fs::remove_file(old)?;
-        }
-        Ok(path)
+    fn newest(&self) -> Option<Timestamp> {
+        *self.newest.borrow()
     }
-}
-
-fn write_all(path: &Path, pieces: &mut Pieces) -> io::Result<()> {
-    use std::os::unix::fs::OpenOptionsExt;
-    let file = File::options()
-        .write(true)
-        .create(true)
-        .truncate(true)
-        .mode(0o600)
-        .open(path)?;
-    let mut writer = kms_backup::PeriodicSyncWriter::new(&file);
-    while let Some(piece) = pieces.blocking_recv() {
-        writer.write_all(&piece.map_err(io::Error::other)?)?;
-    }
-    file.sync_all()
 }
 
 /// Returns the current time, which follows the region's time if this node's clock is wrong.
 fn now(clock: &Clock) -> Timestamp {
-    let now = i64::try_from(clock.now().0).unwrap_or(i64::MAX);
-    Timestamp::from_millisecond(now).unwrap_or(Timestamp::MAX)
+    timestamp(clock.now().0)
 }
 
-/// Creates backups when they are due, and updates the backup age metric. Returns immediately if backups are
-/// not configured.
-///
-/// The metric is updated independently, so it keeps growing if the folder is on a hung network mount. Such a
-/// mount blocks only one thread.
-pub(crate) async fn run_schedule(creator: BackupCreator, config: Config, reported: BackupAge) {
-    let Some(backup) = &config.backup else {
-        return;
-    };
-    let (found, mut newest) = watch::channel(None);
-    let report_age = async {
+/// The step of a round that failed.
+enum Failed {
+    List(StoreError),
+    Write(StoreError),
+    Prune(StoreError),
+}
+
+/// The state of the task that creates backups when they are due.
+struct Schedule<'a> {
+    backups: &'a Backups,
+    creator: &'a BackupCreator,
+    /// When the store was last listed. It is `None` after a failure, so that the next round tries the store.
+    listed_at: Option<Instant>,
+    /// The time and the seals of the backup whose header was read last.
+    carried: Option<(Timestamp, Vec<Seal>)>,
+    /// Whether the backups that the last one displaced are still to be deleted.
+    must_prune: bool,
+}
+
+impl Schedule<'_> {
+    async fn run(mut self, health: &StoreHealth) {
+        let location = self.backups.store.location().clone();
+        let mut failures = 0;
+        let mut tick = tokio::time::interval(POLL_INTERVAL);
+        tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
-            drop(tokio::time::timeout(POLL_INTERVAL, newest.changed()).await);
-            let age = newest
-                .borrow()
-                .map(|newest| now(&creator.clock).duration_since(newest).as_secs_f64());
-            reported.set(age.unwrap_or(f64::INFINITY));
-        }
-    };
-    tokio::join!(create_when_due(&creator, &config, backup, &found), report_age);
-}
-
-/// Creates a backup whenever the newest one is older than the interval, the root key or a seal, while this
-/// node is the leader and the region is not fenced.
-async fn create_when_due(
-    creator: &BackupCreator,
-    config: &Config,
-    backup: &Backup,
-    found: &watch::Sender<Option<Timestamp>>,
-) {
-    let interval = Duration::from_secs(u64::from(backup.every_h) * 3_600);
-    let mut pause = Duration::ZERO;
-    let mut tick = tokio::time::interval(POLL_INTERVAL);
-    tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    loop {
-        tick.tick().await;
-        let (backups, now) = (BackupFolder::new(config, backup), now(&creator.clock));
-        let listed = backups.clone();
-        let newest = tokio::task::spawn_blocking(move || listed.newest(now))
-            .await
-            .ok()
-            .flatten();
-        found.send_replace(newest);
-        // A fenced region's state is stale. Its backup would look like the newest one, and could displace a
-        // better one.
-        let serves = creator
-            .raft
-            .view()
-            .state
-            .region()
-            .is_some_and(|region| !region.fenced);
-        if !(serves && creator.raft.is_leader()) {
-            continue;
-        }
-        if let Some(newest) = newest
-            && now.duration_since(newest).unsigned_abs() < interval
-            && !is_outdated(creator, &backups, newest, now).await
-        {
-            continue;
-        }
-        let created = match creator.begin(Instant::now() + READ_TIMEOUT).await {
-            Ok(pieces) => {
-                let (creator, keep) = (creator.clone(), backup.keep);
-                let writing = tokio::task::spawn_blocking(move || {
-                    // A backup without seals may be impossible to open, so it must not displace others.
-                    if creator.current_seals().is_empty() {
-                        tracing::error!("keeping all older backups, because this node has lost its seals");
-                        return backups.write(pieces, now, usize::MAX);
+            tick.tick().await;
+            let (error, delay_max) = match self.round().await {
+                Ok(()) => {
+                    failures = 0;
+                    if location.is_bucket() {
+                        health.succeeded(Purpose::Backup);
                     }
-                    backups.write(pieces, now, keep)
-                });
-                let written = writing
-                    .await
-                    .map_err(io::Error::other)
-                    .and_then(|written| written);
-                written.map_err(|error| error.to_string())
+                    continue;
+                }
+                Err(Failed::List(error)) => (error, BUCKET_LIST_INTERVAL),
+                Err(Failed::Write(error)) => {
+                    tracing::error!(%location, %error, "the scheduled backup failed");
+                    (error, RETRY_DELAY_MAX)
+                }
+                Err(Failed::Prune(error)) => {
+                    tracing::error!(%error, "cannot delete old backups");
+                    (error, RETRY_DELAY_MAX)
+                }
+            };
+            // A folder that cannot be used shows as a missing or old backup instead.
+            if location.is_bucket() && matches!(error, StoreError::Store(_)) {
+                health.failed(Purpose::Backup, &error);
             }
-            Err(error) => Err(error.to_string()),
-        };
-        match created {
-            Ok(file) => {
-                found.send_replace(Some(now));
-                pause = Duration::ZERO;
-                tracing::info!(file = %file.display(), "the region was backed up");
-            }
-            Err(error) => {
-                tracing::error!(folder = %backup.folder.display(), %error, "the scheduled backup failed");
-                tokio::time::sleep(pause).await;
-                pause = RETRY_DELAY_MAX.min(POLL_INTERVAL.max(pause * 2));
+            self.listed_at = None;
+            tokio::time::sleep(retry_delay(failures).min(delay_max)).await;
+            failures = failures.saturating_add(1);
+        }
+    }
+
+    async fn round(&mut self) -> Result<(), Failed> {
+        let is_recent = |at: Instant| at.elapsed() < BUCKET_LIST_INTERVAL;
+        let is_known = self.backups.store.location().is_bucket() && self.listed_at.is_some_and(is_recent);
+        // A backup that seems due may have been written by another node since the last listing.
+        if !is_known || self.must_write().await {
+            self.find_newest().await.map_err(Failed::List)?;
+            if self.must_write().await {
+                self.backups.write(self.creator).await.map_err(Failed::Write)?;
+                self.must_prune = true;
             }
         }
+        if self.must_prune && self.is_writer() {
+            self.backups.prune(self.creator).await.map_err(Failed::Prune)?;
+        }
+        self.must_prune = false;
+        Ok(())
+    }
+
+    async fn find_newest(&mut self) -> Result<(), StoreError> {
+        let store = &self.backups.store;
+        let times = match store.times_until(now(&self.creator.clock)).await {
+            // A missing folder has no backups. The next one creates it, or reports why it cannot.
+            Err(_) if !store.location().is_bucket() => Vec::new(),
+            times => times?,
+        };
+        self.backups.newest.send_replace(times.last().copied());
+        self.listed_at = Some(Instant::now());
+        Ok(())
+    }
+
+    fn is_writer(&self) -> bool {
+        self.creator.raft.is_leader() && self.creator.is_state_current()
+    }
+
+    /// Whether this node is the writer, and the newest backup is older than the interval, the root key or a
+    /// seal.
+    async fn must_write(&mut self) -> bool {
+        // An operator's request may be writing a backup right now.
+        if !self.is_writer() || self.backups.writing.try_lock().is_err() {
+            return false;
+        }
+        let Some(newest) = self.backups.newest() else {
+            return true;
+        };
+        let creator = self.creator.clone();
+        let seals =
+            tokio::task::spawn_blocking(move || (creator.seals_changed_at(), creator.current_seals()));
+        let (changed_at, current) = seals.await.unwrap_or_default();
+        let changed_at = changed_at.map(|time| timestamp(time.0));
+        is_due(
+            newest,
+            now(&self.creator.clock),
+            self.backups.interval,
+            changed_at,
+        ) || self.lacks_a_seal(newest, current).await
+    }
+
+    /// Whether the backup of `time` lacks one of the `current` seals. Shares and passphrases are stored some
+    /// time after their creation, so a later backup can lack them. An unreadable backup lacks none.
+    async fn lacks_a_seal(&mut self, time: Timestamp, mut current: Vec<Seal>) -> bool {
+        current.retain(|seal| seal.provider() != Provider::File);
+        if current.is_empty() {
+            return false;
+        }
+        if self.carried.as_ref().is_none_or(|(known, _)| *known != time) {
+            let head = self.backups.store.head(time).await.ok();
+            self.carried = head.and_then(|head| Some((time, seals_in(&head).ok()?)));
+        }
+        self.carried.as_ref().is_some_and(|(_, carried)| {
+            let is_carried = |seal: &Seal| carried.iter().any(|other| other.name == seal.name);
+            !current.iter().all(is_carried)
+        })
     }
 }
 
-/// Whether the newest backup, which was written at `newest`, predates the root key or lacks one of its seals.
-async fn is_outdated(
-    creator: &BackupCreator,
-    backups: &BackupFolder,
+/// Whether the backup of `newest` is as old as the interval, or may predate the last change of the seals.
+fn is_due(
     newest: Timestamp,
     now: Timestamp,
+    interval: Duration,
+    seals_changed_at: Option<Timestamp>,
 ) -> bool {
-    let (creator, backups) = (creator.clone(), backups.clone());
-    let checked = tokio::task::spawn_blocking(move || {
-        let changed = creator.seals_changed_at();
-        let second = changed.and_then(|time| i64::try_from(time.0 / 1_000).ok());
-        // The current second is excluded, because a backup's name has no fraction of a second.
-        if second.is_some_and(|second| (newest.as_second()..now.as_second()).contains(&second)) {
-            return true;
-        }
-        // Shares and passphrases are stored some time after their creation, so a later backup can lack them.
-        let mut current = creator.current_seals();
-        current.retain(|seal| seal.provider() != Provider::File);
-        let lacks_one = |carried: Vec<Seal>| {
-            let is_carried = |seal: &Seal| carried.iter().any(|other| other.name == seal.name);
-            !current.iter().all(is_carried)
-        };
-        !current.is_empty() && backups.newest_seals(now).is_some_and(lacks_one)
-    });
-    checked.await.unwrap_or(false)
+    // The current second is excluded, because a backup's name has no fraction of a second.
+    let since_newest = newest.as_second()..now.as_second();
+    now.duration_since(newest).unsigned_abs() >= interval
+        || seals_changed_at.is_some_and(|time| since_newest.contains(&time.as_second()))
+}
+
+/// Returns the pause after a failure that follows `earlier_failures` others, before its cap is applied.
+fn retry_delay(earlier_failures: u32) -> Duration {
+    match earlier_failures.checked_sub(1) {
+        None => Duration::ZERO,
+        Some(doublings) => POLL_INTERVAL.saturating_mul(2_u32.saturating_pow(doublings)),
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn at(day: u8) -> Timestamp {
-        format!("2026-03-{day:02}T10:00:00Z").parse().unwrap()
-    }
+    const HOUR: Duration = Duration::from_secs(3_600);
 
-    fn backups(folder: &Path, region: &str) -> BackupFolder {
-        BackupFolder {
-            folder: folder.to_owned(),
-            prefix: format!("concord-{region}-"),
-            node_id: 1,
-            create_folder: true,
-        }
-    }
-
-    fn write(backups: &BackupFolder, day: u8, keep: usize) -> io::Result<PathBuf> {
-        let (pieces, receiver) = tokio::sync::mpsc::channel(1);
-        pieces.try_send(Ok(vec![day])).unwrap();
-        drop(pieces);
-        backups.write(receiver, at(day), keep)
+    fn at(time: &str) -> Timestamp {
+        format!("2026-03-01T{time}Z").parse().unwrap()
     }
 
     #[test]
-    fn region_counts_and_removes_only_its_own_backups() {
-        let folder = tempfile::tempdir().unwrap();
-        let (short, long) = (backups(folder.path(), "eu"), backups(folder.path(), "eu-west"));
-        for day in 1..=3 {
-            write(&long, day + 5, 2).unwrap();
-            write(&short, day, 2).unwrap();
+    fn backup_is_due_exactly_after_the_interval() {
+        for (now, expected) in [
+            ("10:00:00", false),
+            ("10:59:59.999", false),
+            ("11:00:00", true),
+            ("23:00:00", true),
+        ] {
+            assert_eq!(is_due(at("10:00:00"), at(now), HOUR, None), expected, "{now}");
         }
-        assert_eq!(short.newest(at(4)), Some(at(3)));
-        for backups in [&short, &long] {
-            assert_eq!(backups.list_until(at(20)).unwrap().len(), 2);
+    }
+
+    /// A change in the second of the newest backup may have followed it. One in the current second waits, so
+    /// that the next backup is certain to be later.
+    #[test]
+    fn change_of_seals_makes_a_backup_due_in_the_next_second() {
+        for (changed, expected) in [
+            ("09:59:59.999", false),
+            ("10:00:00.500", true),
+            ("10:04:59.999", true),
+            ("10:05:00.100", false),
+            ("10:30:00", false),
+        ] {
+            let is_due = is_due(at("10:00:00"), at("10:05:00.900"), HOUR, Some(at(changed)));
+            assert_eq!(is_due, expected, "{changed}");
         }
     }
 
     #[test]
-    fn backup_dated_in_the_future_is_ignored() {
-        let folder = tempfile::tempdir().unwrap();
-        let backups = backups(folder.path(), "eu");
-        let wrong = write(&backups, 25, 2).unwrap();
-        assert_eq!(backups.newest(at(3)), None);
-        for day in 1..=3 {
-            write(&backups, day, 2).unwrap();
-        }
-        assert_eq!(backups.newest(at(3)), Some(at(3)));
-        assert_eq!(backups.list_until(at(3)).unwrap().len(), 2);
-        assert!(wrong.exists());
+    fn retry_delay_doubles_up_to_its_cap() {
+        let delay_s = |failures| retry_delay(failures).min(RETRY_DELAY_MAX).as_secs();
+        let delays = [0, 1, 2, 3, 6, 7, u32::MAX].map(delay_s);
+        assert_eq!(delays, [0, 5, 10, 20, 160, 300, 300]);
     }
 }

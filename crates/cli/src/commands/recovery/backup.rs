@@ -1,20 +1,22 @@
-//! `kmsctl backup`: creates and verifies backup files.
+//! `kmsctl backup`: creates and verifies backups.
 
 use std::fs::File;
-use std::io::{BufReader, Write};
+use std::io::{self, BufReader, Write};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::Subcommand;
-use kms_backup::{Checked, FRAME_BYTES_MAX, check};
+use kms_backup::{Checked, Damage, FRAME_BYTES_MAX, check};
+use kms_object_store::{Download, Location, Settings};
 use kms_proto::admin::v1::admin_client::AdminClient;
-use kms_proto::admin::v1::{BackupPiece, CreateBackupRequest};
+use kms_proto::admin::v1::{BackupPiece, CreateBackupRequest, StoreBackupRequest};
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 use tonic::Streaming;
 
 use crate::atomic_file::{AtomicFile, cannot_write};
 use crate::connection::Repeat;
+use crate::exit_code::ExitCode;
 use crate::failure::Failure;
 use crate::output::Column;
 use crate::session::Session;
@@ -23,28 +25,39 @@ use crate::{json as message, output};
 /// The time limit for the backup stream to start.
 const TIMEOUT: Duration = Duration::from_secs(30);
 
+/// The time limit for a node to store a backup. The node itself responds after two minutes at most.
+const STORE_TIMEOUT: Duration = Duration::from_secs(135);
+
 /// Commands on backups.
 #[derive(Debug, Subcommand)]
 pub(crate) enum BackupCommand {
-    /// Back up the region's state to a file while the region keeps serving requests
+    /// Back up the region's state to a file or to the backup store, while the region keeps serving requests
     #[command(after_help = "\
 The backup can be decrypted only with the region's current root key. It carries that key's seals, but never a
 root key file, so keep the shares, the passphrase or that file as well. `kmsd restore` restores a region from it.
 
-Example:
-  kmsctl -c us-east-1 backup create --out us-east-1.backup")]
+Examples:
+  kmsctl -c us-east-1 backup create --out us-east-1.backup
+  kmsctl -c us-east-1 backup create --to-store")]
     Create {
         /// File to create; it must not exist, and appears only when it is complete
-        #[arg(long, value_name = "FILE")]
-        out: PathBuf,
+        #[arg(long, value_name = "FILE", required_unless_present = "to_store")]
+        out: Option<PathBuf>,
+        /// Let a node write it to the folder or bucket of the scheduled backups, where it counts towards
+        /// backup.keep
+        #[arg(long, conflicts_with = "out")]
+        to_store: bool,
     },
     /// Verify that a backup is complete and signed by its region
     #[command(after_help = "\
 This needs no root key. To check that the contents can also be decrypted, run `kmsd verify-backup`.
 Exits with status 8 if the backup is damaged.")]
     Verify {
-        /// Backup file
-        file: PathBuf,
+        /// Backup file, or s3://BUCKET/PREFIX/NAME
+        backup: Location,
+        /// For a backup in a bucket: a TOML file with an [object_store] section, such as a node's kmsd.toml
+        #[arg(long, value_name = "FILE")]
+        object_store: Option<PathBuf>,
     },
 }
 
@@ -62,12 +75,19 @@ const BACKUP: &[Column] = &[
     ("opened by", "/OpenedBy"),
 ];
 
+const STORED: &[Column] = &[
+    ("backup", "/Location"),
+    ("size (B)", "/SizeBytes"),
+    ("written by node", "/NodeId"),
+];
+
 impl BackupCommand {
     /// Runs the command. Only `create` contacts the region.
     pub(crate) async fn run(&self, session: &Session) -> Result<(), Failure> {
         let checked = match self {
-            Self::Create { out } => create(session, out).await?,
-            Self::Verify { file } => check_file(file)?,
+            Self::Create { out: Some(out), .. } => create(session, out).await?,
+            Self::Create { out: None, .. } => return store(session).await,
+            Self::Verify { backup, object_store } => verify(backup, object_store.as_deref()).await?,
         };
         let value = summary_json(&checked);
         output::print(session.format(), &json!({ "Backup": value }), || {
@@ -95,6 +115,50 @@ async fn create(session: &Session, out: &Path) -> Result<Checked, Failure> {
     let checked = check_file(file.path())?;
     file.finish()?;
     Ok(checked)
+}
+
+/// Has a node write a backup to its configured location.
+async fn store(session: &Session) -> Result<(), Failure> {
+    let send = async |channel, request| AdminClient::new(channel).store_backup(request).await;
+    let connection = session.admin(STORE_TIMEOUT)?;
+    let stored = connection.call(Repeat::Unsafe, StoreBackupRequest {}, send).await;
+    let stored = stored.map_err(|failure| match failure.exit_code() {
+        // The general advice for these is to repeat the request id, which has no effect on this call.
+        ExitCode::Unavailable if !matches!(failure, Failure::Unreachable { .. }) => {
+            Failure::BackupNotStored(failure.to_string())
+        }
+        _ => failure,
+    })?;
+    let value = message::of(&stored);
+    output::print(session.format(), &json!({ "Backup": value }), || {
+        let warning = stored
+            .warning
+            .iter()
+            .map(|warning| format!("\nWarning: {warning}"));
+        output::record(&value, STORED) + &warning.collect::<String>()
+    })
+}
+
+async fn verify(backup: &Location, object_store: Option<&Path>) -> Result<Checked, Failure> {
+    let usage = |text: &str| Failure::Usage(text.to_owned());
+    let settings = match (backup, object_store) {
+        (Location::Folder(file), None) => return check_file(file),
+        (Location::Folder(_), Some(_)) => {
+            return Err(usage("--object-store applies only to an s3:// backup"));
+        }
+        (_, None) => return Err(usage("an s3:// backup needs --object-store FILE")),
+        (_, Some(file)) => Settings::load(file).map_err(|error| usage(&error.to_string()))?,
+    };
+    let failed = || Failure::local("the backup was not verified");
+    let download = Box::pin(Download::open(backup, Some(&settings))).await;
+    let download = download.map_err(io::Error::other).map_err(failed())?;
+    let checked = tokio::task::spawn_blocking(move || check(download)).await;
+    match checked.map_err(io::Error::other).map_err(failed())? {
+        Ok(checked) => Ok(checked),
+        // An interrupted download says nothing about the backup.
+        Err(Damage::Io(error)) => Err(failed()(error)),
+        Err(damage) => Err(Failure::Damaged(format!("{backup}: {damage}"))),
+    }
 }
 
 fn check_file(path: &Path) -> Result<Checked, Failure> {

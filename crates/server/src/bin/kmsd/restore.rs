@@ -1,9 +1,10 @@
-//! `kmsd restore` and `kmsd verify-backup`. `kms_server::backup` does the work.
+//! `kmsd restore`, `kmsd verify-backup` and `kmsd list-backups`. `kms_server::backup` does the work.
 
 use anyhow::Context;
 use clap::Args;
+use kms_object_store::Location;
 use kms_seal::{Provider, Secret, Settings};
-use kms_server::backup::{self, Restored, Source};
+use kms_server::backup::{self, BackupStore, Restored, Source};
 use kms_server::clock::Clock;
 use kms_server::config::Config;
 use kms_server::memory;
@@ -47,9 +48,12 @@ pub(crate) struct Restore {
 #[derive(Args)]
 #[group(required = true, multiple = false, id = "source")]
 struct RestoreSource {
-    /// The backup file
+    /// The backup: a file, or s3://BUCKET/PREFIX/NAME on the server of [object_store]
     #[arg(long, value_name = "BACKUP")]
-    from: Option<PathBuf>,
+    from: Option<Location>,
+    /// Use the region's newest backup in backup.folder or backup.url
+    #[arg(long)]
+    from_newest: bool,
     /// The data folder of a stopped node of the region, which is only read. Choose the node that was in
     /// contact with the others most recently
     #[arg(long, value_name = "FOLDER")]
@@ -59,7 +63,7 @@ struct RestoreSource {
 impl Restore {
     pub(crate) fn run(&self) -> anyhow::Result<()> {
         let config = crate::load(&self.config)?;
-        memory::protect(config.mode)?;
+        memory::protect(config.mode, config.memory)?;
         let listens = config.raft.listen;
         let address = match &self.raft_address {
             Some(address) => address.clone(),
@@ -69,9 +73,13 @@ impl Restore {
             None => listens.to_string(),
         };
         let source = match (&self.source.from, &self.source.from_survivor) {
-            (Some(file), _) => Source::Backup(file.clone()),
-            (None, Some(folder)) => Source::Survivor(folder.clone()),
-            (None, None) => anyhow::bail!("--from or --from-survivor is required"),
+            (_, Some(folder)) => Source::Survivor(folder.clone()),
+            (Some(backup), None) => Source::Backup(backup.clone()),
+            (None, None) => {
+                let newest = newest_backup(&config).context("nothing was restored")?;
+                writeln!(std::io::stdout(), "The newest backup is {newest}.")?;
+                Source::Backup(newest)
+            }
         };
         let secret = self.secret.read().context("nothing was restored")?;
         let now = Clock::new(&config.data_dir).own();
@@ -81,6 +89,13 @@ impl Restore {
             .context("nothing was restored")?;
         report(&config, restored)
     }
+}
+
+fn newest_backup(config: &Config) -> anyhow::Result<Location> {
+    let store = BackupStore::open(config)?;
+    let finding = Box::pin(store.newest_to_restore(jiff::Timestamp::now()));
+    let found = crate::runtime()?.block_on(finding);
+    found.context("cannot choose the newest backup (`kmsd list-backups` shows all)")
 }
 
 fn report(config: &Config, restored: Restored) -> anyhow::Result<()> {
@@ -139,27 +154,58 @@ pub(crate) struct VerifyBackup {
     /// Use only this root key file, such as one from before a rotation
     #[arg(long, value_name = "FILE", conflicts_with = "secret")]
     root_key_file: Option<PathBuf>,
-    /// The backup file
-    file: PathBuf,
+    /// Verify the region's newest backup in backup.folder or backup.url
+    #[arg(long, conflicts_with = "backup")]
+    newest: bool,
+    /// The backup: a file, or s3://BUCKET/PREFIX/NAME on the server of [object_store]
+    #[arg(required_unless_present = "newest")]
+    backup: Option<Location>,
 }
 
 impl VerifyBackup {
     pub(crate) fn run(&self) -> anyhow::Result<()> {
         let mut config = crate::load(&self.config)?;
-        memory::protect(config.mode)?;
+        memory::protect(config.mode, config.memory)?;
         if let Some(path) = self.root_key_file.clone() {
             config.seal.entries = [(Provider::File.into(), Settings::File { path })].into();
         }
+        let location = self.backup.clone().map_or_else(|| newest_backup(&config), Ok)?;
         let secret = self.secret.read()?;
-        let verifying = Box::pin(backup::verify(&config, &self.file, secret.as_ref()));
+        let verifying = Box::pin(backup::verify(&config, &location, secret.as_ref()));
         let (state, root_key) = crate::runtime()?.block_on(verifying)?;
         writeln!(
             std::io::stdout(),
-            "{} is intact: decrypted {} and {} with root key {root_key}",
-            self.file.display(),
+            "{location} is intact: decrypted {} and {} with root key {root_key}",
             count(state.key_count(), "key"),
             count(state.access_key_count(), "access key")
         )?;
+        Ok(())
+    }
+}
+
+#[derive(Args)]
+pub(crate) struct ListBackups {
+    /// The configuration file of any node in the region
+    #[arg(long)]
+    config: PathBuf,
+}
+
+impl ListBackups {
+    pub(crate) fn run(&self) -> anyhow::Result<()> {
+        let config = crate::load(&self.config)?;
+        let store = BackupStore::open(&config)?;
+        let backups = crate::runtime()?.block_on(Box::pin(store.list()))?;
+        let mut out = std::io::stdout().lock();
+        if backups.is_empty() {
+            writeln!(out, "{} has no backup of {}", store.location(), config.region)?;
+        }
+        for backup in backups {
+            writeln!(
+                out,
+                "{}  {:>11} bytes  {}",
+                backup.time, backup.bytes, backup.location
+            )?;
+        }
         Ok(())
     }
 }
