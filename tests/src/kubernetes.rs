@@ -68,8 +68,9 @@ impl ApiServer {
         write_credentials(folder, ports.base())?;
         let (client, peer) = (etcd_url(&ports), format!("http://127.0.0.1:{}", ports.base() + 2));
         let etcd_flags = format!(
-            "--data-dir etcd --unsafe-no-fsync --listen-client-urls {client} --advertise-client-urls {client} \
-             --listen-peer-urls {peer} --initial-advertise-peer-urls {peer} --initial-cluster default={peer}"
+            "--data-dir etcd --unsafe-no-fsync --listen-client-urls {client} \
+             --advertise-client-urls {client} --listen-peer-urls {peer} \
+             --initial-advertise-peer-urls {peer} --initial-cluster default={peer}"
         );
         let mut started = Self {
             _etcd: spawn(folder, "etcd", &etcd_flags, &[])?,
@@ -184,8 +185,9 @@ fn spawn_server(folder: &Path, ports: &PortBlock, arguments: &[&str]) -> anyhow:
         "--etcd-servers {etcd} --bind-address 127.0.0.1 --advertise-address 127.0.0.1 --secure-port {port} \
          --endpoint-reconciler-type none --service-cluster-ip-range 10.96.0.0/24 --tls-cert-file address.pem \
          --tls-private-key-file address-key.pem --tls-sni-cert-key name.pem,name-key.pem \
-         --token-auth-file tokens.csv --authorization-mode RBAC --service-account-issuer https://localhost:{port} \
-         --service-account-key-file service-accounts.key --service-account-signing-key-file service-accounts.key"
+         --token-auth-file tokens.csv --authorization-mode RBAC \
+         --service-account-issuer https://localhost:{port} --service-account-key-file service-accounts.key \
+         --service-account-signing-key-file service-accounts.key"
     );
     spawn(folder, "kube-apiserver", &flags, arguments)
 }

@@ -156,7 +156,7 @@ fn reject_other_keys(results: &mut [Result<String, String>]) {
         let expected = first.get_or_insert_with(|| key.clone());
         if key != *expected {
             *result = Err(format!(
-                "this region uses the key {key}, so it cannot stand in for {expected}; use one multi-Region key"
+                "this region uses {key} instead of {expected}; all regions need one multi-Region key"
             ));
         }
     }

@@ -1,6 +1,6 @@
 //! Runs a call at the first endpoint that can serve it, within a time limit.
 //!
-//! A silent endpoint looks like a slow one, so an attempt is never abandoned for being slow. The next endpoint
+//! A silent endpoint looks like a slow one, so an attempt is never abandoned for being slow. The next one
 //! starts beside it, and the first success wins. That is safe because Encrypt and Decrypt change nothing.
 
 use futures_util::StreamExt;

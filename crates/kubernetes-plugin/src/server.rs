@@ -59,7 +59,7 @@ pub async fn serve(endpoints: Vec<Endpoint>, path: &Path, log: fn(&str)) -> Resu
     loop {
         tokio::select! {
             result = &mut server => return Ok(result?),
-            _ = hangup.recv() => log("SIGHUP has no effect: the credentials and the CA are read for each call"),
+            _ = hangup.recv() => log("SIGHUP has no effect: credentials and CA are read for each call"),
             _ = terminate.recv() => break,
             _ = interrupt.recv() => break,
         }

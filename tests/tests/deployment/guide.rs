@@ -25,8 +25,8 @@ pub(crate) const CREATE_USER: &str = "## 1. Create the key and the user";
 
 const DONE_WITHIN: Duration = Duration::from_secs(180);
 
-/// Returns whether the AWS CLI and these programs of `CONCORD_PROGRAMS` are installed. If not, reports `topic`
-/// as skipped.
+/// Returns whether the AWS CLI and these programs of `CONCORD_PROGRAMS` are installed. If not, reports
+/// `topic` as skipped.
 pub(crate) fn is_installed_or_skip(topic: &str, programs: &[&str]) -> bool {
     let folder = std::env::var_os("CONCORD_PROGRAMS").map(PathBuf::from);
     let exists = |name: &str| folder.as_ref().is_some_and(|folder| folder.join(name).is_file());
@@ -55,8 +55,8 @@ pub(crate) struct Guide<'a> {
 }
 
 impl<'a> Guide<'a> {
-    /// Does what "Before you start" in docs/guides/integrations.md describes. The page's folders in `/etc` and
-    /// `/run` become the working folder.
+    /// Does what "Before you start" in docs/guides/integrations.md describes. The page's folders in `/etc`
+    /// and `/run` become the working folder.
     pub(crate) async fn new(cluster: &'a Cluster, page: &str) -> anyhow::Result<Self> {
         cluster.create_aws_profiles().await?;
         let folder = cluster.folder().join("guide");
@@ -108,8 +108,8 @@ impl<'a> Guide<'a> {
         programs::run(heading, &mut command, DONE_WITHIN).await.map(drop)
     }
 
-    /// Runs a section without the administrator's credentials. The output must have each line of the section's
-    /// `text` block, apart from spacing.
+    /// Runs a section without the administrator's credentials. The output must have each line of the
+    /// section's `text` block, apart from spacing.
     pub(crate) async fn run(&self, heading: &str) -> anyhow::Result<()> {
         let output = self.run_script(&self.block(heading, "sh")?).await?;
         let blocks = fenced_blocks(&self.page, heading)?;
