@@ -101,8 +101,9 @@ resources:
   requests: { cpu: 500m, memory: 2Gi }
   limits: { memory: 2Gi }
 
-# How long a restarted pod must stay ready before the next one is restarted.
-minReadySeconds: 10
+# How long a restarted pod must stay ready before the next one is restarted. Cluster DNS commonly caches the
+# pod's old address for 30 seconds.
+minReadySeconds: 35
 # With false, pods may share a machine if there are too few. Losing that machine can then lose the quorum.
 separateMachines: true
 nodeSelector: {}

@@ -26,6 +26,10 @@ metadata:
   annotations: {{ toJson .Values.clientService.annotations }}
 spec:
   type: {{ .Values.clientService.type }}
+  {{- if ne .Values.clientService.type "ClusterIP" }}
+  # Keeps the source address, which policies, the audit trail and the NetworkPolicy use.
+  externalTrafficPolicy: Local
+  {{- end }}
   selector:
     {{- include "concord.nodeLabels" . | nindent 4 }}
   ports:
@@ -42,6 +46,10 @@ metadata:
   annotations: {{ toJson .Values.replicationService.annotations }}
 spec:
   type: {{ .Values.replicationService.type }}
+  {{- if ne .Values.replicationService.type "ClusterIP" }}
+  # Keeps the source address, which the NetworkPolicy uses.
+  externalTrafficPolicy: Local
+  {{- end }}
   selector:
     {{- include "concord.nodeLabels" . | nindent 4 }}
   ports:
