@@ -156,17 +156,8 @@ async fn all_nodes_are_replaced_without_restarts_or_pairing() -> anyhow::Result<
     verify(&cluster, &cluster.nodes_of(MOVED)[0], &ledgers).await?;
     audit_has_every_call(&cluster, &ledgers)?;
 
-    // The peer keeps the endpoints on its disk: it has them while no node can send them again.
-    let moved = cluster.nodes_of(MOVED);
-    cluster.kill_all(&[&moved[..], std::slice::from_ref(&with_peer.peer)].concat())?;
-    cluster.start(&with_peer.peer)?;
-    cluster.region_ready(PEER).await?;
-    let peers = kmsctl_json(&cluster, PEER, &["region", "peers"])?;
-    assert_eq!(peers["Pairs"][1]["PublishedEndpoints"], current, "{peers}");
-    cluster.start_all()?;
-    for region in [MOVED, ABSENT] {
-        cluster.region_ready(region).await?;
-    }
+    cluster.start(&with_absent.peer)?;
+    cluster.region_ready(ABSENT).await?;
     for keys in [&with_peer, &with_absent] {
         let region = &keys.peer.region;
         assert_eq!(knows_the_members(&cluster, region).await?, pinned);
@@ -194,6 +185,13 @@ async fn all_nodes_are_replaced_without_restarts_or_pairing() -> anyhow::Result<
         Ok(())
     })
     .await?;
+
+    // The peer keeps the endpoints on its disk: it has them while no node can send them again.
+    cluster.kill_all(&cluster.nodes())?;
+    cluster.start(&with_peer.peer)?;
+    cluster.region_ready(PEER).await?;
+    let peers = kmsctl_json(&cluster, PEER, &["region", "peers"])?;
+    assert_eq!(peers["Pairs"][1]["PublishedEndpoints"], current, "{peers}");
     let calls = count(&ledgers);
     figure(
         "moved region",
