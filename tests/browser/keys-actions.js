@@ -1,0 +1,119 @@
+// What the scenarios for the key pages do again and again.
+
+import assert from "node:assert/strict";
+import { settled, storedText } from "./harness.js";
+
+/** Finds a button by its whole name, in a page or a part of one. */
+export const button = (scope, name) => scope.getByRole("button", { name, exact: true });
+
+/** Finds a control by its label, which may end with "(optional)". */
+export const control = (scope, label) => scope.getByLabel(new RegExp(`^${label}( \\(optional\\))?$`));
+
+/** Finds a card by its heading. */
+export const card = (page, name) => page.getByRole("region", { name, exact: true });
+
+/** Finds the rows that contain a text. */
+export const row = (scope, hasText) => scope.getByRole("row").filter({ hasText });
+
+export const dialog = (page) => page.getByRole("dialog");
+
+/** Shows a page of the console without a reload. */
+export async function visit(page, address) {
+  await page.evaluate(async (hash) => {
+    const { navigate } = await import(new URL("shared/router.js", location.href));
+    navigate(hash);
+    await new Promise((resolve) => setTimeout(resolve, 50));
+  }, address);
+  await settled(page);
+}
+
+export async function openTab(page, name) {
+  await page.getByRole("tab", { name, exact: true }).click();
+  await settled(page);
+}
+
+export async function keyAction(page, name) {
+  await button(page, "Key actions").click();
+  await page.getByRole("menuitem", { name, exact: true }).click();
+}
+
+/** Submits the open dialog, and waits until it has closed. */
+export async function submit(page, name) {
+  await button(dialog(page), name).click();
+  await dialog(page).waitFor({ state: "detached" });
+  await settled(page);
+}
+
+/** Adds a row to the only editor of pairs in `scope`. */
+export async function addPair(scope, addLabel, key, value) {
+  await button(scope, addLabel).click();
+  const inputs = scope.locator(".pair").last().getByRole("textbox");
+  await inputs.first().fill(key);
+  await inputs.last().fill(value);
+}
+
+/** Opens the equivalent command in `scope`, and returns it on one line. */
+export async function equivalentCommand(scope) {
+  const details = scope.locator("details").filter({ hasText: "Equivalent command" }).first();
+  await details.locator("summary").click();
+  return (await details.locator("pre").textContent()).replaceAll(" \\\n  ", " ");
+}
+
+/** Returns the id of the key whose page is shown. */
+export async function shownKeyId(page) {
+  await card(page, "General configuration").waitFor();
+  return new URL(page.url()).hash.split("/")[2];
+}
+
+/** Returns the result of `read` once `accept` accepts it. */
+export async function eventually(read, accept) {
+  const deadline = Date.now() + 60_000;
+  for (;;) {
+    const value = await read().catch((error) => error);
+    if (!(value instanceof Error) && accept(value)) return value;
+    assert.ok(Date.now() < deadline, `still ${value instanceof Error ? value : JSON.stringify(value)}`);
+    await new Promise((resolve) => setTimeout(resolve, 200));
+  }
+}
+
+/** Returns a list to which every API call of the page is appended. */
+export function recordCalls(page) {
+  const calls = [];
+  page.on("request", (request) => {
+    const headers = request.headers();
+    if (!headers["x-amz-target"]) return;
+    const operation = headers["x-amz-target"].split(".").at(-1);
+    calls.push({ operation, id: headers["amz-sdk-invocation-id"], body: request.postData() });
+  });
+  return calls;
+}
+
+/** Asserts that no secret is in the page's address or storage, as text, in base64 or in hexadecimal. */
+export async function assertNotStored(page, ...secrets) {
+  const stored = `${page.url()} ${await storedText(page)}`;
+  assert.match(stored, /ASIA/, "the session's temporary access key shows that storage was read");
+  for (const secret of secrets) {
+    for (const encoding of ["utf8", "base64", "hex"]) {
+      assert.ok(
+        !stored.includes(Buffer.from(secret).toString(encoding)),
+        `a secret is stored in ${encoding}`,
+      );
+    }
+  }
+}
+
+/** The errors of a call that missed its deadline, as generating an RSA key can on a busy machine. */
+export const TOO_SLOW = /Dependency ?timeout|Throttling|did not respond in time/i;
+
+/** Creates a key through the API, and returns its id. */
+export async function createKey(aws, input = {}, alias = undefined) {
+  let created;
+  for (let attempts = 1; !created; attempts++) {
+    created = await aws.kms("CreateKey", input).catch((error) => {
+      if (attempts === 10 || !TOO_SLOW.test(error.message)) throw error;
+    });
+  }
+  const { KeyId } = created.KeyMetadata;
+  if (alias) await aws.kms("CreateAlias", { AliasName: `alias/${alias}`, TargetKeyId: KeyId });
+  return KeyId;
+}

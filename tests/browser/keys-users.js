@@ -1,0 +1,262 @@
+// The key pages for a user without a mouse, for a user with few permissions, and with hostile text.
+
+import assert from "node:assert/strict";
+import { HOSTILE, scenario, see, settled } from "./harness.js";
+import {
+  addPair,
+  button,
+  card,
+  control,
+  createKey,
+  dialog,
+  equivalentCommand,
+  openTab,
+  recordCalls,
+  row,
+  shownKeyId,
+  submit,
+  visit,
+} from "./keys-actions.js";
+
+await scenario(async ({ input, page, newPage, step, check, signIn, aws }) => {
+  const { account } = input.cluster;
+  const describe = async (KeyId) => (await aws.kms("DescribeKey", { KeyId })).KeyMetadata;
+  await signIn(page, { path: "#/keys" });
+
+  /** Presses a key until the focus is on `target`. */
+  async function reach(target, key = "Tab") {
+    const element = await target.elementHandle();
+    await settled(page);
+    for (let presses = 0; !(await element.evaluate((each) => each === document.activeElement)); presses++) {
+      assert.ok(presses < 100, `${key} does not reach ${target}`);
+      await page.keyboard.press(key);
+    }
+  }
+  async function activate(target, key) {
+    await reach(target, key);
+    await page.keyboard.press("Enter");
+  }
+  async function type(target, text) {
+    await reach(target);
+    await page.keyboard.insertText(text);
+  }
+  async function selectTab(name) {
+    await reach(page.getByRole("tab", { selected: true }));
+    await activate(page.getByRole("tab", { name, exact: true }), "ArrowRight");
+  }
+
+  await step("does the main tasks by keyboard alone", async () => {
+    await activate(page.getByRole("link", { name: "Create key", exact: true }));
+    await activate(button(page, "Next"));
+    await reach(page.getByRole("radio", { name: "Single-Region key" }));
+    await page.keyboard.press("ArrowDown");
+    await activate(button(page, "Next"));
+    await type(control(page, "Alias"), "by-keyboard");
+    await page.keyboard.press("Enter");
+    await card(page, "Permissions").waitFor();
+    await activate(button(page, "Next"));
+    await activate(button(page, "Create key"));
+    const id = await shownKeyId(page);
+    assert.equal((await describe("alias/by-keyboard")).MultiRegion, true);
+
+    await activate(button(page, "Edit policy"));
+    await page.keyboard.press("ArrowRight");
+    await page.keyboard.insertText('"Id": "typed",');
+    await activate(button(page, "Review changes"));
+    await activate(button(page, "Save policy"));
+    await see(page, "The key policy was saved.");
+    assert.match((await aws.kms("GetKeyPolicy", { KeyId: id })).Policy, /typed/);
+
+    await selectTab("Try");
+    await type(control(page, "Plaintext"), "no mouse");
+    await activate(button(page, "Encrypt"));
+    await see(page, "Ciphertext in base64");
+    await activate(button(page, "Decrypt"));
+    await card(page, "Decrypt").getByText("no mouse").waitFor();
+
+    await activate(button(page, "Key actions"), "Shift+Tab");
+    await activate(page.getByRole("menuitem", { name: "Schedule key deletion" }), "ArrowDown");
+    await type(page.getByLabel(/alias or ID to confirm/), "by-keyboard");
+    await page.keyboard.press("Enter");
+    await activate(button(page, "Cancel key deletion"));
+    await activate(button(page, "Keep the key"));
+    await see(page, "This key is disabled");
+
+    await activate(page.getByRole("navigation", { name: "Breadcrumb" }).getByRole("link"), "Shift+Tab");
+    await type(page.getByRole("searchbox"), "keyboard");
+    await page.keyboard.press("Enter");
+    await settled(page);
+    await activate(page.getByRole("link", { name: "by-keyboard" }));
+    assert.equal(await shownKeyId(page), id);
+  });
+
+  await step("keeps markup and long names as text", async () => {
+    const long = "very-long-name/".repeat(16);
+    const root = { AWS: `arn:aws:iam::${account}:root` };
+    const Statement = [
+      { Sid: HOSTILE, Effect: "Allow", Principal: root, Action: "kms:*", Resource: "*" },
+      {
+        Effect: "Deny",
+        Principal: "*",
+        Action: "kms:Sign",
+        Resource: "*",
+        Condition: { StringEquals: { "aws:UserAgent": HOSTILE } },
+      },
+    ];
+    const Description = `${HOSTILE} ${"W".repeat(600)}`;
+    const Tags = [{ TagKey: "K".repeat(128), TagValue: "V".repeat(256) }];
+    const Policy = JSON.stringify({ Version: "2012-10-17", Statement });
+    const KeyId = await createKey(aws, { Description, Policy, Tags, MultiRegion: true }, long);
+    const Constraints = { EncryptionContextSubset: { tenant: HOSTILE } };
+    await aws.kms("CreateGrant", { KeyId, GranteePrincipal: root.AWS, Operations: ["Decrypt"], Constraints });
+    const { CiphertextBlob } = await aws.kms("Encrypt", {
+      KeyId,
+      Plaintext: Buffer.from(HOSTILE).toString("base64"),
+    });
+
+    async function isText(scope, name) {
+      await scope.getByText(HOSTILE).first().waitFor();
+      assert.equal(
+        await page.locator("main, dialog").locator("img, script, iframe, b, [onerror], [onload]").count(),
+        0,
+      );
+      if (name) await check(page, name);
+    }
+    await visit(page, "#/keys");
+    await isText(row(page, KeyId), "keys-hostile");
+    await visit(page, `#/keys?${new URLSearchParams({ search: HOSTILE })}`);
+    await isText(page, "keys-no-match");
+    await visit(page, `#/keys/${KeyId}`);
+    await isText(card(page, "General configuration"));
+    await isText(card(page, "Key policy"), "key-hostile");
+    for (const tab of ["Grants", "Regions"]) {
+      await openTab(page, tab);
+      await isText(page.getByRole("tabpanel"), `${tab.toLowerCase()}-hostile`);
+    }
+    await visit(page, `#/keys/${KeyId}/try?${new URLSearchParams({ ciphertext: CiphertextBlob })}`);
+    await button(page, "Decrypt").click();
+    await isText(card(page, "Decrypt"));
+
+    // Tags and aliases cannot contain markup, but commands and errors repeat what was typed.
+    await openTab(page, "Tags");
+    await check(page, "tags-long");
+    await button(page, "Edit tags").click();
+    await addPair(dialog(page), "Add tag", "note", HOSTILE);
+    assert.ok((await equivalentCommand(dialog(page))).includes("<script>alert(2)</script>"));
+    await button(page, "Save tags").click();
+    await see(page, /A tag may contain only/);
+    await check(page, "dialog-error");
+    await submit(page, "Cancel");
+    await visit(page, `#/keys/${KeyId}/setup?${new URLSearchParams({ alias: HOSTILE })}`);
+    await isText(page.getByRole("list", { name: "Progress" }));
+    await visit(page, `#/keys/${KeyId}/delete`);
+    await check(page, "delete-long-name");
+  });
+
+  await step("marks only the denied parts for a user with few permissions", async () => {
+    const [visible, usable] = [await createKey(aws, {}, "visible"), await createKey(aws, {}, "usable")];
+    const allow = (Action, id) => ({
+      Effect: "Allow",
+      Action,
+      Resource: id ? `arn:aws:kms:*:${account}:key/${id}` : "*",
+    });
+    const Statement = [
+      allow(["kms:ListKeys", "kms:ListAliases"]),
+      allow(["kms:DescribeKey", "kms:ListResourceTags", "kms:TagResource"], visible),
+      allow(["kms:Encrypt"], usable),
+    ];
+    const credentials = await aws.createUser("intern", { Version: "2012-10-17", Statement });
+    const intern = await newPage();
+    const calls = recordCalls(intern);
+    await signIn(intern, { credentials, path: "#/keys" });
+    await row(intern, "visible").getByText("Enabled").waitFor();
+    assert.match(
+      await row(intern, "usable").getByRole("link", { name: "Access denied" }).getAttribute("href"),
+      /^#\/denied/,
+    );
+    await check(intern, "keys-restricted");
+
+    await intern.getByRole("link", { name: "visible" }).click();
+    await card(intern, "General configuration").getByText("SYMMETRIC_DEFAULT").waitFor();
+    await intern.getByRole("tabpanel").getByRole("link", { name: "Why was this denied?" }).waitFor();
+    await check(intern, "key-restricted");
+    await openTab(intern, "Tags");
+    await see(intern, "No tags");
+    await openTab(intern, "Usage");
+    await check(intern, "usage-restricted");
+    await visit(intern, `#/keys/${visible}/delete`);
+    await intern.getByLabel(/alias or ID to confirm/).fill(visible);
+    await button(intern, "Schedule deletion").click();
+    await intern.getByRole("link", { name: "Why was this denied?" }).waitFor();
+    await check(intern, "delete-restricted");
+
+    await visit(intern, `#/keys/${usable}/try`);
+    await card(intern, "General configuration").getByText("Access denied").waitFor();
+    await control(intern, "Plaintext").fill("allowed");
+    await button(intern, "Encrypt").click();
+    await see(intern, "Ciphertext in base64");
+    await check(intern, "try-restricted");
+    await intern.close();
+
+    const records = new Map(
+      (await aws.events("Username", "intern")).map((record) => [record.requestID, record]),
+    );
+    assert.ok(calls.length > 15);
+    for (const { id, operation } of calls) {
+      assert.deepEqual(
+        [records.get(id)?.eventName, records.get(id)?.userIdentity.arn],
+        [operation, credentials.arn],
+      );
+    }
+  });
+
+  await step("finds a key by its alias for a user who may list nothing", async () => {
+    const id = await createKey(aws, {}, "unlisted");
+    const Statement = [{ Effect: "Allow", Action: "kms:DescribeKey", Resource: "*" }];
+    const reader = await newPage();
+    await signIn(reader, {
+      credentials: await aws.createUser("reader", { Version: "2012-10-17", Statement }),
+    });
+    await see(reader, "Why was this denied?");
+    await reader.getByRole("searchbox").fill("unlisted");
+    await button(reader, "Search").click();
+    await row(reader, id).getByText("Enabled").waitFor();
+    await check(reader, "keys-unlisted");
+    await reader.close();
+  });
+
+  await step("saves a policy that locks its author out only on request", async () => {
+    const KeyId = await createKey(aws);
+    await visit(page, `#/keys/${KeyId}`);
+    await button(page, "Edit policy").click();
+    const editor = page.getByRole("textbox", { name: "Policy document" });
+    await editor.fill((await editor.inputValue()).replace("kms:*", "kms:DescribeKey"));
+    await button(page, "Review changes").click();
+    await button(page, "Save policy").click();
+    await page.getByRole("checkbox", { name: /^Skip the lockout check/ }).check();
+    await submit(page, "Save policy");
+    await row(page, "kms:DescribeKey").waitFor();
+    await assert.rejects(aws.kms("GetKeyPolicy", { KeyId }), /AccessDenied/);
+  });
+
+  await step("formats and compares policies without changing their values", async () => {
+    const found = await page.evaluate(async () => {
+      const text = await import(new URL("account/keys/policy-text.js", location.href));
+      const numbers = (count, from) =>
+        JSON.stringify(Array.from({ length: count }, (_, index) => from + index));
+      const changes = (a, b) => text.diffPolicies(a, b).filter(({ change }) => change !== "kept");
+      return {
+        formatted: text.formatPolicy('{"a":[],"b":"\\u0100 , {\\"","c":12345678901234567890}'),
+        appended: changes("[1, 2]", "[1,2,3]"),
+        large: changes(numbers(3000, 0), numbers(3000, 5000)).length,
+        fitted: text.fitPolicy(`{ "a b": ${" ".repeat(40_000)} 1 }`),
+      };
+    });
+    assert.deepEqual(found, {
+      formatted: '{\n  "a": [],\n  "b": "\\u0100 , {\\"",\n  "c": 12345678901234567890\n}',
+      appended: [{ change: "added", text: "  3" }],
+      large: 6002,
+      fitted: '{"a b":1}',
+    });
+  });
+});
