@@ -146,6 +146,17 @@ await scenario(async (tools) => {
   await step("the audit search covers all regions, and keeps markup as text", async () => {
     await go(page, "Search", "Audit search");
     const records = page.getByRole("table", { name: "Audit records" });
+    const exported = async () => {
+      await page.getByRole("button", { name: "Export" }).click();
+      const [download] = await Promise.all([
+        page.waitForEvent("download"),
+        page.getByRole("menuitem", { name: /JSON/ }).click(),
+      ]);
+      return readFileSync(await download.path(), "utf8")
+        .trim()
+        .split("\n")
+        .map((line) => JSON.parse(line));
+    };
     await see(cardOf(page, "Records"), "50 records so far");
     await page.getByRole("button", { name: "Load older records" }).click();
     await records.locator("tbody tr").nth(50).waitFor();
@@ -165,16 +176,15 @@ await scenario(async (tools) => {
     await page.keyboard.press("Escape");
 
     await page.getByRole("link", { name: "Clear" }).click();
-    await see(cardOf(page, "Records"), "records so far");
+    await see(cardOf(page, "Records"), "50 records so far");
+    assert.ok((await exported()).length > 50, "the export has only the loaded records");
     await page.getByLabel("Request ID").fill(requestID);
     await page.getByLabel("Request ID").press("Enter");
     await see(cardOf(page, "Records"), /^1 record$/);
-    await page.getByRole("button", { name: "Export" }).click();
-    const [download] = await Promise.all([
-      page.waitForEvent("download"),
-      page.getByRole("menuitem", { name: /JSON/ }).click(),
-    ]);
-    assert.equal(JSON.parse(readFileSync(await download.path(), "utf8")).eventName, "DisableKey");
+    assert.deepEqual(
+      (await exported()).map((record) => record.eventName),
+      ["DisableKey"],
+    );
   });
 
   await step("verification finds an edited record", async () => {

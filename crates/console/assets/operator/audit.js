@@ -11,7 +11,7 @@ import { count } from "../shared/format.js";
 import { field, input, select } from "../shared/forms.js";
 import { href, navigate } from "../shared/router.js";
 import { table } from "../shared/table.js";
-import { button, card, command, empty, linkButton, load, notice, page } from "../shared/ui.js";
+import { button, card, command, empty, linkButton, load, notice, page, toast } from "../shared/ui.js";
 import { kmsctl } from "./api.js";
 import { MergedSearch, RECORDS_MAX } from "./parts/merged-search.js";
 import { withCode } from "./parts/problems.js";
@@ -29,6 +29,9 @@ const TEXT_CRITERIA = /** @type {const} */ ([
   ["on", "Resource", "Resource", "Key ID or ARN"],
   ["request-id", "RequestId", "Request ID", ""],
 ]);
+
+/** The records that are shown at first, and that each "Load older records" adds. */
+const STEP_RECORDS = 50;
 
 /** Each kind of call: its option, its label and its filter. */
 const KINDS = /** @type {const} */ ([
@@ -140,8 +143,21 @@ function results(regions, query) {
   const { filter, options } = criteriaOf(query);
   const search = new MergedSearch(regions, filter);
   const commands = regions.map((region) => kmsctl(region, "audit", "search", ...options)).join("\n");
+  const readAll = async () => {
+    await search.advance(RECORDS_MAX);
+    const older = search.hasMore() && `It has only the newest ${count(search.records.length, "record")}.`;
+    const missing = [older, ...search.gaps].filter(Boolean);
+    if (missing.length > 0) toast(`The export is incomplete. ${missing.join(" ")}`, "danger");
+    void view.reload();
+    return [...search.records];
+  };
+  let wanted = STEP_RECORDS;
+  const loadOlder = () => {
+    wanted = search.records.length + STEP_RECORDS;
+    return view.reload();
+  };
   const view = load(async () => {
-    await search.advance();
+    await search.advance(wanted);
     const { records, gaps } = search;
     const isFull = records.length >= RECORDS_MAX;
     const title = gaps.size > 0 || search.hasMore() ? "No records found so far" : "No records match";
@@ -156,7 +172,7 @@ function results(regions, query) {
         {
           title: "Records",
           description: `${count(records.length, "record")}${search.hasMore() ? " so far" : ""}`,
-          actions: records.length > 0 && exportMenu(() => records, "audit"),
+          actions: records.length > 0 && exportMenu(readAll, "audit"),
           flush: true,
         },
         table({
@@ -171,7 +187,7 @@ function results(regions, query) {
             { class: "pager" },
             isFull
               ? "Narrow the search to see older records."
-              : button("Load older records", view.reload, { small: true }),
+              : button("Load older records", loadOlder, { small: true }),
           ),
         h(
           "div",

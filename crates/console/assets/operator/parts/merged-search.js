@@ -5,12 +5,11 @@
 import { messageOf } from "../../shared/errors.js";
 import { read } from "../api.js";
 
-/** The records that one step adds, and the most that a page holds. */
-const STEP_RECORDS = 50;
+/** The most records that a page holds or exports. */
 export const RECORDS_MAX = 2000;
 
 /** The most calls to each region in one step. A response can be empty although older records match. */
-const STEP_CALLS_MAX = 5;
+const STEP_CALLS_MAX = 40;
 
 /** @typedef {{ region: Region, unread: AuditRecord[], marker?: string, hasEnded: boolean }} Source */
 
@@ -21,6 +20,7 @@ export class MergedSearch {
   gaps = new Set();
   hasArchive = false;
   #filter;
+  #step = Promise.resolve();
   /** @type {Source[]} */
   #sources;
 
@@ -37,9 +37,17 @@ export class MergedSearch {
     return this.#sources.some((source) => source.unread.length > 0 || !source.hasEnded);
   }
 
-  /** Adds the next records. */
-  async advance() {
-    const wanted = this.records.length + STEP_RECORDS;
+  /**
+   * Reads on until there are `wanted` records. It starts after any earlier step has ended.
+   * @param {number} wanted
+   */
+  advance(wanted) {
+    this.#step = this.#step.then(() => this.#merge(wanted));
+    return this.#step;
+  }
+
+  /** @param {number} wanted */
+  async #merge(wanted) {
     for (let calls = 0; this.records.length < wanted && this.hasMore(); ) {
       // The newest record is known only while every region that has more records has one to compare.
       const dry = this.#sources.filter((source) => source.unread.length === 0 && !source.hasEnded);
