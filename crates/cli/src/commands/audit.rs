@@ -84,7 +84,7 @@ Examples:
   kmsctl audit verify --witness eu-west-1
   kmsctl audit verify november.jsonl december.jsonl --signed-by PUBLIC_KEY
   kmsctl audit verify --archive --since 30d
-  kmsctl audit verify --archive s3://bucket/audit/prod/us-east-1 --object-store s3.toml --signed-by PUBLIC_KEY")]
+  kmsctl audit verify --archive s3://kms/audit/prod/us-east-1 --object-store s3.toml --signed-by KEY")]
     #[command(group = clap::ArgGroup::new("stored").args(["files", "archive"]))]
     Verify {
         /// Exported files to verify, oldest first [default: verify the trails on the region's nodes]
@@ -316,7 +316,7 @@ impl EventFilter {
         terms.into_iter().flatten().collect()
     }
 
-    /// Returns the `errorCode` to select. As in CloudTrail, AccessDeniedException is recorded as AccessDenied.
+    /// Returns the `errorCode` to select. Like CloudTrail, nodes record denials as AccessDenied.
     fn error_code(&self) -> Option<&str> {
         let code = self.error.as_deref();
         match self.denied || code == Some("AccessDeniedException") {

@@ -111,7 +111,8 @@ impl Audit {
         let Some((archiver, signer)) = self.archiver.as_ref().zip(self.signer()) else {
             return;
         };
-        let uploads = async { while self.has_backlog() && self.upload(archiver, &signer).await.is_ok() {} };
+        // Even an empty object is useful, because it shows that the node answered nothing more.
+        let uploads = async { while matches!(self.upload(archiver, &signer).await, Ok(Step::Behind)) {} };
         drop(timeout(SHUTDOWN_TIMEOUT, uploads).await);
         if let Some(status) = self.archive_status().filter(|status| status.backlog_records > 0) {
             tracing::warn!(

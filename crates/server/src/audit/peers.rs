@@ -131,7 +131,7 @@ impl Audit {
         }
     }
 
-    /// Returns the ids of the former nodes' trails. The copy of a member's trail is incomplete, and stays hidden.
+    /// Returns the ids of former nodes' trails. The copy of a member's trail is incomplete, and stays hidden.
     pub(super) fn former_trails(&self) -> Vec<u64> {
         let mut trails = self.former.trails();
         trails.retain(|trail| !self.is_member(node_of(*trail)));

@@ -58,8 +58,8 @@ pub(crate) async fn begin_after_restore(
     }
     if let Some(archive) = &config.audit.archive {
         outcome.push(format!(
-            "Once this node runs, `kmsctl region unfence --dry-run` lists the later revocations that the audit \
-             archive in {archive} has."
+            "Once this node runs, `kmsctl region unfence --dry-run` lists the later revocations that the \
+             audit archive in {archive} has."
         ));
     }
     let trail = Trail::open(Options {

@@ -49,7 +49,7 @@ pub(crate) struct Name {
     pub(crate) lines: u64,
     /// The time of the earliest line, in milliseconds since the Unix epoch. It is in the hour of `until_ms`.
     pub(crate) earliest_ms: u64,
-    /// The stream has every call that the node answered before this time, and no line of this object is later.
+    /// The stream has every call that the node answered before this time. No line of this object is later.
     pub(crate) until_ms: u64,
 }
 

@@ -99,10 +99,12 @@ async fn history_outlives_every_disk_of_the_region() -> anyhow::Result<()> {
         Ok(())
     })
     .await?;
-    let key = through.intact(&[])?[0]["SignedBy"].clone();
 
     let killed_ms = now_ms();
-    cluster.kill_all(&nodes)?;
+    cluster.kill(&nodes[2])?;
+    // The archive of a member that is down can still be verified through the others.
+    let key = through.intact(&[])?[2]["SignedBy"].clone();
+    cluster.kill_all(&nodes[..2])?;
     let (answered, _) = load.end().await?;
     for node in &nodes {
         std::fs::remove_dir_all(cluster.node(node).data())?;
@@ -127,7 +129,7 @@ async fn history_outlives_every_disk_of_the_region() -> anyhow::Result<()> {
     assert_eq!(auditor.run(&["verify", "--signed-by", "00"])?.status, TAMPERED);
     figure(
         LABEL,
-        &format!("with uploads every second, it reached until {delay_ms} ms before all nodes were killed"),
+        &format!("with uploads every second, it reached until {delay_ms} ms before a node was killed"),
     );
 
     let first = plan_first(&mut cluster, REGION)?;

@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::path::PathBuf;
+use std::time::Duration;
 
 use clap::Args;
 use kms_object_store::{Location, Settings, Store};
@@ -16,6 +17,7 @@ use kms_trail::Query;
 use kms_trail::archive::{self, Catalog, Checks, Fetched, Origin, Restore, Source, StoredArchive, Stream};
 use prost_types::Timestamp;
 use serde_json::{Value, json};
+use tokio::time::timeout;
 
 use super::checking::{self, Sources, time};
 use super::listing::Listing;
@@ -24,6 +26,9 @@ use crate::connection::{Connection, Repeat};
 use crate::failure::Failure;
 use crate::output::{self, Column, Format};
 use crate::session::Session;
+
+/// How long a member has to report what it has uploaded.
+const MEMBER_TIMEOUT: Duration = Duration::from_secs(5);
 
 const STREAMS: &[Column] = &[
     ("INCARNATION", "/Incarnation"),
@@ -242,19 +247,24 @@ pub(super) async fn search(
 }
 
 /// Returns the last line that each member has uploaded, which reveals the removal of its newest objects.
+/// The archive of a member that is down must still be verifiable, so that causes only a warning.
 async fn uploaded(
     connection: &Connection,
     region: &RegionStatusResponse,
     sources: &Sources,
-) -> Result<BTreeMap<Stream, u64>, Failure> {
+) -> BTreeMap<Stream, u64> {
     let mut uploaded = BTreeMap::new();
     let members = region.members.iter().map(|member| member.node_id);
     for node in members.filter(|node| sources.includes(&region.region, *node)) {
         let incarnation = region.incarnation.clone();
-        let trail = checking::read(connection, node, node, u64::MAX).await?;
-        uploaded.insert(Stream { incarnation, node }, trail.archived);
+        match timeout(MEMBER_TIMEOUT, checking::read(connection, node, node, u64::MAX)).await {
+            Ok(Ok(trail)) => drop(uploaded.insert(Stream { incarnation, node }, trail.archived)),
+            _ => output::print_stderr(&format!(
+                "warning: node {node} does not respond, so the archive is not compared with its uploads"
+            )),
+        }
     }
-    Ok(uploaded)
+    uploaded
 }
 
 /// Verifies the archive from `since_ms` on, and prints the report.
@@ -272,7 +282,7 @@ pub(super) async fn verify(
     }
     let region = source.region().await?;
     let uploaded = match (source, &region) {
-        (Archive::Region(connection), Some(region)) => uploaded(connection, region, sources).await?,
+        (Archive::Region(connection), Some(region)) => uploaded(connection, region, sources).await,
         _ => BTreeMap::new(),
     };
     let catalog = source.catalog(keys, region.as_ref(), None).await?;

@@ -24,8 +24,9 @@ const CLOCK_SKEW_MS: u64 = 60_000;
 /// The most revocations that are listed.
 const LISTED_MAX: usize = 10_000;
 
-/// Operations whose names begin like this remove access, or replace a policy and so may remove some.
-const REVOKING_PREFIXES: [&str; 8] = [
+/// Operations whose names begin like this remove access, or may do so by changing a policy or a tag.
+const REVOKING_PREFIXES: [&str; 10] = [
+    "Attach",
     "Delete",
     "Detach",
     "Disconnect",
@@ -33,11 +34,13 @@ const REVOKING_PREFIXES: [&str; 8] = [
     "Remove",
     "Retire",
     "Revoke",
+    "Tag",
     "Untag",
 ];
 
 /// The other operations that do so.
-const REVOKING: [&str; 14] = [
+const REVOKING: [&str; 16] = [
+    "AddUserToGroup",
     "BlockIdentity",
     "DisableKey",
     "EndSessions",
@@ -47,6 +50,7 @@ const REVOKING: [&str; 14] = [
     "UnpairRegion",
     "UpdateAlias",
     "UpdateAssumeRolePolicy",
+    "UpdateCustomKeyStore",
     "UpdateGroup",
     "UpdateOpenIDConnectProviderKeys",
     "UpdateOpenIDConnectProviderThumbprint",
@@ -54,9 +58,9 @@ const REVOKING: [&str; 14] = [
     "WithdrawKey",
 ];
 
-/// Operations that reverse a revocation of the same subject, each with that revocation.
-const REVERSALS: [(&str, &str); 9] = [
-    ("CancelKeyDeletion", "ScheduleKeyDeletion"),
+/// Operations that reverse a revocation of the same subject, each with that revocation. CancelKeyDeletion is
+/// not one, because it leaves the key disabled.
+const REVERSALS: [(&str, &str); 8] = [
     ("ConnectCustomKeyStore", "DisconnectCustomKeyStore"),
     ("EnableKey", "DisableKey"),
     ("EnableKey", "ScheduleKeyDeletion"),
@@ -104,9 +108,9 @@ struct Changes {
     reversals: Vec<Change>,
     unlisted: u64,
     others: u64,
-    /// The nodes of the incarnation that were added and removed.
+    /// The nodes of the incarnation that were added, and those that were removed with the time of that.
     added: BTreeSet<u64>,
-    removed: BTreeSet<u64>,
+    removed: BTreeMap<u64, u64>,
 }
 
 /// Whether the operation revokes access. Calls that set a status do so only for one of its values.
@@ -188,7 +192,10 @@ impl Changes {
             .and_then(|json| serde_json::from_str(json.get()).ok())
             .unwrap_or_default();
         let (name, is_intent) = (&*event.event_name, event.event_type == INTENT);
-        if !is_later || !(is_intent || event.is_change()) || parameters["dryRun"] == true {
+        // A retry can be denied because the first attempt has removed the caller's own access.
+        let is_undecided = event.error_code.as_deref() == Some("DependencyTimeoutException")
+            && event.additional_event_data.is_some();
+        if !is_later || !(is_intent || is_undecided || event.is_change()) || parameters["dryRun"] == true {
             return;
         }
         let is_made = !is_intent && event.error_code.is_none();
@@ -206,7 +213,10 @@ impl Changes {
         match name {
             _ if !is_made => {}
             "AddNode" if is_restored => self.added.extend(parameters["node"]["nodeId"].as_u64()),
-            "RemoveNode" if is_restored => self.removed.extend(parameters["nodeId"].as_u64()),
+            "RemoveNode" if is_restored => {
+                let ms = link_of(line).map(|link| link.ms);
+                self.removed.extend(parameters["nodeId"].as_u64().zip(ms));
+            }
             _ if REVERSALS.iter().any(|(reversal, _)| *reversal == name)
                 && self.reversals.len() < LISTED_MAX =>
             {
@@ -233,6 +243,24 @@ impl Changes {
         revocations.into_iter().map(row).collect()
     }
 
+    /// Describes each removed node whose archive ends before its removal.
+    fn removed_early(&self, streams: &[StreamReport]) -> Vec<String> {
+        let streams = streams.iter();
+        let streams =
+            streams.filter(|summary| self.incarnation.as_ref() == Some(&summary.stream.incarnation));
+        let problems = streams.filter_map(|summary| {
+            let node = summary.stream.node;
+            let removed_ms = self.removed.get(&node).filter(|ms| **ms > summary.until_ms)?;
+            Some(format!(
+                "node {node} was removed at {}, but its archive ends at {}: revocations that it answered in \
+                 between are missing",
+                time(*removed_ms),
+                time(summary.until_ms)
+            ))
+        });
+        problems.collect()
+    }
+
     /// Returns the time until which the archive has the calls of all nodes that were members to the end.
     fn complete_until_ms(&self, members: &[u64], streams: &[StreamReport]) -> Option<u64> {
         let streams = streams.iter();
@@ -242,7 +270,7 @@ impl Changes {
             .map(|summary| (summary.stream.node, summary.until_ms))
             .collect();
         let members = members.iter().chain(&self.added);
-        let remaining = members.filter(|node| !self.removed.contains(node));
+        let remaining = members.filter(|node| !self.removed.contains_key(node));
         remaining.map(|node| until.get(node).copied()).min()?
     }
 }
@@ -309,7 +337,8 @@ impl Revocations {
             })
         });
         let until_ms = changes.complete_until_ms(members, &report.streams);
-        let problems = [report.findings.as_slice(), &report.losses].concat();
+        let removed = changes.removed_early(&report.streams);
+        let problems = [report.findings.as_slice(), &report.losses, &removed].concat();
         Ok(Some(Self(json!({
             "Revocations": changes.rows(),
             "UnlistedRevocations": changes.unlisted,
