@@ -14,7 +14,7 @@ use kms_tests::wait::until;
 use serde_json::Value;
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::process::{Command, Stdio};
 use std::time::Duration;
 
 const WITHIN: Duration = Duration::from_secs(90);
@@ -187,7 +187,8 @@ async fn run_compose_service(image: &Image, tools: &Path) -> anyhow::Result<()> 
         .await
     };
 
-    let mut container = image.command("-all", &arguments).spawn()?;
+    let start = || image.command("-all", &arguments).stdout(Stdio::null()).spawn();
+    let mut container = start()?;
     until("the container to be healthy", WITHIN, is_healthy).await?;
     let (east, west) = (client("us-east-1", port), client("eu-west-1", port + 1));
     let created = east.create_key().multi_region(true).send().await?;
@@ -210,7 +211,7 @@ async fn run_compose_service(image: &Image, tools: &Path) -> anyhow::Result<()> 
     })
     .await?;
 
-    let mut container = image.command("-all", &arguments).spawn()?;
+    let mut container = start()?;
     let decrypted = until("the replica to decrypt", WITHIN, || async {
         let ciphertext = encrypted.ciphertext_blob.clone();
         Ok(west.decrypt().set_ciphertext_blob(ciphertext).send().await?)
