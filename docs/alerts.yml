@@ -198,6 +198,13 @@ groups:
         annotations:
           summary: "The newest backup of {{ $labels.region }} is {{ $value | humanizeDuration }} old."
           runbook: "The leader's log gives the reason, such as a full disk or a missing folder: docs/operations/backups.md."
+      - alert: KmsObjectStoreFailing
+        expr: kms_object_store_failing == 1
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} in {{ $labels.region }} cannot use its object store for {{ $labels.purpose }}."
+          runbook: "Callers are not affected. `kmsctl status` gives the reason: docs/operations/object-storage.md."
       - alert: KmsBackupsNotConfigured
         expr: count by (region) (kms_region_fenced) unless count by (region) (kms_backup_age_seconds)
         for: 1h
@@ -210,7 +217,7 @@ groups:
         for: 10m
         labels: { severity: warning }
         annotations:
-          summary: "The backup folders of {{ $labels.region }} contain no backup."
+          summary: "No node of {{ $labels.region }} finds a backup in its backup folder or bucket."
           runbook: "Check that the folder is mounted, and read the leader's log for the reason: docs/operations/backups.md."
       - alert: KmsConnectionsRefused
         expr: sum by (region, instance, listener) (increase(kms_connections_refused_total{reason="identity"}[10m])) > 0
@@ -291,6 +298,13 @@ groups:
         annotations:
           summary: "The audit trail of {{ $labels.instance }} of {{ $labels.region }} has reached its size limit, and deletes records younger than `keep_days`."
           runbook: "Run `kmsctl audit export` now. Then raise `size_max_mib`, or export more often: docs/operations/audit.md."
+      - alert: KmsAuditArchiveIncomplete
+        expr: increase(kms_audit_archive_lost_records_total[1d]) > 0
+        for: 0s
+        labels: { severity: warning }
+        annotations:
+          summary: "The audit trail of {{ $labels.instance }} of {{ $labels.region }} has reached its size limit, and has deleted records that were not archived."
+          runbook: "`kmsctl status` shows why the uploads fail. Repair that, or raise `size_max_mib`: docs/operations/audit.md."
       - alert: KmsAuditFilesDamaged
         expr: increase(kms_audit_files_damaged_total[1d]) > 0
         for: 0s

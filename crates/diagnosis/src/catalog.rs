@@ -107,6 +107,9 @@ catalog! {
     SealUntested = "seal_untested", "kms_seals_untested", "KmsSealUntested", "operations/seals";
     /// The nodes of a region have different seals.
     SealsDiffer = "seals_differ", "kms_seals", "KmsSealsDiffer", "operations/seals";
+    /// A node cannot use the bucket of its backups, or its audit archive.
+    ObjectStoreFailing = "object_store_failing",
+        "kms_object_store_failing", "KmsObjectStoreFailing", "operations/object-storage";
     /// No node is configured to write backups.
     BackupNotConfigured = "backup_not_configured",
         "kms_backup_age_seconds", "KmsBackupsNotConfigured", "operations/backups";

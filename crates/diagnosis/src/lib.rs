@@ -10,6 +10,7 @@
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 mod catalog;
+mod layout;
 mod observation;
 mod report;
 mod rules;
@@ -20,10 +21,12 @@ mod text;
 mod topology;
 
 pub use catalog::ProblemKind;
+pub use layout::{RegionLayout, layout};
 pub use observation::{ContextObservation, LegacyResponses, NodeError, NodeObservation, Observations};
 pub use report::{
     AuditState, BackupState, DiskState, Problem, Reachability, RegionSummary, Report, Severity,
 };
+pub use topology::LinkState;
 
 /// Summarizes each region and lists its problems, the most severe first.
 pub fn diagnose(observations: &Observations) -> Report {

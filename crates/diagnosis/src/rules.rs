@@ -4,6 +4,7 @@
 mod availability;
 mod key_stores;
 mod nodes;
+mod object_stores;
 mod recovery;
 mod replication;
 mod rotation;
@@ -20,6 +21,7 @@ pub(crate) fn find_problems(topology: &Topology<'_>) -> Vec<Problem> {
     for region in &topology.regions {
         problems.extend(availability::check(topology, region));
         problems.extend(nodes::check(topology, region));
+        problems.extend(object_stores::check(region));
         problems.extend(seals::check(topology, region));
         problems.extend(rotation::check(topology, region));
         problems.extend(key_stores::check(topology, region));

@@ -536,6 +536,19 @@ fn certificate_warns_before_expiry_and_fails_after() {
 }
 
 #[test]
+fn failing_backup_store_is_reported_instead_of_missing_backups() {
+    let mut world = World::healthy();
+    world.health(US, |health| {
+        (health.backup_age_s, health.backup_missing) = (None, true);
+        health.object_store_failures = vec![kms_proto::admin::v1::ObjectStoreFailure {
+            purpose: "backup".to_owned(),
+            ..Default::default()
+        }];
+    });
+    world.expect(&[(Kind::ObjectStoreFailing, Warning, US)]);
+}
+
+#[test]
 fn newest_backup_on_any_node_counts() {
     let mut world = World::healthy();
     world.health(US, |health| {

@@ -39,8 +39,9 @@ pub(crate) struct Region<'a> {
 }
 
 /// The result of one region's heartbeats to another.
-#[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub(crate) enum LinkState {
+#[derive(Clone, Copy, Debug, Eq, PartialEq, serde::Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum LinkState {
     /// The last heartbeat succeeded.
     Up,
     /// No heartbeat has completed since the node started.

@@ -154,6 +154,7 @@ fn every_problem_in_the_manual_has_a_scenario() {
         include_str!("status/key_stores.rs"),
         include_str!("status/nodes.rs"),
         include_str!("status/regions.rs"),
+        include_str!("../deployment/object_storage/backups.rs"),
         include_str!("../seals/lost_hsm.rs"),
         include_str!("../seals/providers.rs"),
         include_str!("../seals/rotation/root_key.rs"),

@@ -244,9 +244,10 @@ fn backup(topology: &Topology<'_>, region: &Region<'_>) -> Option<Problem> {
                 .advice("Add a [backup] section to kmsd.toml on every node, and restart them one at a time.");
             return Some(problem);
         }
+        (BackupState::Missing, _) if super::object_stores::is_backup_store_failing(region) => return None,
         (BackupState::Missing, _) => (
             ProblemKind::BackupMissing,
-            format!("The backup folders of {name} contain no backup."),
+            format!("No node of {name} finds a backup in its backup folder or bucket."),
         ),
         (BackupState::Old, age_s) => (
             ProblemKind::BackupOld,
