@@ -26,11 +26,13 @@ pub mod backup;
 pub mod call_metadata;
 pub mod certificate;
 pub mod ciphertext;
+pub mod grpc_timeout;
 pub mod import_token;
 pub mod imported_material;
 pub mod key_id;
 pub mod log_record;
 pub mod marker;
+pub mod object_store;
 pub mod peer_public_key;
 pub mod policy;
 pub mod proposal;
@@ -93,11 +95,13 @@ pub const TARGETS: &[Target] = targets![
     call_metadata,
     certificate,
     ciphertext,
+    grpc_timeout,
     import_token,
     imported_material,
     key_id,
     log_record,
     marker,
+    object_store,
     peer_public_key,
     policy,
     proposal,

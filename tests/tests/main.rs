@@ -6,6 +6,8 @@ mod api;
 mod audit;
 mod clients;
 mod compatibility;
+mod console;
+mod deployment;
 mod external_keys;
 mod hsm;
 mod key_stores;

@@ -14,6 +14,7 @@ use crate::commands::access::grants::GrantsCommand;
 use crate::commands::access::iam::Iam;
 use crate::commands::access::policy::PolicyCommand;
 use crate::commands::audit::AuditCommand;
+use crate::commands::console::Console;
 use crate::commands::crypto::data_key::DataKey;
 use crate::commands::crypto::data_key_pair::DataKeyPair;
 use crate::commands::crypto::decapsulate::Decapsulate;
@@ -33,6 +34,7 @@ use crate::commands::key_management::keys::KeysCommand;
 use crate::commands::key_management::rotation::RotationCommand;
 use crate::commands::key_management::tags::TagsCommand;
 use crate::commands::key_stores::KeyStoresCommand;
+use crate::commands::kubernetes_plugin::KubernetesPlugin;
 use crate::commands::local::completions::Completions;
 use crate::commands::local::context::ContextCommand;
 use crate::commands::local::man_pages::ManPages;
@@ -67,6 +69,8 @@ pub(crate) struct Arguments {
 pub(crate) enum Command {
     /// Check all regions, and show each problem with the command to run next
     Status(Status),
+    /// Open the operator console, which shows all regions in a browser and guides a failover
+    Console(Console),
     /// Create, list, describe, enable, disable and delete keys
     #[command(subcommand, visible_alias = "key")]
     Keys(KeysCommand),
@@ -117,6 +121,8 @@ pub(crate) enum Command {
     DataKeyPair(DataKeyPair),
     /// Generate random bytes
     Random(Random),
+    /// Encrypt the Secrets of a Kubernetes cluster, as its KMS v2 plugin
+    KubernetesPlugin(KubernetesPlugin),
     /// Import your own key material into a key of origin EXTERNAL
     #[command(subcommand)]
     Import(ImportCommand),

@@ -2,9 +2,11 @@
 
 pub(crate) mod access;
 pub(crate) mod audit;
+pub(crate) mod console;
 pub(crate) mod crypto;
 pub(crate) mod key_management;
 pub(crate) mod key_stores;
+pub(crate) mod kubernetes_plugin;
 pub(crate) mod local;
 pub(crate) mod multi_region;
 pub(crate) mod recovery;
@@ -37,6 +39,7 @@ pub(crate) async fn run(session: &Session, command: &Command) -> Result<(), Fail
 async fn dispatch(session: &Session, command: &Command) -> Result<(), Failure> {
     match command {
         Command::Status(command) => command.run(session).await,
+        Command::Console(command) => command.run(session).await,
         Command::Keys(command) => command.run(session).await,
         Command::Aliases(command) => command.run(session).await,
         Command::Tags(command) => command.run(session).await,
@@ -77,5 +80,6 @@ async fn dispatch(session: &Session, command: &Command) -> Result<(), Failure> {
         Command::Completions(command) => command.run(),
         Command::ManPages(command) => command.run(),
         Command::Setup(command) => command.run(session.options()),
+        Command::KubernetesPlugin(command) => command.run(session.options()),
     }
 }

@@ -85,6 +85,9 @@ pub(crate) enum Failure {
         /// The operating system's error.
         source: io::Error,
     },
+    /// A node did not confirm that it has stored a backup.
+    #[error("{0}")]
+    BackupNotStored(String),
     /// A file failed its integrity check.
     #[error("{0}")]
     Damaged(String),
@@ -94,6 +97,9 @@ pub(crate) enum Failure {
     /// Audit trails were lost with the disks of former nodes.
     #[error("{0}")]
     TrailLost(String),
+    /// The audit archive lacks records, which may never have reached it.
+    #[error("{0}")]
+    ArchiveIncomplete(String),
     /// The service's response lacks the named required member.
     #[error("the server's response has no {0}; check that kmsctl and kmsd have compatible versions")]
     Incomplete(&'static str),
@@ -145,11 +151,12 @@ impl Failure {
             | Self::NoResponse { .. }
             | Self::NotYet(_)
             | Self::RotationWaiting(_)
+            | Self::BackupNotStored(_)
             | Self::SetupTimedOut(_) => ExitCode::Unavailable,
             Self::PartlyDone(_) | Self::KeyStoreNotConnected(_) => ExitCode::Conflict,
             Self::Damaged(_) => ExitCode::BadCiphertext,
             Self::PolicyProblems(_) => ExitCode::Refused,
-            Self::TrailLost(_) => ExitCode::NotFound,
+            Self::TrailLost(_) | Self::ArchiveIncomplete(_) => ExitCode::NotFound,
             Self::Unhealthy => ExitCode::Unhealthy,
             Self::Local { .. } | Self::Incomplete(_) => ExitCode::Unexpected,
         }
@@ -210,6 +217,9 @@ impl Failure {
                  fix the cause and connect again"
                     .to_owned(),
             ),
+            Self::BackupNotStored(_) => {
+                Some("run `kmsctl status`, or save a backup on this machine with --out FILE".to_owned())
+            }
             Self::TrailLost(_) => {
                 Some("record the loss with `kmsctl audit acknowledge-loss NODE --reason TEXT`".to_owned())
             }
@@ -221,6 +231,7 @@ impl Failure {
             | Self::PartlyDone(_)
             | Self::Local { .. }
             | Self::Damaged(_)
+            | Self::ArchiveIncomplete(_)
             | Self::Incomplete(_)
             | Self::Unhealthy => None,
         }

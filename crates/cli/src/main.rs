@@ -28,8 +28,6 @@ use clap::Parser;
 use clap::error::ErrorKind;
 
 use crate::arguments::{Arguments, Command};
-use crate::commands::audit::AuditCommand;
-use crate::commands::audit::checking::verify_files;
 use crate::exit_code::ExitCode;
 use crate::failure::Failure;
 use crate::output::Format;
@@ -47,14 +45,11 @@ fn main() -> process::ExitCode {
     };
     let format = options.output;
     let result = match command {
-        Command::Audit(AuditCommand::Verify {
-            files,
-            signed_by,
-            sources,
-        }) if !files.is_empty() => verify_files(format, &files, signed_by.as_deref(), &sources),
+        Command::Audit(audit) if audit.is_offline() => audit.run_offline(format),
         Command::Completions(completions) => completions.run(),
         Command::ManPages(pages) => pages.run(),
         Command::Setup(setup) => setup.run(&options),
+        Command::KubernetesPlugin(plugin) => plugin.run(&options),
         command => Session::open(options).and_then(|session| run(&session, &command)),
     };
     process::ExitCode::from(report(format, result) as u8)

@@ -19,7 +19,7 @@ pub struct Entry {
     pub modified: SystemTime,
 }
 
-/// What a write does if the object exists.
+/// The behaviour of a write if the object exists.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Mode {
     Create,

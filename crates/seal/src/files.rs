@@ -62,10 +62,12 @@ pub(crate) fn read_secret(mut source: impl Read) -> io::Result<Zeroizing<Vec<u8>
     )))
 }
 
-/// Whether no other user can access the file. Two service managers provide files whose mode shows a group's
+/// Whether no other user can access `file`, which was opened at `path`.
+///
+/// Two service managers provide files whose mode shows a group's
 /// read permission: systemd grants access through an access control list, and Kubernetes through the pod's
 /// `fsGroup`.
-fn is_private(file: &File, metadata: &Metadata, path: &Path) -> bool {
+pub fn is_private(file: &File, metadata: &Metadata, path: &Path) -> bool {
     match metadata.mode() & 0o077 {
         0 => true,
         0o040 => {

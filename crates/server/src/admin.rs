@@ -4,6 +4,7 @@
 
 mod access_keys;
 mod accounts;
+mod audit_archive;
 mod audit_trail;
 mod blocks;
 mod bootstrap;
@@ -75,7 +76,8 @@ pub(crate) struct AdminParts {
     pub(crate) key_stores: Arc<KeyStores>,
     pub(crate) clock: Clock,
     pub(crate) audit: Arc<Audit>,
-    pub(crate) backup_age: crate::backup::BackupAge,
+    pub(crate) backups: Option<Arc<crate::backup::Backups>>,
+    pub(crate) store_health: crate::object_stores::StoreHealth,
     pub(crate) readiness: Readiness,
     pub(crate) tls: ListenerTls,
     pub(crate) started_at: std::time::Instant,

@@ -4,6 +4,8 @@
 //! layers or environment overrides, so the file alone shows how a node is configured.
 //! `docs/reference/configuration.md` describes every setting.
 
+mod backup;
+mod console;
 mod files;
 mod hsm_clusters;
 mod limits;
@@ -14,6 +16,8 @@ mod xks_listener;
 #[cfg(test)]
 mod tests;
 
+pub use backup::Backup;
+pub use console::{Console, Origin, SingleSignOn};
 pub use files::Findings;
 pub(crate) use hsm_clusters::read_trust_anchor;
 pub use limits::{Consensus, Limits};
@@ -75,6 +79,9 @@ pub struct Config {
     pub node_id: NodeId,
     /// Development or production mode.
     pub mode: Mode,
+    /// How secrets are kept out of swap.
+    #[serde(default)]
+    pub memory: Memory,
     /// The folder that holds the node's persistent data.
     pub data_dir: PathBuf,
     /// The log format and levels.
@@ -86,6 +93,8 @@ pub struct Config {
     pub client: Listener,
     /// The listener for the AWS-compatible API. It is disabled if absent.
     pub http: Option<HttpListener>,
+    /// The web console on that listener. It is disabled if absent.
+    pub console: Option<Console>,
     /// The listener for the XKS proxy API. It is disabled if absent.
     pub xks: Option<XksListener>,
     /// The listener for the admin API.
@@ -96,6 +105,8 @@ pub struct Config {
     pub replication: ReplicationListener,
     /// The listener for Prometheus.
     pub metrics: Metrics,
+    /// The listener for liveness and readiness probes. It is disabled if absent.
+    pub probes: Option<Probes>,
     /// Raft timeouts and sizes.
     #[serde(default)]
     pub consensus: Consensus,
@@ -110,6 +121,8 @@ pub struct Config {
     pub audit: AuditTrail,
     /// Scheduled backups. They are disabled if absent.
     pub backup: Option<Backup>,
+    /// The S3-compatible server of the buckets that other settings name.
+    pub object_store: Option<kms_object_store::Settings>,
     /// The services that may act on behalf of their callers. Maps each service's name to the ARN of its user
     /// or role.
     #[serde(default)]
@@ -151,6 +164,10 @@ pub struct AuditTrail {
     pub size_max_mib: Option<u64>,
     /// The disk space reserved for the trail, in MiB.
     pub reserve_mib: u64,
+    /// The bucket or mounted folder to which the node uploads its records.
+    pub archive: Option<kms_object_store::Location>,
+    /// The time between two uploads to the archive, in seconds. The default is 10.
+    pub archive_every_s: Option<u64>,
 }
 
 impl Default for AuditTrail {
@@ -160,6 +177,8 @@ impl Default for AuditTrail {
             keep_days: 90,
             size_max_mib: None,
             reserve_mib: 64,
+            archive: None,
+            archive_every_s: None,
         }
     }
 }
@@ -174,46 +193,25 @@ pub struct WebIdentity {
     pub ca: Option<PathBuf>,
 }
 
-/// The settings for scheduled backups.
-#[derive(Debug, Clone, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct Backup {
-    /// The destination folder. The current leader writes the backups, so every node needs this folder, either
-    /// local or shared.
-    pub folder: PathBuf,
-    /// The time between backups, in hours.
-    #[serde(default = "Backup::every_h")]
-    pub every_h: u32,
-    /// The number of backups to keep.
-    #[serde(default = "Backup::keep")]
-    pub keep: usize,
-    /// Whether a missing folder is created, with a warning. Otherwise backups fail until it exists.
-    #[serde(default = "Backup::create_folder")]
-    pub create_folder: bool,
-}
-
-impl Backup {
-    const fn create_folder() -> bool {
-        true
-    }
-
-    const fn every_h() -> u32 {
-        24
-    }
-
-    const fn keep() -> usize {
-        7
-    }
-}
-
 /// How strictly the node enforces its security requirements at start-up.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Mode {
     /// Warns about conditions that production mode rejects, and listens on loopback addresses only.
     Development,
-    /// Refuses to start without locked memory, with a development CA, or with a development root key.
+    /// Refuses to start with memory that can be swapped, with a development CA, or with a development root key.
     Production,
+}
+
+/// How a node keeps secrets out of swap.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Memory {
+    /// The process locks all of its memory.
+    #[default]
+    Locked,
+    /// The process checks at start-up that its machine or its cgroup has no swap.
+    NoSwap,
 }
 
 /// The log format and levels.
@@ -304,8 +302,8 @@ pub struct ReplicationListener {
     pub listen: SocketAddr,
     /// Where other regions reach this node: `https://host:port`.
     pub advertise: String,
-    /// The endpoints of all nodes of this region, including this one. Pairing passes them to the other
-    /// region. If empty, only `advertise` is used.
+    /// The endpoints that other regions pin when they are paired with this one. If empty, they pin the
+    /// `advertise` of every member.
     #[serde(default)]
     pub region_endpoints: Vec<String>,
     /// The certificate chain in PEM, with the node's certificate first.
@@ -329,25 +327,24 @@ impl ReplicationListener {
             crl: self.crl.clone(),
         }
     }
-
-    /// Returns the region's replication endpoints, each as `host:port`.
-    pub fn region_authorities(&self) -> Vec<String> {
-        let endpoints = match self.region_endpoints.is_empty() {
-            true => std::slice::from_ref(&self.advertise),
-            false => self.region_endpoints.as_slice(),
-        };
-        endpoints
-            .iter()
-            .map(|e| e.strip_prefix("https://").unwrap_or(e).to_owned())
-            .collect()
-    }
 }
 
-/// The listener for Prometheus: plain HTTP, loopback only.
+/// The listener for Prometheus: plain HTTP without authentication.
 #[derive(Debug, Clone, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Metrics {
     /// Address and port of `/metrics`.
+    pub listen: SocketAddr,
+    /// Allows a non-loopback address.
+    #[serde(default)]
+    pub beyond_loopback: bool,
+}
+
+/// The listener for `/livez` and `/readyz`: plain HTTP without authentication.
+#[derive(Debug, Clone, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Probes {
+    /// Address and port to listen on.
     pub listen: SocketAddr,
 }
 
@@ -410,14 +407,26 @@ impl Config {
             &mut raft.crl,
             &mut replication.crl,
         ];
-        let backups = self.backup.as_mut().map(|backup| &mut backup.folder);
+        let backups = self.backup.as_mut().and_then(|backup| backup.folder.as_mut());
         let issuers = self.web_identity.as_mut().and_then(|web| web.ca.as_mut());
         let optional = of_http.chain(lists.map(Option::as_mut)).flatten();
         let optional = optional
             .chain(backups)
+            .chain(
+                self.object_store
+                    .iter_mut()
+                    .flat_map(kms_object_store::Settings::paths_mut),
+            )
             .chain(issuers)
+            .chain(self.console.as_mut().and_then(|console| console.folder.as_mut()))
             .chain(self.xks_endpoints.iter_mut().flat_map(XksEndpoint::paths_mut))
             .chain(self.xks.iter_mut().flat_map(XksListener::paths_mut))
+            .chain(
+                self.audit
+                    .archive
+                    .as_mut()
+                    .and_then(|archive| archive.folder_mut()),
+            )
             .chain(&mut self.audit.folder);
         let paths = [
             &mut self.data_dir,

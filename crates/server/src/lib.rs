@@ -29,6 +29,7 @@ mod leader;
 pub mod logging;
 pub mod memory;
 pub mod node;
+mod object_stores;
 pub mod operations;
 pub mod seal;
 pub mod service;

@@ -3,15 +3,13 @@
 use crate::topology::{Listener, Node, Topology};
 use std::collections::BTreeMap;
 
-/// Returns the configuration of `node`. `region` lists all nodes of its region.
-pub(crate) fn node_config(topology: &Topology, node: &Node, region: &[Node]) -> anyhow::Result<String> {
+/// Returns the configuration of `node`.
+pub(crate) fn node_config(topology: &Topology, node: &Node) -> anyhow::Result<String> {
     // `kmsd` accepts only loopback addresses in development mode.
     let any = match topology.mode.as_str() {
         "development" => "127.0.0.1",
         _ => "0.0.0.0",
     };
-    let endpoint = |node: &Node| format!("\"https://{}\"", node.address(Listener::Replication));
-    let endpoints: Vec<String> = region.iter().map(endpoint).collect();
     let seal = match topology.seal_section(&node.region) {
         Some(section) => toml::to_string(&BTreeMap::from([("seal", section)]))?,
         None => "[seal]\nprovider = \"file\"\npath = \"root.key\"\n".to_owned(),
@@ -37,11 +35,7 @@ pub(crate) fn node_config(topology: &Topology, node: &Node, region: &[Node]) -> 
             node.port(listener)
         );
         if name == "replication" {
-            text += &format!(
-                "advertise = \"https://{}\"\nregion_endpoints = [{}]\n",
-                node.address(listener),
-                endpoints.join(", ")
-            );
+            text += &format!("advertise = \"https://{}\"\n", node.address(listener));
         }
         text += "\n";
     }
@@ -51,11 +45,35 @@ pub(crate) fn node_config(topology: &Topology, node: &Node, region: &[Node]) -> 
         node.port(Listener::Http),
         node.port(Listener::Metrics)
     );
+    text += &console_section(topology, node)?;
     match &topology.backup {
         Some(backup) => text += &format!("\n[backup]\n{}", toml::to_string(backup)?),
         None => {
             text += "\n# Scheduled backups are off. To enable them, see docs/operations/backups.md.\n# [backup]\n\
                      # folder = \"/mnt/backups\"\n";
+        }
+    }
+    for (name, section) in [
+        ("object_store", &topology.object_store),
+        ("audit", &topology.audit),
+    ] {
+        if let Some(section) = section {
+            text += &format!("\n[{name}]\n{}", toml::to_string(section)?);
+        }
+    }
+    Ok(text)
+}
+
+/// Returns the `[console]` section. It links to the first node of each other region.
+fn console_section(topology: &Topology, node: &Node) -> anyhow::Result<String> {
+    let mut text = format!(
+        "\n# The web console, at /console/. Add the address of any load balancer to other_urls.\n\
+         [console]\nurl = \"{}\"\n\n[console.regions]\n",
+        node.url(Listener::Http)
+    );
+    for region in topology.regions.keys().filter(|region| **region != node.region) {
+        if let Some(first) = topology.nodes_of(region)?.first() {
+            text += &format!("{region} = \"{}\"\n", first.url(Listener::Http));
         }
     }
     Ok(text)

@@ -12,6 +12,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("kms-proto", &[]),
     ("kms-memory", &[]),
     ("kms-text", &[]),
+    ("kms-console", &[]),
     ("kms-diagnosis", &["kms-proto", "kms-text"]),
     ("kms-encoding", &["kms-domain", "kms-proto"]),
     ("kms-storage", &[]),
@@ -19,7 +20,8 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("kms-xks", &[]),
     ("kms-seal", &["kms-crypto", "kms-hsm", "kms-text"]),
     ("kms-backup", &["kms-crypto"]),
-    ("kms-trail", &["kms-crypto"]),
+    ("kms-object-store", &["kms-seal", "kms-text"]),
+    ("kms-trail", &["kms-crypto", "kms-object-store"]),
     (
         "kms-raft",
         &["kms-domain", "kms-encoding", "kms-storage", "kms-proto"],
@@ -32,6 +34,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
         "kms-server",
         &[
             "kms-backup",
+            "kms-object-store",
             "kms-domain",
             "kms-policy",
             "kms-authz",
@@ -44,17 +47,22 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "kms-text",
             "kms-trail",
             "kms-local-cluster",
+            "kms-console",
             "kms-hsm",
             "kms-seal",
             "kms-xks",
         ],
     ),
-    ("kms-setup", &["kms-seal", "kms-text"]),
+    ("kms-kubernetes-plugin", &["kms-crypto", "kms-seal"]),
+    ("kms-setup", &["kms-object-store", "kms-seal", "kms-text"]),
     (
         "kms-cli",
         &[
             "kms-backup",
+            "kms-object-store",
+            "kms-console",
             "kms-diagnosis",
+            "kms-kubernetes-plugin",
             "kms-proto",
             "kms-seal",
             "kms-setup",
@@ -68,6 +76,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
 /// Third-party crates that only the listed members may depend on.
 const ONLY_IN: &[(&str, &[&str])] = &[
     ("openraft", &["kms-raft"]),
+    ("object_store", &["kms-object-store"]),
     ("sled", &["kms-storage"]),
     ("redb", &["kms-storage"]),
     ("cryptoki", &["kms-hsm"]),

@@ -31,6 +31,7 @@ pub(super) const GROUPS: &[Group] = &[
             "encapsulate",
             "decapsulate",
             "random",
+            "kubernetes-plugin",
         ],
     },
     Group {
@@ -54,6 +55,7 @@ pub(super) const GROUPS: &[Group] = &[
         heading: "For operators",
         commands: &[
             "status",
+            "console",
             "setup",
             "region",
             "seal",

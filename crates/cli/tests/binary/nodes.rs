@@ -122,12 +122,14 @@ impl Admin for Service {
         &self,
         request: Request<admin::PairRegionRequest>,
     ) -> Result<Response<admin::PairRegionResponse>, Status> {
-        let admin::PairRegionRequest { identity, endpoints } = request.get_ref().clone();
+        let admin::PairRegionRequest {
+            identity, endpoints, ..
+        } = request.get_ref().clone();
         self.0.pinned.lock().unwrap().extend(endpoints.iter().cloned());
         let pair = RegionPair {
             identity,
             endpoints,
-            greeting: None,
+            ..RegionPair::default()
         };
         self.0
             .respond(
@@ -165,6 +167,7 @@ impl Admin for Service {
         transfer_leader: admin::TransferLeaderRequest => admin::TransferLeaderResponse,
         raise_feature_level: admin::RaiseFeatureLevelRequest => admin::RaiseFeatureLevelResponse,
         trigger_snapshot: admin::TriggerSnapshotRequest => admin::TriggerSnapshotResponse,
+        store_backup: admin::StoreBackupRequest => admin::StoreBackupResponse,
         get_key_hierarchy: admin::GetKeyHierarchyRequest => admin::KeyHierarchy,
         rotate_wrapping_key: admin::RotateWrappingKeyRequest => admin::KeyHierarchy,
         schedule_wrapping_key_rotation: admin::ScheduleWrappingKeyRotationRequest => admin::KeyHierarchy,
@@ -218,6 +221,8 @@ impl Admin for Service {
         },
         search_audit_trail: admin::SearchAuditTrailRequest => admin::SearchAuditTrailResponse,
         read_audit_trail: admin::ReadAuditTrailRequest => admin::ReadAuditTrailResponse,
+        list_audit_archive: admin::ListAuditArchiveRequest => admin::ListAuditArchiveResponse,
+        read_audit_archive: admin::ReadAuditArchiveRequest => admin::ReadAuditArchiveResponse,
         copy_audit_trail: admin::CopyAuditTrailRequest => admin::CopyAuditTrailResponse { caught_up: true, finished: true },
         acknowledge_audit_trail_loss: admin::AcknowledgeAuditTrailLossRequest => admin::AcknowledgeAuditTrailLossResponse,
         lift_fence: admin::LiftFenceRequest => admin::LiftFenceResponse,

@@ -63,6 +63,7 @@ impl AdminCall {
                 Some(v1::AuditTrailStatus {
                     problem: trail.problem,
                     bytes: trail.bytes,
+                    archive: self.audit.archive_status(),
                     since: trail.oldest_ms.map(|ms| time(Timestamp(ms))),
                 })
             },

@@ -15,7 +15,7 @@ mod seal;
 
 use anyhow::Context;
 use clap::{CommandFactory, Parser, Subcommand};
-use kms_server::config::{Config, Mode};
+use kms_server::config::{Config, Memory, Mode};
 use kms_server::{logging, memory, node};
 use std::io::Write;
 use std::path::PathBuf;
@@ -75,6 +75,8 @@ enum Command {
     Restore(restore::Restore),
     /// Verify a backup by decrypting every key in it with the region's root key
     VerifyBackup(restore::VerifyBackup),
+    /// List the region's backups in the configured folder or bucket, oldest first
+    ListBackups(restore::ListBackups),
     /// Write the manual pages into an existing folder
     ManPages {
         /// The folder, such as /usr/local/share/man/man1
@@ -88,6 +90,7 @@ enum Command {
 }
 
 fn main() -> ExitCode {
+    memory::raise_lock_capability();
     let Err(error) = run_command() else {
         return ExitCode::SUCCESS;
     };
@@ -128,6 +131,7 @@ fn run_command() -> anyhow::Result<()> {
         Command::InstallDevKey(install) => install.run(),
         Command::Restore(restore) => restore.run(),
         Command::VerifyBackup(verify) => verify.run(),
+        Command::ListBackups(list) => list.run(),
         Command::ManPages { folder } => {
             clap_mangen::generate_to(Arguments::command(), folder).context("cannot write the manual pages")
         }
@@ -155,7 +159,7 @@ fn load(path: &std::path::Path) -> anyhow::Result<Config> {
 }
 
 fn check_files(config: &Config) -> anyhow::Result<()> {
-    memory::protect(Mode::Development)?;
+    memory::protect(Mode::Development, Memory::Locked)?;
     let found = config.check_files();
     let mut out = std::io::stdout().lock();
     for warning in &found.warnings {
@@ -174,7 +178,7 @@ fn check_files(config: &Config) -> anyhow::Result<()> {
 /// Runs a node. Memory is locked before any secret is loaded.
 fn run(config: Config) -> anyhow::Result<()> {
     logging::start(&config.log)?;
-    let outcome = memory::protect(config.mode)
+    let outcome = memory::protect(config.mode, config.memory)
         .map_err(node::NodeError::from)
         .and_then(|()| run_protected(config));
     if let Err(error) = &outcome {

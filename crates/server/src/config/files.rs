@@ -56,17 +56,7 @@ impl Config {
             .problems
             .extend(endpoints.filter_map(|endpoint| endpoint.load_tls().err()));
         self.check_hsm_files(&mut found);
-        if let Some(backup) = self.backup.as_ref().filter(|backup| !backup.folder.is_dir()) {
-            let missing = format!("backup: the folder {} does not exist", backup.folder.display());
-            match backup.create_folder {
-                true => found
-                    .warnings
-                    .push(format!("{missing}, and the first backup will create it")),
-                false => found
-                    .problems
-                    .push(format!("{missing}, and backup.create_folder is false")),
-            }
-        }
+        self.check_backup_files(&mut found);
         if let Err(error) = self.check_seals(&mut found) {
             found.problems.push(error.to_string());
         }

@@ -180,10 +180,12 @@ fn a_malformed_region_is_refused_while_the_file_is_read() {
 }
 
 #[test]
-fn production_may_listen_beyond_loopback_but_never_for_metrics() {
+fn metrics_beyond_loopback_need_explicit_opt_in() {
     let production = EXAMPLE.replace("mode = \"development\"", "mode = \"production\"");
     assert!(load(&production.replace("listen = \"127.0.0.1:7101\"", "listen = \"0.0.0.0:7101\"")).is_ok());
     assert!(load(&production.replace("listen = \"127.0.0.1:7105\"", "listen = \"0.0.0.0:7105\"")).is_err());
+    let allowed = "listen = \"0.0.0.0:7105\"\nbeyond_loopback = true";
+    assert!(load(&production.replace("listen = \"127.0.0.1:7105\"", allowed)).is_ok());
 }
 
 #[test]

@@ -23,6 +23,7 @@ impl Config {
         self.identity_problem()
             .or_else(|| self.address_problem())
             .or_else(|| self.xks.as_ref()?.problem())
+            .or_else(|| self.console_problem())
             .or_else(|| self.consensus_problem())
             .or_else(|| self.limits_problem())
             .or_else(|| self.backup_problem())
@@ -63,16 +64,16 @@ impl Config {
                 )
             })
             .or_else(|| bounded("audit.reserve_mib", audit.reserve_mib, 1..=1 << 20))
-    }
-
-    fn backup_problem(&self) -> Option<Problem> {
-        let backup = self.backup.as_ref()?;
-        let none = |setting| Some((setting, "must be at least 1".to_owned()));
-        match (backup.every_h, backup.keep) {
-            (0, _) => none("backup.every_h"),
-            (_, 0) => none("backup.keep"),
-            _ => None,
-        }
+            .or_else(|| {
+                let every_s = audit.archive_every_s?;
+                match audit.archive {
+                    Some(_) => bounded("audit.archive_every_s", every_s, 1..=60),
+                    None => Some((
+                        "audit.archive_every_s",
+                        "has no effect without audit.archive".to_owned(),
+                    )),
+                }
+            })
     }
 
     fn identity_problem(&self) -> Option<Problem> {
@@ -95,8 +96,9 @@ impl Config {
     }
 
     fn address_problem(&self) -> Option<Problem> {
-        if !self.metrics.listen.ip().is_loopback() {
-            return Some(("metrics.listen", "must be a loopback address".to_owned()));
+        if !self.metrics.listen.ip().is_loopback() && !self.metrics.beyond_loopback {
+            let text = "must be a loopback address unless metrics.beyond_loopback is true";
+            return Some(("metrics.listen", text.to_owned()));
         }
         let http = self.http.as_ref().map(|http| ("http.listen", http.listen));
         let listens: Vec<(&'static str, SocketAddr)> = [
@@ -108,6 +110,11 @@ impl Config {
         ]
         .into_iter()
         .chain(http)
+        .chain(
+            self.probes
+                .as_ref()
+                .map(|probes| ("probes.listen", probes.listen)),
+        )
         .chain(self.xks.as_ref().map(|xks| ("xks.listen", xks.listen)))
         .collect();
         for (position, (setting, address)) in listens.iter().enumerate() {

@@ -7,7 +7,7 @@ use crate::audit::{Audit, TrailService};
 use crate::config::HttpListener;
 use crate::grpc::{IamService, KmsService};
 use crate::hierarchy::{Hierarchy, TransferService};
-use crate::http::{Authenticator, AwsApi, AwsListener, BodyLimits, RegionForwarder};
+use crate::http::{Authenticator, AwsApi, BodyLimits, HttpServer, RegionForwarder, WithConsole};
 use crate::identity::{self, IdentityError, Peer};
 use crate::keyring::Keyring;
 use crate::service::unflushed_uses::UsageService;
@@ -162,7 +162,7 @@ async fn aws_clients(
         tracing::warn!(address = %http.listen, "serving the AWS API in plain HTTP, without TLS");
     }
     let listener = bind("http", http.listen).await?;
-    let listening = AwsListener::new("http", api, tls, limits);
+    let listening = HttpServer::new("http", WithConsole::new(api, &running.config), tls, limits);
     Ok(tokio::spawn(listening.serve(listener, stop)))
 }
 
@@ -183,7 +183,7 @@ async fn xks(
         running.readiness.clone(),
     );
     let listener = bind("xks", xks.listen).await?;
-    let listening = AwsListener::new("xks", proxy, Some(tls), &config.limits);
+    let listening = HttpServer::new("xks", proxy, Some(tls), &config.limits);
     Ok(Some(tokio::spawn(listening.serve(listener, stop))))
 }
 
@@ -221,7 +221,8 @@ async fn client(
 async fn admin(running: &Running, stop: CancellationToken) -> Result<JoinHandle<()>, NodeError> {
     let limit = running.config.limits.request_bytes_max;
     let service = AdminService::new(AdminParts {
-        backup_age: running.backup_age.clone(),
+        backups: running.backups.clone(),
+        store_health: running.store_health.clone(),
         seals: Arc::clone(&running.seals),
         key_stores: Arc::clone(&running.key_stores),
         config: running.config.clone(),

@@ -1,10 +1,10 @@
-//! The Prometheus endpoint `/metrics`, served over plain HTTP on loopback. Gauges that mirror the node's
+//! The Prometheus endpoint `/metrics`, served over plain HTTP. Gauges that mirror the node's
 //! state are set at each scrape.
 
-use super::listeners::bind;
-use super::{ListenerTls, NodeError, Readiness, ReadinessStatus, Running};
+use super::{ListenerTls, NodeError, Readiness, ReadinessStatus, Running, plain_http};
 use crate::audit::Audit;
 use crate::clock::Clock;
+use crate::config::Config;
 use crate::logging;
 use axum::Router;
 use axum::extract::State;
@@ -21,10 +21,10 @@ use metrics::{counter, describe_gauge, gauge};
 use metrics_exporter_prometheus::{Matcher, PrometheusBuilder, PrometheusHandle};
 use nix::sys::resource::{Resource, UsageWho, getrlimit, getrusage};
 use std::collections::BTreeSet;
-use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use std::{fs, io};
+use tokio_util::sync::CancellationToken;
 
 /// The bucket bounds of latency histograms, in seconds. They range from a cached read to the longest call.
 const LATENCY_BUCKETS_S: [f64; 14] = [
@@ -36,6 +36,9 @@ const UPKEEP_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The help text of each metric, sorted by name. Each line has the name, a space and the text.
 const HELP: &str = "\
+kms_audit_archive_backlog_records Audit records that wait for their upload to the archive.
+kms_audit_archive_lag_seconds Time since the archive last had all of the node's records; 0 without a backlog.
+kms_audit_archive_lost_records_total Audit records that the size limit deleted before they were archived.
 kms_audit_bytes Disk space that the node's audit trail uses.
 kms_audit_files_damaged_total Audit files that were found deleted, replaced or truncated.
 kms_audit_free_bytes Free space on the disk of the node's audit trail.
@@ -43,7 +46,7 @@ kms_audit_kept_aside_bytes Space that is reserved for the audit trail on its dis
 kms_audit_oldest_timestamp_seconds Unix time of the oldest record in the node's audit trail.
 kms_audit_refuses_calls 1 if the node rejects all requests because it cannot write its audit trail, else 0.
 kms_audit_removed_early_total Audit records deleted before their retention ended, because of the size limit.
-kms_backup_age_seconds Age of the newest backup in the node's backup folder; infinite if there is none.
+kms_backup_age_seconds Age of the newest backup in the node's backup folder or bucket; infinite if there is none.
 kms_backup_interval_seconds Configured time between backups; absent if backups are not configured.
 kms_build_info Always 1. The label gives the version of kmsd.
 kms_certificate_expires_timestamp_seconds Unix time at which a listener's certificate expires.
@@ -70,6 +73,7 @@ kms_lost_regions Council members that were declared lost and have not returned.
 kms_material_cache_hits_total Uses of key material that was already unwrapped.
 kms_material_cache_misses_total Uses of key material that had to be unwrapped.
 kms_newest_feature_level Newest feature level that the node's version supports.
+kms_object_store_failing 1 if the node's last use of an object store failed, else 0, by purpose.
 kms_operation_seconds Request duration, by operation.
 kms_operations_total Requests, by operation and outcome.
 kms_outbox_rows Records that other regions have not acknowledged.
@@ -196,13 +200,12 @@ pub(crate) fn is_split_brain(
     response.disagrees(state) || (is_break_glass && ignores_loss)
 }
 
-/// Binds `address`, and serves `/metrics` in the background until the process exits.
+/// Serves `/metrics` in the background until the process exits.
 pub(super) async fn serve(
     recorder: PrometheusHandle,
-    address: SocketAddr,
+    config: &Config,
     node: MetricSources,
 ) -> Result<(), NodeError> {
-    let listener = bind("metrics", address).await?;
     let upkeep = recorder.clone();
     tokio::spawn(async move {
         loop {
@@ -214,11 +217,8 @@ pub(super) async fn serve(
         recorder,
         node: Arc::new(node),
     });
-    tokio::spawn(async move {
-        if let Err(error) = axum::serve(listener, app).await {
-            tracing::error!(%error, "the metrics listener has failed");
-        }
-    });
+    let never = CancellationToken::new();
+    tokio::spawn(plain_http::listen("metrics", config.metrics.listen, app, &config.limits, never).await?);
     Ok(())
 }
 
@@ -286,6 +286,11 @@ fn read_gauges(node: &MetricSources) {
     counter!("kms_audit_removed_early_total").absolute(trail.removed_early);
     counter!("kms_audit_files_damaged_total").absolute(trail.files_damaged);
     gauge!("kms_audit_bytes").set(number(trail.bytes));
+    if let Some(archive) = node.audit.archive_status() {
+        gauge!("kms_audit_archive_backlog_records").set(number(archive.backlog_records));
+        gauge!("kms_audit_archive_lag_seconds").set(number(archive.lag_s));
+        counter!("kms_audit_archive_lost_records_total").absolute(archive.lost_records);
+    }
     let disk = node.audit.space();
     gauge!("kms_audit_kept_aside_bytes").set(number(disk.kept_aside_bytes));
     if let Some(free_bytes) = disk.free_bytes {

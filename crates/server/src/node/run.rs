@@ -4,10 +4,10 @@ use super::last_uses::LastUseFlusher;
 use super::signals::{StopSignals, subscribe_to_hangup};
 use super::start::{StartedNode, load_tls, start};
 use super::{
-    NodeError, key_usages, listeners, open_files, prometheus, readiness, region_time, sealed, shutdown,
-    systemd,
+    NodeError, Readiness, key_usages, listeners, open_files, probes, prometheus, readiness, region_time,
+    sealed, shutdown, systemd,
 };
-use crate::backup::{self, BackupCreator};
+use crate::backup::BackupCreator;
 use crate::config::Config;
 use crate::hierarchy::Hierarchy;
 use crate::leader::{self, Leader};
@@ -30,6 +30,8 @@ pub async fn run(mut config: Config) -> Result<(), NodeError> {
         config.limits.certificate_reload(),
         hangup,
     ));
+    let readiness = Readiness::default();
+    probes::serve(&config, readiness.clone()).await?;
     let unsealed = tokio::select! {
         unsealed = Box::pin(sealed::unseal(&config, &tls, &recorder)) => unsealed?,
         () = signals.received() => {
@@ -37,7 +39,7 @@ pub async fn run(mut config: Config) -> Result<(), NodeError> {
             return Ok(());
         }
     };
-    let StartedNode { running, effects } = start(config, tls, unsealed).await?;
+    let StartedNode { running, effects } = start(config, tls, unsealed, readiness).await?;
     let (raft, replication, clock) = (&running.raft, &running.replication, &running.clock);
     let (keyring, audit) = (&running.keyring, &running.audit);
     tokio::spawn(readiness::follow(
@@ -48,6 +50,7 @@ pub async fn run(mut config: Config) -> Result<(), NodeError> {
         running.readiness.clone(),
     ));
     tokio::spawn(Arc::clone(audit).sign_periodically());
+    tokio::spawn(Arc::clone(audit).archive_periodically(running.store_health.clone()));
     tokio::spawn(key_usages::flush_periodically(
         raft.clone(),
         clock.clone(),
@@ -61,12 +64,10 @@ pub async fn run(mut config: Config) -> Result<(), NodeError> {
     };
     tokio::spawn(last_uses.clone().flush_periodically());
     tokio::spawn(region_time::follow(raft.clone(), clock.clone()));
-    let backups = BackupCreator::new(raft, keyring, running.seals.store(), clock);
-    tokio::spawn(backup::run_schedule(
-        backups,
-        running.config.clone(),
-        running.backup_age.clone(),
-    ));
+    if let Some(backups) = running.backups.clone() {
+        let creator = BackupCreator::new(raft, keyring, running.seals.store(), clock);
+        tokio::spawn(backups.run_schedule(creator, running.store_health.clone()));
+    }
     // This task outlives the leader's duties, because entries are applied until the node has shut down.
     tokio::spawn(leader::apply_effects(
         effects,
@@ -82,7 +83,7 @@ pub async fn run(mut config: Config) -> Result<(), NodeError> {
     let duties = leader.start();
     Hierarchy::new(&running).start();
     let listeners = listeners::listen(&running).await?;
-    prometheus::serve(recorder, running.config.metrics.listen, running.as_ref().into()).await?;
+    prometheus::serve(recorder, &running.config, running.as_ref().into()).await?;
     tracing::info!(
         cluster = %running.config.cluster,
         region = %running.config.region,

@@ -12,7 +12,7 @@ use tokio::time::{Instant, timeout};
 const LEADER_TRANSFER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Shuts the node down. This takes at most `LEADER_TRANSFER_TIMEOUT`, twice the configured drain time, the
-/// timeouts of the last-use flushes, and the final disk writes.
+/// timeouts of the last-use flushes and of the last upload to the audit archive, and the final disk writes.
 pub(super) async fn shut_down(running: &Running, mut listeners: Listeners, last_uses: &LastUseFlusher) {
     running.readiness.close();
     transfer_leadership(&running.raft).await;
@@ -28,6 +28,7 @@ pub(super) async fn shut_down(running: &Running, mut listeners: Listeners, last_
     running.audit.sign().await;
     running.replication.shutdown().await;
     running.raft.shutdown().await;
+    running.audit.archive_at_shutdown().await;
     if timeout(drain, listeners.drain_internal()).await.is_err() {
         tracing::debug!("peers did not close their connections in time");
     }

@@ -6,12 +6,13 @@ mod disk;
 use super::sealed::Unsealed;
 use super::{ListenerTls, NodeError, Readiness, Running};
 use crate::audit::{Audit, TrailFiles};
-use crate::backup::BackupAge;
+use crate::backup::Backups;
 use crate::clock::Clock;
 use crate::config::{Config, HttpListener};
 use crate::feature_level;
 use crate::key_stores::{KeyStores, Parts};
 use crate::keyring::Keyring;
+use crate::object_stores::StoreHealth;
 use crate::service::cache::MaterialCache;
 use crate::tls::{NodeDialler, RegionDialler, ReloadingTls, TlsFiles};
 use crate::web_identity::Fetcher;
@@ -41,6 +42,7 @@ pub(super) async fn start(
     config: Config,
     tls: ListenerTls,
     unsealed: Unsealed,
+    readiness: Readiness,
 ) -> Result<StartedNode, NodeError> {
     #[cfg(feature = "faults")]
     inject_key_quota(&config.data_dir);
@@ -90,10 +92,11 @@ pub(super) async fn start(
         )),
         usage: Arc::default(),
         pending_uses: Arc::default(),
-        backup_age: BackupAge::default(),
+        backups: Backups::of(&config),
+        store_health: StoreHealth::default(),
         clock,
         audit,
-        readiness: Readiness::default(),
+        readiness,
         tls,
         issuers: Arc::new(issuers),
         started_at: Instant::now(),
@@ -223,6 +226,7 @@ async fn start_raft(
         clock: Arc::new(move || clock.own()),
         recorder,
         feature_level: feature_level::known(&config.data_dir),
+        advertise: config.replication.advertise.clone(),
     };
     Ok(Node::start(options).await?)
 }

@@ -91,7 +91,7 @@ const NODES: &[Column] = &[
 struct Change {
     ms: u64,
     name: String,
-    /// What a reversal must have in common with the revocation.
+    /// The subject that a reversal must share with the revocation.
     subject: String,
     row: Value,
 }
@@ -275,7 +275,7 @@ impl Changes {
     }
 }
 
-/// What the archive says about the time after the backup.
+/// The contents of the archive for the time after the backup.
 pub(crate) struct Revocations(Value);
 
 impl Revocations {

@@ -62,7 +62,7 @@ pub(super) struct FailoverPlan {
     break_glass: bool,
 }
 
-/// What the operator confirms. The page receives a copy, so that the operator can compare the two.
+/// The text that the operator confirms. The page receives a copy, so that the operator can compare the two.
 #[derive(Clone, Debug, Serialize)]
 #[serde(rename_all = "PascalCase")]
 pub(super) struct Description {

@@ -10,7 +10,7 @@ import { send } from "../transport.js";
 import { credentialsIn, sessionName } from "./access-key.js";
 
 /**
- * What this tab remembers while the user is at the provider.
+ * The state that this tab keeps while the user is at the provider.
  * @typedef {{ state: string, nonce: string, verifier: string, roleArn: string, page: string }} Attempt
  */
 

@@ -22,7 +22,7 @@ impl AdminCall {
     pub(super) async fn health(&self, view: &Arc<View>) -> v1::NodeHealth {
         let (state, disk) = (&view.state, self.disk.space());
         let backup = self.config.backup.as_ref();
-        let backup_age_s = self.backup_age.seconds();
+        let backup_age_s = self.backups.as_ref().and_then(|backups| backups.age_s());
         let backup_age = backup_age_s.and_then(|age_s| Duration::try_from_secs_f64(age_s).ok());
         let certificates = self.tls.all().map(|tls| {
             let since_epoch = tls.expires_at().duration_since(UNIX_EPOCH).unwrap_or_default();
@@ -49,6 +49,7 @@ impl AdminCall {
                 loss.motion.is_break_glass() && !loss.motion.lost.contains(&self.config.region)
             }),
             key_stores: self.key_stores.health(state),
+            object_store_failures: self.store_health.report(),
             keys_without_primary: None,
             keys_with_rolled_back_changes: None,
             peers: state.peers().map(|peer| self.peer_health(state, peer)).collect(),
