@@ -450,4 +450,24 @@ mod tests {
         ];
         assert_eq!(found, expected);
     }
+
+    #[test]
+    fn indirect_and_undecided_revocations_are_listed() {
+        let later = json!({ "additionalEventData": { "logIndex": 11 } });
+        let undecided = json!({ "errorCode": "DependencyTimeoutException", "additionalEventData": {} });
+        let found = listed(&[
+            ("scheduled", "ScheduleKeyDeletion", later.clone()),
+            ("still disabled", "CancelKeyDeletion", later.clone()),
+            ("quarantined", "AttachUserPolicy", later.clone()),
+            ("tagged", "TagResource", later),
+            ("timed out", "DetachUserPolicy", undecided),
+        ]);
+        let expected = [
+            "ScheduleKeyDeletion ok null",
+            "AttachUserPolicy ok null",
+            "TagResource ok null",
+            "DetachUserPolicy unknown null",
+        ];
+        assert_eq!(found, expected);
+    }
 }
