@@ -11,11 +11,14 @@ use kms_tests::ports::PortBlock;
 use kms_tests::programs;
 use kms_tests::summary::skipped;
 use kms_tests::wait::until;
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
 use serde_json::Value;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::Duration;
+use tokio::process::Child;
 
 const WITHIN: Duration = Duration::from_secs(90);
 const DOCKERFILE: &str = include_str!("../../../../Dockerfile");
@@ -188,7 +191,7 @@ async fn run_compose_service(image: &Image, tools: &Path) -> anyhow::Result<()> 
     };
 
     let start = || image.command("-all", &arguments).stdout(Stdio::null()).spawn();
-    let mut container = start()?;
+    let container = start()?;
     until("the container to be healthy", WITHIN, is_healthy).await?;
     let (east, west) = (client("us-east-1", port), client("eu-west-1", port + 1));
     let created = east.create_key().multi_region(true).send().await?;
@@ -204,14 +207,9 @@ async fn run_compose_service(image: &Image, tools: &Path) -> anyhow::Result<()> 
         .plaintext(Blob::new("a secret"))
         .send()
         .await?;
-    container.kill().await?;
-    until("the container to end", WITHIN, || async {
-        anyhow::ensure!(is_healthy().await.is_err(), "it is still healthy");
-        Ok(())
-    })
-    .await?;
+    kill_container(container).await?;
 
-    let mut container = start()?;
+    let container = start()?;
     let decrypted = until("the replica to decrypt", WITHIN, || async {
         let ciphertext = encrypted.ciphertext_blob.clone();
         Ok(west.decrypt().set_ciphertext_blob(ciphertext).send().await?)
@@ -228,7 +226,16 @@ async fn run_compose_service(image: &Image, tools: &Path) -> anyhow::Result<()> 
     .map(str::to_owned);
     let listed = programs::run("kmsctl", &mut image.command("-all", &status), WITHIN).await?;
     assert!(listed.output.contains(key), "{}", listed.output);
-    Ok(container.kill().await?)
+    kill_container(container).await
+}
+
+/// Kills process 1, which ends only after every other process of the container has.
+async fn kill_container(mut unshare: Child) -> anyhow::Result<()> {
+    let parent = unshare.id().context("the container has exited")?;
+    let first = fs::read_to_string(format!("/proc/{parent}/task/{parent}/children"))?;
+    kill(Pid::from_raw(first.trim().parse()?), Signal::SIGKILL)?;
+    unshare.wait().await?;
+    Ok(())
 }
 
 fn client(region: &'static str, port: u16) -> Client {
