@@ -55,7 +55,7 @@ Exits with status 8 if the backup is damaged.")]
     Verify {
         /// Backup file, or s3://BUCKET/PREFIX/NAME
         backup: Location,
-        /// For a backup in a bucket: a TOML file with an [object_store] section, such as a node's kmsd.toml
+        /// For a backup in a bucket: a TOML file with an `[object_store]` section, such as a node's kmsd.toml
         #[arg(long, value_name = "FILE")]
         object_store: Option<PathBuf>,
     },

@@ -48,7 +48,7 @@ pub(crate) struct Restore {
 #[derive(Args)]
 #[group(required = true, multiple = false, id = "source")]
 struct RestoreSource {
-    /// The backup: a file, or s3://BUCKET/PREFIX/NAME on the server of [object_store]
+    /// The backup: a file, or s3://BUCKET/PREFIX/NAME on the server of `[object_store]`
     #[arg(long, value_name = "BACKUP")]
     from: Option<Location>,
     /// Use the region's newest backup in backup.folder or backup.url
@@ -157,7 +157,7 @@ pub(crate) struct VerifyBackup {
     /// Verify the region's newest backup in backup.folder or backup.url
     #[arg(long, conflicts_with = "backup")]
     newest: bool,
-    /// The backup: a file, or s3://BUCKET/PREFIX/NAME on the server of [object_store]
+    /// The backup: a file, or s3://BUCKET/PREFIX/NAME on the server of `[object_store]`
     #[arg(required_unless_present = "newest")]
     backup: Option<Location>,
 }
