@@ -7,20 +7,16 @@ use kms_domain::model::key_hierarchy::{RewrapSecrets, RewrappedRow};
 use kms_domain::{Command, Row, RowKey, State};
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::time::{Instant, sleep};
+use tokio::time::sleep;
 
-/// The most rows in one command.
+/// The most rows in one command. With [`PAUSE`], about 500 rows are re-wrapped per second.
 const ROWS_PER_COMMAND_MAX: usize = 128;
 
 /// A command takes no further row once its rows have this size. It is then about twice as large.
 const ROW_BYTES_PER_COMMAND: usize = 64 << 10;
 
-/// The pause after a command is this many times as long as the command took. Commands take longer in a busy
-/// region, so re-wrapping slows down when callers need the machines.
-const PAUSE_FACTOR: u32 = 30;
-
-/// The longest pause, so that a rotation also finishes in an overloaded region.
-const PAUSE_MAX: Duration = Duration::from_secs(2);
+/// The pause after each command.
+const PAUSE: Duration = Duration::from_millis(230);
 
 /// The delay before the state is scanned again, if a row cannot be unwrapped.
 const DAMAGE_DELAY: Duration = Duration::from_secs(60);
@@ -56,7 +52,6 @@ async fn rewrap_all(node: &Hierarchy) -> Result<usize, OperationError> {
     .await?;
     let mut damaged = 0;
     while !remaining.is_empty() && node.raft.is_leader() {
-        let began = Instant::now();
         let (keyring, view) = (Arc::clone(&node.keyring), node.raft.view());
         let batch;
         (batch, remaining) =
@@ -65,7 +60,7 @@ async fn rewrap_all(node: &Hierarchy) -> Result<usize, OperationError> {
         if !batch.rows.is_empty() {
             node.propose(Command::RewrapSecrets(RewrapSecrets { rows: batch.rows }))
                 .await?;
-            sleep((began.elapsed() * PAUSE_FACTOR).min(PAUSE_MAX)).await;
+            sleep(PAUSE).await;
         }
     }
     Ok(damaged)
