@@ -1,4 +1,4 @@
-// What a region needs in order to restart or be restored: backups, seals, its own keys, and certificates.
+// The backups, seals, internal keys and certificates that a region needs for a restart or a restore.
 
 /** @import { Region, Seal, Status } from "../../types/operator.js" */
 /** @import { Page } from "../shared/router.js" */

@@ -60,7 +60,7 @@ export function verdictView(decision) {
 }
 
 /**
- * Shows a verdict, and the deciding statement on request. That of a denial is shown at once.
+ * Shows a verdict, and the deciding statement on request. A denial always shows its statement.
  * @param {Decision} decision
  */
 export function decisionView(decision) {

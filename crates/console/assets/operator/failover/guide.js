@@ -1,4 +1,4 @@
-// What the steps of the guided failover share.
+// The parts that the steps of the guided failover share.
 
 /** @import { FailoverPlan, Region } from "../../../types/operator.js" */
 /** @import { Child } from "../../shared/dom.js" */
