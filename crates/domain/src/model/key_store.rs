@@ -57,10 +57,10 @@ pub struct KeyStore {
     /// Why connecting failed. Set if and only if the state is `FAILED`.
     pub failure: Option<ConnectionFailure>,
     /// Increases when a caller connects or disconnects the key store, or changes its backend or secret.
-    /// Reports about an earlier revision are rejected.
+    /// Outcomes of an earlier revision are rejected.
     pub revision: u64,
     /// Whether a node may have presented the password to an HSM without reporting the outcome. While it is
-    /// set, no other login can start.
+    /// set, no other login can start. Disconnecting does not clear it, because the login may still be running.
     pub login_started: bool,
     /// The HSMs that have rejected the current password, by name. No node presents it to them again.
     pub rejected_by: BTreeMap<String, ConnectionErrorCode>,
@@ -142,11 +142,14 @@ impl KeyStore {
         KmsError::KeyStore(KeyStoreException::InvalidState, text)
     }
 
-    /// Sets the connection state, and forgets the failure and the login of the previous state.
+    /// Sets the connection state, and forgets the previous failure. `CONNECTED` and `FAILED` are outcomes, so
+    /// they also end the login.
     pub(crate) fn enter(&mut self, state: ConnectionState) {
         self.state = state;
         self.failure = None;
-        self.login_started = false;
+        if matches!(state, ConnectionState::Connected | ConnectionState::Failed) {
+            self.login_started = false;
+        }
     }
 
     /// Sets the connection state to `FAILED`.
@@ -167,6 +170,7 @@ impl KeyStore {
         let mut store = self.clone();
         store.enter(ConnectionState::Disconnected);
         store.raise_revision();
+        store.login_started = false;
         store.restored = true;
         store
     }
@@ -290,7 +294,8 @@ pub enum ConnectionEvent {
     /// A node is about to present the password to an HSM, and may do so only if this is accepted. It is
     /// rejected while [`KeyStore::login_started`] is set.
     LoginStarted,
-    /// The login ended without a rejection of the password, so another one may start.
+    /// The login ended without a rejection of the password, so another one may start. Unlike the other steps,
+    /// it is accepted for an earlier revision.
     LoginEnded,
     /// The key store is connected.
     Connected,

@@ -346,7 +346,7 @@ fn check_key_stores(log: &[Step]) {
         for store in after.key_stores() {
             assert_eq!(store.failure.is_some(), store.state == ConnectionState::Failed);
             let is_connecting = store.state == ConnectionState::Connecting;
-            assert!(is_connecting || !store.login_started);
+            assert!(is_connecting || store.state == ConnectionState::Disconnected || !store.login_started);
             assert!(!is_connecting || store.rejected_by.is_empty());
         }
         for key in after.keys().filter(|key| key.store.is_some()) {

@@ -44,14 +44,12 @@ pub(crate) fn disconnect(state: &State, id: &KeyStoreId) -> Outcome {
 /// Records a step of the current attempt to connect.
 pub(crate) fn report(state: &State, command: &ReportKeyStoreConnection) -> Outcome {
     let mut store = KeyStore::clone(state.existing_key_store(&command.id)?);
-    if store.revision != command.revision {
-        return Err(KmsError::StaleGuard);
-    }
     match (store.state, &command.event) {
+        (_, ConnectionEvent::LoginEnded) if store.login_started => store.login_started = false,
+        _ if store.revision != command.revision => return Err(KmsError::StaleGuard),
         (ConnectionState::Connecting, ConnectionEvent::LoginStarted) if !store.login_started => {
             store.login_started = true;
         }
-        (ConnectionState::Connecting, ConnectionEvent::LoginEnded) => store.login_started = false,
         (ConnectionState::Connecting, ConnectionEvent::Connected) => {
             store.enter(ConnectionState::Connected);
             store.restored = false;
@@ -72,6 +70,7 @@ pub(crate) fn record_rejection(state: &State, command: &RecordRejectedPassword) 
         return Err(KmsError::StaleGuard);
     }
     store.rejected_by.insert(command.member.clone(), command.code);
+    store.login_started = false;
     let fits =
         command.member.len() <= MEMBER_NAME_BYTES_MAX && store.rejected_by.len() <= REJECTING_MEMBERS_MAX;
     if store.hsm().is_none() || !fits {

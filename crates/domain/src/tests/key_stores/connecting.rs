@@ -61,6 +61,26 @@ fn login_cannot_start_while_the_outcome_of_another_is_unknown() {
 }
 
 #[test]
+fn reconnecting_waits_for_the_login_of_the_previous_attempt() {
+    let (mut region, id) = TestRegion::with_store(AwsCloudHsm, Connecting);
+    let start = |region: &mut TestRegion| region.run(region.report(id, ConnectionEvent::LoginStarted));
+    start(&mut region).expect("the first login");
+    let ended = region.report(id, ConnectionEvent::LoginEnded);
+    region.bring_store_to(id, Disconnected);
+    region.run(Command::ConnectKeyStore(id)).expect("accepted");
+    assert_eq!(start(&mut region), Err(KmsError::StaleGuard));
+    region.run(ended).expect("the first login has ended");
+    start(&mut region).expect("the second login");
+
+    // The HSM rejects the second login after the next disconnection.
+    region.bring_store_to(id, Disconnected);
+    region.run(rejection(&region, id)).expect("recorded");
+    region.run(region.new_secret(id)).expect("updated");
+    region.run(Command::ConnectKeyStore(id)).expect("accepted");
+    start(&mut region).expect("the login with the new password");
+}
+
+#[test]
 fn rejected_password_fails_every_attempt_until_it_is_set_again() {
     let (mut region, id) = TestRegion::with_store(AwsCloudHsm, Connecting);
     let rejection = rejection(&region, id);

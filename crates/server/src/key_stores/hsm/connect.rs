@@ -2,7 +2,7 @@
 //!
 //! An HSM locks a PIN after a few wrong attempts, so only the leader presents an untested password. It
 //! commits `LoginStarted` first. If it then crashes, no node knows whether the HSM rejected the password, and
-//! the attempt fails instead of being repeated.
+//! the attempt fails instead of being repeated. A new attempt waits for the login of the previous one.
 
 use super::{HsmStores, POLL_INTERVAL, current_row};
 use crate::errors::OperationError;
@@ -34,16 +34,18 @@ impl HsmStores {
             let config = match self.config_of(store) {
                 Ok(config) => config,
                 Err(detail) => {
-                    return self
-                        .fail(store, ConnectionErrorCode::ClusterNotFound, detail)
+                    self.fail(store, ConnectionErrorCode::ClusterNotFound, detail)
                         .await;
+                    return;
                 }
             };
             let is_leader = self.parts.raft.is_leader();
             if is_leader && !store.login_started {
                 match self.password(&view.state, store) {
                     Ok(password) => self.log_in(store, config, &password, deadline).await,
-                    Err(detail) => self.fail(store, ConnectionErrorCode::InternalError, detail).await,
+                    Err(detail) => {
+                        self.fail(store, ConnectionErrorCode::InternalError, detail).await;
+                    }
                 }
             } else if is_leader && Instant::now() >= deadline {
                 let detail = "the node that was testing the password stopped before it reported the result; \
@@ -61,41 +63,47 @@ impl HsmStores {
         if claim.await.is_err() {
             return sleep(RETRY_PAUSE).await;
         }
-        let Err(error) = kms_hsm::check_connection(config, &self.worker, password).await else {
-            tracing::info!(store = %store.id, cluster = %config.id, "the HSM key store is connected");
-            return self.commit(report(store, ConnectionEvent::Connected)).await;
-        };
-        match error.cause {
-            Cause::PinRejected => {
+        let has_outcome = match kms_hsm::check_connection(config, &self.worker, password).await {
+            Ok(()) => {
+                tracing::info!(store = %store.id, cluster = %config.id, "the HSM key store is connected");
+                self.commit(report(store, ConnectionEvent::Connected)).await
+            }
+            Err(error) if error.cause == Cause::PinRejected => {
                 tracing::warn!(store = %store.id, %error, "an HSM rejected the key store's password");
-                self.commit(rejection(store, error.member)).await;
+                self.commit(rejection(store, error.member)).await
             }
             // A timeout is not retried, because an HSM may delay its rejection of a wrong password.
-            Cause::Unreachable if Instant::now() < deadline => {
-                self.commit(report(store, ConnectionEvent::LoginEnded)).await;
-                sleep(RETRY_PAUSE).await;
-            }
-            _ => {
+            Err(error) if error.cause == Cause::Unreachable && Instant::now() < deadline => false,
+            Err(error) => {
                 let detail = format!("node {}: {error}", self.parts.raft.node_id());
-                self.fail(store, error_code(&error), detail).await;
+                self.fail(store, error_code(&error), detail).await
             }
+        };
+        if !has_outcome {
+            self.commit(report(store, ConnectionEvent::LoginEnded)).await;
+            sleep(RETRY_PAUSE).await;
         }
     }
 
-    async fn fail(&self, store: &KeyStore, code: ConnectionErrorCode, detail: String) {
+    /// Fails the attempt. Returns `false` if the key store has changed meanwhile.
+    async fn fail(&self, store: &KeyStore, code: ConnectionErrorCode, detail: String) -> bool {
         tracing::warn!(store = %store.id, %code, %detail, "cannot connect the HSM key store");
         let failure = ConnectionEvent::Failed(ConnectionFailure { code, detail });
-        self.commit(report(store, failure)).await;
+        self.commit(report(store, failure)).await
     }
 
-    /// Proposes a command until it is applied, or rejected because the key store has changed.
-    async fn commit(&self, command: Command) {
-        while let Err(error) = self.parts.propose(command.clone()).await {
-            if matches!(error, OperationError::Kms(_)) {
-                return;
+    /// Proposes a command until it is applied. Returns `false` if it is rejected because the key store has
+    /// changed.
+    async fn commit(&self, command: Command) -> bool {
+        loop {
+            match self.parts.propose(command.clone()).await {
+                Ok(_) => return true,
+                Err(OperationError::Kms(_)) => return false,
+                Err(error) => {
+                    tracing::warn!(%error, "cannot record the outcome of connecting a key store; will retry");
+                    sleep(RETRY_PAUSE).await;
+                }
             }
-            tracing::warn!(%error, "cannot record the outcome of connecting a key store; will retry");
-            sleep(RETRY_PAUSE).await;
         }
     }
 }
