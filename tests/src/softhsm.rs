@@ -45,6 +45,8 @@ pub enum Fault {
     LastPinAttempt,
     /// A login is checked and counted, but never returns.
     HangAfterLogin,
+    /// A login with a wrong PIN returns `CKR_GENERAL_ERROR`.
+    VagueRejection,
     /// The token writes an IV of its own into the caller's buffer.
     IvInPlace,
     /// The token generates a 16-byte IV and appends it after the tag.
@@ -150,6 +152,7 @@ impl SoftHsm {
             Fault::LockedPin => "locked-pin".to_owned(),
             Fault::LastPinAttempt => "last-pin-attempt".to_owned(),
             Fault::HangAfterLogin => "hang-after-login".to_owned(),
+            Fault::VagueRejection => "vague-rejection".to_owned(),
             Fault::IvInPlace => "iv-in-place".to_owned(),
             Fault::IvAppended => "iv-appended".to_owned(),
         });

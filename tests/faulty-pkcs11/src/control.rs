@@ -16,6 +16,7 @@ pub(crate) enum Fault {
     LockedPin,
     LastPinAttempt,
     HangAfterLogin,
+    VagueRejection,
     IvInPlace,
     IvAppended,
 }
@@ -54,6 +55,7 @@ impl Control {
             "locked-pin" => Fault::LockedPin,
             "last-pin-attempt" => Fault::LastPinAttempt,
             "hang-after-login" => Fault::HangAfterLogin,
+            "vague-rejection" => Fault::VagueRejection,
             "iv-in-place" => Fault::IvInPlace,
             "iv-appended" => Fault::IvAppended,
             _ => return None,

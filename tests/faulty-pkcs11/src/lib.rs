@@ -194,10 +194,11 @@ unsafe extern "C" fn C_Login(
             _ => locked(|| real!(C_Login(session, user, pin, length))),
         };
         log(if result == CKR_OK { "login" } else { "failed login" });
-        if fault == Fault::HangAfterLogin {
-            hang();
+        match fault {
+            Fault::HangAfterLogin => hang(),
+            Fault::VagueRejection if result == ck::CKR_PIN_INCORRECT => ck::CKR_GENERAL_ERROR,
+            _ => result,
         }
-        result
     })
 }
 

@@ -52,6 +52,18 @@ async fn rejected_pin_costs_one_attempt() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn general_error_for_a_wrong_pin_counts_as_a_rejection() {
+    let Some(pair) = HsmPair::unprepared() else { return };
+    pair.a.inject(Fault::VagueRejection);
+    let error = check_connection(&pair.config(&[]), &worker(), "wrong-password")
+        .await
+        .unwrap_err();
+    assert_eq!(error.cause, Cause::PinRejected);
+    assert!(error.detail.contains("CKR_GENERAL_ERROR"), "{error:?}");
+    assert_eq!((pair.a.login_attempts(), pair.b.login_attempts()), (1, 0));
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn each_connection_failure_has_its_cause() -> anyhow::Result<()> {
     let Some(pair) = HsmPair::unprepared() else {
         return Ok(());

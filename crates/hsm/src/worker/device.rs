@@ -18,8 +18,9 @@ use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 use std::sync::{Mutex, OnceLock};
 
-#[derive(Default)]
 pub(super) struct Device {
+    module: Pkcs11,
+    slot: Slot,
     /// The role that is logged in. A login applies to all sessions of the process.
     role: Mutex<Option<UserType>>,
     /// Set once the self-test has passed.
@@ -58,7 +59,18 @@ impl Device {
             return Err(Failure::new(Cause::PinLocked, detail));
         }
         let sessions = (0..request.sessions.min(2 * SESSIONS_MAX)).map(|_| module.open_rw_session(slot));
-        Ok((Self::default(), sessions.collect::<Result<_, _>>()?))
+        let sessions = sessions.collect::<Result<_, _>>()?;
+        let device = Self {
+            module,
+            slot,
+            role: Mutex::default(),
+            tested: OnceLock::new(),
+            handles: Mutex::default(),
+            changing_keys: Mutex::default(),
+            transfer_key: Mutex::default(),
+            staged: Mutex::default(),
+        };
+        Ok((device, sessions))
     }
 
     pub(super) fn login(&self, session: &Session, request: &Login) -> Result<(), Failure> {
@@ -78,27 +90,38 @@ impl Device {
             Err(Error::Pkcs11(RvError::UserPinNotInitialized, _)) => {
                 return Err(Failure::new(Cause::UserNotFound, "the token has no user PIN"));
             }
-            // An unspecific code may mean a wrong PIN, and repeating the login could then lock it. The
-            // exception is CKR_GENERAL_ERROR, which SoftHSM returns when two processes log in at once.
-            Err(
-                error @ Error::Pkcs11(
-                    RvError::PinIncorrect
-                    | RvError::PinInvalid
-                    | RvError::PinLenRange
-                    | RvError::PinExpired
-                    | RvError::ArgumentsBad
-                    | RvError::FunctionFailed
-                    | RvError::UnknownErrorCode(_)
-                    | RvError::VendorDefined(_),
-                    _,
-                ),
-            ) => {
+            Err(error) if self.may_be_wrong_pin(&error, request.officer) => {
                 let detail = format!("{pin_name} was rejected ({})", describe(&error));
                 return Err(Failure::new(Cause::PinRejected, detail));
             }
             Err(error) => return Err(Failure::new(Cause::Unreachable, describe(&error))),
         }
         Ok(())
+    }
+
+    /// Returns whether a failed login may have counted as a wrong PIN, so that repeating it could lock the PIN.
+    fn may_be_wrong_pin(&self, error: &Error, officer: bool) -> bool {
+        let Error::Pkcs11(code, _) = error else {
+            return false;
+        };
+        match code {
+            RvError::PinIncorrect
+            | RvError::PinInvalid
+            | RvError::PinLenRange
+            | RvError::PinExpired
+            | RvError::ArgumentsBad
+            | RvError::FunctionFailed
+            | RvError::UnknownErrorCode(_)
+            | RvError::VendorDefined(_) => true,
+            // SoftHSM returns this when two processes log in at once, so the token's flags decide.
+            RvError::GeneralError => {
+                (self.module.get_token_info(self.slot)).is_ok_and(|token| match officer {
+                    true => token.so_pin_count_low(),
+                    false => token.user_pin_count_low(),
+                })
+            }
+            _ => false,
+        }
     }
 
     pub(super) fn is_officer(&self) -> bool {
