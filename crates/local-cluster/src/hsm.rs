@@ -18,7 +18,7 @@ use kms_proto::kms::v1::{
     DescribeCustomKeyStoresRequest, DisconnectCustomKeyStoreRequest,
 };
 use std::fs;
-use std::io::Read;
+use std::io::{Read, Write};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
@@ -286,22 +286,17 @@ fn create_token(folder: &Path, label: &str, module: &Path, pins: &[String; 2]) -
     let text = format!("directories.tokendir = {}\nlog.level = ERROR\n", tokens.display());
     write_private(&settings, text.as_bytes())?;
     if fs::read_dir(&tokens)?.next().is_none() {
-        // The tool reads PINs only from its arguments or a terminal. These protect nothing but a trial.
-        let [officer, user] = pins;
+        // The tool reads PINs only from a terminal or from its arguments, which every user can see.
+        let terminal = nix::pty::openpty(None, None).context("cannot open a pseudo-terminal")?;
+        let mut keyboard = fs::File::from(terminal.master);
+        for pin in pins {
+            writeln!(keyboard, "{pin}\n{pin}")?;
+        }
         let mut command = Command::new("softhsm2-util");
-        command.args([
-            "--init-token",
-            "--free",
-            "--label",
-            label,
-            "--so-pin",
-            officer,
-            "--pin",
-            user,
-        ]);
         command
-            .arg("--module")
+            .args(["--init-token", "--free", "--label", label, "--module"])
             .arg(module)
+            .stdin(terminal.slave)
             .env("SOFTHSM2_CONF", &settings);
         run("softhsm2-util", &mut command)?;
     }
