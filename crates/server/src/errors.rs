@@ -41,6 +41,9 @@ pub enum OperationError {
     /// An STS parameter is well-formed but not acceptable, such as a duplicate session tag.
     #[error("{0}")]
     InvalidParameterValue(String),
+    /// An item of a batch cannot be decoded from JSON.
+    #[error("{0}")]
+    UnreadableItem(String),
     /// The session has expired. On this error, clients obtain new credentials.
     #[error("The security token included in the request is expired")]
     SessionExpired,
@@ -90,6 +93,7 @@ impl OperationError {
             Self::InvalidGrantToken => "InvalidGrantTokenException",
             Self::SessionTooLarge => "PackedPolicyTooLarge",
             Self::InvalidParameterValue(_) => "InvalidParameterValue",
+            Self::UnreadableItem(_) => "SerializationException",
             Self::UnmodifiableEntity(_) => "UnmodifiableEntity",
             Self::SessionExpired => "ExpiredTokenException",
             Self::Token(refused) => refused.code(),
@@ -117,6 +121,7 @@ impl OperationError {
             | Self::InvalidGrantToken
             | Self::SessionTooLarge
             | Self::InvalidParameterValue(_)
+            | Self::UnreadableItem(_)
             | Self::CloudTrail(..) => Code::InvalidArgument,
             Self::NotPrimary(..) | Self::UnmodifiableEntity(_) => Code::FailedPrecondition,
             Self::ReservedAlias => Code::PermissionDenied,
@@ -162,6 +167,7 @@ impl OperationError {
             | Self::SessionExpired
             | Self::Token(_)
             | Self::CloudTrail(..)
+            | Self::UnreadableItem(_)
             | Self::ReservedAlias => "refused",
             Self::Unavailable(_) => "unavailable",
             Self::Unknown(_) => "unknown",
@@ -232,6 +238,19 @@ const fn key_store_code(exception: KeyStoreException) -> Code {
         | E::OperationFailed => Code::FailedPrecondition,
         E::KeyUnavailable => Code::Unavailable,
     }
+}
+
+/// Builds a ValidationException.
+pub(crate) fn invalid(message: impl ToString) -> OperationError {
+    KmsError::Validation(message.to_string()).into()
+}
+
+/// Runs work that may block on another thread. If it panics, the result is an internal error.
+pub(crate) async fn blocking<T: Send + 'static>(
+    work: impl FnOnce() -> T + Send + 'static,
+) -> Result<T, OperationError> {
+    let finished = tokio::task::spawn_blocking(work).await;
+    finished.map_err(|error| KmsError::Internal(format!("a background task failed: {error}")).into())
 }
 
 impl From<CryptoError> for OperationError {

@@ -27,7 +27,7 @@ use crate::node::Running;
 use crate::seal::manager::SealManager;
 use crate::tls::NodeDialler;
 use kms_domain::model::key_hierarchy::HierarchyChange;
-use kms_domain::{Command, Guard, KmsError, Proposal};
+use kms_domain::{Command, Proposal};
 use kms_raft::{Node, View};
 use std::sync::Arc;
 use std::time::Duration;
@@ -78,13 +78,7 @@ impl Hierarchy {
 
     /// Proposes a command, and waits until this node has applied it. All of these commands can be repeated.
     async fn propose(&self, command: Command) -> Result<(), OperationError> {
-        let proposal = Proposal {
-            time: self.clock.now(),
-            principal: None,
-            request: None,
-            guard: Guard::default(),
-            command,
-        };
+        let proposal = Proposal::internal(self.clock.now(), command);
         let applied = self
             .raft
             .propose(&proposal, Instant::now() + QUORUM_TIMEOUT)
@@ -96,9 +90,4 @@ impl Hierarchy {
     async fn change(&self, change: HierarchyChange) -> Result<(), OperationError> {
         self.propose(Command::ChangeKeyHierarchy(Box::new(change))).await
     }
-}
-
-async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, OperationError> {
-    let finished = tokio::task::spawn_blocking(work).await;
-    finished.map_err(|error| KmsError::Internal(format!("a step of a key rotation failed: {error}")).into())
 }

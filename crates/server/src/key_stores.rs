@@ -13,7 +13,7 @@ use crate::errors::OperationError;
 use crate::keyring::Keyring;
 use external::ExternalStores;
 use hsm::HsmStores;
-use kms_domain::{Command, Guard, Proposal, Reply};
+use kms_domain::{Command, Proposal, Reply};
 use kms_raft::Node;
 use std::sync::Arc;
 use std::time::Duration;
@@ -33,13 +33,7 @@ pub(crate) struct Parts {
 impl Parts {
     /// Proposes a command on the node's own behalf, and waits until it is applied.
     pub(crate) async fn propose(&self, command: Command) -> Result<Reply, OperationError> {
-        let proposal = Proposal {
-            time: self.clock.now(),
-            principal: None,
-            request: None,
-            guard: Guard::default(),
-            command,
-        };
+        let proposal = Proposal::internal(self.clock.now(), command);
         let deadline = Instant::now() + PROPOSAL_TIMEOUT;
         Ok(self.raft.propose(&proposal, deadline).await?.reply?)
     }

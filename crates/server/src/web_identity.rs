@@ -25,7 +25,7 @@ use kms_authz::WebIdentity;
 use kms_authz::key_policy::find_principal;
 use kms_domain::model::iam::{IamResource, ProviderKeys};
 use kms_domain::vocabulary::{AccountId, IamId, IamKind};
-use kms_domain::{Command, Guard, Proposal, State};
+use kms_domain::{Command, Proposal, State};
 use kms_raft::Node;
 use serde_json::{Map, Value};
 use std::sync::Arc;
@@ -171,13 +171,7 @@ impl WebIdentities {
             key_set: key_set.to_owned(),
             fetched: now,
         };
-        let proposal = Proposal {
-            time: now,
-            principal: None,
-            request: None,
-            guard: Guard::default(),
-            command: Command::PutProviderKeys(Box::new(keys)),
-        };
+        let proposal = Proposal::internal(now, Command::PutProviderKeys(Box::new(keys)));
         let deadline = Instant::now() + STORE_TIMEOUT;
         match self.node.propose(&proposal, deadline).await {
             Ok(applied) if applied.reply.is_ok() => {}

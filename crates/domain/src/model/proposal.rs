@@ -23,6 +23,19 @@ pub struct Proposal {
     pub command: Command,
 }
 
+impl Proposal {
+    /// A command that the service proposes on its own behalf, without preconditions.
+    pub fn internal(time: Timestamp, command: Command) -> Self {
+        Self {
+            time,
+            principal: None,
+            request: None,
+            guard: Guard::default(),
+            command,
+        }
+    }
+}
+
 /// Identifies a request across retries. Unique per principal.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct RequestKey {

@@ -4,7 +4,7 @@ use super::TRANSFER_TIMEOUT;
 use super::call::AdminCall;
 use super::membership::new_node;
 use crate::errors::OperationError;
-use kms_domain::{Command, Guard, KmsError, Proposal};
+use kms_domain::{Command, KmsError, Proposal};
 use kms_proto::admin::v1;
 use kms_raft::NewNode;
 use tokio::time::Instant;
@@ -39,13 +39,7 @@ impl AdminCall {
             self.keyring
                 .generate_bootstrap(&self.config.cluster, region, now, self.raft.feature_level())?;
         let (incarnation, wrapping_key) = (first.incarnation, first.wrapping_key.id);
-        let proposal = Proposal {
-            time: now,
-            principal: None,
-            request: None,
-            guard: Guard::default(),
-            command: Command::Bootstrap(first),
-        };
+        let proposal = Proposal::internal(now, Command::Bootstrap(first));
         let deadline = Instant::now() + TRANSFER_TIMEOUT;
         self.raft.bootstrap(&members, &proposal, deadline).await?.reply?;
         Ok(v1::BootstrapResponse {

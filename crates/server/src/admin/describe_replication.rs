@@ -3,7 +3,7 @@
 use super::call::AdminCall;
 use super::convert::{epoch, time};
 use super::recovery::failback::came_from;
-use crate::errors::OperationError;
+use crate::errors::{OperationError, invalid};
 use kms_domain::model::key::KeyName;
 use kms_domain::model::multi_region::{ReplicaPhase, Role};
 use kms_domain::model::rows::PeerRegion;
@@ -26,7 +26,7 @@ impl AdminCall {
     ) -> Result<v1::DescribeReplicationResponse, OperationError> {
         let limit = request.limit.unwrap_or(PAGE_DEFAULT);
         if !(1..=PAGE_MAX).contains(&limit) {
-            return Err(invalid(&format!("limit must be between 1 and {PAGE_MAX}")));
+            return Err(invalid(format!("limit must be between 1 and {PAGE_MAX}")));
         }
         let wanted = request.key_id.as_deref().map(parse_key_id).transpose()?;
         let after = request.marker.as_deref().map(KeyName::from_str).transpose();
@@ -50,7 +50,7 @@ impl AdminCall {
             && found.is_empty()
             && after.is_none()
         {
-            return Err(invalid(&format!("{id} is not a multi-Region key of this region")));
+            return Err(invalid(format!("{id} is not a multi-Region key of this region")));
         }
         let truncated = found.len() > usize::try_from(limit).unwrap_or_default();
         if truncated {
@@ -210,10 +210,6 @@ const fn role(role: Role) -> &'static str {
 fn parse_key_id(text: &str) -> Result<KeyId, OperationError> {
     match text.parse::<KeyArn>() {
         Ok(arn) => Ok(arn.key_id),
-        Err(_) => text.parse().map_err(|e| invalid(&format!("key_id: {e}"))),
+        Err(_) => text.parse().map_err(|e| invalid(format!("key_id: {e}"))),
     }
-}
-
-fn invalid(text: &str) -> OperationError {
-    KmsError::Validation(text.to_owned()).into()
 }

@@ -2,7 +2,7 @@
 //! `hierarchy` do the rest.
 
 use super::call::AdminCall;
-use crate::errors::OperationError;
+use crate::errors::{OperationError, invalid};
 use crate::seal::manager::{conflict, refusal, secret};
 use crate::service::change::AuthorizedChange;
 use kms_crypto::region::TransferKey;
@@ -315,8 +315,4 @@ fn new_key_in_file(rotation: &RootRotation, file: &[u8]) -> Result<RootKey, Oper
 
 fn no_rotation() -> OperationError {
     conflict("no such root key rotation is in progress: see `kmsctl region key-hierarchy`")
-}
-
-fn invalid(message: impl Into<String>) -> OperationError {
-    KmsError::Validation(message.into()).into()
 }

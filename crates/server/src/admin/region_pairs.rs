@@ -6,11 +6,11 @@
 use super::call::AdminCall;
 use super::convert::{time, timestamp};
 use super::region_identity::{SealingKeyParts, is_known_suite, sealing_key, without_scheme};
-use crate::errors::OperationError;
+use crate::errors::{OperationError, invalid};
 use kms_crypto::region::{RegionIdentity, RegionLife, RegionVerifyingKey, SignedHpkeKey};
+use kms_domain::Command;
 use kms_domain::model::rows::PeerRegion;
 use kms_domain::vocabulary::Timestamp;
-use kms_domain::{Command, KmsError};
 use kms_proto::admin::v1;
 use kms_replication::{Handle, PeerHeartbeat};
 
@@ -39,7 +39,7 @@ impl AdminCall {
         let region = request
             .region
             .parse()
-            .map_err(|e| invalid(&format!("region: {e}")))?;
+            .map_err(|e| invalid(format!("region: {e}")))?;
         self.command(&request, Command::UnpairRegion(region)).await?;
         Ok(v1::UnpairRegionResponse {})
     }
@@ -82,10 +82,10 @@ fn peer_region(
             "the identity belongs to cluster {:?}, not {cluster:?}",
             identity.cluster
         );
-        return Err(invalid(&text));
+        return Err(invalid(text));
     }
     if !(1..=ENDPOINTS_MAX).contains(&endpoints.len()) {
-        return Err(invalid(&format!("pairing needs 1 to {ENDPOINTS_MAX} endpoints")));
+        return Err(invalid(format!("pairing needs 1 to {ENDPOINTS_MAX} endpoints")));
     }
     let sealing = identity
         .sealing_key
@@ -95,11 +95,11 @@ fn peer_region(
         region: identity
             .name
             .parse()
-            .map_err(|e| invalid(&format!("identity.name: {e}")))?,
+            .map_err(|e| invalid(format!("identity.name: {e}")))?,
         incarnation: identity
             .incarnation
             .parse()
-            .map_err(|e| invalid(&format!("identity.incarnation: {e}")))?,
+            .map_err(|e| invalid(format!("identity.incarnation: {e}")))?,
     };
     let signing_public = bytes_32("identity.signing_public_key", &identity.signing_public_key)?;
     let valid_until = verify_hpke_key(cluster, now, &life, signing_public, sealing)?;
@@ -147,7 +147,7 @@ fn verify_hpke_key(
         &key.signature,
     )
     .and_then(|signed| signed.verify(cluster, &owner, now, 0))
-    .map_err(|error| invalid(&format!("identity.sealing_key: {error}")))?;
+    .map_err(|error| invalid(format!("identity.sealing_key: {error}")))?;
     Ok(not_after)
 }
 
@@ -197,9 +197,5 @@ fn with_scheme(endpoint: &str) -> String {
 fn bytes_32(member: &str, bytes: &[u8]) -> Result<[u8; 32], OperationError> {
     bytes
         .try_into()
-        .map_err(|_| invalid(&format!("{member} has {} bytes, not 32", bytes.len())))
-}
-
-fn invalid(text: &str) -> OperationError {
-    KmsError::Validation(text.to_owned()).into()
+        .map_err(|_| invalid(format!("{member} has {} bytes, not 32", bytes.len())))
 }

@@ -2,7 +2,7 @@
 //! those of a sealed node.
 
 use super::call::AdminCall;
-use crate::errors::OperationError;
+use crate::errors::{OperationError, invalid};
 use crate::seal::manager::{conflict, refusal, secret};
 use futures_util::future::join_all;
 use kms_crypto::wrap::RootKey;
@@ -339,8 +339,4 @@ fn name_in_use(seal: &Seal) -> OperationError {
         seal.name,
         seal.provider()
     ))
-}
-
-fn invalid(message: impl Into<String>) -> OperationError {
-    KmsError::Validation(message.into()).into()
 }

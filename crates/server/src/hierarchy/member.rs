@@ -7,8 +7,8 @@
 //!    only while it has a seal for the key that the region uses.
 
 use super::transfer::{self, shared_seals};
-use super::{Hierarchy, POLL_INTERVAL, blocking};
-use crate::errors::OperationError;
+use super::{Hierarchy, POLL_INTERVAL};
+use crate::errors::{OperationError, blocking};
 use crate::keyring::StorageRoot;
 use crate::seal::manager::{conflict, refusal};
 use kms_crypto::region::TransferKey;

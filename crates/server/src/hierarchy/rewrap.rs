@@ -1,7 +1,7 @@
 //! Moves the secrets in rows to the current wrapping key, slowly enough that callers do not notice.
 
-use super::{Hierarchy, POLL_INTERVAL, blocking};
-use crate::errors::OperationError;
+use super::{Hierarchy, POLL_INTERVAL};
+use crate::errors::{OperationError, blocking};
 use crate::keyring::Keyring;
 use kms_domain::model::key_hierarchy::{RewrapSecrets, RewrappedRow};
 use kms_domain::{Command, Row, RowKey, State};

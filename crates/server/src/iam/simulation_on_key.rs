@@ -3,7 +3,7 @@
 
 use super::{Iam, ResponseValue};
 use crate::audit::reasons;
-use crate::errors::OperationError;
+use crate::errors::{OperationError, invalid};
 use crate::service::validation::{KeyForms, key_reference};
 use kms_authz::{
     Action, Caller, Context, Parameter, Parameters, Reason, Request, Resource, Session, Verdict,
@@ -14,7 +14,7 @@ use kms_domain::model::identity::AccessKeyStatus;
 use kms_domain::model::identity::IdentityId;
 use kms_domain::vocabulary::tags::Tags;
 use kms_domain::vocabulary::{AccessKeyId, EncryptionContext, IamKind, Malformed, Timestamp};
-use kms_domain::{KmsError, Operation, State};
+use kms_domain::{Operation, State};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -117,10 +117,6 @@ pub(super) async fn simulate(iam: &Iam, key: &str) -> Result<ResponseValue, Oper
         iam.page_in_order("EvaluationResults", results.collect())
     })
     .await
-}
-
-fn invalid(why: impl ToString) -> OperationError {
-    KmsError::Validation(why.to_string()).into()
 }
 
 fn action_named(name: &str) -> Result<Action, OperationError> {

@@ -3,7 +3,7 @@
 use crate::clock::Clock;
 use crate::service::usage::{FLUSH_INTERVAL, KeyUsages};
 use kms_domain::model::command::NoteKeyUsage;
-use kms_domain::{Command, Guard, Proposal};
+use kms_domain::{Command, Proposal};
 use kms_raft::Node;
 use std::sync::Arc;
 use std::time::Duration;
@@ -40,15 +40,12 @@ async fn flush(raft: &Node, clock: &Clock, usage: &KeyUsages, timeout: Duration)
             return;
         };
         after = Some(last.key);
-        let proposal = Proposal {
-            time: clock.now(),
-            principal: None,
-            request: None,
-            guard: Guard::default(),
-            command: Command::NoteKeyUsage(NoteKeyUsage {
+        let proposal = Proposal::internal(
+            clock.now(),
+            Command::NoteKeyUsage(NoteKeyUsage {
                 usages: usages.clone(),
             }),
-        };
+        );
         match raft.propose(&proposal, Instant::now() + timeout).await {
             Ok(applied) if applied.reply.is_ok() => usage.mark_flushed(&usages),
             Ok(refused) => {

@@ -11,7 +11,7 @@ use kms_domain::feature_level::LAST_USE_LEVEL;
 use kms_domain::model::command::RecordLastUses;
 use kms_domain::model::last_use::{LAST_USES_PER_COMMAND_MAX, LastUse};
 use kms_domain::vocabulary::RegionName;
-use kms_domain::{Command, Guard, Proposal};
+use kms_domain::{Command, Proposal};
 use kms_raft::Node;
 use std::sync::Arc;
 use std::time::Duration;
@@ -71,13 +71,10 @@ impl LastUseFlusher {
     }
 
     async fn record(&self, batch: &[LastUse]) -> Result<(), String> {
-        let proposal = Proposal {
-            time: self.clock.now(),
-            principal: None,
-            request: None,
-            guard: Guard::default(),
-            command: Command::RecordLastUses(RecordLastUses { uses: batch.to_vec() }),
-        };
+        let proposal = Proposal::internal(
+            self.clock.now(),
+            Command::RecordLastUses(RecordLastUses { uses: batch.to_vec() }),
+        );
         let deadline = Instant::now() + PROPOSAL_TIMEOUT;
         let applied = self.raft.propose(&proposal, deadline).await;
         let reply = applied.map_err(|error| error.to_string())?.reply;

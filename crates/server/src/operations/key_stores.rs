@@ -13,7 +13,7 @@ use crate::errors::OperationError;
 use crate::service::change::AuthorizedChange;
 use crate::service::{Call, Service};
 use kms_domain::vocabulary::KeyStoreId;
-use kms_domain::{Command, Guard, Proposal, State};
+use kms_domain::{Command, Proposal, State};
 use kms_proto::kms::v1;
 use prost::Message;
 use sha2::{Digest, Sha256};
@@ -69,13 +69,7 @@ impl Service {
 
 /// Applies `command` to a copy of the state, so that a request which would be refused contacts no HSM or proxy.
 pub(super) fn check_acceptable(state: &State, command: Command) -> Result<(), OperationError> {
-    let proposal = Proposal {
-        time: state.log_time(),
-        principal: None,
-        request: None,
-        guard: Guard::default(),
-        command,
-    };
+    let proposal = Proposal::internal(state.log_time(), command);
     state.clone().apply(0, &proposal).result?;
     Ok(())
 }

@@ -12,7 +12,7 @@ mod unsealing;
 pub(crate) use secrets::secret;
 
 use crate::config::Config;
-use crate::errors::OperationError;
+use crate::errors::{OperationError, blocking};
 use crate::keyring::Keyring;
 use attempts::Attempts;
 use kms_crypto::wrap::{RootKey, RootKeyId};
@@ -254,9 +254,4 @@ pub(crate) fn refusal(error: SealError) -> OperationError {
 /// Returns the error for a call that the state of the node's seals does not allow.
 pub(crate) fn conflict(message: impl Into<String>) -> OperationError {
     KmsError::IdentityConflict(message.into()).into()
-}
-
-async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, OperationError> {
-    let finished = tokio::task::spawn_blocking(work).await;
-    finished.map_err(|error| KmsError::Internal(format!("cannot access the seals: {error}")).into())
 }

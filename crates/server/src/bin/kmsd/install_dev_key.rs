@@ -13,7 +13,7 @@ use kms_domain::model::identity::AccessKeyStatus;
 use kms_domain::model::key::WrappedMaterial;
 use kms_domain::model::rows::ACCESS_KEY_ROW_FORMAT;
 use kms_domain::vocabulary::{AccessKeyId, Principal};
-use kms_domain::{Command, Guard, Proposal, State};
+use kms_domain::{Command, Proposal, State};
 use kms_raft::{Dial, DialError, Node, NodeId, NodeOptions, RaftSettings};
 use kms_server::clock::Clock;
 use kms_server::config::{Config, Mode};
@@ -101,13 +101,7 @@ impl InstallDevKey {
             secret: self.wrap(keyring, state, secret)?,
             user: None,
         };
-        let proposal = Proposal {
-            time: clock.now(),
-            principal: None,
-            request: None,
-            guard: Guard::default(),
-            command: Command::CreateAccessKey(Box::new(command)),
-        };
+        let proposal = Proposal::internal(clock.now(), Command::CreateAccessKey(Box::new(command)));
         node.propose(&proposal, deadline).await?.reply?;
         Ok(())
     }
