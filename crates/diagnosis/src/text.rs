@@ -36,14 +36,3 @@ pub(crate) fn list(items: impl IntoIterator<Item = impl Display>) -> String {
 pub(crate) fn nodes(ids: &[u64]) -> String {
     format!("{} {}", plural(ids.len(), "node", "nodes"), list(ids))
 }
-
-/// Quotes `word` for a POSIX shell where necessary. Region names come from servers, and must not be able to
-/// inject anything into a command that an operator pastes.
-pub(crate) fn shell_word(word: &str) -> String {
-    let is_plain = |letter: char| letter.is_ascii_alphanumeric() || "-_./:@+,".contains(letter);
-    if !word.is_empty() && word.chars().all(is_plain) {
-        word.to_owned()
-    } else {
-        format!("'{}'", word.replace(char::is_control, " ").replace('\'', r"'\''"))
-    }
-}

@@ -5,7 +5,6 @@
 
 use kms_proto::admin::v1::{NodeHealth, PeerHealth, RegionStatusResponse};
 
-use crate::text::shell_word;
 use crate::{ContextObservation, NodeError, Observations, Reachability};
 
 /// A peer whose heartbeats have been failing for this long is silent. A shorter gap can be a leader election.
@@ -205,7 +204,13 @@ impl<'a> Topology<'a> {
         }
         words.extend(["-c", region.operator_context()?]);
         words.extend(arguments);
-        Some(words.into_iter().map(shell_word).collect::<Vec<_>>().join(" "))
+        Some(
+            words
+                .into_iter()
+                .map(kms_text::shell_word)
+                .collect::<Vec<_>>()
+                .join(" "),
+        )
     }
 }
 

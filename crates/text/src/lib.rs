@@ -10,7 +10,7 @@ mod terminal;
 pub use encoding::{decode, lines, read};
 pub use pem::{normalize_pem, read_pem};
 pub use plural::{count, plural};
-pub use terminal::escape_for_terminal;
+pub use terminal::{escape_for_terminal, shell_word};
 
 /// The reason why a file cannot be read as text or as PEM. Line numbers start at 1.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]

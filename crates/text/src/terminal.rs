@@ -23,6 +23,17 @@ pub fn escape_for_terminal(text: &str) -> Cow<'_, str> {
     Cow::Owned(escaped)
 }
 
+/// Quotes `word` for a POSIX shell where necessary. A name from a server or a file must not be able to
+/// inject anything into a command that an operator pastes.
+pub fn shell_word(word: &str) -> String {
+    let is_plain = |letter: char| letter.is_ascii_alphanumeric() || "-_./:@+,".contains(letter);
+    if !word.is_empty() && word.chars().all(is_plain) {
+        word.to_owned()
+    } else {
+        format!("'{}'", word.replace(char::is_control, " ").replace('\'', r"'\''"))
+    }
+}
+
 fn is_unsafe(character: char) -> bool {
     match character {
         '\t' | '\n' => false,
