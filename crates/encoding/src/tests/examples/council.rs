@@ -146,14 +146,16 @@ fn taken_key(alone: Option<[u8; 32]>) -> Key {
         copy.lost_home = Some(other_region());
         copy.taken_alone = alone;
         copy.lost_copies = alone.map(|_| region()).into_iter().collect();
-        copy.succession = alone.map(|_| Succession {
-            resolution: 9,
-            claims: false,
-            abstains: false,
-            yielded_to: BTreeSet::new(),
-            yielded_by: BTreeMap::new(),
-            behind: BTreeMap::new(),
-            yielded_before: 7,
+        copy.succession = alone.map(|_| {
+            Box::new(Succession {
+                resolution: 9,
+                claims: false,
+                abstains: false,
+                yielded_to: BTreeSet::new(),
+                yielded_by: BTreeMap::new(),
+                behind: BTreeMap::new(),
+                yielded_before: 7,
+            })
         });
         copy.replicas
             .values_mut()

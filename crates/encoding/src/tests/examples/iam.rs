@@ -221,8 +221,8 @@ pub(super) fn guarded_by_policies() -> (&'static str, Proposal) {
 pub(super) fn iam_rows() -> Vec<(&'static str, Row)> {
     let answer = Answer {
         principal: principal(),
-        operation: "CreateGrant".to_owned(),
-        request_id: "2f1e".to_owned(),
+        operation: "CreateGrant".into(),
+        request_id: "2f1e".into(),
         parameters_hash: [0x77; 32],
         reply: Reply::GrantCreated { id: grant().id },
         remembered_at: NOW,

@@ -171,8 +171,8 @@ pub(super) fn identity_rows() -> Vec<(&'static str, Row)> {
     };
     let answer = Answer {
         principal: principal(),
-        operation: "CreateAccessKey".to_owned(),
-        request_id: "2f1d".to_owned(),
+        operation: "CreateAccessKey".into(),
+        request_id: "2f1d".into(),
         parameters_hash: [0x77; 32],
         reply: Reply::AccessKeyCreated { id: access_key_id() },
         remembered_at: NOW,

@@ -1,6 +1,6 @@
 //! Example values for imported key material and key usage.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use kms_domain::model::command::{DeleteImportedKeyMaterial, ImportKeyMaterial, NoteKeyUsage};
@@ -149,17 +149,19 @@ pub(super) fn import_rows() -> Vec<(&'static str, Row)> {
         ..replica
     };
     let key_row = Key {
-        import: Some(Import {
+        import: Some(Box::new(Import {
             pending: Some(other_material()),
             absent: BTreeSet::from([material_id()]),
-        }),
-        multi_region: key_row().multi_region.map(|copy| MultiRegion {
-            replicas: copy
-                .replicas
-                .into_iter()
-                .map(|(name, value)| (name, replica(value)))
-                .collect::<BTreeMap<_, _>>(),
-            ..copy
+        })),
+        multi_region: key_row().multi_region.map(|copy| {
+            Box::new(MultiRegion {
+                replicas: copy
+                    .replicas
+                    .into_iter()
+                    .map(|(name, value)| (name, replica(value)))
+                    .collect(),
+                ..*copy
+            })
         }),
         ..key_row()
     };
@@ -170,15 +172,15 @@ pub(super) fn import_rows() -> Vec<(&'static str, Row)> {
         imported_in: BTreeSet::from([other_region()]),
     };
     let material = Material {
-        imported: Some(imported.clone()),
+        imported: Some(Box::new(imported.clone())),
         ..material_row()
     };
     let absent = Material {
         wrapped: None,
-        imported: Some(Imported {
+        imported: Some(Box::new(Imported {
             expires: None,
             ..imported
-        }),
+        })),
         ..material_row()
     };
     vec![

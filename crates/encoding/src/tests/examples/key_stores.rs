@@ -155,8 +155,8 @@ pub(super) fn key_store_rows() -> Vec<(&'static str, Row)> {
     };
     let answer = Answer {
         principal: principal(),
-        operation: "CreateCustomKeyStore".to_owned(),
-        request_id: "1".to_owned(),
+        operation: "CreateCustomKeyStore".into(),
+        request_id: "1".into(),
         parameters_hash: [1; 32],
         reply: Reply::KeyStoreCreated { id: id() },
         remembered_at: NOW,
