@@ -35,7 +35,7 @@ use crate::audit::{Audit, AuditPayload, Unaudited};
 use crate::clock::Clock;
 use crate::config::Config;
 use crate::errors::{OperationError, status};
-use crate::grpc::request_id;
+use crate::grpc::{self, Handler, PendingResponse, Router};
 use crate::identity::{Operator, Peer};
 use crate::key_stores::KeyStores;
 use crate::keyring::Keyring;
@@ -44,17 +44,23 @@ use crate::seal::manager::SealManager;
 use crate::service::Call;
 use crate::service::handler::handle_call;
 use call::{AdminCall, OperatorCall};
+use http::{HeaderMap, Request, Response};
+use hyper::body::Incoming;
 use kms_authz::{Caller, Context};
 use kms_domain::KmsError;
 use kms_domain::vocabulary::AccountId;
 use kms_proto::admin::v1;
-use kms_proto::admin::v1::admin_server::Admin;
 use kms_storage::DataFolder;
+use prost::Message;
 use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
-use tonic::{Request, Response, Status};
+use tonic::Status;
+use tonic::body::Body;
+
+/// The start of the path of every admin call.
+pub(crate) const PATH_PREFIX: &str = "/concord.kms.admin.v1.Admin/";
 
 /// The timeout for calls that move data, such as bootstrapping a region or writing a snapshot.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(120);
@@ -84,56 +90,71 @@ pub(crate) struct AdminParts {
 }
 
 /// Implements `concord.kms.admin.v1.Admin` on one node.
-pub struct AdminService {
+pub(crate) struct AdminService {
     parts: Arc<AdminParts>,
+    others: Router,
 }
 
 impl AdminService {
-    pub(crate) fn new(parts: AdminParts) -> Self {
+    /// Creates the service. `others` receives all other calls.
+    pub(crate) fn new(parts: AdminParts, others: Router) -> Self {
         Self {
             parts: Arc::new(parts),
+            others,
         }
     }
 
     /// Authorizes, audits and runs one call, and logs the operator and the outcome.
-    async fn run<Q, R, F>(
+    fn run<Q, R, F>(
         &self,
         name: &'static str,
-        request: Request<Q>,
-        handler: impl FnOnce(AdminCall, Q) -> F,
-    ) -> Result<Response<R>, Status>
+        (operator, request): (&Peer<Operator>, Request<Incoming>),
+        handler: impl FnOnce(AdminCall, Q) -> F + Send + 'static,
+        respond: fn(R) -> Result<Response<Body>, Status>,
+    ) -> PendingResponse
     where
-        Q: AuditPayload + Sync,
-        R: AuditPayload,
-        F: Future<Output = Result<R, OperationError>>,
+        Q: AuditPayload + Message + Default + 'static,
+        R: AuditPayload + Send + 'static,
+        F: Future<Output = Result<R, OperationError>> + Send + 'static,
     {
-        let Some(operator) = request.extensions().get::<Peer<Operator>>().cloned() else {
-            return Err(Status::unauthenticated(
-                "the admin API requires an operator certificate",
-            ));
+        let (parts, operator) = (Arc::clone(&self.parts), operator.clone());
+        let bytes_max = parts.config.limits.request_bytes_max;
+        let run = move |headers: HeaderMap, request: Q| async move {
+            let call = parts.call(name, &operator, &headers);
+            let audit = Arc::clone(&parts.audit);
+            let execute = move |call, request| async move {
+                let node = AdminCall::begin(parts, call)?;
+                handler(node, request).await
+            };
+            let result = handle_call(&audit, call, Ok(request), execute).await;
+            log_outcome(name, &operator.identity, result.as_ref().err());
+            respond(result.map_err(|error| status(&error))?)
         };
-        let call = self.call(name, &operator, &request);
-        let parts = Arc::clone(&self.parts);
-        let result = handle_call(
-            &self.parts.audit,
-            call,
-            Ok(request.into_inner()),
-            async |call, request| handler(AdminCall::begin(parts, call)?, request).await,
-        );
-        let (result, operator) = (result.await, operator.identity.name);
-        match &result {
-            Ok(_) if name == UNLOGGED_CALL => {}
-            Ok(_) => tracing::info!(call = name, %operator, "operator call"),
-            Err(error) => tracing::info!(call = name, %operator, %error, "operator call refused"),
-        }
-        result.map(Response::new).map_err(|error| status(&error))
+        grpc::in_own_task(grpc::with_message(request, bytes_max, run))
     }
+}
 
-    fn call<Q>(
+/// Logs an operator's call, with its error if it has failed.
+pub(crate) fn log_outcome(call: &'static str, operator: &Operator, error: Option<&OperationError>) {
+    let operator = &operator.name;
+    match error {
+        None if call == UNLOGGED_CALL => {}
+        None => tracing::info!(call, %operator, "operator call"),
+        Some(error) => tracing::info!(call, %operator, %error, "operator call refused"),
+    }
+}
+
+/// Builds the response to an admin call. Operators may request responses of any size.
+pub(crate) fn respond(response: impl Message) -> Result<Response<Body>, Status> {
+    grpc::respond(&response, usize::MAX)
+}
+
+impl AdminParts {
+    fn call(
         &self,
         name: &'static str,
         operator: &Peer<Operator>,
-        request: &Request<Q>,
+        headers: &HeaderMap,
     ) -> Result<Call<OperatorCall>, OperationError> {
         // Operators belong to no account, so their ARN uses the reserved account 000000000000.
         let principal = format!(
@@ -144,17 +165,16 @@ impl AdminService {
         let principal = principal
             .parse()
             .map_err(|_| KmsError::Internal("the operator's name cannot be used in an ARN".to_owned()))?;
-        let agent = request.metadata().get("user-agent");
         let context = Context {
             caller: Caller::Operator(principal),
             source: operator.address.ip(),
-            time: self.parts.clock.now(),
-            region: self.parts.config.region.clone(),
+            time: self.clock.now(),
+            region: self.config.region.clone(),
             is_secure: true,
-            user_agent: agent.and_then(|agent| agent.to_str().ok()).map(Into::into),
+            user_agent: grpc::user_agent(headers).map(Into::into),
             services: Default::default(),
         };
-        let request_id = request_id(request.metadata())?;
+        let request_id = grpc::request_id(headers)?;
         let deadline = Instant::now() + CALL_DURATION_MAX;
         Ok(Call::new(OperatorCall(name), context, request_id, deadline))
     }
@@ -170,29 +190,25 @@ macro_rules! calls {
             }
         }
 
-        #[tonic::async_trait]
-        impl Admin for AdminService {
-            type CreateBackupStream = create_backup::Pieces;
-
-            async fn create_backup(
-                &self,
-                request: Request<v1::CreateBackupRequest>,
-            ) -> Result<Response<Self::CreateBackupStream>, Status> {
-                let handler =
-                    async |node: AdminCall, request| node.create_backup(request).await.map(Unaudited);
-                let Unaudited(pieces) = self.run("CreateBackup", request, handler).await?.into_inner();
-                Ok(Response::new(pieces))
-            }
-
-            $(
-                async fn $method(
-                    &self,
-                    request: Request<v1::$request>,
-                ) -> Result<Response<v1::$response>, Status> {
-                    let handler = async |node: AdminCall, request| node.$method(request).await;
-                    self.run(stringify!($name), request, handler).await
+        impl Handler<Peer<Operator>> for AdminService {
+            fn handle(&self, operator: &Peer<Operator>, request: Request<Incoming>) -> PendingResponse {
+                match request.uri().path().strip_prefix(PATH_PREFIX) {
+                    $(Some(stringify!($name)) => {
+                        let handler = |node: AdminCall, request: v1::$request| async move {
+                            node.$method(request).await
+                        };
+                        self.run(stringify!($name), (operator, request), handler, respond)
+                    })+
+                    Some("CreateBackup") => {
+                        let handler = |node: AdminCall, request: v1::CreateBackupRequest| async move {
+                            node.create_backup(request).await.map(Unaudited)
+                        };
+                        let respond = |Unaudited(pieces)| Ok(grpc::respond_with_stream(pieces));
+                        self.run("CreateBackup", (operator, request), handler, respond)
+                    }
+                    _ => self.others.handle(operator, request),
                 }
-            )+
+            }
         }
     };
 }

@@ -1,11 +1,20 @@
-//! The public gRPC API. It translates messages, identities and errors, and contains no business rules.
+//! The gRPC server of every listener, and the public gRPC API. The API translates messages, identities and
+//! errors, and contains no business rules.
 
+mod connection_task;
 mod iam;
 mod kms;
+mod messages;
+mod metadata;
+mod router;
+mod server;
 
 pub use iam::IamService;
-pub use kms::KmsService;
-pub(crate) use kms::request_id;
+pub(crate) use kms::KmsService;
+pub(crate) use messages::{respond, respond_with_stream, with_message};
+pub(crate) use metadata::{request_id, user_agent};
+pub(crate) use router::Router;
+pub(crate) use server::{Handler, PendingResponse, in_own_task, serve};
 // Exported for kms-fuzz, which could otherwise reach this parser only through a running node.
 #[doc(hidden)]
-pub use kms::timeout;
+pub use metadata::timeout;

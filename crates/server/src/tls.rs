@@ -13,11 +13,11 @@ mod lifetime;
 mod reject;
 mod reload;
 mod revocation;
-mod serve;
 #[cfg(test)]
 mod tests;
 
-pub use accept::{Connection, Identify, incoming};
+pub use accept::Identify;
+pub(crate) use accept::{Connection, incoming};
 pub(crate) use credentials::certificates;
 pub use credentials::{
     Clients, Credentials, DEVELOPMENT_CA_ORGANIZATION, TlsError, TlsFiles, is_development_ca,
@@ -25,4 +25,3 @@ pub use credentials::{
 pub use dial::{NodeDialler, RegionDialler};
 pub(crate) use lifetime::CertificateBoundStream;
 pub use reload::{ReloadingTls, check, reload_periodically};
-pub use serve::http2_server;

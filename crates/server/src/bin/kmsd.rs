@@ -189,22 +189,15 @@ fn run(config: Config) -> anyhow::Result<()> {
 }
 
 fn run_protected(config: Config) -> Result<(), node::NodeError> {
-    let runtime = runtime().map_err(|source| node::NodeError::Process {
+    let runtime = tokio::runtime::Builder::new_multi_thread()
+        .enable_all()
+        .thread_name("kmsd")
+        .build();
+    let runtime = runtime.map_err(|source| node::NodeError::Process {
         what: "starting threads",
         source,
     })?;
     runtime.block_on(node::run(config))
-}
-
-/// Builds a runtime that runs tasks in the order in which they were woken. With tokio's LIFO slot, a
-/// connection would run as soon as one of its calls completes instead of batching several, which costs a busy
-/// node a few per cent of its throughput.
-fn runtime() -> std::io::Result<tokio::runtime::Runtime> {
-    let mut builder = tokio::runtime::Builder::new_multi_thread();
-    builder.enable_all().thread_name("kmsd");
-    #[cfg(tokio_unstable)]
-    builder.disable_lifo_slot();
-    builder.build()
 }
 
 #[cfg(test)]

@@ -1,14 +1,14 @@
 //! `concord.kms.v1.Iam`: AWS IAM over gRPC. Requests use the query protocol's parameters, and responses are
 //! JSON.
 
-use super::kms::{peer_of, request_id, timeout_of, user_agent};
+use super::metadata;
 use crate::errors::{OperationError, status};
 use crate::iam::{Form, Iam, IamOperation};
-use crate::service::call::deadline;
+use crate::identity::Peer;
 use crate::service::handler::handle_call;
 use crate::service::{Call, Service};
-use kms_authz::Caller;
 use kms_domain::KmsError;
+use kms_domain::vocabulary::Principal;
 use kms_proto::kms::v1;
 use kms_proto::kms::v1::iam_server::Iam as IamCalls;
 use std::sync::Arc;
@@ -26,7 +26,9 @@ impl IamService {
     }
 
     fn begin(&self, request: &Request<v1::IamRequest>) -> Result<Call<IamOperation>, OperationError> {
-        let peer = peer_of(request)?;
+        let peer = request.extensions().get::<Peer<Principal>>().ok_or_else(|| {
+            KmsError::AccessDenied("the caller has no client certificate that identifies an account".into())
+        })?;
         let name = &request.get_ref().action;
         let operation = IamOperation::named(name).ok_or_else(|| {
             let name: String = name.chars().take(64).collect();
@@ -34,17 +36,8 @@ impl IamService {
                 "{name:?} is not an IAM operation that this service supports."
             ))
         })?;
-        let caller = Caller::Administrator(peer.identity.clone());
-        let context = self
-            .service
-            .context(caller, (peer.address, true), user_agent(request.metadata()));
-        let until = deadline(timeout_of(request.metadata()));
-        Ok(Call::new(
-            operation,
-            context,
-            request_id(request.metadata())?,
-            until,
-        ))
+        let headers = request.metadata().as_ref();
+        metadata::call(&self.service, operation, peer.clone(), headers)
     }
 }
 

@@ -1,129 +1,97 @@
 //! `concord.kms.v1.Kms`: dispatches each gRPC call to the operation of the same name.
 
-use crate::errors::{OperationError, status};
+use super::server::{Handler, PendingResponse, in_own_task};
+use super::{Router, messages, metadata};
+use crate::errors::status;
 use crate::identity::Peer;
-use crate::service::call::{REQUEST_ID_HEADER, deadline};
-use crate::service::handler::handle_call;
-use crate::service::operation_metrics::OperationMetrics;
-use crate::service::{Call, RequestId, Service};
-use kms_authz::Caller;
+use crate::service::handler::KmsRequest;
+use crate::service::{Service, batch};
+use http::Request;
+use hyper::body::Incoming;
+use kms_domain::Operation;
 use kms_domain::vocabulary::Principal;
-use kms_domain::{KmsError, Operation};
 use kms_proto::kms::v1;
-use kms_proto::kms::v1::kms_server::Kms;
-use std::sync::{Arc, LazyLock};
-use std::time::Duration;
-use tonic::metadata::MetadataMap;
-use tonic::{Request, Response, Status};
+use prost::Message;
+use std::sync::Arc;
+
+const PATH_PREFIX: &str = "/concord.kms.v1.Kms/";
 
 /// The gRPC KMS service of one node.
-pub struct KmsService {
+pub(crate) struct KmsService {
     service: Arc<Service>,
+    request_bytes_max: usize,
+    others: Router,
 }
 
 impl KmsService {
-    /// Creates the gRPC service on top of the node's operations.
-    pub fn new(service: Arc<Service>) -> Self {
-        Self { service }
+    /// Creates the gRPC service on top of the node's operations. `others` receives all other calls.
+    pub(crate) fn new(service: Arc<Service>, request_bytes_max: usize, others: Router) -> Self {
+        Self {
+            service,
+            request_bytes_max,
+            others,
+        }
+    }
+
+    /// Reads a request of type `Q`, runs it and encodes its response.
+    fn run<Q>(
+        &self,
+        operation: Operation,
+        peer: &Peer<Principal>,
+        request: Request<Incoming>,
+    ) -> PendingResponse
+    where
+        Q: KmsRequest + Message + Default + 'static,
+        Q::Response: Message,
+    {
+        let (service, peer, bytes_max) = (Arc::clone(&self.service), peer.clone(), self.request_bytes_max);
+        messages::with_message(request, bytes_max, move |headers, request: Q| async move {
+            let call = metadata::call(&service, operation, peer, &headers);
+            drop(headers);
+            let response = Q::handle(&service, call, Ok(request)).await;
+            let response = response.map_err(|error| status(&error))?;
+            messages::respond(&response, bytes_max.max(batch::RESPONSE_BYTES_MAX))
+        })
     }
 }
 
-/// Returns the request id that the caller sent, if any.
-pub(crate) fn request_id(metadata: &MetadataMap) -> Result<Option<RequestId>, OperationError> {
-    let value = metadata.get(REQUEST_ID_HEADER);
-    Ok(RequestId::from_header(
-        value.map(|value| value.as_encoded_bytes()),
-    )?)
-}
-
-/// Returns the caller's address and the principal in its client certificate.
-pub(super) fn peer_of<T>(request: &Request<T>) -> Result<&Peer<Principal>, OperationError> {
-    request.extensions().get::<Peer<Principal>>().ok_or_else(|| {
-        OperationError::from(KmsError::AccessDenied(
-            "the caller has no client certificate that identifies an account".into(),
-        ))
-    })
-}
-
-pub(super) fn user_agent(metadata: &MetadataMap) -> Option<&str> {
-    metadata.get("user-agent").and_then(|agent| agent.to_str().ok())
-}
-
-/// Returns the caller's `grpc-timeout`, if it sent a valid one.
-pub(super) fn timeout_of(metadata: &MetadataMap) -> Option<Duration> {
-    metadata
-        .get("grpc-timeout")
-        .and_then(|value| value.to_str().ok())
-        .and_then(timeout)
-}
-
-/// Builds a call from the request's caller, address, request id and timeout.
-fn call<T>(service: &Service, operation: Operation, request: &Request<T>) -> Result<Call, OperationError> {
-    let peer = peer_of(request)?;
-    let caller = Caller::Administrator(peer.identity.clone());
-    let request_id = request_id(request.metadata())?;
-    let allowed = timeout_of(request.metadata());
-    let context = service.context(caller, (peer.address, true), user_agent(request.metadata()));
-    Ok(Call::new(operation, context, request_id, deadline(allowed)))
-}
-
-/// Parses a `TimeoutValue` of gRPC over HTTP/2: at most 8 digits and a unit.
-pub fn timeout(text: &str) -> Option<Duration> {
-    let (digits, unit) = text.split_at_checked(text.len().checked_sub(1)?)?;
-    // `parse` alone would accept a leading sign.
-    let well_formed = digits.len() <= 8 && digits.bytes().all(|digit| digit.is_ascii_digit());
-    let number: u64 = digits.parse().ok().filter(|_| well_formed)?;
-    match unit {
-        "H" => Some(Duration::from_secs(number * 3_600)),
-        "M" => Some(Duration::from_secs(number * 60)),
-        "S" => Some(Duration::from_secs(number)),
-        "m" => Some(Duration::from_millis(number)),
-        "u" => Some(Duration::from_micros(number)),
-        "n" => Some(Duration::from_nanos(number)),
-        _ => None,
-    }
+/// Whether the operation is so short that it should run in the task of its connection. Slow private key
+/// operations leave that task in `Service::private_operation`.
+const fn is_short(operation: Operation) -> bool {
+    matches!(
+        operation,
+        Operation::Encrypt
+            | Operation::Decrypt
+            | Operation::ReEncrypt
+            | Operation::GenerateDataKey
+            | Operation::GenerateDataKeyWithoutPlaintext
+            | Operation::GenerateMac
+            | Operation::VerifyMac
+            | Operation::Sign
+    )
 }
 
 macro_rules! operations {
-    ($($method:ident $name:ident $kind:ident $request:ident -> $response:ident;)+) => {
-        #[tonic::async_trait]
-        impl Kms for KmsService {
-            $(
-                async fn $method(
-                    &self,
-                    request: Request<v1::$request>,
-                ) -> Result<Response<v1::$response>, Status> {
-                    static MEASURES: LazyLock<OperationMetrics> = LazyLock::new(|| OperationMetrics::of(Operation::$name.as_str()));
-                    let call = call(&self.service, Operation::$name, &request);
-                    let call = call.map(|call| call.with_request(request.get_ref()));
-                    let execute = async |call: Arc<Call>, request| self.service.$method(&call, request).await;
-                    MEASURES
-                        .count(handle_call(&self.service.audit, call, Ok(request.into_inner()), execute))
-                        .await
-                        .map(Response::new)
-                        .map_err(|error| status(&error))
-                }
-            )+
+    (
+        single { $($method:ident $name:ident $kind:ident $request:ident -> $response:ident;)+ }
+        batch { $($batch_method:ident $batch:ident $item:ident $items:ident -> $results:ident;)+ }
+    ) => {
+        impl Handler<Peer<Principal>> for KmsService {
+            fn handle(&self, peer: &Peer<Principal>, request: Request<Incoming>) -> PendingResponse {
+                let (response, is_short) = match request.uri().path().strip_prefix(PATH_PREFIX) {
+                    $(Some(stringify!($name)) => {
+                        let operation = Operation::$name;
+                        (self.run::<v1::$request>(operation, peer, request), is_short(operation))
+                    })+
+                    $(Some(stringify!($batch)) => {
+                        (self.run::<v1::$items>(Operation::$item, peer, request), false)
+                    })+
+                    _ => return self.others.handle(peer, request),
+                };
+                if is_short { response } else { in_own_task(response) }
+            }
         }
     };
 }
 
-kms_proto::every_kms_operation!(operations);
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn grpc_timeout_header_is_parsed_strictly() {
-        assert_eq!(timeout("250m"), Some(Duration::from_millis(250)));
-        assert_eq!(timeout("5S"), Some(Duration::from_secs(5)));
-        assert_eq!(
-            timeout("99999999H"),
-            Some(Duration::from_secs(99_999_999 * 3_600))
-        );
-        for hostile in ["", "S", "5", "-5S", "+5S", "5s", "999999999S", "ü"] {
-            assert_eq!(timeout(hostile), None, "{hostile}");
-        }
-    }
-}
+kms_proto::every_kms_rpc!(operations);

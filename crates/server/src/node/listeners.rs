@@ -5,21 +5,18 @@ use super::{ListenerTls, NodeError, Running, health};
 use crate::admin::{AdminParts, AdminService};
 use crate::audit::{Audit, TrailService};
 use crate::config::HttpListener;
-use crate::grpc::{IamService, KmsService};
+use crate::grpc::{self, Handler, IamService, KmsService, Router};
 use crate::hierarchy::{Hierarchy, TransferService};
 use crate::http::{Authenticator, AwsApi, BodyLimits, HttpServer, RegionForwarder, WithConsole};
 use crate::identity::{self, IdentityError, Peer};
 use crate::keyring::Keyring;
 use crate::service::unflushed_uses::UsageService;
 use crate::service::{Service, ServiceParts};
-use crate::tls::{Identify, ReloadingTls, http2_server, incoming};
+use crate::tls::{Identify, ReloadingTls, incoming};
 use crate::xks_proxy::XksProxy;
-use kms_proto::admin::v1::admin_server::AdminServer;
 use kms_proto::kms::v1::iam_server::IamServer;
-use kms_proto::kms::v1::kms_server::KmsServer;
 use kms_raft::CallingNode;
 use kms_replication::{CallingRegion, ForwardedRequestHandler, ReceiverOptions};
-use std::future::Future;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use tokio::net::TcpListener;
@@ -32,6 +29,13 @@ const KMS: &str = "concord.kms.v1.Kms";
 const ADMIN: &str = "concord.kms.admin.v1.Admin";
 const REPLICATION: &str = "concord.kms.internal.replication.v1.ReplicationInternal";
 const RAFT: &str = "concord.kms.internal.raft.v1.RaftInternal";
+
+/// The frequent calls between nodes, which only pass a message on and wait for its result.
+const SHORT_RAFT_CALLS: &[&str] = &[
+    "/concord.kms.internal.raft.v1.RaftInternal/AppendEntries",
+    "/concord.kms.internal.raft.v1.RaftInternal/ForwardProposal",
+    "/concord.kms.internal.raft.v1.RaftInternal/ReadIndex",
+];
 
 impl ListenerTls {
     /// Returns the certificates of every listener that uses TLS.
@@ -194,10 +198,7 @@ async fn client(
 ) -> Result<JoinHandle<()>, NodeError> {
     let limit = running.config.limits.request_bytes_max;
     let iam = IamServer::new(IamService::new(Arc::clone(&service))).max_decoding_message_size(limit);
-    let kms = KmsServer::new(KmsService::new(service))
-        .max_decoding_message_size(limit)
-        .max_encoding_message_size(limit);
-    let mut routes = Routes::new(kms).add_service(iam);
+    let mut routes = Routes::new(iam);
     routes = with_reflection(routes, kms_proto::kms::FILE_DESCRIPTOR_SET);
     routes = with_health(routes, running, KMS).await;
     let cluster = running.config.cluster.clone();
@@ -211,7 +212,7 @@ async fn client(
         address,
         &running.tls.client,
         identify,
-        routes,
+        KmsService::new(service, limit, Router::new(routes)),
         running,
         stop,
     )
@@ -219,8 +220,7 @@ async fn client(
 }
 
 async fn admin(running: &Running, stop: CancellationToken) -> Result<JoinHandle<()>, NodeError> {
-    let limit = running.config.limits.request_bytes_max;
-    let service = AdminService::new(AdminParts {
+    let parts = AdminParts {
         backups: running.backups.clone(),
         store_health: running.store_health.clone(),
         seals: Arc::clone(&running.seals),
@@ -235,10 +235,8 @@ async fn admin(running: &Running, stop: CancellationToken) -> Result<JoinHandle<
         readiness: running.readiness.clone(),
         tls: running.tls.clone(),
         started_at: running.started_at,
-    });
-    let admin = AdminServer::new(service).max_decoding_message_size(limit);
-    let mut routes = Routes::new(admin);
-    routes = with_reflection(routes, kms_proto::admin::FILE_DESCRIPTOR_SET);
+    };
+    let mut routes = with_reflection(Routes::default(), kms_proto::admin::FILE_DESCRIPTOR_SET);
     routes = with_health(routes, running, ADMIN).await;
     let cluster = running.config.cluster.clone();
     let identify: Identify<_> = Arc::new(move |_, chain, address| {
@@ -251,7 +249,7 @@ async fn admin(running: &Running, stop: CancellationToken) -> Result<JoinHandle<
         address,
         &running.tls.admin,
         identify,
-        routes,
+        AdminService::new(parts, Router::new(routes)),
         running,
         stop,
     )
@@ -286,7 +284,7 @@ async fn raft(running: &Running, stop: CancellationToken) -> Result<JoinHandle<(
         address,
         &running.tls.raft,
         identify,
-        routes,
+        Router::new(routes).with_short_calls(SHORT_RAFT_CALLS),
         running,
         stop,
     )
@@ -330,7 +328,16 @@ async fn replication(
     });
     let address = running.config.replication.listen;
     let tls = &running.tls.replication;
-    serve("replication", address, tls, identify, routes, running, stop).await
+    serve(
+        "replication",
+        address,
+        tls,
+        identify,
+        Router::new(routes),
+        running,
+        stop,
+    )
+    .await
 }
 
 /// Adds versions v1 and v1alpha of the gRPC reflection service.
@@ -360,25 +367,17 @@ async fn serve<I>(
     address: SocketAddr,
     tls: &Arc<ReloadingTls>,
     identify: Identify<I>,
-    routes: Routes,
+    handler: impl Handler<I>,
     running: &Running,
     stop: CancellationToken,
 ) -> Result<JoinHandle<()>, NodeError>
 where
-    I: Clone + Unpin + Send + Sync + 'static,
+    I: Clone + Send + Sync + 'static,
 {
     let listener = bind(name, address).await?;
     let connections = incoming(name, listener, Arc::clone(tls), identify, &running.config.limits);
-    let serving = http2_server(&running.config.limits)
-        .add_routes(routes)
-        .serve_with_incoming_shutdown(connections, stop.cancelled_owned());
-    Ok(tokio::spawn(finish(name, serving)))
-}
-
-async fn finish(name: &'static str, serving: impl Future<Output = Result<(), tonic::transport::Error>>) {
-    if let Err(error) = serving.await {
-        tracing::error!(listener = name, %error, "a listener has failed");
-    }
+    let serving = grpc::serve(connections, Arc::new(handler), &running.config.limits, stop);
+    Ok(tokio::spawn(serving))
 }
 
 /// Binds a listener's address and logs it.

@@ -1,13 +1,60 @@
 //! The common path of every authenticated call on every API: audit, execution within the deadline, and
 //! response.
 
+use super::Service;
 use super::call::{Call, RequestId};
+use super::operation_metrics::OperationMetrics;
 use crate::audit::{Audit, AuditPayload};
 use crate::errors::OperationError;
+use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
 use kms_authz::Action;
+use kms_domain::{KmsError, Operation};
+use kms_proto::kms::v1;
 use std::future::Future;
-use std::sync::Arc;
-use tracing::Instrument;
+use std::sync::{Arc, LazyLock};
+use tokio::task::JoinSet;
+use tracing::{Instrument, Span};
+
+/// The request of a KMS operation. Every protocol runs the operation through this trait.
+pub(crate) trait KmsRequest: Sized {
+    /// The operation's response.
+    type Response;
+
+    /// Runs, audits and measures the operation. `request` is an error if it could not be parsed.
+    fn handle(
+        service: &Service,
+        call: Result<Call, OperationError>,
+        request: Result<Self, OperationError>,
+    ) -> BoxFuture<'_, Result<Self::Response, OperationError>>;
+}
+
+macro_rules! requests {
+    ($($method:ident $name:ident $kind:ident $request:ident -> $response:ident;)+) => {
+        $(impl KmsRequest for v1::$request {
+            type Response = v1::$response;
+
+            fn handle(
+                service: &Service,
+                call: Result<Call, OperationError>,
+                request: Result<Self, OperationError>,
+            ) -> BoxFuture<'_, Result<Self::Response, OperationError>> {
+                static METRICS: LazyLock<OperationMetrics> =
+                    LazyLock::new(|| OperationMetrics::of(Operation::$name.as_str()));
+                let call = match &request {
+                    Ok(request) => call.map(|call| call.with_request(request)),
+                    Err(_) => call,
+                };
+                let execute = move |call: Arc<Call>, request: Self| async move {
+                    service.$method(&call, request).await
+                };
+                Box::pin(METRICS.count(handle_call(&service.audit, call, request, execute)))
+            }
+        })+
+    };
+}
+
+kms_proto::every_kms_operation!(requests);
 
 /// Runs an authenticated call and writes its outcome to the audit trail. For a change, an intent record is
 /// written first. A request that could not be parsed is audited too.
@@ -32,22 +79,46 @@ where
         .await?;
     let result = match request {
         Err(unreadable) => Err(unreadable),
-        Ok(request) => {
-            let action: Action = call.action.into();
-            let id = call.request_id.as_ref().map(RequestId::as_str);
-            let span = tracing::debug_span!("call", operation = action.name(), request_id = id);
-            let running = execute(Arc::clone(&call), request).instrument(span);
-            match tokio::time::timeout_at(call.deadline, running).await {
-                Ok(result) => result,
-                Err(_) => Err(OperationError::Timeout(
-                    "the request did not complete before its deadline".into(),
-                )),
-            }
-        }
+        Ok(request) => run_within_deadline(&call, execute(Arc::clone(&call), request)).await,
     };
     if let Some(recording) = recording {
         let written = recording.end(result.as_ref().map(|response| response as _));
         written.await?;
     }
     result
+}
+
+/// Runs `work` in the call's span, and cancels it at the call's deadline.
+pub(crate) fn run_within_deadline<A, R, F>(
+    call: &Call<A>,
+    work: F,
+) -> impl Future<Output = Result<R, OperationError>> + use<A, R, F>
+where
+    A: Copy + Into<Action>,
+    F: Future<Output = Result<R, OperationError>>,
+{
+    // Operations have large futures, which every enclosing future would otherwise contain and copy.
+    let work = Box::pin(work).instrument(span_of(call.action.into(), call.request_id.as_ref()));
+    tokio::time::timeout_at(call.deadline, work).map(|result| result.unwrap_or_else(|_| Err(timed_out())))
+}
+
+/// Runs a computation in a task of its own. The calls of one gRPC connection can share a task, and would
+/// otherwise compute one after another.
+pub(super) async fn run_in_parallel<T: Send + 'static>(
+    compute: impl FnOnce() -> T + Send + 'static,
+) -> Result<T, OperationError> {
+    // Dropping the set discards a computation that has not started.
+    let mut task = JoinSet::new();
+    task.spawn(async move { compute() });
+    let computed = task.join_next().await.and_then(Result::ok);
+    computed.ok_or_else(|| KmsError::Internal("a computation failed; see the node's log".into()).into())
+}
+
+fn span_of(action: Action, request_id: Option<&RequestId>) -> Span {
+    let request_id = request_id.map(RequestId::as_str);
+    tracing::debug_span!("call", operation = action.name(), request_id)
+}
+
+fn timed_out() -> OperationError {
+    OperationError::Timeout("the request did not complete before its deadline".into())
 }

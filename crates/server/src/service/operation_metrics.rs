@@ -1,6 +1,7 @@
 //! Per-operation metrics, shared by the gRPC and HTTP APIs.
 
 use crate::errors::OperationError;
+use futures_util::FutureExt;
 use metrics::{Counter, Histogram};
 use std::future::Future;
 use std::time::Instant;
@@ -21,22 +22,23 @@ impl OperationMetrics {
         }
     }
 
-    /// Awaits an operation and records its duration and outcome.
-    pub(crate) async fn count<R>(
+    /// Records the duration and the outcome of an operation that starts now.
+    pub(crate) fn count<R>(
         &self,
-        future: impl Future<Output = Result<R, OperationError>>,
-    ) -> Result<R, OperationError> {
+        operation: impl Future<Output = Result<R, OperationError>>,
+    ) -> impl Future<Output = Result<R, OperationError>> {
         let began = Instant::now();
-        let result = future.await;
+        operation.inspect(move |result| self.record(began, result.as_ref().err()))
+    }
+
+    fn record(&self, began: Instant, error: Option<&OperationError>) {
         self.seconds.record(began.elapsed().as_secs_f64());
-        let Err(error) = &result else {
-            self.succeeded.increment(1);
-            return result;
+        let Some(error) = error else {
+            return self.succeeded.increment(1);
         };
         let (operation, outcome) = (self.operation, error.outcome());
         metrics::counter!("kms_operations_total", "operation" => operation, "outcome" => outcome)
             .increment(1);
         tracing::debug!(operation, outcome, %error, "request failed");
-        result
     }
 }

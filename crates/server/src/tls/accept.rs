@@ -1,5 +1,4 @@
 //! Accepts TLS connections, limits their number and handshake time, and authenticates their certificates.
-//! Accepted connections go to tonic, which adds the peer's identity to every request.
 
 use super::coalesce::CoalescingStream;
 use super::lifetime::CertificateBoundStream;
@@ -8,22 +7,15 @@ use super::reload::ReloadingTls;
 use crate::config::Limits;
 use crate::identity::IdentityError;
 use rustls_pki_types::CertificateDer;
-use std::io;
 use std::net::SocketAddr;
-use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll};
 use std::time::Duration;
-use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
-use tonic::codegen::tokio_stream::Stream;
-use tonic::codegen::tokio_stream::wrappers::ReceiverStream;
-use tonic::transport::server::Connected;
 
-/// The maximum number of accepted connections waiting for tonic.
+/// The maximum number of accepted connections waiting for the gRPC server.
 const ADMITTED_QUEUE_MAX: usize = 64;
 
 /// The pause after `accept` fails, for example because no file descriptor is available.
@@ -33,55 +25,12 @@ const ACCEPT_BACKOFF: Duration = Duration::from_millis(50);
 pub type Identify<I> =
     Arc<dyn Fn(&ReloadingTls, &[CertificateDer<'_>], SocketAddr) -> Result<I, IdentityError> + Send + Sync>;
 
-/// An authenticated connection. It counts against the listener's connection limit until it is dropped.
-pub struct Connection<I> {
-    stream: CoalescingStream<CertificateBoundStream<TlsStream<TcpStream>>>,
-    identity: I,
-    _permit: OwnedSemaphorePermit,
-}
-
-impl<I: Clone + Send + Sync + 'static> Connected for Connection<I> {
-    type ConnectInfo = I;
-
-    fn connect_info(&self) -> I {
-        self.identity.clone()
-    }
-}
-
-impl<I: Unpin> AsyncRead for Connection<I> {
-    fn poll_read(
-        mut self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-        buffer: &mut ReadBuf<'_>,
-    ) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_read(cx, buffer)
-    }
-}
-
-impl<I: Unpin> AsyncWrite for Connection<I> {
-    fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.stream).poll_write(cx, bytes)
-    }
-
-    fn poll_write_vectored(
-        mut self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-        slices: &[io::IoSlice<'_>],
-    ) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.stream).poll_write_vectored(cx, slices)
-    }
-
-    fn is_write_vectored(&self) -> bool {
-        self.stream.is_write_vectored()
-    }
-
-    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_flush(cx)
-    }
-
-    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_shutdown(cx)
-    }
+/// An authenticated connection.
+pub(crate) struct Connection<I> {
+    pub(crate) stream: CoalescingStream<CertificateBoundStream<TlsStream<TcpStream>>>,
+    pub(crate) identity: I,
+    /// Counts against the listener's connection limit until it is dropped.
+    pub(crate) permit: OwnedSemaphorePermit,
 }
 
 /// The settings and limits of one listener's accept loop.
@@ -93,22 +42,21 @@ struct Acceptor<I> {
     handshakes: Arc<Semaphore>,
     rejections: Arc<Semaphore>,
     handshake_time: Duration,
-    admitted: mpsc::Sender<io::Result<Connection<I>>>,
+    admitted: mpsc::Sender<Connection<I>>,
 }
 
-/// Returns the authenticated connections of `listener` as a stream for tonic. Dropping the stream stops the
-/// accept loop.
-pub fn incoming<I>(
+/// Returns the authenticated connections of `listener`. Dropping the receiver stops the accept loop.
+pub(crate) fn incoming<I>(
     name: &'static str,
     listener: TcpListener,
     tls: Arc<ReloadingTls>,
     identify: Identify<I>,
     limits: &Limits,
-) -> impl Stream<Item = io::Result<Connection<I>>> + use<I>
+) -> mpsc::Receiver<Connection<I>>
 where
     I: Clone + Send + Sync + 'static,
 {
-    let (admitted, stream) = mpsc::channel(ADMITTED_QUEUE_MAX);
+    let (admitted, receiver) = mpsc::channel(ADMITTED_QUEUE_MAX);
     let acceptor = Arc::new(Acceptor {
         name,
         tls,
@@ -120,7 +68,7 @@ where
         admitted,
     });
     tokio::spawn(acceptor.accept_all(listener));
-    ReceiverStream::new(stream)
+    receiver
 }
 
 impl<I: Clone + Send + Sync + 'static> Acceptor<I> {
@@ -155,7 +103,7 @@ impl<I: Clone + Send + Sync + 'static> Acceptor<I> {
                 Ok(connection) => {
                     drop(handshake);
                     // Sending fails only at shutdown, which closes the connection.
-                    let _ = acceptor.admitted.send(Ok(connection)).await;
+                    let _ = acceptor.admitted.send(connection).await;
                 }
                 Err(reason) => {
                     metrics::counter!("kms_connections_refused_total", "listener" => acceptor.name, "reason" => "identity")
@@ -202,7 +150,7 @@ impl<I: Clone + Send + Sync + 'static> Acceptor<I> {
         Ok(Connection {
             stream: CoalescingStream::new(stream),
             identity,
-            _permit: permit,
+            permit,
         })
     }
 }

@@ -1,9 +1,9 @@
 //! Coalesces responses that become ready together into one write. HTTP/2 flushes after every response, and
 //! each flush would otherwise cost a TLS record, a system call and a wakeup of the reader.
 //!
-//! Writes go into a buffer. A flush only schedules the connection's task again, so that other ready tasks can
-//! add their responses first. Every poll of an HTTP/2 connection reads, and `poll_read` sends the buffer
-//! before reading. A response therefore waits only for the scheduler, never for a timer.
+//! Writes go into a buffer. A flush only wakes the connection, so that it can add the other ready responses
+//! first. Every poll of an HTTP/2 connection reads, and `poll_read` sends the buffer before reading. A
+//! response therefore waits only for the next poll, never for a timer.
 
 use std::io;
 use std::pin::Pin;
@@ -11,12 +11,12 @@ use std::task::{Context, Poll, ready};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use zeroize::{Zeroize, Zeroizing};
 
-/// The buffer size, which is the maximum payload of a TLS record. A full buffer is sent before the next
+/// The buffer size, which is the maximum payload of two TLS records. A full buffer is sent before the next
 /// write.
-const BUFFER_BYTES_MAX: usize = 16 << 10;
+const BUFFER_BYTES_MAX: usize = 32 << 10;
 
 /// Wraps the stream of an HTTP/2 connection and coalesces its writes.
-pub(super) struct CoalescingStream<S> {
+pub(crate) struct CoalescingStream<S> {
     stream: S,
     /// Buffered bytes, which may include plaintext. The first write allocates the full capacity, so no
     /// reallocation leaves a copy that is not zeroized.

@@ -1,8 +1,6 @@
 //! Closes a connection when the peer's certificate expires, is revoked, or loses its trusted CA.
 //!
-//! Connections between nodes stay open for months, and a client can ignore GOAWAY. tonic's
-//! `max_connection_age_grace` does not help: with it, tonic 0.14 sends no GOAWAY and aborts calls in
-//! progress.
+//! Connections between nodes stay open for months, and a client can ignore GOAWAY.
 
 use super::credentials;
 use super::reload::ReloadingTls;

@@ -5,6 +5,7 @@ mod revocation;
 
 use super::*;
 use crate::config::{Limits, Mode};
+use crate::grpc;
 use crate::identity::{self, Identity, IdentityError, Subject, node_dns_name, region_dns_name};
 use crate::testing::{Authority, Issued, listener_files, write_key};
 use kms_domain::vocabulary::{NodeId, RegionName};
@@ -13,6 +14,8 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::net::TcpListener;
 use tokio::time::timeout;
+use tokio_util::sync::CancellationToken;
+use tonic::service::Routes;
 use tonic::transport::Channel;
 use tonic_health::pb::HealthCheckRequest;
 use tonic_health::pb::health_client::HealthClient;
@@ -48,11 +51,13 @@ async fn serve(tls: Arc<ReloadingTls>) -> String {
     reporter
         .set_service_status("", tonic_health::ServingStatus::Serving)
         .await;
-    tokio::spawn(
-        http2_server(&limits)
-            .add_service(health)
-            .serve_with_incoming(connections),
-    );
+    let router = Arc::new(grpc::Router::new(Routes::new(health)));
+    tokio::spawn(grpc::serve(
+        connections,
+        router,
+        &limits,
+        CancellationToken::new(),
+    ));
     address
 }
 

@@ -2,14 +2,15 @@
 
 use super::service::SealedService;
 use crate::config::Config;
+use crate::grpc;
 use crate::identity::{self, Peer};
 use crate::node::listeners::bind;
 use crate::node::{ListenerTls, NodeError, plain_http};
-use crate::tls::{Identify, http2_server, incoming};
+use crate::tls::{Identify, incoming};
 use axum::Router;
 use axum::http::header::CONTENT_TYPE;
 use axum::routing::get;
-use kms_proto::admin::v1::admin_server::{AdminServer, SERVICE_NAME};
+use kms_proto::admin::v1::admin_server::SERVICE_NAME;
 use metrics_exporter_prometheus::PrometheusHandle;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -43,14 +44,14 @@ impl SealedListeners {
         config: &Config,
         tls: &ListenerTls,
         recorder: &PrometheusHandle,
-        service: SealedService,
+        service: impl FnOnce(grpc::Router) -> SealedService,
     ) -> Result<Self, NodeError> {
         let (mut tasks, stop) = (JoinSet::new(), CancellationToken::new());
         let (health, health_service) = tonic_health::server::health_reporter();
         for name in HEALTH_NAMES {
             health.set_service_status(name, ServingStatus::NotServing).await;
         }
-        let admin = AdminServer::new(service).max_decoding_message_size(config.limits.request_bytes_max);
+        let admin = Arc::new(service(grpc::Router::new(Routes::new(health_service))));
         let cluster = config.cluster.clone();
         let identify: Identify<_> = Arc::new(move |_, chain, address| {
             let identity = identity::operator(&cluster, chain)?;
@@ -64,14 +65,7 @@ impl SealedListeners {
             identify,
             &config.limits,
         );
-        let serving = http2_server(&config.limits)
-            .add_routes(Routes::new(admin).add_service(health_service))
-            .serve_with_incoming_shutdown(connections, stop.clone().cancelled_owned());
-        tasks.spawn(async {
-            if let Err(error) = serving.await {
-                tracing::error!(listener = "admin", %error, "a listener has failed");
-            }
-        });
+        tasks.spawn(grpc::serve(connections, admin, &config.limits, stop.clone()));
 
         metrics::gauge!("kms_serving").set(0.0);
         let recorder = recorder.clone();

@@ -1,17 +1,22 @@
 //! The admin API of a sealed node. It implements four calls, and rejects the others with the reason.
 
+use crate::admin::{PATH_PREFIX, log_outcome, respond};
 use crate::audit::SealedCalls;
 use crate::config::Config;
 use crate::errors::{OperationError, status};
+use crate::grpc::{Handler, PendingResponse, Router, with_message};
 use crate::identity::{Operator, Peer};
 use crate::seal::manager::{SealManager, refusal, secret};
+use http::Request;
+use hyper::body::Incoming;
 use kms_domain::KmsError;
 use kms_proto::admin::v1;
-use kms_proto::admin::v1::admin_server::Admin;
+use prost::Message;
 use serde::Serialize;
+use std::future::ready;
 use std::sync::Arc;
 use std::time::Instant;
-use tonic::{Request, Response, Status};
+use tonic::Status;
 
 /// Implements `concord.kms.admin.v1.Admin` on a sealed node.
 pub(super) struct SealedService {
@@ -20,10 +25,18 @@ pub(super) struct SealedService {
     started_at: Instant,
     seals: Arc<SealManager>,
     calls: Arc<SealedCalls>,
+    request_bytes_max: usize,
+    /// Receives the calls of other services.
+    others: Router,
 }
 
 impl SealedService {
-    pub(super) fn new(config: &Config, seals: Arc<SealManager>, calls: Arc<SealedCalls>) -> Self {
+    pub(super) fn new(
+        config: &Config,
+        seals: Arc<SealManager>,
+        calls: Arc<SealedCalls>,
+        others: Router,
+    ) -> Self {
         let identity = v1::RegionStatusResponse {
             cluster: config.cluster.clone(),
             region: config.region.to_string(),
@@ -37,6 +50,8 @@ impl SealedService {
             started_at: Instant::now(),
             seals,
             calls,
+            request_bytes_max: config.limits.request_bytes_max,
+            others,
         }
     }
 
@@ -57,40 +72,45 @@ impl SealedService {
 
     /// Runs a call, logs it, and keeps it for the audit trail. The call runs in a task of its own, so that a
     /// caller that disconnects cannot leave an attempt unrecorded.
-    async fn run<Q, R, F>(
+    fn run<Q, R, F>(
         &self,
         name: &'static str,
-        request: Request<Q>,
+        (operator, request): (&Peer<Operator>, Request<Incoming>),
         handler: fn(Arc<SealManager>, Q) -> F,
-    ) -> Result<Response<R>, Status>
+    ) -> PendingResponse
     where
-        R: Serialize + Send + 'static,
+        Q: Message + Default + 'static,
+        R: Message + Serialize + 'static,
         F: Future<Output = Result<R, OperationError>> + Send + 'static,
     {
-        let Some(operator) = request.extensions().get::<Peer<Operator>>().cloned() else {
-            return Err(Status::unauthenticated(
-                "the admin API requires an operator certificate",
-            ));
+        let (seals, calls, operator) = (Arc::clone(&self.seals), Arc::clone(&self.calls), operator.clone());
+        with_message(request, self.request_bytes_max, move |_, request| async move {
+            let task = tokio::spawn(async move {
+                let result = handler(seals, request).await;
+                log_outcome(name, &operator.identity, result.as_ref().err());
+                let response = result.as_ref().map(|response| serde_json::json!(response));
+                calls.add(name, operator, response.map_err(Clone::clone));
+                result
+            });
+            let result = task
+                .await
+                .map_err(|_| Status::internal("the call was interrupted"))?;
+            respond(result.map_err(|error| status(&error))?)
+        })
+    }
+}
+
+impl Handler<Peer<Operator>> for SealedService {
+    fn handle(&self, operator: &Peer<Operator>, request: Request<Incoming>) -> PendingResponse {
+        let response = match request.uri().path().strip_prefix(PATH_PREFIX) {
+            Some("Unseal") => return self.run("Unseal", (operator, request), unseal),
+            Some("ExportSeals") => return self.run("ExportSeals", (operator, request), export_seals),
+            Some("InstallSeals") => return self.run("InstallSeals", (operator, request), install_seals),
+            Some("RegionStatus") => respond(self.report()),
+            Some(_) => Err(self.sealed_error()),
+            None => return self.others.handle(operator, request),
         };
-        let handling = handler(Arc::clone(&self.seals), request.into_inner());
-        let calls = Arc::clone(&self.calls);
-        let task = tokio::spawn(async move {
-            let result = handling.await;
-            let caller = &operator.identity.name;
-            match &result {
-                Ok(_) => tracing::info!(call = name, operator = %caller, "operator call"),
-                Err(error) => {
-                    tracing::info!(call = name, operator = %caller, %error, "operator call refused")
-                }
-            }
-            let response = result.as_ref().map(|response| serde_json::json!(response));
-            calls.add(name, operator, response.map_err(Clone::clone));
-            result
-        });
-        let result = task
-            .await
-            .map_err(|_| Status::internal("the call was interrupted"))?;
-        result.map(Response::new).map_err(|error| status(&error))
+        with_message(request, self.request_bytes_max, move |_, ()| ready(response))
     }
 }
 
@@ -123,49 +143,3 @@ async fn install_seals(
     seals.change(|store| store.install(received)).await?;
     Ok(v1::InstallSealsResponse {})
 }
-
-/// Expands to the body of one call.
-macro_rules! body {
-    (region_status, $service:expr, $request:ident) => {
-        Ok(Response::new($service.report()))
-    };
-    (unseal, $service:expr, $request:ident) => {
-        $service.run("Unseal", $request, unseal).await
-    };
-    (export_seals, $service:expr, $request:ident) => {
-        $service.run("ExportSeals", $request, export_seals).await
-    };
-    (install_seals, $service:expr, $request:ident) => {
-        $service.run("InstallSeals", $request, install_seals).await
-    };
-    ($other:ident, $service:expr, $request:ident) => {
-        Err($service.sealed_error())
-    };
-}
-
-macro_rules! calls {
-    ($($method:ident $name:ident $kind:ident $request:ident -> $response:ident;)+) => {
-        #[tonic::async_trait]
-        impl Admin for SealedService {
-            type CreateBackupStream = futures_util::stream::Empty<Result<v1::BackupPiece, Status>>;
-
-            async fn create_backup(
-                &self,
-                _: Request<v1::CreateBackupRequest>,
-            ) -> Result<Response<Self::CreateBackupStream>, Status> {
-                Err(self.sealed_error())
-            }
-
-            $(
-                async fn $method(
-                    &self,
-                    _request: Request<v1::$request>,
-                ) -> Result<Response<v1::$response>, Status> {
-                    body!($method, self, _request)
-                }
-            )+
-        }
-    };
-}
-
-kms_proto::every_admin_operation!(calls);

@@ -1,0 +1,205 @@
+//! Reads the request of a call and builds its response. The servers that tonic generates do the same, but
+//! compile all of it again for each of many operations, and allocate large buffers for every call.
+
+use super::server::PendingResponse;
+use bytes::{Buf, BufMut, Bytes};
+use futures_util::stream::BoxStream;
+use futures_util::{FutureExt, Stream, StreamExt, stream};
+use http::header::CONTENT_TYPE;
+use http::{HeaderMap, HeaderValue, Request, Response};
+use http_body::Frame;
+use http_body_util::StreamBody;
+use hyper::body::Incoming;
+use prost::Message;
+use tonic::body::Body;
+use tonic::codec::{BufferSettings, DecodeBuf, Decoder};
+use tonic::metadata::{GRPC_CONTENT_TYPE, MetadataValue};
+use tonic::{Status, Streaming};
+
+/// Each message is preceded by a compression flag and its length.
+const PREFIX_BYTES: usize = 5;
+/// The initial size of the buffer for a request.
+const REQUEST_BUFFER_BYTES: usize = 4 << 10;
+
+/// Yields each message without decoding it.
+struct Undecoded;
+
+impl Decoder for Undecoded {
+    type Item = Bytes;
+    type Error = Status;
+
+    fn decode(&mut self, message: &mut DecodeBuf<'_>) -> Result<Option<Bytes>, Status> {
+        Ok(Some(message.copy_to_bytes(message.remaining())))
+    }
+
+    fn buffer_settings(&self) -> BufferSettings {
+        BufferSettings::new(REQUEST_BUFFER_BYTES, REQUEST_BUFFER_BYTES)
+    }
+}
+
+/// Decodes the only message of `request`, which may have up to `bytes_max`, and passes it to `run`.
+pub(crate) fn with_message<Q, F>(
+    request: Request<Incoming>,
+    bytes_max: usize,
+    run: impl FnOnce(HeaderMap, Q) -> F + Send + 'static,
+) -> PendingResponse
+where
+    Q: Message + Default + 'static,
+    F: Future<Output = Result<Response<Body>, Status>> + Send + 'static,
+{
+    let (http::request::Parts { headers, .. }, body) = request.into_parts();
+    let body = Body::new(body);
+    let response = async move {
+        let message = read_message(&headers, body, bytes_max).await?;
+        let message = Q::decode(message).map_err(|error| Status::internal(error.to_string()))?;
+        run(headers, message).await
+    };
+    Box::pin(response.map(|response| response.unwrap_or_else(Status::into_http)))
+}
+
+async fn read_message(headers: &HeaderMap, body: Body, bytes_max: usize) -> Result<Bytes, Status> {
+    check_uncompressed(headers)?;
+    let mut messages = Streaming::new_request(Undecoded, body, None, Some(bytes_max));
+    let Some(message) = messages.message().await? else {
+        return Err(Status::internal("the request has no message"));
+    };
+    match messages.message().await? {
+        None => Ok(message),
+        Some(_) => Err(Status::internal("the request has more than one message")),
+    }
+}
+
+fn check_uncompressed(headers: &HeaderMap) -> Result<(), Status> {
+    let Some(encoding) = headers.get("grpc-encoding").filter(|name| *name != "identity") else {
+        return Ok(());
+    };
+    let mut status = Status::unimplemented(format!(
+        "the request is compressed with {encoding:?}, which is not supported; turn off compression"
+    ));
+    let accepted = MetadataValue::from_static("identity");
+    status.metadata_mut().insert("grpc-accept-encoding", accepted);
+    Err(status)
+}
+
+/// Builds the response of a successful call.
+///
+/// # Errors
+/// If the message is larger than `bytes_max`.
+pub(crate) fn respond(message: &impl Message, bytes_max: usize) -> Result<Response<Body>, Status> {
+    encode(message, bytes_max).map(|data| {
+        let mut trailers = HeaderMap::new();
+        trailers.insert(Status::GRPC_STATUS, HeaderValue::from_static("0"));
+        response_of(stream::iter([Ok(data), Ok(Frame::trailers(trailers))]))
+    })
+}
+
+/// Builds a response of any number of messages. The first error ends it and becomes the call's status.
+pub(crate) fn respond_with_stream<M: Message + 'static>(
+    messages: BoxStream<'static, Result<M, Status>>,
+) -> Response<Body> {
+    response_of(stream::unfold(Some(messages), |messages| async move {
+        let mut messages = messages?;
+        let next = messages.next().await;
+        let status = match next.map(|message| encode(&message?, usize::MAX)) {
+            Some(Ok(data)) => return Some((Ok(data), Some(messages))),
+            Some(Err(status)) => status,
+            None => Status::ok(""),
+        };
+        let mut trailers = HeaderMap::new();
+        let added = status.add_header(&mut trailers);
+        Some((added.map(|()| Frame::trailers(trailers)), None))
+    }))
+}
+
+fn encode(message: &impl Message, bytes_max: usize) -> Result<Frame<Bytes>, Status> {
+    let mut data = prefix(message.encoded_len(), bytes_max)?;
+    (message.encode(&mut data)).map_err(|error| Status::internal(error.to_string()))?;
+    Ok(Frame::data(data.into()))
+}
+
+/// Returns the prefix of a message of `bytes`, with capacity for the message.
+fn prefix(bytes: usize, bytes_max: usize) -> Result<Vec<u8>, Status> {
+    let length = u32::try_from(bytes).ok().filter(|_| bytes <= bytes_max);
+    let length = length.ok_or_else(|| {
+        Status::out_of_range(format!(
+            "the response has {bytes} bytes, but the limit is {bytes_max} bytes"
+        ))
+    })?;
+    let mut data = Vec::with_capacity(PREFIX_BYTES + bytes);
+    data.put_u8(0);
+    data.put_u32(length);
+    Ok(data)
+}
+
+fn response_of(frames: impl Stream<Item = Result<Frame<Bytes>, Status>> + Send + 'static) -> Response<Body> {
+    let mut response = Response::new(Body::new(StreamBody::new(frames)));
+    response.headers_mut().insert(CONTENT_TYPE, GRPC_CONTENT_TYPE);
+    response
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use http_body_util::{BodyExt, Full};
+    use tonic::Code;
+
+    async fn read(headers: &HeaderMap, body: &'static [u8]) -> Result<Bytes, Status> {
+        read_message(headers, Body::new(Full::new(Bytes::from_static(body))), 3).await
+    }
+
+    #[tokio::test]
+    async fn request_must_be_one_message_within_the_limit() {
+        let code = async |body| {
+            let read = read(&HeaderMap::new(), body).await;
+            read.map_err(|status| status.code())
+        };
+        assert_eq!(code(b"\0\0\0\0\x03abc").await.unwrap(), "abc");
+        assert_eq!(code(b"\0\0\0\0\0").await.unwrap(), "");
+        assert_eq!(code(b"\0\0\0\0\x04abcd").await, Err(Code::OutOfRange));
+        let malformed: [&[u8]; 5] = [
+            b"",
+            b"\0\0\0",
+            b"\0\0\0\0\x03ab",
+            b"\0\0\0\0\x01a\0\0\0\0\x01b",
+            b"\x01\0\0\0\x01a",
+        ];
+        for body in malformed {
+            assert_eq!(code(body).await, Err(Code::Internal), "{body:?}");
+        }
+    }
+
+    #[tokio::test]
+    async fn compressed_request_is_rejected_with_the_accepted_encoding() {
+        let mut headers = HeaderMap::new();
+        headers.insert("grpc-encoding", HeaderValue::from_static("identity"));
+        assert_eq!(read(&headers, b"\0\0\0\0\x01a").await.unwrap(), "a");
+        headers.insert("grpc-encoding", HeaderValue::from_static("gzip"));
+        let status = read(&headers, b"\x01\0\0\0\x01a").await.unwrap_err();
+        assert_eq!(status.code(), Code::Unimplemented);
+        assert_eq!(status.metadata().get("grpc-accept-encoding").unwrap(), "identity");
+    }
+
+    #[tokio::test]
+    async fn response_has_its_message_and_status_unless_it_is_too_large() {
+        let message = "abc".to_owned();
+        let body = respond(&message, 5).unwrap().into_body();
+        let body = BodyExt::collect(body).await.unwrap();
+        assert_eq!(body.trailers().unwrap()["grpc-status"], "0");
+        assert_eq!(body.to_bytes(), b"\0\0\0\0\x05\x0a\x03abc".as_slice());
+        assert_eq!(respond(&message, 4).unwrap_err().code(), Code::OutOfRange);
+    }
+
+    #[tokio::test]
+    async fn streamed_response_ends_with_its_first_error_or_with_success() {
+        let text = |text: &str| Ok(text.to_owned());
+        for (messages, status) in [
+            (vec![text("a")], "0"),
+            (vec![text("a"), Err(Status::internal("")), text("b")], "13"),
+        ] {
+            let body = respond_with_stream(Box::pin(stream::iter(messages))).into_body();
+            let body = BodyExt::collect(body).await.unwrap();
+            assert_eq!(body.trailers().unwrap()["grpc-status"], status);
+            assert_eq!(body.to_bytes(), b"\0\0\0\0\x03\x0a\x01a".as_slice());
+        }
+    }
+}
