@@ -174,7 +174,7 @@ impl Resource {
     pub fn arn(&self, region: &RegionName) -> String {
         match self {
             Self::Account(account) => format!("arn:aws:kms:{region}:{account}:*"),
-            Self::Key(resolved) => resolved.arn.to_string(),
+            Self::Key(resolved) => resolved.arn.to_text(),
             Self::AbsentKey(name) => format!("arn:aws:kms:{region}:{}:key/{}", name.account, name.key_id),
             Self::Alias(account, alias) => format!("arn:aws:kms:{region}:{account}:{alias}"),
             Self::Iam(_, arn) | Self::Role(_, arn) => arn.clone(),

@@ -1,11 +1,14 @@
 //! Amazon Resource Names of keys and aliases, and the four forms a `KeyId` parameter may take.
 
 use super::{AccountId, AliasName, KeyId, Malformed, RegionName, malformed};
-use std::fmt;
+use std::fmt::{self, Write};
 use std::str::FromStr;
 
 /// The partition in every ARN. Existing AWS clients expect this value.
 pub const PARTITION: &str = "aws";
+
+/// The length of a key ARN whose region has a name of 30 characters.
+const USUAL_KEY_ARN_BYTES_MAX: usize = 96;
 
 /// `arn:aws:kms:<region>:<account>:key/<key id>`.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -40,6 +43,16 @@ pub enum KeyReference {
     Alias(AliasName),
     /// An alias ARN, which can name any account and region.
     AliasArn(AliasArn),
+}
+
+impl KeyArn {
+    /// Formats the ARN with one allocation, where `to_string` needs five. Every use of a key formats its ARN.
+    pub fn to_text(&self) -> String {
+        let mut text = String::with_capacity(USUAL_KEY_ARN_BYTES_MAX);
+        // Writing to a string cannot fail.
+        let _ = write!(text, "{self}");
+        text
+    }
 }
 
 impl fmt::Display for KeyArn {

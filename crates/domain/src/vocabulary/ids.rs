@@ -2,6 +2,7 @@
 
 use super::{Malformed, malformed};
 use std::fmt;
+use std::ops::Range;
 use std::str::FromStr;
 
 /// The id of a node in a region's Raft group.
@@ -77,8 +78,9 @@ pub struct KeyId {
     pub bytes: [u8; 16],
 }
 
-/// Hexadecimal digits between the hyphens of a UUID (RFC 9562).
-const UUID_GROUPS: [usize; 5] = [8, 4, 4, 4, 12];
+/// The length of a UUID's text, and the positions of its groups of digits. A hyphen separates two groups.
+const UUID_CHARS: usize = 36;
+const UUID_GROUPS: [Range<usize>; 5] = [0..8, 9..13, 14..18, 19..23, 24..UUID_CHARS];
 
 impl KeyId {
     /// An ordinary key's id from the 16 bytes of a UUID.
@@ -112,12 +114,13 @@ impl FromStr for KeyId {
         if let Some(hex) = text.strip_prefix("mrk-") {
             return Ok(Self::multi_region(parse_hex::<16>(hex).ok_or(REASON)?));
         }
-        if !text.split('-').map(str::len).eq(UUID_GROUPS) {
-            return Err(REASON);
-        }
+        let text: &[u8; UUID_CHARS] = text.as_bytes().try_into().map_err(|_| REASON)?;
         let mut digits = [0; 32];
-        for (place, digit) in digits.iter_mut().zip(text.bytes().filter(|digit| *digit != b'-')) {
-            *place = digit;
+        for (hyphens, group) in UUID_GROUPS.into_iter().enumerate() {
+            if text.get(group.end).is_some_and(|separator| *separator != b'-') {
+                return Err(REASON);
+            }
+            digits[group.start - hyphens..group.end - hyphens].copy_from_slice(&text[group]);
         }
         parse_hex(digits).map(Self::uuid).ok_or(REASON)
     }
@@ -129,16 +132,12 @@ impl fmt::Display for KeyId {
             f.write_str("mrk-")?;
             return write_hex(f, &self.bytes);
         }
-        let mut rest = self.bytes.as_slice();
-        for (place, digits) in UUID_GROUPS.iter().enumerate() {
-            if place > 0 {
-                f.write_str("-")?;
-            }
-            let (group, others) = rest.split_at_checked(digits / 2).unwrap_or((rest, &[]));
-            write_hex(f, group)?;
-            rest = others;
+        let (mut digits, mut text) = ([0; 32], [b'-'; UUID_CHARS]);
+        base16ct::lower::encode(&self.bytes, &mut digits)?;
+        for (hyphens, group) in UUID_GROUPS.into_iter().enumerate() {
+            text[group.clone()].copy_from_slice(&digits[group.start - hyphens..group.end - hyphens]);
         }
-        Ok(())
+        f.write_str(str::from_utf8(&text).map_err(|_| fmt::Error)?)
     }
 }
 
@@ -261,6 +260,8 @@ mod tests {
         for text in [
             "00010a1023456789abcdef007f80f0ff",
             "00010a1-02345-6789-abcd-ef007f80f0ff",
+            "00010a10_2345-6789-abcd-ef007f80f0ff",
+            "00010a10-2345-6789-abcd0ef007f80f0ff",
             "{00010a10-2345-6789-abcd-ef007f80f0ff}",
             "mrk-00010a10-2345-6789-abcd-ef007f80f0ff",
         ] {
