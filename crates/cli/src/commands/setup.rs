@@ -165,11 +165,7 @@ fn steps_on_machines(topology: &Topology, out: &Path, apply: &str) -> String {
 
 /// Quotes a path, if necessary, so that it can be pasted into a shell.
 fn shell_word(path: &Path) -> String {
-    let text = path.display().to_string();
-    match text.chars().all(|c| c.is_alphanumeric() || "/._-+@".contains(c)) {
-        true => text,
-        false => format!("'{}'", text.replace('\'', r"'\''")),
-    }
+    kms_text::shell_word(&path.to_string_lossy())
 }
 
 /// Rejects the global options that would seem to limit `setup apply`. A context from the environment is meant
