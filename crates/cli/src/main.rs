@@ -30,8 +30,9 @@ use clap::error::ErrorKind;
 use crate::arguments::{Arguments, Command};
 use crate::exit_code::ExitCode;
 use crate::failure::Failure;
+use crate::options::Options;
 use crate::output::Format;
-use crate::session::Session;
+use crate::session::{Session, block_on};
 
 fn main() -> process::ExitCode {
     let Arguments { options, command } = match Arguments::try_parse() {
@@ -45,12 +46,14 @@ fn main() -> process::ExitCode {
     };
     let format = options.output;
     let result = match command {
-        Command::Audit(audit) if audit.is_offline() => audit.run_offline(format),
+        Command::Audit(ref audit) => audit
+            .run_offline(format)
+            .unwrap_or_else(|| run(options, &command)),
         Command::Completions(completions) => completions.run(),
         Command::ManPages(pages) => pages.run(),
         Command::Setup(setup) => setup.run(&options),
         Command::KubernetesPlugin(plugin) => plugin.run(&options),
-        command => Session::open(options).and_then(|session| run(&session, &command)),
+        command => run(options, &command),
     };
     process::ExitCode::from(report(format, result) as u8)
 }
@@ -65,13 +68,9 @@ fn error_summary(error: &clap::Error) -> String {
     first.trim_start_matches("error: ").to_owned()
 }
 
-/// Runs a command on a new single-threaded runtime.
-fn run(session: &Session, command: &Command) -> Result<(), Failure> {
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build()
-        .map_err(Failure::local("cannot start the runtime"))?;
-    runtime.block_on(Box::pin(commands::run(session, command)))
+/// Runs a command that needs the configuration.
+fn run(options: Options, command: &Command) -> Result<(), Failure> {
+    block_on(commands::run(&Session::open(options)?, command))
 }
 
 /// Prints the error or the dry-run result of a command, if any, and returns the exit code.

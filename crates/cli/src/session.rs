@@ -12,6 +12,13 @@ use crate::output::Format;
 /// The default time limit of a call.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(5);
 
+/// Runs a command on a new single-threaded runtime.
+pub(crate) fn block_on(command: impl Future<Output = Result<(), Failure>>) -> Result<(), Failure> {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    let runtime = runtime.map_err(Failure::local("cannot start the runtime"))?;
+    runtime.block_on(Box::pin(command))
+}
+
 /// The options and the configuration that a command runs with.
 pub(crate) struct Session {
     options: Options,

@@ -19,7 +19,7 @@ use prost_types::Timestamp;
 use crate::connection::{Connection, Repeat};
 use crate::failure::Failure;
 use crate::output::Format;
-use crate::session::Session;
+use crate::session::{Session, block_on};
 use crate::{output, parse};
 use listing::{Listing, event_of, show};
 
@@ -47,25 +47,7 @@ Examples:
   kmsctl audit search --changes --since 7d --limit 1000 --lines
   kmsctl audit search --denied --since 1h
   kmsctl audit search --archive --on KEY_ID --since 2027-01-01T00:00:00Z --until 2027-02-01T00:00:00Z")]
-    Search {
-        #[command(flatten)]
-        criteria: EventFilter,
-        /// Maximum number of events to show
-        #[arg(long, default_value_t = 100, value_name = "EVENTS")]
-        #[arg(value_parser = clap::value_parser!(u32).range(1..))]
-        limit: u32,
-        /// Only events up to this time (2027-01-31T00:00:00Z) or age (30m, 12h, 7d)
-        #[arg(long, value_parser = parse::time_or_age, value_name = "TIME")]
-        until: Option<Timestamp>,
-        /// Print complete records as JSON, one per line
-        #[arg(long)]
-        lines: bool,
-        #[command(flatten)]
-        archive: archive::ArchiveOptions,
-        /// Also trust this region key for the archive; may be repeated
-        #[arg(long, requires = "archive", value_name = "PUBLIC_KEY")]
-        signed_by: Vec<String>,
-    },
+    Search(Search),
     /// Print new audit events as they occur, until Ctrl-C
     Tail {
         #[command(flatten)]
@@ -86,24 +68,7 @@ Examples:
   kmsctl audit verify --archive --since 30d
   kmsctl audit verify --archive s3://kms/audit/prod/us-east-1 --object-store s3.toml --signed-by KEY")]
     #[command(group = clap::ArgGroup::new("stored").args(["files", "archive"]))]
-    Verify {
-        /// Exported files to verify, oldest first [default: verify the trails on the region's nodes]
-        #[arg(conflicts_with_all = ["witness", "object_store"], value_name = "FILE")]
-        files: Vec<PathBuf>,
-        /// Require signatures by this region key, as printed by `kmsctl audit export`. Without it, any key is
-        /// accepted, including a forger's, unless a running region names its key. With --archive, repeat it
-        /// for a region that has had several keys
-        #[arg(long, requires = "stored", value_name = "PUBLIC_KEY")]
-        signed_by: Vec<String>,
-        #[command(flatten)]
-        archive: archive::ArchiveOptions,
-        /// Verify the archive only from this time (2027-01-31T00:00:00Z) or age (30m, 12h, 7d)
-        #[arg(long, requires = "archive", conflicts_with = "files", value_name = "TIME")]
-        #[arg(value_parser = parse::time_or_age)]
-        since: Option<Timestamp>,
-        #[command(flatten)]
-        sources: checking::Sources,
-    },
+    Verify(Verify),
     /// Export the audit trails of all nodes as JSON lines that can be verified offline
     Export {
         /// File to create; it must not exist, and appears only when it is complete
@@ -123,6 +88,49 @@ Examples:
         #[command(flatten)]
         sources: checking::Sources,
     },
+}
+
+/// Arguments of `kmsctl audit search`.
+#[derive(Args, Debug)]
+pub(crate) struct Search {
+    #[command(flatten)]
+    criteria: EventFilter,
+    /// Maximum number of events to show
+    #[arg(long, default_value_t = 100, value_name = "EVENTS")]
+    #[arg(value_parser = clap::value_parser!(u32).range(1..))]
+    limit: u32,
+    /// Only events up to this time (2027-01-31T00:00:00Z) or age (30m, 12h, 7d)
+    #[arg(long, value_parser = parse::time_or_age, value_name = "TIME")]
+    until: Option<Timestamp>,
+    /// Print complete records as JSON, one per line
+    #[arg(long)]
+    lines: bool,
+    #[command(flatten)]
+    archive: archive::ArchiveOptions,
+    /// Also trust this region key for the archive; may be repeated
+    #[arg(long, requires = "archive", value_name = "PUBLIC_KEY")]
+    signed_by: Vec<String>,
+}
+
+/// Arguments of `kmsctl audit verify`.
+#[derive(Args, Debug)]
+pub(crate) struct Verify {
+    /// Exported files to verify, oldest first [default: verify the trails on the region's nodes]
+    #[arg(conflicts_with_all = ["witness", "object_store"], value_name = "FILE")]
+    files: Vec<PathBuf>,
+    /// Require signatures by this region key, as printed by `kmsctl audit export`. Without it, any key is
+    /// accepted, including a forger's, unless a running region names its key. With --archive, repeat it
+    /// for a region that has had several keys
+    #[arg(long, requires = "stored", value_name = "PUBLIC_KEY")]
+    signed_by: Vec<String>,
+    #[command(flatten)]
+    archive: archive::ArchiveOptions,
+    /// Verify the archive only from this time (2027-01-31T00:00:00Z) or age (30m, 12h, 7d)
+    #[arg(long, requires = "archive", conflicts_with = "files", value_name = "TIME")]
+    #[arg(value_parser = parse::time_or_age)]
+    since: Option<Timestamp>,
+    #[command(flatten)]
+    sources: checking::Sources,
 }
 
 /// The options that select audit events.
@@ -167,116 +175,89 @@ pub(crate) struct EventFilter {
 }
 
 impl AuditCommand {
-    /// Whether the command reads only files or an archive, and so needs no configuration.
-    pub(crate) fn is_offline(&self) -> bool {
+    /// Runs a command that reads only files or an archive, and so needs no configuration. Returns `None` for
+    /// any other command.
+    pub(crate) fn run_offline(&self, format: Format) -> Option<Result<(), Failure>> {
         match self {
-            Self::Search { archive, .. } => archive.is_direct(),
-            Self::Verify { files, archive, .. } => !files.is_empty() || archive.is_direct(),
-            Self::Tail { .. } | Self::Export { .. } | Self::AcknowledgeLoss { .. } => false,
-        }
-    }
-
-    /// Runs a command that [is offline](Self::is_offline).
-    pub(crate) fn run_offline(&self, format: Format) -> Result<(), Failure> {
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-        let runtime = runtime.map_err(Failure::local("cannot start the runtime"))?;
-        runtime.block_on(Box::pin(self.run_on_stored(format, None)))
-    }
-
-    /// Searches or verifies files or an archive.
-    async fn run_on_stored(&self, format: Format, session: Option<&Session>) -> Result<(), Failure> {
-        match self {
-            Self::Search {
-                criteria,
-                limit,
-                until,
-                lines,
-                archive,
-                signed_by,
-            } => {
-                let query = Query {
-                    terms: criteria.terms(),
-                    from_ms: criteria.since.map_or(0, archive::ms_of),
-                    to_ms: until.map_or(u64::MAX, archive::ms_of),
-                    before: u64::MAX,
-                    limit: *limit as usize,
-                };
-                let source = archive.open(session)?;
-                archive::search(&source, signed_by, &query, format, *lines).await
+            Self::Search(search) if search.archive.is_direct() => {
+                Some(block_on(search.run_on_archive(format, None)))
             }
-            Self::Verify {
-                files,
-                signed_by,
-                sources,
-                ..
-            } if !files.is_empty() => match signed_by.as_slice() {
-                [] => checking::verify_files(format, files, None, sources),
-                [key] => checking::verify_files(format, files, Some(key), sources),
-                _ => Err(Failure::Usage(
-                    "files take only one --signed-by: name the region's newest key".to_owned(),
-                )),
-            },
-            Self::Verify {
-                signed_by,
-                archive,
-                since,
-                sources,
-                ..
-            } => {
-                let since_ms = since.map_or(0, archive::ms_of);
-                archive::verify(&archive.open(session)?, signed_by, since_ms, sources, format).await
+            Self::Verify(verify) if !verify.files.is_empty() || verify.archive.is_direct() => {
+                Some(block_on(verify.run_on_stored(format, None)))
             }
-            Self::Tail { .. } | Self::Export { .. } | Self::AcknowledgeLoss { .. } => {
-                Err(Failure::Usage("this command needs a running region".to_owned()))
-            }
+            _ => None,
         }
     }
 
     /// Runs the command.
     pub(crate) async fn run(&self, session: &Session) -> Result<(), Failure> {
-        let format = session.format();
         match self {
-            Self::Search {
-                criteria,
-                limit,
-                until,
-                lines,
-                archive,
-                ..
-            } if !archive.is_selected() => {
-                let filter = AuditFilter {
-                    to: *until,
-                    ..criteria.filter()
-                };
-                let mut listing = Listing::new(format, *lines);
-                let ends_at_archive =
-                    search(session, criteria, &filter, *limit, |page| listing.add(page)).await?;
-                listing.finish()?;
-                if ends_at_archive {
-                    output::print_stderr(
-                        "the audit archive may have more events: add --archive to search it",
-                    );
-                }
-                Ok(())
-            }
+            Self::Search(search) => search.run(session).await,
             Self::Tail { criteria, lines } => tail(session, criteria, *lines).await,
-            Self::Verify {
-                files,
-                archive,
-                sources,
-                ..
-            } if files.is_empty() && !archive.is_selected() => {
-                checking::verify_region(session, sources).await
-            }
-            Self::Search { .. } | Self::Verify { .. } => {
-                Box::pin(self.run_on_stored(format, Some(session))).await
-            }
+            Self::Verify(verify) => verify.run(session).await,
             Self::AcknowledgeLoss {
                 nodes,
                 reason,
                 sources,
             } => checking::acknowledge_loss(session, sources, nodes, reason).await,
             Self::Export { out, sources } => checking::export(session, sources, out).await,
+        }
+    }
+}
+
+impl Search {
+    async fn run(&self, session: &Session) -> Result<(), Failure> {
+        if self.archive.is_selected() {
+            return Box::pin(self.run_on_archive(session.format(), Some(session))).await;
+        }
+        let filter = AuditFilter {
+            to: self.until,
+            ..self.criteria.filter()
+        };
+        let mut listing = Listing::new(session.format(), self.lines);
+        let add = |page| listing.add(page);
+        let ends_at_archive = search(session, &self.criteria, &filter, self.limit, add).await?;
+        listing.finish()?;
+        if ends_at_archive {
+            output::print_stderr("the audit archive may have more events: add --archive to search it");
+        }
+        Ok(())
+    }
+
+    async fn run_on_archive(&self, format: Format, session: Option<&Session>) -> Result<(), Failure> {
+        let query = Query {
+            terms: self.criteria.terms(),
+            from_ms: self.criteria.since.map_or(0, archive::ms_of),
+            to_ms: self.until.map_or(u64::MAX, archive::ms_of),
+            before: u64::MAX,
+            limit: self.limit as usize,
+        };
+        let source = self.archive.open(session)?;
+        archive::search(&source, &self.signed_by, &query, format, self.lines).await
+    }
+}
+
+impl Verify {
+    async fn run(&self, session: &Session) -> Result<(), Failure> {
+        if self.files.is_empty() && !self.archive.is_selected() {
+            return checking::verify_region(session, &self.sources).await;
+        }
+        Box::pin(self.run_on_stored(session.format(), Some(session))).await
+    }
+
+    /// Verifies the files, or the archive if no file is named.
+    async fn run_on_stored(&self, format: Format, session: Option<&Session>) -> Result<(), Failure> {
+        if self.files.is_empty() {
+            let source = self.archive.open(session)?;
+            let since_ms = self.since.map_or(0, archive::ms_of);
+            return archive::verify(&source, &self.signed_by, since_ms, &self.sources, format).await;
+        }
+        match self.signed_by.as_slice() {
+            [] => checking::verify_files(format, &self.files, None, &self.sources),
+            [key] => checking::verify_files(format, &self.files, Some(key), &self.sources),
+            _ => Err(Failure::Usage(
+                "files take only one --signed-by: name the region's newest key".to_owned(),
+            )),
         }
     }
 }
