@@ -10,7 +10,7 @@ use crate::output::{self, Column, Format};
 const EVENTS: &[Column] = &[
     ("TIME", "/Time"),
     ("CALLER", "/Who"),
-    ("OPERATION", "/EventName"),
+    ("OPERATION", "/Operation"),
     ("RESOURCES", "/Resources"),
     ("SOURCE", "/Source"),
     ("OUTCOME", "/Outcome"),
@@ -78,10 +78,18 @@ pub(super) fn row(event: &AuditEvent) -> Value {
     // Show only the resource part of an ARN, because the prefix is the same on every line.
     let name = |arn: &str| arn.splitn(6, ':').nth(5).unwrap_or(arn).to_owned();
     let resources = event.resources.iter().map(|resource| name(&resource.arn));
+    // One record stands for all items of a batch that share its key, encryption context and outcome.
+    let items = record["additionalEventData"]["itemCount"].as_u64().unwrap_or(1);
+    let operation = match items {
+        1 => event.event_name.to_string(),
+        _ => format!("{} ({items} items)", event.event_name),
+    };
     json!({
         "Time": record["eventTime"],
         "Who": who,
         "EventName": event.event_name,
+        "ItemCount": items,
+        "Operation": operation,
         "Resources": resources.collect::<Vec<_>>(),
         "Source": event.source_ip_address,
         "Outcome": event.error_code.as_deref().unwrap_or("ok"),
@@ -89,4 +97,24 @@ pub(super) fn row(event: &AuditEvent) -> Value {
         "NodeId": node,
         "Record": record,
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{AuditEvent, EVENTS, json, output, row};
+
+    #[test]
+    fn record_of_several_items_shows_their_count() {
+        let rows = [json!({ "itemCount": 100 }), json!({})].map(|data| {
+            let record = json!({ "eventName": "Encrypt", "additionalEventData": data }).to_string();
+            row(&AuditEvent { node_id: 1, record })
+        });
+        assert_eq!(
+            (&rows[0]["ItemCount"], &rows[1]["ItemCount"]),
+            (&json!(100), &json!(1))
+        );
+        let table = output::list(&rows, EVENTS);
+        assert!(table.contains("Encrypt (100 items)"), "{table}");
+        assert_eq!(table.matches("items").count(), 1, "{table}");
+    }
 }
