@@ -15,6 +15,7 @@
 
 pub mod access_key;
 mod ber;
+mod buffered_rng;
 pub mod data_key;
 pub mod data_key_pair;
 pub mod ecc;
@@ -47,6 +48,7 @@ pub mod wrap;
 mod wycheproof;
 pub mod xks_proxy;
 
+pub use buffered_rng::BufferedRng;
 pub use error::{CryptoError, Fault};
 pub use fields::Fields;
 pub use material::{KeyMaterial, MaterialCommitment, MaterialName, SymmetricMaterial};

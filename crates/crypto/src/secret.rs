@@ -6,15 +6,28 @@
 
 use crate::CryptoRng;
 use subtle::ConstantTimeEq;
-use zeroize::Zeroizing;
+use zeroize::{Zeroize, Zeroizing};
 
 /// Secret bytes of any length. Compare them with [`SecretBytes::ct_eq`], as there is no `==`.
-pub struct SecretBytes(Zeroizing<Box<[u8]>>);
+pub struct SecretBytes(Vec<u8>);
+
+impl Drop for SecretBytes {
+    fn drop(&mut self) {
+        // Slices are zeroized in bulk, whereas `Zeroizing` would write one byte at a time.
+        self.0.as_mut_slice().zeroize();
+        self.0.spare_capacity_mut().zeroize();
+    }
+}
 
 impl SecretBytes {
     /// Takes ownership of boxed bytes without copying them.
     pub fn new(bytes: Box<[u8]>) -> Self {
-        Self(Zeroizing::new(bytes))
+        Self(bytes.into_vec())
+    }
+
+    /// Takes ownership of a vector without copying it.
+    pub const fn from_vec(bytes: Vec<u8>) -> Self {
+        Self(bytes)
     }
 
     /// Copies `bytes`. The caller must zeroize the original.
@@ -55,7 +68,12 @@ impl SecretBytes {
 
     /// Converts the secret to a zeroizing box, for crates that do not depend on this one.
     pub fn into_zeroizing(self) -> Zeroizing<Box<[u8]>> {
-        self.0
+        Zeroizing::new(self.expose().into())
+    }
+
+    /// Moves the bytes into a response without copying them. They are then no longer zeroized on drop.
+    pub fn into_vec(mut self) -> Vec<u8> {
+        std::mem::take(&mut self.0)
     }
 }
 
@@ -130,6 +148,7 @@ mod tests {
     use crate::ml_kem::MlKemMaterial;
     use crate::region::{HpkeKeyPair, RegionSigningKey};
     use crate::rsa::RsaMaterial;
+    use crate::symmetric::Cipher;
     use crate::wrap::{BackupKey, RootKey, WrappingKey};
     use crate::{KeyMaterial, SymmetricMaterial};
     use std::fmt::{Debug, Display, LowerHex};
@@ -139,6 +158,7 @@ mod tests {
     assert_implements_none!(SecretBytes: Debug, Display, LowerHex, Clone, PartialEq, AsRef<[u8]>);
     assert_implements_none!(SecretKey256: Debug, Display, LowerHex, Clone, PartialEq, AsRef<[u8]>);
     assert_implements_none!(SymmetricMaterial: Debug, Display, Clone, PartialEq);
+    assert_implements_none!(Cipher: Debug, Display, Clone, PartialEq);
     assert_implements_none!(KeyMaterial: Debug, Display, Clone, PartialEq);
     assert_implements_none!(RsaMaterial: Debug, Display, Clone, PartialEq);
     assert_implements_none!(ImportKeyPair: Debug, Display, Clone, PartialEq);

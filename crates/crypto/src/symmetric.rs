@@ -6,7 +6,9 @@
 pub mod external;
 pub mod hsm;
 
-use crate::envelope::{self, Binding, OVERHEAD_BYTES};
+pub use crate::envelope::SALT_BYTES;
+
+use crate::envelope::{EnvelopeKey, OVERHEAD_BYTES};
 use crate::error::CryptoError;
 use crate::fields::Fields;
 use crate::material::{MaterialName, SymmetricMaterial};
@@ -113,7 +115,43 @@ pub(crate) fn strip_prefix<'c>(
     }
 }
 
-/// Encrypts 1 to [`PLAINTEXT_BYTES_MAX`] bytes. The ciphertext is [`CIPHERTEXT_OVERHEAD_BYTES`] longer.
+/// One material with one encryption context. It saves the setup of [`encrypt`] and [`decrypt`] when many
+/// messages share both. It is as secret as the material, and AWS-LC zeroizes it on drop.
+pub struct Cipher(EnvelopeKey);
+
+impl Cipher {
+    /// Prepares `material`, which `name` identifies, for messages with this encryption context.
+    pub fn new(material: &SymmetricMaterial, name: &MaterialName, context: &EncryptionContext) -> Self {
+        let header = prefix(Suite::Ordinary, name);
+        let context = context.canonical_bytes();
+        let bound = bound_bytes(&name.account, &context);
+        Self(EnvelopeKey::new(&material.0, header, bound.as_bytes(), context))
+    }
+
+    /// Encrypts 1 to [`PLAINTEXT_BYTES_MAX`] bytes. The ciphertext is [`CIPHERTEXT_OVERHEAD_BYTES`] longer.
+    ///
+    /// # Errors
+    /// [`CryptoError::PlaintextLength`] if the plaintext is empty or too long.
+    pub fn encrypt(&self, plaintext: &[u8], rng: &mut dyn CryptoRng) -> Result<Vec<u8>, CryptoError> {
+        if !(1..=PLAINTEXT_BYTES_MAX).contains(&plaintext.len()) {
+            return Err(CryptoError::PlaintextLength);
+        }
+        self.0.encrypt(plaintext, rng)
+    }
+
+    /// Decrypts a ciphertext of the same material, name and encryption context.
+    ///
+    /// # Errors
+    /// [`CryptoError::InvalidCiphertext`] for every failure.
+    pub fn decrypt(&self, ciphertext: &[u8]) -> Result<SecretBytes, CryptoError> {
+        CiphertextHeader::parse(ciphertext)?;
+        self.0
+            .decrypt(ciphertext)
+            .map_err(|_| CryptoError::InvalidCiphertext)
+    }
+}
+
+/// Encrypts a single message. See [`Cipher::encrypt`].
 ///
 /// # Errors
 /// [`CryptoError::PlaintextLength`] if the plaintext is empty or too long.
@@ -124,20 +162,10 @@ pub fn encrypt(
     plaintext: &[u8],
     rng: &mut dyn CryptoRng,
 ) -> Result<Vec<u8>, CryptoError> {
-    if !(1..=PLAINTEXT_BYTES_MAX).contains(&plaintext.len()) {
-        return Err(CryptoError::PlaintextLength);
-    }
-    let header = prefix(Suite::Ordinary, name);
-    let context = context.canonical_bytes();
-    let bound = bound_bytes(&name.account, &context);
-    let binding = Binding {
-        bound: bound.as_bytes(),
-        aad: &context,
-    };
-    envelope::encrypt(&material.0, &header, &binding, plaintext, rng)
+    Cipher::new(material, name, context).encrypt(plaintext, rng)
 }
 
-/// Decrypts the output of [`encrypt`], given the same material, name and encryption context.
+/// Decrypts a single message. See [`Cipher::decrypt`].
 ///
 /// # Errors
 /// [`CryptoError::InvalidCiphertext`] for every failure.
@@ -147,15 +175,7 @@ pub fn decrypt(
     context: &EncryptionContext,
     ciphertext: &[u8],
 ) -> Result<SecretBytes, CryptoError> {
-    strip_prefix(Suite::Ordinary, name, ciphertext)?;
-    let context = context.canonical_bytes();
-    let bound = bound_bytes(&name.account, &context);
-    let binding = Binding {
-        bound: bound.as_bytes(),
-        aad: &context,
-    };
-    envelope::decrypt(&material.0, PREFIX_BYTES, &binding, ciphertext)
-        .map_err(|_| CryptoError::InvalidCiphertext)
+    Cipher::new(material, name, context).decrypt(ciphertext)
 }
 
 /// Returns `field(partition) || field(account) || field(encryption context)`.

@@ -16,7 +16,7 @@ pub use mac_keys::MacKeys;
 pub use root::{RootKey, RootKeyId};
 pub use wrapping::{MaterialContext, WrappingKey};
 
-use crate::envelope::{self, Binding};
+use crate::envelope::EnvelopeKey;
 use crate::error::CryptoError;
 use crate::fields::Fields;
 use crate::{CryptoRng, SecretBytes, SecretKey256};
@@ -59,7 +59,7 @@ fn encrypt_bound(
     rng: &mut dyn CryptoRng,
 ) -> Result<Vec<u8>, CryptoError> {
     let bound = bound.as_bytes();
-    envelope::encrypt(key, prefix, &Binding { bound, aad: bound }, plaintext, rng)
+    EnvelopeKey::new(key, prefix.to_vec(), bound, bound.to_vec()).encrypt(plaintext, rng)
 }
 
 fn decrypt_bound(
@@ -68,11 +68,9 @@ fn decrypt_bound(
     bound: &Fields,
     wrapped: &[u8],
 ) -> Result<SecretBytes, CryptoError> {
-    if !wrapped.starts_with(prefix) {
-        return Err(CryptoError::Unwrap);
-    }
     let bound = bound.as_bytes();
-    envelope::decrypt(key, prefix.len(), &Binding { bound, aad: bound }, wrapped)
+    EnvelopeKey::new(key, prefix.to_vec(), bound, bound.to_vec())
+        .decrypt(wrapped)
         .map_err(|_| CryptoError::Unwrap)
 }
 

@@ -6,13 +6,11 @@
 //! metadata. The derivation excludes the region and the proxy store, so every copy of a multi-Region key can
 //! decrypt. Its label differs from that of ordinary ciphertexts, so neither kind can be opened as the other.
 
-use crate::envelope::{self, TAG_BYTES};
+use crate::envelope::{self, SingleUseKey, TAG_BYTES};
 use crate::error::CryptoError;
 use crate::fields::Fields;
 use crate::material::{MaterialName, SymmetricMaterial};
 use crate::{CryptoRng, SecretBytes};
-use aes_gcm::aead::{AeadInOut, KeyInit};
-use aes_gcm::{Aes256Gcm, Nonce, Tag};
 use base64ct::{Base64, Encoding};
 use kms_domain::vocabulary::MaterialId;
 
@@ -63,7 +61,7 @@ impl ProxyCiphertext {
             && self.metadata[1..=MATERIAL_PREFIX_BYTES] == id.0[..MATERIAL_PREFIX_BYTES]
     }
 
-    fn cipher(&self, material: &SymmetricMaterial, name: &MaterialName) -> Result<Aes256Gcm, CryptoError> {
+    fn cipher(&self, material: &SymmetricMaterial, name: &MaterialName) -> Result<SingleUseKey, CryptoError> {
         let context = Fields::unlabelled()
             .bytes(&self.metadata)
             .bytes(&self.iv)
@@ -71,7 +69,7 @@ impl ProxyCiphertext {
             .key_id(&name.key_id)
             .material_id(&name.material_id);
         let key = envelope::derive(&material.0, LABEL, context.as_bytes())?;
-        Ok(Aes256Gcm::new(key.expose().into()))
+        SingleUseKey::new(key.expose())
     }
 
     /// Returns the additional data in the layout that the XKS specification prescribes.
@@ -110,16 +108,9 @@ pub fn encrypt(
     rng.fill_bytes(random);
     rng.fill_bytes(&mut message.iv);
     let mut body = SecretBytes::copy_of(plaintext);
-    let tag = message
-        .cipher(material, name)?
-        .encrypt_inout_detached(
-            &Nonce::default(),
-            &message.additional_data(aad)?,
-            body.expose_mut().into(),
-        )
-        .map_err(|_| CryptoError::Library("AES-256-GCM refused a plaintext"))?;
-    message.body = body.expose().to_vec();
-    message.tag.copy_from_slice(&tag);
+    let cipher = message.cipher(material, name)?;
+    message.tag = cipher.encrypt(&message.additional_data(aad)?, body.expose_mut())?;
+    message.body = body.into_vec();
     Ok(message)
 }
 
@@ -133,13 +124,10 @@ pub fn decrypt(
     aad: &[u8],
     message: &ProxyCiphertext,
 ) -> Result<SecretBytes, CryptoError> {
-    let mut plaintext = SecretBytes::copy_of(&message.body);
-    let (aad, tag) = (message.additional_data(aad)?, Tag::from(message.tag));
     message
         .cipher(material, name)?
-        .decrypt_inout_detached(&Nonce::default(), &aad, plaintext.expose_mut().into(), &tag)
-        .map_err(|_| CryptoError::InvalidCiphertext)?;
-    Ok(plaintext)
+        .decrypt(&message.additional_data(aad)?, &message.body, &message.tag)
+        .ok_or(CryptoError::InvalidCiphertext)
 }
 
 /// Generates the secret access key of a proxy store's credential: 44 Base64 characters.

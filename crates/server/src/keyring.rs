@@ -22,7 +22,7 @@ pub use generate::HPKE_VALIDITY_DAYS;
 use crate::errors::OperationError;
 use kms_crypto::region::{HpkeKeyPair, RegionSigningKey, SessionKey, handover_fields};
 use kms_crypto::wrap::{MacKeys, MaterialContext, RootKey, RootKeyId, SecretContext, WrappingKey};
-use kms_crypto::{CryptoError, CryptoRng, Fields, KeyMaterial, MaterialName};
+use kms_crypto::{BufferedRng, CryptoError, CryptoRng, Fields, KeyMaterial, MaterialName};
 use kms_domain::model::error::StateProblem;
 use kms_domain::model::key::{Key, KeyName, Material, WrappedMaterial};
 use kms_domain::model::multi_region::HandoverProof;
@@ -105,6 +105,12 @@ impl Keyring {
     /// Calls `use_it` with the operating system's random number generator.
     pub fn with_rng<T>(&self, use_it: impl FnOnce(&mut dyn CryptoRng) -> T) -> T {
         use_it(&mut UnwrapErr(SysRng))
+    }
+
+    /// Returns the operating system's generator for one request that needs about `expected_bytes` in many
+    /// pieces.
+    pub(crate) fn buffered_rng(&self, expected_bytes: usize) -> Box<dyn CryptoRng + Send> {
+        Box::new(BufferedRng::new(UnwrapErr(SysRng), expected_bytes))
     }
 
     /// Random bytes for ids. Not for secrets: the array is not zeroized.
