@@ -1,13 +1,15 @@
 //! Thread pools with bounded queues for RSA work, which is too slow for the async runtime. Generating a key
 //! can take seconds of processor time, and a private-key operation milliseconds.
 
+mod worker;
+
 use super::call::Call;
 use crate::errors::OperationError;
 use kms_domain::KmsError;
-use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::mpsc::{Receiver, SyncSender, TrySendError, sync_channel};
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::mpsc::{SyncSender, TrySendError, sync_channel};
+use std::sync::{Arc, Mutex, OnceLock};
 use tokio::sync::oneshot;
+use worker::{Job, Length, run_worker};
 
 /// The size of a pool and of its queue.
 #[derive(Debug, Clone, Copy)]
@@ -91,12 +93,10 @@ impl GenerationPools {
     }
 }
 
-type Work = Box<dyn FnOnce() + Send>;
-
 /// Threads that do one kind of work. They start when the first job arrives.
 pub struct WorkPool {
     bounds: Bounds,
-    queue: OnceLock<SyncSender<Work>>,
+    queue: OnceLock<SyncSender<Job>>,
 }
 
 impl WorkPool {
@@ -121,6 +121,16 @@ impl WorkPool {
         self.run_or_keep(call, work, drop).await
     }
 
+    /// Like [`WorkPool::run`], for work that takes a few milliseconds at most. While more such work is
+    /// waiting, results are returned in groups.
+    pub(crate) async fn run_brief<T: Send + 'static>(
+        &self,
+        call: &Call,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> Result<T, OperationError> {
+        self.submit(call, Length::Brief, work, drop).await
+    }
+
     /// Like [`WorkPool::run`], but passes a result that is ready after the deadline to `keep`.
     pub(crate) async fn run_or_keep<T: Send + 'static>(
         &self,
@@ -128,14 +138,24 @@ impl WorkPool {
         work: impl FnOnce() -> T + Send + 'static,
         keep: impl FnOnce(T) + Send + 'static,
     ) -> Result<T, OperationError> {
+        self.submit(call, Length::Long, work, keep).await
+    }
+
+    async fn submit<T: Send + 'static>(
+        &self,
+        call: &Call,
+        length: Length,
+        work: impl FnOnce() -> T + Send + 'static,
+        keep: impl FnOnce(T) + Send + 'static,
+    ) -> Result<T, OperationError> {
         let (answer, done) = oneshot::channel();
-        self.try_enqueue(Box::new(move || {
-            if !answer.is_closed()
-                && let Err(late) = answer.send(work())
-            {
-                keep(late);
-            }
-        }))?;
+        self.enqueue(Job {
+            length,
+            work: Box::new(move || {
+                let result = (!answer.is_closed()).then(work)?;
+                Some(Box::new(move || answer.send(result).unwrap_or_else(keep)))
+            }),
+        })?;
         match tokio::time::timeout_at(call.deadline, done).await {
             Ok(Ok(done)) => Ok(done),
             // The worker thread has logged the panic.
@@ -151,10 +171,20 @@ impl WorkPool {
     ///
     /// # Errors
     /// [`OperationError::Throttled`] if the queue is full.
-    pub(crate) fn try_enqueue(&self, work: Work) -> Result<(), OperationError> {
+    pub(crate) fn try_enqueue(&self, work: Box<dyn FnOnce() + Send>) -> Result<(), OperationError> {
+        self.enqueue(Job {
+            length: Length::Long,
+            work: Box::new(move || {
+                work();
+                None
+            }),
+        })
+    }
+
+    fn enqueue(&self, job: Job) -> Result<(), OperationError> {
         let name = self.bounds.name;
         let queue = self.queue.get_or_init(|| start_threads(self.bounds));
-        queue.try_send(work).map_err(|refused| match refused {
+        queue.try_send(job).map_err(|refused| match refused {
             TrySendError::Full(_) => {
                 OperationError::Throttled(format!("{name}: too many calls are waiting; try again"))
             }
@@ -165,14 +195,17 @@ impl WorkPool {
     }
 }
 
-fn start_threads(bounds: Bounds) -> SyncSender<Work> {
-    let (queue, waiting) = sync_channel::<Work>(bounds.waiting_max);
+fn start_threads(bounds: Bounds) -> SyncSender<Job> {
+    let (queue, waiting) = sync_channel::<Job>(bounds.waiting_max);
     let waiting = Arc::new(Mutex::new(waiting));
     for _ in 0..bounds.threads.count() {
         let waiting = Arc::clone(&waiting);
         let started = std::thread::Builder::new()
             .name(bounds.name.into())
-            .spawn(move || run_worker(bounds, &waiting));
+            .spawn(move || {
+                lower_priority(bounds);
+                run_worker(bounds.name, &waiting, worker::HOLD_MAX);
+            });
         if let Err(error) = started {
             tracing::error!(%error, pool = bounds.name, "cannot start a worker thread");
         }
@@ -180,22 +213,10 @@ fn start_threads(bounds: Bounds) -> SyncSender<Work> {
     queue
 }
 
-fn run_worker(bounds: Bounds, waiting: &Mutex<Receiver<Work>>) {
+fn lower_priority(bounds: Bounds) {
     // On Linux, nice(2) affects only the calling thread.
     if let Err(error) = rustix::process::nice(bounds.nice) {
         tracing::warn!(%error, pool = bounds.name, "cannot lower the priority of a worker thread");
-    }
-    loop {
-        let next = waiting.lock().unwrap_or_else(PoisonError::into_inner).recv();
-        match next {
-            // A panic fails only its own call, and the thread continues with the next job.
-            Ok(work) => {
-                if catch_unwind(AssertUnwindSafe(work)).is_err() {
-                    tracing::error!(pool = bounds.name, "work panicked");
-                }
-            }
-            Err(_) => return,
-        }
     }
 }
 

@@ -4,10 +4,9 @@ use super::signing::SigningRequest;
 use crate::errors::OperationError;
 use crate::service::validation::{grant_tokens, stop_if_dry_run};
 use crate::service::{Call, Service};
-use kms_crypto::{KeyMaterial, signing};
+use kms_crypto::{KeyMaterial, SecretBytes, signing};
 use kms_proto::kms::v1;
 use std::sync::Arc;
-use zeroize::Zeroizing;
 
 impl Service {
     /// Signs a message, a digest or an ML-DSA message representative (external mu).
@@ -16,11 +15,11 @@ impl Service {
         call: &Call,
         request: v1::SignRequest,
     ) -> Result<v1::SignResponse, OperationError> {
-        let message = Arc::new(Zeroizing::new(request.message));
+        let message = Arc::new(SecretBytes::from_vec(request.message));
         grant_tokens(&request.grant_tokens)?;
         let parsed = SigningRequest::parse(
             &request.key_id,
-            &message,
+            message.expose(),
             request.message_type.as_deref(),
             &request.signing_algorithm,
         )?;
@@ -36,7 +35,9 @@ impl Service {
                 let (algorithm, message_type) = (parsed.algorithm, parsed.message_type);
                 let (message, keyring) = (Arc::clone(&message), Arc::clone(&self.keyring));
                 let sign = move |material: &KeyMaterial| {
-                    keyring.with_rng(|rng| signing::sign(material, algorithm, message_type, &message, rng))
+                    keyring.with_rng(|rng| {
+                        signing::sign(material, algorithm, message_type, message.expose(), rng)
+                    })
                 };
                 async move {
                     let signature = self.private_operation(call, &material, sign).await??;
@@ -47,7 +48,7 @@ impl Service {
         let (key, arn, signature) = signed.await?;
         self.record_key_use(call, key);
         Ok(v1::SignResponse {
-            key_id: arn.to_string(),
+            key_id: arn.to_text(),
             signature,
             signing_algorithm: parsed.algorithm.to_string(),
         })
