@@ -15,6 +15,7 @@ use crate::commands::access::iam::Iam;
 use crate::commands::access::policy::PolicyCommand;
 use crate::commands::audit::AuditCommand;
 use crate::commands::console::Console;
+use crate::commands::crypto::batch::{self, BatchCommand};
 use crate::commands::crypto::data_key::DataKey;
 use crate::commands::crypto::data_key_pair::DataKeyPair;
 use crate::commands::crypto::decapsulate::Decapsulate;
@@ -100,6 +101,9 @@ pub(crate) enum Command {
     Decrypt(Decrypt),
     /// Re-encrypt a ciphertext under another key or encryption context
     ReEncrypt(ReEncrypt),
+    /// Encrypt, decrypt, re-encrypt or generate data keys for each line of a JSON Lines file
+    #[command(subcommand, after_help = batch::HELP)]
+    Batch(BatchCommand),
     /// Sign a message or its digest
     Sign(Sign),
     /// Verify a signature
@@ -249,6 +253,10 @@ mod tests {
             "re-encrypt --to K --source-encryption-context a=b --destination-encryption-context c=d",
             "data-key K --spec AES_128 --plaintext-out f",
             "data-key K --bytes 64 --ciphertext-out f --plaintext-out -",
+            "batch encrypt K --in f --out g -e a=b --text --from-line 7 --retry-for 5m",
+            "batch decrypt --key K --algorithm RSAES_OAEP_SHA_256 --dry-run",
+            "batch re-encrypt --to K --from K -e a=b --destination-encryption-context c=d",
+            "batch data-key K --bytes 64 --grant-token t",
             "random 32 --raw",
             "keys create --spec RSA_4096 --usage SIGN_VERIFY --origin EXTERNAL",
             "keys last-usage K",
@@ -339,6 +347,8 @@ mod tests {
             "keys list --endpoint http://localhost:7101",
             "keys list --limit 0",
             "tags add K",
+            "batch encrypt K --dry-run --out f",
+            "batch decrypt --from-line 0",
             "random 0",
             "sign K",
             "verify K --algorithm ECDSA_SHA_256",

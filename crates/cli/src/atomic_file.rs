@@ -25,16 +25,8 @@ impl<'a> AtomicFile<'a> {
     /// Creates the temporary file, whose name starts with `prefix`, and lowers the process's priority. Fails
     /// if `path` already exists.
     pub(crate) fn create(path: &'a Path, prefix: &str) -> Result<Self, Failure> {
-        if path.exists() {
-            return Err(Failure::Usage(format!(
-                "{} already exists: remove it or choose another file name",
-                path.display()
-            )));
-        }
-        let folder = match path.parent() {
-            Some(folder) if !folder.as_os_str().is_empty() => folder,
-            _ => Path::new("."),
-        };
+        require_absent(path)?;
+        let folder = folder_of(path);
         let file = tempfile::Builder::new().prefix(prefix).tempfile_in(folder);
         let file = file.map_err(cannot_write(path))?;
         // Lowering the priority is optional.
@@ -59,6 +51,25 @@ impl<'a> AtomicFile<'a> {
             File::open(self.folder)?.sync_all()
         };
         finish().map_err(cannot_write(self.path))
+    }
+}
+
+/// Fails if `path` exists, even as a dangling link.
+pub(crate) fn require_absent(path: &Path) -> Result<(), Failure> {
+    match path.symlink_metadata() {
+        Ok(_) => Err(Failure::Usage(format!(
+            "{} already exists: remove it or choose another file name",
+            path.display()
+        ))),
+        Err(_) => Ok(()),
+    }
+}
+
+/// Returns the folder that contains `path`.
+pub(crate) fn folder_of(path: &Path) -> &Path {
+    match path.parent() {
+        Some(folder) if !folder.as_os_str().is_empty() => folder,
+        _ => Path::new("."),
     }
 }
 

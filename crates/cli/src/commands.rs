@@ -52,6 +52,7 @@ async fn dispatch(session: &Session, command: &Command) -> Result<(), Failure> {
         Command::Encrypt(command) => command.run(session).await,
         Command::Decrypt(command) => command.run(session).await,
         Command::ReEncrypt(command) => command.run(session).await,
+        Command::Batch(command) => Box::pin(command.run(session)).await,
         Command::Sign(command) => command.run(session).await,
         Command::Verify(command) => command.run(session).await,
         Command::Mac(command) => command.run(session).await,

@@ -30,6 +30,10 @@ pub(crate) enum ExitCode {
     Limit = 9,
     /// `kmsctl status` found a problem that is more than a warning.
     Unhealthy = 10,
+    /// `kmsctl batch` has a result for every line, but some are errors.
+    LinesFailed = 11,
+    /// `kmsctl batch` was stopped by SIGINT or SIGTERM. Shells report SIGINT with the same number.
+    Interrupted = 130,
 }
 
 /// The table shown at the end of `kmsctl --help`.
@@ -46,7 +50,9 @@ Exit codes:
   8  invalid ciphertext, signature, MAC, import token, imported material or backup, or one that belongs to
      another key, algorithm or encryption context
   9  a limit or quota was exceeded
-  10 `kmsctl status` found a failing problem";
+  10 `kmsctl status` found a failing problem
+  11 `kmsctl batch` processed all lines, but some of them failed
+  130 `kmsctl batch` was interrupted";
 
 impl ExitCode {
     /// Returns the exit code for an AWS exception name, or `None` if this version does not know the name.
@@ -111,7 +117,7 @@ mod tests {
 
     #[test]
     fn every_exit_code_is_in_the_help() {
-        for code in 0..=10 {
+        for code in (0..=11).chain([130]) {
             assert!(
                 HELP.lines().any(|line| line.starts_with(&format!("  {code} "))),
                 "{code}"

@@ -106,6 +106,25 @@ pub(crate) enum Failure {
     /// `kmsctl status` found something failing, and has printed it.
     #[error("something is failing")]
     Unhealthy,
+    /// `kmsctl batch` has written a result for every line, and some are errors. It holds the summary.
+    #[error("{0}")]
+    LinesFailed(String),
+    /// `kmsctl batch` stopped after it had written some results.
+    #[error("{cause}")]
+    BatchStopped {
+        /// The reason why it stopped.
+        cause: Box<Failure>,
+        /// Where the results are, and their summary.
+        written: String,
+        /// The first input line without a result.
+        next_line: u64,
+    },
+    /// No node that responded has the batch operations.
+    #[error("the nodes of this region run a release of kmsd that has no batch operations")]
+    NoBatches,
+    /// The process received SIGINT or SIGTERM.
+    #[error("interrupted")]
+    Interrupted,
 }
 
 impl Failure {
@@ -155,7 +174,10 @@ impl Failure {
             | Self::SetupTimedOut(_) => ExitCode::Unavailable,
             Self::PartlyDone(_) | Self::KeyStoreNotConnected(_) => ExitCode::Conflict,
             Self::Damaged(_) => ExitCode::BadCiphertext,
-            Self::PolicyProblems(_) => ExitCode::Refused,
+            Self::PolicyProblems(_) | Self::NoBatches => ExitCode::Refused,
+            Self::LinesFailed(_) => ExitCode::LinesFailed,
+            Self::BatchStopped { cause, .. } => cause.exit_code(),
+            Self::Interrupted => ExitCode::Interrupted,
             Self::TrailLost(_) | Self::ArchiveIncomplete(_) => ExitCode::NotFound,
             Self::Unhealthy => ExitCode::Unhealthy,
             Self::Local { .. } | Self::Incomplete(_) => ExitCode::Unexpected,
@@ -227,7 +249,16 @@ impl Failure {
             Self::PolicyProblems(_) => {
                 Some("docs/reference/policies.md explains each kind of problem".to_owned())
             }
+            Self::LinesFailed(_) => Some("the result of each failed line has its ErrorCode".to_owned()),
+            Self::BatchStopped { next_line, .. } => Some(format!(
+                "to process the remaining lines, repeat the command with `--from-line {next_line}` and another \
+                 output file"
+            )),
+            Self::NoBatches => {
+                Some("upgrade kmsd, or process one item at a time, as `kmsctl encrypt` does".to_owned())
+            }
             Self::NotConfirmed
+            | Self::Interrupted
             | Self::PartlyDone(_)
             | Self::Local { .. }
             | Self::Damaged(_)
@@ -239,7 +270,10 @@ impl Failure {
 
     /// Formats the error, the node that returned it, and the advice.
     pub(crate) fn to_text(&self) -> String {
-        let mut text = format!("error: {self}");
+        let mut text = match self {
+            Self::BatchStopped { cause, written, .. } => format!("{}\nstopped: {written}", cause.to_text()),
+            _ => format!("error: {self}"),
+        };
         if let Self::Service {
             endpoint,
             invocation_id,
@@ -257,6 +291,10 @@ impl Failure {
     /// Formats the same information as `to_text` for `--output json`.
     pub(crate) fn to_json(&self) -> Value {
         let mut error = json!({ "ExitCode": self.exit_code() as u8, "Message": self.to_string() });
+        if let Self::BatchStopped { cause, next_line, .. } = self {
+            error = cause.to_json()["Error"].take();
+            error["NextLine"] = json!(next_line);
+        }
         if let Self::Service {
             exception,
             message,

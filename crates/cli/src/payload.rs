@@ -8,6 +8,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use zeroize::Zeroizing;
 
+use crate::atomic_file::{cannot_write, folder_of};
 use crate::failure::Failure;
 use crate::input::Input;
 use crate::output;
@@ -160,12 +161,7 @@ pub(crate) fn check_place(path: &Path) -> Result<(), Failure> {
 
 /// Creates a temporary file with mode 0600 in the directory of `path`. It is deleted when dropped.
 fn temp_file_beside(path: &Path) -> Result<tempfile::NamedTempFile, Failure> {
-    let folder = path
-        .parent()
-        .filter(|folder| !folder.as_os_str().is_empty())
-        .unwrap_or(Path::new("."));
-    tempfile::NamedTempFile::new_in(folder)
-        .map_err(Failure::local(format!("cannot write {}", path.display())))
+    tempfile::NamedTempFile::new_in(folder_of(path)).map_err(cannot_write(path))
 }
 
 /// Decodes base64 from UTF-8 or UTF-16 text, ignoring white space.

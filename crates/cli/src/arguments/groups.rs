@@ -23,6 +23,7 @@ pub(super) const GROUPS: &[Group] = &[
             "re-encrypt",
             "data-key",
             "data-key-pair",
+            "batch",
             "sign",
             "verify",
             "mac",

@@ -1,5 +1,6 @@
 //! Cryptographic operations: encryption, data keys, signatures, MACs, shared secrets and random bytes.
 
+pub(crate) mod batch;
 pub(crate) mod data_key;
 pub(crate) mod data_key_pair;
 pub(crate) mod decapsulate;

@@ -1,5 +1,7 @@
 //! The mock node's `Kms` service. Its responses contain values that tests can recognize in the output.
 
+use std::collections::BTreeMap;
+
 use kms_proto::kms::v1::kms_server::Kms;
 use kms_proto::kms::v1::{
     self as kms, DecryptRequest, DecryptResponse, EncryptRequest, EncryptResponse, GenerateDataKeyRequest,
@@ -8,7 +10,7 @@ use kms_proto::kms::v1::{
 use prost_types::Timestamp;
 use tonic::{Request, Response, Status};
 
-use crate::nodes::Service;
+use crate::nodes::{Behaviour, Service};
 use crate::plain::plain;
 
 pub(crate) const ARN: &str = "arn:aws:kms:us-east-1:111122223333:key/1";
@@ -30,15 +32,28 @@ pub(crate) const PUBLIC_KEY_PEM: &str = "-----BEGIN PUBLIC KEY-----\n\
     MCowBQYDK2VwAyEAGb9ECWmEzf6FQbrBZ9w7lshQhqowtrbLDFw4rXAxZuE=\n\
     -----END PUBLIC KEY-----\n";
 
+/// The number of items of each batch that a node with [`Behaviour::Throttle`] accepts.
+pub(crate) const ADMITTED_ITEMS: usize = 700;
+
+/// The mock's cipher, which is its own inverse.
+fn scramble(bytes: &[u8]) -> Vec<u8> {
+    bytes.iter().map(|byte| byte ^ 0x5A).collect()
+}
+
+impl Service {
+    /// Returns the error of the item at `index`. The context pair `fail` names an exception to fail with.
+    fn item_error(&self, index: usize, context: &BTreeMap<String, String>) -> Option<String> {
+        match self.0.behaviour {
+            Behaviour::Throttle if index >= ADMITTED_ITEMS => Some("ThrottlingException".to_owned()),
+            _ => context.get("fail").cloned(),
+        }
+    }
+}
+
 #[tonic::async_trait]
 impl Kms for Service {
     async fn encrypt(&self, request: Request<EncryptRequest>) -> Result<Response<EncryptResponse>, Status> {
-        let ciphertext_blob = request
-            .get_ref()
-            .plaintext
-            .iter()
-            .map(|byte| byte ^ 0x5A)
-            .collect();
+        let ciphertext_blob = scramble(&request.get_ref().plaintext);
         let key_id = ARN.to_owned();
         self.0
             .respond(
@@ -54,12 +69,7 @@ impl Kms for Service {
     }
 
     async fn decrypt(&self, request: Request<DecryptRequest>) -> Result<Response<DecryptResponse>, Status> {
-        let plaintext = request
-            .get_ref()
-            .ciphertext_blob()
-            .iter()
-            .map(|byte| byte ^ 0x5A)
-            .collect();
+        let plaintext = scramble(request.get_ref().ciphertext_blob());
         let key_id = ARN.to_owned();
         self.0
             .respond(
@@ -84,6 +94,45 @@ impl Kms for Service {
             ..Default::default()
         };
         self.0.respond("generate_data_key", &request, response).await
+    }
+
+    async fn batch_encrypt(
+        &self,
+        request: Request<kms::BatchEncryptRequest>,
+    ) -> Result<Response<kms::BatchEncryptResponse>, Status> {
+        let items = request.get_ref().items.iter().enumerate();
+        let results = items.map(|(index, item)| {
+            let error_code = self.item_error(index, &item.encryption_context);
+            kms::BatchEncryptResult {
+                ciphertext_blob: error_code.is_none().then(|| scramble(&item.plaintext)),
+                error_code,
+                error_message: None,
+            }
+        });
+        let response = kms::BatchEncryptResponse {
+            results: results.collect(),
+            key_id: Some(ARN.to_owned()),
+        };
+        self.0.respond("batch_encrypt", &request, response).await
+    }
+
+    async fn batch_decrypt(
+        &self,
+        request: Request<kms::BatchDecryptRequest>,
+    ) -> Result<Response<kms::BatchDecryptResponse>, Status> {
+        let items = request.get_ref().items.iter().enumerate();
+        let results = items.map(|(index, item)| {
+            let error_code = self.item_error(index, &item.encryption_context);
+            kms::BatchDecryptResult {
+                plaintext: error_code.is_none().then(|| scramble(&item.ciphertext_blob)),
+                error_code,
+                ..Default::default()
+            }
+        });
+        let response = kms::BatchDecryptResponse {
+            results: results.collect(),
+        };
+        self.0.respond("batch_decrypt", &request, response).await
     }
 
     async fn list_keys(
@@ -128,6 +177,19 @@ impl Kms for Service {
     }
 
     plain! {
+        batch_generate_data_key: kms::BatchGenerateDataKeyRequest => kms::BatchGenerateDataKeyResponse {
+            results: vec![kms::BatchGenerateDataKeyResult {
+                ciphertext_blob: Some(b"old".to_vec()),
+                plaintext: Some(SECRET.to_vec()),
+                ..Default::default()
+            }],
+        },
+        batch_re_encrypt: kms::BatchReEncryptRequest => kms::BatchReEncryptResponse {
+            results: vec![kms::BatchReEncryptResult {
+                ciphertext_blob: Some(b"wrapped".to_vec()),
+                ..Default::default()
+            }],
+        },
         create_key: kms::CreateKeyRequest => kms::CreateKeyResponse,
         describe_key: kms::DescribeKeyRequest => kms::DescribeKeyResponse,
         enable_key: kms::EnableKeyRequest => kms::EnableKeyResponse,

@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used)]
 
 mod backups;
+mod batches;
 mod certificates;
 mod cryptography;
 mod error_messages;

@@ -35,12 +35,14 @@ pub(crate) enum Behaviour {
     Hang,
     /// Responds normally, but stalls a stream after its first message.
     Stall,
+    /// Responds normally, but throttles the later items of a large batch.
+    Throttle,
 }
 
 /// A mock node and the requests that it has received.
 pub(crate) struct Node {
     name: &'static str,
-    behaviour: Behaviour,
+    pub(crate) behaviour: Behaviour,
     /// The operation, request ID and grpc-timeout of each request.
     calls: Mutex<Vec<(&'static str, String, String)>>,
     /// The latest request, encoded.
@@ -71,7 +73,7 @@ impl Node {
         self.calls.lock().unwrap().push(call);
         *self.last_request.lock().unwrap() = request.get_ref().encode_to_vec();
         match self.behaviour {
-            Behaviour::Serve | Behaviour::Stall => Ok(Response::new(response)),
+            Behaviour::Serve | Behaviour::Stall | Behaviour::Throttle => Ok(Response::new(response)),
             Behaviour::Fail(code, "") => Err(Status::new(code, "injected failure")),
             Behaviour::Fail(code, name) => {
                 let details = ErrorDetails::with_error_info(name, "kms.concord", []);

@@ -1,0 +1,112 @@
+//! The output of a batch command: standard output, or a new file that gets its name only when it is complete.
+
+use std::borrow::Cow;
+use std::fs::{self, File};
+use std::io::{self, IsTerminal, Write};
+use std::os::fd::AsFd;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use kms_text::escape_for_terminal;
+use tempfile::TempPath;
+use zeroize::Zeroizing;
+
+use crate::atomic_file::{cannot_write, folder_of, require_absent};
+use crate::failure::Failure;
+use crate::payload;
+
+/// Where results are written. It has no buffer, so that each write is either complete or has failed.
+pub(super) struct Destination {
+    file: Arc<File>,
+    /// The name for messages.
+    name: PathBuf,
+    /// The file's present and final paths, if this run has created it.
+    created: Option<(TempPath, PathBuf)>,
+}
+
+impl Destination {
+    /// Creates `FILE.partial` with mode 0600, or opens standard output or an existing pipe or device. Fails
+    /// if a file would be replaced.
+    pub(super) fn create(path: Option<&Path>) -> Result<Self, Failure> {
+        let existing = |name: &Path, file: io::Result<File>| {
+            Ok(Self {
+                file: Arc::new(file.map_err(cannot_write(name))?),
+                name: name.to_owned(),
+                created: None,
+            })
+        };
+        let Some(path) = path.filter(|path| !payload::is_standard(path)) else {
+            let descriptor = io::stdout().as_fd().try_clone_to_owned();
+            return existing(Path::new("standard output"), descriptor.map(File::from));
+        };
+        if fs::metadata(path).is_ok_and(|found| !found.is_file()) {
+            return existing(path, File::options().write(true).open(path));
+        }
+        let name = path.with_added_extension("partial");
+        require_absent(path)?;
+        require_absent(&name)?;
+        let mut builder = tempfile::Builder::new();
+        builder.prefix(name.file_name().unwrap_or_default()).rand_bytes(0);
+        let file = builder.tempfile_in(folder_of(path));
+        let (file, mut partial) = file.map_err(cannot_write(path))?.into_parts();
+        partial.disable_cleanup(true);
+        Ok(Self {
+            file: Arc::new(file),
+            name,
+            created: Some((partial, path.to_owned())),
+        })
+    }
+
+    pub(super) fn is_terminal(&self) -> bool {
+        self.file.is_terminal()
+    }
+
+    /// Whether the destination is a regular file, on which a write never waits for a reader.
+    pub(super) fn is_file(&self) -> bool {
+        self.file.metadata().is_ok_and(|found| found.is_file())
+    }
+
+    /// Writes whole lines of JSON. A file is cut back to its last whole line if that fails.
+    pub(super) async fn write(&self, lines: Zeroizing<Vec<u8>>) -> Result<(), Failure> {
+        let file = Arc::clone(&self.file);
+        let write = move || {
+            let text = str::from_utf8(&lines).map_err(io::Error::other)?;
+            let escaped = match escape_for_terminal(text) {
+                Cow::Owned(escaped) => Some(Zeroizing::new(escaped)),
+                Cow::Borrowed(_) => None,
+            };
+            let text = escaped.as_ref().map_or(text, |escaped| escaped.as_str());
+            let length = file.metadata()?.len();
+            (&*file).write_all(text.as_bytes()).inspect_err(|_| {
+                // This fails for a pipe or a device, which has nothing to cut.
+                let _ = file.set_len(length);
+            })
+        };
+        // A slow reader of a pipe must not stall the calls in flight, which would then time out.
+        let written = tokio::task::spawn_blocking(write).await;
+        written
+            .unwrap_or_else(|error| Err(error.into()))
+            .map_err(cannot_write(&self.name))
+    }
+
+    /// Syncs a created file and durably gives it its final name. Never replaces a file.
+    pub(super) fn finish(self) -> Result<(), Failure> {
+        let Some((partial, path)) = self.created else {
+            return Ok(());
+        };
+        self.file.sync_all().map_err(cannot_write(&self.name))?;
+        let renamed = partial.persist_noclobber(&path).map_err(|error| error.error);
+        let doing = format!("cannot rename {} to {}", self.name.display(), path.display());
+        renamed
+            .and_then(|()| File::open(folder_of(&path))?.sync_all())
+            .map_err(Failure::local(doing))
+    }
+
+    /// Ends a run that has stopped early, and returns the name of the output. An empty file is removed.
+    pub(super) fn abandon(self) -> PathBuf {
+        if let Some((mut partial, _)) = self.created {
+            partial.disable_cleanup(!self.file.metadata().is_ok_and(|found| found.len() == 0));
+        }
+        self.name
+    }
+}
