@@ -13,12 +13,14 @@
 //!                            ├──> sigv4::verify                   verify the signature
 //!                            ├──> forwarding                      requests signed for another region
 //!                            ├──> kms ─> json ─> operations       AWS JSON
+//!                            ├──> batch ─> json ─> operations     the batch operations
 //!                            ├──> cloudtrail                      LookupEvents
 //!                            └──> query ─> iam, sts               forms and XML
 //! ```
 
 mod api;
 mod authenticate;
+mod batch;
 mod body;
 mod body_memory;
 mod cloudtrail;
@@ -35,6 +37,7 @@ pub mod parsers;
 mod query;
 mod refusal;
 mod request;
+mod secret_buffer;
 mod sigv4;
 mod sts;
 

@@ -2,6 +2,7 @@
 //! the response.
 
 mod deactivated_keys;
+mod query_calls;
 mod unsigned;
 
 use super::authenticate::{Authenticated, Authenticator, UnverifiedKey};
@@ -9,16 +10,12 @@ use super::body::{BodyLimits, ReadBody};
 use super::connection::{HandledRequest, RequestHandler};
 use super::failed_tokens::FailedTokens;
 use super::forwarding::{PeerRegion, RegionForwarder};
+use super::kms::PendingResponse;
 use super::refusal::Refusal;
 use super::sigv4::{self, AuthHeaders, AwsService, ReplayGuard, Signed};
-use super::{json, kms, query, request, sts};
+use super::{batch, json, kms, query, request};
 use crate::errors::OperationError;
-use crate::iam::{
-    Form, Iam, IamOperation, SessionRequest, begin_session, check_sts_parameters, sts_operation,
-};
-use crate::operations::caller_identity::GetCallerIdentity;
-use crate::service::call::{CALL_DURATION_MAX, REQUEST_ID_HEADER};
-use crate::service::handler::handle_call;
+use crate::service::call::CALL_DURATION_MAX;
 use crate::service::{Call, RequestId, Service, TimedView};
 use bytes::Bytes;
 use futures_util::FutureExt;
@@ -35,7 +32,6 @@ use std::pin::pin;
 use std::sync::Arc;
 use tokio::time::Instant;
 use tracing::Instrument;
-use zeroize::Zeroizing;
 
 /// The response header with the request id, which callers can quote when they report a problem.
 const REQUEST_ID: HeaderName = HeaderName::from_static("x-amzn-requestid");
@@ -61,6 +57,23 @@ pub(crate) struct AwsApi {
 enum Outcome {
     Local(Bytes),
     Forwarded(Response<Full<Bytes>>),
+}
+
+/// A region other than this one for which a request may be signed.
+enum OtherScope {
+    /// A paired region, to which the request is forwarded.
+    Peer(Arc<PeerRegion>),
+    /// A region that clients sign for when they call IAM. The request runs here.
+    Global(Box<Authenticator>),
+}
+
+impl OtherScope {
+    fn authenticator(&self) -> &Authenticator {
+        match self {
+            Self::Peer(region) => &region.authenticator,
+            Self::Global(authenticator) => authenticator,
+        }
+    }
 }
 
 /// How a forwarded request reached the region that forwarded it.
@@ -118,13 +131,10 @@ impl AwsApi {
         let is_secure = forwarded
             .and_then(|origin| origin.is_secure)
             .unwrap_or(self.is_secure);
-        let peer = forwarder
-            .and_then(|forwarder| forwarder.peer_in_scope(&self.authenticator, &parts.headers, protocol));
-        let peer = peer.as_deref();
         let mut response = match self
             .execute(
                 (&request_id, from, is_secure),
-                peer,
+                forwarder,
                 protocol,
                 parts,
                 body,
@@ -151,10 +161,12 @@ impl AwsApi {
 
     /// Authenticates a request and runs or forwards it. Sets `is_authenticated` once the signature is
     /// verified, even if the operation then fails.
+    ///
+    /// The futures of all paths except that of a local KMS call are boxed, to keep this future small.
     async fn execute<B>(
         &self,
         (request_id, from, is_secure): (&str, SocketAddr, bool),
-        peer: Option<&PeerRegion>,
+        forwarder: Option<&RegionForwarder>,
         protocol: AwsService,
         mut parts: Parts,
         body: B,
@@ -164,29 +176,19 @@ impl AwsApi {
         B: Body<Data = Bytes>,
     {
         if protocol == AwsService::Sts && !parts.headers.contains_key(AUTHORIZATION) {
-            let session = self
-                .assume_with_web_identity((request_id, from), &parts, body)
-                .await?;
+            let session = Box::pin(self.assume_with_web_identity((request_id, from), &parts, body)).await?;
             *is_authenticated = true;
             return Ok(Outcome::Local(session));
         }
-        let global = self.global_iam_authenticator(&parts.headers, protocol);
-        let authenticator = match (peer, &global) {
-            (Some(region), _) => &region.authenticator,
-            (None, Some(global)) => global,
-            (None, None) => &self.authenticator,
-        };
-        let (region, now) = (authenticator.region(), authenticator.clock().now());
-        let auth = parse_request_head(&mut parts, protocol, region, now)?;
-        self.service
-            .await_catch_up(Instant::now() + CALL_DURATION_MAX)
-            .await?;
+        let (auth, scope) = self.parse_head(&mut parts, protocol, forwarder)?;
+        let authenticator = scope
+            .as_ref()
+            .map_or(&self.authenticator, OtherScope::authenticator);
+        let deadline = Instant::now() + CALL_DURATION_MAX;
+        self.service.await_catch_up(deadline).await?;
         // Look up the key before reading the body, so that a client without a valid access key id cannot use
         // the memory for authenticated bodies.
-        let mut key = match authenticator
-            .find_key(&auth, Instant::now() + CALL_DURATION_MAX)
-            .await
-        {
+        let mut key = match authenticator.find_key(&auth, deadline).await {
             Err(Refusal::UnknownClient) => {
                 let arrival = (request_id, from, is_secure);
                 Box::pin(self.record_deactivated_key(arrival, (authenticator, &auth), parts, body)).await;
@@ -194,17 +196,15 @@ impl AwsApi {
             }
             key => key?,
         };
-        let body = self.read_body(&parts.headers, body, &mut key).await?;
+        let mut body = self.read_body(&parts.headers, body, &mut key).await?;
         let deadline = Instant::now() + CALL_DURATION_MAX;
         let authenticated = authenticator
-            .verify_caller(parts, body.bytes.clone(), &auth, key)
+            .verify_caller(parts, std::mem::take(&mut body.bytes), &auth, key)
             .await?;
         *is_authenticated = true;
-        if let Some((forwarder, region)) = self.forwarder.as_ref().zip(peer) {
-            let output = forwarder
-                .forward(region, &authenticated.signed, (from, is_secure))
-                .await;
-            return output.map(Outcome::Forwarded);
+        if let (Some(forwarder), Some(OtherScope::Peer(region))) = (forwarder, &scope) {
+            let forwarding = forwarder.forward(region, &authenticated.signed, (from, is_secure));
+            return Box::pin(forwarding).await.map(Outcome::Forwarded);
         }
         let Authenticated {
             caller,
@@ -218,50 +218,41 @@ impl AwsApi {
                 .context(caller, (from, is_secure), user_agent(&signed.parts.headers)),
             request_id,
             deadline,
+            read_at: timed_view.as_ref().map(|view| view.read_at),
             timed_view,
         };
-        match protocol {
-            AwsService::Kms => {
-                let answer = self.call_kms(&auth, incoming, &signed).await;
-                answer.map(Outcome::Local)
-            }
-            AwsService::Sts => {
-                let parsed = request::parameters(protocol, &signed.parts, &signed.body)?;
-                if parsed.action != sts::GET_CALLER_IDENTITY {
-                    let operation = sts_operation(&parsed.action)
-                        .ok_or_else(|| query::unknown_action(protocol, parsed.action.clone()))?;
-                    let request = SessionRequest::new(
-                        operation.0,
-                        Form::new(parsed.parameters),
-                        &incoming.context.caller,
-                    );
-                    let call = Ok(incoming.call(operation, None));
-                    let begin = async |call: Arc<Call<_>>, request: SessionRequest| {
-                        begin_session(&self.service, &call, &request.form).await
-                    };
-                    let session = handle_call(&self.service.audit, call, Ok(request), begin).await?;
-                    let xml = query::response(protocol, &parsed.action, &session, request_id);
-                    return Ok(Outcome::Local(Bytes::from_owner(Zeroizing::new(
-                        xml.into_bytes(),
-                    ))));
-                }
-                let call = Ok(incoming.call(GetCallerIdentity, None));
-                let execute = async |call: Arc<Call<_>>, ()| self.service.get_caller_identity(&call).await;
-                let checked = check_sts_parameters(&parsed.action, &Form::new(parsed.parameters));
-                let caller = handle_call(&self.service.audit, call, checked, execute).await?;
-                let identity = sts::caller_identity(&caller);
-                let identity = query::response(protocol, &parsed.action, &identity, request_id);
-                Ok(Outcome::Local(identity.into()))
-            }
-            AwsService::CloudTrail => {
-                let answer = self.look_up_events(incoming, &signed).await;
-                answer.map(Outcome::Local)
-            }
-            AwsService::Iam => {
-                let answer = self.call_iam(&auth, incoming, &signed).await;
-                answer.map(Outcome::Local)
-            }
-        }
+        let response = match protocol {
+            AwsService::Kms => self.start_kms(&auth, incoming, signed)?.await,
+            AwsService::Sts => Box::pin(self.call_sts(incoming, &signed)).await,
+            AwsService::Iam => Box::pin(self.call_iam(&auth, incoming, &signed)).await,
+            AwsService::CloudTrail => Box::pin(self.look_up_events(incoming, &signed)).await,
+        };
+        response.map(Outcome::Local)
+    }
+
+    /// Parses the head of a request. Also returns the region that it is signed for, unless that is this one.
+    fn parse_head(
+        &self,
+        parts: &mut Parts,
+        protocol: AwsService,
+        forwarder: Option<&RegionForwarder>,
+    ) -> Result<(AuthHeaders, Option<OtherScope>), Refusal> {
+        let own = &self.authenticator;
+        let now = own.clock().now();
+        let refusal = match parse_request_head(parts, protocol, own.region(), now) {
+            Ok(auth) => return Ok((auth, None)),
+            Err(refusal) => refusal,
+        };
+        let peer = forwarder.and_then(|forwarder| forwarder.peer_in_scope(own, &parts.headers, protocol));
+        let global = || {
+            self.global_iam_authenticator(&parts.headers, protocol)
+                .map(Box::new)
+        };
+        let scope = (peer.map(OtherScope::Peer))
+            .or_else(|| global().map(OtherScope::Global))
+            .ok_or(refusal)?;
+        let auth = parse_request_head(parts, protocol, scope.authenticator().region(), now)?;
+        Ok((auth, Some(scope)))
     }
 
     /// Returns an authenticator for an IAM request that is signed for `us-east-1` or for a paired region.
@@ -295,49 +286,15 @@ impl AwsApi {
         reading.await
     }
 
-    /// Runs an IAM operation and returns its XML response.
-    async fn call_iam(
+    /// Decodes a KMS request and returns the future that runs it.
+    fn start_kms(
         &self,
         auth: &AuthHeaders,
         mut incoming: AuthenticatedRequest<'_>,
-        signed: &Signed,
-    ) -> Result<Bytes, Refusal> {
-        let parsed = request::parameters(AwsService::Iam, &signed.parts, &signed.body)?;
-        let request_id = incoming.request_id;
-        let operation = IamOperation::named(&parsed.action)
-            .ok_or_else(|| query::unknown_action(AwsService::Iam, parsed.action.clone()))?;
-        let invocation = signed.parts.headers.get(REQUEST_ID_HEADER);
-        let invocation = RequestId::from_header(invocation.map(HeaderValue::as_bytes));
-        let invocation = invocation.map_err(OperationError::from)?;
-        if operation.is_change {
-            incoming.timed_view = None;
-            let account = incoming.context.caller.principal().account();
-            let now = self.authenticator.clock().now();
-            self.replays
-                .admit(auth, account, invocation.as_ref().map(RequestId::as_str), now)?;
-        }
-        let call = Ok(incoming.call(operation, invocation));
-        let execute = async |call, form| Iam::execute(Arc::clone(&self.service), call, form).await;
-        let output = handle_call(
-            &self.service.audit,
-            call,
-            Ok(Form::new(parsed.parameters)),
-            execute,
-        )
-        .await?;
-        let xml = query::response(AwsService::Iam, &parsed.action, &output, request_id);
-        // Zeroize the response after sending, because it may contain the secret of a new access key.
-        Ok(Bytes::from_owner(Zeroizing::new(xml.into_bytes())))
-    }
-
-    async fn call_kms(
-        &self,
-        auth: &AuthHeaders,
-        mut incoming: AuthenticatedRequest<'_>,
-        signed: &Signed,
-    ) -> Result<Bytes, Refusal> {
+        signed: Signed,
+    ) -> Result<PendingResponse<'_>, Refusal> {
         let operation = request::operation(&signed.parts.headers)?;
-        let invocation = signed.parts.headers.get(REQUEST_ID_HEADER);
+        let invocation = signed.parts.headers.get(&request::INVOCATION_ID);
         let is_change = kms::is_change(operation);
         let account = incoming.context.caller.principal().account();
         if is_change {
@@ -354,9 +311,11 @@ impl AwsApi {
             self.replays
                 .admit(auth, account, request_id.map(RequestId::as_str), now)?;
         }
-        let answer = kms::execute(&self.service, operation, call, &signed.body).await?;
-        // The response may contain plaintext. It is zeroized after the connection has sent it.
-        Ok(Bytes::from_owner(answer))
+        let service = &*self.service;
+        match batch::named(&signed.parts.headers) {
+            Some(name) => Ok(async move { batch::execute(service, name, call, &signed.body).await }.boxed()),
+            None => kms::start(service, operation, call, &signed.body),
+        }
     }
 }
 
@@ -367,12 +326,15 @@ pub(super) struct AuthenticatedRequest<'a> {
     request_id: &'a str,
     deadline: Instant,
     timed_view: Option<TimedView>,
+    /// When `timed_view` was read. A change keeps this, but not the view.
+    read_at: Option<Instant>,
 }
 
 impl AuthenticatedRequest<'_> {
     pub(super) fn call<A: Copy + Into<Action>>(self, action: A, request_id: Option<RequestId>) -> Call<A> {
         let mut call = Call::new(action, self.context, request_id, self.deadline);
         call.timed_view = self.timed_view;
+        call.read_at = self.read_at;
         call.response_id = Some(self.request_id.to_owned());
         call
     }
@@ -387,7 +349,9 @@ fn user_agent(headers: &HeaderMap) -> Option<&str> {
 /// This is the invocation id that AWS SDKs send with a request and its retries. Clients rely on it being a
 /// UUID, so a new one is generated if the header is missing or has another format.
 fn request_id_of(headers: &HeaderMap) -> String {
-    let given = headers.get(REQUEST_ID_HEADER).and_then(|id| id.to_str().ok());
+    let given = headers
+        .get(&request::INVOCATION_ID)
+        .and_then(|id| id.to_str().ok());
     let given = given.filter(|id| uuid::Uuid::parse_str(id).is_ok());
     given.map_or_else(|| uuid::Uuid::new_v4().to_string(), str::to_owned)
 }
@@ -447,12 +411,12 @@ fn error_response(refusal: &Refusal, protocol: AwsService, request_id: &str) -> 
         }
         AwsService::Sts | AwsService::Iam => {
             let error = refusal.to_query_error();
-            let body = query::error(protocol, &error, request_id).into_bytes();
+            let body = query::error(protocol, &error, request_id).into();
             (error, body)
         }
     };
     tracing::debug!(code = error.code, request_id, "rejected a request");
-    response(error.status, protocol, request_id, body.into())
+    response(error.status, protocol, request_id, body)
 }
 
 #[cfg(test)]

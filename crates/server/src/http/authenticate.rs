@@ -4,7 +4,7 @@
 //! deleted before the request arrived is therefore rejected on every node.
 
 use super::refusal::Refusal;
-use super::sigv4::{self, AuthHeaders, KeyScope, MalformedSecret, Signed, SigningKeys};
+use super::sigv4::{self, AuthHeaders, KeyScope, MalformedSecret, Signed, SigningKey, SigningKeys};
 use crate::clock::Clock;
 use crate::errors::OperationError;
 use crate::keyring::Keyring;
@@ -17,7 +17,6 @@ use kms_domain::model::identity::{AccessKey, AccessKeyStatus, AccountStatus};
 use kms_domain::vocabulary::RegionName;
 use kms_domain::{KmsError, State};
 use kms_raft::Node;
-use scratchstack_aws_signature::KSigningKey;
 use std::sync::Arc;
 use tokio::time::Instant;
 
@@ -32,7 +31,7 @@ pub(crate) struct Authenticator {
 
 /// The access key that a request names, before the signature has been verified.
 pub(crate) struct UnverifiedKey {
-    signing_key: KSigningKey,
+    signing_key: Arc<SigningKey>,
     caller: Caller,
     timed_view: Option<TimedView>,
 }
@@ -148,7 +147,7 @@ impl Authenticator {
         key: UnverifiedKey,
     ) -> Result<Authenticated, Refusal> {
         let now = self.clock.now();
-        let signed = sigv4::verify(parts, body, auth, &self.region, key.signing_key, now).await?;
+        let signed = sigv4::verify(parts, body, auth, &self.region, &key.signing_key, now).await?;
         Ok(Authenticated {
             caller: key.caller,
             signed,
@@ -161,7 +160,7 @@ impl Authenticator {
         auth: &AuthHeaders,
         revision: u64,
         open: impl FnOnce() -> Result<SecretBytes, OperationError>,
-    ) -> Result<KSigningKey, OperationError> {
+    ) -> Result<Arc<SigningKey>, OperationError> {
         let scope = KeyScope {
             access_key: auth.access_key,
             revision,

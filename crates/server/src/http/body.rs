@@ -2,8 +2,10 @@
 
 use super::body_memory::{BodyMemory, Reservation};
 use super::refusal::Refusal;
+use super::secret_buffer::SecretBuffer;
 use crate::errors::OperationError;
 use bytes::Bytes;
+use futures_util::FutureExt;
 use http::HeaderMap;
 use http::header::CONTENT_LENGTH;
 use http_body::Body;
@@ -11,7 +13,6 @@ use http_body_util::BodyExt;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
-use zeroize::Zeroizing;
 
 /// The memory for the bodies of all signed requests together.
 const ALL_BODIES_BYTES_MAX: usize = 64 << 20;
@@ -31,7 +32,7 @@ pub(crate) struct BodyLimits {
 }
 
 /// A complete body, which holds its memory reservation until it is dropped. It may contain plaintext, so it
-/// is zeroized.
+/// is either still in the connection's own buffer, or a copy that is zeroized.
 pub(crate) struct ReadBody {
     pub(crate) bytes: Bytes,
     _reservation: Reservation,
@@ -71,29 +72,34 @@ impl BodyLimits {
         if announced > self.bytes_max {
             return Err(Refusal::TooLarge);
         }
-        let reservation = self
+        let mut reservation = self
             .memory
             .reserve(announced.max(BODY_BYTES_MIN))
             .ok_or_else(|| {
                 let text = "the node's memory for request bodies is full; try again";
                 OperationError::Throttled(text.to_owned())
             })?;
+        let mut reading = pin!(read_within(announced, body));
+        // Most bodies arrive with their headers, and then need neither a timer nor eviction.
+        if let Some(read) = reading.as_mut().now_or_never() {
+            return complete(read?, reservation);
+        }
+        let evicted = reservation.allow_eviction();
         tokio::select! {
-            // Poll the body first. Most bodies arrive with their headers, and then no timer is needed.
             biased;
-            read = read_within(announced, body) => complete(read?, reservation),
+            read = reading => complete(read?, reservation),
             () = tokio::time::sleep(self.time_max) => Err(Refusal::TooSlow),
-            () = reservation.evicted() => Err(Refusal::TooSlow),
+            () = evicted.cancelled() => Err(Refusal::TooSlow),
         }
     }
 }
 
 /// Reads a body of at most `announced` bytes.
-async fn read_within<B>(announced: usize, body: B) -> Result<Zeroizing<Vec<u8>>, Refusal>
+async fn read_within<B>(announced: usize, body: B) -> Result<Bytes, Refusal>
 where
     B: Body<Data = Bytes>,
 {
-    let mut bytes = Zeroizing::new(Vec::with_capacity(announced));
+    let mut bytes = SecretBuffer::default();
     let mut body = pin!(body);
     while let Some(frame) = body.frame().await {
         let broken = |_| Refusal::Serialization("The request body is incomplete.".to_owned());
@@ -104,18 +110,25 @@ where
         if bytes.len() + data.len() > announced {
             return Err(Refusal::TooLarge);
         }
-        bytes.extend_from_slice(&data);
+        if bytes.len() == 0 {
+            // A body that arrives in one piece needs no copy.
+            if body.is_end_stream() {
+                return Ok(data);
+            }
+            bytes = SecretBuffer::with_capacity(announced);
+        }
+        bytes.append(&data);
     }
-    Ok(bytes)
+    Ok(bytes.into())
 }
 
 /// Marks a body as complete, unless it was evicted just as it finished arriving.
-fn complete(bytes: Zeroizing<Vec<u8>>, mut reservation: Reservation) -> Result<ReadBody, Refusal> {
+fn complete(bytes: Bytes, mut reservation: Reservation) -> Result<ReadBody, Refusal> {
     if !reservation.complete() {
         return Err(Refusal::TooSlow);
     }
     Ok(ReadBody {
-        bytes: Bytes::from_owner(bytes),
+        bytes,
         _reservation: reservation,
     })
 }
@@ -186,6 +199,20 @@ mod tests {
             limits(9).read(&HeaderMap::new(), body()).await.err(),
             Some(Refusal::TooLarge)
         );
+    }
+
+    #[tokio::test]
+    async fn body_that_arrives_late_and_in_pieces_is_joined() {
+        let (sender, body) = streamed_body();
+        let send = async move {
+            for piece in ["", "012", "3"] {
+                tokio::task::yield_now().await;
+                sender.send(Ok(Frame::data(piece.into()))).await.unwrap();
+            }
+        };
+        let (limits, headers) = (BodyLimits::new(10, Duration::from_secs(60)), announcing("4"));
+        let (read, ()) = tokio::join!(limits.read(&headers, body), send);
+        assert_eq!(read.ok().unwrap().bytes, "0123");
     }
 
     #[tokio::test]

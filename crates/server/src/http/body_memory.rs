@@ -27,10 +27,9 @@ struct Arriving {
 
 /// The memory reserved for one body. Dropping it frees the memory.
 pub(super) struct Reservation {
-    number: u64,
     bytes: usize,
-    is_complete: bool,
-    evicted: CancellationToken,
+    /// The body's key in [`Usage::arriving`], unless the body is protected from eviction.
+    arrival: Option<u64>,
     memory: Arc<BodyMemory>,
 }
 
@@ -51,20 +50,10 @@ impl BodyMemory {
             usage.bytes -= oldest.bytes;
             oldest.evicted.cancel();
         }
-        let (number, evicted) = (usage.next, CancellationToken::new());
-        usage.next += 1;
         usage.bytes += bytes;
-        let arriving = Arriving {
-            bytes,
-            evicted: evicted.clone(),
-        };
-        usage.arriving.insert(number, arriving);
-        drop(usage);
         Some(Reservation {
-            number,
             bytes,
-            is_complete: false,
-            evicted,
+            arrival: None,
             memory: Arc::clone(self),
         })
     }
@@ -75,26 +64,35 @@ impl BodyMemory {
 }
 
 impl Reservation {
-    /// Resolves when this body is evicted.
-    pub(super) async fn evicted(&self) {
-        self.evicted.cancelled().await;
+    /// Lets newer bodies evict this one. Call it before waiting for the rest of the body. The returned token
+    /// is cancelled on eviction.
+    pub(super) fn allow_eviction(&mut self) -> CancellationToken {
+        let evicted = CancellationToken::new();
+        let arriving = Arriving {
+            bytes: self.bytes,
+            evicted: evicted.clone(),
+        };
+        let mut usage = self.memory.usage();
+        let number = usage.next;
+        usage.next += 1;
+        usage.arriving.insert(number, arriving);
+        self.arrival = Some(number);
+        evicted
     }
 
     /// Marks the body as complete, which protects it from eviction. Returns false if it was already evicted.
     pub(super) fn complete(&mut self) -> bool {
-        if self.memory.usage().arriving.remove(&self.number).is_some() {
-            self.is_complete = true;
-        }
-        self.is_complete
+        self.arrival
+            .take_if(|number| self.memory.usage().arriving.remove(number).is_some());
+        self.arrival.is_none()
     }
 }
 
 impl Drop for Reservation {
     fn drop(&mut self) {
-        let mut usage = self.memory.usage();
         // The memory of an evicted body was freed at eviction.
-        if usage.arriving.remove(&self.number).is_some() || self.is_complete {
-            usage.bytes -= self.bytes;
+        if self.complete() {
+            self.memory.usage().bytes -= self.bytes;
         }
     }
 }
@@ -103,19 +101,25 @@ impl Drop for Reservation {
 mod tests {
     use super::*;
 
+    fn incomplete(memory: &Arc<BodyMemory>, bytes: usize) -> (Reservation, CancellationToken) {
+        let mut reservation = memory.reserve(bytes).unwrap();
+        let evicted = reservation.allow_eviction();
+        (reservation, evicted)
+    }
+
     #[test]
     fn oldest_incomplete_body_is_evicted_when_memory_is_full() {
         let memory = BodyMemory::new(10);
-        let mut first = memory.reserve(4).unwrap();
-        let mut second = memory.reserve(4).unwrap();
-        let third = memory.reserve(4).unwrap();
-        assert!(first.evicted.is_cancelled() && !second.evicted.is_cancelled());
+        let (mut first, first_evicted) = incomplete(&memory, 4);
+        let (mut second, second_evicted) = incomplete(&memory, 4);
+        let (third, third_evicted) = incomplete(&memory, 4);
+        assert!(first_evicted.is_cancelled() && !second_evicted.is_cancelled());
         assert!(!first.complete() && second.complete());
         drop(first);
         assert_eq!(memory.usage().bytes, 8);
         // The second body is older than the third, but it is complete and cannot be evicted.
-        let fourth = memory.reserve(4).unwrap();
-        assert!(third.evicted.is_cancelled() && !second.evicted.is_cancelled());
+        let fourth = incomplete(&memory, 4);
+        assert!(third_evicted.is_cancelled() && !second_evicted.is_cancelled());
         drop((second, third, fourth));
         assert_eq!(memory.usage().bytes, 0);
         assert!(memory.usage().arriving.is_empty());
@@ -124,8 +128,7 @@ mod tests {
     #[test]
     fn reservation_fails_while_complete_bodies_fill_the_memory() {
         let memory = BodyMemory::new(10);
-        let mut whole = memory.reserve(10).unwrap();
-        assert!(whole.complete());
+        let whole = memory.reserve(10).unwrap();
         assert!(memory.reserve(1).is_none());
         drop(whole);
         assert!(memory.reserve(10).is_some());

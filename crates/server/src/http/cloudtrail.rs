@@ -223,7 +223,7 @@ fn time_of(seconds: f64, nanos: i32) -> Timestamp {
 }
 
 /// Converts a record to the event that `account` may see. For a caller from another account, it shows only
-/// the account and the principal id, and omits the authorization details.
+/// the account and the principal id, and omits the authorization details but not the item count of a batch.
 fn event_for_account(line: &TrailLine, account: AccountId) -> LookupEvent {
     let mut event: Event<'_> = serde_json::from_str(&line.text).unwrap_or_default();
     let is_own = event.recipient_account_id == account.to_string();
@@ -238,6 +238,16 @@ fn event_for_account(line: &TrailLine, account: AccountId) -> LookupEvent {
         });
         let mut record: serde_json::Map<_, _> = serde_json::from_str(&text).unwrap_or_default();
         record.retain(|member, _| !matches!(member.as_str(), "additionalEventData" | "chain"));
+        if let Some(count) = event
+            .additional_event_data
+            .as_ref()
+            .and_then(|data| data.item_count)
+        {
+            record.insert(
+                "additionalEventData".to_owned(),
+                serde_json::json!({"itemCount": count}),
+            );
+        }
         record.insert("userIdentity".to_owned(), serde_json::json!(event.user_identity));
         record.insert("recipientAccountId".to_owned(), account.to_string().into());
         // Records of earlier releases have one id for both accounts.

@@ -74,8 +74,8 @@ impl Protocols {
         let header_bytes_max = usize::try_from(limits.header_bytes_max).unwrap_or(usize::MAX);
         builder
             .http1()
-            .timer(TokioTimer::new())
-            .header_read_timeout(limits.http_idle())
+            // The idle timeout includes the time for the next request's headers, so hyper needs no timer.
+            .header_read_timeout(None)
             .max_buf_size(header_bytes_max.max(BUFFER_BYTES_MIN));
         builder
             .http2()
@@ -108,19 +108,19 @@ impl Protocols {
         S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
     {
         let activity = Arc::new(Activity::start(self.header_time, self.idle_time));
-        let open = Arc::new(open);
+        let shared = Arc::new(Shared { api, open, stop });
         let service = {
-            let (activity, open, stop) = (Arc::clone(&activity), Arc::clone(&open), stop.clone());
+            let (activity, shared) = (Arc::clone(&activity), Arc::clone(&shared));
             service_fn(move |request: Request<Incoming>| {
                 let in_flight = InFlight::start(&activity);
-                let (api, open, stop) = (Arc::clone(&api), Arc::clone(&open), stop.clone());
+                let shared = Arc::clone(&shared);
                 let is_http1 = request.version() < Version::HTTP_2;
                 async move {
-                    let mut handled = api.handle(request, from).await;
+                    let mut handled = shared.api.handle(request, from).await;
                     if handled.is_authenticated {
-                        open.mark_authenticated();
+                        shared.open.mark_authenticated();
                     }
-                    if is_http1 && stop.is_cancelled() {
+                    if is_http1 && shared.stop.is_cancelled() {
                         let headers = handled.response.headers_mut();
                         headers.insert(CONNECTION, HeaderValue::from_static("close"));
                     }
@@ -133,9 +133,9 @@ impl Protocols {
         // `FuturesUnordered` polls this future only when it has been woken, instead of once for every packet.
         let mut interruption = FuturesUnordered::from_iter([async {
             tokio::select! {
-                () = open.evicted() => Interruption::Immediate,
+                () = shared.open.evicted() => Interruption::Immediate,
                 () = activity.idle_timeout() => Interruption::Graceful,
-                () = stop.cancelled().then(|()| tokio::time::sleep(DRAIN_DELAY)) => Interruption::Graceful,
+                () = shared.stop.cancelled().then(|()| tokio::time::sleep(DRAIN_DELAY)) => Interruption::Graceful,
             }
         }]);
         tokio::select! {
@@ -152,6 +152,13 @@ impl Protocols {
             () = activity.quiet_for(SHUTDOWN_GRACE) => {}
         }
     }
+}
+
+/// What the requests of one connection share.
+struct Shared<A> {
+    api: Arc<A>,
+    open: OpenConnection,
+    stop: CancellationToken,
 }
 
 /// How the server closes a connection.

@@ -7,6 +7,7 @@ use crate::config::{Config, Console, Origin};
 use bytes::Bytes;
 use flate2::Compression;
 use flate2::write::GzEncoder;
+use futures_util::future::Either;
 use http::header::{ACCEPT, ACCEPT_ENCODING, ALLOW, CONTENT_ENCODING, CONTENT_TYPE, HOST, LOCATION, ORIGIN};
 use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, Response, StatusCode};
 use http_body_util::Full;
@@ -15,6 +16,7 @@ use kms_console::{Assets, Site, is_own_host, security_headers};
 use serde_json::json;
 use std::borrow::Cow;
 use std::collections::BTreeMap;
+use std::future::ready;
 use std::io::Write;
 use std::net::SocketAddr;
 use std::sync::{Mutex, PoisonError};
@@ -39,13 +41,17 @@ impl<A> WithConsole<A> {
 }
 
 impl<A: RequestHandler> RequestHandler for WithConsole<A> {
-    async fn handle(&self, request: Request<Incoming>, from: SocketAddr) -> HandledRequest {
+    fn handle(
+        &self,
+        request: Request<Incoming>,
+        from: SocketAddr,
+    ) -> impl Future<Output = HandledRequest> + Send {
         match &self.console {
-            Some(console) if is_for_console(&request) => HandledRequest {
+            Some(console) if is_for_console(&request) => Either::Left(ready(HandledRequest {
                 response: console.respond(&request),
                 is_authenticated: false,
-            },
-            _ => self.api.handle(request, from).await,
+            })),
+            _ => Either::Right(self.api.handle(request, from)),
         }
     }
 }

@@ -59,7 +59,6 @@ impl RegionForwarder {
         headers: &HeaderMap,
         protocol: AwsService,
     ) -> Option<Arc<PeerRegion>> {
-        // Most requests are for this region, and cost only this comparison.
         let region = scope_region(headers).filter(|region| *region != own.region().as_str())?;
         let region: RegionName = region.parse().ok().filter(|_| protocol == AwsService::Kms)?;
         if !own.is_paired_with(&region) {

@@ -2,63 +2,54 @@
 
 use super::json::{self, ReadError, Shape};
 use super::refusal::Refusal;
-use crate::audit::{Audit, AuditPayload};
 use crate::errors::OperationError;
-use crate::service::handler::handle_call;
-use crate::service::operation_metrics::OperationMetrics;
-use crate::service::{Call, Members, Service};
+use crate::service::handler::KmsRequest;
+use crate::service::{Call, Service};
+use bytes::Bytes;
+use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
 use kms_domain::{KmsError, Operation};
 use kms_proto::kms::v1;
-use std::future::Future;
-use std::sync::{Arc, LazyLock};
-use zeroize::Zeroizing;
 
-/// Decodes a request, runs `operation` and encodes its response, which may contain plaintext.
-async fn execute_typed<Q, R, F>(
-    (measures, audit): (&OperationMetrics, &Audit),
+/// A running operation, which yields its encoded response.
+pub(super) type PendingResponse<'s> = BoxFuture<'s, Result<Bytes, Refusal>>;
+
+/// Separates a request that is invalid, which is audited, from a body that is no request at all.
+pub(super) fn readable<Q>(read: Result<Q, ReadError>) -> Result<Result<Q, OperationError>, Refusal> {
+    match read {
+        Ok(request) => Ok(Ok(request)),
+        Err(ReadError::Validation(text)) => Ok(Err(KmsError::Validation(text).into())),
+        Err(ReadError::Serialization(text)) => Err(Refusal::Serialization(text)),
+    }
+}
+
+fn start_typed<'s, Q>(
+    service: &'s Service,
     call: Result<Call, OperationError>,
     body: &[u8],
-    operation: impl FnOnce(Arc<Call>, Q) -> F,
-) -> Result<Zeroizing<Vec<u8>>, Refusal>
+) -> Result<PendingResponse<'s>, Refusal>
 where
-    Q: Shape + Members + AuditPayload + Sync,
-    R: Shape + AuditPayload,
-    F: Future<Output = Result<R, OperationError>>,
+    Q: Shape + KmsRequest<Response: Shape + 'static> + 'static,
 {
-    let request = match json::read(body) {
-        Ok(request) => Ok(request),
-        Err(ReadError::Validation(text)) => Err(OperationError::Kms(KmsError::Validation(text))),
-        Err(ReadError::Serialization(text)) => return Err(Refusal::Serialization(text)),
-    };
-    let call = match &request {
-        Ok(request) => call.map(|call| call.with_request(request)),
-        Err(_) => call,
-    };
-    let answer = measures
-        .count(handle_call(audit, call, request, operation))
-        .await?;
-    Ok(json::write(&answer))
+    let running = Q::handle(service, call, readable(json::read(body))?);
+    Ok(running.map(|response| Ok(json::write(&response?))).boxed())
 }
 
 macro_rules! operations {
     ($($method:ident $name:ident $kind:ident $request:ident -> $response:ident;)+) => {
-        /// Runs an authenticated KMS request.
+        /// Decodes an authenticated KMS request and returns the future that runs it. The future does not borrow
+        /// `body`, so the caller can free the request before it waits.
         ///
         /// # Errors
-        /// If the body is not a valid request, or the operation fails.
-        pub(crate) async fn execute(
-            service: &Service,
+        /// If the body is malformed.
+        pub(super) fn start<'s>(
+            service: &'s Service,
             operation: Operation,
             call: Result<Call, OperationError>,
             body: &[u8],
-        ) -> Result<Zeroizing<Vec<u8>>, Refusal> {
+        ) -> Result<PendingResponse<'s>, Refusal> {
             match operation {
-                $(Operation::$name => {
-                    static MEASURES: LazyLock<OperationMetrics> = LazyLock::new(|| OperationMetrics::of(Operation::$name.as_str()));
-                    let handler = async |call: Arc<Call>, request: v1::$request| service.$method(&call, request).await;
-                    // Boxed, or every call's future would be as large as that of the largest operation.
-                    Box::pin(execute_typed((&MEASURES, &service.audit), call, body, handler)).await
-                })+
+                $(Operation::$name => start_typed::<v1::$request>(service, call, body),)+
             }
         }
 

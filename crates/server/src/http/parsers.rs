@@ -1,5 +1,7 @@
 //! Exposes this listener's parsers to kms-fuzz, which could otherwise reach them only through a running node.
 
+pub use super::batch::batch_items;
+
 use super::json::{self, Shape};
 use super::{query, request, sigv4, sts};
 use http::HeaderMap;

@@ -1,15 +1,19 @@
 //! Classifies and validates a request by its request line and headers.
 
-use super::query;
 use super::refusal::Refusal;
 use super::sigv4::{AwsService, scope_service};
+use super::{batch, query};
+use crate::service::call::REQUEST_ID_HEADER;
 use http::header::{CONTENT_TYPE, HOST};
 use http::request::Parts;
-use http::{HeaderMap, HeaderValue, Method};
+use http::{HeaderMap, HeaderName, HeaderValue, Method};
 use kms_domain::Operation;
 use zeroize::Zeroizing;
 
-const TARGET: &str = "x-amz-target";
+/// The header in which SDKs send the same id with a request and its retries.
+pub(super) static INVOCATION_ID: HeaderName = HeaderName::from_static(REQUEST_ID_HEADER);
+
+static TARGET: HeaderName = HeaderName::from_static("x-amz-target");
 const TARGET_PREFIX: &str = "TrentService.";
 const FORM: &str = "application/x-www-form-urlencoded";
 
@@ -21,7 +25,7 @@ pub(crate) fn protocol(headers: &HeaderMap, query: Option<&str>) -> AwsService {
         media_type.trim_ascii().eq_ignore_ascii_case(FORM.as_bytes())
     });
     let has_action = query.is_some_and(|query| query.split('&').any(|pair| pair.starts_with("Action=")));
-    match (is_form || has_action) && !headers.contains_key(TARGET) {
+    match (is_form || has_action) && !headers.contains_key(&TARGET) {
         true if scope_service(headers) == Some(AwsService::Iam.as_str()) => AwsService::Iam,
         true => AwsService::Sts,
         false if is_cloudtrail(headers) => AwsService::CloudTrail,
@@ -30,7 +34,10 @@ pub(crate) fn protocol(headers: &HeaderMap, query: Option<&str>) -> AwsService {
 }
 
 fn is_cloudtrail(headers: &HeaderMap) -> bool {
-    let target = headers.get(TARGET).map(HeaderValue::as_bytes).unwrap_or_default();
+    let target = headers
+        .get(&TARGET)
+        .map(HeaderValue::as_bytes)
+        .unwrap_or_default();
     target
         .strip_prefix(b"com.amazonaws.cloudtrail.v20131101.")
         .unwrap_or(target)
@@ -39,7 +46,7 @@ fn is_cloudtrail(headers: &HeaderMap) -> bool {
 
 /// Returns the CloudTrail operation that X-Amz-Target names.
 pub(crate) fn cloudtrail_operation(headers: &HeaderMap) -> Option<&str> {
-    let target = headers.get(TARGET)?.to_str().ok()?;
+    let target = headers.get(&TARGET)?.to_str().ok()?;
     target.rsplit_once('.').map(|(_, name)| name)
 }
 
@@ -112,17 +119,17 @@ pub(crate) fn fill_host_header(parts: &mut Parts) -> Result<(), Refusal> {
     }
 }
 
-/// Returns the KMS operation that X-Amz-Target names.
+/// Returns the KMS operation that X-Amz-Target names. For a batch, that is the operation of its items.
 ///
 /// # Errors
 /// If the header is missing, or the service model has no such operation.
 pub(crate) fn operation(headers: &HeaderMap) -> Result<Operation, Refusal> {
-    let target = headers.get(TARGET).ok_or(Refusal::NoOperation)?;
+    let target = headers.get(&TARGET).ok_or(Refusal::NoOperation)?;
     let name = target
         .to_str()
         .ok()
         .and_then(|text| text.strip_prefix(TARGET_PREFIX));
-    name.and_then(|name| name.parse().ok())
+    name.and_then(|name| name.parse().ok().or_else(|| batch::item_operation(name)))
         .ok_or(Refusal::UnknownOperation)
 }
 
@@ -148,7 +155,10 @@ mod tests {
             of(&[("content-type", "Application/X-WWW-Form-Urlencoded")]),
             AwsService::Sts
         );
-        assert_eq!(of(&[form, (TARGET, "TrentService.Encrypt")]), AwsService::Kms);
+        assert_eq!(
+            of(&[form, (TARGET.as_str(), "TrentService.Encrypt")]),
+            AwsService::Kms
+        );
         assert_eq!(
             of(&[("content-type", "application/x-amz-json-1.1")]),
             AwsService::Kms
@@ -206,7 +216,7 @@ mod tests {
 
     #[test]
     fn target_must_name_an_operation_exactly() {
-        let of = |target| operation(&parts("POST", "/", &[(TARGET, target)]).headers);
+        let of = |target| operation(&parts("POST", "/", &[(TARGET.as_str(), target)]).headers);
         assert_eq!(of("TrentService.Encrypt"), Ok(Operation::Encrypt));
         assert_eq!(of("TrentService.CreateGrant"), Ok(Operation::CreateGrant));
         for unknown in [

@@ -37,7 +37,7 @@ mod verify;
 pub(crate) use auth_headers::{AuthHeaders, parse_auth_headers, scope_region, scope_service};
 pub(crate) use presented_request::PresentedRequest;
 pub(crate) use replays::ReplayGuard;
-pub(crate) use signing_keys::{KeyScope, MalformedSecret, SigningKeys};
+pub(crate) use signing_keys::{KeyScope, MalformedSecret, SigningKey, SigningKeys};
 pub(crate) use verify::{Signed, verify};
 
 /// The AWS service that a request is for, as named in its credential scope.

@@ -69,6 +69,7 @@ impl AwsApi {
             request_id,
             deadline: Instant::now() + CALL_DURATION_MAX,
             timed_view: None,
+            read_at: None,
         };
         let refuse = async |_, _| Err::<(), OperationError>(KmsError::AccessKeyEnded.into());
         drop(

@@ -6,6 +6,7 @@ use crate::http::failed_tokens::REJECTION_DELAY;
 use crate::http::query;
 use crate::http::refusal::Refusal;
 use crate::http::request;
+use crate::http::secret_buffer::SecretBuffer;
 use crate::http::sigv4::AwsService;
 use crate::iam::{Form, SessionRequest, WITH_WEB_IDENTITY, begin_session, check_sts_parameters, role_arn};
 use crate::service::Call;
@@ -20,7 +21,6 @@ use kms_domain::vocabulary::AccountId;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use tokio::time::Instant;
-use zeroize::Zeroizing;
 
 impl AwsApi {
     /// Handles an unsigned STS request.
@@ -76,7 +76,7 @@ impl AwsApi {
             tokio::time::sleep(REJECTION_DELAY).await;
         }
         let xml = query::response(AwsService::Sts, &parsed.action, &session?, request_id);
-        Ok(Bytes::from_owner(Zeroizing::new(xml.into_bytes())))
+        Ok(SecretBuffer::from(xml).into())
     }
 }
 

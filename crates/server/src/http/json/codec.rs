@@ -6,12 +6,21 @@
 //! one are the same. All other validation belongs to the operations.
 
 use super::value::{Json, Members};
+use crate::http::secret_buffer::SecretBuffer;
 use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
 use prost::Message;
 use prost_types::Timestamp;
 use std::borrow::Cow;
 use std::collections::BTreeMap;
+use std::sync::LazyLock;
+
+/// Standard base64 with padding, using vector instructions where the library has them.
+#[cfg(any(target_arch = "x86_64", target_arch = "aarch64"))]
+static BASE64: LazyLock<base64::engine::Simd> =
+    LazyLock::new(|| base64::engine::Simd::standard(base64::engine::general_purpose::PAD));
+#[cfg(not(any(target_arch = "x86_64", target_arch = "aarch64")))]
+static BASE64: LazyLock<base64::engine::GeneralPurpose> =
+    LazyLock::new(|| base64::engine::general_purpose::STANDARD);
 
 /// The most missing members that an error message lists. The message still gives the total.
 const ABSENT_REPORTED_MAX: usize = 10;
@@ -27,7 +36,7 @@ pub(super) const NOT_IN_THE_MODEL: &str = "-";
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct WrongType(pub(super) String);
 
-fn wrong_type<T>(found: &Json<'_>, expected: &str) -> Result<T, WrongType> {
+pub(super) fn wrong_type<T>(found: &Json<'_>, expected: &str) -> Result<T, WrongType> {
     Err(WrongType(match found {
         Json::List(_) => "Start of list found where not expected".to_owned(),
         Json::Object(_) => "Start of structure or map found where not expected.".to_owned(),
@@ -35,13 +44,13 @@ fn wrong_type<T>(found: &Json<'_>, expected: &str) -> Result<T, WrongType> {
     }))
 }
 
-/// Tracks the current path and the missing members while a request is decoded.
+/// Collects the missing members while a request is decoded.
 #[derive(Default)]
 pub(crate) struct Reader {
-    /// The current position, in the notation of validation messages: `tags.1.member.tagKey`.
-    path: String,
     absent: usize,
-    messages: Vec<String>,
+    /// The paths of the first missing members, in the notation of validation messages but with a leading dot:
+    /// `.tags.1.member.tagKey`.
+    paths: Vec<String>,
 }
 
 impl Reader {
@@ -56,71 +65,78 @@ impl Reader {
             NOT_IN_THE_MODEL => None,
             _ => given.remove(name).filter(|value| !matches!(value, Json::Null)),
         };
-        let here = self.path.len();
-        self.step_into(name);
+        let known = self.paths.len();
         if value.is_none() && (required || M::REQUIRED) {
             self.record_absent();
         }
         let member = M::read(value, self);
-        self.path.truncate(here);
+        if self.paths.len() > known {
+            self.prefix_paths(known, &member_step(name));
+        }
         member
     }
 
     fn element<V: Value>(&mut self, position: usize, value: Json<'_>) -> Result<V, WrongType> {
-        let here = self.path.len();
-        self.path.push_str(&format!(".{}.member", position + 1));
+        let known = self.paths.len();
         let element = V::from_json(value, self);
-        self.path.truncate(here);
-        element
-    }
-
-    fn step_into(&mut self, name: &str) {
-        if !self.path.is_empty() {
-            self.path.push('.');
+        if self.paths.len() > known {
+            self.prefix_paths(known, &format!(".{}.member", position + 1));
         }
-        let mut characters = name.chars();
-        self.path
-            .extend(characters.next().map(|first| first.to_ascii_lowercase()));
-        self.path.push_str(characters.as_str());
+        element
     }
 
     fn record_absent(&mut self) {
         self.absent += 1;
-        if self.messages.len() < ABSENT_REPORTED_MAX {
-            self.messages.push(format!(
-                "Value null at '{}' failed to satisfy constraint: Member must not be null",
-                self.path
-            ));
+        if self.paths.len() < ABSENT_REPORTED_MAX {
+            self.paths.push(String::new());
+        }
+    }
+
+    /// Paths are built from their end, on the way out, so that a valid request builds none.
+    fn prefix_paths(&mut self, first: usize, step: &str) {
+        for path in &mut self.paths[first..] {
+            path.insert_str(0, step);
         }
     }
 
     /// Returns the validation message, if any required member was missing.
     pub(super) fn validation_errors(&self) -> Option<String> {
         let plural = if self.absent == 1 { "" } else { "s" };
+        let message = |path: &String| {
+            let path = path.trim_start_matches('.');
+            format!("Value null at '{path}' failed to satisfy constraint: Member must not be null")
+        };
         (self.absent > 0).then(|| {
+            let messages: Vec<String> = self.paths.iter().map(message).collect();
             format!(
                 "{} validation error{plural} detected: {}",
                 self.absent,
-                self.messages.join("; ")
+                messages.join("; ")
             )
         })
     }
 }
 
+/// Converts `KeyId` to `.keyId`.
+fn member_step(name: &str) -> String {
+    let (first, rest) = name.split_at(1);
+    format!(".{}{rest}", first.to_ascii_lowercase())
+}
+
 /// Writes the members of one JSON object.
 pub(crate) struct ObjectWriter<'o> {
-    out: &'o mut Vec<u8>,
+    out: &'o mut SecretBuffer,
     first: bool,
 }
 
 impl<'o> ObjectWriter<'o> {
-    pub(super) fn begin(out: &'o mut Vec<u8>) -> Self {
-        out.push(b'{');
+    pub(super) fn begin(out: &'o mut SecretBuffer) -> Self {
+        out.append(b"{");
         Self { out, first: true }
     }
 
     pub(super) fn end(self) {
-        self.out.push(b'}');
+        self.out.append(b"}");
     }
 
     /// Writes a member unless it is absent. An empty list counts as absent unless `always` is set.
@@ -129,21 +145,23 @@ impl<'o> ObjectWriter<'o> {
             return;
         }
         if !std::mem::take(&mut self.first) {
-            self.out.push(b',');
+            self.out.append(b",");
         }
-        write_text(name, self.out);
-        self.out.push(b':');
+        // The names of members need no escapes.
+        self.out.append(b"\"");
+        self.out.append(name.as_bytes());
+        self.out.append(b"\":");
         member.write(self.out);
     }
 }
 
 /// A structure of AWS's service model, implemented by the matching protobuf message.
-pub(crate) trait Shape: Message + Sized {
+pub(crate) trait Shape: Message + Default {
     /// The protobuf field name and the AWS member name of each member, in field order.
     const MEMBERS: &'static [(&'static str, &'static str)];
 
-    /// Decodes the known members and ignores the others.
-    fn read_members(given: Members<'_>, reader: &mut Reader) -> Result<Self, WrongType>;
+    /// Removes the known members from `given` and decodes them.
+    fn read_members(given: &mut Members<'_>, reader: &mut Reader) -> Result<Self, WrongType>;
 
     /// Writes the members that are present.
     fn write_members(&self, writer: &mut ObjectWriter<'_>);
@@ -159,14 +177,14 @@ pub(crate) trait Member: Sized {
     fn is_present(&self) -> bool;
 
     /// Writes the member's value.
-    fn write(&self, out: &mut Vec<u8>);
+    fn write(&self, out: &mut SecretBuffer);
 }
 
 /// A type that can be decoded from and encoded as one JSON value.
 pub(crate) trait Value: Sized {
     fn from_json(value: Json<'_>, reader: &mut Reader) -> Result<Self, WrongType>;
 
-    fn to_json(&self, out: &mut Vec<u8>);
+    fn to_json(&self, out: &mut SecretBuffer);
 }
 
 impl<V: Value> Member for Option<V> {
@@ -178,7 +196,7 @@ impl<V: Value> Member for Option<V> {
         self.is_some()
     }
 
-    fn write(&self, out: &mut Vec<u8>) {
+    fn write(&self, out: &mut SecretBuffer) {
         if let Some(value) = self {
             value.to_json(out);
         }
@@ -199,7 +217,7 @@ macro_rules! always_meaningful {
                 true
             }
 
-            fn write(&self, out: &mut Vec<u8>) {
+            fn write(&self, out: &mut SecretBuffer) {
                 self.to_json(out);
             }
         })+
@@ -220,7 +238,7 @@ macro_rules! absent_when_empty {
                 !self.is_empty()
             }
 
-            fn write(&self, out: &mut Vec<u8>) {
+            fn write(&self, out: &mut SecretBuffer) {
                 self.to_json(out);
             }
         })+
@@ -237,7 +255,7 @@ impl Value for String {
         }
     }
 
-    fn to_json(&self, out: &mut Vec<u8>) {
+    fn to_json(&self, out: &mut SecretBuffer) {
         write_text(self, out);
     }
 }
@@ -245,21 +263,20 @@ impl Value for String {
 impl Value for Vec<u8> {
     fn from_json(value: Json<'_>, _: &mut Reader) -> Result<Self, WrongType> {
         match value {
-            Json::Text(text) => STANDARD
+            Json::Text(text) => BASE64
                 .decode(text.as_bytes())
                 .map_err(|_| WrongType("A blob is not valid base64.".to_owned())),
             other => wrong_type(&other, "a Blob"),
         }
     }
 
-    fn to_json(&self, out: &mut Vec<u8>) {
-        out.push(b'"');
-        let start = out.len();
+    fn to_json(&self, out: &mut SecretBuffer) {
+        out.append(b"\"");
         // Encode in place, because an intermediate String would be another copy of the plaintext.
-        out.resize(start + self.len().div_ceil(3) * 4, 0);
-        let written = STANDARD.encode_slice(self, &mut out[start..]);
-        debug_assert_eq!(written, Ok(out.len() - start));
-        out.push(b'"');
+        let length = self.len().div_ceil(3) * 4;
+        let written = BASE64.encode_slice(self, out.append_zeros(length));
+        debug_assert_eq!(written, Ok(length));
+        out.append(b"\"");
     }
 }
 
@@ -271,8 +288,8 @@ impl Value for bool {
         }
     }
 
-    fn to_json(&self, out: &mut Vec<u8>) {
-        out.extend_from_slice(if *self { b"true" } else { b"false" });
+    fn to_json(&self, out: &mut SecretBuffer) {
+        out.append(if *self { b"true" } else { b"false" });
     }
 }
 
@@ -285,8 +302,8 @@ impl Value for i32 {
         }
     }
 
-    fn to_json(&self, out: &mut Vec<u8>) {
-        out.extend_from_slice(self.to_string().as_bytes());
+    fn to_json(&self, out: &mut SecretBuffer) {
+        out.append(self.to_string().as_bytes());
     }
 }
 
@@ -308,7 +325,7 @@ impl Value for Timestamp {
         })
     }
 
-    fn to_json(&self, out: &mut Vec<u8>) {
+    fn to_json(&self, out: &mut SecretBuffer) {
         let milliseconds = self
             .seconds
             .saturating_mul(1_000)
@@ -318,7 +335,7 @@ impl Value for Timestamp {
             milliseconds.unsigned_abs() / 1_000,
             milliseconds.unsigned_abs() % 1_000,
         );
-        out.extend_from_slice(format!("{sign}{seconds}.{rest:03}").as_bytes());
+        out.append(format!("{sign}{seconds}.{rest:03}").as_bytes());
     }
 }
 
@@ -334,22 +351,22 @@ impl<V: Value> Value for Vec<V> {
         }
     }
 
-    fn to_json(&self, out: &mut Vec<u8>) {
-        out.push(b'[');
+    fn to_json(&self, out: &mut SecretBuffer) {
+        out.append(b"[");
         for (position, element) in self.iter().enumerate() {
             if position > 0 {
-                out.push(b',');
+                out.append(b",");
             }
             element.to_json(out);
         }
-        out.push(b']');
+        out.append(b"]");
     }
 }
 
 impl<V: Value> Value for BTreeMap<String, V> {
     fn from_json(value: Json<'_>, reader: &mut Reader) -> Result<Self, WrongType> {
         match value {
-            Json::Object(entries) => entries
+            Json::Object(Members(entries)) => entries
                 .into_iter()
                 .map(|(name, value)| Ok((Cow::into_owned(name), V::from_json(value, reader)?)))
                 .collect(),
@@ -357,29 +374,29 @@ impl<V: Value> Value for BTreeMap<String, V> {
         }
     }
 
-    fn to_json(&self, out: &mut Vec<u8>) {
-        out.push(b'{');
+    fn to_json(&self, out: &mut SecretBuffer) {
+        out.append(b"{");
         for (position, (name, value)) in self.iter().enumerate() {
             if position > 0 {
-                out.push(b',');
+                out.append(b",");
             }
             write_text(name, out);
-            out.push(b':');
+            out.append(b":");
             value.to_json(out);
         }
-        out.push(b'}');
+        out.append(b"}");
     }
 }
 
 impl<S: Shape> Value for S {
     fn from_json(value: Json<'_>, reader: &mut Reader) -> Result<Self, WrongType> {
         match value {
-            Json::Object(members) => S::read_members(members, reader),
+            Json::Object(mut members) => S::read_members(&mut members, reader),
             other => wrong_type(&other, "a Structure"),
         }
     }
 
-    fn to_json(&self, out: &mut Vec<u8>) {
+    fn to_json(&self, out: &mut SecretBuffer) {
         let mut writer = ObjectWriter::begin(out);
         self.write_members(&mut writer);
         writer.end();
@@ -387,7 +404,7 @@ impl<S: Shape> Value for S {
 }
 
 /// Writes a JSON string, with quotes and escapes.
-pub(super) fn write_text(text: &str, out: &mut Vec<u8>) {
+pub(super) fn write_text(text: &str, out: &mut SecretBuffer) {
     // Serializing a string to memory cannot fail.
     let written = serde_json::to_writer(out, text);
     debug_assert!(written.is_ok());

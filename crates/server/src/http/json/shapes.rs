@@ -20,10 +20,10 @@ macro_rules! shapes {
         $(impl Shape for v1::$shape {
             const MEMBERS: &'static [(&'static str, &'static str)] = &[$((stringify!($field), $name)),*];
 
-            #[allow(unused_mut, unused_variables, reason = "some shapes have no members")]
-            fn read_members(mut given: Members<'_>, reader: &mut Reader) -> Result<Self, WrongType> {
+            #[allow(unused_variables, reason = "some shapes have no members")]
+            fn read_members(given: &mut Members<'_>, reader: &mut Reader) -> Result<Self, WrongType> {
                 Ok(Self {
-                    $($field: reader.member(&mut given, $name, shown_always!($($always)?))?,)*
+                    $($field: reader.member(given, $name, shown_always!($($always)?))?,)*
                 })
             }
 

@@ -343,7 +343,7 @@ fn response_omits_absent_members_but_not_default_values() {
 
 #[test]
 fn empty_lists_of_a_page_are_written() {
-    let text = |written: Zeroizing<Vec<u8>>| String::from_utf8(written.to_vec()).unwrap();
+    let text = |written: Bytes| String::from_utf8(written.to_vec()).unwrap();
     assert_eq!(
         text(write(&v1::ListKeysResponse::default())),
         r#"{"Keys":[],"Truncated":false}"#
@@ -387,7 +387,7 @@ fn strings_and_blobs_round_trip_through_a_json_parser() {
     assert_eq!(parsed["message"], odd);
     assert_eq!(
         error("InvalidCiphertextException", None),
-        b"{\"__type\":\"InvalidCiphertextException\"}"
+        b"{\"__type\":\"InvalidCiphertextException\"}".as_slice()
     );
 }
 
@@ -396,32 +396,70 @@ fn a_shape_without_members_has_an_empty_body() {
     assert!(write(&v1::EnableKeyResponse {}).is_empty());
 }
 
+/// Long blobs are encoded with vector instructions, and their ends without.
 #[test]
-fn response_with_plaintext_fits_the_reserved_capacity() {
-    let long = |bytes| "x".repeat(bytes);
-    for bytes in [0, 1, 32, 1_024, 4_096] {
-        let data_key = v1::GenerateDataKeyResponse {
-            plaintext: vec![0x5a; bytes],
-            ciphertext_blob: vec![0xa5; bytes],
-            key_id: long(100),
-            key_material_id: long(64),
-            ..Default::default()
-        };
-        assert!(write(&data_key).len() <= capacity_for(&data_key), "{bytes}");
-        let pair = v1::GenerateDataKeyPairResponse {
-            private_key_plaintext: vec![0x5a; bytes],
-            private_key_ciphertext_blob: vec![0xa5; bytes],
-            public_key: vec![0xff; bytes],
-            key_id: long(100),
-            key_pair_spec: long(20),
-            ciphertext_for_recipient: Some(vec![0; bytes]),
-            key_material_id: long(64),
-        };
-        assert!(write(&pair).len() <= capacity_for(&pair), "{bytes}");
-        let opened = v1::DecryptResponse {
-            plaintext: vec![0x5a; bytes],
-            ..Default::default()
-        };
-        assert!(write(&opened).len() <= capacity_for(&opened), "{bytes}");
+fn blobs_of_every_length_match_plain_base64() {
+    for length in 0..=300_usize {
+        let plaintext: Vec<u8> = (0..length).map(|index| (index * 83 + length) as u8).collect();
+        let encoded = base64::Engine::encode(&base64::engine::general_purpose::STANDARD, &plaintext);
+        let body = format!(r#"{{"KeyId":"k","Plaintext":"{encoded}"}}"#);
+        let request: v1::EncryptRequest = read(body.as_bytes()).unwrap();
+        assert_eq!(request.plaintext, plaintext);
+        assert_eq!(write(&request), body);
+        let damaged = body.replace(r#"text":""#, r#"text":"AA_A"#);
+        assert_eq!(
+            refusal::<v1::EncryptRequest>(&damaged),
+            serialization("A blob is not valid base64.")
+        );
     }
+}
+
+fn read_batch_encrypt(body: &str) -> Result<(v1::BatchEncryptRequest, ItemErrors), ReadError> {
+    read_batch(body.as_bytes(), |request: &mut v1::BatchEncryptRequest| {
+        &mut request.items
+    })
+}
+
+#[test]
+fn undecodable_batch_item_is_reported_alone() {
+    let body = r#"{"KeyId":"k","Items":[
+        {"Plaintext":"AQ=="}, {"Plaintext":"canary!"}, null, {}, {"Plaintext":"Ag==","canary":1}, {"Plaintext":"Aw=="}
+    ]}"#;
+    let (request, errors) = read_batch_encrypt(body).unwrap();
+    let plaintexts: Vec<&[u8]> = request.items.iter().map(|item| &item.plaintext[..]).collect();
+    assert_eq!(plaintexts, [&[1][..], &[], &[], &[], &[], &[3]]);
+    let absent = "1 validation error detected: Value null at 'plaintext' failed to satisfy constraint: Member must \
+                  not be null";
+    let unknown = "The item has an unknown member. It may have only Plaintext, EncryptionContext.";
+    assert_eq!(
+        errors,
+        [
+            (1, serialization("A blob is not valid base64.")),
+            (2, serialization("NULL_VALUE can not be converted to a Structure")),
+            (3, ReadError::Validation(absent.to_owned())),
+            (4, ReadError::Validation(unknown.to_owned())),
+        ]
+    );
+}
+
+#[test]
+fn batch_with_a_wrong_member_of_its_own_fails_whole() {
+    for (body, cause) in [
+        (r#"{"KeyId":"k"}"#, "Value null at 'items'"),
+        (r#"{"KeyId":"k","Items":{}}"#, "Start of structure"),
+        (
+            r#"{"KeyId":"k","Items":[],"Plaintext":""}"#,
+            "The request has an unknown member",
+        ),
+    ] {
+        let error = format!("{:?}", read_batch_encrypt(body).err().unwrap());
+        assert!(error.contains(cause), "{error}");
+    }
+}
+
+#[test]
+fn errors_of_an_overlong_batch_are_limited() {
+    let body = format!(r#"{{"KeyId":"k","Items":[{}]}}"#, vec!["0"; 5_000].join(","));
+    let (request, errors) = read_batch_encrypt(&body).unwrap();
+    assert_eq!((request.items.len(), errors.len()), (5_000, ITEM_ERRORS_MAX));
 }

@@ -7,14 +7,30 @@
 use serde::de::{DeserializeSeed, Deserializer, Error, MapAccess, SeqAccess, Visitor};
 use std::borrow::Cow;
 use std::cell::Cell;
-use std::collections::BTreeMap;
 use std::fmt;
 
 /// The deepest allowed nesting of objects and lists. The service model needs four levels.
 const DEPTH_MAX: u32 = 32;
 
-/// The members of an object by name.
-pub(crate) type Members<'a> = BTreeMap<Cow<'a, str>, Json<'a>>;
+/// The members of an object, which have distinct names. Shapes have few members, so a list is faster than a
+/// map.
+pub(crate) struct Members<'a>(pub(super) Vec<(Cow<'a, str>, Json<'a>)>);
+
+impl<'a> Members<'a> {
+    /// Removes a member and returns its value.
+    pub(super) fn remove(&mut self, name: &str) -> Option<Json<'a>> {
+        let position = self.0.iter().position(|(other, _)| other == name)?;
+        Some(self.0.swap_remove(position).1)
+    }
+
+    /// Removes and returns the elements of the member `name`, if it is a list.
+    pub(super) fn take_elements(&mut self, name: &str) -> Vec<Json<'a>> {
+        match self.0.iter_mut().find(|(other, _)| other == name) {
+            Some((_, Json::List(elements))) => std::mem::take(elements),
+            _ => Vec::new(),
+        }
+    }
+}
 
 /// A JSON value. Strings without escapes are borrowed from the body. It does not implement Debug, because it
 /// may contain plaintext.
@@ -143,14 +159,15 @@ impl<'de> Visitor<'de> for DepthLimited<'_> {
 
     fn visit_map<A: MapAccess<'de>>(self, mut entries: A) -> Result<Json<'de>, A::Error> {
         let below = self.one_level_down::<A::Error>()?;
-        let mut members = Members::new();
+        let mut members = Vec::new();
         while let Some(name) = entries.next_key_seed(Name)? {
-            let value = entries.next_value_seed(below)?;
-            if members.insert(name, value).is_some() {
-                return Err(self.refuse("The request body has a duplicate member."));
-            }
+            members.push((name, entries.next_value_seed(below)?));
         }
-        Ok(Json::Object(members))
+        members.sort_unstable_by(|(one, _), (other, _)| one.cmp(other));
+        if members.windows(2).any(|pair| pair[0].0 == pair[1].0) {
+            return Err(self.refuse("The request body has a duplicate member."));
+        }
+        Ok(Json::Object(Members(members)))
     }
 }
 

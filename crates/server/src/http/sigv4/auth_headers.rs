@@ -4,10 +4,11 @@
 //! cheap to reject.
 
 use super::AwsService;
+use super::fast_path::signature_bytes;
 use crate::http::refusal::Refusal;
 use chrono::{DateTime, NaiveDate, Utc};
-use http::HeaderMap;
 use http::header::{AUTHORIZATION, HOST};
+use http::{HeaderMap, HeaderName};
 use kms_domain::vocabulary::{AccessKeyId, RegionName, Timestamp};
 
 /// The largest allowed difference between the caller's clock and the node's.
@@ -16,18 +17,18 @@ pub(super) const SKEW_MAX_MS: u64 = 5 * 60 * 1_000;
 const ALGORITHM: &str = "AWS4-HMAC-SHA256";
 const TERMINATOR: &str = "aws4_request";
 const DATE_FORMAT: &str = "%Y%m%dT%H%M%SZ";
-const X_AMZ_DATE: &str = "x-amz-date";
-const SECURITY_TOKEN: &str = "x-amz-security-token";
+pub(super) static X_AMZ_DATE: HeaderName = HeaderName::from_static("x-amz-date");
+static SECURITY_TOKEN: HeaderName = HeaderName::from_static("x-amz-security-token");
 
 /// Headers that affect how a request is handled, and would be ambiguous if they were repeated.
 const AT_MOST_ONCE: [&str; 8] = [
     "host",
     "content-type",
     "content-length",
-    X_AMZ_DATE,
+    "x-amz-date",
     "x-amz-target",
     "x-amz-content-sha256",
-    SECURITY_TOKEN,
+    "x-amz-security-token",
     crate::service::call::REQUEST_ID_HEADER,
 ];
 
@@ -48,8 +49,8 @@ pub(crate) struct AuthHeaders {
     pub(crate) signed_at: DateTime<Utc>,
     /// The names of the signed headers, separated by semicolons.
     pub(super) signed_headers: String,
-    /// The signature, as 64 hex digits.
-    pub(crate) signature: String,
+    /// The signature.
+    pub(crate) signature: [u8; 32],
 }
 
 impl AuthHeaders {
@@ -111,7 +112,7 @@ pub(crate) fn parse_auth_headers(
     check_clock_skew(signed_at, now)?;
     let access_key = access_key_in_scope(parameters.credential, service, region, date)?;
     let session_token = headers
-        .get(SECURITY_TOKEN)
+        .get(&SECURITY_TOKEN)
         .map(|token| token.to_str().unwrap_or_default());
     // Temporary access keys require a token, and other keys must not have one.
     if access_key.is_temporary() != session_token.is_some() {
@@ -123,7 +124,8 @@ pub(crate) fn parse_auth_headers(
         service,
         signed_at,
         signed_headers: parameters.signed_headers.to_owned(),
-        signature: signature(parameters.signature)?,
+        signature: signature_bytes(parameters.signature)
+            .ok_or_else(|| incomplete("The 'Signature' parameter is not 64 lower-case hex digits."))?,
     })
 }
 
@@ -201,7 +203,7 @@ fn missing(parameter: &str) -> Refusal {
 
 /// Returns the value of X-Amz-Date.
 fn signed_date(headers: &HeaderMap) -> Result<&str, Refusal> {
-    match headers.get(X_AMZ_DATE) {
+    match headers.get(&X_AMZ_DATE) {
         Some(value) => Ok(value.to_str().unwrap_or_default()),
         None => Err(incomplete(
             "Authorization header requires existence of a 'X-Amz-Date' header.",
@@ -278,34 +280,42 @@ fn access_key_in_scope(
     region: &RegionName,
     signed_date: &str,
 ) -> Result<AccessKeyId, Refusal> {
-    let parts: Vec<&str> = credential.split('/').collect();
-    let [access_key, date, scope_region, scope_service, terminator] = parts.as_slice() else {
+    let mut parts = credential.split('/');
+    let [
+        Some(access_key),
+        Some(date),
+        Some(scope_region),
+        Some(scope_service),
+        Some(terminator),
+        None,
+    ] = std::array::from_fn(|_| parts.next())
+    else {
         return Err(incomplete(format!(
             "Credential must have exactly 5 slash-delimited elements, e.g. keyid/date/region/service/term, got '{}'",
             echo(credential)
         )));
     };
     let wrong = |text: String| Err(Refusal::Mismatch(text));
-    if *scope_region != region.as_str() {
+    if scope_region != region.as_str() {
         return wrong(format!(
             "Credential should be scoped to a valid region, not '{}'.",
             echo(scope_region)
         ));
     }
-    if *scope_service != service.as_str() {
+    if scope_service != service.as_str() {
         return wrong(format!(
             "Credential should be scoped to correct service: '{}'.",
             service.as_str()
         ));
     }
-    if *terminator != TERMINATOR {
+    if terminator != TERMINATOR {
         return wrong(format!(
             "Credential should be scoped with a valid terminator: '{TERMINATOR}', not '{}'.",
             echo(terminator)
         ));
     }
     let (expected, _) = signed_date.split_once('T').unwrap_or_default();
-    if *date != expected {
+    if date != expected {
         return wrong(format!(
             "Date in Credential scope does not match YYYYMMDD from ISO-8601 version of date from HTTP: '{}' != \
              '{expected}', from '{signed_date}'.",
@@ -314,14 +324,4 @@ fn access_key_in_scope(
     }
     // A malformed id gets the same error as an unknown key, so that the response reveals nothing more.
     access_key.parse().map_err(|_| Refusal::UnknownClient)
-}
-
-fn signature(text: &str) -> Result<String, Refusal> {
-    let hex = |b: u8| b.is_ascii_digit() || (b'a'..=b'f').contains(&b);
-    match text.len() == 64 && text.bytes().all(hex) {
-        true => Ok(text.to_owned()),
-        false => Err(incomplete(
-            "The 'Signature' parameter is not 64 lower-case hex digits.",
-        )),
-    }
 }

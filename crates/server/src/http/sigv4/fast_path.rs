@@ -3,70 +3,82 @@
 //! This path can only accept a request. Anything else goes to the library, which also produces the error
 //! messages.
 
+use super::auth_headers::X_AMZ_DATE;
 use super::verify::Expected;
 use super::{AuthHeaders, query_string};
 use aws_lc_rs::hmac;
 use http::HeaderMap;
 use http::request::Parts;
-use scratchstack_aws_signature::{KSigningKey, SignedHeaderRequirements};
-use std::fmt::Write;
-
-/// The typical size of a canonical request, used as its buffer's capacity.
-const CANONICAL_BYTES_USUAL: usize = 1 << 10;
+use scratchstack_aws_signature::SignedHeaderRequirements;
+use sha2::{Digest, Sha256};
 
 /// Whether the signature is correct for this request. `body_sha256` is the body's hash in lower-case hex.
 pub(super) fn signature_matches(
     parts: &Parts,
-    body_sha256: &str,
+    body_sha256: &[u8],
     auth: &AuthHeaders,
     expected: &Expected<'_>,
-    key: &KSigningKey,
+    key: &hmac::Key,
 ) -> bool {
-    let signed = || {
-        let canonical = canonical(parts, body_sha256, auth, expected)?;
-        let date = parts.headers.get("x-amz-date")?.to_str().ok()?;
-        let to_sign = format!(
-            "AWS4-HMAC-SHA256\n{date}\n{}/{}/{}/aws4_request\n{}",
+    let to_sign = || {
+        let canonical = hash_canonical(parts, body_sha256, auth, expected)?;
+        let date = parts.headers.get(&X_AMZ_DATE)?.as_bytes();
+        let text: [&[u8]; 10] = [
+            b"AWS4-HMAC-SHA256\n",
+            date,
+            b"\n",
             date.get(..8)?,
-            expected.region,
-            expected.service,
-            sha256_hex(canonical.as_bytes())
-        );
-        Some((to_sign, signature_bytes(&auth.signature)?))
+            b"/",
+            expected.region.as_bytes(),
+            b"/",
+            expected.service.as_bytes(),
+            b"/aws4_request\n",
+            &canonical,
+        ];
+        Some(text.concat())
     };
-    signed().is_some_and(|(to_sign, signature)| {
-        let key = hmac::Key::new(hmac::HMAC_SHA256, key.as_ref());
-        hmac::verify(&key, to_sign.as_bytes(), &signature).is_ok()
-    })
+    to_sign().is_some_and(|to_sign| hmac::verify(key, &to_sign, &auth.signature).is_ok())
 }
 
-/// Builds the canonical request. Returns `None` if the path or a header needs normalizing, or a required
-/// header is not signed.
-fn canonical(
+/// Returns the hash of the canonical request, in hex. Returns `None` if the path or a header needs
+/// normalizing, or a required header is not signed.
+fn hash_canonical(
     parts: &Parts,
-    body_sha256: &str,
+    body_sha256: &[u8],
     auth: &AuthHeaders,
     expected: &Expected<'_>,
-) -> Option<String> {
-    let names: Vec<&str> = auth.signed_headers.split(';').collect();
+) -> Option<[u8; 64]> {
+    let mut names = Vec::with_capacity(parts.headers.keys_len());
+    names.extend(auth.signed_headers.split(';'));
     let in_order = names.is_sorted_by(|before, name| before < name);
     if parts.uri.path() != "/" || !in_order || !covers(&names, expected.required, &parts.headers) {
         return None;
     }
-    let mut canonical = String::with_capacity(CANONICAL_BYTES_USUAL);
+    let mut hash = Sha256::new();
+    let mut append = |pieces: [&[u8]; 4]| pieces.iter().for_each(|piece| hash.update(piece));
     let query = parts.uri.query().map(query_string::canonical).unwrap_or_default();
-    writeln!(canonical, "{}\n/\n{query}", parts.method).ok()?;
+    append([
+        parts.method.as_str().as_bytes(),
+        b"\n/\n",
+        query.as_bytes(),
+        b"\n",
+    ]);
     for name in names {
         let mut values = parts.headers.get_all(name).iter();
-        let value = values.next()?.to_str().ok()?;
-        let is_canonical = value.trim() == value && !value.contains("  ") && !value.contains('\t');
-        if values.next().is_some() || !is_canonical {
+        let value = values.next()?.as_bytes();
+        if values.next().is_some() || !is_canonical(value) {
             return None;
         }
-        writeln!(canonical, "{name}:{value}").ok()?;
+        append([name.as_bytes(), b":", value, b"\n"]);
     }
-    write!(canonical, "\n{}\n{body_sha256}", auth.signed_headers).ok()?;
-    Some(canonical)
+    append([b"\n", auth.signed_headers.as_bytes(), b"\n", body_sha256]);
+    Some(to_hex(hash.finalize().into()))
+}
+
+/// Whether a header's value consists of visible ASCII words that are separated by single spaces.
+fn is_canonical(value: &[u8]) -> bool {
+    let is_word = |word: &[u8]| !word.is_empty() && word.iter().all(u8::is_ascii_graphic);
+    value.is_empty() || value.split(|byte| *byte == b' ').all(is_word)
 }
 
 /// Whether `signed`, which must be sorted, includes every header that has to be signed.
@@ -83,9 +95,15 @@ fn covers(signed: &[&str], required: &impl SignedHeaderRequirements, headers: &H
 }
 
 /// Returns the SHA-256 hash of `bytes` in lower-case hex.
-pub(super) fn sha256_hex(bytes: &[u8]) -> String {
-    let digest = aws_lc_rs::digest::digest(&aws_lc_rs::digest::SHA256, bytes);
-    base16ct::lower::encode_string(digest.as_ref())
+pub(super) fn sha256_hex(bytes: &[u8]) -> [u8; 64] {
+    to_hex(Sha256::digest(bytes).into())
+}
+
+fn to_hex(digest: [u8; 32]) -> [u8; 64] {
+    let mut hex = [0; 64];
+    let encoded = base16ct::lower::encode(&digest, &mut hex);
+    debug_assert!(encoded.is_ok());
+    hex
 }
 
 /// Decodes a signature of 64 lower-case hexadecimal digits.

@@ -117,6 +117,7 @@ impl<'a> PresentedRequest<'a> {
         let date = self.signed_value("x-amz-date")?;
         let day = date.get(..8)?;
         let canonical = sha256_hex(self.canonical(path, query)?.as_bytes());
+        let canonical = std::str::from_utf8(&canonical).ok()?;
         let scope = format!("{day}/{}/{}/aws4_request", self.region, self.service);
         Some(format!("AWS4-HMAC-SHA256\n{date}\n{scope}\n{canonical}"))
     }

@@ -131,7 +131,7 @@ impl AccountSignatures {
     ) -> Result<bool, Refusal> {
         let signed_at_ms = auth.signed_at_ms();
         let entry = (signed_at_ms, short(&auth.signature));
-        let request_id = request_id.map(short);
+        let request_id = request_id.map(|id| short(id.as_bytes()));
         match self.seen.get(&entry) {
             Some((_, first)) if first.is_some() && *first == request_id => Ok(false),
             Some((arrived, _)) if now.0 <= arrived.0.saturating_add(SAME_CALL_MS_MAX) => Ok(false),
@@ -173,8 +173,8 @@ fn mismatch(text: &str) -> Refusal {
     Refusal::Mismatch(text.to_owned())
 }
 
-fn short(text: &str) -> ShortHash {
-    let hash: [u8; 32] = Sha256::digest(text).into();
+fn short(bytes: &[u8]) -> ShortHash {
+    let hash: [u8; 32] = Sha256::digest(bytes).into();
     let (half, _) = hash.split_at(16);
     half.try_into().unwrap_or_default()
 }
@@ -194,7 +194,7 @@ mod tests {
             service: AwsService::Kms,
             signed_at: DateTime::from_timestamp_millis(at_ms.cast_signed()).unwrap(),
             signed_headers: "host;x-amz-date;x-amz-target".to_owned(),
-            signature: signature.to_owned(),
+            signature: Sha256::digest(signature).into(),
         }
     }
 

@@ -4,15 +4,17 @@
 //! grants nothing: the access key's revision and status are read from the state for every request.
 
 use super::AwsService;
+use aws_lc_rs::hmac;
 use chrono::NaiveDate;
 use kms_crypto::SecretBytes;
 use kms_domain::vocabulary::{AccessKeyId, RegionName};
 use moka::sync::Cache;
 use scratchstack_aws_signature::{KSecretKey, KSigningKey};
 use std::str::FromStr;
+use std::sync::Arc;
 use std::time::Duration;
 
-/// The most signing keys in the cache.
+/// The most signing keys in the cache, at about 1.4 KiB each.
 const ENTRIES_MAX: u64 = 10_000;
 /// How long a key stays in the cache, whether or not it is used.
 const AGE_MAX: Duration = Duration::from_secs(3_600);
@@ -26,10 +28,16 @@ pub(crate) struct KeyScope {
     pub(crate) service: AwsService,
 }
 
+/// A signing key, in the forms that the two verifiers need.
+pub(crate) struct SigningKey {
+    pub(super) for_fast_path: hmac::Key,
+    pub(super) for_library: KSigningKey,
+}
+
 /// A bounded cache of signing keys.
 pub(crate) struct SigningKeys {
     region: RegionName,
-    cache: Cache<KeyScope, KSigningKey>,
+    cache: Cache<KeyScope, Arc<SigningKey>>,
 }
 
 /// A stored secret is not 40 ASCII characters, which means that its row is damaged.
@@ -53,7 +61,7 @@ impl SigningKeys {
         &self,
         scope: KeyScope,
         open: impl FnOnce() -> Result<SecretBytes, E>,
-    ) -> Result<KSigningKey, E> {
+    ) -> Result<Arc<SigningKey>, E> {
         if let Some(cache) = self.cache.get(&scope) {
             return Ok(cache);
         }
@@ -61,7 +69,11 @@ impl SigningKeys {
         let text = std::str::from_utf8(secret.expose()).map_err(|_| MalformedSecret)?;
         let secret = <KSecretKey>::from_str(text).map_err(|_| MalformedSecret)?;
         let derived = secret.to_ksigning(scope.date, &self.region.to_string(), scope.service.as_str());
-        self.cache.insert(scope, derived);
-        Ok(derived)
+        let key = Arc::new(SigningKey {
+            for_fast_path: hmac::Key::new(hmac::HMAC_SHA256, derived.as_ref()),
+            for_library: derived,
+        });
+        self.cache.insert(scope, Arc::clone(&key));
+        Ok(key)
     }
 }

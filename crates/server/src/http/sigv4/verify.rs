@@ -1,12 +1,12 @@
 //! Verifies a request's signature with a signing key.
 
 use super::auth_headers::{AuthHeaders, at_ms};
-use super::{AwsService, fast_path};
+use super::{AwsService, SigningKey, fast_path};
 use crate::errors::OperationError;
 use crate::http::refusal::Refusal;
 use bytes::Bytes;
 use http::request::Parts;
-use http::{HeaderMap, Request};
+use http::{HeaderMap, HeaderName, Request};
 use kms_domain::KmsError;
 use kms_domain::vocabulary::{RegionName, Timestamp};
 use scratchstack_aws_signature::{
@@ -16,7 +16,7 @@ use scratchstack_aws_signature::{
 use std::sync::LazyLock;
 use tower::BoxError;
 
-const CONTENT_SHA256: &str = "x-amz-content-sha256";
+static CONTENT_SHA256: HeaderName = HeaderName::from_static("x-amz-content-sha256");
 
 /// The headers that an AWS JSON request must sign: its operation, its host and its date.
 static SIGNED_FOR_KMS: LazyLock<VecSignedHeaderRequirements> = LazyLock::new(|| {
@@ -48,16 +48,17 @@ pub(crate) async fn verify(
     body: Bytes,
     auth: &AuthHeaders,
     region: &RegionName,
-    key: KSigningKey,
+    key: &SigningKey,
     now: Timestamp,
 ) -> Result<Signed, Refusal> {
     let body_sha256 = fast_path::sha256_hex(&body);
     check_payload_hash(&parts.headers, &body_sha256)?;
     let expected = Expected::of(auth.service, region, now);
-    if fast_path::signature_matches(&parts, &body_sha256, auth, &expected, &key) {
+    if fast_path::signature_matches(&parts, &body_sha256, auth, &expected, &key.for_fast_path) {
         return Ok(Signed { parts, body });
     }
-    verify_as(parts, body, &expected, key).await
+    // Boxed, because this rarely used future would otherwise enlarge that of every request.
+    Box::pin(verify_as(parts, body, &expected, key.for_library)).await
 }
 
 /// What a signature is verified against.
@@ -143,10 +144,10 @@ fn refusal(error: &BoxError) -> Refusal {
 
 /// Checks that a declared body hash matches the body. S3's `UNSIGNED-PAYLOAD` and streaming values are
 /// rejected, because they would leave the call's parameters unsigned.
-fn check_payload_hash(headers: &HeaderMap, body_sha256: &str) -> Result<(), Refusal> {
-    match headers.get(CONTENT_SHA256) {
+fn check_payload_hash(headers: &HeaderMap, body_sha256: &[u8]) -> Result<(), Refusal> {
+    match headers.get(&CONTENT_SHA256) {
         None => Ok(()),
-        Some(declared) if declared.as_bytes() == body_sha256.as_bytes() => Ok(()),
+        Some(declared) if declared.as_bytes() == body_sha256 => Ok(()),
         Some(_) => Err(Refusal::Mismatch(
             "The 'x-amz-content-sha256' header is not the SHA-256 of the request's body.".to_owned(),
         )),

@@ -17,8 +17,9 @@ async fn verify_both_ways(signing: &Signing, alter: fn(&mut ReceivedRequest)) ->
     let body_sha256 = fast_path::sha256_hex(&request.body);
     let region = region();
     let expected = Expected::of(auth.service, &region, VECTORS_AT);
-    let usual = fast_path::signature_matches(&request.parts, &body_sha256, &auth, &expected, &key);
-    let library = verify_as(request.parts, request.body, &expected, key).await;
+    let usual =
+        fast_path::signature_matches(&request.parts, &body_sha256, &auth, &expected, &key.for_fast_path);
+    let library = verify_as(request.parts, request.body, &expected, key.for_library).await;
     (usual, library.is_ok())
 }
 

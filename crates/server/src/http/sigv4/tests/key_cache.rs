@@ -14,7 +14,7 @@ fn signing_keys_are_cached_by_revision_day_and_service() {
     let day = |day| NaiveDate::from_ymd_opt(2015, 8, day).unwrap();
     let first = key_scope(1, day(30), AwsService::Kms);
     let derived = keys.get_or_derive(first, open).unwrap();
-    assert!(derived == keys.get_or_derive(first, open).unwrap());
+    assert!(derived.for_library == keys.get_or_derive(first, open).unwrap().for_library);
     assert_eq!(times_opened.get(), 1);
     for other in [
         key_scope(2, day(30), AwsService::Kms),

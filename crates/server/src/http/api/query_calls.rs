@@ -1,0 +1,87 @@
+//! Runs authenticated requests of the query protocol: STS and IAM.
+
+use super::{AuthenticatedRequest, AwsApi};
+use crate::errors::OperationError;
+use crate::http::refusal::Refusal;
+use crate::http::secret_buffer::SecretBuffer;
+use crate::http::sigv4::{AuthHeaders, AwsService, Signed};
+use crate::http::{query, request, sts};
+use crate::iam::{
+    Form, Iam, IamOperation, SessionRequest, begin_session, check_sts_parameters, sts_operation,
+};
+use crate::operations::caller_identity::GetCallerIdentity;
+use crate::service::handler::handle_call;
+use crate::service::{Call, RequestId};
+use bytes::Bytes;
+use http::HeaderValue;
+use std::sync::Arc;
+
+impl AwsApi {
+    /// Runs an STS operation and returns its XML response.
+    pub(super) async fn call_sts(
+        &self,
+        incoming: AuthenticatedRequest<'_>,
+        signed: &Signed,
+    ) -> Result<Bytes, Refusal> {
+        let (protocol, request_id) = (AwsService::Sts, incoming.request_id);
+        let parsed = request::parameters(protocol, &signed.parts, &signed.body)?;
+        if parsed.action != sts::GET_CALLER_IDENTITY {
+            let operation = sts_operation(&parsed.action)
+                .ok_or_else(|| query::unknown_action(protocol, parsed.action.clone()))?;
+            let request = SessionRequest::new(
+                operation.0,
+                Form::new(parsed.parameters),
+                &incoming.context.caller,
+            );
+            let call = Ok(incoming.call(operation, None));
+            let begin = async |call: Arc<Call<_>>, request: SessionRequest| {
+                begin_session(&self.service, &call, &request.form).await
+            };
+            let session = handle_call(&self.service.audit, call, Ok(request), begin).await?;
+            let xml = query::response(protocol, &parsed.action, &session, request_id);
+            return Ok(SecretBuffer::from(xml).into());
+        }
+        let call = Ok(incoming.call(GetCallerIdentity, None));
+        let execute = async |call: Arc<Call<_>>, ()| self.service.get_caller_identity(&call).await;
+        let checked = check_sts_parameters(&parsed.action, &Form::new(parsed.parameters));
+        let caller = handle_call(&self.service.audit, call, checked, execute).await?;
+        let identity = sts::caller_identity(&caller);
+        let identity = query::response(protocol, &parsed.action, &identity, request_id);
+        Ok(identity.into())
+    }
+
+    /// Runs an IAM operation and returns its XML response.
+    pub(super) async fn call_iam(
+        &self,
+        auth: &AuthHeaders,
+        mut incoming: AuthenticatedRequest<'_>,
+        signed: &Signed,
+    ) -> Result<Bytes, Refusal> {
+        let parsed = request::parameters(AwsService::Iam, &signed.parts, &signed.body)?;
+        let request_id = incoming.request_id;
+        let operation = IamOperation::named(&parsed.action)
+            .ok_or_else(|| query::unknown_action(AwsService::Iam, parsed.action.clone()))?;
+        let invocation = signed.parts.headers.get(&request::INVOCATION_ID);
+        let invocation = RequestId::from_header(invocation.map(HeaderValue::as_bytes));
+        let invocation = invocation.map_err(OperationError::from)?;
+        if operation.is_change {
+            incoming.timed_view = None;
+            let account = incoming.context.caller.principal().account();
+            let now = self.authenticator.clock().now();
+            self.replays
+                .admit(auth, account, invocation.as_ref().map(RequestId::as_str), now)?;
+        }
+        let call = Ok(incoming.call(operation, invocation));
+        let execute = async |call, form| Iam::execute(Arc::clone(&self.service), call, form).await;
+        let output = handle_call(
+            &self.service.audit,
+            call,
+            Ok(Form::new(parsed.parameters)),
+            execute,
+        )
+        .await?;
+        let xml = query::response(AwsService::Iam, &parsed.action, &output, request_id);
+        // Zeroize the response after sending, because it may contain the secret of a new access key.
+        Ok(SecretBuffer::from(xml).into())
+    }
+}
