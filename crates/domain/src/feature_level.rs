@@ -174,3 +174,6 @@ pub const KEY_STORES_LEVEL: u32 = 11;
 
 /// A region publishes its members' replication endpoints, and stores those that its peers publish.
 pub const PUBLISHED_ENDPOINTS_LEVEL: u32 = 11;
+
+/// The newest lines of a node's audit trail may be durable only in its journal.
+pub const AUDIT_JOURNAL_LEVEL: u32 = 11;

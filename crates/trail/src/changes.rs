@@ -113,7 +113,7 @@ fn copy_of(line: &[u8]) -> Option<Entry> {
     let json = as_copy(line)?;
     let event: Event<'_> = serde_json::from_slice(&json).ok()?;
     let is_kept = event.is_change() || KEPT_NOTES.contains(&&*event.event_name);
-    let terms = event.terms().iter().map(|term| term.hash()).collect();
+    let terms = event.term_hashes();
     is_kept.then_some(Entry {
         json,
         terms,

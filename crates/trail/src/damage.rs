@@ -2,10 +2,12 @@
 
 use crate::Note;
 use crate::trail::Shared;
-use std::fs::{self, Metadata};
+use rustix::fs::{AtFlags, CWD, StatxFlags, statat, statx};
+use rustix::io::Errno;
+use std::fs::File;
 use std::io::{self, ErrorKind};
 use std::ops::Range;
-use std::os::unix::fs::MetadataExt;
+use std::os::fd::{AsFd, BorrowedFd};
 use std::path::Path;
 
 /// Identifies a file and its length.
@@ -24,17 +26,26 @@ pub(crate) enum Damage {
 }
 
 impl FileId {
-    pub(crate) fn of(metadata: &Metadata) -> Self {
-        Self {
-            inode: metadata.ino(),
-            bytes: metadata.len(),
-        }
+    pub(crate) fn of(file: &File) -> io::Result<Self> {
+        Self::read(file.as_fd(), Path::new(""), AtFlags::EMPTY_PATH)
+    }
+
+    /// Reads no timestamps. Once they are read, Linux updates them at the very next write, and the sync after
+    /// it has to write the inode too.
+    fn read(base: BorrowedFd<'_>, path: &Path, flags: AtFlags) -> io::Result<Self> {
+        let (inode, bytes) = match statx(base, path, flags, StatxFlags::INO | StatxFlags::SIZE) {
+            Err(Errno::NOSYS) => {
+                statat(base, path, flags).map(|found| (found.st_ino, found.st_size.cast_unsigned()))
+            }
+            found => found.map(|found| (found.stx_ino, found.stx_size)),
+        }?;
+        Ok(Self { inode, bytes })
     }
 
     /// Returns the file at `path`, or `None` if there is none.
     pub(crate) fn at(path: &Path) -> io::Result<Option<Self>> {
-        match fs::metadata(path) {
-            Ok(metadata) => Ok(Some(Self::of(&metadata))),
+        match Self::read(CWD, path, AtFlags::empty()) {
+            Ok(found) => Ok(Some(found)),
             Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => Ok(None),
             Err(error) => Err(error),
         }

@@ -25,7 +25,7 @@ const VERSION: &str = "1.11";
 
 /// Initial capacities for an event's JSON and for its terms.
 const USUAL_BYTES: usize = 1_024;
-const USUAL_TERMS: usize = 14;
+const USUAL_TERMS: usize = 16;
 
 /// An audit record without its position in the chain. Member names are CloudTrail's where it has one.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
@@ -105,6 +105,9 @@ pub struct Additional {
     /// The index of the log entry that made the change. It shows whether a backup contains the change.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub log_index: Option<u64>,
+    /// In the record of a batch operation, the number of items that the record stands for.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub item_count: Option<u64>,
 }
 
 /// The caller, as CloudTrail's `userIdentity`.
@@ -291,7 +294,8 @@ impl Event<'_> {
         }
     }
 
-    /// Returns the terms under which the event is indexed. Intents and housekeeping notes have none.
+    /// Returns the terms under which the event is indexed, possibly with repetitions. Intents and
+    /// housekeeping notes have none.
     pub fn terms(&self) -> Vec<Term<'_>> {
         let is_own = self.event_type == NOTE && OWN_NOTES.contains(&&*self.event_name);
         if self.event_type == INTENT || is_own {
@@ -331,9 +335,15 @@ impl Event<'_> {
             terms.push(Term::Id(&self.event_id));
         }
         terms.extend(is_copy.then_some(Term::Copy));
-        terms.sort_unstable();
-        terms.dedup();
         terms
+    }
+
+    /// Returns the distinct hashes of the event's terms.
+    pub(crate) fn term_hashes(&self) -> Vec<u64> {
+        let mut hashes: Vec<u64> = self.terms().iter().map(|term| term.hash()).collect();
+        hashes.sort_unstable();
+        hashes.dedup();
+        hashes
     }
 
     /// Whether the event matches a search term.

@@ -7,7 +7,7 @@ use crate::opening::closed_segments;
 use crate::store::{
     ClosedSegment, Store, create_folder, raw_path, read_index, save_index, sync_folder_of, write_atomically,
 };
-use crate::{Digest, Line, Query, link_of};
+use crate::{Digest, Line, PlainDisk, Query, journal, link_of};
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::{self, BufRead, BufReader, Read};
@@ -220,6 +220,7 @@ fn transfer(from: &Path, to: &Path, moves: bool) -> io::Result<()> {
             false => fs::copy(old, &new).and_then(|_| File::open(&new)?.sync_all())?,
         }
     }
+    journal::restore(from, to, &PlainDisk)?;
     File::open(to)?.sync_all()?;
     sync_folder_of(to)
 }

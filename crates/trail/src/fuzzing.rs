@@ -2,6 +2,7 @@
 
 use crate::archive::{Name, Object, Signer};
 use crate::index::Index;
+use crate::journal::frames_in;
 use crate::line::write_line;
 use crate::{Digest, Event, Link};
 
@@ -29,6 +30,11 @@ pub fn note_event(note: &crate::Note) -> Event<'static> {
 /// Returns the encoded index of the lines.
 pub fn indexed(lines: &[u8]) -> Vec<u8> {
     crate::store::scan(1, lines).index.encode()
+}
+
+/// Whether the bytes start with an intact frame of a journal.
+pub fn is_journal(bytes: &[u8]) -> bool {
+    !frames_in(bytes).is_empty()
 }
 
 /// The only object of [`archived`].

@@ -5,6 +5,7 @@
 //! FIRST.jsonl       a segment that starts at sequence number FIRST; log shippers follow these
 //! FIRST.jsonl.lz4   an older, compressed segment
 //! FIRST.index       the index of a closed segment; rebuilt if it is missing
+//! active.journal    a durable copy of the newest lines, until their segment is synced
 //! changes/          the records of changes that were evicted for space, as a second chain
 //! former/ID/        copies of the trails of nodes that have left the region
 //! archived          how far the audit archive reached at the last upload
@@ -18,7 +19,7 @@
 //! |---|---|
 //! | The contents of a line | [`Event`], [`Term`] |
 //! | A line's position in the chain | [`Link`] |
-//! | Writing, with one sync for all waiting records | [`Trail`] |
+//! | Writing, with one sync for all waiting records | [`Trail`], `queue.rs`, `writer.rs`, `journal.rs` |
 //! | Segments, indexes and searches | `store.rs`, `index.rs`, `search.rs` |
 //! | Compression and retention | `maintenance.rs` |
 //! | Files that another process deleted or changed | `damage.rs` |
@@ -40,16 +41,17 @@ mod former_trails;
 #[doc(hidden)]
 pub mod fuzzing;
 mod index;
+mod journal;
 mod line;
 mod maintenance;
 mod opening;
+mod queue;
 mod search;
 mod store;
 #[cfg(test)]
 mod tests;
 mod trail;
 mod verify;
-mod waking;
 mod writer;
 
 pub use changes::{changes_of, node_of};

@@ -6,14 +6,13 @@ use crate::index::Index;
 use crate::store::{
     ClosedSegment, compressed_path, index_path, raw_path, read_at, read_index, save_index, write_atomically,
 };
-use crate::trail::{Shared, write_blocking};
-use crate::writer::Message;
+use crate::trail::Shared;
 use crate::{Entry, Head, Note, Options, changes_of};
 use std::fs;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender};
+use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::time::Duration;
 
 /// How often maintenance runs when no segment is closed.
@@ -28,16 +27,11 @@ const UNCOMPRESSED_SEGMENTS_MAX: usize = 4;
 pub(crate) struct SegmentMaintenance {
     shared: Arc<Shared>,
     options: Options,
-    messages: Sender<Message>,
 }
 
 impl SegmentMaintenance {
-    pub(crate) const fn new(shared: Arc<Shared>, options: Options, messages: Sender<Message>) -> Self {
-        Self {
-            shared,
-            options,
-            messages,
-        }
+    pub(crate) const fn new(shared: Arc<Shared>, options: Options) -> Self {
+        Self { shared, options }
     }
 
     /// Maintains segments until the writer stops.
@@ -218,7 +212,7 @@ impl SegmentMaintenance {
     /// Writes a note, and returns whether it is durable.
     fn note(&self, note: &Note) -> bool {
         let entry = Entry::note(note, &self.options.region);
-        write_blocking(&self.shared, &self.messages, vec![entry]).is_ok()
+        self.shared.queue.write_blocking(vec![entry]).is_ok()
     }
 }
 

@@ -7,7 +7,7 @@ use crate::store::{
     ClosedSegment, Scanned, Store, compressed_path, create_folder, index_path, raw_path, read_index, scan,
     sync_folder_of,
 };
-use crate::{CALL, Digest, Entry, Event, Options, Record, link_of};
+use crate::{CALL, Digest, Entry, Event, Options, Record, journal, link_of};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
 use std::io;
@@ -60,6 +60,8 @@ pub(crate) fn open(options: &Options) -> Result<Opened, TrailError> {
         move |error| TrailError::new(what.clone(), error)
     };
     create_folder(folder).map_err(cannot("create"))?;
+    let restored = journal::restore(folder, folder, &*options.disk).and_then(|()| journal::remove(folder));
+    restored.map_err(cannot("restore the newest lines from the journal in"))?;
     let mut closed = closed_segments(folder).map_err(cannot("read"))?;
     let last = closed
         .last_key_value()

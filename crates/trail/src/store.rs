@@ -331,7 +331,7 @@ pub(crate) fn scan(first: u64, bytes: &[u8]) -> Scanned {
                 .add(length(damaged), link.ms, digest_of(damaged), &[]);
         }
         let event: Event<'_> = serde_json::from_slice(text).unwrap_or_default();
-        let terms: Vec<u64> = event.terms().iter().map(|term| term.hash()).collect();
+        let terms = event.term_hashes();
         let digest = digest_of(text);
         scanned.index.add(length(line), link.ms, digest, &terms);
         if event.event_type != NOTE || event.is_automatic() || event.copy_of.is_some() {

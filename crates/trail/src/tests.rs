@@ -1,5 +1,6 @@
 mod archive;
 mod auditing;
+mod journal;
 mod retention;
 
 use crate::{

@@ -5,21 +5,18 @@ use crate::changes::{self, changes_of};
 use crate::event::Note;
 use crate::maintenance::SegmentMaintenance;
 use crate::opening::{Opened, open};
+use crate::queue::Queue;
 use crate::store::Store;
-use crate::waking::Completion;
-use crate::writer::{Job, Message, Writer};
+use crate::writer::Writer;
 use crate::{Digest, Disk, Event, Line, Query, TrailError};
 use std::fmt;
 use std::io;
 use std::path::PathBuf;
-use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::mpsc::{Sender, channel};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::mpsc::channel;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::thread::JoinHandle;
 use tokio::sync::oneshot;
-
-/// The most records that may wait to be written.
-const WAITING_MAX: usize = 65_536;
 
 /// The location, identity and retention of a trail.
 #[derive(Clone)]
@@ -82,7 +79,7 @@ impl Entry {
     pub fn new(event: &Event<'_>, record: Record) -> Self {
         Self {
             json: event.to_json(),
-            terms: event.terms().iter().map(|term| term.hash()).collect(),
+            terms: event.term_hashes(),
             record,
         }
     }
@@ -129,7 +126,8 @@ pub struct TrailStatus {
 pub(crate) struct Shared {
     pub(crate) store: Store,
     pub(crate) status: Mutex<TrailStatus>,
-    pub(crate) waiting: AtomicUsize,
+    pub(crate) queue: Queue,
+    pub(crate) uses_journal: AtomicBool,
     /// Whether evicted changes move to a second chain. False in that chain itself.
     pub(crate) keeps_changes: bool,
     /// The chain of changes, once there is one.
@@ -161,31 +159,9 @@ impl Shared {
     }
 }
 
-/// Writes notes or copies with one sync, and blocks the thread until they are on the disk.
-pub(crate) fn write_blocking(
-    shared: &Shared,
-    messages: &Sender<Message>,
-    entries: Vec<Entry>,
-) -> Result<(), WriteError> {
-    let (done, written) = oneshot::channel();
-    let mut done = Some(done);
-    let jobs = entries.into_iter().map(|entry| Job {
-        entry,
-        done: done.take(),
-    });
-    let jobs: Vec<Job> = jobs.collect();
-    shared.waiting.fetch_add(jobs.len(), Ordering::Relaxed);
-    drop(done);
-    messages
-        .send(Message::Write(jobs))
-        .map_err(|_| WriteError::Closed)?;
-    written.blocking_recv().unwrap_or(Err(WriteError::Closed))
-}
-
 /// An open trail. Dropping it writes all waiting records.
 pub struct Trail {
     shared: Arc<Shared>,
-    messages: Sender<Message>,
     region: String,
     threads: Vec<JoinHandle<()>>,
 }
@@ -218,7 +194,8 @@ impl Trail {
                 files_damaged: u64::from(tail.is_damaged),
                 ..TrailStatus::default()
             }),
-            waiting: AtomicUsize::new(0),
+            queue: Queue::default(),
+            uses_journal: AtomicBool::new(false),
             keeps_changes,
             changes: OnceLock::new(),
             archive: (options.archive.as_ref()).map(|location| Progress::load(&options.folder, location)),
@@ -226,9 +203,8 @@ impl Trail {
         if keeps_changes && options.folder.join(changes::FOLDER).is_dir() {
             shared.open_changes(&options)?;
         }
-        let (messages, received) = channel();
         let (closed, to_keep) = channel();
-        let keeper = SegmentMaintenance::new(Arc::clone(&shared), options.clone(), messages.clone());
+        let keeper = SegmentMaintenance::new(Arc::clone(&shared), options.clone());
         let region = options.region.clone();
         let writer = Writer::new(Arc::clone(&shared), options, tail, closed);
         let start = |name: &str, run: Box<dyn FnOnce() + Send>| {
@@ -238,15 +214,20 @@ impl Trail {
                 .map_err(|error| TrailError::new("cannot start a thread", error))
         };
         let threads = vec![
-            start("kms-trail", Box::new(move || writer.run(&received)))?,
+            start("kms-trail", Box::new(move || writer.run()))?,
             start("kms-trail-keep", Box::new(move || keeper.run(&to_keep)))?,
         ];
         Ok(Self {
             shared,
-            messages,
             region,
             threads,
         })
+    }
+
+    /// Lets the writer make lines durable in a journal, which is faster than syncing their segment. Earlier
+    /// releases do not read the journal, so call this only once the node cannot return to one of them.
+    pub fn enable_journal(&self) {
+        self.shared.uses_journal.store(true, Ordering::Relaxed);
     }
 
     /// Writes an event and waits until it is durable.
@@ -254,15 +235,27 @@ impl Trail {
     /// # Errors
     /// Fails if the event was not written. After a disk error, the outcome of a change is written later, when
     /// the disk recovers. Any other event is discarded.
-    pub async fn write(&self, entry: Entry) -> Result<(), WriteError> {
+    pub fn write(&self, entry: Entry) -> impl Future<Output = Result<(), WriteError>> + Send {
+        self.write_all([entry])
+    }
+
+    /// Writes consecutive events with one sync, all or nothing, and waits until they are durable.
+    ///
+    /// # Errors
+    /// As [`Trail::write`].
+    pub async fn write_all(&self, entries: impl IntoIterator<Item = Entry>) -> Result<(), WriteError> {
         let (done, written) = oneshot::channel();
-        self.send(entry, Some(done))?;
+        if let Some(_gathering) = self.shared.queue.push(entries, done)? {
+            // Let the other tasks that are ready add their records to this group. Unlike a timer, this never
+            // leaves a processor idle.
+            tokio::task::yield_now().await;
+        }
         written.await.unwrap_or(Err(WriteError::Closed))
     }
 
     /// Queues an event without waiting until it is durable.
     pub fn write_detached(&self, entry: Entry) {
-        if let Err(error) = self.send(entry, None) {
+        if let Err(error) = self.shared.queue.push([entry], oneshot::channel().0) {
             tracing::error!(%error, "cannot queue an audit record, so it is lost");
         }
     }
@@ -285,7 +278,7 @@ impl Trail {
     }
 
     pub(crate) fn write_blocking(&self, entries: Vec<Entry>) -> Result<(), WriteError> {
-        write_blocking(&self.shared, &self.messages, entries)
+        self.shared.queue.write_blocking(entries)
     }
 
     pub(crate) fn store(&self) -> &Store {
@@ -299,15 +292,6 @@ impl Trail {
     /// Returns the chain of changes. It exists once the size limit has evicted the record of a change.
     pub fn changes(&self) -> Option<&Self> {
         self.shared.changes.get()
-    }
-
-    fn send(&self, entry: Entry, done: Option<Completion>) -> Result<(), WriteError> {
-        if self.shared.waiting.fetch_add(1, Ordering::Relaxed) >= WAITING_MAX {
-            self.shared.waiting.fetch_sub(1, Ordering::Relaxed);
-            return Err(WriteError::Overloaded);
-        }
-        let message = Message::Write(vec![Job { entry, done }]);
-        self.messages.send(message).map_err(|_| WriteError::Closed)
     }
 
     /// Returns the cause of the failure, while the trail cannot be written.
@@ -366,8 +350,7 @@ impl Trail {
 
 impl Drop for Trail {
     fn drop(&mut self) {
-        // Sending fails only if the writer has already stopped.
-        let _ = self.messages.send(Message::End);
+        self.shared.queue.close();
         for thread in self.threads.drain(..) {
             if thread.join().is_err() {
                 tracing::error!("a thread of the audit trail panicked");

@@ -2,11 +2,12 @@
 
 use crate::damage::{Damage, FileId};
 use crate::index::Index;
+use crate::journal::{Frame, Journal};
 use crate::line::write_line;
 use crate::opening::Tail;
+use crate::queue::{Completion, Job};
 use crate::store::{ClosedSegment, create_folder, raw_path, read_index, sync_folder_of};
 use crate::trail::Shared;
-use crate::waking::{Completion, Waker};
 use crate::{Digest, Entry, Link, Note, Options, Record, WriteError};
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -14,17 +15,12 @@ use std::io;
 use std::os::unix::fs::OpenOptionsExt;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender};
+use std::sync::mpsc::Sender;
 use std::time::Duration;
 
-/// The writer stops adding records to a group at this size.
-const GROUP_BYTES: usize = 4 << 20;
-
-/// How often an idle writer retries a disk that has failed.
-const RETRY_INTERVAL: Duration = Duration::from_secs(1);
-
-/// How often an idle writer checks that its file is intact. A busy one checks before each write.
-const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// How often an idle writer retries a disk that has failed, syncs its segment, and checks that the file is
+/// intact. A busy one checks before each write.
+const IDLE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The most outcomes that are kept for a retry after a disk error. Few are expected, because a change needs a
 /// durable intent before it starts.
@@ -32,19 +28,6 @@ const RETRIED_OUTCOMES_MAX: usize = 10_000;
 
 /// The longest time for which a segment stays active, in milliseconds. Retention deletes only whole segments.
 const SEGMENT_MS_MAX: u64 = 24 * 3_600 * 1_000;
-
-/// A message to the writer.
-pub(crate) enum Message {
-    /// Entries that are written together or not at all.
-    Write(Vec<Job>),
-    End,
-}
-
-/// An entry, and the call that waits for it.
-pub(crate) struct Job {
-    pub(crate) entry: Entry,
-    pub(crate) done: Option<Completion>,
-}
 
 /// A line with its position in the chain.
 struct Placed {
@@ -67,7 +50,7 @@ pub(crate) struct Writer {
     first: Vec<Entry>,
     closed: Sender<Index>,
     buffer: Vec<u8>,
-    waking: Waker,
+    journal: Journal,
 }
 
 impl Writer {
@@ -75,7 +58,7 @@ impl Writer {
         let written = u64::from(shared.store.active().bytes);
         Self {
             shared,
-            waking: Waker::new(options.runtime.clone()),
+            journal: Journal::new(&options),
             options,
             written,
             file: tail.file,
@@ -88,68 +71,34 @@ impl Writer {
         }
     }
 
-    /// Writes until the trail is dropped.
-    pub(crate) fn run(mut self, messages: &Receiver<Message>) {
-        loop {
-            let message = match self.first.is_empty() {
-                true => messages.recv_timeout(CHECK_INTERVAL),
-                false => messages.try_recv().or_else(|_| {
-                    self.write(Vec::new());
-                    let patience = if self.first.is_empty() {
-                        Duration::ZERO
-                    } else {
-                        RETRY_INTERVAL
-                    };
-                    messages.recv_timeout(patience)
-                }),
-            };
-            let mut ends = match message {
-                Ok(Message::Write(jobs)) => self.write_with(jobs, messages),
-                Ok(Message::End) | Err(RecvTimeoutError::Disconnected) => true,
-                Err(RecvTimeoutError::Timeout) => {
-                    self.close_if_damaged();
-                    false
-                }
-            };
-            if ends {
-                // Write the records that are still queued.
-                while let Ok(Message::Write(jobs)) = messages.try_recv() {
-                    ends = self.write_with(jobs, messages) || ends;
-                }
-                return;
+    /// Writes until the queue is closed and empty.
+    pub(crate) fn run(mut self) {
+        while let Some(jobs) = self.shared.queue.take(self.patience()) {
+            self.close_if_damaged();
+            if !jobs.is_empty() || !self.first.is_empty() {
+                self.write(jobs);
+            } else if let Err(error) = self.flush() {
+                self.record_failure(&error);
             }
+        }
+        self.close_if_damaged();
+        match self.flush() {
+            Ok(()) => self.journal.discard(),
+            Err(error) => tracing::warn!(%error, "cannot sync the audit trail; its journal is kept"),
         }
     }
 
-    /// Writes `jobs` together with all queued jobs. Returns whether the queue contained [`Message::End`].
-    fn write_with(&mut self, mut jobs: Vec<Job>, messages: &Receiver<Message>) -> bool {
-        self.waking.wait_for_more();
-        let length = |jobs: &[Job]| jobs.iter().map(|job| job.entry.json.len()).sum::<usize>();
-        let mut bytes = length(&jobs);
-        let mut ends = false;
-        while bytes < GROUP_BYTES && !ends {
-            match messages.try_recv() {
-                Ok(Message::Write(more)) => {
-                    bytes += length(&more);
-                    jobs.extend(more);
-                }
-                Ok(Message::End) => ends = true,
-                Err(_) => break,
-            }
+    /// Returns how long to wait for records. The writer's own entries wait only after a failure.
+    fn patience(&self) -> Duration {
+        match self.first.is_empty() || self.shared.status().problem.is_some() {
+            true => IDLE_INTERVAL,
+            false => Duration::ZERO,
         }
-        self.write(jobs);
-        ends
     }
 
     fn write(&mut self, jobs: Vec<Job>) {
-        self.close_if_damaged();
         let outcome = self.begin_segment_if_due().and_then(|()| self.append(&jobs));
-        self.shared.waiting.fetch_sub(jobs.len(), Ordering::Relaxed);
-        let outcome = outcome.map_err(|error| {
-            let reason = format!("{}: {error}", self.options.folder.display());
-            self.record_failure(&reason);
-            WriteError::Disk(reason)
-        });
+        let outcome = outcome.map_err(|error| WriteError::Disk(self.record_failure(&error)));
         let mut calls = Vec::with_capacity(jobs.len());
         for Job { entry, done } in jobs {
             match done {
@@ -166,7 +115,29 @@ impl Writer {
                 self.first.push(entry);
             }
         }
-        self.waking.wake_all(calls, outcome);
+        self.wake(calls, outcome);
+    }
+
+    /// Wakes the calls of a group. Several are woken from one task, where a wake-up needs no system call.
+    fn wake(&self, calls: Vec<Completion>, outcome: Result<(), WriteError>) {
+        let are_several = calls.len() > 1;
+        let wake_all = move || {
+            calls
+                .into_iter()
+                .for_each(|call| drop(call.send(outcome.clone())))
+        };
+        match are_several {
+            true => drop(self.options.runtime.spawn(async move { wake_all() })),
+            false => wake_all(),
+        }
+    }
+
+    /// Makes all lines durable in the active segment itself.
+    fn flush(&mut self) -> io::Result<()> {
+        match &self.file {
+            Some(file) => self.journal.flush(file, self.written),
+            None => Ok(()),
+        }
     }
 
     /// Closes the segment if another process has deleted, replaced or truncated its file. The next write then
@@ -176,10 +147,9 @@ impl Writer {
         let (store, folder) = (&self.shared.store, &self.options.folder);
         let first = store.active().first;
         let path = raw_path(folder, first);
-        let (Ok(own), Ok(found)) = (file.metadata(), FileId::at(&path)) else {
+        let (Ok(mut expected), Ok(found)) = (FileId::of(file), FileId::at(&path)) else {
             return;
         };
-        let mut expected = FileId::of(&own);
         // A failed write may have left bytes that could not be cut off.
         if expected.bytes < self.written || self.shared.status().problem.is_none() {
             expected.bytes = self.written;
@@ -193,22 +163,26 @@ impl Writer {
         };
         let note = damage.report(&self.shared, &path, from..self.next);
         self.first.push(Entry::note(&note, &self.options.region));
+        if let Err(error) = self.options.disk.sync(file) {
+            tracing::warn!(%error, "cannot sync the remains of a damaged audit trail file");
+        }
+        self.journal.discard();
         self.file = None;
         // Its index no longer describes the file, and is rebuilt from what is left.
         self.close_segment();
     }
 
-    /// Logs a write failure once, and queues a note that records it when writing resumes.
-    fn record_failure(&mut self, reason: &str) {
-        let mut status = self.shared.status();
-        if status.problem.is_none() {
+    /// Logs a write failure once, and queues a note that records it when writing resumes. Returns its reason.
+    fn record_failure(&mut self, error: &io::Error) -> String {
+        let reason = format!("{}: {error}", self.options.folder.display());
+        if self.shared.status().problem.replace(reason.clone()).is_none() {
             tracing::error!(%reason, "the audit trail cannot be written: this node rejects all calls until it can");
             let note = Note::WritingResumed {
-                reason: reason.to_owned(),
+                reason: reason.clone(),
             };
             self.first.push(Entry::note(&note, &self.options.region));
         }
-        status.problem = Some(reason.to_owned());
+        reason
     }
 
     /// Appends the entries in `first` and then the jobs, all or nothing.
@@ -235,11 +209,15 @@ impl Writer {
             Placed { link, digest, bytes }
         };
         let placed: Vec<Placed> = entries().map(place).collect();
-        let disk = &self.options.disk;
-        let written = disk
-            .write(file, &buffer, self.written)
-            .and_then(|()| disk.sync(file));
-        if let Err(error) = written {
+        let frame = Frame {
+            segment: self.shared.store.active().first,
+            offset: self.written,
+            lines: &buffer,
+        };
+        if self.shared.uses_journal.load(Ordering::Relaxed) {
+            self.journal.create_for(frame.segment);
+        }
+        if let Err(error) = self.journal.append(file, frame) {
             // The partial write was never acknowledged. If truncation fails, the next attempt overwrites it.
             if let Err(error) = file.set_len(self.written) {
                 tracing::debug!(%error, "cannot truncate the audit trail after a failed write");
@@ -277,8 +255,8 @@ impl Writer {
         let ms = (self.options.clock)();
         let is_due = {
             let active = self.shared.store.active();
-            let age_ms = ms.saturating_sub(active.earliest_ms());
-            let is_old = age_ms > SEGMENT_MS_MAX && active.earliest_ms() > 0;
+            let earliest_ms = active.earliest_ms();
+            let is_old = ms.saturating_sub(earliest_ms) > SEGMENT_MS_MAX && earliest_ms > 0;
             active.bytes >= self.options.segment_bytes || is_old
         };
         if self.file.is_some() && !is_due {
@@ -307,6 +285,7 @@ impl Writer {
     }
 
     fn begin_segment(&mut self) -> io::Result<()> {
+        self.flush()?;
         create_folder(&self.options.folder)?;
         let path = raw_path(&self.options.folder, self.next);
         let file = File::options()
@@ -329,5 +308,13 @@ impl Writer {
             tracing::error!("the audit trail's maintenance thread has stopped");
         }
         Ok(())
+    }
+}
+
+impl Drop for Writer {
+    /// Fails the waiting and future calls if the writer has panicked.
+    fn drop(&mut self) {
+        self.shared.queue.close();
+        while self.shared.queue.take(Duration::ZERO).is_some() {}
     }
 }

@@ -39,7 +39,7 @@ impl Restore {
     }
 }
 
-/// What an incarnation's first intact object says about it.
+/// The origin of an incarnation, as recorded in its first intact object.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Origin {
     /// The region's name.
