@@ -33,6 +33,7 @@ pub(crate) use decisions::reasons;
 pub(crate) use files::TrailFiles;
 pub(crate) use payload::{AuditPayload, Unaudited};
 pub(crate) use peers::TrailService;
+pub(crate) use recording::ItemGroup;
 pub(crate) use restore::begin_after_restore;
 pub(crate) use search::Position;
 pub(crate) use unsealing::SealedCalls;
@@ -42,6 +43,7 @@ use crate::config::{Config, Mode};
 use crate::keyring::Keyring;
 use crate::tls::NodeDialler;
 use checkpoints::Heads;
+use kms_domain::feature_level::AUDIT_JOURNAL_LEVEL;
 use kms_raft::Node;
 use kms_storage::{DataFolder, DiskSpace, ReservedSpace};
 use kms_trail::{FormerTrails, Trail, TrailStatus};
@@ -101,6 +103,15 @@ impl Audit {
             unrecorded: (cfg!(feature = "unrecorded") && config.mode == Mode::Development)
                 .then(|| std::env::var("CONCORD_UNRECORDED_REQUEST_ID").ok())
                 .flatten(),
+        }
+    }
+
+    /// Enables the trail's journal once the region's feature level rules out releases that do not read it.
+    async fn enable_journal(&self) {
+        let mut views = self.node.watch_views();
+        let raised = views.wait_for(|view| view.state.has_level(AUDIT_JOURNAL_LEVEL));
+        if raised.await.is_ok() {
+            self.trail.enable_journal();
         }
     }
 

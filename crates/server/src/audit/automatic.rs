@@ -6,7 +6,7 @@
 mod milestones;
 
 use super::recording::{KMS_SOURCE, key_resource};
-use futures_util::future::{BoxFuture, join_all};
+use futures_util::future::BoxFuture;
 use kms_domain::model::key::RotationKind;
 use kms_domain::model::key_event::{KeyEvent, KeyEventKind};
 use kms_domain::model::key_hierarchy::HierarchyEvent;
@@ -53,13 +53,11 @@ impl EventRecorder for KeyEventRecorder {
 
 impl KeyEventRecorder {
     async fn write(&self, entries: Vec<Entry>) {
-        let writes = join_all(entries.into_iter().map(|entry| self.trail.write(entry)));
         // After a timeout or a disk error, the trail keeps the records in memory and writes them later.
-        match tokio::time::timeout(WRITE_TIMEOUT, writes).await {
-            Ok(results) => {
-                if let Some(error) = results.into_iter().find_map(Result::err) {
-                    tracing::warn!(%error, "cannot write automatic key events to the audit trail now");
-                }
+        match tokio::time::timeout(WRITE_TIMEOUT, self.trail.write_all(entries)).await {
+            Ok(Ok(())) => {}
+            Ok(Err(error)) => {
+                tracing::warn!(%error, "cannot write automatic key events to the audit trail now")
             }
             Err(_) => tracing::warn!("the audit trail is slow to write automatic key events"),
         }

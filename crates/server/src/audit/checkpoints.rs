@@ -58,8 +58,13 @@ impl Heads {
 }
 
 impl Audit {
-    /// Writes checkpoints periodically until the node stops. Also deletes expired copies of trails.
+    /// Writes checkpoints periodically until the node stops. Also deletes expired copies of trails, and
+    /// enables the trail's journal.
     pub(crate) async fn sign_periodically(self: Arc<Self>) {
+        tokio::join!(self.write_checkpoints(), self.enable_journal());
+    }
+
+    async fn write_checkpoints(&self) {
         for _ in 0..FIRST_ATTEMPTS {
             self.sign().await;
             if self.heads().own.is_some() {

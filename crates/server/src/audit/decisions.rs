@@ -6,6 +6,7 @@
 use kms_authz::{Caller, Decision, Reason};
 use kms_domain::State;
 use kms_policy::{Layer, Statement};
+use std::borrow::Cow;
 
 /// Returns one sentence for each reason of the decision.
 pub(crate) fn reasons<'a>(
@@ -49,10 +50,10 @@ fn describe(reason: &Reason) -> String {
 
 fn describe_policy_reason(reason: &kms_policy::Reason) -> String {
     match reason {
-        kms_policy::Reason::Allowed(statement) => format!("allowed by {}", describe_statement(statement)),
+        kms_policy::Reason::Allowed(statement) => describe_statement("allowed", statement),
         kms_policy::Reason::AllowedByGrant => "allowed by a grant".into(),
         kms_policy::Reason::AllowedAsRoot => "the account itself asked".into(),
-        kms_policy::Reason::Denied(statement) => format!("refused by {}", describe_statement(statement)),
+        kms_policy::Reason::Denied(statement) => describe_statement("refused", statement),
         kms_policy::Reason::NotAllowed(layer) => format!("refused: {} allows it", layer_named(*layer, "no")),
         kms_policy::Reason::TooCostly(layer) => {
             format!("refused: {} takes too many steps", layer_named(*layer, "a"))
@@ -61,14 +62,15 @@ fn describe_policy_reason(reason: &kms_policy::Reason) -> String {
 }
 
 /// Names a statement and its policy, numbering both from 1.
-fn describe_statement(statement: &Statement) -> String {
+fn describe_statement(verdict: &str, statement: &Statement) -> String {
     let policy = match statement.layer {
-        Layer::Resource => "the resource's policy".to_owned(),
-        Layer::Boundary => "the permissions boundary".to_owned(),
-        Layer::Identity => format!("identity-based policy {}", statement.document + 1),
-        Layer::Session => format!("session policy {}", statement.document + 1),
+        Layer::Resource => Cow::Borrowed("the resource's policy"),
+        Layer::Boundary => Cow::Borrowed("the permissions boundary"),
+        Layer::Identity => format!("identity-based policy {}", statement.document + 1).into(),
+        Layer::Session => format!("session policy {}", statement.document + 1).into(),
     };
-    format!("statement {} of {policy}", statement.statement + 1)
+    let number = (statement.statement + 1).to_string();
+    [verdict, " by statement ", &number, " of ", &policy].concat()
 }
 
 fn layer_named(layer: Layer, article: &str) -> String {

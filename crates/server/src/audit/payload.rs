@@ -87,9 +87,14 @@ fn non_empty_json(value: &impl Serialize) -> Option<Box<RawValue>> {
     (!matches!(json.get(), "{}" | "null")).then_some(json)
 }
 
+/// Returns the members of a request or response without parsing their values.
+pub(super) fn members_of(json: &RawValue) -> BTreeMap<&str, &RawValue> {
+    serde_json::from_str(json.get()).unwrap_or_default()
+}
+
 /// Adds the parameters that CloudTrail shows with their default values when a request leaves them out.
 pub(super) fn with_defaults(operation: &str, parameters: Option<Box<RawValue>>) -> Option<Box<RawValue>> {
-    const SYMMETRIC: &str = "SYMMETRIC_DEFAULT";
+    const SYMMETRIC: &str = r#""SYMMETRIC_DEFAULT""#;
     let defaults: &[(&str, &str)] = match operation {
         "Encrypt" | "Decrypt" => &[("encryptionAlgorithm", SYMMETRIC)],
         "ReEncrypt" => &[
@@ -98,19 +103,18 @@ pub(super) fn with_defaults(operation: &str, parameters: Option<Box<RawValue>>) 
         ],
         "CreateKey" => &[
             ("keySpec", SYMMETRIC),
-            ("keyUsage", "ENCRYPT_DECRYPT"),
-            ("origin", "AWS_KMS"),
+            ("keyUsage", r#""ENCRYPT_DECRYPT""#),
+            ("origin", r#""AWS_KMS""#),
         ],
         _ => return parameters,
     };
-    let json = parameters.as_ref().map_or("{}", |json| json.get());
-    let mut members: BTreeMap<&str, Box<RawValue>> = serde_json::from_str(json).ok()?;
+    let mut members = parameters.as_deref().map(members_of).unwrap_or_default();
     // The older name of keySpec.
-    if let Some(spec) = members.get("customerMasterKeySpec").cloned() {
+    if let Some(spec) = members.get("customerMasterKeySpec").copied() {
         members.entry("keySpec").or_insert(spec);
     }
     for (name, value) in defaults {
-        members.entry(name).or_insert(to_raw_value(value).ok()?);
+        members.entry(name).or_insert(serde_json::from_str(value).ok()?);
     }
     non_empty_json(&members)
 }
@@ -205,6 +209,20 @@ mod tests {
         let deep = format!("Tags{}", ".member.1".repeat(50_000));
         assert!(Form::new([(deep, "x".to_owned())].into()).audit_json().is_some());
         assert!(Form::default().audit_json().is_none());
+    }
+
+    #[test]
+    fn defaults_are_added_only_for_absent_top_level_members() {
+        let completed = |json: &str| {
+            let parameters = RawValue::from_string(json.to_owned()).ok();
+            with_defaults("Encrypt", parameters).unwrap().get().to_owned()
+        };
+        let default = r#"{"encryptionAlgorithm":"SYMMETRIC_DEFAULT""#;
+        let context = r#""encryptionContext":{"encryptionAlgorithm":"\"x"}}"#;
+        assert_eq!(completed(&format!("{{{context}")), format!("{default},{context}"));
+        assert_eq!(completed(""), format!("{default}}}"));
+        let chosen = r#"{"encryptionAlgorithm":"RSAES_OAEP_SHA_1"}"#;
+        assert_eq!(completed(chosen), chosen);
     }
 
     #[test]

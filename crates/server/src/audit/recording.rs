@@ -2,22 +2,22 @@
 //! response is sent.
 
 use super::identity::identity_of;
-use super::payload::{AuditPayload, with_defaults};
+use super::payload::{AuditPayload, members_of, with_defaults};
 use super::size::{AUTHORIZED_BYTES_MAX, UNAUTHORIZED_BYTES_MAX, clip};
 use super::{Audit, decisions};
 use crate::errors::OperationError;
 use crate::service::call::{Call, RequestId};
 use crate::{admin, http, iam};
-use kms_authz::{Action, Caller, Resource};
+use kms_authz::{Action, Caller, Resource, Ruling};
 use kms_domain::State;
 use kms_domain::model::key::KeyName;
 use kms_domain::vocabulary::KeyArn;
 use kms_trail::{
     ADMIN_SOURCE, Additional, CALL, Entry, Event, INTENT, INTERRUPTED, Record, STS_SOURCE, WriteError,
 };
-use serde_json::Value;
 use serde_json::value::RawValue;
 use std::borrow::Cow;
+use std::sync::Arc;
 use uuid::{Builder, Uuid};
 
 /// The `eventSource` of calls to KMS.
@@ -33,12 +33,25 @@ pub(crate) struct Recording<'a, A: Copy + Into<Action>> {
     audit: &'a Audit,
     call: &'a Call<A>,
     action: Action,
+    is_change: bool,
     event_id: String,
     parameters: Option<Box<RawValue>>,
     /// The key that the alias in a change's parameters pointed to before the change.
     aliased: Option<KeyName>,
     /// Whether the call is a change that has an intent and no outcome yet.
     awaits_outcome: bool,
+    /// The records of a batch operation's items.
+    items: Vec<Entry>,
+}
+
+/// Items of a batch operation that share one record, because their key, context and outcome are the same.
+#[derive(Clone, Copy)]
+pub(crate) struct ItemGroup<'g> {
+    /// The request of the single operation that each item stands for.
+    pub(crate) request: &'g dyn AuditPayload,
+    pub(crate) rulings: &'g [Arc<Ruling>],
+    pub(crate) error: Option<&'g OperationError>,
+    pub(crate) count: usize,
 }
 
 impl Audit {
@@ -61,19 +74,23 @@ impl Audit {
             audit: self,
             call,
             action,
+            is_change: is_change(action),
             event_id: event_id(call.context.time.0),
             parameters: request.and_then(|request| with_defaults(action.name(), request.audit_json())),
             aliased: None,
             awaits_outcome: false,
+            items: Vec::new(),
         };
-        if is_change(action) {
-            let view = self.node.view();
-            recording.aliased = recording.key_named(&["aliasName"], &view.state);
-            let event = Event {
-                event_type: INTENT.into(),
-                ..recording.event(&view.state, None)
+        if recording.is_change {
+            let entry = {
+                let view = self.node.view();
+                recording.aliased = recording.key_named(&["aliasName"], &view.state);
+                let event = Event {
+                    event_type: INTENT.into(),
+                    ..recording.event(&view.state, &call.rulings(), None)
+                };
+                Entry::new(&event, Record::Intent(recording.event_id.clone()))
             };
-            let entry = Entry::new(&event, Record::Intent(recording.event_id.clone()));
             // Set this before the await: if the call is cancelled there, the intent is still written and
             // needs an outcome.
             recording.awaits_outcome = true;
@@ -96,10 +113,8 @@ impl<'a, A: Copy + Into<Action>> Recording<'a, A> {
         let is_change = std::mem::take(&mut self.awaits_outcome);
         let has_changed = is_change && outcome.is_ok();
         let entry = {
-            let error = outcome
-                .err()
-                .map(|error| (code_of(self.action, error), error.to_string()));
-            let mut event = self.event(&self.audit.node.view().state, error);
+            let error = outcome.err().map(|error| describe(self.action, error));
+            let mut event = self.event(&self.audit.node.view().state, &self.call.rulings(), error);
             let shows_response = is_change || matches!(self.action, Action::Sts(_));
             let response = outcome
                 .ok()
@@ -117,21 +132,44 @@ impl<'a, A: Copy + Into<Action>> Recording<'a, A> {
         };
         let trail = &self.audit.trail;
         async move {
-            let written = trail.write(entry).await;
-            written.map_err(|error| match (error, has_changed) {
-                (WriteError::Overloaded, false) => {
-                    OperationError::Throttled(WriteError::Overloaded.to_string())
-                }
-                (error, false) => OperationError::Unavailable(error.to_string()),
-                (error, true) => OperationError::Unknown(format!("the change was made, but {error}")),
-            })
+            trail
+                .write(entry)
+                .await
+                .map_err(|error| unwritten(error, has_changed))
+        }
+    }
+
+    /// Builds the record of some items of a read-only batch operation, as the single operation would.
+    pub(crate) fn add_items(&mut self, group: ItemGroup<'_>) {
+        self.event_id = event_id(self.call.context.time.0);
+        self.parameters = with_defaults(self.action.name(), group.request.audit_json());
+        let error = group.error.map(|error| describe(self.action, error));
+        let mut event = self.event(&self.audit.node.view().state, group.rulings, error);
+        event.additional_event_data.get_or_insert_default().item_count = Some(group.count as u64);
+        let entry = outcome_entry(event, Record::Plain);
+        self.items.push(entry);
+    }
+
+    /// Writes the records of [`Recording::add_items`], all or nothing. If that fails, the caller must receive
+    /// the returned error instead of the response.
+    pub(crate) fn end_items(
+        mut self,
+    ) -> impl Future<Output = Result<(), OperationError>> + Send + use<'a, A> {
+        let (trail, items) = (&self.audit.trail, std::mem::take(&mut self.items));
+        async move {
+            trail
+                .write_all(items)
+                .await
+                .map_err(|error| unwritten(error, false))
         }
     }
 
     /// Resolves the key named by the first of `members` that is present in the request parameters.
     fn key_named(&self, members: &[&str], state: &State) -> Option<KeyName> {
-        let parameters: Value = serde_json::from_str(self.parameters.as_ref()?.get()).ok()?;
-        let named = members.iter().find_map(|member| parameters[*member].as_str())?;
+        let parameters = members_of(self.parameters.as_ref()?);
+        let named = members
+            .iter()
+            .find_map(|member| text_of(parameters.get(member)?))?;
         let account = self.call.account();
         let resolved = || Some(state.resolve(account, &named.parse().ok()?).ok()?.name());
         let key: KeyName = named.parse().ok().or_else(resolved)?;
@@ -142,11 +180,13 @@ impl<'a, A: Copy + Into<Action>> Recording<'a, A> {
     /// Adds the keys that a change affected although no decision named them: a new key, a new replica, an
     /// offered or withdrawn key, and the key that lost an alias.
     fn add_changed_keys(&self, event: &mut Event<'_>, response: Option<&RawValue>) {
-        let response = response.and_then(|json| serde_json::from_str::<Value>(json.get()).ok());
-        let created = ["/keyMetadata/arn", "/replicaKeyMetadata/arn", "/offeredKeyArn"]
+        let response = response.map(members_of).unwrap_or_default();
+        let arn_in = |member: &str| members_of(response.get(member)?).get("arn").copied();
+        let offered = response.get("offeredKeyArn").copied();
+        let created = [arn_in("keyMetadata"), arn_in("replicaKeyMetadata"), offered]
             .into_iter()
-            .filter_map(|place| {
-                let arn: KeyArn = response.as_ref()?.pointer(place)?.as_str()?.parse().ok()?;
+            .filter_map(|arn| {
+                let arn: KeyArn = text_of(arn?)?.parse().ok()?;
                 let key = KeyName {
                     account: arn.account,
                     key_id: arn.key_id,
@@ -161,10 +201,9 @@ impl<'a, A: Copy + Into<Action>> Recording<'a, A> {
     }
 
     /// Builds the call's record, with its error code and message if it has failed.
-    fn event(&self, state: &State, error: Option<(String, String)>) -> Event<'a> {
+    fn event(&self, state: &State, decided: &[Arc<Ruling>], error: Option<(String, String)>) -> Event<'_> {
         let call = self.call;
         let context = &call.context;
-        let decided = call.rulings();
         let reasons = decided
             .iter()
             .flat_map(|ruling| decisions::reasons(&ruling.decision, &context.caller, state));
@@ -177,16 +216,15 @@ impl<'a, A: Copy + Into<Action>> Recording<'a, A> {
         resources.dedup();
         // Fall back to the parameters: an intent is written before authorization, and operators are
         // authorized for the whole region rather than for a key.
-        if resources.is_empty() && is_change(self.action) {
+        if resources.is_empty() && self.is_change {
             let named = self.key_named(&["keyId", "targetKeyId", "keyArn", "key"], state);
             resources.extend(named.map(|key| key_resource(key, region.as_str())));
         }
         let (code, message) = error.unzip();
         let additional = Additional {
             decided_by,
-            log_index: call
-                .log_index()
-                .filter(|_| code.is_none() && is_change(self.action)),
+            log_index: call.log_index().filter(|_| code.is_none() && self.is_change),
+            item_count: None,
         };
         let mut event = Event {
             user_identity: Some(identity_of(&context.caller, state)),
@@ -203,8 +241,8 @@ impl<'a, A: Copy + Into<Action>> Recording<'a, A> {
                 .as_deref()
                 .or(call.request_id.as_ref().map(RequestId::as_str))
                 .map(Cow::Borrowed),
-            event_id: self.event_id.clone().into(),
-            read_only: !is_change(self.action),
+            event_id: self.event_id.as_str().into(),
+            read_only: !self.is_change,
             resources,
             event_type: CALL.into(),
             recipient_account_id: call.account().to_string().into(),
@@ -226,7 +264,7 @@ impl<A: Copy + Into<Action>> Drop for Recording<'_, A> {
         if self.awaits_outcome {
             let message = "The caller left before the call had an outcome.";
             let error = Some((INTERRUPTED.to_owned(), message.to_owned()));
-            let event = self.event(&self.audit.node.view().state, error);
+            let event = self.event(&self.audit.node.view().state, &self.call.rulings(), error);
             let entry = outcome_entry(event, Record::Outcome(self.event_id.clone()));
             self.audit.trail.write_detached(entry);
         }
@@ -238,6 +276,24 @@ fn outcome_entry(mut event: Event<'_>, record: Record) -> Entry {
         event.shared_event_id = Some(Uuid::new_v4().to_string().into());
     }
     Entry::new(&event, record)
+}
+
+/// Returns the error for the caller when its outcome could not be written.
+fn unwritten(error: WriteError, has_changed: bool) -> OperationError {
+    match (error, has_changed) {
+        (error @ WriteError::Overloaded, false) => OperationError::Throttled(error.to_string()),
+        (error, false) => OperationError::Unavailable(error.to_string()),
+        (error, true) => OperationError::Unknown(format!("the change was made, but {error}")),
+    }
+}
+
+/// Returns the code and the message with which an error is recorded.
+fn describe(action: Action, error: &OperationError) -> (String, String) {
+    (code_of(action, error), error.to_string())
+}
+
+fn text_of(json: &RawValue) -> Option<String> {
+    serde_json::from_str(json.get()).ok()
 }
 
 /// Returns whether the action can change state.
@@ -292,7 +348,8 @@ fn resource_of(
     resource: &Resource,
     region: &kms_domain::vocabulary::RegionName,
 ) -> Option<kms_trail::Resource<'static>> {
-    let arn = resource.arn(region);
+    let mut arn = resource.arn(region);
+    arn.truncate(clip(&arn).len());
     let kind = match resource {
         Resource::Key(_) | Resource::AbsentKey(_) => "AWS::KMS::Key",
         Resource::Alias(..) => "AWS::KMS::Alias",
@@ -314,14 +371,14 @@ fn resource_of(
             .unwrap_or_default()
             .into(),
         kind: kind.into(),
-        arn: clip(&arn).to_owned().into(),
+        arn: arn.into(),
     })
 }
 
 /// Generates a version 7 UUID. It starts with the timestamp, which lets a search find the event from its id.
-fn event_id(ms: u64) -> String {
+pub(super) fn event_id(ms: u64) -> String {
     let [_, _, _, _, _, _, random @ ..] = Uuid::new_v4().into_bytes();
     Builder::from_unix_timestamp_millis(ms, &random)
         .into_uuid()
-        .to_string()
+        .into()
 }

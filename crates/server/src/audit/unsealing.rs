@@ -2,6 +2,7 @@
 
 use super::Audit;
 use super::automatic::SERVICE;
+use super::recording::event_id;
 use super::size::clip;
 use crate::errors::OperationError;
 use crate::identity::{Operator, Peer};
@@ -10,7 +11,6 @@ use kms_trail::{ADMIN_SOURCE, CALL, Entry, Event, Identity, NOTE, Record};
 use serde_json::value::to_raw_value;
 use serde_json::{Value, json};
 use std::sync::{Mutex, MutexGuard, PoisonError};
-use uuid::{Builder, Uuid};
 
 /// The most operator calls that wait for the trail. Further failures are only counted, and a further success
 /// replaces the newest call.
@@ -84,12 +84,7 @@ impl Audit {
         let entry = |event: Event<'_>| Entry::new(&event, Record::Outcome(event.event_id.to_string()));
         let entries: Vec<Entry> = events.map(entry).collect();
         // After a disk error, the trail keeps the records in memory and writes them later.
-        let writes = entries.into_iter().map(|entry| self.trail.write(entry));
-        if let Some(error) = futures_util::future::join_all(writes)
-            .await
-            .into_iter()
-            .find_map(Result::err)
-        {
+        if let Err(error) = self.trail.write_all(entries).await {
             tracing::warn!(%error, "cannot write the unseal attempts to the audit trail now");
         }
     }
@@ -120,13 +115,12 @@ impl Audit {
 
     fn admin_event(&self, name: &'static str) -> Event<'static> {
         // The id starts with the time of writing, which is where a search looks for it.
-        let [_, _, _, _, _, _, random @ ..] = Uuid::new_v4().into_bytes();
-        let id = Builder::from_unix_timestamp_millis(self.clock.now().0, &random).into_uuid();
+        let id = event_id(self.clock.now().0);
         Event {
             event_source: ADMIN_SOURCE.into(),
             event_name: name.into(),
             aws_region: self.region.clone().into(),
-            event_id: id.to_string().into(),
+            event_id: id.into(),
             recipient_account_id: AccountId::FIRST.to_string().into(),
             ..Event::new()
         }
