@@ -94,11 +94,19 @@ impl Inner {
             .admission
             .admit_message(caller, &request, CallerRequirement::Member);
         admitted.await?;
+        let read_index = match &request.vote {
+            Some(vote) => {
+                let vote = vote_from_pb(Some(vote)).map_err(malformed)?;
+                self.core.index_confirmed_by(caller.node_id, vote).await
+            }
+            None => None,
+        };
         let vote = self.core.durable_vote();
         let vote = vote.ok_or_else(|| Status::unavailable("this node has not voted yet"))?;
         Ok(pb::ReadVoteResponse {
             header: Some(self.core.local.header(0)),
             vote: Some(vote_to_pb(&vote)),
+            read_index,
         })
     }
 }
@@ -388,7 +396,8 @@ impl RaftInternal for RaftService {
 
     type ReadVotesStream = BoxStream<'static, Result<pb::ReadVoteResponse, Status>>;
 
-    /// Responds to each request on the stream with this node's vote.
+    /// Responds to each request on the stream with this node's vote, and with a read index if the request's
+    /// vote confirms that this node leads.
     ///
     /// The stream ends when the node stops, so that it does not keep the listener open. It also ends after
     /// `vote_stream_ms`, so that the connection can expire and both certificates are checked again.

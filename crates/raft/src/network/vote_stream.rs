@@ -1,5 +1,5 @@
-//! A long-lived stream on which the leader reads another node's vote to confirm reads. Unary calls would cost
-//! several times as much, nearly all of it in call setup and teardown.
+//! A long-lived stream on which two nodes exchange votes to confirm reads. Unary calls would cost several
+//! times as much, nearly all of it in call setup and teardown.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -26,32 +26,38 @@ struct OpenStream {
 }
 
 impl VoteStream {
-    /// Reads the peer's vote, with a request that is sent after this call begins.
+    /// Reads the peer's vote, with a request that is sent after this call begins. If `own_vote` confirms
+    /// that the peer leads, the response also has a read index.
     ///
     /// # Errors
     /// The same [`CallError`]s as a unary call. The next request opens a new stream.
     pub(crate) async fn request_vote(
         &self,
         peer: &Peer,
+        own_vote: Option<pb::RaftVote>,
         timeout: Duration,
     ) -> Result<pb::ReadVoteResponse, CallError> {
         let exchange = async {
             let cached = self.idle().take().filter(|open| open.peer.is_same_as(peer));
             if let Some(open) = cached
-                && let Ok(response) = self.request_on(open).await
+                && let Ok(response) = self.request_on(open, own_vote).await
             {
                 return Ok(response);
             }
             // No stream was cached, or the peer closed it, which it does periodically.
-            self.request_on(OpenStream::connect(peer).await?).await
+            self.request_on(OpenStream::connect(peer).await?, own_vote).await
         };
         let response = tokio::time::timeout(timeout, exchange).await;
         response.unwrap_or_else(|_| Err(peer.timeout_error(timeout)))
     }
 
     /// Sends a request, and caches the stream if it succeeds.
-    async fn request_on(&self, mut open: OpenStream) -> Result<pb::ReadVoteResponse, CallError> {
-        let response = open.request_vote().await?;
+    async fn request_on(
+        &self,
+        mut open: OpenStream,
+        own_vote: Option<pb::RaftVote>,
+    ) -> Result<pb::ReadVoteResponse, CallError> {
+        let response = open.request_vote(own_vote).await?;
         *self.idle() = Some(open);
         Ok(response)
     }
@@ -84,9 +90,13 @@ impl OpenStream {
         }
     }
 
-    async fn request_vote(&mut self) -> Result<pb::ReadVoteResponse, CallError> {
+    async fn request_vote(
+        &mut self,
+        own_vote: Option<pb::RaftVote>,
+    ) -> Result<pb::ReadVoteResponse, CallError> {
         let request = pb::ReadVoteRequest {
             header: self.peer.header(),
+            vote: own_vote,
         };
         // If the stream is closed, the response side reports why.
         let _ = self.requests.send(request).await;

@@ -6,18 +6,35 @@
 //! are read after the read request arrives. If neither is for a later term, no later leader had acknowledged
 //! a write by then, so this leader's commit index covers every acknowledged write.
 
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use tokio::time::Instant;
 
 use super::Core;
 use super::quorum::is_quorum;
-use crate::type_config::{LogId, Membership, NodeId, Vote, term_of};
-use crate::wire::{decode_vote, vote_from_pb};
+use crate::type_config::{LogId, Membership, NodeId, StoredMembership, Vote, term_of};
+use crate::wire::{decode_vote, vote_from_pb, vote_to_pb};
 
-/// Timeout for reading one node's vote. After it, the leader falls back to a round of heartbeats.
+/// Timeout for reading one node's vote. After it, the leader falls back to a round of heartbeats, and a
+/// follower to a ReadIndex call.
 const VOTE_TIMEOUT: Duration = Duration::from_millis(50);
+
+/// The state that a leader keeps between the confirmations of reads.
+#[derive(Default)]
+pub(super) struct Confirmations {
+    /// Selects the voter to query. Incremented when that voter fails to confirm.
+    voter_turn: AtomicUsize,
+    /// The state that the Raft core reported last.
+    reported: Mutex<Option<(LeaderState, Arc<StoredMembership>)>>,
+}
+
+impl Confirmations {
+    fn reported(&self) -> MutexGuard<'_, Option<(LeaderState, Arc<StoredMembership>)>> {
+        self.reported.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
 
 /// A consistent snapshot of the Raft core's vote and commit position.
 struct LeaderState {
@@ -59,16 +76,50 @@ impl Core {
     /// Returns the read index if this node is the leader and forms a quorum with `voter`. `vote` is the
     /// voter's vote, and must have been read after the read request arrived.
     pub(crate) async fn index_confirmed_by(&self, voter: NodeId, vote: Vote) -> Option<u64> {
+        if let Some(index) = self.index_without_core(voter, &vote) {
+            return Some(index);
+        }
         let node_id = self.local.node_id();
-        let confirmed = self.raft.with_raft_state(move |state| {
+        let reported = self.raft.with_raft_state(move |state| {
             let leader = LeaderState {
                 node_id,
                 vote: *state.vote_ref(),
                 committed: state.local_committed().copied(),
             };
-            leader.index_confirmed_by(state.membership_state.effective().membership(), voter, &vote)
+            (leader, Arc::clone(state.membership_state.effective()))
         });
-        confirmed.await.ok().flatten()
+        let (leader, membership) = reported.await.ok()?;
+        let index = leader.index_confirmed_by(membership.membership(), voter, &vote);
+        *self.confirmations.reported() = Some((leader, membership));
+        index
+    }
+
+    /// Confirms a read with the state that the Raft core reported last, which saves waking several tasks.
+    /// That state is still current if the vote is the same and the log ends at its commit index, because
+    /// neither the commit index nor the membership can change without a new entry.
+    fn index_without_core(&self, voter: NodeId, vote: &Vote) -> Option<u64> {
+        let index = {
+            let reported = self.confirmations.reported();
+            let (leader, membership) = reported.as_ref()?;
+            leader.index_confirmed_by(membership.membership(), voter, vote)?
+        };
+        // The vote is read after the log, so that the log cannot be that of a later leader.
+        let is_current = self.log.last()?.index == index && self.durable_vote()? == *vote;
+        (is_current && self.observed.stopped.borrow().is_none()).then_some(index)
+    }
+
+    /// On a follower: sends its vote to the leader, and returns the read index. Returns `None` if the two
+    /// are not a quorum, or if the leader times out or does not confirm.
+    pub(super) async fn confirm_with_leader(&self, leader: NodeId, deadline: Instant) -> Option<u64> {
+        let pair = [self.local.node_id(), leader].into();
+        if !is_quorum(self.observed.membership.borrow().membership(), &pair) {
+            return None;
+        }
+        let (peer, vote) = (self.peer(leader)?, vote_to_pb(&self.durable_vote()?));
+        let response = self
+            .vote_stream
+            .request_vote(&peer, Some(vote), vote_timeout(deadline));
+        response.await.ok()?.read_index
     }
 
     /// Confirms leadership with one other voter's vote, and returns the read index.
@@ -84,11 +135,9 @@ impl Core {
                 .filter(|id| is_quorum(membership.membership(), &[own_id, *id].into()))
                 .collect()
         };
-        let turn = self.confirming_voter_turn.load(Ordering::Relaxed);
+        let turn = self.confirmations.voter_turn.load(Ordering::Relaxed);
         let voter = *others.get(turn.checked_rem(others.len())?)?;
-        let timeout = deadline
-            .saturating_duration_since(Instant::now())
-            .min(VOTE_TIMEOUT);
+        let timeout = vote_timeout(deadline);
         let vote = self.vote_of(voter, timeout).await;
         let index = match vote {
             Some(vote) => {
@@ -99,16 +148,22 @@ impl Core {
         };
         // Keep the same voter if the caller's deadline shortened its timeout.
         if index.is_none() && timeout == VOTE_TIMEOUT {
-            self.confirming_voter_turn.fetch_add(1, Ordering::Relaxed);
+            self.confirmations.voter_turn.fetch_add(1, Ordering::Relaxed);
         }
         index
     }
 
     async fn vote_of(&self, node_id: NodeId, timeout: Duration) -> Option<Vote> {
         let peer = self.peer(node_id)?;
-        let answer = self.vote_stream.request_vote(&peer, timeout).await.ok()?;
+        let answer = self.vote_stream.request_vote(&peer, None, timeout).await.ok()?;
         vote_from_pb(answer.vote.as_ref()).ok()
     }
+}
+
+fn vote_timeout(deadline: Instant) -> Duration {
+    deadline
+        .saturating_duration_since(Instant::now())
+        .min(VOTE_TIMEOUT)
 }
 
 #[cfg(test)]

@@ -4,9 +4,11 @@
 //! arrived before it was sent, because its result may miss writes that were acknowledged later. A busy node
 //! therefore serves many callers per request, while a single caller never waits for a batch to fill.
 
+use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::FutureExt as _;
 use kms_proto::internal::raft::v1 as pb;
 use openraft::ReadPolicy;
 use tokio::sync::oneshot;
@@ -39,10 +41,8 @@ pub(super) fn start_read_loop(core: &Arc<Core>, cancel: CancellationToken) {
 async fn serve_batches(core: Arc<Core>) {
     loop {
         let batch = core.readers.take().await;
-        let core = Arc::clone(&core);
-        // Use a separate task, so that a panic fails only this batch.
-        let answering = tokio::spawn(async move { core.serve_batch(batch).await });
-        let _ = answering.await;
+        // A panic fails only this batch.
+        let _ = AssertUnwindSafe(core.serve_batch(batch)).catch_unwind().await;
     }
 }
 
@@ -66,6 +66,11 @@ impl Core {
     /// Returns a view with every write that any node acknowledged before this call.
     pub(super) async fn read(&self, deadline: Instant) -> Result<Arc<View>, ReadError> {
         let index = self.read_index(deadline).await?;
+        let view = Arc::clone(&self.views.borrow());
+        if view.applied_index() >= Some(index) {
+            return Ok(view);
+        }
+        drop(view);
         let mut views = self.views.clone();
         let applied = views.wait_for(|view| view.applied_index() >= Some(index));
         match tokio::time::timeout_at(deadline, applied).await {
@@ -145,6 +150,9 @@ impl Core {
     }
 
     async fn read_index_from_leader(&self, leader: NodeId, deadline: Instant) -> Result<u64, AttemptError> {
+        if let Some(index) = self.confirm_with_leader(leader, deadline).await {
+            return Ok(index);
+        }
         let peer = self
             .peer(leader)
             .ok_or_else(|| AttemptError::Retryable(format!("node {leader} is not a member")))?;

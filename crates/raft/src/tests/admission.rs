@@ -29,7 +29,10 @@ async fn read_clock(address: &str, caller: u64, header: pb::CallHeader) -> Resul
 /// Sends both headers on one stream. The first must be accepted. Returns the outcome of the second.
 async fn read_votes(address: &str, caller: u64, headers: [pb::CallHeader; 2]) -> Result<(), Status> {
     let channel = PlainDial(caller).channel(0, address).unwrap();
-    let questions = headers.map(|header| pb::ReadVoteRequest { header: Some(header) });
+    let questions = headers.map(|header| pb::ReadVoteRequest {
+        header: Some(header),
+        vote: None,
+    });
     let mut client = RaftInternalClient::new(channel);
     let opened = client.read_votes(stream::iter(questions)).await;
     let mut answers = opened?.into_inner();

@@ -9,6 +9,7 @@ use tokio::time::Instant;
 use tonic::Streaming;
 
 use super::region::{PlainDial, TestRegion, in_seconds, pulse, until, write};
+use crate::wire::vote_to_pb;
 use crate::{Dial, RaftSettings, ReadError};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -94,6 +95,38 @@ async fn leader_confirms_with_one_vote_and_skips_a_dead_voter() {
     assert!(unanswered <= 1, "the dead node was asked {unanswered} times");
 }
 
+/// The leader reuses its last state between writes, so each write must invalidate that state.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn follower_gets_each_new_read_index_on_the_vote_stream() {
+    let region = TestRegion::of(3).await;
+    let (leader, follower) = (region.leader().await, region.follower().await);
+    votes_for(&region, leader).await;
+    let node = region.node(follower);
+    let core = &node.inner_for_test().core;
+    let own_vote = core.durable_vote().as_ref().map(vote_to_pb);
+    let read_index = async |from, vote| {
+        let peer = core.peer(from).unwrap();
+        let response = core
+            .vote_stream
+            .request_vote(&peer, vote, Duration::from_secs(10));
+        response.await.unwrap().read_index
+    };
+    for time in 1..=5 {
+        let applied = write(&region.node(leader), &pulse(time)).await;
+        for _ in 0..2 {
+            assert!(read_index(leader, own_vote).await >= Some(applied.log_index));
+        }
+    }
+    let later_vote = own_vote.map(|vote| pb::RaftVote {
+        term: vote.term + 1,
+        ..vote
+    });
+    assert_eq!(read_index(leader, later_vote).await, None);
+    assert_eq!(read_index(leader, None).await, None);
+    let other_follower = (1..=3).find(|id| ![leader, follower].contains(id)).unwrap();
+    assert_eq!(read_index(other_follower, own_vote).await, None);
+}
+
 /// The single-threaded runtime ensures that no response can arrive within one poll.
 #[tokio::test(flavor = "current_thread")]
 async fn cancelled_vote_request_discards_its_stream() {
@@ -106,9 +139,13 @@ async fn cancelled_vote_request_discards_its_stream() {
     let peer = core.peer(follower).unwrap();
     let line = &core.vote_stream;
     for _ in 0..3 {
-        line.request_vote(&peer, Duration::from_secs(5)).await.unwrap();
+        line.request_vote(&peer, None, Duration::from_secs(5))
+            .await
+            .unwrap();
         assert!(line.is_open_for_test());
-        let dropped = line.request_vote(&peer, Duration::from_secs(5)).now_or_never();
+        let dropped = line
+            .request_vote(&peer, None, Duration::from_secs(5))
+            .now_or_never();
         assert!(dropped.is_none(), "the response arrived within one poll");
         assert!(
             !line.is_open_for_test(),
@@ -120,7 +157,10 @@ async fn cancelled_vote_request_discards_its_stream() {
 /// Opens a vote stream from node 1 to node 2, and completes one request on it.
 async fn open_vote_stream(region: &TestRegion) -> Streaming<pb::ReadVoteResponse> {
     let header = region.node(1).inner_for_test().core.local.header(2);
-    let question = pb::ReadVoteRequest { header: Some(header) };
+    let question = pb::ReadVoteRequest {
+        header: Some(header),
+        vote: None,
+    };
     let questions = stream::once(async { question }).chain(stream::pending());
     let channel = PlainDial(1).channel(2, &region.address(2)).unwrap();
     let opened = RaftInternalClient::new(channel).read_votes(questions).await;
@@ -157,7 +197,7 @@ async fn expired_vote_stream_is_reopened() {
     let core = &node.inner_for_test().core;
     let peer = core.peer(region.follower().await).unwrap();
     core.vote_stream
-        .request_vote(&peer, Duration::from_secs(5))
+        .request_vote(&peer, None, Duration::from_secs(5))
         .await
         .unwrap();
     // This stream is opened later, so the one above has expired by the time it ends.
@@ -167,7 +207,7 @@ async fn expired_vote_stream_is_reopened() {
         "the leader still caches the stream"
     );
     core.vote_stream
-        .request_vote(&peer, Duration::from_secs(5))
+        .request_vote(&peer, None, Duration::from_secs(5))
         .await
         .unwrap();
 }
