@@ -76,7 +76,7 @@ impl State {
         };
         // On a replica, `keep_linked` rejects any command that would change the linked settings.
         let is_refused = keep_linked(self, &proposal.command, &mut changes).is_err();
-        let stamp = |key: &Arc<Key>| key.multi_region.as_ref().map(MultiRegion::stamp);
+        let stamp = |key: &Arc<Key>| key.multi_region.as_deref().map(MultiRegion::stamp);
         is_refused
             || matches!(changes.pending(&RowKey::Key(*key)), Some(Some(Row::Key(changed))) if stamp(changed) != self.key(key).and_then(stamp))
     }
@@ -164,16 +164,20 @@ impl State {
     ) {
         let kept = self.answer_count_of(principal);
         let surplus = (kept + 1).saturating_sub(ANSWERS_PER_PRINCIPAL_MAX);
-        for answer in self
-            .answers_of(principal)
-            .take(surplus.min(EVICTIONS_PER_COMMAND_MAX))
-        {
+        let mut earlier = self.answers_of(principal).peekable();
+        // Sharing these texts saves memory, and cache misses in every comparison of the replies' keys.
+        let oldest = earlier.peek().copied();
+        let same_operation = oldest.filter(|oldest| *oldest.operation == *request.operation);
+        for answer in earlier.take(surplus.min(EVICTIONS_PER_COMMAND_MAX)) {
             changes.remove(Row::Answer(Arc::clone(answer)).key());
         }
         changes.put(Row::Answer(Arc::new(Answer {
-            principal: principal.clone(),
-            operation: request.operation.clone(),
-            request_id: request.id.clone(),
+            principal: oldest.map_or(principal, |oldest| &oldest.principal).clone(),
+            operation: same_operation.map_or_else(
+                || request.operation.as_str().into(),
+                |oldest| Arc::clone(&oldest.operation),
+            ),
+            request_id: request.id.as_str().into(),
             parameters_hash: request.parameters_hash,
             reply: reply.clone(),
             remembered_at: self.log_time(),

@@ -88,7 +88,7 @@ impl Key {
                 DeletionDeadline::StartsAtNextPulse | DeletionDeadline::At(_) => KeyState::PendingDeletion,
             };
         }
-        let multi_region = self.multi_region.as_ref();
+        let multi_region = self.multi_region.as_deref();
         if multi_region.is_some_and(|m| m.creating) {
             return KeyState::Creating;
         }

@@ -98,21 +98,30 @@ impl State {
     pub fn from_rows(rows: impl IntoIterator<Item = Row>) -> Self {
         let mut state = Self::default();
         for row in rows {
-            state.write_row(row.key(), Some(row));
+            state.load_row(row);
         }
         state
     }
 
-    /// Writes rows and returns those that changed. Apart from [`State::from_rows`], this is the only function
+    /// Adds one stored row to a state that is being loaded. See [`State::from_rows`].
+    pub fn load_row(&mut self, mut row: Row) {
+        self.derived.share_policy(&mut row);
+        self.write_row(row.key(), Some(row));
+    }
+
+    /// Writes rows and returns those that changed. Apart from [`State::load_row`], this is the only function
     /// that writes to the state.
     pub(crate) fn write(&mut self, rows: std::collections::BTreeMap<RowKey, Option<Row>>) -> Vec<RowChange> {
         let mut changes = Vec::with_capacity(rows.len());
-        for (key, after) in rows {
+        for (key, mut after) in rows {
             let before = self.row(&key);
             if before == after {
                 continue;
             }
-            self.write_row(key.clone(), after.clone());
+            if let Some(row) = &mut after {
+                self.derived.share_policy(row);
+            }
+            self.replace(&key, before.as_ref(), after.clone());
             changes.push(RowChange { key, before, after });
         }
         changes
@@ -120,15 +129,20 @@ impl State {
 
     /// Replaces or removes one row, and updates the indexes.
     pub(crate) fn write_row(&mut self, key: RowKey, after: Option<Row>) {
-        if let Some(before) = self.row(&key) {
-            self.derived.remove_row(&before);
+        self.replace(&key, self.row(&key).as_ref(), after);
+    }
+
+    /// Like [`State::write_row`], for a caller that has already read the stored row, `before`.
+    fn replace(&mut self, key: &RowKey, before: Option<&Row>, after: Option<Row>) {
+        if let Some(before) = before {
+            self.derived.remove_row(before);
         }
         if let Some(row) = &after {
             self.derived.add_row(row);
         }
         match after {
             Some(row) => self.insert(row),
-            None => self.delete(&key),
+            None => self.delete(key),
         }
     }
 }

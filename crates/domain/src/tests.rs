@@ -18,6 +18,7 @@ mod key_stores;
 mod key_usage;
 mod keys;
 mod log_time;
+mod memory;
 mod named_rules;
 mod properties;
 mod proxy_stores;

@@ -16,6 +16,8 @@ mod names;
 pub mod operation;
 pub mod principal;
 pub mod region;
+pub mod region_map;
+pub mod region_set;
 pub mod spec;
 pub mod tags;
 pub mod time;
@@ -40,6 +42,8 @@ pub use key_store::{ConnectionErrorCode, ConnectionState, KeyStoreException, Key
 pub use operation::Operation;
 pub use principal::Principal;
 pub use region::RegionName;
+pub use region_map::RegionMap;
+pub use region_set::RegionSet;
 pub use spec::{KeyOrigin, KeySpec, KeyUsage};
 pub use time::Timestamp;
 

@@ -123,8 +123,8 @@ fn without_default_import(message: pb::KeyRow) -> pb::KeyRow {
 /// The inverse of [`without_default_import`].
 fn with_default_import(key: Key) -> Result<Key, DecodeError> {
     let import = match (key.origin, key.import) {
-        (KeyOrigin::External, None) => Some(Import::default()),
-        (KeyOrigin::External, Some(import)) if import != Import::default() => Some(import),
+        (KeyOrigin::External, None) => Some(Box::default()),
+        (KeyOrigin::External, Some(import)) if *import != Import::default() => Some(import),
         (_, None) => None,
         (_, Some(_)) => return Err(DecodeError::NotCanonical),
     };

@@ -10,7 +10,7 @@ use kms_domain::model::policy_text::PolicyText;
 use kms_domain::model::protocol_text::StoredReason;
 use kms_domain::vocabulary::{
     AccessKeyId, AccountId, AliasName, GrantId, GrantOperation, IamId, ImportTokenId, Incarnation, Malformed,
-    MaterialId, Principal, RegionName, Timestamp,
+    MaterialId, Principal, RegionMap, RegionName, RegionSet, Timestamp,
 };
 use kms_domain::vocabulary::{ConnectionErrorCode, ConnectionState, KeyStoreException, KeyStoreId};
 use prost::Message;
@@ -184,6 +184,19 @@ impl Wire for StoredReason {
 
     fn from_message(text: String, _: &'static str) -> Result<Self, DecodeError> {
         Ok(Self::from_decoded(text))
+    }
+}
+
+impl Wire for Arc<str> {
+    type Message = String;
+    scalar_in_message!();
+
+    fn to_message(&self) -> String {
+        String::from(&**self)
+    }
+
+    fn from_message(text: String, _: &'static str) -> Result<Self, DecodeError> {
+        Ok(text.into())
     }
 }
 
@@ -377,6 +390,40 @@ where
             map.insert(key, value);
         }
         Ok(map)
+    }
+}
+
+/// A [`RegionSet`] is encoded like a `BTreeSet`.
+impl Field for RegionSet {
+    type Message = Vec<String>;
+
+    fn to_field(&self) -> Self::Message {
+        self.iter().map(RegionName::to_message).collect()
+    }
+
+    fn from_field(field: Self::Message, name: &'static str) -> Result<Self, DecodeError> {
+        BTreeSet::<RegionName>::from_field(field, name).map(Self::from_iter)
+    }
+}
+
+/// A [`RegionMap`] is encoded like a `BTreeMap`.
+impl<V: Clone> Field for RegionMap<V>
+where
+    (RegionName, V): Wire,
+{
+    type Message = Vec<<(RegionName, V) as Wire>::Message>;
+
+    fn to_field(&self) -> Self::Message {
+        let entries = self.iter();
+        entries
+            .map(|(region, value)| (region.clone(), value.clone()).to_message())
+            .collect()
+    }
+
+    fn from_field(field: Self::Message, name: &'static str) -> Result<Self, DecodeError> {
+        Ok(BTreeMap::<RegionName, V>::from_field(field, name)?
+            .into_iter()
+            .collect())
     }
 }
 

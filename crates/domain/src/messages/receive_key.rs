@@ -152,7 +152,7 @@ pub fn receipt<M>(state: &State, shipment: &Shipment<M>, outcome: AcceptOutcome)
     };
     let copy = state
         .key(&shipment.key)
-        .and_then(|key| key.multi_region.as_ref())
+        .and_then(|key| key.multi_region.as_deref())
         .filter(|copy| copy.incarnation == incarnation);
     let held = |m: &&MaterialInRecord<M>| state.material(&shipment.key, &m.material_id).is_some();
     Receipt {

@@ -37,7 +37,7 @@ pub fn ship<R: Reseal>(
         Some(held)
             if held
                 .multi_region
-                .as_ref()
+                .as_deref()
                 .is_some_and(|copy| state.is_orphan(copy)) =>
         {
             orphan_body(state, region, peer, held, reseal)?
@@ -70,6 +70,6 @@ pub fn ship<R: Reseal>(
 /// avoid a deadlock: other copies claim the role until they receive that record, the successor region waits
 /// for those claims before it takes over identities, and this region's fence waits for the identities.
 fn is_claimed_again(state: &State, key: &Key) -> bool {
-    let copy = key.multi_region.as_ref();
+    let copy = key.multi_region.as_deref();
     state.has_role(key) && copy.is_some_and(|copy| copy.epoch.generation() < state.generation())
 }

@@ -16,6 +16,8 @@ use crate::vocabulary::{AccountId, KeyId, KeyOrigin, KeySpec, KeyUsage, Material
 
 /// A key in one region. For a multi-Region key, the fields marked "shared" are replicated from the primary,
 /// and those marked "regional" are set in each region.
+///
+/// A node holds every key in memory, so the parts that most keys lack are boxed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Key {
     /// The owning account and key id.
@@ -44,11 +46,11 @@ pub struct Key {
     /// The material used for encryption. `None` until an imported key gets its first material. Shared.
     pub current_material: Option<MaterialId>,
     /// The import status. Set if and only if the origin is EXTERNAL.
-    pub import: Option<Import>,
+    pub import: Option<Box<Import>>,
     /// The sequence number of the next material that this region stores for the key.
     pub next_material_sequence: u64,
     /// The replication state of a multi-Region key.
-    pub multi_region: Option<MultiRegion>,
+    pub multi_region: Option<Box<MultiRegion>>,
     /// The custom key store that holds the key, if any.
     pub store: Option<Box<StoreBinding>>,
     /// Change counters for different parts of the key.
@@ -84,13 +86,13 @@ impl Key {
     /// Whether this is a replica of a multi-Region key.
     pub fn is_replica(&self) -> bool {
         self.multi_region
-            .as_ref()
+            .as_deref()
             .is_some_and(|m| m.role == Role::Replica)
     }
 
     /// Whether this is a primary with at least one replica, including replicas in state Creating.
     pub fn has_replicas(&self) -> bool {
-        let primary = self.multi_region.as_ref().filter(|m| m.role == Role::Primary);
+        let primary = self.multi_region.as_deref().filter(|m| m.role == Role::Primary);
         primary.is_some_and(|m| !m.replicas.is_empty())
     }
 }
@@ -170,7 +172,7 @@ pub struct Alias {
 impl Key {
     /// The link, if an operator has linked this copy.
     pub fn link(&self) -> Option<&Link> {
-        self.multi_region.as_ref()?.link.as_deref()
+        self.multi_region.as_deref()?.link.as_deref()
     }
 
     /// The link, if both this copy and its primary are linked.

@@ -2,15 +2,16 @@
 //! result.
 
 use kms_policy::{Document, Kind};
+use std::cmp::Ordering;
 use std::fmt;
 use std::ops::Deref;
 use std::sync::{Arc, OnceLock};
 
-/// A policy document. Two documents are equal if their texts are equal.
+/// A policy document. Documents compare as their texts do. The empty text, which most keys have, allocates
+/// nothing.
 #[derive(Clone, Default)]
-pub struct PolicyText(Arc<Inner>);
+pub struct PolicyText(Option<Arc<Inner>>);
 
-#[derive(Default)]
 struct Inner {
     text: String,
     document: OnceLock<Option<Document>>,
@@ -20,11 +21,13 @@ impl PolicyText {
     /// Returns the parsed document, or `None` if the text is invalid, in which case the caller must deny the
     /// request. The result is cached, so `kind` must be the same on every call.
     pub fn document(&self, kind: Kind) -> Option<&Document> {
-        let document = self
-            .0
-            .document
-            .get_or_init(|| Document::parse(&self.0.text, kind).ok());
-        document.as_ref()
+        let Inner { text, document } = self.0.as_deref()?;
+        document.get_or_init(|| Document::parse(text, kind).ok()).as_ref()
+    }
+
+    /// Whether both values are clones of one document.
+    pub(crate) fn is_shared_with(&self, other: &Self) -> bool {
+        self.0.as_ref().map(Arc::as_ptr) == other.0.as_ref().map(Arc::as_ptr)
     }
 }
 
@@ -32,14 +35,14 @@ impl Deref for PolicyText {
     type Target = str;
 
     fn deref(&self) -> &str {
-        &self.0.text
+        self.0.as_ref().map_or("", |inner| &inner.text)
     }
 }
 
 impl From<String> for PolicyText {
     fn from(text: String) -> Self {
         let document = OnceLock::new();
-        Self(Arc::new(Inner { text, document }))
+        Self((!text.is_empty()).then(|| Arc::new(Inner { text, document })))
     }
 }
 
@@ -51,11 +54,23 @@ impl From<&str> for PolicyText {
 
 impl PartialEq for PolicyText {
     fn eq(&self, other: &Self) -> bool {
-        **self == **other
+        self.is_shared_with(other) || **self == **other
     }
 }
 
 impl Eq for PolicyText {}
+
+impl Ord for PolicyText {
+    fn cmp(&self, other: &Self) -> Ordering {
+        str::cmp(self, other)
+    }
+}
+
+impl PartialOrd for PolicyText {
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
+}
 
 impl fmt::Debug for PolicyText {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -29,7 +29,7 @@ macro_rules! every_row_kind {
             /// A record that a peer has not acknowledged.
             9 Outbox(peer: RegionName, record: RecordId) OutboxRow in outbox wraps [];
             /// A cached reply, for retries.
-            10 Answer(principal: Principal, operation: String, request_id: String) Answer in answers wraps [];
+            10 Answer(principal: Principal, operation: std::sync::Arc<str>, request_id: std::sync::Arc<str>) Answer in answers wraps [];
             /// An import token with its key pair.
             11 ImportParameters(key: KeyName, id: ImportTokenId) ImportParameters in import_parameters wraps [wrapped_parts];
             /// When a key was last used.

@@ -185,7 +185,7 @@ pub struct OutboxRow {
     /// The log time at which the entry was queued.
     pub since: Timestamp,
     /// The peer's most recent rejection of the record, if any.
-    pub refusal: Option<Refusal>,
+    pub refusal: Option<Box<Refusal>>,
 }
 
 /// A peer's rejection of a record. The record stays in the outbox, and is sent again after a backoff.
@@ -204,10 +204,10 @@ pub struct Refusal {
 pub struct Answer {
     /// The caller.
     pub principal: Principal,
-    /// AWS operation name.
-    pub operation: String,
+    /// AWS operation name. Like the id, it is shared, because every write copies some of the map's keys.
+    pub operation: Arc<str>,
     /// The request's id.
-    pub request_id: String,
+    pub request_id: Arc<str>,
     /// SHA-256 of the canonical parameters.
     pub parameters_hash: [u8; 32],
     /// The reply to the first attempt, which a retry of the request receives again.

@@ -52,11 +52,11 @@ pub(crate) fn push_back(
     let doublings = count.saturating_sub(1).min(16);
     let back_off_ms = (BACK_OFF_FIRST_MS << doublings).min(BACK_OFF_MAX_MS);
     changes.put(Row::Outbox(Arc::new(OutboxRow {
-        refusal: Some(Refusal {
+        refusal: Some(Box::new(Refusal {
             reason,
             count,
             retry_after: state.log_time().plus_ms(back_off_ms),
-        }),
+        })),
         ..(**row).clone()
     })));
 }

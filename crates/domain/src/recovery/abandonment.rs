@@ -51,7 +51,7 @@ pub(crate) fn abandon_replica(
 
 /// Builds the pending notice for `peer`, from the primary or from its tombstone. `None` if there is none.
 pub(crate) fn abandonment_for<S>(state: &State, peer: &RegionName, key: &KeyName) -> Option<ShipmentBody<S>> {
-    let copy = state.key(key).map(|key| key.multi_region.as_ref());
+    let copy = state.key(key).map(|key| key.multi_region.as_deref());
     let (incarnation, stamp, proofs) = match copy {
         Some(copy) => {
             let copy = copy.filter(|copy| copy.role == Role::Primary)?;
@@ -101,7 +101,7 @@ fn classify_notice<'a>(
 ) -> NoticeRule<'a> {
     let held = state
         .key(key)
-        .and_then(|key| Some((key, key.multi_region.as_ref()?)));
+        .and_then(|key| Some((key, key.multi_region.as_deref()?)));
     let Some((held, copy)) = held else {
         return NoticeRule::NoCopy;
     };

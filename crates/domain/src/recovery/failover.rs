@@ -53,7 +53,7 @@ impl State {
             true => refusal.count < REPORT_REFUSALS_AWAITED_MAX,
             false => refusal.count < REFUSALS_AWAITED_MAX,
         };
-        let due = due.filter(|row| row.refusal.as_ref().is_none_or(is_waited_for));
+        let due = due.filter(|row| row.refusal.as_deref().is_none_or(is_waited_for));
         let mut due = due.filter_map(|row| match row.record {
             RecordId::Identity(id) => self.home_row(id),
             RecordId::Key(_) => None,
@@ -72,7 +72,11 @@ impl State {
         let held = held.map(|(_, _, name)| name);
         let names: BTreeSet<&KeyName> = held.chain(&self.derived.unconfirmed).collect();
         let keys = names.into_iter().filter_map(|name| self.key(name));
-        keys.filter(|key| key.multi_region.as_ref().is_some_and(|copy| self.is_orphan(copy)))
+        keys.filter(|key| {
+            key.multi_region
+                .as_deref()
+                .is_some_and(|copy| self.is_orphan(copy))
+        })
     }
 
     /// The orphans for which this region must start or advance a claim.
@@ -100,7 +104,7 @@ impl State {
                 let key = self.key(name).filter(|_| after.is_none_or(|after| *name > after));
                 // A restored copy of a deleted key needs no primary.
                 let key = key.filter(|key| !key.was_destroyed());
-                let copy = key.and_then(|key| Some((key, key.multi_region.as_ref()?)));
+                let copy = key.and_then(|key| Some((key, key.multi_region.as_deref()?)));
                 if let Some((key, _)) = copy.filter(|(_, copy)| would_be(copy)) {
                     copies.insert((*name, is_eligible(self, key)));
                 }
@@ -138,7 +142,11 @@ impl State {
 /// - a rotation waits only for lost regions; or
 /// - a replica was requested before the loss and has not been created, so its region now refuses it.
 fn is_blocked_by_loss(state: &State, key: &Key) -> bool {
-    let Some(copy) = key.multi_region.as_ref().filter(|_| state.is_active_primary(key)) else {
+    let Some(copy) = key
+        .multi_region
+        .as_deref()
+        .filter(|_| state.is_active_primary(key))
+    else {
         return false;
     };
     let pending = key.rotation.pending.as_ref();
@@ -217,7 +225,7 @@ fn resume_after_loss(state: &State, held: &Key, time: Timestamp, changes: &mut C
     let newest = state
         .newest_loss()
         .filter(|newest| newest.motion.is_break_glass());
-    let copy = held.multi_region.as_ref();
+    let copy = held.multi_region.as_deref();
     if let Some(newest) = newest
         && copy.is_some_and(|copy| copy.epoch.generation() < state.generation())
     {

@@ -38,7 +38,7 @@ pub(crate) fn add_lost_materials(
     AcceptOutcome::Stale {
         stamp: held
             .multi_region
-            .as_ref()
+            .as_deref()
             .map_or_else(|| view.record.stamp.clone(), MultiRegion::stamp),
     }
 }

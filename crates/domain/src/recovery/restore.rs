@@ -63,7 +63,7 @@ impl State {
         };
         let is_claim = |record: &RecordId| match record {
             RecordId::Key(name) => {
-                let copy = self.key(name).and_then(|key| key.multi_region.as_ref());
+                let copy = self.key(name).and_then(|key| key.multi_region.as_deref());
                 copy.is_some_and(|copy| copy.succession.is_some())
             }
             RecordId::Identity(_) => false,

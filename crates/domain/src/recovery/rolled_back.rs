@@ -31,7 +31,7 @@ impl State {
     /// The part of `aside` that differs from the key's current state. `None` if nothing does.
     pub(crate) fn not_in_force(&self, aside: &RolledBackChanges) -> Option<RolledBackChanges> {
         let key = self.key(&aside.key)?;
-        let copy = key.multi_region.as_ref()?;
+        let copy = key.multi_region.as_deref()?;
         let mut left = aside.clone();
         left.rotation = left.rotation.filter(|wanted| *wanted != RotationSetting::of(key));
         left.replicas
@@ -67,7 +67,7 @@ pub(crate) fn save_rolled_back_changes(
     held: &Key,
     record: &SharedRecord,
 ) {
-    let copy = held.multi_region.as_ref();
+    let copy = held.multi_region.as_deref();
     let was_lost = |copy: &&MultiRegion| {
         copy.role == Role::Primary && !copy.unconfirmed && state.ended_by(&copy.epoch).is_some()
     };
@@ -100,7 +100,7 @@ pub(crate) fn save_rolled_back_changes(
         aside.imported = held.imported_pending().filter(|id| !named(id)).or(aside.imported);
     }
     let requested = copy.replicas.iter();
-    let requested = requested.filter_map(|(name, replica)| Some((name.clone(), replica.creation.clone()?)));
+    let requested = requested.filter_map(|(name, replica)| Some((name.clone(), *replica.creation.clone()?)));
     aside.replicas.extend(requested);
     let target = copy.handover.as_ref().map(|handover| handover.target.clone());
     aside.moved_to = target.or(aside.moved_to);

@@ -43,7 +43,10 @@ fn update(state: &State, proposal: &Proposal, before: &Key, after: &Key) -> Opti
     if proposal.principal.is_some() {
         return None;
     }
-    let (old, new) = before.multi_region.as_ref().zip(after.multi_region.as_ref())?;
+    let (old, new) = before
+        .multi_region
+        .as_deref()
+        .zip(after.multi_region.as_deref())?;
     let differs = old.epoch.region != new.epoch.region
         || before.enabled != after.enabled
         || before.deletion.is_some() != after.deletion.is_some()

@@ -24,7 +24,7 @@ pub(crate) fn key_for_revocation<'a>(
     operation: Operation,
 ) -> Result<&'a Arc<Key>, KmsError> {
     let (key, arn) = state.existing_key(name)?;
-    let handover = key.multi_region.as_ref().and_then(|m| m.handover.as_ref());
+    let handover = key.multi_region.as_deref().and_then(|m| m.handover.as_ref());
     let waited_ms = handover.map_or(0, |h| state.log_time().since_ms(h.since));
     if key.state() == KeyState::Updating && waited_ms >= HANDOVER_WAIT_MS {
         return Ok(key);
@@ -46,7 +46,7 @@ pub(crate) fn key_after(state: &State, changes: &Changes, name: &KeyName) -> Opt
 /// most one, which keeps the revisions of a re-created key above those of its predecessor.
 pub(crate) fn count_authz_change(before: &Key, after: &mut Key) {
     let checked = |key: &Key| {
-        let copy = key.multi_region.as_ref();
+        let copy = key.multi_region.as_deref();
         let handover = copy.and_then(|m| m.handover.clone());
         let import = (key.import.clone(), key.awaits_import());
         (key.deletion, copy.map(|m| (m.role, m.creating)), handover, import)

@@ -35,7 +35,7 @@ pub(crate) fn evict(changes: &mut Changes, material: &Material) {
 
 /// Returns the key's import status for modification, creating it if necessary.
 pub(crate) fn import_of(key: &mut Key) -> &mut Import {
-    key.import.get_or_insert_with(Import::default)
+    key.import.get_or_insert_default()
 }
 
 /// The ids of the key's materials whose bytes are in this region, in ascending order.

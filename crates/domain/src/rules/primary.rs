@@ -21,7 +21,7 @@ pub(crate) fn deciding_primary<'a>(
 ) -> Result<&'a MultiRegion, KmsError> {
     let multi_region = key
         .multi_region
-        .as_ref()
+        .as_deref()
         .filter(|m| m.role == Role::Primary)
         .ok_or_else(|| KmsError::UnsupportedOperation(format!("{arn} is not a multi-region primary key.")))?;
     if multi_region.handover.is_some() {

@@ -21,13 +21,13 @@ pub(crate) fn check_active_primary(state: &State, key: &Key, arn: &KeyArn) -> Re
             "{arn} is a multi-Region replica key; manage rotation on its primary key."
         )));
     }
-    let moving = key.multi_region.as_ref().is_some_and(|m| m.handover.is_some());
+    let moving = key.multi_region.as_deref().is_some_and(|m| m.handover.is_some());
     if moving {
         return Err(KmsError::InvalidState(arn.clone(), StateProblem::Updating));
     }
     let orphan = key
         .multi_region
-        .as_ref()
+        .as_deref()
         .is_some_and(|copy| state.is_orphan(copy));
     if orphan {
         return Err(KmsError::KeyUnavailable(arn.clone()));

@@ -35,7 +35,7 @@ impl State {
         let notices = match self.key(key) {
             Some(key) => {
                 &key.multi_region
-                    .as_ref()
+                    .as_deref()
                     .filter(|copy| copy.role == Role::Primary)?
                     .abandoned
             }
@@ -47,7 +47,7 @@ impl State {
 
 /// The copy's failover progress, if it belongs to the newest resolution that declared a region lost.
 pub(crate) fn current_succession<'a>(state: &State, key: &'a Key) -> Option<&'a Succession> {
-    let succession = key.multi_region.as_ref()?.succession.as_ref();
+    let succession = key.multi_region.as_deref()?.succession.as_deref();
     succession.filter(|succession| succession.resolution == state.generation())
 }
 

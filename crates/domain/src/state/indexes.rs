@@ -6,6 +6,7 @@ use crate::model::grant::{Grant, GrantPrincipal};
 use crate::model::iam::IamResource;
 use crate::model::identity::{AccessKey, AccessKeyStatus, AccountStatus};
 use crate::model::key::{DeletionDeadline, Key, KeyName, Material};
+use crate::model::policy_text::PolicyText;
 use crate::model::rows::{Answer, ImportParameters, Row};
 use crate::vocabulary::KeyStoreId;
 use crate::vocabulary::{
@@ -19,7 +20,10 @@ use std::sync::Arc;
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Indexes {
     pub(crate) aliases_by_key: OrdMap<KeyName, OrdSet<AliasName>>,
-    pub(crate) materials_by_sequence: OrdMap<(KeyName, u64), MaterialId>,
+    /// Materials by sequence number. Each key's first material is omitted, because most keys have no other.
+    pub(crate) later_materials: OrdMap<(KeyName, u64), MaterialId>,
+    /// The number of keys with each policy, except the default policy.
+    pub(crate) keys_per_policy: OrdMap<PolicyText, u64>,
     pub(crate) keys_per_account: OrdMap<AccountId, u64>,
     pub(crate) aliases_per_account: OrdMap<AccountId, u64>,
     /// Multi-Region keys by the region and counter of their epoch, and of the epoch offered in a handover.
@@ -68,6 +72,17 @@ pub enum Deadline {
 }
 
 impl Indexes {
+    /// Replaces a key's policy with an equal one that is already stored, so that keys created from one
+    /// template share its text and its parsed form.
+    pub(crate) fn share_policy(&self, row: &mut Row) {
+        if let Row::Key(key) = row
+            && let Some((stored, _)) = self.keys_per_policy.get_key_value(&key.policy)
+            && !stored.is_shared_with(&key.policy)
+        {
+            Arc::make_mut(key).policy = stored.clone();
+        }
+    }
+
     pub(crate) fn add_row(&mut self, row: &Row) {
         for secret in row.wrapped() {
             *self
@@ -78,19 +93,24 @@ impl Indexes {
         match row {
             Row::Key(key) => {
                 *self.keys_per_account.entry(key.name.account).or_insert(0) += 1;
+                if !key.policy.is_empty() {
+                    *self.keys_per_policy.entry(key.policy.clone()).or_insert(0) += 1;
+                }
                 self.keys_by_holder.extend(holders_of(key));
                 self.keys_by_store.extend(store_entry(key));
                 self.deadlines.extend(deadlines_of(key));
                 if starts_at_next_pulse(key) {
                     self.deletions_to_start.insert(key.name);
                 }
-                if key.multi_region.as_ref().is_some_and(|copy| copy.unconfirmed) {
+                if key.multi_region.as_deref().is_some_and(|copy| copy.unconfirmed) {
                     self.unconfirmed.insert(key.name);
                 }
             }
             Row::Material(row) => {
-                self.materials_by_sequence
-                    .insert((row.key, row.sequence), row.material_id);
+                if row.sequence > 0 {
+                    self.later_materials
+                        .insert((row.key, row.sequence), row.material_id);
+                }
                 self.deadlines.extend(expiry_of(row));
             }
             Row::ImportParameters(row) => drop(self.deadlines.insert(token_expiry_of(row))),
@@ -131,6 +151,9 @@ impl Indexes {
         match row {
             Row::Key(key) => {
                 decrement(&mut self.keys_per_account, &key.name.account);
+                if !key.policy.is_empty() {
+                    decrement(&mut self.keys_per_policy, &key.policy);
+                }
                 for holder in holders_of(key) {
                     self.keys_by_holder.remove(&holder);
                 }
@@ -144,7 +167,7 @@ impl Indexes {
                 }
             }
             Row::Material(row) => {
-                self.materials_by_sequence.remove(&(row.key, row.sequence));
+                self.later_materials.remove(&(row.key, row.sequence));
                 if let Some(deadline) = expiry_of(row) {
                     self.deadlines.remove(&deadline);
                 }
@@ -296,14 +319,17 @@ fn deadlines_of(key: &Key) -> Vec<(Timestamp, Deadline)> {
         deadlines.push((at, Deadline::Deletion(key.name)));
     }
     let rotates = key.deletion.is_none() && key.enabled && key.rotation.pending.is_none();
-    let decides = key.multi_region.as_ref().is_none_or(|m| m.decides_shared_state());
+    let decides = key
+        .multi_region
+        .as_deref()
+        .is_none_or(|m| m.decides_shared_state());
     if let Some(at) = key.rotation.next_date
         && rotates
         && decides
     {
         deadlines.push((at, Deadline::Rotation(key.name)));
     }
-    if let Some(handover) = key.multi_region.as_ref().and_then(|m| m.handover.as_ref()) {
+    if let Some(handover) = key.multi_region.as_deref().and_then(|m| m.handover.as_ref()) {
         deadlines.push((
             handover.since.plus_ms(HANDOVER_WAIT_MS),
             Deadline::HandoverWait(key.name),

@@ -116,10 +116,17 @@ impl State {
 
     /// A key's materials from sequence number `from`, in the order in which this region received them.
     pub fn materials_of(&self, key: KeyName, from: u64) -> impl Iterator<Item = &Arc<Material>> {
-        self.derived
-            .materials_by_sequence
-            .range((key, from)..=(key, u64::MAX))
-            .filter_map(move |(_, id)| self.materials.get(&(key, *id)))
+        let first = (from == 0).then(|| self.first_material(key)).flatten();
+        let later = self.derived.later_materials.range((key, from)..=(key, u64::MAX));
+        let later = later.filter_map(move |(_, id)| self.materials.get(&(key, *id)));
+        first.into_iter().chain(later)
+    }
+
+    /// The material with sequence number 0, which is not indexed.
+    fn first_material(&self, key: KeyName) -> Option<&Arc<Material>> {
+        let all = (key, MaterialId([0; 32]))..=(key, MaterialId([0xff; 32]));
+        let mut materials = self.materials.range(all).map(|(_, material)| material);
+        materials.find(|material| material.sequence == 0)
     }
 
     /// Returns the account's alias with this name, if it exists.
@@ -269,7 +276,7 @@ impl State {
     /// Returns the cached reply to a request.
     pub fn answer(&self, principal: &Principal, operation: &str, id: &str) -> Option<&Arc<Answer>> {
         self.answers
-            .get(&(principal.clone(), operation.to_owned(), id.to_owned()))
+            .get(&(principal.clone(), operation.into(), id.into()))
     }
 
     /// The number of cached replies for a principal.

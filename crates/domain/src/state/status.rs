@@ -134,7 +134,7 @@ impl State {
     /// Whether the key is a single-Region key, or this copy has the status [`CopyStatus::Primary`]. Ignores
     /// whether the region is fenced.
     pub(crate) fn has_role(&self, key: &Key) -> bool {
-        let copy = key.multi_region.as_ref();
+        let copy = key.multi_region.as_deref();
         copy.is_none_or(|copy| self.copy_status(copy) == CopyStatus::Primary)
     }
 

@@ -18,7 +18,7 @@ pub(super) fn fit_to_state(state: &State, command: &mut Command) {
         Command::Pulse(pulse) => fit_pulse(state, pulse),
         Command::UpdatePrimaryRegion(update) => {
             let peer = state.peer(&update.target);
-            let held = state.key(&update.key).and_then(|key| key.multi_region.as_ref());
+            let held = state.key(&update.key).and_then(|key| key.multi_region.as_deref());
             if let (Some(peer), Some(held)) = (peer, held) {
                 update.proof.from = held.epoch.clone();
                 update.proof.to = Epoch {
@@ -172,7 +172,7 @@ fn fit_identity_receipt(state: &State, receipt: &mut IdentityReceipt) {
 fn fit_shipment<M>(state: &State, shipment: &mut Shipment<M>) {
     shipment.key.key_id = KeyId::multi_region(shipment.key.key_id.bytes);
     let key = state.key(&shipment.key);
-    let held = key.and_then(|key| key.multi_region.as_ref());
+    let held = key.and_then(|key| key.multi_region.as_deref());
     let holder = held.map(|held| {
         held.handover
             .as_ref()
@@ -191,7 +191,7 @@ fn fit_shipment<M>(state: &State, shipment: &mut Shipment<M>) {
             }
         }
         ShipmentBody::MaterialsImported { incarnation, .. } => {
-            let replicas = held.iter().flat_map(|held| &held.replicas);
+            let replicas = held.iter().flat_map(|held| held.replicas.iter());
             if let Some((name, replica)) = replicas.into_iter().next() {
                 shipment.from = name.clone();
                 *incarnation = replica.incarnation;
@@ -235,7 +235,7 @@ fn fit_shipment<M>(state: &State, shipment: &mut Shipment<M>) {
 /// handover in the record targets this region.
 fn fit_record(key: Option<&Key>, record: &mut SharedRecord, from: &RegionName, to: &RegionName) {
     record.stamp.epoch.region = from.clone();
-    if let Some(held) = key.and_then(|key| key.multi_region.as_ref()) {
+    if let Some(held) = key.and_then(|key| key.multi_region.as_deref()) {
         let step = record.stamp.shared_revision % 3;
         record.stamp = held.stamp();
         record.stamp.shared_revision = record.stamp.shared_revision.saturating_add(step);

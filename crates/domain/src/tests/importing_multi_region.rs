@@ -129,7 +129,7 @@ fn pairing_a_new_incarnation_resets_its_import_reports() {
     let imported = region.material_row(key, 2).imported.expect("imported");
     assert!(imported.imported_in.is_empty());
     let replica = region.key(key).multi_region.expect("multi-Region").replicas;
-    assert_eq!(replica[&at(DUBLIN)].imports_revision, 0);
+    assert_eq!(replica.get(&at(DUBLIN)).expect("a replica").imports_revision, 0);
 }
 
 #[test]
@@ -520,11 +520,11 @@ fn imports_change_no_shared_state_during_a_move() {
     region.import(key, 4).expect("imported");
     region.edit(key, |key| {
         key.multi_region.as_mut().expect("multi-Region").handover =
-            Some(crate::model::multi_region::Handover {
+            Some(Box::new(crate::model::multi_region::Handover {
                 target: at(DUBLIN),
                 epoch,
                 since: crate::vocabulary::Timestamp(0),
-            });
+            }));
     });
     let stamp =
         |region: &TestRegion| -> RecordStamp { region.key(key).multi_region.expect("multi-Region").stamp() };

@@ -275,11 +275,11 @@ fn handover_blocks_disable_key_for_only_30_seconds() {
     let since = region.state.log_time();
     region.edit(name, |key| {
         let multi_region = key.multi_region.as_mut().expect("multi-Region");
-        multi_region.handover = Some(Handover {
+        multi_region.handover = Some(Box::new(Handover {
             target: "eu-west-1".parse().expect("region"),
             epoch: multi_region.epoch.clone(),
             since,
-        });
+        }));
     });
     let (exception, text) = region.refusal(Command::DisableKey(name));
     assert_eq!(exception, "KMSInvalidStateException");

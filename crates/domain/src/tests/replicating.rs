@@ -87,7 +87,7 @@ impl Home {
     /// Returns the receipt of a replica that has adopted the current record and all materials.
     fn complete_receipt(&self, incarnation: u8) -> Receipt {
         let key = self.region.key(self.key);
-        let stamp = key.multi_region.as_ref().expect("multi-Region").stamp();
+        let stamp = key.multi_region.as_deref().expect("multi-Region").stamp();
         Receipt {
             from: region(FRANKFURT),
             key: self.key,

@@ -134,7 +134,7 @@ fn rotation_is_refused_where_aws_refuses_it() {
     let imported = region.create(2);
     region.edit(imported, |key| {
         key.origin = KeyOrigin::External;
-        key.import = Some(Import::default());
+        key.import = Some(Box::<Import>::default());
     });
     assert_eq!(
         region.refusal(enable(imported, 90)).0,
@@ -182,7 +182,7 @@ fn primary_with_replicas_keeps_old_material_during_rotation() {
     let before = region.key(name);
     let applied = region.run_applied(on_demand(name, 2));
     let key = region.key(name);
-    let multi_region = key.multi_region.as_ref().expect("multi-Region");
+    let multi_region = key.multi_region.as_deref().expect("multi-Region");
     assert_eq!(applied.result, Ok(Reply::SharedChanged(multi_region.stamp())));
     let revision_before = before.multi_region.expect("multi-Region").shared_revision;
     assert_eq!(multi_region.shared_revision, revision_before + 1);

@@ -106,11 +106,11 @@ fn key_in(state: KeyState) -> (TestRegion, Key) {
         }
         KeyState::Creating => multi_region.creating = true,
         KeyState::Updating => {
-            multi_region.handover = Some(Handover {
+            multi_region.handover = Some(Box::new(Handover {
                 target: "eu-west-1".parse().expect("region"),
                 epoch: multi_region.epoch.clone(),
                 since: Timestamp(0),
-            });
+            }));
         }
     }
     (region, key)

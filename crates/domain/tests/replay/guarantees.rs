@@ -57,7 +57,7 @@ fn events_of(entry: &Replayed<'_>) -> Vec<String> {
     for change in &entry.applied.changes {
         let event = match (&change.before, &change.after) {
             (Some(Row::Key(before)), Some(Row::Key(after))) if before.is_replica() && !after.is_replica() => {
-                let epoch = before.multi_region.as_ref().map(|copy| &copy.epoch);
+                let epoch = before.multi_region.as_deref().map(|copy| &copy.epoch);
                 let was_lost = epoch.is_some_and(|epoch| entry.before.ended_by(epoch).is_some());
                 let is_planned_move = matches!(entry.proposal.command, Command::AcceptShipment(_));
                 (was_lost && !is_planned_move).then_some(FAILOVER)

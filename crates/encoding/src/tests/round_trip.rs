@@ -170,8 +170,8 @@ fn row_keys_sort_as_their_bytes_do() {
         for operation in ["", "\0", "a"] {
             keys.push(kms_domain::RowKey::Answer(
                 principal.clone(),
-                operation.to_owned(),
-                id.to_owned(),
+                operation.into(),
+                id.into(),
             ));
         }
     }

@@ -15,8 +15,8 @@ use kms_domain::vocabulary::ids::KeyIdKind;
 use kms_domain::vocabulary::tags::Tags;
 use kms_domain::vocabulary::{
     AccessKeyId, AccountId, AliasArn, AliasName, Epoch, GrantId, IamId, IamKind, ImportTokenId, ImportType,
-    Incarnation, KeyArn, KeyId, KeyOrigin, KeySpec, KeyUsage, MaterialId, Principal, RegionName, Timestamp,
-    WrappingAlgorithm, WrappingKeySpec,
+    Incarnation, KeyArn, KeyId, KeyOrigin, KeySpec, KeyUsage, MaterialId, Principal, RegionMap, RegionName,
+    Timestamp, WrappingAlgorithm, WrappingKeySpec,
 };
 
 /// A stream of numbers from a seed (SplitMix64).
@@ -108,6 +108,12 @@ impl Sample for String {
     }
 }
 
+impl Sample for Arc<str> {
+    fn sample(source: &mut Source) -> Self {
+        source.draw::<String>().into()
+    }
+}
+
 impl<T: Sample> Sample for Option<T> {
     fn sample(source: &mut Source) -> Self {
         source.draw::<bool>().then(|| source.draw())
@@ -146,6 +152,12 @@ impl Sample for Tags {
 }
 
 impl<T: Sample> Sample for BTreeMap<RegionName, T> {
+    fn sample(source: &mut Source) -> Self {
+        source.draw::<Vec<(RegionName, T)>>().into_iter().collect()
+    }
+}
+
+impl<T: Sample> Sample for RegionMap<T> {
     fn sample(source: &mut Source) -> Self {
         source.draw::<Vec<(RegionName, T)>>().into_iter().collect()
     }

@@ -137,7 +137,7 @@ impl Sample for PublishedEndpoints {
 impl Sample for Material {
     /// Only imported material may be without its bytes.
     fn sample(source: &mut Source) -> Self {
-        let imported: Option<Imported> = source.draw();
+        let imported: Option<Box<Imported>> = source.draw();
         let has_bytes = imported.is_none() || source.draw();
         Self {
             key: source.draw(),
@@ -147,7 +147,10 @@ impl Sample for Material {
             revision: source.draw(),
             rotation_date: source.draw(),
             rotation_kind: source.draw(),
-            held_by: source.draw(),
+            held_by: source
+                .draw::<Vec<kms_domain::vocabulary::RegionName>>()
+                .into_iter()
+                .collect(),
             imported,
         }
     }

@@ -93,7 +93,11 @@ impl World {
             .multi_region
             .as_ref()
             .unwrap();
-        multi_region.replicas[&region_name("eu-west-1")].phase
+        multi_region
+            .replicas
+            .get(&region_name("eu-west-1"))
+            .unwrap()
+            .phase
     }
 }
 

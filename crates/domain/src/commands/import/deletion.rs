@@ -61,9 +61,11 @@ fn remove_bytes(changes: &mut Changes, material: &Material) {
     changes.put(Row::Material(Arc::new(Material {
         wrapped: None,
         revision: material.revision.saturating_add(1),
-        imported: material.imported.as_ref().map(|imported| Imported {
-            expires: None,
-            ..imported.clone()
+        imported: material.imported.as_deref().map(|imported| {
+            Box::new(Imported {
+                expires: None,
+                ..imported.clone()
+            })
         }),
         ..material.clone()
     })));

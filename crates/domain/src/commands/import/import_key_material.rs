@@ -11,7 +11,7 @@ use crate::rules::materials::{evict, import_of};
 use crate::rules::region::{check_wrapping_key, current_region};
 use crate::rules::rotation::check_new_material;
 use crate::rules::validation::check_material_description;
-use crate::vocabulary::{ImportType, KeyArn, KeySpec, MaterialId};
+use crate::vocabulary::{ImportType, KeyArn, KeySpec, MaterialId, RegionSet};
 use crate::{Changes, KmsError, Operation, Reply, State, UsableKey};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -94,7 +94,7 @@ fn import_again(
         .ok_or_else(|| incorrect(arn, "does not match any"))?;
     // The material existed when the proposer matched it.
     let material = state.material(&held.name, &id).ok_or(KmsError::StaleGuard)?;
-    let Some(imported) = &material.imported else {
+    let Some(imported) = material.imported.as_deref() else {
         return Err(KmsError::Internal("the key material is not imported".into()));
     };
     check_id(command, id)?;
@@ -102,12 +102,12 @@ fn import_again(
     changes.put(Row::Material(Arc::new(Material {
         wrapped: Some(command.material.wrapped.clone()),
         revision: material.revision.saturating_add(1),
-        imported: Some(Imported {
+        imported: Some(Box::new(Imported {
             commitment: command.commitment.clone(),
             expires: command.expires,
             description: description.clone(),
             imported_in: imported.imported_in.clone(),
-        }),
+        })),
         ..material.as_ref().clone()
     })));
     evict(changes, material);
@@ -149,13 +149,13 @@ fn import_new(
         revision: 0,
         rotation_date: None,
         rotation_kind: None,
-        held_by: BTreeSet::new(),
-        imported: Some(Imported {
+        held_by: RegionSet::default(),
+        imported: Some(Box::new(Imported {
             commitment: command.commitment.clone(),
             expires: command.expires,
             description: command.description.clone().unwrap_or_default(),
             imported_in: BTreeSet::new(),
-        }),
+        })),
     })));
     key.next_material_sequence = key.next_material_sequence.saturating_add(1);
     shared_change(state, changes, key);
@@ -170,12 +170,12 @@ fn check_accepts_new_material(state: &State, key: &Key, arn: &KeyArn) -> Result<
             "{arn} is a multi-Region replica key; new key material must be imported into its primary key first."
         )));
     }
-    if key.multi_region.as_ref().is_some_and(|m| m.handover.is_some()) {
+    if key.multi_region.as_deref().is_some_and(|m| m.handover.is_some()) {
         return Err(KmsError::InvalidState(arn.clone(), StateProblem::Updating));
     }
     let orphan = key
         .multi_region
-        .as_ref()
+        .as_deref()
         .is_some_and(|copy| state.is_orphan(copy));
     if current_region(state)?.fenced || orphan {
         return Err(KmsError::KeyUnavailable(arn.clone()));

@@ -3,14 +3,14 @@
 use crate::commands::Outcome;
 use crate::fault_injection::keys_per_account;
 use crate::model::command::CreateKey;
-use crate::model::key::{Import, Key, KeyName, Material, Revisions, Rotation};
+use crate::model::key::{Key, KeyName, Material, Revisions, Rotation};
 use crate::model::key_store::StoreBinding;
 use crate::model::multi_region::{MultiRegion, Role};
 use crate::model::rows::{Region, Row};
 use crate::rules::region::current_region;
 use crate::rules::rotation::check_new_material;
 use crate::rules::validation::{check_description, check_policy, check_tags, check_text_bytes};
-use crate::vocabulary::{Epoch, Incarnation, KeyOrigin, first_counter};
+use crate::vocabulary::{Epoch, Incarnation, KeyOrigin, RegionMap, RegionSet, first_counter};
 use crate::{Changes, KmsError, Proposal, Reply, State};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -52,7 +52,7 @@ pub(crate) fn create(
             revision: 0,
             rotation_date: None,
             rotation_kind: None,
-            held_by: BTreeSet::new(),
+            held_by: RegionSet::default(),
             imported: None,
         })));
     }
@@ -128,11 +128,11 @@ fn new_key(state: &State, region: &Region, proposal: &Proposal, command: &Create
         deletion: None,
         rotation: Rotation::default(),
         current_material: command.material.as_ref().map(|m| m.material_id),
-        import: (command.origin == KeyOrigin::External).then(Import::default),
+        import: (command.origin == KeyOrigin::External).then(Box::default),
         next_material_sequence: u64::from(command.material.is_some()),
         multi_region: command
             .multi_region
-            .map(|incarnation| first_primary(state, region, incarnation)),
+            .map(|incarnation| Box::new(first_primary(state, region, incarnation))),
         store: None,
         revisions: Revisions::default(),
     }
@@ -151,7 +151,7 @@ fn first_primary(state: &State, region: &Region, incarnation: Incarnation) -> Mu
         shared_revision: 1,
         epoch_promised: counter,
         incarnation,
-        replicas: BTreeMap::new(),
+        replicas: RegionMap::new(),
         creating: false,
         handover: None,
         proofs: Vec::new(),

@@ -20,7 +20,7 @@ pub(crate) fn handle(state: &State, proposal: &Proposal, receipt: &Receipt) -> O
     let mut changes = Changes::none();
     let is_for_notice = state.pending_notice(&receipt.key, &receipt.from) == Some(receipt.incarnation);
     let orphan = state.key(&receipt.key).filter(|key| {
-        let copy = key.multi_region.as_ref();
+        let copy = key.multi_region.as_deref();
         copy.is_some_and(|copy| state.is_orphan(copy))
     });
     match &receipt.stamp {

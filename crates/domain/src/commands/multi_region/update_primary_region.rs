@@ -27,11 +27,11 @@ pub(crate) fn handle(state: &State, _proposal: &Proposal, command: &UpdatePrimar
     check_proof(state, multi_region, command)?;
     let mut key = held.as_ref().clone();
     if let Some(multi_region) = &mut key.multi_region {
-        multi_region.handover = Some(Handover {
+        multi_region.handover = Some(Box::new(Handover {
             target: command.target.clone(),
             epoch: command.proof.to.clone(),
             since: state.log_time(),
-        });
+        }));
         multi_region.proofs.push(command.proof.clone());
         if let Some(target) = multi_region.replicas.get_mut(&command.target) {
             target.declined = None;

@@ -41,7 +41,7 @@ impl State {
         }
         let copy = key
             .multi_region
-            .as_ref()
+            .as_deref()
             .filter(|copy| copy.role == Role::Primary);
         let target = copy
             .and_then(|copy| copy.handover.as_ref())

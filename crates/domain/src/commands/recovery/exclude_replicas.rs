@@ -44,7 +44,7 @@ impl State {
     pub fn check_exclusion(&self, key: &Key, region: &RegionName) -> Result<(), String> {
         let copy = key
             .multi_region
-            .as_ref()
+            .as_deref()
             .filter(|copy| copy.role == Role::Primary);
         let Some(copy) = copy.filter(|_| self.is_active_primary(key)) else {
             return Err("this region is not the key's active primary".to_owned());

@@ -48,7 +48,7 @@ impl State {
     /// The primary keys in this region that permanently lost a replica in `region`.
     pub fn lost_copies_in(&self, region: &RegionName) -> impl Iterator<Item = &std::sync::Arc<Key>> {
         self.keys().filter(move |key| {
-            let copy = key.multi_region.as_ref();
+            let copy = key.multi_region.as_deref();
             copy.is_some_and(|copy| copy.lost_copies.contains(region)) && !key.is_replica()
         })
     }

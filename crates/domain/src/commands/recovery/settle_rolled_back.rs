@@ -31,7 +31,7 @@ pub(crate) fn handle(state: &State, _: &Proposal, command: &SettleAside) -> Outc
     }
     let (held, arn) = state.existing_key(&name)?;
     if held.is_replica() || !state.is_active_primary(held) {
-        let copy = held.multi_region.as_ref();
+        let copy = held.multi_region.as_deref();
         let primary = copy.map_or(&region.name, |copy| &copy.epoch.region);
         return Err(KmsError::UnsupportedOperation(format!(
             "only the active primary can reapply changes to {arn}, and the recorded primary is {primary}. \

@@ -173,7 +173,7 @@ fn destroy(state: &State, changes: &mut Changes, key: &Key, log_time: Timestamp)
 /// Builds the tombstone of a multi-Region key. A replica must report its deletion to the recorded primary. A
 /// primary has no replicas left, but may still owe notices to abandoned ones.
 fn tombstone(key: &Key, log_time: Timestamp) -> Option<Tombstone> {
-    let multi_region = key.multi_region.as_ref()?;
+    let multi_region = key.multi_region.as_deref()?;
     let tell: Option<RegionName> = match multi_region.role {
         Role::Replica => Some(multi_region.epoch.region.clone()),
         Role::Primary => None,

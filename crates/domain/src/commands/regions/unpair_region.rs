@@ -57,6 +57,6 @@ pub(crate) fn handle(state: &State, _proposal: &Proposal, peer: &RegionName) -> 
 
 fn has_copy_in(key: &Key, peer: &RegionName) -> bool {
     key.multi_region
-        .as_ref()
+        .as_deref()
         .is_some_and(|m| m.epoch.region == *peer || m.replicas.contains_key(peer))
 }

@@ -52,7 +52,7 @@ pub(crate) fn handle(state: &State, proposal: &Proposal, name: &KeyName) -> Outc
 fn material_held_everywhere<'a>(state: &'a State, key: &Key) -> Option<&'a Material> {
     let material = state.material(&key.name, &key.imported_pending()?)?;
     let imported = material.imported.as_ref()?;
-    let in_every_replica = key.multi_region.as_ref().is_none_or(|m| {
+    let in_every_replica = key.multi_region.as_deref().is_none_or(|m| {
         m.replicas
             .keys()
             .all(|replica| imported.imported_in.contains(replica))

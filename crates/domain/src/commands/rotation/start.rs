@@ -5,8 +5,8 @@ use crate::model::key::{Key, Material, PendingRotation, RotationKind};
 use crate::model::rows::Row;
 use crate::multi_region::keys::shared_change::shared_change;
 use crate::rules::rotation::complete_pending;
+use crate::vocabulary::RegionSet;
 use crate::{Changes, Proposal, Reply, State};
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// Starts rotating `key` to `material`; the caller has validated both. Without replicas the rotation
@@ -27,15 +27,15 @@ pub(crate) fn begin(
         revision: 0,
         rotation_date: None,
         rotation_kind: None,
-        held_by: BTreeSet::new(),
+        held_by: RegionSet::default(),
         imported: None,
     })));
     key.next_material_sequence = key.next_material_sequence.saturating_add(1);
-    key.rotation.pending = Some(PendingRotation {
+    key.rotation.pending = Some(Box::new(PendingRotation {
         material_id: material.material_id,
         kind,
         started: proposal.time,
-    });
+    }));
     if kind == RotationKind::OnDemand {
         key.rotation.on_demand_count = key.rotation.on_demand_count.saturating_add(1);
     }

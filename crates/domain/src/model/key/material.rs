@@ -2,7 +2,7 @@
 
 use super::name::KeyName;
 use super::rotation::RotationKind;
-use crate::vocabulary::{MaterialId, RegionName, Timestamp, WrappingKeyId};
+use crate::vocabulary::{MaterialId, RegionName, RegionSet, Timestamp, WrappingKeyId};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -55,9 +55,9 @@ pub struct Material {
     /// The kind of rotation that made it current. `None` for the first material.
     pub rotation_kind: Option<RotationKind>,
     /// The other regions that have acknowledged the material or, if it is imported, its commitment.
-    pub held_by: BTreeSet<RegionName>,
+    pub held_by: RegionSet,
     /// Set if and only if the material is imported.
-    pub imported: Option<Imported>,
+    pub imported: Option<Box<Imported>>,
 }
 
 impl Material {

@@ -14,7 +14,7 @@ pub struct Rotation {
     /// The number of on-demand rotations so far.
     pub on_demand_count: u32,
     /// The rotation in progress, if any.
-    pub pending: Option<PendingRotation>,
+    pub pending: Option<Box<PendingRotation>>,
 }
 
 /// A rotation whose material is prepared but not yet held by every replica.

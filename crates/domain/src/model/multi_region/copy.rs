@@ -5,7 +5,7 @@ use super::proofs::{HandoverProof, RecordStamp};
 use super::replica::Replica;
 use crate::model::key::KeyName;
 use crate::model::recovery::{Succession, Taken};
-use crate::vocabulary::{Epoch, Incarnation, RegionName, Timestamp, first_counter};
+use crate::vocabulary::{Epoch, Incarnation, RegionMap, RegionName, Timestamp, first_counter};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Role of this region's copy.
@@ -32,16 +32,16 @@ pub struct MultiRegion {
     /// The random incarnation of this copy. A replica that is deleted and re-created gets a new one.
     pub incarnation: Incarnation,
     /// The key's replicas. The primary tracks the progress of each; a replica has only the list.
-    pub replicas: BTreeMap<RegionName, Replica>,
+    pub replicas: RegionMap<Replica>,
     /// Whether this copy is a new replica that still lacks material (key state Creating).
     pub creating: bool,
     /// The handover in progress, if any (key state Updating).
-    pub handover: Option<Handover>,
+    pub handover: Option<Box<Handover>>,
     /// The proofs of all handovers since the last epoch that every replica acknowledged, oldest first. A
     /// replica stores those that came with its record.
     pub proofs: Vec<HandoverProof>,
     /// On an orphan, the progress of the search for a new primary.
-    pub succession: Option<Succession>,
+    pub succession: Option<Box<Succession>>,
     /// The key's shared state at each recent failover, oldest first.
     pub taken: Vec<Taken>,
     /// The region that was the primary before a failover, and so the target of a failback. A planned handover
@@ -128,7 +128,7 @@ impl MultiRegion {
         let abandoned = self
             .abandoned
             .keys()
-            .filter(|region| !self.replicas.contains_key(*region));
+            .filter(|region| !self.replicas.contains_key(region));
         self.replicas.keys().chain(abandoned)
     }
 }

@@ -16,7 +16,7 @@ pub struct Replica {
     pub acknowledged: Option<RecordStamp>,
     /// The settings with which the peer must create the replica. Kept until the peer acknowledges the
     /// creation.
-    pub creation: Option<ReplicaCreation>,
+    pub creation: Option<Box<ReplicaCreation>>,
     /// The revision of the newest import report from this incarnation. Zero before the first report.
     pub imports_revision: u64,
     /// Why the replica declined the most recent handover, if it did.

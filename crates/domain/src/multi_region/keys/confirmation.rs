@@ -39,7 +39,7 @@ impl State {
         stamp: &RecordStamp,
         region: &RegionName,
     ) -> Confirmation {
-        let copy = self.key(key).and_then(|key| key.multi_region.as_ref());
+        let copy = self.key(key).and_then(|key| key.multi_region.as_deref());
         let replica = copy.and_then(|copy| copy.replicas.get(region));
         if self.ended_by(&stamp.epoch).is_some() {
             Confirmation::RolledBack
@@ -55,7 +55,7 @@ impl State {
         if self.ended_by(&stamp.epoch).is_some() {
             return Confirmation::RolledBack;
         }
-        let copy = self.key(key).and_then(|key| key.multi_region.as_ref());
+        let copy = self.key(key).and_then(|key| key.multi_region.as_deref());
         // After a handover, the new primary has received the record together with the role.
         let Some(copy) = copy.filter(|copy| copy.role == Role::Primary) else {
             return Confirmation::Safe;

@@ -47,7 +47,7 @@ pub struct PeerReplication {
 
 /// Describes the copies of `key`. `None` if the key is unknown or not multi-Region.
 pub fn describe(state: &State, key: &KeyName) -> Option<KeyReplication> {
-    let multi_region = state.key(key)?.multi_region.as_ref()?;
+    let multi_region = state.key(key)?.multi_region.as_deref()?;
     let peers = match multi_region.role {
         Role::Replica => vec![PeerReplication {
             region: multi_region.epoch.region.clone(),
@@ -68,7 +68,7 @@ pub fn describe(state: &State, key: &KeyName) -> Option<KeyReplication> {
                     phase: Some(replica.phase),
                     acknowledged: replica.acknowledged.clone(),
                     dirty_since: dirty.map(|row| row.since),
-                    refusal: dirty.and_then(|row| row.refusal.clone()),
+                    refusal: dirty.and_then(|row| row.refusal.as_deref().cloned()),
                 }
             })
             .collect(),
@@ -78,7 +78,7 @@ pub fn describe(state: &State, key: &KeyName) -> Option<KeyReplication> {
         role: multi_region.role,
         stamp: multi_region.stamp(),
         creating: multi_region.creating,
-        handover: multi_region.handover.clone(),
+        handover: multi_region.handover.as_deref().cloned(),
         protected: is_protected(state, key),
         rotation_blocked_by: rotation_blocked_by(state, key),
         peers,

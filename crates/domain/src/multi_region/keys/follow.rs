@@ -8,13 +8,13 @@ use super::materials::{
 use super::replica_set::{leave_primary_role, unacknowledged_replicas};
 use super::reports::report_imports;
 use crate::feature_level::FAILOVER_RECORDS_LEVEL;
-use crate::model::key::{Import, Key, Revisions, Rotation};
+use crate::model::key::{Key, Revisions, Rotation};
 use crate::model::multi_region::{AcceptOutcome, MultiRegion, Role, Tombstone};
 use crate::model::rows::{Row, RowKey};
 use crate::recovery::entry::on_record_followed;
 use crate::rules::keys::count_authz_change;
 use crate::rules::validation::check_text_bytes;
-use crate::vocabulary::{Incarnation, KeyOrigin};
+use crate::vocabulary::{Incarnation, KeyOrigin, RegionMap};
 use crate::{Changes, State};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -46,16 +46,16 @@ pub(crate) fn create_replica(
         deletion: None,
         rotation: Rotation::default(),
         current_material: None,
-        import: (record.origin == KeyOrigin::External).then(Import::default),
+        import: (record.origin == KeyOrigin::External).then(Box::default),
         next_material_sequence: 0,
         store: None,
-        multi_region: Some(MultiRegion {
+        multi_region: Some(Box::new(MultiRegion {
             role: Role::Replica,
             epoch: record.stamp.epoch.clone(),
             shared_revision: record.stamp.shared_revision,
             epoch_promised: record.stamp.epoch.counter,
             incarnation: view.replica_incarnation,
-            replicas: BTreeMap::new(),
+            replicas: RegionMap::new(),
             creating: true,
             handover: None,
             proofs: Vec::new(),
@@ -67,7 +67,7 @@ pub(crate) fn create_replica(
             abandoned: BTreeMap::new(),
             unconfirmed: false,
             link: None,
-        }),
+        })),
         revisions: Revisions::default(),
     };
     if let Err(error) = check_text_bytes(&key) {
@@ -126,7 +126,7 @@ pub(super) fn follow(
         period_days: record.rotation_period_days,
         next_date: record.rotation_next_date,
         on_demand_count: record.on_demand_count,
-        pending: record.pending.clone(),
+        pending: record.pending.clone().map(Box::new),
     };
     if key.rotation != rotation || key.current_material != record.current_material {
         key.revisions.material = key.revisions.material.saturating_add(1);

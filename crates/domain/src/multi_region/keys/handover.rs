@@ -84,7 +84,7 @@ fn classify_handover(
 ) -> HandoverRule {
     let decline = held
         .multi_region
-        .as_ref()
+        .as_deref()
         .and_then(|copy| reason_to_decline(region, held, copy, epoch));
     let signed = view
         .proofs

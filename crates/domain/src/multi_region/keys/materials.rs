@@ -5,7 +5,7 @@ use crate::model::key::{Import, Imported, Key, KeyName, Material, WrappedMateria
 use crate::model::multi_region::{AcceptOutcome, KnownMaterial, MaterialInRecord, Receipt, SharedRecord};
 use crate::model::rows::Row;
 use crate::rules::materials::{material_after, remove_material};
-use crate::vocabulary::{KeyOrigin, MaterialId, RegionName, Timestamp};
+use crate::vocabulary::{KeyOrigin, MaterialId, RegionName, RegionSet, Timestamp};
 use crate::{Changes, State};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -49,8 +49,8 @@ pub(crate) fn add_materials(
             revision: 0,
             rotation_date: brought.rotation_date,
             rotation_kind: brought.rotation_kind,
-            held_by: BTreeSet::from([view.from.clone()]),
-            imported,
+            held_by: RegionSet::from_iter([view.from.clone()]),
+            imported: imported.map(Box::new),
         })));
         key.next_material_sequence = key.next_material_sequence.saturating_add(1);
         key.revisions.material = key.revisions.material.saturating_add(1);
@@ -99,10 +99,10 @@ pub(crate) fn follow_import(
         .filter(lacks_bytes)
         .copied()
         .collect();
-    key.import = Some(Import {
+    key.import = Some(Box::new(Import {
         pending: import.pending,
         absent,
-    });
+    }));
     has_dropped_bytes
 }
 
@@ -142,7 +142,7 @@ pub(crate) fn reset_holders(state: &State, changes: &mut Changes, key: &Key, kno
             continue;
         };
         let mut after = Material {
-            held_by: known.clone(),
+            held_by: known.iter().cloned().collect(),
             ..(*material).clone()
         };
         if let Some(imported) = &mut after.imported {

@@ -15,7 +15,7 @@ use std::sync::Arc;
 
 /// Builds the shared record from this region's copy. `None` if the key is not multi-Region.
 pub fn shared_record(state: &State, key: &Key) -> Option<SharedRecord> {
-    let multi_region = key.multi_region.as_ref()?;
+    let multi_region = key.multi_region.as_deref()?;
     let current = key.current_material.and_then(|id| state.material(&key.name, &id));
     Some(SharedRecord {
         stamp: multi_region.stamp(),
@@ -30,7 +30,7 @@ pub fn shared_record(state: &State, key: &Key) -> Option<SharedRecord> {
         rotation_period_days: key.rotation.period_days,
         rotation_next_date: key.rotation.next_date,
         on_demand_count: key.rotation.on_demand_count,
-        pending: key.rotation.pending.clone(),
+        pending: key.rotation.pending.as_deref().cloned(),
         replicas: multi_region
             .replicas
             .iter()
@@ -60,12 +60,12 @@ pub(crate) fn record_body<R: Reseal>(
 ) -> Result<Option<ShipmentBody<R::Sealed>>, ResealError> {
     let copy = key
         .multi_region
-        .as_ref()
+        .as_deref()
         .filter(|copy| copy.role == Role::Primary);
     let replica = copy.and_then(|copy| copy.replicas.get(&peer.name));
     match (shared_record(state, key), replica) {
         (Some(record), Some(replica)) => {
-            let addressee = (replica.incarnation, replica.creation.clone());
+            let addressee = (replica.incarnation, replica.creation.as_deref().cloned());
             let body = record_for(state, region, peer, key, record, addressee, reseal)?;
             // A restored replica may lack the proofs for later handovers, and accepts a proof of possession
             // instead.
@@ -107,7 +107,7 @@ pub(crate) fn possession_of<R: Reseal>(
     reseal: &R,
 ) -> Option<Box<Possession>> {
     let material = state.material(&key.name, material_id)?;
-    let copy = key.multi_region.as_ref()?;
+    let copy = key.multi_region.as_deref()?;
     let binding = MaterialBinding {
         key: key.name,
         material_id: *material_id,
@@ -180,7 +180,10 @@ fn known(material: &Material) -> KnownMaterial {
 fn materials_for<'a>(state: &'a State, key: &'a Key, peer: &RegionName) -> (Vec<&'a Arc<Material>>, bool) {
     // Send all commitments until the replica has acknowledged a record. A new primary assumes that the
     // previous one holds them all, but a region that was lost may have imported different material meanwhile.
-    let replica = key.multi_region.as_ref().and_then(|copy| copy.replicas.get(peer));
+    let replica = key
+        .multi_region
+        .as_deref()
+        .and_then(|copy| copy.replicas.get(peer));
     let is_unsure =
         key.origin == KeyOrigin::External && replica.is_some_and(|replica| replica.acknowledged.is_none());
     let missing: Vec<&Arc<Material>> = state
@@ -225,7 +228,7 @@ fn encrypt_for_peer<R: Reseal>(
 }
 
 pub(crate) fn imports_body<S>(state: &State, peer: &RegionName, key: &Key) -> Option<ShipmentBody<S>> {
-    let copy = key.multi_region.as_ref()?;
+    let copy = key.multi_region.as_deref()?;
     let is_due =
         key.origin == KeyOrigin::External && copy.role == Role::Replica && copy.epoch.region == *peer;
     is_due.then(|| ShipmentBody::MaterialsImported {

@@ -48,7 +48,10 @@ fn classify_receipt<'a>(key: &Key, receipt: &'a Receipt, is_current: bool) -> Re
     if !concerns_replica(key, receipt) {
         return ReceiptRule::UnknownReplica;
     }
-    let handover = key.multi_region.as_ref().and_then(|copy| copy.handover.as_ref());
+    let handover = key
+        .multi_region
+        .as_deref()
+        .and_then(|copy| copy.handover.as_ref());
     let is_offered = |counter: u64| {
         handover.is_some_and(|offer| offer.target == receipt.from && offer.epoch.counter == counter)
     };
@@ -78,7 +81,7 @@ pub(crate) fn apply_record_receipt(
     let Some(key) = state.key(&receipt.key) else {
         return;
     };
-    let is_current = key.multi_region.as_ref().is_some_and(|m| m.stamp() == *stamp);
+    let is_current = key.multi_region.as_deref().is_some_and(|m| m.stamp() == *stamp);
     let rule = classify_receipt(key, receipt, is_current);
     rule.mark_reached();
     match rule {
@@ -99,7 +102,7 @@ pub(crate) fn apply_record_receipt(
 /// Whether this copy is the primary, and the receipt is from the recorded incarnation of one of its replicas.
 fn concerns_replica(key: &Key, receipt: &Receipt) -> bool {
     key.multi_region
-        .as_ref()
+        .as_deref()
         .filter(|m| m.role == Role::Primary)
         .and_then(|m| m.replicas.get(&receipt.from))
         .is_some_and(|replica| {

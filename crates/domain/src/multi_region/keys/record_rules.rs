@@ -244,7 +244,7 @@ fn classify_owner<'a>(state: &State, view: &RecordView<'_>, copy: &'a MultiRegio
 
 /// Whether this copy is claiming, and therefore accepts the sender's record from an ended epoch.
 fn collects_ended_records(state: &State, view: &RecordView<'_>, key: &Key) -> bool {
-    let Some((own, copy)) = current_succession(state, key).zip(key.multi_region.as_ref()) else {
+    let Some((own, copy)) = current_succession(state, key).zip(key.multi_region.as_deref()) else {
         return false;
     };
     // This copy yielded earlier, so another may have taken the role. A region that does not know that it was

@@ -10,9 +10,9 @@ use crate::model::multi_region::{MultiRegion, Replica, ReplicaCreation, ReplicaP
 use crate::model::rows::{Region, RowKey};
 use crate::rules::keys::{count_authz_change, start_waiting_period};
 use crate::state::LossStatus;
-use crate::vocabulary::{Epoch, Incarnation, RegionName, Timestamp};
+use crate::vocabulary::{Epoch, Incarnation, RegionMap, RegionName, Timestamp};
 use crate::{Changes, State};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 /// Adds a replica in the phase Creating. The caller must write the key as a shared change, which ships the
 /// request.
@@ -27,7 +27,7 @@ pub(crate) fn request_replica(
         incarnation,
         phase: ReplicaPhase::Creating,
         acknowledged: None,
-        creation: Some(creation),
+        creation: Some(Box::new(creation)),
         imports_revision: 0,
         declined: None,
         excluded: false,
@@ -119,7 +119,7 @@ pub(crate) fn leave_primary_role(changes: &mut Changes, key: &mut Key, time: Tim
 pub(crate) fn unacknowledged_replicas<'a>(
     incarnations: impl IntoIterator<Item = (&'a RegionName, Incarnation)>,
     excluded: &BTreeSet<RegionName>,
-) -> BTreeMap<RegionName, Replica> {
+) -> RegionMap<Replica> {
     incarnations
         .into_iter()
         .map(|(name, incarnation)| {

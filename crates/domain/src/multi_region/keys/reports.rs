@@ -21,7 +21,7 @@ pub(crate) fn report_imports(state: &State, changes: &mut Changes, key: &mut Key
     if key.origin != KeyOrigin::External {
         return;
     }
-    let Some(copy) = key.multi_region.as_ref().filter(|m| m.role == Role::Replica) else {
+    let Some(copy) = key.multi_region.as_deref().filter(|m| m.role == Role::Replica) else {
         return;
     };
     // A restored region may follow a record of its own former incarnation, and cannot report to itself.
@@ -35,7 +35,7 @@ pub(crate) fn report_imports(state: &State, changes: &mut Changes, key: &mut Key
     // then.
     let has_claimed = copy
         .succession
-        .as_ref()
+        .as_deref()
         .is_some_and(|succession| succession.claims);
     if has_claimed
         && (!state.is_orphan(copy) || key.was_destroyed())
@@ -103,7 +103,7 @@ pub(crate) fn accept_import_report(
     let held = state
         .key(&shipment.key)
         .filter(|key| key.origin == KeyOrigin::External);
-    let Some((key, multi_region)) = held.and_then(|key| Some((key, key.multi_region.as_ref()?))) else {
+    let Some((key, multi_region)) = held.and_then(|key| Some((key, key.multi_region.as_deref()?))) else {
         return refused("this region has no imported multi-Region key with that id");
     };
     if state.is_orphan(multi_region) {
@@ -203,7 +203,7 @@ pub(crate) fn apply_import_report_receipt(state: &State, receipt: &Receipt, chan
     let Some(key) = state.key(&receipt.key) else {
         return;
     };
-    let is_from_primary = key.multi_region.as_ref().is_some_and(|m| {
+    let is_from_primary = key.multi_region.as_deref().is_some_and(|m| {
         m.role == Role::Replica && m.epoch.region == receipt.from && m.incarnation == receipt.incarnation
     });
     if !is_from_primary {

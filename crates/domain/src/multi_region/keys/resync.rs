@@ -47,7 +47,7 @@ pub(crate) fn queue_key_for_peer(state: &State, changes: &mut Changes, key: &Key
 /// Queues the unacknowledged abandonment and deletion notices for a peer that was paired again.
 pub(crate) fn queue_pending_notices(state: &State, changes: &mut Changes, peer: &RegionName) {
     for key in state.keys() {
-        let copy = key.multi_region.as_ref();
+        let copy = key.multi_region.as_deref();
         if copy.is_some_and(|copy| copy.role == Role::Primary && copy.abandoned.contains_key(peer)) {
             mark_dirty(state, changes, peer, key.name.into());
         }

@@ -28,7 +28,7 @@ pub(crate) fn complete_rotation_if_held(
     let Some(material) = material_after(state, changes, &key.name, &pending.material_id) else {
         return false;
     };
-    let copy = key.multi_region.as_ref();
+    let copy = key.multi_region.as_deref();
     let is_held = copy.is_none_or(|copy| is_held_where_needed(state, copy, &material))
         || is_injected(Fault::RotationsDoNotWait);
     if is_held {
@@ -70,7 +70,8 @@ pub fn may_hold_more<'a>(state: &'a State, key: &'a Key) -> BTreeSet<&'a RegionN
 /// for a key without replicas, and on a replica of an imported key, which does not know what other regions
 /// hold.
 pub fn is_protected(state: &State, key: &KeyName) -> bool {
-    let Some((held, multi_region)) = state.key(key).and_then(|k| Some((k, k.multi_region.as_ref()?))) else {
+    let Some((held, multi_region)) = state.key(key).and_then(|k| Some((k, k.multi_region.as_deref()?)))
+    else {
         return false;
     };
     match multi_region.role {
@@ -104,7 +105,7 @@ pub fn rotation_blocked_by(state: &State, key: &KeyName) -> Vec<RegionName> {
         .map(|pending| pending.material_id)
         .or(held.imported_pending())
         .and_then(|id| state.material(key, &id));
-    let (Some(material), Some(multi_region)) = (prepared, held.multi_region.as_ref()) else {
+    let (Some(material), Some(multi_region)) = (prepared, held.multi_region.as_deref()) else {
         return Vec::new();
     };
     if multi_region.role == Role::Replica {

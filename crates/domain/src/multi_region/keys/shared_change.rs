@@ -18,7 +18,7 @@ pub(crate) fn shared_change(state: &State, changes: &mut Changes, mut key: Key) 
         multi_region.shared_revision = multi_region.shared_revision.saturating_add(1);
         // The region of an abandoned replica may no longer be paired.
         let must_send =
-            |peer: &&RegionName| multi_region.replicas.contains_key(*peer) || state.peer(peer).is_some();
+            |peer: &&RegionName| multi_region.replicas.contains_key(peer) || state.peer(peer).is_some();
         for peer in multi_region.record_recipients().filter(must_send) {
             mark_dirty(state, changes, peer, key.name.into());
         }

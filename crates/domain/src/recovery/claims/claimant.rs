@@ -36,7 +36,7 @@ pub(crate) fn start_claim(
     changes: &mut Changes,
 ) {
     let begun = current_succession(state, held).cloned();
-    let mut succession = begun.unwrap_or_else(|| Succession::begin(state, held.multi_region.as_ref()));
+    let mut succession = begun.unwrap_or_else(|| Succession::begin(state, held.multi_region.as_deref()));
     succession.claims = true;
     succession.abstains = !is_eligible(state, held);
     succession
@@ -103,7 +103,7 @@ fn classify_progress(state: &State, region: &Region, held: &Key, succession: &Su
         let is_accounted_for = state.is_member(primary) || state.peer(primary).is_none();
         state.copy_status(copy) == CopyStatus::Restored && is_accounted_for
     };
-    match held.multi_region.as_ref().is_some_and(is_unwanted) {
+    match held.multi_region.as_deref().is_some_and(is_unwanted) {
         true => ClaimantRule::DiscardRestored,
         false => ClaimantRule::AwaitPrimary,
     }
@@ -130,7 +130,7 @@ pub(super) fn advance_claim(
         ClaimantRule::AwaitYields | ClaimantRule::AwaitPrimary => replace_key(changes, held, |key| {
             if let Some(copy) = &mut key.multi_region {
                 copy.unconfirmed &= matches!(rule, ClaimantRule::AwaitYields);
-                copy.succession = Some(succession);
+                copy.succession = Some(Box::new(succession));
             }
         }),
     }
@@ -150,7 +150,7 @@ pub(super) fn schedule_stale_copy_deletion(
     if let Some(copy) = &mut key.multi_region {
         copy.unconfirmed = false;
         copy.handover = None;
-        copy.succession = Some(succession);
+        copy.succession = Some(Box::new(succession));
     }
     let deletion = Deletion::after_days(PENDING_WINDOW_DAYS_DEFAULT, time);
     key.deletion.get_or_insert(deletion).is_final |= is_final;

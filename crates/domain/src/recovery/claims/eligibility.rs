@@ -18,7 +18,7 @@ impl Succession {
     /// Starts the claim state for the newest loss, with no claims or yields. It remembers the last resolution
     /// under which `copy` yielded, because another region may have taken the role then.
     pub(crate) fn begin(state: &State, copy: Option<&MultiRegion>) -> Self {
-        let last = copy.and_then(|copy| copy.succession.as_ref());
+        let last = copy.and_then(|copy| copy.succession.as_deref());
         let yielded = last.map_or(0, |last| match last.yielded_to.is_empty() {
             true => last.yielded_before,
             false => last.resolution,
@@ -44,7 +44,7 @@ impl Succession {
 /// A replica is eligible unless it is creating, pending deletion or pending import. A former primary is
 /// eligible in any key state. A restored copy is not eligible unless its recorded primary is lost.
 pub(crate) fn is_eligible(state: &State, key: &Key) -> bool {
-    let copy = key.multi_region.as_ref();
+    let copy = key.multi_region.as_deref();
     if copy.is_some_and(|copy| state.copy_status(copy) == CopyStatus::Restored) {
         return false;
     }
@@ -100,7 +100,7 @@ pub(crate) fn may_claim(state: &State, key: &Key) -> bool {
 /// Whether an ineligible copy takes the role anyway. It does when every other remaining copy has yielded to
 /// it, because the key would otherwise have no primary.
 pub(super) fn is_last_candidate(state: &State, region: &Region, held: &Key, succession: &Succession) -> bool {
-    let copy = held.multi_region.as_ref();
+    let copy = held.multi_region.as_deref();
     let is_wanted = copy.is_some_and(|copy| state.copy_status(copy) != CopyStatus::Restored);
     is_wanted
         && succession.is_free()
@@ -117,7 +117,7 @@ fn copies_yet_to_yield<'a>(
     held: &Key,
     succession: &'a Succession,
 ) -> impl Iterator<Item = RegionName> + use<'a> {
-    let copy = held.multi_region.as_ref();
+    let copy = held.multi_region.as_deref();
     let others = copy.map(|copy| remaining_copies(copy, own, succession).0);
     let others = others.into_iter().flat_map(BTreeMap::into_keys);
     let is_dismissed = |region: &RegionName| state.loss_status(region) == LossStatus::Dismissed;

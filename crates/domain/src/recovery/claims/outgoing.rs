@@ -19,7 +19,7 @@ pub(crate) fn orphan_body<R: Reseal>(
     key: &Key,
     reseal: &R,
 ) -> Result<Option<ShipmentBody<R::Sealed>>, ResealError> {
-    let Some((copy, succession)) = key.multi_region.as_ref().zip(current_succession(state, key)) else {
+    let Some((copy, succession)) = key.multi_region.as_deref().zip(current_succession(state, key)) else {
         return Ok(None);
     };
     let context = PossessionContext {

@@ -52,7 +52,7 @@ fn classify_claim_receipt<'a>(
     succession: &Succession,
     receipt: &'a Receipt,
 ) -> ClaimReceiptRule<'a> {
-    let copy = held.multi_region.as_ref();
+    let copy = held.multi_region.as_deref();
     let is_own = |incarnation: Incarnation| copy.is_some_and(|copy| copy.incarnation == incarnation);
     let behind = succession.behind.get(&receipt.from);
     let is_for_record = behind == Some(&receipt.incarnation);

@@ -56,7 +56,7 @@ pub(crate) fn respond_to_claim(
     };
     let held = state
         .key(name)
-        .and_then(|key| Some((key, key.multi_region.as_ref()?)));
+        .and_then(|key| Some((key, key.multi_region.as_deref()?)));
     match (rule, held) {
         (ClaimRule::WrongResolution, _) => wrong_resolution(state, claim),
         (ClaimRule::NotMember, _) => refused(format!("{from} is not a member of the council")),
@@ -191,10 +191,10 @@ fn replace_replica(state: &State, held: &Key, from: &RegionName, claim: &Claim, 
 fn write_succession(state: &State, held: &Key, changes: &mut Changes, change: impl FnOnce(&mut Succession)) {
     let mut key = held.clone();
     let begun = current_succession(state, held).cloned();
-    let mut succession = begun.unwrap_or_else(|| Succession::begin(state, held.multi_region.as_ref()));
+    let mut succession = begun.unwrap_or_else(|| Succession::begin(state, held.multi_region.as_deref()));
     change(&mut succession);
     if let Some(copy) = &mut key.multi_region {
-        copy.succession = Some(succession);
+        copy.succession = Some(Box::new(succession));
     }
     changes.put(Row::Key(Arc::new(key)));
 }

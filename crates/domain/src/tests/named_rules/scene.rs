@@ -285,7 +285,7 @@ impl Scene {
             epoch: epoch(AFTER_LOSS + 1, PEER),
             since: START,
         };
-        self.with_copy(|copy| copy.handover = Some(handover))
+        self.with_copy(|copy| copy.handover = Some(Box::new(handover)))
     }
 
     /// The copy has sent its claim.
@@ -299,7 +299,7 @@ impl Scene {
             ..Succession::begin(&self.region.state, None)
         };
         change(&mut succession);
-        self.with_copy(|copy| copy.succession = Some(succession))
+        self.with_copy(|copy| copy.succession = Some(Box::new(succession)))
     }
 
     pub(super) fn with_tombstone(self, incarnation: Incarnation, stamp: RecordStamp) -> Self {

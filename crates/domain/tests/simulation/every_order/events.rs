@@ -150,10 +150,16 @@ impl Node {
                 {
                     return;
                 }
-                let replica = &key.multi_region.as_ref().unwrap().replicas[&region];
+                let replica = key
+                    .multi_region
+                    .as_deref()
+                    .unwrap()
+                    .replicas
+                    .get(&region)
+                    .unwrap();
                 // A successor does not know the incarnation of the lost primary's copy, and abandons any.
                 let held = world.regions[there].state.key(&self.key);
-                let incarnation = match held.and_then(|held| held.multi_region.as_ref()) {
+                let incarnation = match held.and_then(|held| held.multi_region.as_deref()) {
                     Some(copy) if replica.incarnation == Incarnation::UNKNOWN => copy.incarnation,
                     _ => replica.incarnation,
                 };

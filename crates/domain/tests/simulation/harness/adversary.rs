@@ -93,7 +93,7 @@ impl World {
             .keys()
             .filter(|key| {
                 key.multi_region
-                    .as_ref()
+                    .as_deref()
                     .is_some_and(|m| m.epoch.region != name && !self.was_handed(&key.name, attacker))
             })
             .cloned()
@@ -105,7 +105,7 @@ impl World {
     fn was_handed(&self, key: &KeyName, region: usize) -> bool {
         let name = &self.regions[region].name;
         self.regions.iter().any(|holder| {
-            let copy = holder.state.key(key).and_then(|k| k.multi_region.as_ref());
+            let copy = holder.state.key(key).and_then(|k| k.multi_region.as_deref());
             copy.is_some_and(|m| m.epoch.region == *name || m.proofs.iter().any(|p| p.to.region == *name))
         })
     }
@@ -172,7 +172,7 @@ impl World {
             .iter()
             .flat_map(|region| region.state.keys())
             .filter(|other| other.name != key.name)
-            .filter_map(|other| other.multi_region.as_ref())
+            .filter_map(|other| other.multi_region.as_deref())
             .flat_map(|copy| copy.proofs.iter())
             .map(|proof| proof.signature.clone())
             .next()
@@ -226,7 +226,7 @@ impl World {
         let Some(key) = self.prng.pick(&keys).cloned() else {
             return;
         };
-        let others = key.multi_region.iter().flat_map(|copy| &copy.replicas);
+        let others = key.multi_region.iter().flat_map(|copy| copy.replicas.iter());
         let Some(incarnation) = others
             .filter(|(region, _)| **region != from.name)
             .map(|(_, replica)| replica.incarnation)
@@ -263,7 +263,7 @@ impl World {
         let Some(key) = self.prng.pick(&keys).cloned() else {
             return;
         };
-        let Some(copy) = key.multi_region.as_ref().filter(|m| m.role == Role::Primary) else {
+        let Some(copy) = key.multi_region.as_deref().filter(|m| m.role == Role::Primary) else {
             return;
         };
         let target = copy.handover.as_ref().map(|h| h.target.clone());

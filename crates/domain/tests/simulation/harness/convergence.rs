@@ -159,12 +159,12 @@ impl World {
         );
         if copy.role == Role::Primary {
             self.assert_imports_are_known(state, key, &at);
-            for (peer, replica) in &copy.replicas {
+            for (peer, replica) in copy.replicas.iter() {
                 let there = &self.regions[self.index_of(peer)];
                 let incarnation = there
                     .state
                     .key(&key.name)
-                    .and_then(|k| k.multi_region.as_ref())
+                    .and_then(|k| k.multi_region.as_deref())
                     .map(|m| m.incarnation);
                 assert_eq!(
                     incarnation,
@@ -175,7 +175,7 @@ impl World {
         } else {
             let listed = primary_key
                 .multi_region
-                .as_ref()
+                .as_deref()
                 .and_then(|m| m.replicas.get(&state.region().unwrap().name))
                 .map(|replica| replica.incarnation);
             assert_eq!(listed, Some(copy.incarnation), "{at} is unknown to its primary");
@@ -300,7 +300,7 @@ pub(crate) fn comparable(state: &State, key: &Key) -> Option<SharedRecord> {
 /// After a failover, a copy may hold material that was prepared but never used, or have a different rotation
 /// date. An invariant checks the materials that were used.
 fn material_ids(state: &State, key: &KeyName) -> BTreeSet<(MaterialId, Option<u64>)> {
-    let copy = state.key(key).and_then(|key| key.multi_region.as_ref());
+    let copy = state.key(key).and_then(|key| key.multi_region.as_deref());
     let materials = state.materials_of(*key, 0);
     materials
         .filter(|_| copy.is_some_and(|copy| copy.epoch.generation() == 0))

@@ -155,7 +155,7 @@ fn could_rotate(key: &Key, row: &Material) -> bool {
     let imported_in = row.imported.as_ref().map(|imported| &imported.imported_in);
     key.imported_pending() == Some(row.material_id)
         && row.wrapped.is_some()
-        && key.multi_region.as_ref().is_some_and(|copy| {
+        && key.multi_region.as_deref().is_some_and(|copy| {
             !copy.replicas.is_empty()
                 && copy
                     .replicas

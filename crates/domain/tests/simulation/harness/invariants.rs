@@ -157,7 +157,7 @@ pub(crate) fn key_changes<'a>(
 
 /// Returns the region's copy of a multi-Region key, if it has one.
 pub(crate) fn copy_in<'a>(region: &'a SimRegion, key: &KeyName) -> Option<&'a MultiRegion> {
-    region.state.key(key)?.multi_region.as_ref()
+    region.state.key(key)?.multi_region.as_deref()
 }
 
 /// Whether a region was declared lost without a majority. Both sides may then act as primary.

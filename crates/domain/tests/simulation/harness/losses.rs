@@ -201,7 +201,7 @@ impl World {
         };
         let copy = state
             .key(&rolled_back.key)
-            .and_then(|key| key.multi_region.as_ref());
+            .and_then(|key| key.multi_region.as_deref());
         let primary = copy.map_or(here, |copy| self.index_of(&copy.epoch.region));
         if primary != here && self.prng.chance(90) {
             // The role moves only between enabled copies.

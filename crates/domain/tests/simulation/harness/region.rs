@@ -106,7 +106,7 @@ impl SimRegion {
 
     /// Whether this region's current copy of the key was abandoned.
     pub(crate) fn is_abandoned(&self, key: &KeyName) -> bool {
-        let copy = self.state.key(key).and_then(|key| key.multi_region.as_ref());
+        let copy = self.state.key(key).and_then(|key| key.multi_region.as_deref());
         copy.is_some_and(|copy| self.abandoned_copies.contains(&(*key, copy.incarnation)))
     }
 

@@ -190,7 +190,7 @@ impl World {
 
     /// Builds an UpdatePrimaryRegion command, with a proof signed for the current epoch of `key`.
     pub(crate) fn update_primary(&self, here: usize, key: &Key, target: &RegionName) -> Option<Command> {
-        let from = key.multi_region.as_ref()?.epoch.clone();
+        let from = key.multi_region.as_deref()?.epoch.clone();
         let state = &self.regions[here].state;
         let peer = state.peer(target)?;
         let to = Epoch {

@@ -79,7 +79,7 @@ fn claim_from_a_region_without_a_copy_gets_no_yield() {
             world.learn_resolution(here);
         }
         let state = &world.regions[1].state;
-        assert!(state.is_orphan(state.key(&name).unwrap().multi_region.as_ref().unwrap()));
+        assert!(state.is_orphan(state.key(&name).unwrap().multi_region.as_deref().unwrap()));
         for forges_proof in [false, true] {
             let claim = claim_without_copy(&mut world, &name, forges_proof);
             let outcome = world.offer(ATTACKER, 1, &claim);
@@ -91,7 +91,7 @@ fn claim_from_a_region_without_a_copy_gets_no_yield() {
         world.regions[0].cut_off = false;
         world.converge();
         world.assert_converged();
-        let copy = world.regions[1].state.key(&name).unwrap().multi_region.as_ref();
+        let copy = world.regions[1].state.key(&name).unwrap().multi_region.as_deref();
         assert_eq!(copy.unwrap().role, Role::Primary, "seed {seed}");
         assert!(world.regions[ATTACKER].state.key(&name).is_none(), "seed {seed}");
     }
@@ -127,7 +127,7 @@ fn claim_without_copy(world: &mut World, name: &KeyName, forges_proof: bool) -> 
     let from = world.regions[ATTACKER].region().clone();
     let held = &world.regions[1].state;
     let materials: Vec<MaterialId> = held.materials_of(*name, 0).map(|m| m.material_id).collect();
-    let mut stamp = held.key(name).unwrap().multi_region.as_ref().unwrap().stamp();
+    let mut stamp = held.key(name).unwrap().multi_region.as_deref().unwrap().stamp();
     stamp.shared_revision += 100;
     let possession = Possession {
         material_id: materials[0],

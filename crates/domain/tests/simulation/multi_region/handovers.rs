@@ -171,7 +171,7 @@ fn key(world: &World, at: usize, name: &KeyName) -> Arc<Key> {
 }
 
 pub(crate) fn copy(world: &World, at: usize, name: &KeyName) -> MultiRegion {
-    key(world, at, name).multi_region.clone().unwrap()
+    *key(world, at, name).multi_region.clone().unwrap()
 }
 
 /// Delivers one message and commits the result in region `at`. The response stays in flight.

@@ -130,7 +130,7 @@ fn primary_of(world: &World, name: &KeyName) -> (usize, Arc<Key>) {
         .find_map(|index| {
             let key = world.regions[index].state.key(name)?;
             key.multi_region
-                .as_ref()
+                .as_deref()
                 .is_some_and(|m| m.decides_shared_state())
                 .then(|| (index, key.clone()))
         })

@@ -89,7 +89,7 @@ fn run(seed: u64) -> EventCounts {
     world.assert_converged();
     for region in &world.regions {
         for (key, incarnation) in &region.abandoned_copies {
-            let copy = region.state.key(key).and_then(|key| key.multi_region.as_ref());
+            let copy = region.state.key(key).and_then(|key| key.multi_region.as_deref());
             let still_exists = copy.is_some_and(|copy| copy.incarnation == *incarnation);
             assert!(
                 !still_exists,
@@ -118,8 +118,8 @@ fn abandon(world: &mut World) {
     let Some(key) = world.prng.pick(&keys).copied() else {
         return;
     };
-    let copy = state.key(&key).and_then(|key| key.multi_region.as_ref());
-    let incarnation = copy.unwrap().replicas[&name].incarnation;
+    let copy = state.key(&key).and_then(|key| key.multi_region.as_deref());
+    let incarnation = copy.unwrap().replicas.get(&name).unwrap().incarnation;
     world.regions[there].abandoned_copies.insert((key, incarnation));
     world.event_counts.count("a replica was abandoned");
     if cut_off {

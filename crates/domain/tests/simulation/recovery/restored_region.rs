@@ -102,16 +102,19 @@ fn declare_former_primaries_lost(world: &mut World) {
             let ended = state
                 .tombstone(&key.name)
                 .filter(|_| state.key(&key.name).is_none());
-            key.multi_region.as_ref().zip(ended).is_some_and(|(copy, ended)| {
-                let follows = copy.epoch.region == *name
-                    && !state.is_orphan(copy)
-                    && copy.succession.as_ref().is_none_or(|own| !own.claims);
-                let mut others = copies()
-                    .filter(|other| other.name == key.name)
-                    .flat_map(|other| &other.multi_region);
-                let is_known = others.any(|other| other.epoch >= ended.stamp.epoch);
-                follows && !is_known && state.ended_by(&ended.stamp.epoch).is_some()
-            })
+            key.multi_region
+                .as_deref()
+                .zip(ended)
+                .is_some_and(|(copy, ended)| {
+                    let follows = copy.epoch.region == *name
+                        && !state.is_orphan(copy)
+                        && copy.succession.as_deref().is_none_or(|own| !own.claims);
+                    let mut others = copies()
+                        .filter(|other| other.name == key.name)
+                        .flat_map(|other| &other.multi_region);
+                    let is_known = others.any(|other| other.epoch >= ended.stamp.epoch);
+                    follows && !is_known && state.ended_by(&ended.stamp.epoch).is_some()
+                })
         });
         if is_waited_for {
             eprintln!("seed {}: operators declare {name} lost", world.seed);

@@ -391,5 +391,5 @@ pub(crate) fn create_account(world: &mut World, here: usize) -> AccountId {
 
 pub(crate) fn role(world: &World, here: usize, key: &KeyName) -> Option<Role> {
     let held = world.regions[here].state.key(key)?;
-    held.multi_region.as_ref().map(|copy| copy.role)
+    held.multi_region.as_deref().map(|copy| copy.role)
 }

@@ -55,7 +55,7 @@ fn unreplicated_changes_are_saved_and_can_be_reapplied() {
     assert!(refusal.contains("the recorded primary is eu-west-1"), "{refusal}");
     let held = world.regions[SUCCESSOR].state.key(&key).cloned().unwrap();
     assert_eq!(
-        held.multi_region.as_ref().unwrap().lost_home,
+        held.multi_region.as_deref().unwrap().lost_home,
         Some(world.regions[LOST].name.clone())
     );
     let home = world.regions[LOST].name.clone();
@@ -67,7 +67,7 @@ fn unreplicated_changes_are_saved_and_can_be_reapplied() {
     world.assert_converged();
     let held = world.regions[SUCCESSOR].state.key(&key).cloned().unwrap();
     assert_eq!(held.rotation.period_days, 200);
-    assert_eq!(held.multi_region.as_ref().unwrap().lost_home, None);
+    assert_eq!(held.multi_region.as_deref().unwrap().lost_home, None);
     assert_eq!(rolled_back(&world)[0].rotation, None);
     world.propose_now(LOST, settle(false)).unwrap();
     assert_eq!(rolled_back(&world), []);

@@ -157,7 +157,7 @@ pub(super) fn key_row() -> Key {
         incarnation: incarnation(),
         replicas: [(other_region(), replica)].into_iter().collect(),
         creating: true,
-        handover: Some(handover),
+        handover: Some(Box::new(handover)),
         proofs: vec![proof()],
         succession: None,
         taken: Vec::new(),
@@ -179,7 +179,7 @@ pub(super) fn key_row() -> Key {
         period_days: 365,
         next_date: Some(NOW),
         on_demand_count: 3,
-        pending: Some(pending()),
+        pending: Some(Box::new(pending())),
     };
     Key {
         name: key(),
@@ -216,7 +216,7 @@ pub(super) fn material_row() -> Material {
         revision: 2,
         rotation_date: Some(NOW),
         rotation_kind: Some(RotationKind::Automatic),
-        held_by: BTreeSet::from([other_region()]),
+        held_by: [other_region()].into_iter().collect(),
         imported: None,
     }
 }

@@ -22,7 +22,7 @@ pub(crate) struct AcknowledgedIsHeld {
 impl Invariant for AcknowledgedIsHeld {
     fn observe(&mut self, entry: &AppliedEntry<'_>) -> Result<(), String> {
         for (before, _) in key_changes(entry).filter(|(_, after)| after.is_none()) {
-            let copy = before.and_then(|key| Some((key.name, key.multi_region.as_ref()?.incarnation)));
+            let copy = before.and_then(|key| Some((key.name, key.multi_region.as_deref()?.incarnation)));
             self.destroyed.extend(copy);
         }
         for change in entry.changes {
@@ -42,7 +42,7 @@ impl Invariant for AcknowledgedIsHeld {
             if left && entry.here.state.key(&material.key).is_some_and(waits) {
                 continue;
             }
-            for name in &material.held_by {
+            for name in material.held_by.iter() {
                 let (Some(replica), Some(there)) = (
                     copy.replicas.get(name),
                     entry.regions.iter().find(|r| r.name == *name && !r.restored),

@@ -23,13 +23,13 @@ impl Invariant for ConfirmedChangesSurvive {
 
     fn observe(&mut self, entry: &AppliedEntry<'_>) -> Result<(), String> {
         for (before, after) in key_changes(entry) {
-            let Some((key, copy)) = after.and_then(|k| Some((k, k.multi_region.as_ref()?))) else {
+            let Some((key, copy)) = after.and_then(|k| Some((k, k.multi_region.as_deref()?))) else {
                 continue;
             };
             if copy.role == Role::Replica {
                 continue;
             }
-            let was = before.and_then(|key| key.multi_region.as_ref());
+            let was = before.and_then(|key| key.multi_region.as_deref());
             let takes = was.is_some_and(|was| was.succession.is_some() && copy.succession.is_none());
             let confirmed = self.confirmed.get(&key.name);
             // A change that the restored region has forgotten is lost if a region that acknowledged it is

@@ -20,14 +20,14 @@ impl Invariant for DeletedStaysDeleted {
             return Ok(());
         }
         for (before, after) in key_changes(entry) {
-            if let Some((key, copy)) = after.and_then(|k| Some((k, k.multi_region.as_ref()?))) {
+            if let Some((key, copy)) = after.and_then(|k| Some((k, k.multi_region.as_deref()?))) {
                 let copy_id = (here.clone(), key.name, copy.incarnation);
                 // An abandoned replica learns of the deletion late, and changes no shared state meanwhile.
                 let is_late = entry.here.is_abandoned(&key.name) && copy.role == Role::Replica;
                 if self.deleted_copies.contains(&copy_id) || (self.keys.contains(&key.name) && !is_late) {
                     return Err(format!("deleted key {} reappeared in {here}", key.name.key_id));
                 }
-            } else if let Some((key, copy)) = before.and_then(|k| Some((k, k.multi_region.as_ref()?))) {
+            } else if let Some((key, copy)) = before.and_then(|k| Some((k, k.multi_region.as_deref()?))) {
                 self.deleted_copies
                     .insert((here.clone(), key.name, copy.incarnation));
                 if entry.here.state.tombstone(&key.name).is_none() {

@@ -92,7 +92,7 @@ impl ImportedBytes {
         if copy.role == Role::Replica {
             return Ok(());
         }
-        for (name, replica) in &copy.replicas {
+        for (name, replica) in copy.replicas.iter() {
             let had = (name.clone(), replica.incarnation, key.name, current);
             let Some(there) = entry.regions.iter().find(|r| r.name == *name && !r.restored) else {
                 continue;

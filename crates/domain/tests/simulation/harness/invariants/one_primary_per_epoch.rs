@@ -19,7 +19,7 @@ impl Invariant for OnePrimaryPerEpoch {
     fn observe(&mut self, entry: &AppliedEntry<'_>) -> Result<(), String> {
         for (_, after) in key_changes(entry) {
             let Some(key) = after else { continue };
-            let Some(copy) = key.multi_region.as_ref().filter(|m| m.role == Role::Primary) else {
+            let Some(copy) = key.multi_region.as_deref().filter(|m| m.role == Role::Primary) else {
                 continue;
             };
             if copy.epoch.region != entry.here.name {
@@ -55,7 +55,7 @@ fn check_one_active_primary(entry: &AppliedEntry<'_>, key: &KeyName) -> Result<(
         .iter()
         .filter(|region| {
             let free = region.state.region().is_some_and(|r| !r.fenced);
-            let copy = region.state.key(key).and_then(|k| k.multi_region.as_ref());
+            let copy = region.state.key(key).and_then(|k| k.multi_region.as_deref());
             let ended = |m: &MultiRegion| entry.regions.iter().any(|r| r.state.ended_by(&m.epoch).is_some());
             free && copy.is_some_and(|m| m.decides_shared_state() && !ended(m))
         })

@@ -71,7 +71,10 @@ fn is_discarded(before: &Key, after: &Key) -> bool {
         is_final: true,
         ..deletion
     });
-    before.multi_region.as_ref().is_some_and(|copy| copy.unconfirmed)
+    before
+        .multi_region
+        .as_deref()
+        .is_some_and(|copy| copy.unconfirmed)
         && (schedules_deletion(before, after) || may_follow(made_final, after.deletion))
 }
 

@@ -23,10 +23,10 @@ pub(crate) struct RollbacksAreSaved {
 impl Invariant for RollbacksAreSaved {
     fn observe(&mut self, entry: &AppliedEntry<'_>) -> Result<(), String> {
         for (before, after) in key_changes(entry) {
-            let Some((key, copy)) = after.and_then(|k| Some((k, k.multi_region.as_ref()?))) else {
+            let Some((key, copy)) = after.and_then(|k| Some((k, k.multi_region.as_deref()?))) else {
                 continue;
             };
-            let was = before.and_then(|key| Some((key, key.multi_region.as_ref()?)));
+            let was = before.and_then(|key| Some((key, key.multi_region.as_deref()?)));
             if let Some((before, was)) = was.filter(|(_, was)| was.role != copy.role) {
                 self.check(entry, before, was, copy)?;
             }

@@ -12,7 +12,7 @@ pub(crate) struct RotatedMaterialIsHeld;
 impl Invariant for RotatedMaterialIsHeld {
     fn observe(&mut self, entry: &AppliedEntry<'_>) -> Result<(), String> {
         for (before, after) in key_changes(entry) {
-            let Some((key, copy)) = after.and_then(|k| Some((k, k.multi_region.as_ref()?))) else {
+            let Some((key, copy)) = after.and_then(|k| Some((k, k.multi_region.as_deref()?))) else {
                 continue;
             };
             let Some(current) = key.current_material else {
@@ -42,7 +42,7 @@ impl Invariant for RotatedMaterialIsHeld {
                     entry.here.name, key.name.key_id
                 ));
             }
-            for (name, replica) in &copy.replicas {
+            for (name, replica) in copy.replicas.iter() {
                 let counts = |name: &RegionName| !entry.here.state.is_lost(name) && !replica.excluded;
                 let Some(there) = entry
                     .regions

@@ -17,7 +17,7 @@ impl Invariant for StampsNeverGoBack {
     fn observe(&mut self, entry: &AppliedEntry<'_>) -> Result<(), String> {
         let incarnation = entry.here.region().incarnation;
         for (before, after) in key_changes(entry) {
-            let Some((key, copy)) = after.and_then(|k| Some((k, k.multi_region.as_ref()?))) else {
+            let Some((key, copy)) = after.and_then(|k| Some((k, k.multi_region.as_deref()?))) else {
                 continue;
             };
             let stamp = copy.stamp();
