@@ -18,14 +18,14 @@ pub(crate) fn recover(
     options: ImageOptions,
 ) -> Result<(Recovered, ImageStore), StorageError> {
     let snapshot = snapshots.current().map(|info| info.last);
-    let mut rows = Vec::new();
+    let mut state = State::default();
     let (image, outcome) = ImageStore::open(disk, snapshot.as_ref(), options, &mut |_, value| {
-        rows.push(decode_row(value).map_err(|error| error.to_string())?);
+        state.load_row(decode_row(value).map_err(|error| error.to_string())?);
         Ok(())
     });
     if let ImageOutcome::Usable(meta) = outcome {
         let recovered = Recovered {
-            state: State::from_rows(rows),
+            state,
             hash: meta.state_hash,
             applied: Some(log_id(meta.applied.term, meta.applied.index)),
             membership: decode_membership(&meta.membership)
@@ -33,7 +33,7 @@ pub(crate) fn recover(
         };
         return Ok((recovered, image));
     }
-    drop(rows);
+    drop(state);
     let Some(reader) = snapshots.read_current()? else {
         let nothing = Recovered {
             state: State::default(),

@@ -25,6 +25,14 @@ const TOO_LARGE_PAUSE: Duration = Duration::from_secs(600);
 const OPEN_TIMEOUT: Duration = Duration::from_secs(30);
 const OPEN_RETRY_PAUSE: Duration = Duration::from_millis(100);
 
+/// A snapshot pauses after this many rows, less than a millisecond of work, to leave the processor and the
+/// disk to requests.
+const ROWS_PER_PAUSE: usize = 256;
+const PAUSE_MAX: Duration = Duration::from_millis(4);
+
+/// The limit of all pauses of one snapshot, so that a requested snapshot of a large state meets its deadline.
+const TOTAL_PAUSE_MAX: Duration = Duration::from_secs(30);
+
 /// The contents of a snapshot.
 pub(crate) enum SnapshotData {
     /// The snapshot of a state machine that has applied nothing. openraft requests it when a log was purged
@@ -122,12 +130,12 @@ pub(crate) fn persist(store: &SnapshotStore, snapshot: SnapshotData) -> Result<(
 /// Reads the state from a snapshot. Blocks on disk I/O.
 pub(crate) fn read_state(reader: SnapshotReader) -> Result<(State, StateHash), StorageError> {
     let hash = reader.info().state_hash;
-    let mut rows = Vec::new();
+    let mut state = State::default();
     for row in reader.rows() {
         let (_, value) = row?;
-        rows.push(decode_row(&value)?);
+        state.load_row(decode_row(&value)?);
     }
-    Ok((State::from_rows(rows), hash))
+    Ok((state, hash))
 }
 
 /// Decodes a row. A failure stops the node, because skipping the row would make its state diverge.
@@ -155,9 +163,13 @@ impl RaftSnapshotBuilder<TypeConfig> for Builder {
                 snapshot: SnapshotData::Nothing,
             });
         };
+        // A list of the rows retains only those that change meanwhile. The state would also retain every node
+        // of its maps and indexes that a write copies.
+        let state = std::mem::take(&mut self.state);
+        let mut rows: Vec<Row> = blocking(move || Ok(state.rows().collect())).await?;
         let mut has_warned = false;
         loop {
-            match self.build(applied).await? {
+            match self.build(applied, &mut rows).await? {
                 Ok(()) => break,
                 // Postponing a snapshot only costs log space.
                 Err(error @ StorageError::Io { .. }) => {
@@ -184,16 +196,35 @@ impl RaftSnapshotBuilder<TypeConfig> for Builder {
 }
 
 impl Builder {
-    /// Makes one attempt to write the snapshot. The outer error is fatal to the node.
-    async fn build(&self, applied: LogId) -> io::Result<Result<(), StorageError>> {
-        let (store, state, hash) = (self.store.clone(), self.state.clone(), self.hash);
+    /// Makes one attempt to write the snapshot, and keeps `rows` only if it fails. The outer error is fatal
+    /// to the node.
+    async fn build(&self, applied: LogId, rows: &mut Vec<Row>) -> io::Result<Result<(), StorageError>> {
+        let (store, hash, all) = (self.store.clone(), self.hash, std::mem::take(rows));
         let meta = encode_meta(&self.membership);
         let building = tokio::task::spawn_blocking(move || {
-            let rows = state.rows().map(|row| encoded_row(&row));
-            store.build(mark_of(&applied), meta, hash, rows).map(drop)
+            let pause = pause_for(all.len());
+            let encoded = all.iter().enumerate().map(|(at, row)| {
+                if (at + 1).is_multiple_of(ROWS_PER_PAUSE) {
+                    std::thread::sleep(pause);
+                }
+                encoded_row(row)
+            });
+            let built = store.build(mark_of(&applied), meta, hash, encoded);
+            // Freeing millions of rows would stall an async worker, so it happens on this thread.
+            built.map(drop).map_err(|error| (error, all))
         });
-        building.await.map_err(io::Error::other)
+        let built = building.await.map_err(io::Error::other)?;
+        Ok(built.map_err(|(error, all)| {
+            *rows = all;
+            error
+        }))
     }
+}
+
+/// Returns the length of each pause in a snapshot of `rows` rows.
+fn pause_for(rows: usize) -> Duration {
+    let pauses = u32::try_from(rows / ROWS_PER_PAUSE).unwrap_or(u32::MAX);
+    PAUSE_MAX.min(TOTAL_PAUSE_MAX / pauses.max(1))
 }
 
 #[cfg(test)]

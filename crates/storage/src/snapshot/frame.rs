@@ -19,6 +19,9 @@ pub(super) const EXTENSION: &str = "snapshot";
 /// The maximum frame size accepted when reading. It leaves space for the membership in the header frame.
 pub(super) const FRAME_BYTES_MAX: usize = 4 << 20;
 const CHECKSUM_BYTES: usize = 8;
+/// A larger frame is synced in pieces of this size. Every request waits for a sync of the same disk, so one
+/// large sync would delay them all.
+const SYNCED_PIECE_BYTES: usize = 256 << 10;
 
 /// The kind of a frame, which is part of its additional data.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -122,9 +125,10 @@ impl Drop for TemporaryFile {
     }
 }
 
-/// Encrypts `plaintext` and writes it as one frame. Returns the number of bytes written.
+/// Encrypts `plaintext` and writes it as one frame, which is synced in pieces if it is large. Returns the
+/// number of bytes written.
 pub(super) fn write(
-    file: &mut impl Write,
+    file: &mut BufWriter<File>,
     cipher: &StorageCipher,
     aad: &[u8],
     plaintext: &[u8],
@@ -133,7 +137,13 @@ pub(super) fn write(
     let length = u32::try_from(body.len()).map_err(|_| io::Error::other("a frame exceeds 4 GiB"))?;
     file.write_all(&length.to_be_bytes())?;
     file.write_all(&checksum(&body))?;
-    file.write_all(&body)?;
+    for piece in body.chunks(SYNCED_PIECE_BYTES) {
+        file.write_all(piece)?;
+        if body.len() > SYNCED_PIECE_BYTES {
+            file.flush()?;
+            file.get_ref().sync_data()?;
+        }
+    }
     Ok(u64::from(length) + FRAME_HEADER_BYTES as u64)
 }
 

@@ -71,3 +71,10 @@ async fn snapshot_on_full_disk_is_retried_until_it_fits() {
     let built = built.unwrap().unwrap().unwrap();
     assert_eq!(built.meta.last_log_id, Some(log_id(1, 7)));
 }
+
+#[test]
+fn pauses_shorten_as_the_state_grows() {
+    assert_eq!(pause_for(0), PAUSE_MAX);
+    assert_eq!(pause_for(200_000), PAUSE_MAX);
+    assert_eq!(pause_for(100_000 * ROWS_PER_PAUSE) * 100_000, TOTAL_PAUSE_MAX);
+}
