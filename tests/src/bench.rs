@@ -5,19 +5,24 @@
 //! not.
 
 pub mod audit;
-pub mod backup;
 pub mod ceilings;
 pub mod decisions;
 pub mod drain;
 pub mod echo;
+mod grpc;
 pub mod hsm;
 pub mod http;
 pub mod in_process;
 pub mod load;
 pub mod operations;
+pub mod profile;
 pub mod report;
 pub mod rotation;
 pub mod run;
 pub mod scale;
+mod sizes;
+mod stalls;
 pub mod storm;
 pub mod timing;
+pub mod usage;
+pub mod vault;

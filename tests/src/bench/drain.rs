@@ -5,6 +5,7 @@ use crate::bench::load::each_of;
 use crate::bench::operations::Connections;
 use crate::bench::report::{Figure, Threshold};
 use crate::bench::scale::{memory, mib, processor_seconds};
+use crate::bench::sizes::BASE_KEYS;
 use crate::cluster::{Cluster, Endpoint};
 use crate::names::NodeName;
 use anyhow::Context;
@@ -81,6 +82,8 @@ pub async fn drain(cluster: &Cluster, count: u64, rest: Duration) -> anyhow::Res
             "keys/s",
         ),
         Figure::plain("peak memory of the sender", mib(most), "MiB")
+            .must_be_if(count <= BASE_KEYS, Threshold::AtMost(0.6 * 1_024.0)),
+        Figure::plain("growth of the sender's memory", mib(most) - mib(before), "MiB")
             .by("before", mib(most) / mib(before))
             .ratio_must_be(Threshold::Below(1.2)),
         Figure::plain("processors used by the sender", worked / took, ""),

@@ -150,6 +150,11 @@ impl EchoProcess {
         self.port
     }
 
+    /// The server's process id.
+    pub fn pid(&self) -> u32 {
+        self.child.id()
+    }
+
     /// The server's URL.
     pub fn address(&self) -> String {
         format!("https://localhost:{}", self.port)

@@ -4,4 +4,5 @@
 pub mod callers;
 pub mod echo;
 pub mod hostile;
+pub mod plain;
 pub mod run;

@@ -262,6 +262,6 @@ fn material_row(name: MaterialName, sequence: u64, bytes: Vec<u8>) -> Row {
         revision: 0,
         rotation_date: None,
         rotation_kind: None,
-        held_by: std::collections::BTreeSet::new(),
+        held_by: kms_domain::vocabulary::RegionSet::default(),
     }))
 }

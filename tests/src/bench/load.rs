@@ -7,11 +7,11 @@
 use anyhow::Context;
 use hdrhistogram::Histogram;
 use std::future::Future;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
-use tokio::sync::Semaphore;
-use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep_until};
+use tokio::runtime::Handle;
+use tokio::task::{JoinError, JoinSet};
+use tokio::time::Instant;
 
 /// Latencies above a minute are counted as a minute.
 const LATENCY_US_MAX: u64 = 60_000_000;
@@ -34,6 +34,9 @@ pub struct LoadResult {
     pub took: Duration,
     /// Latencies of successful calls, in microseconds.
     pub latency_us: Histogram<u64>,
+    /// In an open loop, how long after its scheduled time each call started, in microseconds. The latencies
+    /// include this delay.
+    pub late_us: Histogram<u64>,
 }
 
 impl LoadResult {
@@ -44,7 +47,18 @@ impl LoadResult {
             first_failure: None,
             took: Duration::ZERO,
             latency_us: Histogram::new_with_max(LATENCY_US_MAX, SIGNIFICANT_DIGITS)?,
+            late_us: Histogram::new(2)?,
         })
+    }
+
+    /// Adds up several results.
+    ///
+    /// # Errors
+    /// As [`LoadResult::add`].
+    pub fn sum(results: &[Self]) -> anyhow::Result<Self> {
+        let mut sum = Self::new()?;
+        results.iter().try_for_each(|result| sum.add(result))?;
+        Ok(sum)
     }
 
     fn record(&mut self, outcome: Result<(), String>, latency: Duration) {
@@ -71,6 +85,7 @@ impl LoadResult {
         self.first_failure = self.first_failure.take().or_else(|| other.first_failure.clone());
         self.took += other.took;
         self.latency_us.add(&other.latency_us)?;
+        self.late_us.add(&other.late_us)?;
         Ok(())
     }
 
@@ -88,6 +103,11 @@ impl LoadResult {
     /// The median latency, in microseconds.
     pub fn median_us(&self) -> f64 {
         self.latency_us.value_at_quantile(0.5) as f64
+    }
+
+    /// The 99th percentile of the latency, in milliseconds.
+    pub fn p99_ms(&self) -> f64 {
+        self.latency_us.value_at_quantile(0.99) as f64 / 1_000.0
     }
 
     /// Successful calls per second.
@@ -157,42 +177,79 @@ where
     Ok(responses)
 }
 
-/// Sends `per_second` requests per second for `duration`, measuring latency from each request's scheduled
-/// time. `call` receives the request's index.
+/// Sends `per_second` evenly spaced requests per second for as long as `work` runs, measuring latency from
+/// each request's scheduled time. `call` receives the request's index. Also returns the output of `work`.
 ///
 /// # Errors
 /// Fails if the rate is not positive or a call panics.
-pub async fn open_loop<F, C>(per_second: f64, duration: Duration, call: C) -> anyhow::Result<LoadResult>
+pub async fn open_loop<F, C, T>(
+    per_second: f64,
+    work: impl Future<Output = T>,
+    call: C,
+) -> anyhow::Result<(LoadResult, T)>
 where
     F: Future<Output = Result<(), String>> + Send + 'static,
-    C: Fn(u64) -> F,
+    C: Fn(u32) -> F + Send + 'static,
 {
     anyhow::ensure!(per_second > 0.0, "the rate of an open loop must be positive");
-    let began = Instant::now();
-    let in_flight = Arc::new(Semaphore::new(IN_FLIGHT_MAX));
-    let mut tasks = JoinSet::new();
-    let mut all = LoadResult::new()?;
+    let (began, end) = (Instant::now(), Arc::new(OnceLock::new()));
+    let end_on_drop = EndOnDrop(Arc::clone(&end));
+    // Tokio's timers tick once per millisecond, which would send bursts and add the rounding to every
+    // latency. A thread can sleep for microseconds.
+    let pacing = tokio::task::spawn_blocking(move || pace(began, &end, per_second, call));
+    let output = work.await;
+    drop(end_on_drop);
+    Ok((pacing.await??, output))
+}
+
+/// Sets the end of an open loop, also if the loop is cancelled.
+struct EndOnDrop(Arc<OnceLock<Instant>>);
+
+impl Drop for EndOnDrop {
+    fn drop(&mut self) {
+        self.0.get_or_init(Instant::now);
+    }
+}
+
+/// Starts every call that is scheduled before `end`, and waits for their results. Blocks the thread.
+fn pace<F>(
+    began: Instant,
+    end: &OnceLock<Instant>,
+    per_second: f64,
+    call: impl Fn(u32) -> F,
+) -> anyhow::Result<LoadResult>
+where
+    F: Future<Output = Result<(), String>> + Send + 'static,
+{
+    let (runtime, mut tasks, mut all) = (Handle::current(), JoinSet::new(), LoadResult::new()?);
+    let mut record = |finished: Result<(Result<(), String>, Duration, Duration), JoinError>| {
+        let (outcome, late, latency) = finished.context("a call did not finish")?;
+        all.record(outcome, latency);
+        all.late_us.record(u64::try_from(late.as_micros())?)?;
+        anyhow::Ok(())
+    };
     for number in 0_u32.. {
-        let intended = began + Duration::from_secs_f64(f64::from(number) / per_second);
-        if intended >= began + duration {
+        let scheduled = began + Duration::from_secs_f64(f64::from(number) / per_second);
+        std::thread::sleep(scheduled.saturating_duration_since(Instant::now()));
+        if end.get().is_some_and(|end| scheduled >= *end) {
             break;
         }
-        sleep_until(intended).await;
-        let permit = Arc::clone(&in_flight).acquire_owned().await?;
-        let answer = call(u64::from(number));
-        tasks.spawn(async move {
-            let outcome = answer.await;
-            drop(permit);
-            (outcome, intended.elapsed())
-        });
-        while let Some(done) = tasks.try_join_next() {
-            let (outcome, latency) = done.context("a call panicked")?;
-            all.record(outcome, latency);
+        while let Some(finished) = tasks.try_join_next() {
+            record(finished)?;
         }
+        if tasks.len() >= IN_FLIGHT_MAX
+            && let Some(finished) = runtime.block_on(tasks.join_next())
+        {
+            record(finished)?;
+        }
+        let response = call(number);
+        tasks.spawn(async move {
+            let late = scheduled.elapsed();
+            (response.await, late, scheduled.elapsed())
+        });
     }
-    while let Some(done) = tasks.join_next().await {
-        let (outcome, latency) = done.context("a call panicked")?;
-        all.record(outcome, latency);
+    while let Some(finished) = runtime.block_on(tasks.join_next()) {
+        record(finished)?;
     }
     all.took = began.elapsed();
     Ok(all)
@@ -205,18 +262,29 @@ mod tests {
 
     #[tokio::test]
     async fn open_loop_counts_a_stall_as_latency() -> anyhow::Result<()> {
-        let began = Instant::now();
-        let measured = open_loop(500.0, Duration::from_millis(400), move |_| async move {
-            // The server stalls for the first 200 ms.
-            sleep_until(began + Duration::from_millis(200)).await;
-            Ok(())
+        // The server responds to nothing until the load has run for 200 ms.
+        let (resume, resumed) = tokio::sync::watch::channel(false);
+        let stall = async {
+            tokio::time::sleep(Duration::from_millis(200)).await;
+            resume.send_replace(true);
+        };
+        let (measured, _) = open_loop(500.0, stall, move |_| {
+            let mut resumed = resumed.clone();
+            async move {
+                resumed
+                    .wait_for(|resumed| *resumed)
+                    .await
+                    .map(drop)
+                    .map_err(|error| error.to_string())
+            }
         })
         .await?;
-        assert_eq!(measured.succeeded, 200);
-        let waited_us = measured.latency_us.value_at_quantile(0.8);
+        assert!(measured.succeeded >= 100, "calls: {}", measured.succeeded);
+        assert_eq!(measured.late_us.len(), measured.succeeded);
+        let slow = measured.latency_us.count_between(100_000, LATENCY_US_MAX);
         assert!(
-            waited_us >= 95_000,
-            "the first quarter should wait at least 100 ms, but waited {waited_us} us"
+            slow >= 50,
+            "the first 50 calls should wait at least 100 ms, but only {slow} did"
         );
         Ok(())
     }

@@ -167,9 +167,30 @@ impl Connections {
         per_second: f64,
         duration: Duration,
     ) -> anyhow::Result<LoadResult> {
-        open_loop(per_second, duration, |number| {
-            let connection = usize::try_from(number).unwrap_or(0);
-            call(self.client(connection), operation, Arc::clone(fixture))
+        let (result, ()) = self
+            .open_during(operation, fixture, per_second, tokio::time::sleep(duration))
+            .await?;
+        Ok(result)
+    }
+
+    /// Like [`Connections::open_at`], but for as long as `work` runs. Also returns the output of `work`.
+    ///
+    /// # Errors
+    /// Fails if a call panics.
+    pub async fn open_during<T>(
+        &self,
+        operation: Operation,
+        fixture: &Arc<Fixture>,
+        per_second: f64,
+        work: impl Future<Output = T>,
+    ) -> anyhow::Result<(LoadResult, T)> {
+        let (connections, fixture) = (self.clone(), Arc::clone(fixture));
+        open_loop(per_second, work, move |number| {
+            call(
+                connections.client(number as usize),
+                operation,
+                Arc::clone(&fixture),
+            )
         })
         .await
     }

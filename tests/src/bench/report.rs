@@ -12,6 +12,8 @@ use std::fmt::Write;
 pub enum Threshold {
     /// The value must be at least this.
     AtLeast(f64),
+    /// The value must be at most this.
+    AtMost(f64),
     /// The value must be below this.
     Below(f64),
 }
@@ -21,6 +23,7 @@ impl Threshold {
     pub fn met_by(self, figure: f64) -> bool {
         match self {
             Self::AtLeast(least) => figure >= least,
+            Self::AtMost(most) => figure <= most,
             Self::Below(limit) => figure < limit,
         }
     }
@@ -134,6 +137,12 @@ impl Figure {
         self.met = Some(threshold.met_by(self.value));
         self
     }
+
+    /// Sets a threshold for the value if `applies` is true.
+    #[must_use]
+    pub fn must_be_if(self, applies: bool, threshold: Threshold) -> Self {
+        if applies { self.must_be(threshold) } else { self }
+    }
 }
 
 /// All measurements of a run.
@@ -141,8 +150,14 @@ impl Figure {
 pub struct Report {
     /// `full` or `smoke`.
     pub form: &'static str,
-    /// The number of processors available to the run.
-    pub processors: usize,
+    /// The machine's processors and memory.
+    pub machine: String,
+    /// The name and version of another product that was measured in the same run.
+    pub compared_with: Option<String>,
+    /// The number of rounds.
+    pub repetitions: usize,
+    /// The duration of one load.
+    pub load_seconds: f64,
     /// The measurements.
     pub figures: Vec<Figure>,
 }
@@ -159,10 +174,16 @@ impl Report {
     /// # Errors
     /// Never fails, because it writes to a `String`.
     pub fn text(&self) -> Result<String, std::fmt::Error> {
-        let mut text = String::new();
+        let mut text = format!("\n{}\n", self.machine);
+        let width = self
+            .figures
+            .iter()
+            .map(|figure| figure.name.len())
+            .max()
+            .unwrap_or(0);
         writeln!(
             text,
-            "\n{:<44} {:>10} {:<9} {:>8} {:>8} {:>8}  {:>6} {:<30} THRESHOLD",
+            "{:<width$} {:>10} {:<9} {:>8} {:>8} {:>8}  {:>6} {:<30} THRESHOLD",
             "MEASUREMENT", "VALUE", "UNIT", "P50 US", "P99 US", "P99.9 US", "RATIO", "BASELINE"
         )?;
         for figure in &self.figures {
@@ -182,7 +203,7 @@ impl Report {
                 _ => String::new(),
             };
             let line = format!(
-                "{:<44} {:>10.1} {:<9} {:>8} {:>8} {:>8}  {ratio:>6} {:<30} {threshold}",
+                "{:<width$} {:>10.1} {:<9} {:>8} {:>8} {:>8}  {ratio:>6} {:<30} {threshold}",
                 figure.name,
                 figure.value,
                 figure.unit,
@@ -209,5 +230,8 @@ impl Report {
 pub fn median(of: &[f64]) -> f64 {
     let mut sorted = of.to_vec();
     sorted.sort_by(f64::total_cmp);
-    sorted.get(sorted.len() / 2).copied().unwrap_or(0.0)
+    match sorted.len() {
+        0 => 0.0,
+        count => f64::midpoint(sorted[(count - 1) / 2], sorted[count / 2]),
+    }
 }

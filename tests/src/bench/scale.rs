@@ -2,6 +2,7 @@
 //! latency.
 
 use crate::bench::operations::{CALLERS, Connections, Fixture, Operation};
+use crate::bench::usage::{total_seconds, wait_until_quiet};
 use crate::client::Kms;
 use crate::cluster::Cluster;
 use crate::names::NodeName;
@@ -19,7 +20,10 @@ use std::time::{Duration, Instant};
 
 const RESTART_WITHIN: Duration = Duration::from_secs(120);
 const VISIBLE_WITHIN: Duration = Duration::from_secs(30);
-const KEYS_AT_ONCE: Duration = Duration::from_secs(2);
+/// The shortest and the longest load with which [`fill`] creates keys.
+const FILL_SECONDS: (f64, f64) = (0.05, 2.0);
+/// How long nodes must be idle to have finished their background work, which has short pauses.
+const IDLE_WINDOW: Duration = Duration::from_secs(2);
 /// Rotation periods, in days. Each change uses the next one.
 const PERIODS: std::ops::Range<i32> = 90..2_560;
 
@@ -30,6 +34,42 @@ pub struct Memory {
     pub resident_bytes: u64,
     /// Address space whose pages are locked on first use (VmLck). 0 if `mlockall` was not permitted.
     pub locked_bytes: u64,
+    /// The most that was resident since the process started (VmHWM).
+    pub peak_bytes: u64,
+}
+
+/// Returns the process id of a running node.
+pub(super) fn pid(cluster: &Cluster, node: &NodeName) -> anyhow::Result<u32> {
+    cluster
+        .node(node)
+        .running()
+        .with_context(|| format!("{node} is not running"))
+}
+
+pub(super) fn pids(cluster: &Cluster, nodes: &[NodeName]) -> anyhow::Result<Vec<u32>> {
+    nodes.iter().map(|node| pid(cluster, node)).collect()
+}
+
+pub(super) fn follower_of(cluster: &Cluster, leader: &NodeName) -> anyhow::Result<NodeName> {
+    let mut nodes = cluster.nodes_of(&leader.region).into_iter();
+    nodes
+        .find(|node| node != leader)
+        .context("the region has no followers")
+}
+
+/// Runs `work`, and returns its output and the highest value that `sample` has returned meanwhile.
+pub(super) async fn peak_during<T>(
+    work: impl Future<Output = anyhow::Result<T>>,
+    interval: Duration,
+    sample: impl Fn() -> anyhow::Result<u64>,
+) -> anyhow::Result<(T, u64)> {
+    let (mut work, mut peak) = (Box::pin(work), 0);
+    loop {
+        peak = peak.max(sample()?);
+        if let Ok(output) = tokio::time::timeout(interval, &mut work).await {
+            return Ok((output?, peak.max(sample()?)));
+        }
+    }
 }
 
 /// Reads the memory use of a running node.
@@ -37,10 +77,7 @@ pub struct Memory {
 /// # Errors
 /// Fails if the node is not running or `/proc` cannot be read.
 pub fn memory(cluster: &Cluster, node: &NodeName) -> anyhow::Result<Memory> {
-    let pid = cluster
-        .node(node)
-        .running()
-        .with_context(|| format!("{node} is not running"))?;
+    let pid = pid(cluster, node)?;
     let status = std::fs::read_to_string(format!("/proc/{pid}/status"))?;
     let value = |name: &str| -> anyhow::Result<u64> {
         let line = status
@@ -53,6 +90,7 @@ pub fn memory(cluster: &Cluster, node: &NodeName) -> anyhow::Result<Memory> {
     Ok(Memory {
         resident_bytes: value("VmRSS:")?,
         locked_bytes: value("VmLck:")?,
+        peak_bytes: value("VmHWM:")?,
     })
 }
 
@@ -67,22 +105,7 @@ pub fn mib(bytes: u64) -> f64 {
 /// # Errors
 /// Fails if a node is not running or `/proc` cannot be read.
 pub fn processor_seconds(cluster: &Cluster, nodes: &[NodeName]) -> anyhow::Result<f64> {
-    let mut hundredths = 0.0;
-    for node in nodes {
-        let pid = cluster
-            .node(node)
-            .running()
-            .with_context(|| format!("{node} is not running"))?;
-        let stat = std::fs::read_to_string(format!("/proc/{pid}/stat"))?;
-        let (_, fields) = stat
-            .rsplit_once(')')
-            .context("cannot parse the node's /proc/PID/stat")?;
-        // utime and stime.
-        for field in fields.split_whitespace().skip(11).take(2) {
-            hundredths += field.parse::<f64>()?;
-        }
-    }
-    Ok(hundredths / 100.0)
+    total_seconds(&pids(cluster, nodes)?)
 }
 
 /// Returns the disk space allocated to all files under `folder`. Files deleted during the scan are ignored.
@@ -118,19 +141,28 @@ pub async fn fill(
     fixture: &Arc<Fixture>,
     count: u64,
 ) -> anyhow::Result<u64> {
+    let mut per_second = f64::INFINITY;
     loop {
         let keys = cluster.status(leader).await?.key_count;
         if keys >= count {
             return Ok(keys);
         }
+        // The last load is shorter, so that the region gets few more keys than it should.
+        let seconds = ((count - keys) as f64 / per_second).clamp(FILL_SECONDS.0, FILL_SECONDS.1);
         let created = connections
-            .closed(Operation::CreateKey, fixture, CALLERS, KEYS_AT_ONCE)
+            .closed(
+                Operation::CreateKey,
+                fixture,
+                CALLERS,
+                Duration::from_secs_f64(seconds),
+            )
             .await?;
         anyhow::ensure!(
             created.succeeded > 0,
             "cannot create more keys: {:?}",
             created.first_failure
         );
+        per_second = created.per_second();
     }
 }
 
@@ -227,13 +259,5 @@ pub async fn visible_in_peer(
 /// Waits until the region's nodes are idle. They keep writing images and snapshots for a while after many
 /// writes.
 pub(super) async fn wait_until_idle(cluster: &Cluster, region: &str) -> anyhow::Result<()> {
-    let nodes = cluster.nodes_of(region);
-    until("the nodes to become idle", Duration::from_secs(600), || async {
-        let before = processor_seconds(cluster, &nodes)?;
-        tokio::time::sleep(Duration::from_secs(2)).await;
-        let worked = processor_seconds(cluster, &nodes)? - before;
-        anyhow::ensure!(worked < 0.3, "they used {worked} s of processor time in 2 s");
-        Ok(())
-    })
-    .await
+    wait_until_quiet(&pids(cluster, &cluster.nodes_of(region))?, IDLE_WINDOW).await
 }

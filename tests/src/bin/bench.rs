@@ -7,7 +7,8 @@ use kms_tests::bench::operations::Operation;
 use kms_tests::bench::run::{Settings, report, run};
 use kms_tests::bench::scale::memory;
 use kms_tests::bench::timing;
-use kms_tests::bench::{audit, decisions, drain, hsm, http, rotation};
+use kms_tests::bench::vault::chart::Results;
+use kms_tests::bench::{audit, decisions, drain, hsm, http, profile, rotation, vault};
 use kms_tests::cluster::Cluster;
 use kms_tests::process::wait_for_stop_signal;
 use kms_tests::replacement::wait_for_leader;
@@ -17,6 +18,7 @@ use std::io::Write;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
+use std::time::Duration;
 
 /// The measured region and its peer.
 const REGIONS: [&str; 2] = ["us-east-1", "eu-west-1"];
@@ -32,22 +34,32 @@ const REGIONS: [&str; 2] = ["us-east-1", "eu-west-1"];
 #[command(name = "bench", version)]
 struct Arguments {
     /// Only check that every operation works, without thresholds (about 20 seconds).
-    #[arg(long)]
+    #[arg(long, global = true)]
     smoke: bool,
     /// Number of keys for the restart, size, drain and rotation benchmarks.
     #[arg(long, global = true, default_value_t = 100_000)]
     keys: u64,
-    /// Measure only this operation and the echo server; skip the restart and replication benchmarks.
-    #[arg(long)]
-    only: Option<Operation>,
+    /// Duration of each load, in seconds [default: 2].
+    #[arg(long, global = true, value_parser = parse_seconds)]
+    seconds: Option<Duration>,
+    /// Number of rounds, of which the median is reported [default: 5].
+    #[arg(long, global = true, value_parser = clap::value_parser!(u16).range(1..))]
+    repetitions: Option<u16>,
+    /// Measure only these operations, separated by commas, and the echo server.
+    #[arg(long, value_delimiter = ',')]
+    only: Vec<Operation>,
     /// Measure only Encrypt over HTTP/1.1, against an axum echo server and with hostile clients.
     #[arg(long, conflicts_with = "only")]
     aws_clients_only: bool,
-    /// Measure only memory, disk use, restart time and backups with `--keys` keys.
+    /// Measure only memory, disk use, restart time, snapshots and backups. With more than 100,000 `--keys`,
+    /// also measure the growth from that size.
     #[arg(long, conflicts_with_all = ["only", "aws_clients_only"])]
     sizes_only: bool,
+    /// Skip the measurements beside hostile clients and beside RSA key generation.
+    #[arg(long, conflicts_with = "sizes_only")]
+    undisturbed: bool,
     /// File to write the results to, as JSON.
-    #[arg(long, default_value = ".state/bench-results.json")]
+    #[arg(long, global = true, default_value = ".state/bench-results.json")]
     json: PathBuf,
     #[command(subcommand)]
     part: Option<Part>,
@@ -55,6 +67,17 @@ struct Arguments {
 
 #[derive(Subcommand)]
 enum Part {
+    /// Compare with Vault Transit, with and without its audit device (about four minutes).
+    ///
+    /// Needs `vault` in the folder that CONCORD_PROGRAMS names, or in PATH.
+    Vault,
+    /// Draw the results of `vault` as an SVG file beside them, and print their ratios as a Markdown table.
+    Chart {
+        /// The file that `vault --json` has written.
+        results: PathBuf,
+    },
+    /// Run single loads, and show the processor time and context switches of each process per call.
+    Profile(profile::Options),
     /// Measure the cost of the audit record for Encrypt.
     Audit,
     /// Measure searches in a long audit trail. Ten million records need 3 GiB of disk.
@@ -93,12 +116,52 @@ enum Part {
     },
 }
 
+fn parse_seconds(text: &str) -> Result<Duration, &'static str> {
+    let seconds = text
+        .parse()
+        .ok()
+        .filter(|seconds| (0.1..=3_600.0).contains(seconds));
+    seconds
+        .map(Duration::from_secs_f64)
+        .ok_or("expected a number from 0.1 to 3600")
+}
+
+impl Arguments {
+    fn settings(&self) -> anyhow::Result<Settings> {
+        let defaults = if self.smoke {
+            Settings::smoke()
+        } else {
+            Settings::full(self.keys)
+        };
+        let settings = Settings {
+            only: self.only.clone(),
+            aws_clients_only: self.aws_clients_only,
+            sizes_only: self.sizes_only,
+            undisturbed: self.undisturbed,
+            load: self.seconds.unwrap_or(defaults.load),
+            repetitions: self.repetitions.map_or(defaults.repetitions, usize::from),
+            ..defaults
+        };
+        anyhow::ensure!(
+            self.part.is_none() || !(settings.is_partial() || settings.undisturbed),
+            "--only, --aws-clients-only, --sizes-only and --undisturbed cannot be used with a subcommand"
+        );
+        Ok(settings)
+    }
+}
+
 fn main() -> anyhow::Result<ExitCode> {
     let arguments = Arguments::parse();
+    let settings = arguments.settings()?;
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
     match arguments.part {
         Some(Part::Timing { rounds }) => {
             std::io::stdout().write_all(timing::compare(rounds)?.as_bytes())?;
+            Ok(ExitCode::SUCCESS)
+        }
+        Some(Part::Chart { results }) => {
+            let drawn = draw_chart(&results);
+            drawn.with_context(|| format!("cannot draw the chart of {}", results.display()))?;
             Ok(ExitCode::SUCCESS)
         }
         Some(Part::EchoServer {
@@ -117,7 +180,7 @@ fn main() -> anyhow::Result<ExitCode> {
             .map(|()| ExitCode::SUCCESS),
         _ => runtime.block_on(async {
             tokio::select! {
-                code = bench(&arguments) => code,
+                code = Box::pin(bench(&arguments, &settings)) => code,
                 signal = wait_for_stop_signal() => {
                     signal?;
                     anyhow::bail!("interrupted")
@@ -127,25 +190,37 @@ fn main() -> anyhow::Result<ExitCode> {
     }
 }
 
-async fn bench(arguments: &Arguments) -> anyhow::Result<ExitCode> {
+fn draw_chart(path: &Path) -> anyhow::Result<()> {
+    let results = Results::parse(&std::fs::read_to_string(path)?)?;
+    let chart = path.with_extension("svg");
+    save(&chart, results.chart()?.as_bytes())?;
+    writeln!(
+        std::io::stdout(),
+        "{}\nchart: {}",
+        results.table()?,
+        chart.display()
+    )?;
+    Ok(())
+}
+
+async fn bench(arguments: &Arguments, settings: &Settings) -> anyhow::Result<ExitCode> {
     let mut out = std::io::stdout();
-    let settings = if arguments.smoke {
-        Settings::smoke()
-    } else {
-        Settings::full(arguments.keys)
-    };
-    let settings = Settings {
-        only: arguments.only,
-        aws_clients_only: arguments.aws_clients_only,
-        sizes_only: arguments.sizes_only,
-        ..settings
-    };
+    if let Some(Part::Profile(options)) = &arguments.part {
+        Box::pin(profile::run(options, settings, &mut out)).await?;
+        return Ok(ExitCode::SUCCESS);
+    }
+    let is_vault = matches!(arguments.part, Some(Part::Vault));
+    if is_vault && let Err(missing) = vault::find_program() {
+        anyhow::ensure!(settings.smoke, missing);
+        skipped("comparison with Vault", &missing.to_string());
+        return Ok(ExitCode::SUCCESS);
+    }
     let (regions, nodes) = match arguments.part {
         Some(Part::Drain) => (&THREE_REGIONS[..], 1),
-        Some(Part::Hsm | Part::Rotation) => (&REGIONS[..1], 3),
+        Some(Part::Hsm | Part::Rotation | Part::Vault) => (&REGIONS[..1], 3),
         _ => (&REGIONS[..], 3),
     };
-    let mut cluster = TestCluster::make("bench", regions, nodes, |plan| plan.http_tls = true).await?;
+    let mut cluster = TestCluster::make("bench", regions, nodes, |plan| plan.http_tls = !is_vault).await?;
     let (name, id) = audit::UNRECORDED;
     for node in cluster.nodes() {
         cluster.set_environment(&node, vec![(name.to_owned(), id.to_owned())]);
@@ -168,24 +243,27 @@ async fn bench(arguments: &Arguments) -> anyhow::Result<ExitCode> {
         cluster.bring_up_region(REGIONS[0]).await?;
         let leader = wait_for_leader(&cluster, REGIONS[0]).await?;
         let figures = match arguments.part {
-            Some(Part::Audit) => audit::cost(&cluster, &leader, &settings).await?,
+            Some(Part::Vault) => {
+                return Box::pin(vault::compare(&cluster, &leader, settings, &mut out)).await;
+            }
+            Some(Part::Audit) => audit::cost(&cluster, &leader, settings).await?,
             Some(Part::Search { records }) => audit::long_trail(&cluster, &leader, records).await?,
-            Some(Part::Decisions) => decisions::decisions(&cluster, &leader, &settings).await?,
+            Some(Part::Decisions) => decisions::decisions(&cluster, &leader, settings).await?,
             Some(Part::Hsm) => {
                 let tokens = tokens.as_ref().context("there are no tokens")?;
-                hsm::measure(&cluster, &leader, tokens, &settings).await?
+                hsm::measure(&cluster, &leader, tokens, settings).await?
             }
-            Some(Part::Rotation) => rotation::measure(&cluster, &leader, &settings).await?,
+            Some(Part::Rotation) => rotation::measure(&cluster, &leader, settings).await?,
             Some(Part::Drain) => {
                 cluster.bring_up().await?;
                 drain::drain(&cluster, arguments.keys, settings.rest).await?
             }
             _ => {
-                must_be_locked(&cluster, &settings)?;
-                return run(&cluster, &settings, &mut out).await;
+                must_be_locked(&cluster, settings)?;
+                Box::pin(run(&cluster, &leader, settings, &mut out)).await?
             }
         };
-        report(&settings, figures)
+        report(settings, figures)
     }
     .await
     .with_context(|| format!("the benchmark was aborted; its logs are in {}", folder.display()));
@@ -223,16 +301,15 @@ fn must_be_locked(cluster: &Cluster, settings: &Settings) -> anyhow::Result<()> 
             continue;
         }
         let why = format!("{node} could not lock its memory (mlockall): raise RLIMIT_MEMLOCK");
-        let is_part = settings.only.is_some() || settings.aws_clients_only || settings.sizes_only;
-        anyhow::ensure!(settings.smoke || is_part, "{why}");
+        anyhow::ensure!(settings.smoke || settings.is_partial(), "{why}");
         skipped("bench with locked memory", &why);
     }
     Ok(())
 }
 
-fn save(path: &Path, json: &[u8]) -> anyhow::Result<()> {
+fn save(path: &Path, contents: &[u8]) -> anyhow::Result<()> {
     if let Some(folder) = path.parent() {
         std::fs::create_dir_all(folder)?;
     }
-    std::fs::write(path, json).with_context(|| format!("cannot write {}", path.display()))
+    std::fs::write(path, contents).with_context(|| format!("cannot write {}", path.display()))
 }

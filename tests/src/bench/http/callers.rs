@@ -116,12 +116,23 @@ impl Call {
         operation: &'static str,
         body: impl Into<Bytes>,
     ) -> Self {
+        Self::to_port(target.port, region, credentials, operation, body)
+    }
+
+    /// Like [`Call::new`], for a server on this machine that may not use TLS.
+    pub fn to_port(
+        port: u16,
+        region: &str,
+        credentials: &AwsCredentials,
+        operation: &'static str,
+        body: impl Into<Bytes>,
+    ) -> Self {
         let AwsCredentials {
             access_key_id,
             secret_access_key,
         } = credentials;
         Self {
-            host: format!("{SERVER_NAME}:{}", target.port),
+            host: format!("{SERVER_NAME}:{port}"),
             region: region.to_owned(),
             identity: Credentials::from_keys(access_key_id, secret_access_key, None).into(),
             operation,
@@ -179,6 +190,27 @@ impl Signed {
     /// The request's headers.
     pub fn headers(&self) -> &HeaderMap {
         &self.headers
+    }
+
+    /// Serializes the request for HTTP/1.1.
+    pub fn serialize(&self) -> Bytes {
+        let mut bytes = self.head(&format!("content-length: {}\r\n", self.body.len()));
+        bytes.extend_from_slice(&self.body);
+        bytes.into()
+    }
+
+    /// Serializes the request line and the headers, followed by the header lines in `more`.
+    pub(super) fn head(&self, more: &str) -> Vec<u8> {
+        let mut text = b"POST / HTTP/1.1\r\n".to_vec();
+        for (name, value) in &self.headers {
+            text.extend_from_slice(name.as_str().as_bytes());
+            text.extend_from_slice(b": ");
+            text.extend_from_slice(value.as_bytes());
+            text.extend_from_slice(b"\r\n");
+        }
+        text.extend_from_slice(more.as_bytes());
+        text.extend_from_slice(b"\r\n");
+        text
     }
 
     fn request(&self) -> anyhow::Result<Request<Full<Bytes>>> {

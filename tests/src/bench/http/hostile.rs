@@ -2,7 +2,6 @@
 
 use crate::aws_profiles::AwsCredentials;
 use crate::bench::http::callers::{Call, Callers, Signed, Target};
-use bytes::Bytes;
 use http::{Request, StatusCode};
 use std::fmt;
 use std::sync::Arc;
@@ -168,7 +167,7 @@ impl HostileClients {
             Abuse::SlowHeaders => self.slowly(b"POST / HTTP/1.1\r\nx-slow: ", done).await,
             Abuse::SlowBodies => {
                 let length = format!("content-length: {ACCEPTED_BYTES}\r\n");
-                self.slowly(&head(signed, &length), done).await
+                self.slowly(&signed.head(&length), done).await
             }
             Abuse::IdleConnections => self.idle(done).await,
             Abuse::RapidResets => self.rapid_resets(done).await,
@@ -181,7 +180,7 @@ impl HostileClients {
     async fn large_body(&self, signed: &Signed, done: &AtomicU64) -> anyhow::Result<()> {
         let mut stream = self.target.connect().await?;
         stream
-            .write_all(&head(signed, "transfer-encoding: chunked\r\n"))
+            .write_all(&signed.head("transfer-encoding: chunked\r\n"))
             .await?;
         done.fetch_add(1, Ordering::Relaxed);
         let mut chunk = format!("{CHUNK_BYTES:x}\r\n").into_bytes();
@@ -246,18 +245,4 @@ impl HostileClients {
             done.fetch_add(1, Ordering::Relaxed);
         }
     }
-}
-
-/// Serializes the request line and headers of a signed request, plus the headers in `more`, without a body.
-fn head(signed: &Signed, more: &str) -> Bytes {
-    let mut text = b"POST / HTTP/1.1\r\n".to_vec();
-    for (name, value) in signed.headers() {
-        text.extend_from_slice(name.as_str().as_bytes());
-        text.extend_from_slice(b": ");
-        text.extend_from_slice(value.as_bytes());
-        text.extend_from_slice(b"\r\n");
-    }
-    text.extend_from_slice(more.as_bytes());
-    text.extend_from_slice(b"\r\n");
-    text.into()
 }

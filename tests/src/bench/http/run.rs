@@ -34,10 +34,20 @@ pub async fn aws_clients(
     let part = HttpBench::new(cluster, node, key_id).await?;
     let mut figures = part.beside_echo(Signing::EachCall, settings, out).await?;
     figures.extend(part.beside_echo(Signing::Once, settings, out).await?);
-    for abuse in Abuse::ALL {
-        figures.extend(part.under_abuse(abuse, settings, out).await?);
+    if !settings.undisturbed {
+        for abuse in Abuse::ALL {
+            figures.push(part.under_abuse(abuse, settings, out).await?);
+        }
     }
     Ok(figures)
+}
+
+/// Returns the body of an Encrypt request for 1 KiB.
+pub fn encrypt_body(key_id: &str) -> Bytes {
+    let plaintext = STANDARD.encode([0x5a; PLAINTEXT_BYTES]);
+    serde_json::json!({"KeyId": key_id, "Plaintext": plaintext})
+        .to_string()
+        .into()
 }
 
 struct HttpBench {
@@ -57,14 +67,10 @@ impl HttpBench {
         let port = cluster.port(node, Endpoint::Http);
         let target = Target::new(port, &ca, b"http/1.1")?;
         let echo_target = Target::new(echo.port(), &ca, b"http/1.1")?;
-        let body = serde_json::to_vec(&serde_json::json!({
-            "KeyId": key_id,
-            "Plaintext": STANDARD.encode([0x5a; PLAINTEXT_BYTES]),
-        }))?;
         Ok(Self {
             node: Callers::new(&target, CALLERS),
             echo: Callers::new(&echo_target, CALLERS),
-            body: body.into(),
+            body: encrypt_body(key_id),
             hostile: HostileClients {
                 http2: Target::new(port, &ca, b"h2")?,
                 target,
@@ -80,14 +86,14 @@ impl HttpBench {
         &self,
         callers: &Callers,
         signing: Signing,
-        settings: &Settings,
+        duration: Duration,
     ) -> anyhow::Result<LoadResult> {
         let HostileClients {
             region, credentials, ..
         } = &self.hostile;
         let body = self.body.clone();
         let call = Call::new(callers.target(), region, credentials, "Encrypt", body);
-        callers.closed(&call, signing, settings.load).await
+        callers.closed(&call, signing, duration).await
     }
 
     async fn beside_echo(
@@ -96,16 +102,17 @@ impl HttpBench {
         settings: &Settings,
         out: &mut (impl Write + Send),
     ) -> anyhow::Result<Vec<Figure>> {
-        let echo = || self.load(&self.echo, signing, settings);
-        let encrypt = || self.load(&self.node, signing, settings);
         // Open the connections before measuring.
-        drop((echo().await?, encrypt().await?));
-        let (mut all, mut echoes, mut ratios) = (None, None, Vec::new());
+        for callers in [&self.echo, &self.node] {
+            self.load(callers, signing, settings.load / 3).await?;
+        }
+        let echo = || self.load(&self.echo, signing, settings.load);
+        let (mut runs, mut echoes, mut ratios) = (Vec::new(), vec![echo().await?], Vec::new());
         for repetition in 1..=settings.repetitions {
-            let before = echo().await?;
-            let measured = encrypt().await?;
+            let before = echoes.last().map_or(0.0, LoadResult::per_second);
+            let measured = self.load(&self.node, signing, settings.load).await?;
             let after = echo().await?;
-            let ceiling = f64::midpoint(before.per_second(), after.per_second()).max(1.0);
+            let ceiling = f64::midpoint(before, after.per_second()).max(1.0);
             let ratio = measured.per_second() / ceiling;
             let rate = measured.per_second();
             writeln!(
@@ -114,22 +121,20 @@ impl HttpBench {
                 settings.repetitions
             )?;
             ratios.push(ratio);
-            add(&mut all, measured)?;
-            add(&mut echoes, before)?;
-            add(&mut echoes, after)?;
+            runs.push(measured);
+            echoes.push(after);
         }
-        let name = format!("axum echo of JSON, {signing}");
-        let echo = echoes.map(|echoes| Figure::rate(name, &echoes));
-        let encrypt = all.map(|all| {
-            let name = format!("Encrypt over HTTP/1.1 with SigV4, {signing}");
-            let figure = Figure::rate(name, &all).by("axum echo", median(&ratios));
-            match signing {
-                Signing::EachCall => figure.ratio_must_be(Threshold::AtLeast(0.4)),
-                // Resending one request costs the client almost nothing, so this shows the node's own cost.
-                Signing::Once => figure,
-            }
-        });
-        Ok(echo.into_iter().chain(encrypt).collect())
+        let echo = Figure::rate(
+            format!("axum echo of JSON, {signing}"),
+            &LoadResult::sum(&echoes)?,
+        );
+        let name = format!("Encrypt over HTTP/1.1 with SigV4, {signing}");
+        let encrypt = Figure::rate(name, &LoadResult::sum(&runs)?).by("axum echo", median(&ratios));
+        Ok(match signing {
+            Signing::EachCall => vec![echo, encrypt.ratio_must_be(Threshold::AtLeast(0.55))],
+            // Resending one request costs the client almost nothing, so this shows the node's own cost.
+            Signing::Once => vec![echo, encrypt],
+        })
     }
 
     async fn under_abuse(
@@ -137,9 +142,9 @@ impl HttpBench {
         abuse: Abuse,
         settings: &Settings,
         out: &mut (impl Write + Send),
-    ) -> anyhow::Result<Option<Figure>> {
-        let encrypt = || self.load(&self.node, Signing::Once, settings);
-        let (mut beside, mut ratios, mut times) = (None, Vec::new(), 0);
+    ) -> anyhow::Result<Figure> {
+        let encrypt = || self.load(&self.node, Signing::Once, settings.load);
+        let (mut beside, mut ratios, mut times) = (Vec::new(), Vec::new(), 0);
         let mut paces = Vec::new();
         for _ in 0..settings.repetitions.min(3) {
             let without = encrypt().await?.per_second().max(1.0);
@@ -156,7 +161,7 @@ impl HttpBench {
             paces.push((running.times() - before) as f64 / settings.load.as_secs_f64());
             drop(running);
             ratios.push(measured.per_second() / without);
-            add(&mut beside, measured)?;
+            beside.push(measured);
             tokio::time::sleep(settings.rest / 2).await;
         }
         let (ratio, pace) = (median(&ratios), median(&paces));
@@ -164,24 +169,10 @@ impl HttpBench {
             out,
             "  while {abuse} ({times} times, {pace:.0}/s): {ratio:.2} of the undisturbed rate"
         )?;
-        Ok(beside.map(|beside| {
-            Figure::rate(format!("Encrypt over HTTP/1.1 while {abuse}"), &beside)
-                .by("undisturbed", ratio)
-                .ratio_must_be(Threshold::AtLeast(if abuse == Abuse::BadTokens {
-                    0.8
-                } else {
-                    0.5
-                }))
-        }))
-    }
-}
-
-fn add(sum: &mut Option<LoadResult>, measured: LoadResult) -> anyhow::Result<()> {
-    match sum {
-        Some(sum) => sum.add(&measured),
-        None => {
-            *sum = Some(measured);
-            Ok(())
-        }
+        let least = if abuse == Abuse::BadTokens { 0.8 } else { 0.5 };
+        let name = format!("Encrypt over HTTP/1.1 while {abuse}");
+        Ok(Figure::rate(name, &LoadResult::sum(&beside)?)
+            .by("undisturbed", ratio)
+            .ratio_must_be(Threshold::AtLeast(least)))
     }
 }
