@@ -19,7 +19,6 @@ const VERSION: u8 = 1;
 const SALT_BYTES: usize = 24;
 const TAG_BYTES: usize = 16;
 const RECORD_LABEL: &[u8] = b"concord.storage/v1/record";
-const NAME_LABEL: &[u8] = b"concord.storage/v1/name";
 
 /// The number of bytes that encryption adds to a record.
 pub const ENCRYPTION_OVERHEAD_BYTES: usize = 1 + SALT_BYTES + TAG_BYTES;
@@ -114,29 +113,16 @@ impl StorageCipher {
         Ok(plaintext)
     }
 
-    /// Returns a keyed hash that replaces `key` on disk. It is deterministic, but cannot be computed or
-    /// reversed without the storage key.
-    pub(crate) fn hashed_name(&self, key: &[u8]) -> [u8; 32] {
-        let mut mac = self.keyed_mac(NAME_LABEL);
-        mac.update(key);
-        mac.finalize().into_bytes().into()
-    }
-
     fn record_cipher(&self, salt: &[u8; SALT_BYTES]) -> Aes256Gcm {
-        let mut mac = self.keyed_mac(RECORD_LABEL);
+        let mut mac =
+            <Hmac<Sha256> as KeyInit>::new_from_slice(&*self.key).expect("HMAC takes keys of any length");
+        mac.update(&1u32.to_be_bytes());
+        mac.update(RECORD_LABEL);
+        mac.update(&[0]);
         mac.update(salt);
         mac.update(&256u32.to_be_bytes());
         let key = Zeroizing::new(<[u8; 32]>::from(mac.finalize().into_bytes()));
         Aes256Gcm::new((&*key).into())
-    }
-
-    fn keyed_mac(&self, label: &[u8]) -> Hmac<Sha256> {
-        let mut mac =
-            <Hmac<Sha256> as KeyInit>::new_from_slice(&*self.key).expect("HMAC takes keys of any length");
-        mac.update(&1u32.to_be_bytes());
-        mac.update(label);
-        mac.update(&[0]);
-        mac
     }
 }
 
@@ -202,21 +188,5 @@ mod tests {
     fn equal_plaintexts_have_different_ciphertexts() {
         let cipher = cipher(7, 1);
         assert_ne!(cipher.encrypt(b"", b"same"), cipher.encrypt(b"", b"same"));
-    }
-
-    #[test]
-    fn hashed_names_are_stable_and_differ_between_stores() {
-        assert_eq!(
-            cipher(1, 1).hashed_name(b"alias/x"),
-            cipher(1, 1).hashed_name(b"alias/x")
-        );
-        assert_ne!(
-            cipher(1, 1).hashed_name(b"alias/x"),
-            cipher(2, 1).hashed_name(b"alias/x")
-        );
-        assert_ne!(
-            cipher(1, 1).hashed_name(b"alias/x"),
-            cipher(1, 1).hashed_name(b"alias/y")
-        );
     }
 }

@@ -4,11 +4,12 @@
 //! failure. Nothing therefore depends on it. It never blocks or fails the state machine, and an image that is
 //! unusable at startup is deleted and rebuilt from the snapshot and the log.
 //!
-//! The image is a single sled tree. Each row is stored under the 32-byte HMAC of its key, so keys are
-//! confidential too. The value is `encrypt(field(row key) || value)` with the additional data (node, "image",
-//! hashed name, 0). A row named `meta` holds the applied log id, the membership and the state hash, and is
-//! written in the same atomic batch as the rows that it describes. An image without it is incomplete.
+//! The image is a journal in a single sled tree: encrypted chunks of row changes, followed by a head with the
+//! applied log id, the membership and the state hash. An image without a head is incomplete. When most of the
+//! changes have been replaced by later ones, the image is rebuilt from the state in memory.
 
+mod changes;
+mod journal;
 mod load;
 mod tree;
 mod writer;
@@ -22,15 +23,17 @@ use bytes::Bytes;
 use crate::disk::DataFolder;
 use crate::log::LogMark;
 use crate::state_hash::StateHash;
-use load::Loaded;
-use tree::ImageFolder;
-use writer::{Shared, WriterState};
+pub use changes::ImageChanges;
+use journal::Journal;
+use writer::Shared;
 
 /// Limits and timing of the image.
 #[derive(Clone, Debug)]
 pub struct ImageOptions {
-    /// The size of sled's page cache, in bytes.
+    /// The size of sled's page cache, in bytes. A large image may cache a thirty-second of its size.
     pub cache_bytes: u64,
+    /// The obsolete data that an image of any size may hold without being rebuilt, in bytes.
+    pub surplus_bytes: u64,
     /// The maximum size of queued changes, in bytes. Beyond it, the image drops the queue and requests a
     /// rebuild.
     pub queue_bytes_max: usize,
@@ -45,8 +48,9 @@ pub struct ImageOptions {
 impl Default for ImageOptions {
     fn default() -> Self {
         Self {
-            cache_bytes: 8 << 20,
-            queue_bytes_max: 16 << 20,
+            cache_bytes: 4 << 20,
+            surplus_bytes: 8 << 20,
+            queue_bytes_max: 64 << 20,
             row_bytes_max: 90 << 10,
             gather_ms: 200,
             rebuild_interval_ms_min: 10_000,
@@ -72,10 +76,9 @@ pub struct ImageMeta {
 }
 
 /// The changes made by one or more applied entries.
-#[derive(Clone, Debug)]
 pub struct ImageBatch {
-    /// Each changed row's key and new value, or `None` if the row was deleted.
-    pub changes: Vec<(Bytes, Option<Bytes>)>,
+    /// The changed rows.
+    pub changes: ImageChanges,
     /// The metadata after these changes.
     pub meta: ImageMeta,
 }
@@ -114,7 +117,7 @@ struct Owner {
 
 impl ImageStore {
     /// Opens the image, checks that it lies between the current `snapshot` and the end of the log, and passes
-    /// every row to `on_row`. Blocks on disk I/O.
+    /// every row to `on_row`, once and in any order. Blocks on disk I/O.
     ///
     /// This never fails. An unusable image, including one with a row that `on_row` rejects, is deleted with a
     /// warning and rebuilt once there is enough disk space.
@@ -124,34 +127,24 @@ impl ImageStore {
         options: ImageOptions,
         on_row: &mut OnRow<'_>,
     ) -> (Self, ImageOutcome) {
-        let location = ImageFolder::new(disk.image_folder(), disk.cipher(), &options);
-        let (state, outcome) = match load::load(disk, &location, snapshot, on_row) {
-            Ok(Loaded {
-                tree,
-                meta,
-                row_bytes,
-            }) => (
-                WriterState::new(location, tree, row_bytes),
-                ImageOutcome::Usable(meta),
-            ),
+        let mut journal = Journal::new(disk, &options);
+        let outcome = match load::load(disk, &mut journal, snapshot, on_row) {
+            Ok(meta) => ImageOutcome::Usable(meta),
             Err(reason) => {
                 // A new node has no image yet, which is not worth a warning.
                 if snapshot.is_some() || disk.log().last().is_some() {
                     metrics::counter!("kms_image_rebuilds_total").increment(1);
                     tracing::warn!(%reason, "rebuilding the state image from the snapshot and the log");
                 }
-                if let Err(reason) = location.wipe() {
+                if let Err(reason) = journal.wipe() {
                     tracing::warn!(%reason, "cannot delete the unusable state image");
                 }
-                (
-                    WriterState::without_image(location),
-                    ImageOutcome::Rebuild { reason },
-                )
+                ImageOutcome::Rebuild { reason }
             }
         };
         let following = matches!(outcome, ImageOutcome::Usable(_));
         let shared = Arc::new(Shared::new(disk.log().clone(), options, following));
-        let writer = writer::spawn(Arc::clone(&shared), state);
+        let writer = writer::spawn(Arc::clone(&shared), journal);
         (
             Self {
                 owner: Arc::new(Owner {

@@ -28,7 +28,8 @@ pub use disk_space::{DiskCalls, DiskSpace, PlainDisk, ReservedSpace, Writable, a
 pub use encryption::{ENCRYPTION_OVERHEAD_BYTES, RootKey, RootKeyError, StorageCipher};
 pub use error::StorageError;
 pub use image::{
-    ImageBatch, ImageMeta, ImageOptions, ImageOutcome, ImageProgress, ImageRows, ImageStore, OnRow,
+    ImageBatch, ImageChanges, ImageMeta, ImageOptions, ImageOutcome, ImageProgress, ImageRows, ImageStore,
+    OnRow,
 };
 pub use log::{FatalHook, LogMark, LogOptions, LogRecord, LogStore};
 pub use snapshot::{

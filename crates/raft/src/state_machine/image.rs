@@ -3,7 +3,7 @@
 
 use bytes::Bytes;
 use kms_domain::{Row, State};
-use kms_storage::{ImageBatch, ImageMeta, ImageRows, ImageStore, StateHash};
+use kms_storage::{ImageBatch, ImageChanges, ImageMeta, ImageRows, ImageStore, StateHash};
 
 use super::snapshot::{encode_meta, encoded_row};
 use crate::log_store::mark_of;
@@ -29,13 +29,7 @@ impl ImageFeed {
     }
 
     /// Queues the changes up to the entry `applied`, or the whole state if the image needs a rebuild.
-    pub(super) fn applied(
-        &self,
-        applied: LogId,
-        state: &State,
-        hash: StateHash,
-        changes: Vec<(Bytes, Option<Bytes>)>,
-    ) {
+    pub(super) fn applied(&self, applied: LogId, state: &State, hash: StateHash, changes: ImageChanges) {
         if self.image.needs_rebuild() {
             self.image.rebuild(all_rows(state), self.meta(applied, hash));
         } else {

@@ -1,42 +1,29 @@
 //! Decides at startup whether the image is usable. See docs/internals/durability.md.
 
-use super::tree::{ImageFolder, Tree};
+use super::journal::Journal;
 use super::{ImageMeta, OnRow};
 use crate::disk::DataFolder;
 use crate::log::{LogMark, LogStore};
 
-/// A verified image.
-pub(super) struct Loaded {
-    pub(super) tree: Tree,
-    pub(super) meta: ImageMeta,
-    /// The total size of all rows, in bytes.
-    pub(super) row_bytes: u64,
-}
-
 /// Reads and verifies the whole image. The error describes why it is unusable.
 pub(super) fn load(
     disk: &DataFolder,
-    location: &ImageFolder,
+    journal: &mut Journal,
     snapshot: Option<&LogMark>,
     on_row: &mut OnRow<'_>,
-) -> Result<Loaded, String> {
-    let tree = location.open()?;
-    let meta = tree.meta()?.ok_or("it is empty or was never completed")?;
+) -> Result<ImageMeta, String> {
+    let meta = journal.read_head()?;
+    let meta = meta.ok_or("it is empty, incomplete, or in the format of another release")?;
     check_fits(&meta.applied, snapshot, disk.log())?;
-    let (hash, row_bytes) = tree.for_each_row(on_row)?;
+    let hash = journal.read_rows(on_row)?;
     if hash != meta.state_hash {
         return Err(format!(
             "its rows hash to {hash}, but its recorded hash is {}",
             meta.state_hash
         ));
     }
-    // Reopen to drop the pages that the full scan left in sled's cache.
-    let tree = tree.close()?.open()?;
-    Ok(Loaded {
-        tree,
-        meta,
-        row_bytes,
-    })
+    journal.close()?;
+    Ok(meta)
 }
 
 /// Checks that the image's last applied entry lies between the snapshot and the end of the log, and that the

@@ -11,6 +11,8 @@ use crate::disk::tests::{TestRootKey, identity, open as open_disk, options as lo
 use crate::disk_space::DiskCalls;
 use crate::log::{LogOptions, LogRecord};
 
+mod journal;
+
 type Rows = BTreeMap<Vec<u8>, Vec<u8>>;
 
 /// A minimal state machine that holds rows and their hash.
@@ -54,7 +56,7 @@ impl Model {
 
     /// Applies entry `index`, which inserts, updates or deletes some rows.
     fn apply(&mut self, index: u64) -> ImageBatch {
-        let mut changes = Vec::new();
+        let mut changes = ImageChanges::default();
         for (key, value) in [
             (format!("key/{}", index % 7), Some(format!("value {index}"))),
             (
@@ -63,18 +65,15 @@ impl Model {
             ),
         ] {
             let old = self.rows.get(key.as_bytes()).cloned();
-            self.hash.apply(
-                key.as_bytes(),
-                old.as_deref(),
-                value.as_ref().map(String::as_bytes),
-            );
+            let new = value.as_ref().map(String::as_bytes);
+            self.hash.apply(key.as_bytes(), old.as_deref(), new);
+            changes.push(key.as_bytes(), old.as_deref(), new);
             match &value {
                 Some(value) => self
                     .rows
                     .insert(key.clone().into_bytes(), value.clone().into_bytes()),
                 None => self.rows.remove(key.as_bytes()),
             };
-            changes.push((Bytes::from(key), value.map(Bytes::from)));
         }
         ImageBatch {
             changes,
@@ -325,47 +324,6 @@ async fn image_at_the_snapshot_index_must_match_its_log_id() {
 }
 
 #[tokio::test]
-async fn state_hash_detects_a_missing_image_row() {
-    let folder = TempDir::new().unwrap();
-    write_image(folder.path()).await;
-    let disk = open_disk(folder.path());
-    let database = sled::open(disk.image_folder()).unwrap();
-    let victim = database
-        .iter()
-        .keys()
-        .map(Result::unwrap)
-        .find(|name| name.len() == 32)
-        .unwrap();
-    database.remove(victim).unwrap();
-    drop(database);
-    drop(disk);
-    assert_rebuild(folder.path(), None, "hash");
-}
-
-#[tokio::test]
-async fn swapped_image_rows_are_detected() {
-    let folder = TempDir::new().unwrap();
-    write_image(folder.path()).await;
-    let disk = open_disk(folder.path());
-    let database = sled::open(disk.image_folder()).unwrap();
-    let names: Vec<_> = database
-        .iter()
-        .keys()
-        .map(Result::unwrap)
-        .filter(|name| name.len() == 32)
-        .collect();
-    let (first, second) = (
-        database.get(&names[0]).unwrap().unwrap(),
-        database.get(&names[1]).unwrap().unwrap(),
-    );
-    database.insert(&names[0], second).unwrap();
-    database.insert(&names[1], first).unwrap();
-    drop(database);
-    drop(disk);
-    assert_rebuild(folder.path(), None, "failed its integrity check");
-}
-
-#[tokio::test]
 async fn unfinished_rebuild_leaves_the_old_image_usable() {
     let folder = TempDir::new().unwrap();
     write_image(folder.path()).await;
@@ -430,9 +388,7 @@ async fn oversized_row_only_disables_the_image() {
     append(&disk, 20..22).await;
     let (image, _, _) = open(&disk, None);
     let mut batch = model.apply(20);
-    batch
-        .changes
-        .push((Bytes::from_static(b"big"), Some(Bytes::from(vec![0; 91 << 10]))));
+    batch.changes.push(b"big", None, Some(&[0; 91 << 10]));
     image.persist(batch);
     assert!(!image.needs_rebuild());
     image.persist(model.apply(21));

@@ -6,8 +6,8 @@ use std::sync::{Arc, Condvar, Mutex, MutexGuard};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-use super::tree::{Changes, ImageFolder, Tree};
-use super::{ImageBatch, ImageMeta, ImageOptions, ImageRows};
+use super::journal::Journal;
+use super::{ImageBatch, ImageChanges, ImageMeta, ImageOptions, ImageRows};
 use crate::disk_space::Writable;
 use crate::log::LogStore;
 
@@ -16,20 +16,6 @@ const WRITE_BATCH_BYTES: usize = 1 << 20;
 
 /// The free space required to write the image. Below it, the space is left to the log and the snapshots.
 const FREE_BYTES_MIN: u64 = 32 << 20;
-
-/// sled never updates in place and reclaims space slowly. The image is rebuilt when it exceeds this multiple
-/// of its row bytes plus [`SURPLUS_BYTES`].
-const DISK_PER_ROW_BYTE_MAX: u64 = 3;
-const SURPLUS_BYTES: u64 = 32 << 20;
-
-/// The number of written rows after which the image is reopened to free memory. sled keeps tens of thousands
-/// of pages in memory regardless of its cache limit.
-///
-/// Reopening a large image is slow, so the image then stays open for [`REOPEN_PAUSE_FACTOR`] times as long as
-/// reopening took.
-const REOPEN_ROWS: usize = 8_192;
-const REOPEN_PAUSE_FACTOR: u32 = 200;
-const REOPEN_INTERVAL_MIN: Duration = Duration::from_secs(30);
 
 /// Whether the image is tracking the applied state.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -44,7 +30,7 @@ enum Mode {
 
 /// The writer's next task.
 enum Work {
-    Changes(Changes, ImageMeta),
+    Changes(ImageChanges, ImageMeta),
     Rebuild(ImageRows, ImageMeta),
 }
 
@@ -102,9 +88,7 @@ impl Shared {
 
     pub(super) fn persist(&self, batch: ImageBatch) {
         let bytes = size_bytes(&batch);
-        let too_large = batch.changes.iter().any(|(key, value)| {
-            key.len() + value.as_ref().map_or(0, |value| value.len()) > self.options.row_bytes_max
-        });
+        let too_large = batch.changes.largest_row_bytes() > self.options.row_bytes_max;
         let mut state = self.lock();
         if state.mode != Mode::Following {
             return;
@@ -125,10 +109,14 @@ impl Shared {
             state.reset(Mode::NeedsRebuild);
             return;
         }
+        // The writer waits without a timeout only while it has nothing to do.
+        let was_idle = state.is_idle();
         state.queue_bytes += bytes;
         state.queue.push_back(batch);
         drop(state);
-        self.work.notify_one();
+        if was_idle {
+            self.work.notify_one();
+        }
     }
 
     pub(super) fn needs_rebuild(&self) -> bool {
@@ -203,12 +191,15 @@ impl Shared {
         }
     }
 
-    /// Pauses so that changes accumulate into a larger batch. Closing the image ends the pause.
+    /// Pauses so that changes accumulate into a larger batch, unless a full batch is waiting. Closing the
+    /// image ends the pause.
     fn gather(&self) {
         let state = self.lock();
         let gathered = self
             .work
-            .wait_timeout_while(state, self.options.gather(), |state| !state.closing);
+            .wait_timeout_while(state, self.options.gather(), |state| {
+                !state.closing && state.queue_bytes < WRITE_BATCH_BYTES
+            });
         drop(gathered.expect("nothing panics while holding the image's lock"));
     }
 
@@ -258,17 +249,15 @@ impl State {
             }
             return self.rebuild.take().map(|(rows, meta)| Work::Rebuild(rows, meta));
         }
-        let mut changes = Changes::new();
+        let mut changes = ImageChanges::default();
         let mut last = None;
-        let mut bytes = 0;
-        while bytes < WRITE_BATCH_BYTES
+        while changes.encoded_bytes() < WRITE_BATCH_BYTES
             && let Some(batch) = self
                 .queue
                 .pop_front_if(|batch| Some(batch.meta.applied.index) <= flushed)
         {
-            bytes += size_bytes(&batch);
             self.queue_bytes -= size_bytes(&batch);
-            changes.extend(batch.changes);
+            changes.append(&batch.changes);
             last = Some(batch.meta);
         }
         last.map(|meta| Work::Changes(changes, meta))
@@ -276,89 +265,11 @@ impl State {
 }
 
 fn size_bytes(batch: &ImageBatch) -> usize {
-    let rows = batch.changes.iter().map(|(key, value)| {
-        size_of::<ImageBatch>() + key.len() + value.as_ref().map_or(0, |value| value.len())
-    });
-    size_of::<ImageBatch>() + batch.meta.membership.len() + rows.sum::<usize>()
-}
-
-/// The writer thread's handle to the image, with its usage statistics.
-pub(super) struct WriterState {
-    location: ImageFolder,
-    /// `None` while there is no image on the disk.
-    tree: Option<Tree>,
-    /// The total size of all rows at the last load or rebuild.
-    row_bytes: u64,
-    /// The number of rows written since the image was opened.
-    rows_written: usize,
-    opened_at: Instant,
-    /// The minimum time before the image is reopened.
-    reopen_interval: Duration,
-}
-
-impl WriterState {
-    pub(super) fn new(location: ImageFolder, tree: Tree, row_bytes: u64) -> Self {
-        Self {
-            location,
-            tree: Some(tree),
-            row_bytes,
-            rows_written: 0,
-            opened_at: Instant::now(),
-            reopen_interval: REOPEN_INTERVAL_MIN,
-        }
-    }
-
-    pub(super) fn without_image(location: ImageFolder) -> Self {
-        Self {
-            location,
-            tree: None,
-            row_bytes: 0,
-            rows_written: 0,
-            opened_at: Instant::now(),
-            reopen_interval: REOPEN_INTERVAL_MIN,
-        }
-    }
-
-    /// Closes and deletes the image.
-    fn wipe(&mut self) -> Result<(), String> {
-        let closed = self.tree.take().map(Tree::close);
-        self.location.wipe()?;
-        closed.transpose().map(drop)
-    }
-
-    fn open(&mut self) -> Result<&Tree, String> {
-        self.rows_written = 0;
-        self.opened_at = Instant::now();
-        Ok(self.tree.insert(self.location.open()?))
-    }
-
-    /// Closes and reopens the image to free sled's memory.
-    fn reopen(&mut self) -> Result<(), String> {
-        if let Some(tree) = self.tree.take() {
-            let started = Instant::now();
-            tree.close()?;
-            self.open()?;
-            self.reopen_interval = REOPEN_INTERVAL_MIN.max(started.elapsed() * REOPEN_PAUSE_FACTOR);
-        }
-        Ok(())
-    }
-
-    /// Reopens the image when that is due. Fails if the image has grown too large, which triggers a rebuild.
-    fn limit_resource_use(&mut self) -> Result<(), String> {
-        if self.rows_written < REOPEN_ROWS || self.opened_at.elapsed() < self.reopen_interval {
-            return Ok(());
-        }
-        self.reopen()?;
-        let disk_bytes = self.location.disk_bytes();
-        if disk_bytes > self.row_bytes * DISK_PER_ROW_BYTE_MAX + SURPLUS_BYTES {
-            return Err(format!("it has grown to {disk_bytes} bytes"));
-        }
-        Ok(())
-    }
+    size_of::<ImageBatch>() + batch.changes.memory_bytes()
 }
 
 /// Starts the writer thread. If that fails, logs a warning and disables the image.
-pub(super) fn spawn(shared: Arc<Shared>, image: WriterState) -> Option<JoinHandle<()>> {
+pub(super) fn spawn(shared: Arc<Shared>, image: Journal) -> Option<JoinHandle<()>> {
     let own = Arc::clone(&shared);
     let spawned = std::thread::Builder::new()
         .name("kms-image-writer".to_owned())
@@ -399,7 +310,7 @@ impl Failure {
 
 /// Writes until the image is closed or disabled. Catches panics, because a rebuild runs the caller's
 /// iterator.
-fn run(shared: &Shared, mut image: WriterState) {
+fn run(shared: &Shared, mut image: Journal) {
     while let Some((work, generation)) = shared.next_work() {
         let done = catch_unwind(AssertUnwindSafe(|| write(shared, &mut image, work, generation)));
         let done = done.unwrap_or_else(|_| Err(Failure::rebuild("the image writer panicked".to_owned())));
@@ -419,64 +330,61 @@ fn run(shared: &Shared, mut image: WriterState) {
     }
 }
 
-fn write(shared: &Shared, image: &mut WriterState, work: Work, generation: u64) -> Result<(), Failure> {
+fn write(shared: &Shared, image: &mut Journal, work: Work, generation: u64) -> Result<(), Failure> {
     if !shared.has_free_space(FREE_BYTES_MIN) {
         return Err(Failure::no_space());
     }
     match work {
         Work::Changes(changes, meta) => {
-            let gone = || Failure::rebuild("the image is not open".to_owned());
-            let tree = image.tree.as_ref().ok_or_else(gone)?;
-            tree.write(&changes, Some(&meta)).map_err(Failure::rebuild)?;
-            image.rows_written += changes.len();
+            image.append(&changes).map_err(Failure::rebuild)?;
+            image.write_head(&meta).map_err(Failure::rebuild)?;
             shared.record_write(generation, meta.applied.index, false);
-            image.limit_resource_use().map_err(Failure::rebuild)
+            if image.is_wasteful() {
+                shared.mark_for_rebuild("most of it is obsolete");
+            }
+            Ok(())
         }
         Work::Rebuild(rows, meta) => {
             image.wipe().map_err(Failure::rebuild)?;
-            let tree = image.open().map_err(Failure::rebuild)?;
-            image.row_bytes = write_all(shared, tree, rows, &meta, generation)?;
-            image.reopen().map_err(Failure::rebuild)
+            write_all(shared, image, rows, &meta, generation)
         }
     }
 }
 
-/// Writes a complete state and returns its size in bytes. The meta row goes into the last batch and marks the
-/// image as complete. Returns early if the rebuild is cancelled.
+/// Writes a complete state. The head comes last and marks the image as complete. Returns early if the rebuild
+/// is cancelled.
 fn write_all(
     shared: &Shared,
-    tree: &Tree,
+    image: &mut Journal,
     rows: ImageRows,
     meta: &ImageMeta,
     generation: u64,
-) -> Result<u64, Failure> {
+) -> Result<(), Failure> {
     let free_before = shared.log.reserve().free_bytes();
-    let mut changes = Changes::new();
-    let (mut all_bytes, mut bytes) = (0, 0);
+    let mut changes = ImageChanges::default();
     for (key, value) in rows {
-        if key.len() + value.len() > shared.options.row_bytes_max {
+        changes.push(&key, None, Some(&value));
+        if changes.largest_row_bytes() > shared.options.row_bytes_max {
             return Err(Failure::off("a row is too large for the image".to_owned()));
         }
-        bytes += key.len() + value.len();
-        changes.insert(key, Some(value));
-        if bytes >= WRITE_BATCH_BYTES {
+        if changes.encoded_bytes() >= WRITE_BATCH_BYTES {
             if !shared.is_current(generation) {
-                return Ok(all_bytes);
+                return Ok(());
             }
             if !shared.has_free_space(FREE_BYTES_MIN) {
                 // The free space was not enough, so wait for more before the next attempt.
                 shared.lock().rebuild_free_bytes_min = free_before.unwrap_or(0) + FREE_BYTES_MIN;
                 return Err(Failure::no_space());
             }
-            tree.write(&changes, None).map_err(Failure::rebuild)?;
-            changes.clear();
-            all_bytes += bytes as u64;
-            bytes = 0;
+            let full = std::mem::take(&mut changes);
+            image.append(&full).map_err(Failure::rebuild)?;
         }
     }
-    tree.write(&changes, Some(meta)).map_err(Failure::rebuild)?;
+    image.append(&changes).map_err(Failure::rebuild)?;
+    image.write_head(meta).map_err(Failure::rebuild)?;
+    image.close().map_err(Failure::rebuild)?;
     shared.lock().rebuild_free_bytes_min = FREE_BYTES_MIN;
     shared.record_write(generation, meta.applied.index, true);
     tracing::info!(index = meta.applied.index, "finished rebuilding the state image");
-    Ok(all_bytes + bytes as u64)
+    Ok(())
 }
