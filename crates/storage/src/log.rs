@@ -339,10 +339,13 @@ impl LogStore {
         let shared = self.shared();
         let mut state = shared.lock();
         state.check_usable()?;
+        let is_lazy = operation.is_lazy();
         state.push(operation, 0);
         change(&mut state.view);
         drop(state);
-        shared.wake_writer();
+        if !is_lazy {
+            shared.wake_writer();
+        }
         Ok(())
     }
 

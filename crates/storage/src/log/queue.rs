@@ -49,7 +49,7 @@ pub(super) enum Operation {
 
 impl Operation {
     /// Returns whether the operation can wait until another operation triggers a commit.
-    fn is_lazy(&self) -> bool {
+    pub(super) fn is_lazy(&self) -> bool {
         matches!(self, Self::SaveCommitted { .. })
     }
 }

@@ -101,9 +101,7 @@ pub(crate) fn encrypt_entry_plaintext(
     plaintext: &[u8],
 ) -> Vec<u8> {
     let aad = cipher.row_aad("log", &index.to_be_bytes(), term);
-    let mut value = term.to_be_bytes().to_vec();
-    value.extend_from_slice(&cipher.encrypt(&aad, plaintext));
-    value
+    [term.to_be_bytes().as_slice(), &cipher.encrypt(&aad, plaintext)].concat()
 }
 
 /// Decrypts and decodes the stored value of the entry at `index`.
