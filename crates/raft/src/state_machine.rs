@@ -5,13 +5,13 @@ mod effects;
 mod events;
 mod image;
 mod recovery;
+mod schedule;
 mod snapshot;
 mod view;
 
 use std::io;
 use std::sync::Arc;
 
-use bytes::Bytes;
 use futures_util::{Stream, StreamExt};
 use kms_domain::model::key_event::KeyEvent;
 use kms_domain::model::key_hierarchy::HierarchyEvent;
@@ -20,7 +20,7 @@ use kms_domain::rules::events::key_events;
 use kms_domain::state::hierarchy_events;
 use kms_domain::vocabulary::Timestamp;
 use kms_domain::{KmsError, Reply, State};
-use kms_storage::{SnapshotStore, StateHash, StorageError};
+use kms_storage::{ImageChanges, SnapshotStore, StateHash, StorageError};
 use openraft::OptionalSend;
 use openraft::storage::{EntryResponder, RaftStateMachine};
 use tokio::sync::watch;
@@ -30,6 +30,8 @@ pub(crate) use effects::{EFFECTS_WAITING_MAX, EffectSender};
 pub use events::{DiscardEvents, EventRecorder};
 pub(crate) use image::ImageFeed;
 pub(crate) use recovery::recover;
+pub(crate) use schedule::SnapshotRequest;
+use schedule::SnapshotSchedule;
 pub(crate) use snapshot::{
     Builder, RaftSnapshot, SnapshotData, blocking, decode_membership, encode_meta, encoded_row, meta_of,
     read_state,
@@ -55,7 +57,7 @@ pub(crate) struct Recovered {
 /// The results of a batch of entries that must still be written to disk.
 #[derive(Default)]
 struct Unwritten {
-    changes: Vec<(Bytes, Option<Bytes>)>,
+    changes: ImageChanges,
     events: Vec<(u64, KeyEvent)>,
     milestones: Vec<(u64, Timestamp, HierarchyEvent)>,
 }
@@ -69,6 +71,7 @@ pub(crate) struct StateMachine {
     membership: StoredMembership,
     views: watch::Sender<Arc<View>>,
     snapshots: SnapshotStore,
+    schedule: SnapshotSchedule,
     image: ImageFeed,
     effects: EffectSender,
     recorder: Arc<dyn EventRecorder>,
@@ -99,6 +102,7 @@ impl StateMachine {
             membership,
             views: watch::Sender::new(Arc::default()),
             snapshots,
+            schedule: SnapshotSchedule::default(),
             image,
             effects,
             recorder,
@@ -110,6 +114,10 @@ impl StateMachine {
 
     pub(crate) fn views(&self) -> watch::Receiver<Arc<View>> {
         self.views.subscribe()
+    }
+
+    pub(crate) fn snapshot_request(&self) -> SnapshotRequest {
+        self.schedule.request.clone()
     }
 
     /// Publishes the current state to readers.
@@ -150,15 +158,14 @@ impl StateMachine {
                 None
             }
             Payload::Normal(proposal) => {
+                self.schedule.record_proposal(proposal.0.len());
                 let proposal = kms_encoding::decode_proposal(&proposal.0).map_err(|error| {
                     let text = format!("log entry {index} cannot be applied, so this node stops: {error}");
                     io::Error::new(io::ErrorKind::InvalidData, text)
                 })?;
                 let applied = self.state.apply(index, &proposal);
                 check_level_supported(&self.state, self.feature_level).map_err(unsupported_level)?;
-                unwritten
-                    .changes
-                    .extend(self.hash_and_encode_changes(&applied.changes));
+                self.hash_and_encode_changes(&applied.changes, &mut unwritten.changes);
                 let events = key_events(&self.state, &proposal, &applied.changes);
                 unwritten
                     .events
@@ -188,17 +195,15 @@ impl StateMachine {
         }
     }
 
-    /// Updates the state hash, and returns the changed rows in their stored encoding.
-    fn hash_and_encode_changes(&mut self, changes: &[RowChange]) -> Vec<(Bytes, Option<Bytes>)> {
-        let mut encoded = Vec::with_capacity(changes.len());
+    /// Updates the state hash, and adds the changed rows to `encoded` in their stored encoding.
+    fn hash_and_encode_changes(&mut self, changes: &[RowChange], encoded: &mut ImageChanges) {
         for change in changes {
             let key = kms_encoding::encode_row_key(&change.key);
             let before = change.before.as_ref().map(kms_encoding::encode_row);
             let after = change.after.as_ref().map(kms_encoding::encode_row);
             self.hash.apply(&key, before.as_deref(), after.as_deref());
-            encoded.push((key.into(), after.map(Bytes::from)));
+            encoded.push(&key, before.as_deref(), after.as_deref());
         }
-        encoded
     }
 
     async fn load(&mut self, meta: &SnapshotMeta, snapshot: SnapshotData) -> io::Result<()> {
@@ -267,10 +272,16 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         Ok(())
     }
 
-    /// Declines to build a snapshot before the first entry is applied, unless forced.
+    /// Unless forced, declines to build a snapshot before the first entry is applied, or before the
+    /// [`SnapshotSchedule`] allows it.
     async fn try_create_snapshot_builder(&mut self, force: bool) -> Option<Builder> {
-        if self.applied.is_none() && !force {
-            return None;
+        if !force {
+            let last = self.snapshots.current();
+            let (index, bytes) = last.map_or((0, 0), |last| (last.last.index, last.size_bytes));
+            let entries = self.applied?.index.saturating_sub(index);
+            if !self.schedule.try_start(entries, bytes) {
+                return None;
+            }
         }
         Some(self.get_snapshot_builder().await)
     }

@@ -46,6 +46,7 @@ impl Node {
             }
             // Trigger repeatedly: a snapshot that was already being built may lack the newest entries.
             if triggered_at.is_none_or(|at| at.elapsed() > 50 * POLL) {
+                self.inner.snapshot_request.set();
                 let triggered = raft.trigger().snapshot().await;
                 triggered.map_err(|error| MembershipError::Fatal(error.to_string()))?;
                 triggered_at = Some(Instant::now());
