@@ -24,7 +24,6 @@ mod start;
 mod status;
 
 use std::sync::Arc;
-use std::sync::atomic::AtomicUsize;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -50,7 +49,7 @@ pub use status::{MemberStatus, NodeStatus, Role};
 use crate::error::{ProposeError, ReadError};
 use crate::network::{Admission, Exclusion, LocalNode, Peer, Peers, RaftService, SnapshotInbox, VoteStream};
 use crate::settings::RaftSettings;
-use crate::state_machine::{StateMachine, View};
+use crate::state_machine::{SnapshotRequest, StateMachine, View};
 use crate::type_config::{NodeId, TypeConfig, removed_from};
 
 pub(crate) type RaftHandle = openraft::Raft<TypeConfig, StateMachine>;
@@ -80,6 +79,7 @@ pub(crate) struct Inner {
     pub(crate) inbox: SnapshotInbox,
     disk: Arc<DataFolder>,
     snapshots: SnapshotStore,
+    snapshot_request: SnapshotRequest,
     image: ImageProgress,
     pub(crate) cancel: CancellationToken,
 }
@@ -94,11 +94,10 @@ pub(crate) struct Core {
     observed: Observed,
     views: watch::Receiver<Arc<View>>,
     readers: read_queue::ReadQueue,
-    /// Selects the voter that a leader queries to confirm a read. Incremented when that voter fails to
-    /// confirm.
-    confirming_voter_turn: AtomicUsize,
+    confirmations: confirm::Confirmations,
     pub(crate) vote_stream: VoteStream,
     log: LogStore,
+    batcher: propose::ProposalBatcher,
     proposals_waiting: Semaphore,
     proposals_waiting_bytes: Semaphore,
     /// Held while this node changes the membership.

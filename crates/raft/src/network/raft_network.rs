@@ -3,17 +3,21 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::Stream;
+use futures_util::future::BoxFuture;
+use futures_util::stream::BoxStream;
 use kms_proto::internal::raft::v1 as pb;
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError};
-use openraft::network::RPCOption;
+use openraft::network::{RPCOption, stream_append_sequential};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderError,
+    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult, TransferLeaderError,
     TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use openraft::{OptionalSend, RaftNetworkFactory, RaftNetworkV2, Snapshot};
 
 use super::dial::Peers;
 use super::peer::{CallError, Peer};
+use super::piggyback::ExpectedEntries;
 use super::snapshot_sender;
 use crate::state_machine::SnapshotData;
 use crate::type_config::{CommittedLeaderId, Member, NodeId, TypeConfig, Vote};
@@ -21,14 +25,17 @@ use crate::wire::{
     Malformed, commit_of_own_term, entry_to_pb, log_id_from_pb, log_id_to_pb, vote_from_pb, vote_to_pb,
 };
 
+type AppendResults<'s> = BoxStream<'s, Result<StreamAppendResult<TypeConfig>, RPCError<TypeConfig>>>;
+
 /// Creates the clients that openraft uses.
 pub(crate) struct NetworkFactory {
     peers: Arc<Peers>,
+    expected: ExpectedEntries,
 }
 
 impl NetworkFactory {
-    pub(crate) fn new(peers: Arc<Peers>) -> Self {
-        Self { peers }
+    pub(crate) fn new(peers: Arc<Peers>, expected: ExpectedEntries) -> Self {
+        Self { peers, expected }
     }
 }
 
@@ -42,6 +49,7 @@ impl RaftNetworkFactory<TypeConfig> for NetworkFactory {
             replication: self.peers.connect(target, node),
             votes: self.peers.shared(target, node),
             peers: Arc::clone(&self.peers),
+            expected: self.expected.clone(),
         }
     }
 }
@@ -52,6 +60,7 @@ pub(crate) struct RaftPeer {
     replication: Peer,
     votes: Peer,
     peers: Arc<Peers>,
+    expected: ExpectedEntries,
 }
 
 impl RaftPeer {
@@ -150,6 +159,18 @@ impl RaftNetworkV2<TypeConfig> for RaftPeer {
             }
             None => Err(malformed(&Malformed("AppendEntries response"))),
         }
+    }
+
+    fn stream_append<'s, S>(
+        &'s mut self,
+        input: S,
+        option: RPCOption,
+    ) -> BoxFuture<'s, Result<AppendResults<'s>, RPCError<TypeConfig>>>
+    where
+        S: Stream<Item = AppendEntriesRequest<TypeConfig>> + OptionalSend + Unpin + 'static,
+    {
+        let input = self.expected.clone().piggyback(input);
+        stream_append_sequential(self, input, option)
     }
 
     async fn vote(

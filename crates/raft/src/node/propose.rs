@@ -1,5 +1,6 @@
 //! The write path. A follower forwards each proposal to the leader, which never forwards it again.
 
+mod batcher;
 mod disk_space;
 
 use std::time::Duration;
@@ -8,9 +9,11 @@ use bytes::Bytes;
 use kms_domain::{KmsError, Proposal, Reply};
 use kms_proto::internal::raft::v1 as pb;
 use kms_proto::protocol_text::is_disk_full;
-use openraft::errors::{ClientWriteError, RaftError};
+use openraft::errors::ClientWriteError;
 use tokio::sync::SemaphorePermit;
 use tokio::time::Instant;
+
+pub(super) use batcher::ProposalBatcher;
 
 use super::{Core, Leadership};
 use crate::encoding;
@@ -143,7 +146,7 @@ impl Core {
             return Err(Attempt::Fatal(reason));
         }
         self.check_disk_space(&bytes)?;
-        let writing = tokio::time::timeout_at(deadline, self.raft.client_write(ProposalBytes(bytes)));
+        let writing = tokio::time::timeout_at(deadline, self.batcher.write(ProposalBytes(bytes)));
         let written = tokio::select! {
             written = writing => written,
             () = self.leadership_lost(|seen| !seen.leads) => {
@@ -155,19 +158,21 @@ impl Core {
             return Err(Attempt::Unknown("the change was not applied in time".to_owned()));
         };
         match written {
-            Ok(response) => {
-                let log_index = response.log_id.index;
-                match response.data.0 {
+            Some(Ok(written)) => {
+                let log_index = written.log_id.index;
+                match written.response.0 {
                     Some(reply) => Ok(Applied { log_index, reply }),
                     None => Err(Attempt::Unknown(format!("entry {log_index} had no reply"))),
                 }
             }
-            Err(RaftError::APIError(ClientWriteError::ForwardToLeader(forward))) => Err(Attempt::NotSent(
-                format!("this node is not the leader: {:?}", forward.reason),
+            Some(Err(ClientWriteError::ForwardToLeader(forward))) => Err(Attempt::NotSent(format!(
+                "this node is not the leader: {:?}",
+                forward.reason
+            ))),
+            Some(Err(error)) => Err(Attempt::Unknown(error.to_string())),
+            None => Err(Attempt::Unknown(
+                "the Raft core stopped, possibly after appending the change".to_owned(),
             )),
-            Err(RaftError::APIError(error)) => Err(Attempt::Unknown(error.to_string())),
-            // The core stopped, possibly after appending the entry.
-            Err(RaftError::Fatal(error)) => Err(Attempt::Unknown(error.to_string())),
         }
     }
 

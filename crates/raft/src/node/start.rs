@@ -1,7 +1,7 @@
 //! Starts a node: loads the state from disk, then starts the Raft core and the background tasks.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicUsize};
+use std::sync::atomic::AtomicBool;
 
 use futures_util::future::BoxFuture;
 use kms_storage::{DataFolder, ImageOptions, SnapshotOptions, SnapshotStore};
@@ -9,14 +9,17 @@ use tokio::sync::{Semaphore, mpsc};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
+use super::confirm::Confirmations;
 use super::observe::observe;
+use super::propose::ProposalBatcher;
 use super::read_queue::ReadQueue;
 use super::root_key::RootKeyIds;
 use super::{Clock, Core, Inner, Node, QuorumContact, boot_count, change, introduction, levels, read};
 use crate::error::StartError;
 use crate::log_store::RaftLog;
 use crate::network::{
-    Admission, CallerVerifier, Dial, LocalNode, NetworkFactory, Peers, SnapshotInbox, VoteStream,
+    Admission, CallerVerifier, Dial, ExpectedEntries, LocalNode, NetworkFactory, Peers, SnapshotInbox,
+    VoteStream,
 };
 use crate::settings::RaftSettings;
 use crate::state_machine::{
@@ -111,10 +114,12 @@ impl Node {
             feature_level,
         );
         let views = machine.views();
+        let snapshot_request = machine.snapshot_request();
 
         let local = Arc::new(LocalNode::new(Arc::clone(&disk)));
         let peers = Arc::new(Peers::new(dial, Arc::clone(&local), settings.clone()));
-        let network = NetworkFactory::new(Arc::clone(&peers));
+        let expected = ExpectedEntries::default();
+        let network = NetworkFactory::new(Arc::clone(&peers), expected.clone());
         let log = RaftLog::new(disk.log().clone(), settings.append_bytes_max);
         let raft = openraft::Raft::new(identity.node_id, config, network, log, machine).await;
         let raft = raft.map_err(|error| StartError::State(error.to_string()))?;
@@ -124,13 +129,14 @@ impl Node {
         peers.follow(observed.membership.clone());
         let verifier = CallerVerifier::new(Arc::clone(&local), Arc::clone(&peers), raft.clone());
         let core = Arc::new(Core {
+            batcher: ProposalBatcher::start(raft.clone(), settings.proposals_waiting_max, expected),
             raft,
             local: Arc::clone(&local),
             clock,
             peers,
             views,
             readers: ReadQueue::new(settings.reads_waiting_max),
-            confirming_voter_turn: AtomicUsize::new(0),
+            confirmations: Confirmations::default(),
             vote_stream: VoteStream::default(),
             log: disk.log().clone(),
             proposals_waiting: Semaphore::new(settings.proposals_waiting_max),
@@ -159,6 +165,7 @@ impl Node {
             inbox,
             disk,
             snapshots,
+            snapshot_request,
             image: image_progress,
             cancel,
         });

@@ -156,3 +156,33 @@ async fn full_queue_on_the_leader_fails_fast_without_retries() {
     leading.inner_for_test().admit_reads_for_test();
     follower.read(in_seconds(10)).await.unwrap();
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn concurrent_proposals_each_receive_their_own_reply() {
+    let region = TestRegion::of(3).await;
+    region.leader().await;
+    // Every tenth proposal is rejected, which must not affect the others in its batch.
+    let is_rejected = |number: u64| number.is_multiple_of(10);
+    let proposing = (1..=200).map(|number| {
+        let node = region.node(1 + number % 3);
+        let proposal = match is_rejected(number) {
+            true => bootstrap_proposal(),
+            false => create_key(number),
+        };
+        async move { (number, node.propose(&proposal, in_seconds(20)).await.unwrap()) }
+    });
+    let mut indexes = std::collections::BTreeSet::new();
+    for (number, applied) in futures_util::future::join_all(proposing).await {
+        assert!(indexes.insert(applied.log_index));
+        if is_rejected(number) {
+            assert!(matches!(applied.reply, Err(KmsError::Bootstrap(_))));
+        } else {
+            let key_id = key_name(number).key_id;
+            assert_eq!(applied.reply, Ok(Reply::KeyCreated { key_id }));
+        }
+    }
+    region.converge(*indexes.last().unwrap()).await;
+    for node_id in 1..=3 {
+        assert_eq!(region.node(node_id).view().state.key_count(), 180);
+    }
+}
