@@ -35,6 +35,9 @@ pub struct Call<A = Operation> {
     /// The view that authentication read after the call arrived, if any. A read-only operation reuses it to
     /// save a round trip to the leader.
     pub timed_view: Option<TimedView>,
+    /// When authentication read a linearizable view, if it did, even if the view was not kept. The node's own
+    /// view has been at least as new since then.
+    pub read_at: Option<Instant>,
     /// The request parameters that policy conditions can read.
     pub parameters: Parameters,
     /// Whether the call has already been counted against the rate limits.
@@ -127,6 +130,7 @@ impl<A: Copy + Into<Action>> Call<A> {
             response_id: None,
             deadline,
             timed_view: None,
+            read_at: None,
             parameters: Parameters::default(),
             is_counted: AtomicBool::new(false),
             rulings: Mutex::default(),

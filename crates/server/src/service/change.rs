@@ -3,6 +3,7 @@
 //! A caller must never be told that nothing happened if the change may have been applied. Once a proposal has
 //! been applied or has an unknown outcome, every later failure is reported as [`OperationError::Unknown`].
 
+use super::DECISION_AGE_MAX;
 use super::authorization::{AuthorizedKey, Authorizer};
 use super::call::{Call, RequestId};
 use crate::errors::OperationError;
@@ -192,8 +193,8 @@ pub(crate) async fn commit_change<A: Copy + Into<Action>, T>(
 ) -> Result<AppliedChange<T>, OperationError> {
     let deadline = change.deadline;
     let mut unknown = None;
-    for _ in 0..ATTEMPTS_MAX {
-        match attempt(region, change, &authorize, &decide).await {
+    for number in 0..ATTEMPTS_MAX {
+        match attempt(region, change, number == 0, &authorize, &decide).await {
             Ok(Attempt::Completed(Err(refused), ..)) => return Err(refused.into()),
             Ok(Attempt::Completed(Ok(reply), allowed, location)) => {
                 let is_repeated = matches!(location, ResultLocation::In(_));
@@ -233,11 +234,16 @@ pub(crate) async fn commit_change<A: Copy + Into<Action>, T>(
 async fn attempt<A: Copy + Into<Action>, T>(
     region: &impl Region,
     change: &ChangeRequest<'_, A>,
+    is_first: bool,
     authorize: impl Fn(&Authorizer<'_, A>) -> Result<T, OperationError>,
     decide: impl Fn(&T) -> Result<AuthorizedChange, OperationError>,
 ) -> Result<Attempt<T>, OperationError> {
     let call = change.call;
-    let view = region.read(change.deadline).await?;
+    let view = match call.read_at {
+        // Authentication has just read a linearizable view, and the local view is at least as new.
+        Some(read_at) if is_first && read_at.elapsed() <= DECISION_AGE_MAX => region.view(),
+        _ => region.read(change.deadline).await?,
+    };
     call.clear_rulings();
     let allowed = authorize(&Authorizer::new(call, &view.state))?;
     if let Some(remembered) = view.state.cached_reply(call.principal(), &change.request) {

@@ -2,6 +2,7 @@
 
 use super::{AuthorizedChange, ChangeRequest, Region, commit_change};
 use crate::errors::OperationError;
+use crate::service::DECISION_AGE_MAX;
 use crate::testing::{bootstrapped_state, call};
 use kms_authz::Authorized;
 use kms_domain::model::proposal::RequestKey;
@@ -59,11 +60,21 @@ async fn run_script(
     reads: Vec<Result<u64, ReadError>>,
     proposals: Vec<Result<Applied, ProposeError>>,
 ) -> Result<Reply, OperationError> {
+    run_script_after(None, reads, proposals).await
+}
+
+/// Like [`run_script`], for a call whose authentication may have read a view.
+async fn run_script_after(
+    read_at: Option<Instant>,
+    reads: Vec<Result<u64, ReadError>>,
+    proposals: Vec<Result<Applied, ProposeError>>,
+) -> Result<Reply, OperationError> {
     let region = Scripted {
         reads: Mutex::new(reads.into()),
         proposals: Mutex::new(proposals.into()),
     };
-    let call = call(Operation::DisableKey, Duration::from_secs(2));
+    let mut call = call(Operation::DisableKey, Duration::from_secs(2));
+    call.read_at = read_at;
     let change = ChangeRequest {
         call: &call,
         request: RequestKey {
@@ -108,6 +119,28 @@ async fn failure_before_any_proposal_is_unavailable() {
         matches!(result, Err(OperationError::Unavailable(_))),
         "{result:?}"
     );
+}
+
+#[tokio::test]
+async fn only_a_first_attempt_relies_on_a_recent_read() {
+    // Every further read fails, so a change succeeds only if it needs none.
+    let run = |age: Duration, replies: Vec<Result<Reply, KmsError>>| {
+        let read_at = Some(Instant::now() - age);
+        let applied = replies
+            .into_iter()
+            .map(|reply| Ok(Applied { log_index: 1, reply }));
+        run_script_after(read_at, vec![Err(no_quorum())], applied.collect())
+    };
+    let recent = run(Duration::ZERO, vec![Ok(Reply::Done)]).await;
+    assert!(matches!(recent, Ok(Reply::Done)), "{recent:?}");
+    let old = run(2 * DECISION_AGE_MAX, vec![Ok(Reply::Done)]).await;
+    let repeated = run(Duration::ZERO, vec![Err(KmsError::StaleGuard), Ok(Reply::Done)]).await;
+    for result in [old, repeated] {
+        assert!(
+            matches!(result, Err(OperationError::Unavailable(_))),
+            "{result:?}"
+        );
+    }
 }
 
 #[tokio::test]
