@@ -39,7 +39,9 @@ impl Destination {
             let descriptor = io::stdout().as_fd().try_clone_to_owned();
             return existing(Path::new("standard output"), descriptor.map(File::from));
         };
-        if fs::metadata(path).is_ok_and(|found| !found.is_file()) {
+        // Opening a folder's name fails here, and not only when the finished file is renamed.
+        let is_folder_name = path.as_os_str().as_encoded_bytes().ends_with(b"/");
+        if is_folder_name || fs::metadata(path).is_ok_and(|found| !found.is_file()) {
             return existing(path, File::options().write(true).open(path));
         }
         let name = path.with_added_extension("partial");
