@@ -13,10 +13,14 @@ use std::collections::BTreeMap;
 use tokio::process::Command;
 
 /// The guides and their paths, in the order in which they run.
-const GUIDES: [(&str, &str); 3] = [
+const GUIDES: [(&str, &str); 4] = [
     (
         "docs/guides/clients.md",
         include_str!("../../../../docs/guides/clients.md"),
+    ),
+    (
+        "docs/guides/batches.md",
+        include_str!("../../../../docs/guides/batches.md"),
     ),
     (
         "docs/guides/access.md",
