@@ -51,6 +51,17 @@ pub enum Operation {
     Encrypt,
     /// Decrypt.
     Decrypt,
+    /// One item of BatchEncrypt.
+    BatchEncrypt,
+    /// One item of BatchDecrypt.
+    BatchDecrypt,
+    /// One item of BatchReEncrypt. The event's key is the destination.
+    BatchReEncrypt {
+        /// The source key.
+        from: Name,
+    },
+    /// One item of BatchGenerateDataKey.
+    BatchGenerateDataKey,
 }
 
 /// [`Operation`] without its parameters, as the report counts it.
@@ -76,11 +87,19 @@ pub enum Kind {
     Encrypt,
     /// Decrypt.
     Decrypt,
+    /// One item of BatchEncrypt.
+    BatchEncrypt,
+    /// One item of BatchDecrypt.
+    BatchDecrypt,
+    /// One item of BatchReEncrypt.
+    BatchReEncrypt,
+    /// One item of BatchGenerateDataKey.
+    BatchGenerateDataKey,
 }
 
 impl Kind {
     /// Every kind, in the report's order.
-    pub const ALL: [Self; 10] = [
+    pub const ALL: [Self; 14] = [
         Self::CreateKey,
         Self::CreateMultiRegionKey,
         Self::ReplicateKey,
@@ -91,6 +110,10 @@ impl Kind {
         Self::UpdateKeyDescription,
         Self::Encrypt,
         Self::Decrypt,
+        Self::BatchEncrypt,
+        Self::BatchDecrypt,
+        Self::BatchReEncrypt,
+        Self::BatchGenerateDataKey,
     ];
 }
 
@@ -107,6 +130,10 @@ impl fmt::Display for Kind {
             Self::UpdateKeyDescription => "UpdateKeyDescription",
             Self::Encrypt => "Encrypt",
             Self::Decrypt => "Decrypt",
+            Self::BatchEncrypt => "BatchEncrypt items",
+            Self::BatchDecrypt => "BatchDecrypt items",
+            Self::BatchReEncrypt => "BatchReEncrypt items",
+            Self::BatchGenerateDataKey => "BatchGenerateDataKey items",
         })
     }
 }
@@ -125,6 +152,10 @@ impl Operation {
             Self::UpdateKeyDescription { .. } => Kind::UpdateKeyDescription,
             Self::Encrypt => Kind::Encrypt,
             Self::Decrypt => Kind::Decrypt,
+            Self::BatchEncrypt => Kind::BatchEncrypt,
+            Self::BatchDecrypt => Kind::BatchDecrypt,
+            Self::BatchReEncrypt { .. } => Kind::BatchReEncrypt,
+            Self::BatchGenerateDataKey => Kind::BatchGenerateDataKey,
         }
     }
 }
@@ -155,7 +186,7 @@ impl Outcome {
     }
 }
 
-/// One call and its outcome.
+/// One call, or one item of a batch, and its outcome.
 #[derive(Debug, Clone)]
 pub struct Event {
     /// The region that received the request.
@@ -193,7 +224,26 @@ pub fn micros(duration: Duration) -> Moment {
     u64::try_from(duration.as_micros()).unwrap_or(u64::MAX)
 }
 
-/// A ciphertext that Encrypt returned, with its plaintext.
+/// An encryption context.
+pub type Context = BTreeMap<String, String>;
+
+/// The number of successful items for each operation name and encryption context.
+pub type ItemCounts = BTreeMap<(String, Context), u64>;
+
+/// A batch that received its results.
+#[derive(Debug, Clone)]
+pub struct Batch {
+    /// The region that received the request.
+    pub region: Name,
+    /// The id of the node that responded.
+    pub node: u64,
+    /// The request id, which no other call has.
+    pub request_id: String,
+    /// The items that succeeded.
+    pub acknowledged: ItemCounts,
+}
+
+/// A ciphertext that a call returned, with its plaintext.
 #[derive(Debug, Clone)]
 pub struct Ciphertext {
     /// The key's id.
@@ -202,6 +252,8 @@ pub struct Ciphertext {
     pub region: Name,
     /// The ciphertext.
     pub blob: Vec<u8>,
+    /// Its encryption context.
+    pub context: Context,
     /// The plaintext that Decrypt must return.
     pub plaintext: Vec<u8>,
 }
@@ -257,6 +309,7 @@ impl Finding {
 struct Records {
     events: Vec<Event>,
     ciphertexts: Vec<Arc<Ciphertext>>,
+    batches: Vec<Batch>,
     rotated: Vec<Rotated>,
     claims: BTreeMap<Claim, Moment>,
     findings: Vec<Finding>,
@@ -311,6 +364,16 @@ impl History {
         self.records().ciphertexts.push(Arc::new(ciphertext));
     }
 
+    /// Records a batch that received its results.
+    pub fn batch(&self, batch: Batch) {
+        self.records().batches.push(batch);
+    }
+
+    /// All batches that received their results.
+    pub fn batches(&self) -> Vec<Batch> {
+        self.records().batches.clone()
+    }
+
     /// Records an acknowledged rotation.
     pub fn rotated(&self, rotated: Rotated) {
         self.records().rotated.push(rotated);
@@ -351,6 +414,16 @@ impl History {
         let count = u64::try_from(records.ciphertexts.len()).unwrap_or(u64::MAX);
         let index = usize::try_from(number.checked_rem(count)?).ok()?;
         records.ciphertexts.get(index).cloned()
+    }
+
+    /// Returns the last ciphertext that was recorded for `key`.
+    pub fn newest_ciphertext(&self, key: &str) -> Option<Arc<Ciphertext>> {
+        let records = self.records();
+        records
+            .ciphertexts
+            .iter()
+            .rfind(|ciphertext| *ciphertext.key == *key)
+            .cloned()
     }
 
     /// All claims, with the time at which each was first seen.

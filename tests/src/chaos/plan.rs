@@ -135,8 +135,10 @@ pub struct Plan {
     pub keys_per_region_max: usize,
     /// The minimum number of acknowledged calls of each kind for a valid run.
     pub least: Vec<(Kind, u64)>,
-    /// The minimum number of Encrypt calls on definitely disabled keys for a valid run.
-    pub least_tested_encrypts: u64,
+    /// The minimum number of Encrypt calls, and of batch items, on definitely disabled keys for a valid run.
+    pub least_disabled_uses: u64,
+    /// The minimum number of batch items that must be found in the audit trails for a valid run.
+    pub least_audited_items: u64,
 }
 
 impl Plan {
@@ -210,7 +212,8 @@ impl Plan {
                 .iter()
                 .map(|kind| (*kind, least(*kind) * scale))
                 .collect(),
-            least_tested_encrypts: 10 * scale,
+            least_disabled_uses: 10 * scale,
+            least_audited_items: 100,
         }
     }
 }
@@ -222,6 +225,7 @@ const fn least(kind: Kind) -> u64 {
         Kind::EnableKey | Kind::DisableKey => 10,
         Kind::UpdateKeyDescription => 50,
         Kind::Encrypt | Kind::Decrypt => 200,
+        Kind::BatchEncrypt | Kind::BatchDecrypt | Kind::BatchReEncrypt | Kind::BatchGenerateDataKey => 50,
     }
 }
 

@@ -3,6 +3,7 @@
 use crate::chaos::faults::FaultResult;
 use crate::chaos::history::{Event, Finding, Kind, Outcome};
 use crate::chaos::plan::{FaultKind, Plan};
+use crate::chaos::validate::disabled_keys::DisabledUses;
 use std::collections::BTreeMap;
 use std::fmt::Write;
 use std::time::Duration;
@@ -42,8 +43,10 @@ pub struct Checks {
     pub ciphertexts: u64,
     /// Acknowledged changes checked against the end state.
     pub changes: u64,
-    /// Encrypt calls that got a definite response while their key was definitely disabled.
-    pub disabled_encrypts: u64,
+    /// Uses that got a definite response while their key was definitely disabled.
+    pub disabled: DisabledUses,
+    /// Acknowledged items of batches that were checked against their node's audit trail.
+    pub audited_items: u64,
     /// Distinct primary role claims.
     pub claims: u64,
     /// DescribeReplication responses received during the run.
@@ -104,11 +107,23 @@ impl Report {
                 missing.push(format!("{kind}: {had} injected, {planned} planned"));
             }
         }
-        let (tested, least) = (self.checks.disabled_encrypts, self.plan.least_tested_encrypts);
-        if tested < least {
-            missing.push(format!(
-                "Encrypts on disabled keys: {tested} completed, {least} needed"
-            ));
+        let (disabled, least_disabled) = (self.checks.disabled, self.plan.least_disabled_uses);
+        for (what, tested, least) in [
+            ("Encrypts on disabled keys", disabled.encrypts, least_disabled),
+            (
+                "batch items on disabled keys",
+                disabled.batch_items,
+                least_disabled,
+            ),
+            (
+                "batch items in audit trails",
+                self.checks.audited_items,
+                self.plan.least_audited_items,
+            ),
+        ] {
+            if tested < least {
+                missing.push(format!("{what}: {tested} checked, {least} needed"));
+            }
         }
         let watched = u64::try_from(self.plan.steps.len()).unwrap_or(u64::MAX);
         if self.checks.watched < watched {
@@ -182,7 +197,7 @@ impl Report {
         }
         writeln!(text, "\nrejections by exception:")?;
         for ((kind, exception), count) in refusals {
-            writeln!(text, "  {kind:<24} {count:>6} {exception}")?;
+            writeln!(text, "  {kind:<26} {count:>6} {exception}")?;
         }
         Ok(())
     }
@@ -204,14 +219,19 @@ impl Report {
         let Checks {
             ciphertexts,
             changes,
-            disabled_encrypts,
+            disabled: DisabledUses {
+                encrypts,
+                batch_items,
+            },
+            audited_items,
             claims,
             watched,
         } = self.checks;
         writeln!(
             text,
             "checked: {ciphertexts} ciphertexts decrypted at the end, {changes} acknowledged changes, \
-             {disabled_encrypts} Encrypts on disabled keys, {claims} primary role claims in {watched} polls"
+             {encrypts} Encrypts and {batch_items} batch items on disabled keys, \
+             {audited_items} batch items in audit trails, {claims} primary role claims in {watched} polls"
         )
     }
 

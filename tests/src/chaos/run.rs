@@ -5,10 +5,10 @@ use crate::chaos::history::{Finding, History};
 use crate::chaos::plan::{FaultKind, Plan};
 use crate::chaos::report::{Checks, Report};
 use crate::chaos::roster::{Roster, roster};
-use crate::chaos::settle::{decrypt_all, enable_all, heal, observe};
+use crate::chaos::settle::{decrypt_all, enable_all, heal, observe, read_trails};
 use crate::chaos::traffic::callers::Load;
 use crate::chaos::traffic::keys::Keys;
-use crate::chaos::validate::{convergence, disabled_keys, lost_changes, primaries};
+use crate::chaos::validate::{audit_counts, convergence, disabled_keys, lost_changes, primaries};
 use crate::chaos::watch::Watch;
 use crate::cluster::Cluster;
 use std::io::Write;
@@ -129,9 +129,20 @@ async fn check_end_state(
         ));
     }
     let events = history.events();
-    let (late, tested) = disabled_keys::late_encrypts(&events);
-    checks.disabled_encrypts = tested;
+    let (late, tested) = disabled_keys::late_uses(&events);
+    checks.disabled = tested;
     findings.extend(late);
+    match read_trails(roster).await {
+        Ok(trails) => {
+            let (miscounted, checked) = audit_counts::miscounted(&history.batches(), &trails);
+            checks.audited_items = checked;
+            findings.extend(miscounted);
+        }
+        Err(error) => findings.push(Finding::new(
+            "every audit trail can be read",
+            format!("{error:#}"),
+        )),
+    }
     let observed = match observe(roster).await {
         Ok(observed) => observed,
         Err(error) => {

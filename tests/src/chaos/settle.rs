@@ -2,7 +2,9 @@
 
 use crate::chaos::history::{Ciphertext, Finding, History, Name, Outcome};
 use crate::chaos::roster::{Node, Roster};
+use crate::chaos::traffic::batches::REQUEST_ID_PREFIX;
 use crate::chaos::traffic::calls::Calls;
+use crate::chaos::validate::audit_counts::Trail;
 use crate::chaos::validate::ciphertexts::When;
 use crate::chaos::validate::convergence::disagreements;
 use crate::chaos::validate::observed::{Observed, ObservedKey};
@@ -11,7 +13,7 @@ use crate::cluster::Cluster;
 use crate::ledger::within;
 use crate::wait::until;
 use anyhow::Context;
-use kms_proto::admin::v1::KeyReplication;
+use kms_proto::admin::v1::{KeyReplication, ReadAuditTrailRequest};
 use kms_proto::kms::v1::{DescribeKeyRequest, EnableKeyRequest, ListKeyRotationsRequest, ListKeysRequest};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -22,6 +24,7 @@ const CALL_WITHIN: Duration = Duration::from_secs(5);
 const CALLS_AT_ONCE: usize = 24;
 const ATTEMPTS: usize = 3;
 const PAGE: i32 = 1_000;
+const TRAIL_PAGE_BYTES_MAX: usize = 64 << 20;
 
 /// Starts any stopped nodes, and waits until replication has finished and the regions agree.
 ///
@@ -200,6 +203,45 @@ async fn read_key(
     Ok((Name::from(id), observed))
 }
 
+/// Reads the records of batches from the audit trail of every current node.
+///
+/// # Errors
+/// Fails if a node does not respond, or returns a line that is not JSON.
+pub async fn read_trails(roster: &Roster) -> anyhow::Result<BTreeMap<(Name, u64), Trail>> {
+    let mut trails = BTreeMap::new();
+    for region in roster.regions() {
+        for node in roster.nodes(&region) {
+            let trail = read_trail(&node).await.with_context(|| node.name.to_string())?;
+            trails.insert((region.clone(), node.name.id), trail);
+        }
+    }
+    Ok(trails)
+}
+
+async fn read_trail(node: &Node) -> anyhow::Result<Trail> {
+    let mut admin = node.admin.clone().max_decoding_message_size(TRAIL_PAGE_BYTES_MAX);
+    let (mut trail, mut from, mut last) = (Trail::default(), 1, u64::MAX);
+    while from <= last {
+        let request = ReadAuditTrailRequest {
+            node_id: node.name.id,
+            from,
+            trail: None,
+        };
+        let page = admin
+            .read_audit_trail(within(request, CALL_WITHIN))
+            .await?
+            .into_inner();
+        anyhow::ensure!(page.next > from, "the trail ends at line {from} of {}", page.last);
+        let lines = str::from_utf8(&page.lines)?.lines();
+        for line in lines.filter(|line| line.contains(REQUEST_ID_PREFIX)) {
+            trail.add(&serde_json::from_str(line)?);
+        }
+        // Each read adds a record, so the end is the one that the first read reported.
+        (from, last) = (page.next, last.min(page.last));
+    }
+    Ok(trail)
+}
+
 /// Enables every key that was left disabled, so that all ciphertexts can be decrypted.
 ///
 /// # Errors
@@ -264,6 +306,7 @@ async fn decrypt_at_last(checks: Arc<History>, region: Name, node: Node, ciphert
         let mut calls = Calls {
             history: &checks,
             region: &region,
+            node: node.name.id,
             kms: node.kms.clone(),
         };
         match calls.decrypt(&ciphertext, when).await {

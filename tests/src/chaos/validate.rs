@@ -1,6 +1,7 @@
 //! The oracle: checks a history against the product's guarantees, with one module per guarantee. It uses
 //! neither the cluster nor a clock.
 
+pub mod audit_counts;
 pub mod ciphertexts;
 pub mod convergence;
 pub mod disabled_keys;

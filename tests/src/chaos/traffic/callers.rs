@@ -1,6 +1,6 @@
 //! The callers. Each has its own seed and picks its next action at random according to `WEIGHTS`.
 
-use crate::chaos::history::{History, Name, Outcome};
+use crate::chaos::history::{Ciphertext, History, Name, Outcome};
 use crate::chaos::plan::{Plan, one_of};
 use crate::chaos::roster::Roster;
 use crate::chaos::traffic::calls::Calls;
@@ -20,6 +20,8 @@ const PAUSE_MS: std::ops::Range<u64> = 5..35;
 const PAUSE_UNKNOWN_MS: std::ops::Range<u64> = 30..120;
 /// The number of Encrypt calls sent between DisableKey and EnableKey.
 const ENCRYPTS_WHILE_DISABLED: usize = 4;
+/// The number of items in a batch. It is small, because every ciphertext is decrypted in every region later.
+const BATCH_ITEMS: std::ops::Range<usize> = 1..9;
 /// How many times EnableKey is tried before the key is left as it is.
 const ENABLE_ATTEMPTS: usize = 5;
 
@@ -34,9 +36,27 @@ enum Action {
     SwitchOffAndOn,
     Encrypt,
     Decrypt,
+    Batch(BatchAction),
 }
 
-const WEIGHTS: [(Action, u32); 9] = [
+#[derive(Debug, Clone, Copy)]
+enum BatchAction {
+    Encrypt,
+    Decrypt,
+    ReEncrypt,
+    GenerateDataKey,
+}
+
+impl BatchAction {
+    const ALL: [Self; 4] = [
+        Self::Encrypt,
+        Self::Decrypt,
+        Self::ReEncrypt,
+        Self::GenerateDataKey,
+    ];
+}
+
+const WEIGHTS: [(Action, u32); 13] = [
     (Action::CreateKey, 2),
     (Action::CreateMultiRegionKey, 2),
     (Action::Replicate, 6),
@@ -44,8 +64,12 @@ const WEIGHTS: [(Action, u32); 9] = [
     (Action::Rotate, 3),
     (Action::Describe, 15),
     (Action::SwitchOffAndOn, 3),
-    (Action::Encrypt, 33),
-    (Action::Decrypt, 33),
+    (Action::Encrypt, 29),
+    (Action::Decrypt, 29),
+    (Action::Batch(BatchAction::Encrypt), 2),
+    (Action::Batch(BatchAction::Decrypt), 2),
+    (Action::Batch(BatchAction::ReEncrypt), 2),
+    (Action::Batch(BatchAction::GenerateDataKey), 2),
 ];
 
 /// The running callers.
@@ -141,6 +165,13 @@ impl Caller {
             Action::SwitchOffAndOn => self.switch_off_and_on().await,
             Action::Encrypt => self.encrypt().await,
             Action::Decrypt => self.decrypt().await,
+            Action::Batch(action) => {
+                let here = self.region.clone();
+                match self.pick(move |key| key.held_in(&here)) {
+                    Some(key) => self.batch(action, &key.id).await,
+                    None => Ok(()),
+                }
+            }
         }
     }
 
@@ -151,6 +182,7 @@ impl Caller {
         Some(Calls {
             history,
             region,
+            node: node.name.id,
             kms: node.kms.clone(),
         })
     }
@@ -249,8 +281,8 @@ impl Caller {
         calls.describe_as(&key.id, key.next_number(&region)).await
     }
 
-    /// Disables a key, sends Encrypt calls through random nodes that must reject them, and enables the key
-    /// again.
+    /// Disables a key, sends Encrypt calls and batches through random nodes that must reject its use, and
+    /// enables the key again.
     async fn switch_off_and_on(&mut self) -> Result<(), Outcome> {
         let (history, region) = (Arc::clone(&self.history), self.region.clone());
         let Some(key) = self.pick_own() else { return Ok(()) };
@@ -265,6 +297,9 @@ impl Caller {
                 };
                 // The result can be ignored, because the oracle checks it in the history.
                 drop(calls.encrypt(&key.id, self.message(&key.id)).await);
+            }
+            for action in BatchAction::ALL {
+                drop(self.batch(action, &key.id).await);
             }
         }
         for _ in 0..ENABLE_ATTEMPTS {
@@ -310,6 +345,49 @@ impl Caller {
             return Ok(());
         };
         calls.decrypt(&ciphertext, When::Running).await
+    }
+
+    /// Sends a batch that uses `key`. One that decrypts also has ciphertexts of other keys and regions.
+    async fn batch(&mut self, action: BatchAction, key: &Name) -> Result<(), Outcome> {
+        let (history, region) = (Arc::clone(&self.history), self.region.clone());
+        let Some(mut calls) = self.calls(&history, &region) else {
+            return Ok(());
+        };
+        let count = self.random.random_range(BATCH_ITEMS);
+        match action {
+            BatchAction::Encrypt => {
+                let plaintexts = (0..count).map(|_| self.message(key)).collect();
+                calls.batch_encrypt(key, plaintexts).await
+            }
+            BatchAction::GenerateDataKey => calls.batch_generate_data_key(key, count).await,
+            BatchAction::Decrypt | BatchAction::ReEncrypt => {
+                let ciphertexts = self.ciphertexts(key, count);
+                match action {
+                    _ if ciphertexts.is_empty() => Ok(()),
+                    BatchAction::ReEncrypt => calls.batch_re_encrypt(key, &ciphertexts).await,
+                    // An index beyond the end spoils no item.
+                    _ => {
+                        calls
+                            .batch_decrypt(&ciphertexts, self.random.random_range(BATCH_ITEMS) - 1)
+                            .await
+                    }
+                }
+            }
+        }
+    }
+
+    /// Picks the newest ciphertext of `key`, and up to `count` random ones whose keys this region holds.
+    fn ciphertexts(&mut self, key: &str, count: usize) -> Vec<Arc<Ciphertext>> {
+        let random = (0..count).filter_map(|_| self.history.some_ciphertext(self.random.random()));
+        let is_held = |ciphertext: &Arc<Ciphertext>| {
+            self.keys
+                .get(&ciphertext.key)
+                .is_some_and(|key| key.held_in(&self.region))
+        };
+        random
+            .filter(is_held)
+            .chain(self.history.newest_ciphertext(key))
+            .collect()
     }
 
     /// Returns a unique plaintext, so that a response to a different request cannot pass as correct.

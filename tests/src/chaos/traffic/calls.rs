@@ -1,6 +1,6 @@
 //! Sends individual requests and records each in the history.
 
-use crate::chaos::history::{Ciphertext, Event, History, Name, Operation, Outcome, Rotated};
+use crate::chaos::history::{Ciphertext, Context, Event, History, Name, Operation, Outcome, Rotated};
 use crate::chaos::validate::ciphertexts::{When, check_decrypt};
 use crate::client::Kms;
 use crate::ledger::within;
@@ -30,6 +30,8 @@ pub struct Calls<'a> {
     pub history: &'a History,
     /// The node's region.
     pub region: &'a Name,
+    /// The node's id.
+    pub node: u64,
     /// The node's client.
     pub kms: Kms,
 }
@@ -211,6 +213,7 @@ impl Calls<'_> {
             key: key.clone(),
             region: self.region.clone(),
             blob: response.ciphertext_blob,
+            context: Context::new(),
             plaintext,
         });
         Ok(())
@@ -220,6 +223,7 @@ impl Calls<'_> {
     pub async fn decrypt(&mut self, ciphertext: &Ciphertext, when: When) -> Result<(), Outcome> {
         let request = DecryptRequest {
             ciphertext_blob: Some(ciphertext.blob.clone()),
+            encryption_context: ciphertext.context.clone(),
             ..Default::default()
         };
         let mut kms = self.kms.clone();
@@ -229,13 +233,24 @@ impl Calls<'_> {
             Ok(response) => (Outcome::Acknowledged, Some(response.plaintext.as_slice())),
             Err(outcome) => (outcome.clone(), None),
         };
+        self.check(ciphertext, &outcome, decrypted, when);
+        response.map(drop)
+    }
+
+    /// Records a finding if the outcome of decrypting `ciphertext` is not acceptable.
+    pub(super) fn check(
+        &self,
+        ciphertext: &Ciphertext,
+        outcome: &Outcome,
+        decrypted: Option<&[u8]>,
+        when: When,
+    ) {
         let when = match when {
             When::Running if self.history.is_behind(self.region) => When::Behind,
             other => other,
         };
-        if let Some(finding) = check_decrypt(ciphertext, self.region, &outcome, decrypted, when) {
+        if let Some(finding) = check_decrypt(ciphertext, self.region, outcome, decrypted, when) {
             self.history.finding(finding);
         }
-        response.map(drop)
     }
 }

@@ -1,4 +1,4 @@
-//! Guarantee: every ciphertext that Encrypt returned decrypts to its plaintext in every region that holds the
+//! Guarantee: every ciphertext that a call returned decrypts to its plaintext in every region that holds the
 //! key.
 
 use crate::chaos::history::{Ciphertext, Finding, Outcome};

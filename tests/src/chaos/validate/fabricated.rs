@@ -6,7 +6,7 @@ use crate::chaos::history::{
 };
 use crate::chaos::validate::ciphertexts::{When, check_decrypt};
 use crate::chaos::validate::convergence::disagreements;
-use crate::chaos::validate::disabled_keys::late_encrypts;
+use crate::chaos::validate::disabled_keys::{DisabledUses, late_uses};
 use crate::chaos::validate::lost_changes;
 use crate::chaos::validate::observed::{Observed, ObservedKey};
 use crate::chaos::validate::primaries::contradictions;
@@ -200,11 +200,32 @@ fn unknown_rotation_does_not_mask_a_lost_rotation() {
 fn an_encrypt_after_disable_is_found() {
     let disable = done(Operation::DisableKey, 10, 20);
     let late = [disable.clone(), done(Operation::Encrypt, 21, 30)];
-    assert_eq!(late_encrypts(&late).0.len(), 1);
+    assert_eq!(late_uses(&late).0.len(), 1);
     let overlapping = [disable.clone(), done(Operation::Encrypt, 19, 30)];
-    assert_eq!(late_encrypts(&overlapping).0.len(), 0);
+    assert_eq!(late_uses(&overlapping).0.len(), 0);
     let good = [disable, refused(Operation::Encrypt, 21, 30)];
-    assert_eq!(late_encrypts(&good), (Vec::new(), 1));
+    let (findings, tested) = late_uses(&good);
+    assert_eq!((findings.len(), tested.encrypts, tested.batch_items), (0, 1, 0));
+}
+
+#[test]
+fn batch_item_on_a_disabled_key_is_found() {
+    let re_encrypt = |from: &str, to: &str| Event {
+        key: to.into(),
+        ..done(Operation::BatchReEncrypt { from: from.into() }, 21, 30)
+    };
+    for (item, violations) in [
+        (done(Operation::BatchEncrypt, 21, 30), 1),
+        (done(Operation::BatchDecrypt, 21, 30), 1),
+        (done(Operation::BatchGenerateDataKey, 21, 30), 1),
+        (re_encrypt(KEY, "other"), 1),
+        (re_encrypt("other", KEY), 1),
+        (re_encrypt(KEY, KEY), 1),
+        (refused(Operation::BatchEncrypt, 21, 30), 0),
+    ] {
+        let (findings, tested) = late_uses(&[done(Operation::DisableKey, 10, 20), item.clone()]);
+        assert_eq!((findings.len(), tested.batch_items), (violations, 1), "{item:?}");
+    }
 }
 
 #[test]
@@ -215,20 +236,20 @@ fn encrypt_is_allowed_once_enable_has_started() {
         unknown(Operation::EnableKey, 25, 40),
     ] {
         let events = [disable.clone(), enable, done(Operation::Encrypt, 28, 35)];
-        assert_eq!(late_encrypts(&events).0.len(), 0);
+        assert_eq!(late_uses(&events).0.len(), 0);
     }
     let refused_enable = [
         disable.clone(),
         refused(Operation::EnableKey, 25, 27),
         done(Operation::Encrypt, 28, 35),
     ];
-    assert_eq!(late_encrypts(&refused_enable).0.len(), 1);
+    assert_eq!(late_uses(&refused_enable).0.len(), 1);
     let before = [
         done(Operation::EnableKey, 1, 5),
         disable,
         done(Operation::Encrypt, 28, 35),
     ];
-    assert_eq!(late_encrypts(&before).0.len(), 1);
+    assert_eq!(late_uses(&before).0.len(), 1);
 }
 
 #[test]
@@ -237,7 +258,7 @@ fn encrypt_is_allowed_after_an_unknown_disable() {
         unknown(Operation::DisableKey, 10, 20),
         done(Operation::Encrypt, 28, 35),
     ];
-    assert_eq!(late_encrypts(&events), (Vec::new(), 0));
+    assert_eq!(late_uses(&events), (Vec::new(), DisabledUses::default()));
 }
 
 #[test]
@@ -251,7 +272,7 @@ fn another_key_or_region_is_not_disabled() {
         key: "mrk-2".into(),
         ..done(Operation::Encrypt, 28, 35)
     };
-    assert_eq!(late_encrypts(&[disable, elsewhere, other]).0.len(), 0);
+    assert_eq!(late_uses(&[disable, elsewhere, other]).0.len(), 0);
 }
 
 fn claim(counter: u64, named: &str, claimant: &str) -> (Claim, Moment) {
@@ -285,6 +306,7 @@ fn undecryptable_ciphertext_is_found() {
         key: KEY.into(),
         region: HERE.into(),
         blob: vec![1],
+        context: BTreeMap::new(),
         plaintext: vec![2],
     };
     let found = |outcome: Outcome, decrypted: Option<&[u8]>, when| {
