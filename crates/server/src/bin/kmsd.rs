@@ -188,12 +188,15 @@ fn run(config: Config) -> anyhow::Result<()> {
     outcome.context("the node failed")
 }
 
-fn run_protected(config: Config) -> Result<(), node::NodeError> {
-    let runtime = tokio::runtime::Builder::new_multi_thread()
+fn runtime() -> std::io::Result<tokio::runtime::Runtime> {
+    tokio::runtime::Builder::new_multi_thread()
         .enable_all()
         .thread_name("kmsd")
-        .build();
-    let runtime = runtime.map_err(|source| node::NodeError::Process {
+        .build()
+}
+
+fn run_protected(config: Config) -> Result<(), node::NodeError> {
+    let runtime = runtime().map_err(|source| node::NodeError::Process {
         what: "starting threads",
         source,
     })?;
