@@ -58,6 +58,10 @@ export interface Operations {
   DeleteCustomKeyStore: { input: DeleteCustomKeyStoreRequest; output: DeleteCustomKeyStoreResponse };
   ConnectCustomKeyStore: { input: ConnectCustomKeyStoreRequest; output: ConnectCustomKeyStoreResponse };
   DisconnectCustomKeyStore: { input: DisconnectCustomKeyStoreRequest; output: DisconnectCustomKeyStoreResponse };
+  BatchEncrypt: { input: BatchEncryptRequest; output: BatchEncryptResponse };
+  BatchDecrypt: { input: BatchDecryptRequest; output: BatchDecryptResponse };
+  BatchReEncrypt: { input: BatchReEncryptRequest; output: BatchReEncryptResponse };
+  BatchGenerateDataKey: { input: BatchGenerateDataKeyRequest; output: BatchGenerateDataKeyResponse };
 }
 
 export interface Tag {
@@ -871,4 +875,112 @@ export interface DisconnectCustomKeyStoreRequest {
 }
 
 export interface DisconnectCustomKeyStoreResponse {
+}
+
+export interface BatchEncryptRequest {
+  KeyId: string;
+  Items: BatchEncryptItem[];
+  EncryptionContext?: Record<string, string>;
+  GrantTokens?: string[];
+  EncryptionAlgorithm?: string;
+  DryRun?: boolean;
+}
+
+export interface BatchEncryptItem {
+  Plaintext: string;
+  EncryptionContext?: Record<string, string>;
+}
+
+export interface BatchEncryptResult {
+  CiphertextBlob?: string;
+  ErrorCode?: string;
+  ErrorMessage?: string;
+}
+
+export interface BatchEncryptResponse {
+  Results: BatchEncryptResult[];
+  KeyId?: string;
+}
+
+export interface BatchDecryptRequest {
+  KeyId?: string;
+  Items: BatchDecryptItem[];
+  EncryptionContext?: Record<string, string>;
+  GrantTokens?: string[];
+  EncryptionAlgorithm?: string;
+  DryRun?: boolean;
+  Recipient?: RecipientInfo;
+}
+
+export interface BatchDecryptItem {
+  CiphertextBlob: string;
+  EncryptionContext?: Record<string, string>;
+}
+
+export interface BatchDecryptResult {
+  Plaintext?: string;
+  KeyId?: string;
+  ErrorCode?: string;
+  ErrorMessage?: string;
+}
+
+export interface BatchDecryptResponse {
+  Results: BatchDecryptResult[];
+}
+
+export interface BatchReEncryptRequest {
+  DestinationKeyId: string;
+  Items: BatchReEncryptItem[];
+  SourceKeyId?: string;
+  SourceEncryptionContext?: Record<string, string>;
+  DestinationEncryptionContext?: Record<string, string>;
+  SourceEncryptionAlgorithm?: string;
+  DestinationEncryptionAlgorithm?: string;
+  GrantTokens?: string[];
+  DryRun?: boolean;
+}
+
+export interface BatchReEncryptItem {
+  CiphertextBlob: string;
+  SourceEncryptionContext?: Record<string, string>;
+  DestinationEncryptionContext?: Record<string, string>;
+}
+
+export interface BatchReEncryptResult {
+  CiphertextBlob?: string;
+  SourceKeyId?: string;
+  ErrorCode?: string;
+  ErrorMessage?: string;
+}
+
+export interface BatchReEncryptResponse {
+  Results: BatchReEncryptResult[];
+  KeyId?: string;
+}
+
+export interface BatchGenerateDataKeyRequest {
+  KeyId: string;
+  Items: BatchGenerateDataKeyItem[];
+  EncryptionContext?: Record<string, string>;
+  NumberOfBytes?: number;
+  KeySpec?: string;
+  GrantTokens?: string[];
+  DryRun?: boolean;
+  Recipient?: RecipientInfo;
+}
+
+export interface BatchGenerateDataKeyItem {
+  EncryptionContext?: Record<string, string>;
+}
+
+export interface BatchGenerateDataKeyResult {
+  CiphertextBlob?: string;
+  Plaintext?: string;
+  ErrorCode?: string;
+  ErrorMessage?: string;
+}
+
+export interface BatchGenerateDataKeyResponse {
+  Results: BatchGenerateDataKeyResult[];
+  KeyId?: string;
 }

@@ -12,6 +12,9 @@ use tonic_prost_build::Config;
 /// The first field number of Concord's extensions. Fields from AWS's service model have lower numbers.
 const OWN_FIELDS_FROM: u32 = 1_000;
 
+/// The prefix of the operations that run another operation for each of many items.
+const BATCH: &str = "Batch";
+
 /// Fields left out of audit records although they are not marked secret: grant tokens and pagination markers.
 const TOKENS: [&str; 4] = ["grant_token", "grant_tokens", "marker", "next_marker"];
 
@@ -75,16 +78,22 @@ pub(crate) fn secret_messages(pool: &DescriptorPool) -> Vec<MessageDescriptor> {
 /// Generates the Rust source of the macros.
 pub(crate) fn macros(pool: &DescriptorPool, secret: &[MessageDescriptor]) -> String {
     let mut source = String::new();
-    for (service, name) in [
-        ("concord.kms.v1.Kms", "every_kms_operation"),
-        ("concord.kms.admin.v1.Admin", "every_admin_operation"),
-    ] {
-        let found = pool.get_service_by_name(service);
-        let rows = operations(&found.unwrap_or_else(|| panic!("proto/ has no {service}")));
-        let doc =
-            "one row per operation: method, name, kind (`change`, or `look` if read-only) and message types";
-        push_macro(&mut source, name, doc, &rows);
-    }
+    let service = |name: &str| {
+        let found = pool.get_service_by_name(name);
+        found.unwrap_or_else(|| panic!("proto/ has no {name}"))
+    };
+    let kms = service("concord.kms.v1.Kms");
+    let (single, batch) = (operations(&kms), batches(&kms));
+    let doc =
+        "one row per operation: method, name, kind (`change`, or `look` if read-only) and message types";
+    push_macro(&mut source, "every_kms_operation", doc, &single);
+    let admin = operations(&service("concord.kms.admin.v1.Admin"));
+    push_macro(&mut source, "every_admin_operation", doc, &admin);
+    let doc = "one row per batch operation: method, name, the operation of its items, and message types";
+    push_macro(&mut source, "every_batch_operation", doc, &batch);
+    let doc = "the rows of `every_kms_operation` and of `every_batch_operation`, in two blocks";
+    let rows = format!("single {{\n{single}}} batch {{\n{batch}}}\n");
+    push_macro(&mut source, "every_kms_rpc", doc, &rows);
     let messages = pool.all_messages();
     let shapes = messages
         .filter(|message| message.package_name() == "concord.kms.v1" && message.parent_message().is_none());
@@ -112,8 +121,11 @@ fn push_macro(source: &mut String, name: &str, doc: &str, rows: &str) {
 /// CreateKeyResponse;`. Read-only operations have `look` instead of `change`.
 fn operations(service: &ServiceDescriptor) -> String {
     let mut rows = String::new();
-    // Streaming operations are implemented by hand.
-    for method in service.methods().filter(|method| !method.is_server_streaming()) {
+    for method in service.methods() {
+        // Streaming operations are implemented by hand.
+        if method.is_server_streaming() || method.name().starts_with(BATCH) {
+            continue;
+        }
         let level = method
             .options()
             .get_field_by_name("idempotency_level")
@@ -126,6 +138,20 @@ fn operations(service: &ServiceDescriptor) -> String {
         let (input, output) = (input.name(), output.name());
         let row = format!("{} {name} {kind} {input} -> {output};\n", snake_case(name));
         rows += &row;
+    }
+    rows
+}
+
+/// Generates one row per batch operation, such as `batch_encrypt BatchEncrypt Encrypt BatchEncryptRequest ->
+/// BatchEncryptResponse;`.
+fn batches(service: &ServiceDescriptor) -> String {
+    let mut rows = String::new();
+    for method in service.methods() {
+        let (name, input, output) = (method.name(), method.input(), method.output());
+        if let Some(single) = name.strip_prefix(BATCH) {
+            let (input, output) = (input.name(), output.name());
+            let _ = writeln!(rows, "{} {name} {single} {input} -> {output};", snake_case(name));
+        }
     }
     rows
 }
