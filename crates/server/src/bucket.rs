@@ -26,13 +26,16 @@ impl Bucket {
 
     /// Consumes one token. Returns `false` if none is available.
     pub(crate) fn take(&mut self, rate: Rate, now: Instant) -> bool {
+        self.take_up_to(1, rate, now) == 1
+    }
+
+    /// Consumes `wanted` tokens, or all whole tokens if there are fewer. Returns their number.
+    pub(crate) fn take_up_to(&mut self, wanted: usize, rate: Rate, now: Instant) -> usize {
         let regained = now.saturating_duration_since(self.since).as_secs_f64() * rate.per_second;
         self.tokens = (self.tokens + regained).min(rate.burst);
         self.since = now;
-        let is_enough = self.tokens >= 1.0;
-        if is_enough {
-            self.tokens -= 1.0;
-        }
-        is_enough
+        let taken = wanted.min(self.tokens as usize);
+        self.tokens -= taken as f64;
+        taken
     }
 }

@@ -13,7 +13,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 /// The message of AWS KMS, which some tools match on.
-const EXCEEDED: &str =
+pub(super) const EXCEEDED: &str =
     "You have exceeded the rate at which you may call KMS. Reduce the frequency of your calls.";
 
 /// The maximum number of token buckets. An idle bucket is dropped, which is safe because it has refilled by
@@ -43,31 +43,37 @@ impl Rates {
     /// # Errors
     /// [`OperationError::Throttled`] if the account or the caller has exceeded its rate.
     pub(crate) fn count<A: Copy + Into<Action>>(&self, call: &Call<A>) -> Result<(), OperationError> {
-        let uses_keys = matches!(call.action.into(), Action::Kms(operation) if operation.uses_keys());
-        let (of_account, of_caller) = match uses_keys {
-            true => (self.limits.uses_per_account, self.limits.uses_per_caller),
-            false => (self.limits.others_per_account, self.limits.others_per_caller),
-        };
-        if (of_account, of_caller) == (None, None)
-            || matches!(call.context.caller, Caller::Operator(_))
-            || call.is_counted.swap(true, Ordering::Relaxed)
-        {
-            return Ok(());
-        }
-        let caller = || call.principal().arn().to_owned();
-        let account = || call.account().to_string();
-        // Check the caller first, so that a throttled caller does not consume the account's tokens.
-        let is_enough =
-            self.take((of_caller, uses_keys), caller) && self.take((of_account, uses_keys), account);
-        match is_enough {
+        match call.is_counted.swap(true, Ordering::Relaxed) || self.admit(call, 1) == 1 {
             true => Ok(()),
             false => Err(OperationError::Throttled(EXCEEDED.to_owned())),
         }
     }
 
-    fn take(&self, (per_second, uses_keys): (Option<u32>, bool), who: impl FnOnce() -> String) -> bool {
+    /// Counts `wanted` calls like `call`, and returns how many of them are within the rate limits.
+    pub(super) fn admit<A: Copy + Into<Action>>(&self, call: &Call<A>, wanted: usize) -> usize {
+        if matches!(call.context.caller, Caller::Operator(_)) {
+            return wanted;
+        }
+        let uses_keys = matches!(call.action.into(), Action::Kms(operation) if operation.uses_keys());
+        let (of_account, of_caller) = match uses_keys {
+            true => (self.limits.uses_per_account, self.limits.uses_per_caller),
+            false => (self.limits.others_per_account, self.limits.others_per_caller),
+        };
+        // Check the caller first, so that a throttled caller does not consume the account's tokens.
+        let wanted = self.take(wanted, (of_caller, uses_keys), || {
+            call.principal().arn().to_owned()
+        });
+        self.take(wanted, (of_account, uses_keys), || call.account().to_string())
+    }
+
+    fn take(
+        &self,
+        wanted: usize,
+        (per_second, uses_keys): (Option<u32>, bool),
+        who: impl FnOnce() -> String,
+    ) -> usize {
         let Some(per_second) = per_second.map(f64::from) else {
-            return true;
+            return wanted;
         };
         let rate = Rate {
             burst: per_second,
@@ -75,11 +81,9 @@ impl Rates {
         };
         let now = Instant::now();
         let full = || Arc::new(Mutex::new(Bucket::full(rate, now)));
-        let buckets = self.buckets.get_with((who(), uses_keys), full);
-        buckets
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .take(rate, now)
+        let bucket = self.buckets.get_with((who(), uses_keys), full);
+        let mut bucket = bucket.lock().unwrap_or_else(PoisonError::into_inner);
+        bucket.take_up_to(wanted, rate, now)
     }
 }
 
@@ -115,5 +119,26 @@ mod tests {
         assert!((2..5).contains(&admitted("orders", Operation::ListKeys)));
         let once = call_as("arn:aws:iam::444455556666:user/a", Operation::Encrypt);
         assert!((0..100).all(|_| rates.count(&once).is_ok()), "a call counts once");
+    }
+
+    #[test]
+    fn items_of_a_batch_consume_the_tokens_of_single_calls() {
+        let rates = Rates::new(Configured {
+            uses_per_account: Some(30),
+            uses_per_caller: Some(20),
+            others_per_account: None,
+            others_per_caller: None,
+        });
+        let call = |name: &str| {
+            call_as(
+                &format!("arn:aws:iam::111122223333:user/{name}"),
+                Operation::Encrypt,
+            )
+        };
+        assert_eq!(rates.admit(&call("runaway"), 15), 15);
+        // The buckets refill a little while the test runs.
+        assert!((5..10).contains(&rates.admit(&call("runaway"), 1_000)));
+        assert!((10..15).contains(&rates.admit(&call("orders"), 1_000)));
+        assert!((0..100).filter(|_| rates.count(&call("third")).is_ok()).count() < 5);
     }
 }

@@ -1,26 +1,15 @@
-//! Key lookup, encryption and decryption, shared by Encrypt, Decrypt, ReEncrypt and the data key operations.
-//!
-//! Symmetric keys produce this service's ciphertext format. RSA keys produce plain RSA-OAEP.
-//! The calls to custom key stores are boxed, so that they do not enlarge the future of every other call.
+//! Parameter checks and key lookup, shared by Encrypt, Decrypt, ReEncrypt and their batches.
 
+use super::loaded_key::{DecryptionKeyLookup, EncryptionKey};
 use crate::errors::OperationError;
-use crate::key_stores::hsm::HsmKey;
+use crate::service::Service;
 use crate::service::authorization::{AuthorizedKey, Authorizer};
-use crate::service::call::Call;
-use crate::service::usable_key::CheckedKey;
-use crate::service::validation::{ECHO_CHARS_MAX, KeyForms, blob_within, one_of, stop_if_dry_run};
-use crate::service::{Service, material_name};
-use kms_crypto::{CryptoError, KeyMaterial, MaterialName, SecretBytes, rsa_oaep, symmetric};
+use crate::service::validation::{ECHO_CHARS_MAX, KeyForms, blob_within, one_of};
+use kms_crypto::symmetric;
 use kms_domain::KmsError;
-use kms_domain::limits::CIPHERTEXT_BYTES_MAX;
-use kms_domain::model::key::KeyName;
-use kms_domain::multi_region::may_hold_more;
+use kms_domain::limits::{CIPHERTEXT_BYTES_MAX, PLAINTEXT_BYTES_MAX};
 use kms_domain::vocabulary::ids::KeyIdKind;
-use kms_domain::vocabulary::{
-    EncryptionAlgorithm, EncryptionContext, KeyId, KeyOrigin, KeyReference, KeyUsage, MaterialId, RegionName,
-};
-use std::sync::Arc;
-use tokio::time::Instant;
+use kms_domain::vocabulary::{EncryptionAlgorithm, EncryptionContext, KeyId, KeyReference, KeyUsage};
 
 const FOREIGN_CIPHERTEXT: &str = "The ciphertext refers to a customer master key that does not exist, does not exist in this \
                                   region, or you are not allowed to access.";
@@ -28,58 +17,11 @@ const FOREIGN_CIPHERTEXT: &str = "The ciphertext refers to a customer master key
 /// The only valid value in `DryRunModifiers`.
 const IGNORE_CIPHERTEXT: &str = "IGNORE_CIPHERTEXT";
 
-/// A new ciphertext and the key that encrypted it.
-pub(super) struct Encrypted {
-    pub(super) ciphertext: Vec<u8>,
-    pub(super) key: KeyName,
-    pub(super) key_arn: String,
-    /// Present only for symmetric keys.
-    pub(super) material_id: Option<MaterialId>,
-}
-
-/// An authorized, usable key and the means to use it. It may outlive the view that authorized it, because
-/// the service authorizes again if an operation takes too long.
-pub(super) struct EncryptionKey {
-    pub(super) key: KeyName,
-    pub(super) key_arn: String,
-    algorithm: EncryptionAlgorithm,
-    name: MaterialName,
-    holder: Holder,
-}
-
-/// Where a key's cryptographic operations run.
-enum Holder {
-    /// In this process.
-    Local(Arc<KeyMaterial>),
-    /// In an HSM.
-    Hsm(Box<HsmKey>),
-    /// The inner layer in this process, and the outer layer behind an XKS proxy.
-    External(Arc<KeyMaterial>, Box<CheckedKey>),
-}
-
-impl EncryptionKey {
-    /// The key in its HSMs, if it is an HSM key.
-    pub(super) fn in_hsm(&self) -> Option<&HsmKey> {
-        match &self.holder {
-            Holder::Hsm(key) => Some(key),
-            Holder::Local(_) | Holder::External(..) => None,
-        }
-    }
-
-    /// The id of the material in use. Responses include it only for symmetric keys.
-    pub(super) fn material_id(&self) -> Option<MaterialId> {
-        (self.algorithm == EncryptionAlgorithm::SymmetricDefault).then_some(self.name.material_id)
-    }
-}
-
-/// The key for a ciphertext, or `Err` if this region does not have the material that the ciphertext refers
-/// to.
-pub(super) type DecryptionKeyLookup = Result<EncryptionKey, Box<UnknownMaterial>>;
-
-/// A material id in a ciphertext that this region's copy of the authorized key does not have.
-pub(super) struct UnknownMaterial {
-    key: CheckedKey,
-    id: MaterialId,
+/// The request parameters that select how a plaintext is encrypted.
+pub(super) struct EncryptionTarget<'a> {
+    pub(super) key_id: &'a str,
+    pub(super) algorithm: EncryptionAlgorithm,
+    pub(super) context: &'a EncryptionContext,
 }
 
 /// A ciphertext and the request parameters needed to decrypt it.
@@ -115,6 +57,11 @@ pub(super) fn algorithm(
     Ok(algorithm)
 }
 
+/// Checks the length of `Plaintext`.
+pub(super) fn plaintext_parameter(plaintext: &[u8]) -> Result<(), KmsError> {
+    blob_within("plaintext", plaintext, 1, PLAINTEXT_BYTES_MAX)
+}
+
 /// Checks that `CiphertextBlob` is present and has a valid length.
 pub(super) fn ciphertext_parameter(blob: Option<&[u8]>) -> Result<&[u8], KmsError> {
     let Some(blob) = blob else {
@@ -129,107 +76,22 @@ pub(super) fn ciphertext_parameter(blob: Option<&[u8]>) -> Result<&[u8], KmsErro
 }
 
 impl Service {
-    /// Loads the current material of a key that has been checked for use with `algorithm`.
-    pub(super) fn encryption_key(
+    /// Authorizes and loads the key in the request's `KeyId`, for encryption.
+    pub(super) fn target_key(
         &self,
-        key: CheckedKey,
-        algorithm: EncryptionAlgorithm,
+        authorizer: &Authorizer<'_>,
+        target: &EncryptionTarget<'_>,
     ) -> Result<EncryptionKey, OperationError> {
-        if key.row().origin == KeyOrigin::AwsCloudHsm {
-            self.key_stores.hsm.check_may_encrypt(&key)?;
-        }
-        let unavailable = |key: &CheckedKey| KmsError::KeyUnavailable(key.arn().clone());
-        let current = key.row().current_material.ok_or_else(|| unavailable(&key))?;
-        self.load_key(key, algorithm, current)?
-            .map_err(|unknown| unavailable(&unknown.key).into())
-    }
-
-    /// Loads one material of a key. The key's origin decides where it is used, never the ciphertext.
-    fn load_key(
-        &self,
-        key: CheckedKey,
-        algorithm: EncryptionAlgorithm,
-        id: MaterialId,
-    ) -> Result<DecryptionKeyLookup, OperationError> {
-        let origin = key.row().origin;
-        let found = match origin {
-            KeyOrigin::AwsCloudHsm => match key.state().material(&key.name(), &id) {
-                Some(row) => Some((
-                    material_name(row),
-                    Holder::Hsm(Box::new(self.key_stores.hsm.key(&key, row)?)),
-                )),
-                None => None,
-            },
-            _ => (self.material(&key, &id)?)
-                .map(|(row, material)| (material_name(row), Holder::Local(material))),
-        };
-        let Some((name, holder)) = found else {
-            return Ok(Err(Box::new(UnknownMaterial { key, id })));
-        };
-        Ok(Ok(EncryptionKey {
-            key: key.name(),
-            key_arn: key.arn().to_string(),
-            algorithm,
-            name,
-            holder: match (origin, holder) {
-                (KeyOrigin::ExternalKeyStore, Holder::Local(inner)) => Holder::External(inner, Box::new(key)),
-                (_, holder) => holder,
-            },
-        }))
-    }
-
-    /// Encrypts `plaintext`. A dry run checks its length, but never reaches a custom key store.
-    pub(super) async fn encrypt_bytes(
-        &self,
-        call: &Call,
-        key: &EncryptionKey,
-        context: &EncryptionContext,
-        plaintext: &[u8],
-        dry_run: Option<bool>,
-    ) -> Result<Encrypted, OperationError> {
-        let ciphertext = match &key.holder {
-            Holder::Local(material) => {
-                let ciphertext = self.encrypt_locally(key, material, context, plaintext)?;
-                stop_if_dry_run(dry_run)?;
-                ciphertext
-            }
-            Holder::Hsm(in_hsm) => {
-                stop_if_dry_run(dry_run)?;
-                Box::pin(self.key_stores.hsm.encrypt(in_hsm, context, plaintext)).await?
-            }
-            Holder::External(material, checked) => {
-                stop_if_dry_run(dry_run)?;
-                let inner = self.encrypt_locally(key, material, context, plaintext)?;
-                let proxies = &self.key_stores.external;
-                Box::pin(proxies.encrypt(call, checked, &key.name, context, &inner)).await?
-            }
-        };
-        Ok(Encrypted {
-            ciphertext,
-            key: key.key,
-            key_arn: key.key_arn.clone(),
-            material_id: key.material_id(),
-        })
-    }
-
-    /// Encrypts in this process. This runs inline, because the RSA public key operation is fast.
-    fn encrypt_locally(
-        &self,
-        key: &EncryptionKey,
-        material: &KeyMaterial,
-        context: &EncryptionContext,
-        plaintext: &[u8],
-    ) -> Result<Vec<u8>, OperationError> {
-        match material {
-            KeyMaterial::Symmetric(symmetric) => Ok(self
-                .keyring
-                .with_rng(|rng| symmetric::encrypt(symmetric, &key.name, context, plaintext, rng))?),
-            rsa => rsa_oaep::encrypt(rsa, key.algorithm, plaintext).map_err(|e| oaep_error(key, rsa, e)),
-        }
+        let key = authorizer
+            .with_encryption_context(target.context)
+            .usable_key(target.key_id, target.algorithm)?;
+        self.encryption_key(key, target.algorithm, target.context)
     }
 
     /// Finds and authorizes the key that decrypts a ciphertext. Errors take precedence in this order:
     /// parsing, authorization, IncorrectKeyException, key state.
+    ///
+    /// The items of a batch share the result, so it must depend on nothing of the ciphertext but its header.
     pub(super) fn decryption_key(
         &self,
         authorizer: &Authorizer<'_>,
@@ -274,38 +136,7 @@ impl Service {
         }
         let key = key.into_usable_with(request.algorithm)?;
         let header = header.ok_or(KmsError::InvalidCiphertext)?;
-        self.load_key(key, request.algorithm, header.material_id)
-    }
-
-    /// Returns the key from `lookup`, or the error for missing material. The ciphertext is invalid only if no
-    /// other region has the material either. If another region has it or does not respond, the error is
-    /// KeyUnavailableException, so that the caller retries.
-    pub(super) async fn require_material(
-        &self,
-        call: &Call,
-        lookup: DecryptionKeyLookup,
-    ) -> Result<EncryptionKey, OperationError> {
-        let UnknownMaterial { key, id } = match lookup {
-            Ok(found) => return Ok(found),
-            Err(unknown) => *unknown,
-        };
-        let others: Vec<RegionName> = may_hold_more(key.state(), key.row())
-            .into_iter()
-            .cloned()
-            .collect();
-        // Wait at most half of the remaining time, so that the caller receives the error before its deadline.
-        let max_wait = call.deadline.saturating_duration_since(Instant::now()) / 2;
-        // Box this rarely used future, which would otherwise enlarge the future of every decryption.
-        match others.is_empty()
-            || Box::pin(
-                self.replication
-                    .all_lack_material(&others, &key.name(), &id, max_wait),
-            )
-            .await
-        {
-            true => Err(KmsError::InvalidCiphertext.into()),
-            false => Err(KmsError::KeyUnavailable(key.arn().clone()).into()),
-        }
+        self.load_key(key, request.algorithm, request.context, header.material_id)
     }
 
     /// An RSA ciphertext does not identify its key, so the request must.
@@ -323,55 +154,7 @@ impl Service {
         };
         let key = authorizer.key(request.key_member, text, KeyForms::Any)?;
         let key = key.into_usable_with(request.algorithm)?;
-        self.encryption_key(key, request.algorithm)
-    }
-
-    /// Decrypts the ciphertext. Every cryptographic failure becomes the same InvalidCiphertextException, except
-    /// those that the XKS specification assigns another error.
-    pub(super) async fn decrypt_bytes(
-        &self,
-        call: &Call,
-        key: &EncryptionKey,
-        request: &DecryptionInput<'_>,
-    ) -> Result<SecretBytes, OperationError> {
-        let (context, ciphertext) = (request.context, request.ciphertext);
-        let material = match &key.holder {
-            Holder::Local(material) => material,
-            Holder::Hsm(in_hsm) => return Box::pin(in_hsm.decrypt(context, ciphertext)).await,
-            Holder::External(material, checked) => {
-                let proxies = &self.key_stores.external;
-                let inner = Box::pin(proxies.decrypt(call, checked, &key.name, context, ciphertext)).await?;
-                return (material.as_symmetric())
-                    .and_then(|material| symmetric::decrypt(material, &key.name, context, &inner).ok())
-                    .ok_or_else(|| proxies.invalid_inner_ciphertext(checked));
-            }
-        };
-        let decrypted = match &**material {
-            KeyMaterial::Symmetric(symmetric) => {
-                symmetric::decrypt(symmetric, &key.name, context, ciphertext)
-            }
-            _ => {
-                let (algorithm, ciphertext) = (key.algorithm, ciphertext.to_vec());
-                self.private_operation(call, material, move |rsa| {
-                    rsa_oaep::decrypt(rsa, algorithm, &ciphertext)
-                })
-                .await?
-            }
-        };
-        decrypted.map_err(|_: CryptoError| KmsError::InvalidCiphertext.into())
-    }
-}
-
-/// Converts an RSA-OAEP error. As in AWS KMS, the message for an oversized plaintext gives the limit.
-fn oaep_error(key: &EncryptionKey, material: &KeyMaterial, error: CryptoError) -> OperationError {
-    match error {
-        CryptoError::OaepPlaintextLength { max_bytes } => KmsError::Validation(format!(
-            "Algorithm {} and key spec {} cannot encrypt data larger than {max_bytes} bytes.",
-            key.algorithm,
-            material.spec()
-        ))
-        .into(),
-        other => other.into(),
+        self.encryption_key(key, request.algorithm, request.context)
     }
 }
 

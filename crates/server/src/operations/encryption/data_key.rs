@@ -1,14 +1,15 @@
 //! Code shared by the GenerateDataKey and GenerateDataKeyPair operations. A data key is encrypted under a KMS
 //! key and returned to the caller. It is never stored.
 
-use super::cipher::{Encrypted, EncryptionKey};
+use super::cipher::EncryptionTarget;
+use super::loaded_key::EncryptionKey;
 use crate::errors::OperationError;
 use crate::service::Service;
 use crate::service::authorization::Authorizer;
 use crate::service::call::Call;
 use crate::service::validation::{constraint, number_within, stop_if_dry_run};
 use kms_crypto::SecretBytes;
-use kms_crypto::data_key::{NumberOfBytes, generate_data_key};
+use kms_crypto::data_key::NumberOfBytes;
 use kms_domain::KmsError;
 use kms_domain::limits::RANDOM_BYTES_MAX;
 use kms_domain::vocabulary::{EncryptionAlgorithm, EncryptionContext};
@@ -18,6 +19,23 @@ pub(super) struct DataKeyTarget<'a> {
     pub(super) key_id: &'a str,
     pub(super) context: &'a EncryptionContext,
     pub(super) dry_run: Option<bool>,
+}
+
+/// An encrypted data key or private key, and the KMS key that encrypted it.
+pub(super) struct Encrypted {
+    pub(super) ciphertext: Vec<u8>,
+    pub(super) key_arn: String,
+    pub(super) material_id: String,
+}
+
+impl Encrypted {
+    pub(super) fn new(ciphertext: Vec<u8>, key: EncryptionKey) -> Self {
+        Self {
+            ciphertext,
+            material_id: key.material_id().unwrap_or_default(),
+            key_arn: key.key_arn,
+        }
+    }
 }
 
 /// Determines the data key length from `NumberOfBytes` or `KeySpec`. Exactly one must be given.
@@ -47,7 +65,7 @@ pub(super) fn number_of_random_bytes(number: i32) -> Result<NumberOfBytes, KmsEr
 }
 
 impl Service {
-    /// Generates a data key and returns it with its ciphertext. The data key of an HSM key comes from the HSM.
+    /// Generates a data key and returns it with its ciphertext.
     pub(super) async fn data_key(
         &self,
         call: &Call,
@@ -57,20 +75,11 @@ impl Service {
         let generated = self.read_then_run(
             call,
             |authorizer| self.data_key_encryption_key(authorizer, target),
-            |key| async move {
-                let data_key = match key.in_hsm() {
-                    Some(in_hsm) => Box::pin(in_hsm.generate_data_key(length.get())).await?,
-                    None => self.keyring.with_rng(|rng| generate_data_key(length, rng)),
-                };
-                let encrypted = self
-                    .encrypt_bytes(call, &key, target.context, data_key.expose(), None)
-                    .await?;
-                Ok((data_key, encrypted))
-            },
+            |key| async move { Ok((self.encrypt_new_data_key(call, &key, length).await?, key)) },
         );
-        let (data_key, encrypted) = generated.await?;
-        self.record_key_use(call, encrypted.key);
-        Ok((data_key, encrypted))
+        let ((data_key, ciphertext), key) = generated.await?;
+        self.record_key_use(call, key.key);
+        Ok((data_key, Encrypted::new(ciphertext, key)))
     }
 
     /// Authorizes and loads the KMS key that encrypts a data key. A dry run stops here.
@@ -79,11 +88,12 @@ impl Service {
         authorizer: &Authorizer<'_>,
         target: &DataKeyTarget<'_>,
     ) -> Result<EncryptionKey, OperationError> {
-        let algorithm = EncryptionAlgorithm::SymmetricDefault;
-        let key = authorizer
-            .with_encryption_context(target.context)
-            .usable_key(target.key_id, algorithm)?;
-        let key = self.encryption_key(key, algorithm)?;
+        let symmetric = EncryptionTarget {
+            key_id: target.key_id,
+            algorithm: EncryptionAlgorithm::SymmetricDefault,
+            context: target.context,
+        };
+        let key = self.target_key(authorizer, &symmetric)?;
         stop_if_dry_run(target.dry_run)?;
         Ok(key)
     }

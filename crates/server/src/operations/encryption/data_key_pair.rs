@@ -1,8 +1,7 @@
 //! Code shared by both GenerateDataKeyPair operations. The private key is encrypted under a KMS key and is
 //! never stored.
 
-use super::cipher::Encrypted;
-use super::data_key::DataKeyTarget;
+use super::data_key::{DataKeyTarget, Encrypted};
 use crate::errors::OperationError;
 use crate::service::Service;
 use crate::service::call::Call;
@@ -40,14 +39,11 @@ impl Service {
         let encrypted = self.read_then_run(
             call,
             |authorizer| self.data_key_encryption_key(authorizer, target),
-            |key| async move {
-                self.encrypt_bytes(call, &key, target.context, private_key, None)
-                    .await
-            },
+            |key| async move { Ok((self.encrypt_bytes(call, &key, private_key, None).await?, key)) },
         );
-        let encrypted = encrypted.await?;
-        self.record_key_use(call, encrypted.key);
-        Ok((pair, encrypted))
+        let (ciphertext, key) = encrypted.await?;
+        self.record_key_use(call, key.key);
+        Ok((pair, Encrypted::new(ciphertext, key)))
     }
 
     async fn generate_pair(&self, call: &Call, spec: DataKeyPairSpec) -> Result<DataKeyPair, OperationError> {

@@ -49,7 +49,7 @@ impl Service {
                 let input = &input;
                 async move {
                     let key = self.require_material(call, lookup).await?;
-                    let plaintext = self.decrypt_bytes(call, &key, input).await?;
+                    let plaintext = self.decrypt_bytes(call, &key, input.ciphertext).await?;
                     stop_if_dry_run(request.dry_run)?;
                     Ok((key, plaintext))
                 }
@@ -58,9 +58,9 @@ impl Service {
         let (key, plaintext) = decrypted.await?;
         self.record_key_use(call, key.key);
         Ok(v1::DecryptResponse {
-            key_material_id: key.material_id().map(|id| id.to_string()),
+            key_material_id: key.material_id(),
             key_id: key.key_arn,
-            plaintext: plaintext.expose().to_vec(),
+            plaintext: plaintext.into_vec(),
             encryption_algorithm: algorithm.to_string(),
             ciphertext_for_recipient: None,
         })

@@ -1,12 +1,11 @@
 //! The Encrypt operation.
 
-use super::cipher::algorithm;
+use super::cipher::{EncryptionTarget, algorithm, plaintext_parameter};
 use crate::errors::OperationError;
-use crate::service::validation::{blob_within, grant_tokens, new_encryption_context};
+use crate::service::validation::{grant_tokens, new_encryption_context};
 use crate::service::{Call, Service};
-use kms_domain::limits::PLAINTEXT_BYTES_MAX;
+use kms_crypto::SecretBytes;
 use kms_proto::kms::v1;
-use zeroize::Zeroizing;
 
 impl Service {
     /// Encrypts 1 to 4,096 bytes under the key's current material.
@@ -15,8 +14,8 @@ impl Service {
         call: &Call,
         request: v1::EncryptRequest,
     ) -> Result<v1::EncryptResponse, OperationError> {
-        let plaintext = Zeroizing::new(request.plaintext);
-        blob_within("plaintext", &plaintext, 1, PLAINTEXT_BYTES_MAX)?;
+        let plaintext = SecretBytes::from_vec(request.plaintext);
+        plaintext_parameter(plaintext.expose())?;
         grant_tokens(&request.grant_tokens)?;
         let context = new_encryption_context(request.encryption_context)?;
         let algorithm = algorithm(
@@ -24,22 +23,22 @@ impl Service {
             request.encryption_algorithm.as_deref(),
             &context,
         )?;
-        let (context, plaintext, dry_run) = (&context, plaintext.as_slice(), request.dry_run);
+        let target = EncryptionTarget {
+            key_id: &request.key_id,
+            algorithm,
+            context: &context,
+        };
+        let (plaintext, dry_run) = (plaintext.expose(), request.dry_run);
         let encrypted = self.read_then_run(
             call,
-            |authorizer| {
-                let key = authorizer
-                    .with_encryption_context(context)
-                    .usable_key(&request.key_id, algorithm)?;
-                self.encryption_key(key, algorithm)
-            },
-            |key| async move { self.encrypt_bytes(call, &key, context, plaintext, dry_run).await },
+            |authorizer| self.target_key(authorizer, &target),
+            |key| async move { Ok((self.encrypt_bytes(call, &key, plaintext, dry_run).await?, key)) },
         );
-        let encrypted = encrypted.await?;
-        self.record_key_use(call, encrypted.key);
+        let (ciphertext_blob, key) = encrypted.await?;
+        self.record_key_use(call, key.key);
         Ok(v1::EncryptResponse {
-            ciphertext_blob: encrypted.ciphertext,
-            key_id: encrypted.key_arn,
+            ciphertext_blob,
+            key_id: key.key_arn,
             encryption_algorithm: algorithm.to_string(),
         })
     }

@@ -25,10 +25,10 @@ impl Service {
         let (data_key, encrypted) = self.data_key(call, &target, length).await?;
         Ok(v1::GenerateDataKeyResponse {
             ciphertext_blob: encrypted.ciphertext,
-            plaintext: data_key.expose().to_vec(),
+            plaintext: data_key.into_vec(),
             key_id: encrypted.key_arn,
             ciphertext_for_recipient: None,
-            key_material_id: encrypted.material_id.map(|id| id.to_string()).unwrap_or_default(),
+            key_material_id: encrypted.material_id,
         })
     }
 }

@@ -31,7 +31,7 @@ impl Service {
             key_id: encrypted.key_arn,
             key_pair_spec: spec.to_string(),
             ciphertext_for_recipient: None,
-            key_material_id: encrypted.material_id.map(|id| id.to_string()).unwrap_or_default(),
+            key_material_id: encrypted.material_id,
         })
     }
 }

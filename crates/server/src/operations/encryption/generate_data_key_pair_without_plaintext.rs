@@ -28,7 +28,7 @@ impl Service {
             public_key: pair.public_key_der,
             key_id: encrypted.key_arn,
             key_pair_spec: spec.to_string(),
-            key_material_id: encrypted.material_id.map(|id| id.to_string()).unwrap_or_default(),
+            key_material_id: encrypted.material_id,
         })
     }
 }

@@ -25,7 +25,7 @@ impl Service {
         Ok(v1::GenerateDataKeyWithoutPlaintextResponse {
             ciphertext_blob: encrypted.ciphertext,
             key_id: encrypted.key_arn,
-            key_material_id: encrypted.material_id.map(|id| id.to_string()).unwrap_or_default(),
+            key_material_id: encrypted.material_id,
         })
     }
 }

@@ -1,8 +1,10 @@
 //! The ReEncrypt operation.
 
 use super::cipher::{
-    DecryptionInput, algorithm, ciphertext_parameter, ignores_ciphertext, key_of_ciphertext, named_key,
+    DecryptionInput, EncryptionTarget, algorithm, ciphertext_parameter, ignores_ciphertext,
+    key_of_ciphertext, named_key,
 };
+use super::loaded_key::{DecryptionKeyLookup, EncryptionKey};
 use crate::errors::OperationError;
 use crate::service::authorization::Authorizer;
 use crate::service::validation::{KeyForms, encryption_context, grant_tokens, new_encryption_context};
@@ -69,61 +71,66 @@ impl Service {
             key_member: "sourceKeyId",
             key_id: request.source_key_id.as_deref(),
         };
+        let target = EncryptionTarget {
+            key_id: &request.destination_key_id,
+            algorithm: to,
+            context: &destination_context,
+        };
+        let (ciphertext, dry_run) = (input.ciphertext, request.dry_run);
         let re_encrypted = self.read_then_run(
             call,
-            |authorizer| {
-                let (member, id) = ("destinationKeyId", &request.destination_key_id);
-                let source = match input.key_id {
-                    Some(named) => named.parse().ok(),
-                    None => key_of_ciphertext(authorizer, input.ciphertext),
-                };
-                let is_same = source
-                    .zip(id.parse().ok())
-                    .is_some_and(|(from, to)| authorizer.is_same_key(&from, &to));
-                let (of_source, of_destination) = (parameters(from, is_same), parameters(to, is_same));
-                let destination = authorizer
-                    .for_action(Action::ReEncryptTo)
-                    .with_parameters(&of_destination)
-                    .with_encryption_context(&destination_context)
-                    .key(member, id, KeyForms::Any)?;
-                let source_authorizer = authorizer
-                    .for_action(Action::ReEncryptFrom)
-                    .with_parameters(&of_source);
-                let source_key = self.decryption_key(&source_authorizer, &input)?;
-                let destination = destination.into_usable_with(to)?;
-                Ok((source_key, self.encryption_key(destination, to)?))
-            },
-            |(source_key, destination_key)| {
-                let (input, context) = (&input, &destination_context);
-                async move {
-                    let source_key = self.require_material(call, source_key).await?;
-                    let plaintext = self.decrypt_bytes(call, &source_key, input).await?;
-                    let encrypted = self
-                        .encrypt_bytes(
-                            call,
-                            &destination_key,
-                            context,
-                            plaintext.expose(),
-                            request.dry_run,
-                        )
-                        .await?;
-                    Ok((source_key, encrypted))
-                }
+            |authorizer| self.re_encryption_keys(authorizer, &input, &target),
+            |(source, destination)| async move {
+                let source = self.require_material(call, source).await?;
+                let plaintext = self.decrypt_bytes(call, &source, ciphertext).await?;
+                let encrypted = self.encrypt_bytes(call, &destination, plaintext.expose(), dry_run);
+                let encrypted = encrypted.await?;
+                Ok((encrypted, source, destination))
             },
         );
-        let (decrypted, encrypted) = re_encrypted.await?;
-        for key in [decrypted.key, encrypted.key] {
+        let (ciphertext_blob, source, destination) = re_encrypted.await?;
+        for key in [source.key, destination.key] {
             self.record_key_use(call, key);
         }
         Ok(v1::ReEncryptResponse {
-            source_key_material_id: decrypted.material_id().map(|id| id.to_string()),
-            destination_key_material_id: encrypted.material_id.map(|id| id.to_string()),
-            ciphertext_blob: encrypted.ciphertext,
-            source_key_id: decrypted.key_arn,
-            key_id: encrypted.key_arn,
+            ciphertext_blob,
+            source_key_material_id: source.material_id(),
+            destination_key_material_id: destination.material_id(),
+            source_key_id: source.key_arn,
+            key_id: destination.key_arn,
             source_encryption_algorithm: from.to_string(),
             destination_encryption_algorithm: to.to_string(),
         })
+    }
+
+    /// Authorizes and loads the source key and the destination key.
+    pub(super) fn re_encryption_keys(
+        &self,
+        authorizer: &Authorizer<'_>,
+        input: &DecryptionInput<'_>,
+        target: &EncryptionTarget<'_>,
+    ) -> Result<(DecryptionKeyLookup, EncryptionKey), OperationError> {
+        let source = match input.key_id {
+            Some(named) => named.parse().ok(),
+            None => key_of_ciphertext(authorizer, input.ciphertext),
+        };
+        let is_same = source
+            .zip(target.key_id.parse().ok())
+            .is_some_and(|(from, to)| authorizer.is_same_key(&from, &to));
+        let of_source = parameters(input.algorithm, is_same);
+        let of_destination = parameters(target.algorithm, is_same);
+        let destination = authorizer
+            .for_action(Action::ReEncryptTo)
+            .with_parameters(&of_destination)
+            .with_encryption_context(target.context)
+            .key("destinationKeyId", target.key_id, KeyForms::Any)?;
+        let source_authorizer = authorizer
+            .for_action(Action::ReEncryptFrom)
+            .with_parameters(&of_source);
+        let source = self.decryption_key(&source_authorizer, input)?;
+        let destination = destination.into_usable_with(target.algorithm)?;
+        let destination = self.encryption_key(destination, target.algorithm, target.context)?;
+        Ok((source, destination))
     }
 }
 

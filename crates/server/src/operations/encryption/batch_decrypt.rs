@@ -1,0 +1,108 @@
+//! The BatchDecrypt operation.
+
+use super::batch::{BatchRequest, Item, Pairs, Subject, Work, check_key_id, only_context, own_or_shared};
+use super::cipher::{DecryptionInput, algorithm, ciphertext_parameter};
+use crate::audit::AuditPayload;
+use crate::errors::OperationError;
+use crate::service::authorization::Authorizer;
+use crate::service::batch::Decoded;
+use crate::service::validation::{encryption_context, grant_tokens, reject_recipient};
+use crate::service::{Call, Service};
+use kms_domain::vocabulary::{EncryptionAlgorithm, EncryptionContext};
+use kms_domain::{KmsError, Operation};
+use kms_proto::kms::v1;
+
+impl Service {
+    /// Runs Decrypt for each item.
+    pub(crate) async fn batch_decrypt(
+        &self,
+        call: Result<Call, OperationError>,
+        request: Result<Decoded<v1::BatchDecryptRequest>, OperationError>,
+    ) -> Result<v1::BatchDecryptResponse, OperationError> {
+        let batch = self
+            .run_batch(("BatchDecrypt", Operation::Decrypt), call, request)
+            .await?;
+        let results = batch.items.into_iter().map(|item| v1::BatchDecryptResult {
+            plaintext: item.plaintext,
+            key_id: item.source_key_arn,
+            error_code: item.error_code,
+            error_message: item.error_message,
+        });
+        Ok(v1::BatchDecryptResponse {
+            results: results.collect(),
+        })
+    }
+}
+
+impl BatchRequest for v1::BatchDecryptRequest {
+    fn take_items(&mut self) -> Vec<Item> {
+        let items = std::mem::take(&mut self.items).into_iter();
+        items
+            .map(|item| Item::from_ciphertext(item.ciphertext_blob, item.encryption_context, Pairs::new()))
+            .collect()
+    }
+
+    fn check_shared(&self) -> Result<(), KmsError> {
+        reject_recipient(self.recipient.as_ref())?;
+        grant_tokens(&self.grant_tokens)?;
+        check_key_id("keyId", self.key_id.as_deref())
+    }
+
+    fn check_data(&self, ciphertext: &[u8]) -> Result<(), KmsError> {
+        ciphertext_parameter(Some(ciphertext)).map(drop)
+    }
+
+    fn check_subject(&self, subject: &Subject) -> Result<(), KmsError> {
+        parameters(self, subject).map(drop)
+    }
+
+    fn decide(
+        &self,
+        service: &Service,
+        authorizer: &Authorizer<'_>,
+        subject: &Subject,
+        ciphertext: &[u8],
+    ) -> Result<Work, OperationError> {
+        let (context, algorithm) = parameters(self, subject)?;
+        let input = DecryptionInput {
+            ciphertext,
+            algorithm,
+            context: &context,
+            key_member: "keyId",
+            key_id: self.key_id.as_deref(),
+        };
+        Ok(Work::Decrypt(
+            service.decryption_key(authorizer, &input)?,
+            self.dry_run,
+        ))
+    }
+
+    fn single_request(&self, subject: &Subject) -> Box<dyn AuditPayload + Send + Sync> {
+        Box::new(v1::DecryptRequest {
+            key_id: self.key_id.clone(),
+            encryption_context: own_or_shared(&subject.source_context, &self.encryption_context),
+            encryption_algorithm: self.encryption_algorithm.clone(),
+            dry_run: self.dry_run,
+            ..Default::default()
+        })
+    }
+}
+
+/// Validates a group's encryption context and algorithm.
+fn parameters(
+    request: &v1::BatchDecryptRequest,
+    subject: &Subject,
+) -> Result<(EncryptionContext, EncryptionAlgorithm), KmsError> {
+    let pairs = only_context(
+        "EncryptionContext",
+        &subject.source_context,
+        &request.encryption_context,
+    )?;
+    let context = encryption_context(pairs)?;
+    let algorithm = algorithm(
+        "encryptionAlgorithm",
+        request.encryption_algorithm.as_deref(),
+        &context,
+    )?;
+    Ok((context, algorithm))
+}

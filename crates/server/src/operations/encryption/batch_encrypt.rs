@@ -1,0 +1,105 @@
+//! The BatchEncrypt operation.
+
+use super::batch::{BatchRequest, Item, Subject, Work, check_key_id, only_context, own_or_shared};
+use super::cipher::{EncryptionTarget, algorithm, plaintext_parameter};
+use crate::audit::AuditPayload;
+use crate::errors::OperationError;
+use crate::service::authorization::Authorizer;
+use crate::service::batch::Decoded;
+use crate::service::validation::{grant_tokens, new_encryption_context};
+use crate::service::{Call, Service};
+use kms_domain::vocabulary::{EncryptionAlgorithm, EncryptionContext};
+use kms_domain::{KmsError, Operation};
+use kms_proto::kms::v1;
+
+impl Service {
+    /// Runs Encrypt for each item.
+    pub(crate) async fn batch_encrypt(
+        &self,
+        call: Result<Call, OperationError>,
+        request: Result<Decoded<v1::BatchEncryptRequest>, OperationError>,
+    ) -> Result<v1::BatchEncryptResponse, OperationError> {
+        let batch = self
+            .run_batch(("BatchEncrypt", Operation::Encrypt), call, request)
+            .await?;
+        let results = batch.items.into_iter().map(|item| v1::BatchEncryptResult {
+            ciphertext_blob: item.ciphertext_blob,
+            error_code: item.error_code,
+            error_message: item.error_message,
+        });
+        Ok(v1::BatchEncryptResponse {
+            results: results.collect(),
+            key_id: batch.key_arn,
+        })
+    }
+}
+
+impl BatchRequest for v1::BatchEncryptRequest {
+    fn take_items(&mut self) -> Vec<Item> {
+        let items = std::mem::take(&mut self.items).into_iter();
+        items
+            .map(|item| Item::from_plaintext(item.plaintext, item.encryption_context))
+            .collect()
+    }
+
+    fn check_shared(&self) -> Result<(), KmsError> {
+        grant_tokens(&self.grant_tokens)?;
+        check_key_id("keyId", Some(&self.key_id))
+    }
+
+    fn check_data(&self, plaintext: &[u8]) -> Result<(), KmsError> {
+        plaintext_parameter(plaintext)
+    }
+
+    fn check_subject(&self, subject: &Subject) -> Result<(), KmsError> {
+        parameters(self, subject).map(drop)
+    }
+
+    fn decide(
+        &self,
+        service: &Service,
+        authorizer: &Authorizer<'_>,
+        subject: &Subject,
+        _: &[u8],
+    ) -> Result<Work, OperationError> {
+        let (context, algorithm) = parameters(self, subject)?;
+        let target = EncryptionTarget {
+            key_id: &self.key_id,
+            algorithm,
+            context: &context,
+        };
+        Ok(Work::Encrypt(
+            service.target_key(authorizer, &target)?,
+            self.dry_run,
+        ))
+    }
+
+    fn single_request(&self, subject: &Subject) -> Box<dyn AuditPayload + Send + Sync> {
+        Box::new(v1::EncryptRequest {
+            key_id: self.key_id.clone(),
+            encryption_context: own_or_shared(&subject.destination_context, &self.encryption_context),
+            encryption_algorithm: self.encryption_algorithm.clone(),
+            dry_run: self.dry_run,
+            ..Default::default()
+        })
+    }
+}
+
+/// Validates a group's encryption context and algorithm.
+fn parameters(
+    request: &v1::BatchEncryptRequest,
+    subject: &Subject,
+) -> Result<(EncryptionContext, EncryptionAlgorithm), KmsError> {
+    let pairs = only_context(
+        "EncryptionContext",
+        &subject.destination_context,
+        &request.encryption_context,
+    )?;
+    let context = new_encryption_context(pairs)?;
+    let algorithm = algorithm(
+        "encryptionAlgorithm",
+        request.encryption_algorithm.as_deref(),
+        &context,
+    )?;
+    Ok((context, algorithm))
+}
