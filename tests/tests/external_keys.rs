@@ -1,6 +1,7 @@
 //! Keys in external key stores, against a proxy that misbehaves and against another Concord cluster.
 
 mod altered_responses;
+mod batches;
 mod calls;
 mod failures;
 mod isolation;

@@ -1,5 +1,6 @@
 //! HSM key stores, with two SoftHSM tokens behind a PKCS#11 module that misbehaves on demand.
 
+mod batches;
 mod connecting;
 mod copies;
 mod faults;

@@ -12,6 +12,7 @@ mod key_types;
 use crate::support::canaries::{Canaries, pem_bytes};
 use crate::support::{CALL, any_kms, create_key, encrypt, replicate};
 use kms_proto::kms::v1::*;
+use kms_tests::client::Kms;
 use kms_tests::cluster::{Cluster, Endpoint};
 use kms_tests::ledger::{decrypt, within};
 use kms_tests::summary::figure;
@@ -105,6 +106,41 @@ fn metrics_of(cluster: &Cluster) -> anyhow::Result<Vec<(String, Vec<u8>)>> {
     Ok(all)
 }
 
+/// Sends batches with items that succeed, items that fail, and items whose batch fails as a whole.
+async fn generate_batch_canaries(kms: &mut Kms, key: &str, canaries: &mut Canaries) -> anyhow::Result<()> {
+    let plaintext = format!("canary-item-{}", uuid::Uuid::new_v4()).into_bytes();
+    canaries.add("the plaintext of an item", &plaintext);
+    let items = [plaintext.clone(), plaintext.repeat(100)].map(|plaintext| BatchEncryptItem {
+        plaintext,
+        ..Default::default()
+    });
+    for key_id in [key, "alias/none", ""] {
+        let request = BatchEncryptRequest {
+            key_id: key_id.to_owned(),
+            items: items.to_vec(),
+            ..Default::default()
+        };
+        let response = kms.batch_encrypt(within(request, CALL)).await;
+        assert_eq!(response.is_err(), key_id.is_empty());
+    }
+    let request = BatchGenerateDataKeyRequest {
+        key_id: key.to_owned(),
+        number_of_bytes: Some(33),
+        items: vec![BatchGenerateDataKeyItem::default(); 3],
+        ..Default::default()
+    };
+    for result in kms
+        .batch_generate_data_key(within(request, CALL))
+        .await?
+        .into_inner()
+        .results
+    {
+        canaries.add("a data key of a batch", result.plaintext());
+        assert_eq!(decrypt(kms, result.ciphertext_blob()).await?, result.plaintext());
+    }
+    Ok(())
+}
+
 async fn generate_canaries(cluster: &Cluster, canaries: &mut Canaries) -> anyhow::Result<()> {
     let mut kms = any_kms(cluster, REGION)?;
     let key = create_key(&mut kms, true).await?;
@@ -133,6 +169,7 @@ async fn generate_canaries(cluster: &Cluster, canaries: &mut Canaries) -> anyhow
         };
         assert!(kms.encrypt(within(request, CALL)).await.is_err());
     }
+    generate_batch_canaries(&mut kms, &key, canaries).await?;
     for _ in 0..20 {
         let request = GenerateDataKeyRequest {
             key_id: key.clone(),

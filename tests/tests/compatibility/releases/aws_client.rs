@@ -29,6 +29,14 @@ impl AwsClient {
         })
     }
 
+    /// Signs for another region than the one that receives the requests.
+    pub(crate) fn signing_for(self, region: &str) -> Self {
+        Self {
+            region: region.to_owned(),
+            ..self
+        }
+    }
+
     pub(super) fn region(&self) -> &str {
         &self.region
     }
@@ -49,12 +57,29 @@ impl AwsClient {
         operation: &str,
         body: &Value,
     ) -> anyhow::Result<Value> {
+        self.json(caller, "kms", &format!("TrentService.{operation}"), body)
+            .await
+    }
+
+    /// Calls CloudTrail's LookupEvents and returns its response or its error.
+    pub(crate) async fn lookup_events(&self, caller: &Credentials, body: &Value) -> anyhow::Result<Value> {
+        self.json(caller, "cloudtrail", "CloudTrail_20131101.LookupEvents", body)
+            .await
+    }
+
+    async fn json(
+        &self,
+        caller: &Credentials,
+        service: &str,
+        target: &str,
+        body: &Value,
+    ) -> anyhow::Result<Value> {
         let mut request = self
             .post()
             .header("content-type", "application/x-amz-json-1.1")
-            .header("x-amz-target", format!("TrentService.{operation}"))
+            .header("x-amz-target", target)
             .body(body.to_string())?;
-        self.sign(&mut request, caller, "kms")?;
+        self.sign(&mut request, caller, service)?;
         Ok(serde_json::from_str(&self.send(request).await?)?)
     }
 

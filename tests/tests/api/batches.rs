@@ -1,0 +1,450 @@
+//! The batch operations: their results, limits, rate limits and audit records.
+
+mod like_single_calls;
+
+use crate::audit::export;
+use crate::compatibility::releases::aws_client::AwsClient;
+use crate::support::calls::{create, key_of, refused_with};
+use crate::support::{CALL, SETTLED, any_kms, create_key, encrypt, replicate, with_id};
+use aws_credential_types::Credentials;
+use kms_proto::kms::v1::*;
+use kms_tests::aws_profiles::AwsCredentials;
+use kms_tests::client::Kms;
+use kms_tests::cluster::{ACCOUNT, Cluster, Endpoint};
+use kms_tests::ledger::within;
+use kms_tests::names::NodeName;
+use kms_tests::test_cluster::TestCluster;
+use kms_tests::wait::until;
+use serde_json::{Value, json};
+use std::collections::{BTreeMap, BTreeSet};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+
+const REGION: &str = "us-east-1";
+const OTHER_REGION: &str = "eu-west-1";
+
+fn signer(credentials: AwsCredentials) -> Credentials {
+    Credentials::from_keys(credentials.access_key_id, credentials.secret_access_key, None)
+}
+
+fn row(number: usize) -> BTreeMap<String, String> {
+    [("row".to_owned(), number.to_string())].into()
+}
+
+/// A request whose item `n` has the plaintext `n`, and one of `contexts` encryption contexts.
+pub(crate) fn numbered(key_id: &str, items: usize, contexts: usize) -> BatchEncryptRequest {
+    let items = (0..items).map(|number| BatchEncryptItem {
+        plaintext: number.to_string().into_bytes(),
+        encryption_context: row(number % contexts),
+    });
+    BatchEncryptRequest {
+        key_id: key_id.to_owned(),
+        items: items.collect(),
+        ..Default::default()
+    }
+}
+
+/// Counts the results by error code, and the successes as `ok`.
+pub(crate) fn outcomes(response: &BatchEncryptResponse) -> BTreeMap<&str, usize> {
+    let mut counts = BTreeMap::new();
+    for result in &response.results {
+        assert_ne!(result.ciphertext_blob.is_some(), result.error_code.is_some());
+        *counts
+            .entry(result.error_code.as_deref().unwrap_or("ok"))
+            .or_default() += 1;
+    }
+    counts
+}
+
+/// Sends `items` through all four operations, from the key `first` to the key `second`. Every item must
+/// succeed in its position, and the single Decrypt must accept the ciphertexts.
+pub(crate) async fn round_trip(kms: &mut Kms, first: &str, second: &str, items: usize) -> anyhow::Result<()> {
+    const CONTEXTS: usize = 3;
+    let encrypted = kms
+        .batch_encrypt(within(numbered(first, items, CONTEXTS), CALL))
+        .await?
+        .into_inner();
+    anyhow::ensure!(
+        outcomes(&encrypted) == [("ok", items)].into(),
+        "{:?}",
+        outcomes(&encrypted)
+    );
+    assert!(encrypted.key_id().ends_with(first));
+
+    let moving = (encrypted.results.into_iter().enumerate()).map(|(number, result)| BatchReEncryptItem {
+        ciphertext_blob: result.ciphertext_blob.unwrap_or_default(),
+        source_encryption_context: row(number % CONTEXTS),
+        ..Default::default()
+    });
+    let request = BatchReEncryptRequest {
+        destination_key_id: second.to_owned(),
+        destination_encryption_context: row(7),
+        items: moving.collect(),
+        ..Default::default()
+    };
+    let moved = kms.batch_re_encrypt(within(request, CALL)).await?.into_inner();
+    let mut expected = Vec::new();
+    for (number, result) in moved.results.iter().enumerate() {
+        anyhow::ensure!(result.source_key_id().ends_with(first), "{result:?}");
+        expected.push((result.ciphertext_blob().to_vec(), number.to_string().into_bytes()));
+    }
+    assert!(moved.key_id().ends_with(second) && expected.len() == items);
+
+    let request = BatchGenerateDataKeyRequest {
+        key_id: second.to_owned(),
+        key_spec: Some("AES_256".to_owned()),
+        encryption_context: row(7),
+        items: vec![BatchGenerateDataKeyItem::default(); items],
+        ..Default::default()
+    };
+    let generated = kms
+        .batch_generate_data_key(within(request, CALL))
+        .await?
+        .into_inner();
+    let data_keys: BTreeMap<_, _> = (generated.results.iter())
+        .map(|result| (result.plaintext().to_vec(), result.ciphertext_blob().to_vec()))
+        .collect();
+    anyhow::ensure!(
+        data_keys.len() == items && data_keys.keys().all(|key| key.len() == 32),
+        "a data key is missing or repeated"
+    );
+    expected.extend(
+        data_keys
+            .into_iter()
+            .map(|(plaintext, ciphertext)| (ciphertext, plaintext)),
+    );
+
+    for expected in expected.chunks(items) {
+        let ciphertexts = expected.iter().map(|(ciphertext, _)| BatchDecryptItem {
+            ciphertext_blob: ciphertext.clone(),
+            ..Default::default()
+        });
+        let request = BatchDecryptRequest {
+            encryption_context: row(7),
+            items: ciphertexts.collect(),
+            ..Default::default()
+        };
+        let decrypted = kms
+            .batch_decrypt(within(request, CALL))
+            .await?
+            .into_inner()
+            .results;
+        assert_eq!(decrypted.len(), items);
+        for (result, (_, plaintext)) in decrypted.iter().zip(expected) {
+            anyhow::ensure!(result.error_code.is_none(), "{}", result.error_message());
+            assert!(result.plaintext() == plaintext && result.key_id().ends_with(second));
+        }
+        let single = DecryptRequest {
+            ciphertext_blob: Some(expected[0].0.clone()),
+            encryption_context: row(7),
+            ..Default::default()
+        };
+        assert_eq!(
+            kms.decrypt(within(single, CALL)).await?.into_inner().plaintext,
+            expected[0].1
+        );
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn batches_return_results_in_order_and_account_for_each_item() -> anyhow::Result<()> {
+    let cluster = TestCluster::start("batches", &[REGION, OTHER_REGION], 1).await?;
+    let caller = signer(cluster.create_administrator(ACCOUNT).await?);
+    let mut kms = any_kms(&cluster, REGION)?;
+    let (first, second) = (
+        create_key(&mut kms, false).await?,
+        create_key(&mut kms, true).await?,
+    );
+    every_item_is_accounted_for(&cluster, &first).await?;
+    round_trip(&mut kms, &first, &second, 1_000).await?;
+    replicate(&cluster, REGION, OTHER_REGION, &second).await?;
+    round_trip(&mut any_kms(&cluster, OTHER_REGION)?, &second, &second, 5).await?;
+    rsa_items_round_trip(&mut kms).await?;
+    limits_apply_to_the_whole_batch(&mut kms, &first).await?;
+    malformed_item_fails_alone(&cluster, &caller, &first).await?;
+
+    // A region must not see the plaintexts of another one.
+    let request = json!({"KeyId": second, "Items": [{"Plaintext": "AQ=="}]});
+    let strayed = AwsClient::new(&cluster, REGION, 0)?.signing_for(OTHER_REGION);
+    let refused = strayed.kms(&caller, "BatchEncrypt", &request).await?;
+    assert_eq!(refused["__type"], "InvalidSignatureException", "{refused}");
+    cluster.passed();
+    Ok(())
+}
+
+/// Must run before any other encryption, because it compares the metrics with its own items.
+async fn every_item_is_accounted_for(cluster: &Cluster, key: &str) -> anyhow::Result<()> {
+    let mut kms = any_kms(cluster, REGION)?;
+    let mut shared = numbered(key, 1_000, 2);
+    shared.items[0].plaintext.clear();
+    let shared = kms
+        .batch_encrypt(with_id(within(shared, CALL), "shared"))
+        .await?
+        .into_inner();
+    assert_eq!(
+        outcomes(&shared),
+        [("ValidationException", 1), ("ok", 999)].into()
+    );
+    let salts: BTreeSet<_> = (shared.results[1..].iter())
+        .map(|result| &result.ciphertext_blob()[51..67])
+        .collect();
+    assert_eq!(salts.len(), 999);
+    let distinct = within(numbered(key, 1_000, 1_000), CALL);
+    kms.batch_encrypt(with_id(distinct, "distinct")).await?;
+
+    let events = export(cluster, "batches.jsonl", &[])?;
+    let records_of = |id: &str| -> anyhow::Result<BTreeSet<(String, bool, u64)>> {
+        let events = events
+            .iter()
+            .filter(|event| event.request_id.as_deref() == Some(id));
+        let records = events.map(|event| {
+            let event = serde_json::to_value(event)?;
+            assert_eq!(event["eventName"], "Encrypt");
+            let row = event["requestParameters"]["encryptionContext"]["row"].as_str();
+            let count = event["additionalEventData"]["itemCount"].as_u64();
+            Ok((
+                row.unwrap_or_default().to_owned(),
+                event["errorCode"].is_null(),
+                count.unwrap_or(0),
+            ))
+        });
+        records.collect()
+    };
+    let expected = [("0", false, 1), ("0", true, 499), ("1", true, 500)];
+    assert_eq!(
+        records_of("shared")?,
+        expected
+            .map(|(row, ok, count)| (row.to_owned(), ok, count))
+            .into()
+    );
+    assert_eq!(
+        records_of("distinct")?,
+        (0..1_000).map(|row| (row.to_string(), true, 1)).collect()
+    );
+
+    let request = GetKeyLastUsageRequest {
+        key_id: key.to_owned(),
+    };
+    let usage = kms
+        .get_key_last_usage(request)
+        .await?
+        .into_inner()
+        .key_last_usage
+        .unwrap_or_default();
+    assert_eq!(
+        (usage.operation(), usage.kms_request_id()),
+        ("Encrypt", "distinct")
+    );
+
+    let port = cluster.port(&NodeName::new(REGION, 1), Endpoint::Metrics);
+    let mut stream = tokio::net::TcpStream::connect(("127.0.0.1", port)).await?;
+    stream
+        .write_all(b"GET /metrics HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n")
+        .await?;
+    let mut metrics = String::new();
+    stream.read_to_string(&mut metrics).await?;
+    for (name, labels, value) in [
+        (
+            "kms_operations_total",
+            r#"operation="Encrypt",outcome="ok""#,
+            " 1999",
+        ),
+        (
+            "kms_operations_total",
+            r#"operation="Encrypt",outcome="refused""#,
+            " 1",
+        ),
+        ("kms_operation_seconds_count", r#"operation="BatchEncrypt""#, " 2"),
+    ] {
+        let line = metrics
+            .lines()
+            .find(|line| line.starts_with(name) && line.contains(labels));
+        assert!(
+            line.is_some_and(|line| line.ends_with(value)),
+            "{name} {labels}: {line:?}"
+        );
+    }
+    Ok(())
+}
+
+async fn rsa_items_round_trip(kms: &mut Kms) -> anyhow::Result<()> {
+    let key_id = create(kms, key_of("RSA_2048", "ENCRYPT_DECRYPT")).await?.key_id;
+    let mut request = numbered(&key_id, 50, 1);
+    request.encryption_algorithm = Some("RSAES_OAEP_SHA_256".to_owned());
+    request
+        .items
+        .iter_mut()
+        .for_each(|item| item.encryption_context.clear());
+    let encrypted = kms
+        .batch_encrypt(within(request.clone(), CALL))
+        .await?
+        .into_inner();
+    let items = encrypted.results.into_iter().map(|result| BatchDecryptItem {
+        ciphertext_blob: result.ciphertext_blob.unwrap_or_default(),
+        ..Default::default()
+    });
+    let decrypt = BatchDecryptRequest {
+        key_id: Some(key_id),
+        encryption_algorithm: request.encryption_algorithm,
+        items: items.collect(),
+        ..Default::default()
+    };
+    let decrypted = kms
+        .batch_decrypt(within(decrypt, CALL))
+        .await?
+        .into_inner()
+        .results;
+    assert!(
+        (decrypted.iter().map(|result| result.plaintext()))
+            .eq(request.items.iter().map(|item| &item.plaintext[..]))
+    );
+    Ok(())
+}
+
+async fn limits_apply_to_the_whole_batch(kms: &mut Kms, key: &str) -> anyhow::Result<()> {
+    let one = numbered(key, 1, 1);
+    for invalid in [
+        numbered(key, 0, 1),
+        numbered(key, 1_001, 1),
+        numbered(&"k".repeat(2_049), 1, 1),
+        BatchEncryptRequest {
+            encryption_algorithm: Some("ROT13".to_owned()),
+            ..one.clone()
+        },
+        BatchEncryptRequest {
+            encryption_context: [(String::new(), "x".to_owned())].into(),
+            ..one.clone()
+        },
+        BatchEncryptRequest {
+            grant_tokens: vec!["token".to_owned(); 11],
+            ..one
+        },
+    ] {
+        assert_eq!(
+            refused_with(kms.batch_encrypt(within(invalid, CALL)).await),
+            "ValidationException"
+        );
+    }
+
+    // This response is several times as large as a request may be.
+    let largest = BatchGenerateDataKeyRequest {
+        key_id: key.to_owned(),
+        number_of_bytes: Some(1_024),
+        items: vec![BatchGenerateDataKeyItem::default(); 1_000],
+        ..Default::default()
+    };
+    let generated = kms
+        .batch_generate_data_key(within(largest.clone(), CALL))
+        .await?
+        .into_inner();
+    let complete = generated
+        .results
+        .iter()
+        .filter(|result| result.plaintext().len() == 1_024);
+    assert_eq!(complete.count(), 1_000);
+    let for_enclave = BatchGenerateDataKeyRequest {
+        recipient: Some(RecipientInfo::default()),
+        ..largest
+    };
+    let refused = kms.batch_generate_data_key(within(for_enclave, CALL)).await;
+    assert_eq!(refused_with(refused), "UnsupportedOperationException");
+    Ok(())
+}
+
+async fn malformed_item_fails_alone(
+    cluster: &Cluster,
+    caller: &Credentials,
+    key: &str,
+) -> anyhow::Result<()> {
+    let client = AwsClient::new(cluster, REGION, 0)?;
+    let request = json!({"KeyId": key, "EncryptionContext": {"table": "a"}, "Items": [
+        {"Plaintext": "AQ=="},
+        {"Plaintext": "not base64!"},
+        {"Plaintext": 7},
+        "text",
+        {},
+        {"Plaintext": "AQ==", "KeyId": "alias/other"},
+        {"Plaintext": "AQ==", "EncryptionContext": {"row": "1"}},
+        {"Plaintext": "Ag=="},
+    ]});
+    let response = client.kms(caller, "BatchEncrypt", &request).await?;
+    let results = response["Results"].as_array().into_iter().flatten();
+    let codes: Vec<_> = results
+        .map(|result| result["ErrorCode"].as_str().unwrap_or("ok"))
+        .collect();
+    let (malformed, invalid) = ("SerializationException", "ValidationException");
+    assert_eq!(
+        codes,
+        [
+            "ok", malformed, malformed, malformed, invalid, invalid, invalid, "ok"
+        ],
+        "{response}"
+    );
+    let last = json!({"CiphertextBlob": response["Results"][7]["CiphertextBlob"], "EncryptionContext": {"table": "a"}});
+    assert_eq!(client.kms(caller, "Decrypt", &last).await?["Plaintext"], "Ag==");
+
+    for (invalid, exception) in [
+        (json!({"KeyId": key}), invalid),
+        (json!({"Items": [{"Plaintext": "AQ=="}]}), invalid),
+        (json!({"KeyId": key, "Items": {}}), malformed),
+    ] {
+        let refused: Value = client.kms(caller, "BatchEncrypt", &invalid).await?;
+        assert_eq!(refused["__type"], exception, "{invalid}: {refused}");
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn each_item_counts_against_the_rate_limit() -> anyhow::Result<()> {
+    const RATE: usize = 5;
+    let cluster = TestCluster::make("batch-rates", &[REGION], 1, |_| ()).await?;
+    let config = cluster.node(&NodeName::new(REGION, 1)).config();
+    let limits = format!("\n[rates]\nuses_per_caller = {RATE}\n");
+    std::fs::write(&config, std::fs::read_to_string(&config)? + &limits)?;
+    cluster.bring_up().await?;
+    let mut kms = any_kms(&cluster, REGION)?;
+    let key = create_key(&mut kms, false).await?;
+
+    // An invalid item takes no token, and the tokens go to the first valid items whatever their groups.
+    let mut request = numbered(&key, 100, 7);
+    request.items[0].plaintext.clear();
+    let response = kms
+        .batch_encrypt(with_id(within(request, CALL), "limited"))
+        .await?
+        .into_inner();
+    let throttled = 99 - RATE;
+    let expected = [
+        ("ValidationException", 1),
+        ("ok", RATE),
+        ("ThrottlingException", throttled),
+    ];
+    assert_eq!(outcomes(&response), expected.into());
+    assert!(
+        response.results[1..=RATE]
+            .iter()
+            .all(|result| result.error_code.is_none())
+    );
+
+    // A token returns every 200 ms, so a busy machine may need another attempt.
+    until(
+        "a batch to use up the tokens of single calls",
+        SETTLED,
+        || async {
+            let mut kms = kms.clone();
+            kms.batch_encrypt(within(numbered(&key, 100, 1), CALL)).await?;
+            let single = encrypt(&mut kms, &key, b"x").await;
+            anyhow::ensure!(single.is_err_and(|error| error.to_string().contains("exceeded the rate")));
+            Ok(())
+        },
+    )
+    .await?;
+
+    let events = export(&cluster, "rates.jsonl", &[])?;
+    let recorded = (events.iter())
+        .filter(|event| event.request_id.as_deref() == Some("limited"))
+        .filter(|event| event.error_code.as_deref() == Some("ThrottlingException"))
+        .filter_map(|event| event.additional_event_data.as_ref()?.item_count);
+    assert_eq!(recorded.sum::<u64>(), throttled as u64);
+    cluster.passed();
+    Ok(())
+}
