@@ -20,6 +20,7 @@ mod world;
 pub mod api_message;
 pub mod arn;
 pub mod asymmetric_input;
+pub mod aws_batch;
 pub mod aws_request;
 pub mod aws_signature;
 pub mod backup;
@@ -89,6 +90,7 @@ pub const TARGETS: &[Target] = targets![
     api_message,
     arn,
     asymmetric_input,
+    aws_batch,
     aws_request,
     aws_signature,
     backup,

@@ -1,4 +1,4 @@
-//! Fuzzes the audit trail verifier, and the parsers of trail indexes and of the audit archive's objects.
+//! Fuzzes the audit trail verifier, and the parsers of indexes, journals and the audit archive's objects.
 
 use crate::Seed;
 use crate::inputs::{mutate, text};
@@ -89,6 +89,7 @@ pub fn trail(bytes: &[u8]) -> bool {
     let report = verified(bytes);
     is_archived(bytes)
         || fuzzing::is_index(bytes)
+        || fuzzing::is_journal(bytes)
         || (!report.trails.is_empty() && report.findings.is_empty())
 }
 
