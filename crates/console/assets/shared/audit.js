@@ -39,7 +39,7 @@ import { badge, copyable, dash, download, facts, jsonBlock, menu, notice, time, 
  * @property {{ ARN: string, type?: string, accountId?: string }[]} [resources]
  * @property {Record<string, any> | null} [requestParameters]
  * @property {Record<string, any> | null} [responseElements]
- * @property {{ decidedBy?: string[] }} [additionalEventData]
+ * @property {{ decidedBy?: string[], itemCount?: number }} [additionalEventData]
  *
  * @typedef {object} RecordOptions
  * @property {boolean} [account] Whether to show each record's account.
@@ -51,6 +51,14 @@ import { badge, copyable, dash, download, facts, jsonBlock, menu, notice, time, 
 /** @param {AuditRecord} record */
 export function isDenied(record) {
   return record.errorCode === "AccessDenied";
+}
+
+/**
+ * Returns how many calls a record stands for. Each item of a batch counts as one.
+ * @param {AuditRecord} record
+ */
+export function callsOf(record) {
+  return record.additionalEventData?.itemCount ?? 1;
 }
 
 /**
@@ -93,7 +101,7 @@ export function recordColumns(options = {}) {
     h(
       "button",
       { type: "button", class: "link", onclick: () => showRecord(record, options) },
-      record.eventName,
+      callsOf(record) > 1 ? `${record.eventName} ×${callsOf(record)}` : record.eventName,
     );
   const shorten = (/** @type {string} */ arn) => arn.split(":").slice(5).join(":") || arn;
   /** @type {(Column<AuditRecord> | false | undefined)[]} */
@@ -146,6 +154,7 @@ export function showRecord(record, options = {}) {
     facts([
       ["Time", time(record.eventTime)],
       ["Outcome", outcomeOf(record)],
+      record.additionalEventData?.itemCount && ["Items of a batch", callsOf(record)],
       ["Region", record.awsRegion],
       ["Caller", record.userIdentity?.arn ?? callerOf(record)],
       ["Source address", record.sourceIPAddress],
@@ -176,6 +185,7 @@ const CSV_COLUMNS = {
   "Decided by": (record) => record.additionalEventData?.decidedBy?.join("; "),
   "Request ID": (record) => record.requestID,
   "Event ID": (record) => record.eventID,
+  Calls: (record) => String(callsOf(record)),
 };
 
 /**

@@ -1,6 +1,7 @@
 // Draws a key's calls over time as stacked bars.
 
 /** @import { AuditRecord } from "../../../shared/audit.js" */
+import { callsOf } from "../../../shared/audit.js";
 import { h, s, uniqueId } from "../../../shared/dom.js";
 import { formatTime } from "../../../shared/format.js";
 import { CRYPTOGRAPHIC_OPERATIONS } from "../model.js";
@@ -68,7 +69,7 @@ export function usageChart(records, { start, end, bars }) {
   for (const record of records) {
     const index = Math.floor((Date.parse(record.eventTime) - start) / span);
     const bucket = buckets[Math.min(bars - 1, Math.max(0, index))];
-    if (bucket) bucket[seriesOf(record)]++;
+    if (bucket) bucket[seriesOf(record)] += callsOf(record);
   }
   const totals = buckets.map(({ use, failed, change }) => use + failed + change);
   const top = axisMaximum(Math.max(...totals));
@@ -99,7 +100,8 @@ export function usageChart(records, { start, end, bars }) {
     );
   });
   const busiest = totals.indexOf(Math.max(...totals));
-  const summary = `${records.length} calls. The most, ${totals[busiest]}, were from ${formatTime(new Date(start + busiest * span))}.`;
+  const calls = totals.reduce((sum, total) => sum + total, 0);
+  const summary = `${calls} calls. The most, ${totals[busiest]}, were from ${formatTime(new Date(start + busiest * span))}.`;
   const format = tickFormat(end - start);
   const ticks = [0, 0.25, 0.5, 0.75].map((share) =>
     new Date(start + share * (end - start)).toLocaleString("en", format),

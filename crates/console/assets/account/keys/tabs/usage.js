@@ -3,7 +3,7 @@
 /** @import { AuditRecord } from "../../../shared/audit.js" */
 /** @import { Key } from "../calls.js" */
 /** @import { Tab } from "../key.js" */
-import { callerOf, recordsTable } from "../../../shared/audit.js";
+import { callerOf, callsOf, recordsTable } from "../../../shared/audit.js";
 import { fill, h, refill } from "../../../shared/dom.js";
 import { formatTime } from "../../../shared/format.js";
 import { select } from "../../../shared/forms.js";
@@ -50,8 +50,8 @@ function topTable(label, records, property) {
   for (const record of records) {
     const name = property(record) || "Unknown";
     const row = counts.get(name) ?? { name, calls: 0, failed: 0 };
-    row.calls++;
-    if (record.errorCode) row.failed++;
+    row.calls += callsOf(record);
+    if (record.errorCode) row.failed += callsOf(record);
     counts.set(name, row);
   }
   return table({
