@@ -33,7 +33,7 @@ async fn chaos_oracle_detects_an_injected_stale_read() -> anyhow::Result<()> {
     let report = run(&mut cluster, plan, Instant::now(), &mut std::io::sink()).await?;
     let text = report.text()?;
     assert!(
-        text.contains("BROKEN: no Encrypt succeeds after DisableKey"),
+        text.contains("BROKEN: no use of a key succeeds after DisableKey"),
         "{text}"
     );
     figure(
