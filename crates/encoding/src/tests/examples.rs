@@ -377,11 +377,11 @@ fn bookkeeping_rows() -> [(&'static str, Row); 3] {
         peer: other_region(),
         record: key().into(),
         since: NOW,
-        refusal: Some(Refusal {
+        refusal: Some(Box::new(Refusal {
             reason: StoredReason::from_decoded("the key id is taken".to_owned()),
             count: 2,
             retry_after: NOW,
-        }),
+        })),
     };
     let answer = Answer {
         principal: principal(),
