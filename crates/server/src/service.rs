@@ -2,6 +2,7 @@
 //! commits a change through the Raft log.
 
 pub mod authorization;
+pub(crate) mod batch;
 pub mod cache;
 pub mod call;
 mod catch_up;
@@ -237,18 +238,23 @@ impl Service {
     }
 
     /// Runs a private key operation. RSA operations run on a dedicated pool, because many at once would
-    /// starve the async workers. Other key types are fast enough to run inline.
+    /// starve the async workers. P-256 and Ed25519 are fast enough to run inline.
     pub(crate) async fn private_operation<T: Send + 'static>(
         &self,
         call: &Call,
         material: &Arc<KeyMaterial>,
         operation: impl FnOnce(&KeyMaterial) -> T + Send + 'static,
     ) -> Result<T, OperationError> {
-        if !matches!(**material, KeyMaterial::Rsa(_)) {
+        let spec = material.spec();
+        if matches!(spec, KeySpec::EccNistP256 | KeySpec::EccNistEdwards25519) {
             return Ok(operation(material));
         }
         let material = Arc::clone(material);
-        self.rsa.run(call, move || operation(&material)).await
+        let operation = move || operation(&material);
+        match spec.is_rsa() {
+            true => self.rsa.run_brief(call, operation).await,
+            false => handler::run_in_parallel(operation).await,
+        }
     }
 
     /// Commits a change: calls `authorize`, builds the command with `decide`, and proposes it. Retries if a
@@ -408,13 +414,8 @@ impl Service {
         let Some(row) = state.material(&key.name(), id) else {
             return Ok(None);
         };
-        let now = self.clock.now().max(state.log_time());
-        if row
-            .imported
-            .as_ref()
-            .and_then(|i| i.expires)
-            .is_some_and(|at| at <= now)
-        {
+        let expires = row.imported.as_ref().and_then(|imported| imported.expires);
+        if expires.is_some_and(|at| at <= self.clock.now().max(state.log_time())) {
             return Err(KmsError::InvalidState(key.arn().clone(), StateProblem::PendingImport).into());
         }
         let unwrapped = self
