@@ -40,8 +40,9 @@ impl Load<'_> {
         sleep(self.settings.load).await;
     }
 
+    /// The baseline cannot alternate with a rotation, so it has more runs to even out the machine's drift.
     async fn baseline(&self, all: &mut Option<LoadResult>) -> anyhow::Result<()> {
-        for _ in 0..self.settings.repetitions {
+        for _ in 0..2 * self.settings.repetitions {
             self.run(all).await?;
             self.pause().await;
         }

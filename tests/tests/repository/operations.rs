@@ -33,9 +33,10 @@ fn supported_operations_match_the_api() {
 }
 
 #[test]
-fn api_has_the_operations_of_the_service_model() {
+fn api_has_the_operations_of_the_service_model_and_the_batches() {
     let model: BTreeSet<String> = Operation::ALL.iter().map(ToString::to_string).collect();
-    assert_eq!(api_methods(), model);
+    let batches = ["Encrypt", "Decrypt", "ReEncrypt", "GenerateDataKey"].map(|name| format!("Batch{name}"));
+    assert_eq!(api_methods(), &model | &BTreeSet::from(batches));
     let counts = format!("all {} operations", model.len());
     for page in [PAGE, "README.md"] {
         assert!(
