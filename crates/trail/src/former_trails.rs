@@ -207,6 +207,10 @@ impl FormerTrails {
 /// Copies or moves the segments and indexes of one trail.
 fn transfer(from: &Path, to: &Path, moves: bool) -> io::Result<()> {
     create_folder(to)?;
+    if moves {
+        // Restore first, because a retry after a crash would no longer find the segments here.
+        journal::restore(from, from, &PlainDisk)?;
+    }
     for name in names_in(from)? {
         if ![".jsonl", ".jsonl.lz4", ".index"]
             .iter()
@@ -220,7 +224,9 @@ fn transfer(from: &Path, to: &Path, moves: bool) -> io::Result<()> {
             false => fs::copy(old, &new).and_then(|_| File::open(&new)?.sync_all())?,
         }
     }
-    journal::restore(from, to, &PlainDisk)?;
+    if !moves {
+        journal::restore(from, to, &PlainDisk)?;
+    }
     File::open(to)?.sync_all()?;
     sync_folder_of(to)
 }

@@ -12,6 +12,10 @@ use tokio::sync::oneshot;
 const WAITING_RECORDS_MAX: usize = 65_536;
 const WAITING_BYTES_MAX: usize = 64 << 20;
 
+/// Outcomes and the trail's own entries are accepted up to this multiple of those limits, because they cannot be
+/// repeated like a call.
+const RESERVE_FACTOR: usize = 2;
+
 /// A group ends with the first write that reaches this size.
 const GROUP_BYTES: usize = 4 << 20;
 
@@ -59,9 +63,9 @@ impl Queue {
         done: Completion,
     ) -> Result<Option<Gathering<'_>>, WriteError> {
         let mut entries = entries.into_iter().peekable();
-        // The other kinds are bounded by their intents or by the trail itself, and must not be lost.
-        let is_limited = match entries.peek() {
-            Some(first) => matches!(first.record, Record::Intent(_) | Record::Plain),
+        let factor = match entries.peek().map(|first| &first.record) {
+            Some(Record::Intent(_) | Record::Plain) => 1,
+            Some(_) => RESERVE_FACTOR,
             None => {
                 drop(done.send(Ok(())));
                 return Ok(None);
@@ -71,7 +75,7 @@ impl Queue {
         if waiting.is_closed {
             return Err(WriteError::Closed);
         }
-        if is_limited && (waiting.jobs.len() >= WAITING_RECORDS_MAX || waiting.bytes >= WAITING_BYTES_MAX) {
+        if waiting.jobs.len() >= factor * WAITING_RECORDS_MAX || waiting.bytes >= factor * WAITING_BYTES_MAX {
             return Err(WriteError::Overloaded);
         }
         let begins_group = waiting.jobs.is_empty();
@@ -167,7 +171,7 @@ mod tests {
     }
 
     #[test]
-    fn full_queue_rejects_calls_but_accepts_outcomes() {
+    fn full_queue_rejects_calls_but_has_a_reserve_for_outcomes() {
         for (records, bytes) in [(WAITING_RECORDS_MAX, 1), (1, WAITING_BYTES_MAX)] {
             let queue = Queue::default();
             push(&queue, vec![entry(bytes, Record::Plain); records]).unwrap();
@@ -175,7 +179,9 @@ mod tests {
                 let rejected = push(&queue, vec![entry(1, record)]).err();
                 assert_eq!(rejected, Some(WriteError::Overloaded));
             }
-            assert!(push(&queue, vec![entry(1, Record::Outcome("b".into()))]).is_ok());
+            let outcome = |bytes| entry(bytes, Record::Outcome("b".into()));
+            assert!(push(&queue, vec![outcome(bytes); records]).is_ok());
+            assert_eq!(push(&queue, vec![outcome(1)]).err(), Some(WriteError::Overloaded));
         }
     }
 
