@@ -30,8 +30,9 @@ const OPEN_RETRY_PAUSE: Duration = Duration::from_millis(100);
 const ROWS_PER_PAUSE: usize = 256;
 const PAUSE_MAX: Duration = Duration::from_millis(4);
 
-/// The limit of all pauses of one snapshot, so that a requested snapshot of a large state meets its deadline.
-const TOTAL_PAUSE_MAX: Duration = Duration::from_secs(30);
+/// The limit of all pauses of one snapshot. A shutdown waits for a running snapshot, and a requested snapshot
+/// may wait for two.
+const TOTAL_PAUSE_MAX: Duration = Duration::from_secs(10);
 
 /// The contents of a snapshot.
 pub(crate) enum SnapshotData {

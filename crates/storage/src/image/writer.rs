@@ -341,6 +341,8 @@ fn write(shared: &Shared, image: &mut Journal, work: Work, generation: u64) -> R
             shared.record_write(generation, meta.applied.index, false);
             if image.is_wasteful() {
                 shared.mark_for_rebuild("most of it is obsolete");
+                // The rebuild may have to wait for the disk space that this frees.
+                image.wipe().map_err(Failure::rebuild)?;
             }
             Ok(())
         }
