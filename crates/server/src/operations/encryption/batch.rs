@@ -115,7 +115,7 @@ impl Service {
         items: Vec<Item>,
         unreadable: Vec<(usize, OperationError)>,
     ) -> Result<Items, OperationError> {
-        let mut items = Items::new(request, items, unreadable);
+        let mut items = Items::new(request, items, unreadable).await;
         items.admit(|valid| self.admit_items(call, valid));
         let finished = run_within_deadline(call, items.run(self, call, request)).await;
         if let Err(error) = &finished {

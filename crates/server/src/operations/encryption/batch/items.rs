@@ -1,5 +1,6 @@
 //! The items of a batch, their groups and their outcomes.
 
+use super::rounds::TimeSlice;
 use super::work::{Output, Work};
 use super::{BatchRequest, Results};
 use crate::errors::OperationError;
@@ -105,7 +106,7 @@ pub(super) struct Items {
 
 impl Items {
     /// Groups and validates the items. The invalid ones get their outcome.
-    pub(super) fn new(
+    pub(super) async fn new(
         request: &dyn BatchRequest,
         items: Vec<Item>,
         unreadable: Vec<(usize, OperationError)>,
@@ -129,7 +130,9 @@ impl Items {
             }
         }
         let mut groups = Vec::with_capacity(by_subject.len());
+        let mut slice = TimeSlice::start();
         for (subject, admitted) in by_subject {
+            slice.yield_if_over().await;
             if let Err(error) = request.check_subject(&subject) {
                 for &position in &admitted {
                     outcomes[position].get_or_insert_with(|| Err(error.clone().into()));
