@@ -9,14 +9,14 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::sleep;
 
-/// The most rows in one command. With [`PAUSE`], about 500 rows are re-wrapped per second.
+/// The most rows in one command. With [`PAUSE`], about 400 rows are re-wrapped per second.
 const ROWS_PER_COMMAND_MAX: usize = 128;
 
 /// A command takes no further row once its rows have this size. It is then about twice as large.
 const ROW_BYTES_PER_COMMAND: usize = 64 << 10;
 
 /// The pause after each command.
-const PAUSE: Duration = Duration::from_millis(230);
+const PAUSE: Duration = Duration::from_millis(300);
 
 /// The delay before the state is scanned again, if a row cannot be unwrapped.
 const DAMAGE_DELAY: Duration = Duration::from_secs(60);

@@ -22,7 +22,7 @@ const END_SESSIONS: &str = "Every session that this region issued before the rot
 /// The arguments of `kmsctl region rotate-wrapping-key`.
 #[derive(Args, Debug)]
 #[command(after_help = "\
-The region keeps serving. It re-wraps about 500 secrets per second, and continues if you interrupt this command.
+The region keeps serving. It re-wraps about 400 secrets per second, and continues if you interrupt this command.
 The old key retires after 36 hours, when every session that needs it has expired.
 
 Examples:
