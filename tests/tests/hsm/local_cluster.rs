@@ -4,7 +4,15 @@ use kms_local_cluster::hsm::softhsm_module;
 use kms_tests::programs::{command, run};
 use kms_tests::summary::skipped;
 use kms_tests::test_cluster::TestCluster;
+use std::fs;
+use std::os::unix::fs::PermissionsExt;
 use std::time::Duration;
+
+/// Records its arguments and environment beside itself, and then runs the real program.
+const RECORDER: &str = r#"#!/bin/sh
+{ echo "$@"; env; } >> "$0.calls"
+PATH=${PATH#*:} exec softhsm2-util "$@"
+"#;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn demo_encrypts_while_one_hsm_is_stopped() -> anyhow::Result<()> {
@@ -13,9 +21,14 @@ async fn demo_encrypts_while_one_hsm_is_stopped() -> anyhow::Result<()> {
         return Ok(());
     }
     let cluster = TestCluster::make("local-hsm", &["us-east-1"], 3, |_| ()).await?;
+    let recorder = cluster.folder().join("softhsm2-util");
+    fs::write(&recorder, RECORDER)?;
+    fs::set_permissions(&recorder, PermissionsExt::from_mode(0o700))?;
+    let path = format!("{}:{}", cluster.folder().display(), std::env::var("PATH")?);
     let local_cluster = async |arguments: &[&str]| {
         let mut program = command(cluster.binaries().kmsd.with_file_name("local-cluster"));
         program.arg("--state").arg(cluster.folder()).args(arguments);
+        program.env("PATH", &path);
         anyhow::Ok(
             run("local-cluster", &mut program, Duration::from_secs(300))
                 .await?
@@ -34,6 +47,13 @@ async fn demo_encrypts_while_one_hsm_is_stopped() -> anyhow::Result<()> {
         after_stop.contains(" encrypt ") && after_stop.contains("attack at dawn"),
         "{output}"
     );
+
+    let calls = fs::read_to_string(recorder.with_extension("calls"))?;
+    assert_eq!(calls.matches("--init-token").count(), 2);
+    for file in ["hsm/password", "hsm/officer-pin"] {
+        let pin = fs::read_to_string(cluster.folder().join(file))?;
+        assert!(!calls.contains(&pin), "other processes can see {file}");
+    }
 
     // A repeated `up` keeps the tokens, and starts an HSM that was left stopped.
     local_cluster(&["stop-hsm", "hsm-b"]).await?;
