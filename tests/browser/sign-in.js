@@ -7,6 +7,7 @@ import { policy, xmlValue } from "./harness/aws.js";
 import { enterCredentials, scenario, see, settled, storedText, tabTo } from "./harness.js";
 
 const MINUTE_MS = 60_000;
+const DAY_MS = 86_400_000;
 
 await scenario(async ({ input, page, newPage, step, check, signIn, ask, aws, allowOrigin, problems }) => {
   const { account, admin, home, regions } = input.cluster;
@@ -191,7 +192,8 @@ await scenario(async ({ input, page, newPage, step, check, signIn, ask, aws, all
     await later.keyboard.press("Escape");
     await check(later, "session-ended");
     assert.doesNotMatch(await storedText(later), /ASIA/);
-    // The browser's clock is now an hour ahead of the node's, which the console must correct.
+    // The console must correct a clock that is ahead of the node's, even if that changes the date.
+    await later.clock.setSystemTime(Date.now() + DAY_MS);
     await enterCredentials(later, admin);
     await later.getByRole("dialog").waitFor({ state: "detached" });
     assert.equal(await later.getByLabel("Value").inputValue(), "unsaved");

@@ -67,9 +67,9 @@ function adopt(next) {
  * @param {{ roleArn?: string, accessKey?: Signer }} origin `accessKey` is the user's own, if it must sign IAM calls.
  */
 export async function beginSession(credentials, { roleArn, accessKey } = {}) {
-  const now = serverNow();
   const own = ["sts", "iam", "cloudtrail"].map((service) => `${config.region}/${service}`);
-  const signer = await signerFor(credentials, [...own, ...regions().map((region) => `${region}/kms`)], now);
+  const scopes = [...own, ...regions().map((region) => `${region}/kms`)];
+  const signer = await signerFor(credentials, scopes, serverNow());
   const identity = await send({ service: "sts", operation: "GetCallerIdentity", input: {} }, signer);
   const [arn, account] = [xmlText(identity, "Arn"), xmlText(identity, "Account")];
   const [, role, sessionName] = /:assumed-role\/([^/]+)\/(.+)$/.exec(arn) ?? [];
@@ -81,7 +81,7 @@ export async function beginSession(credentials, { roleArn, accessKey } = {}) {
     account,
     region: config.region,
     name: role ? `${role}/${sessionName}` : (arn.split("/").at(-1) ?? arn),
-    expires: new Date(now.getTime() + SESSION_SECONDS * 1000),
+    expires: new Date(serverNow().getTime() + SESSION_SECONDS * 1000),
     userAccessKeyId: accessKey?.accessKeyId,
   };
   await writeSession(next);

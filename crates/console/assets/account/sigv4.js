@@ -41,7 +41,8 @@ function stampOf(time) {
 }
 
 /**
- * Derives signing keys for today and tomorrow, so that the secret can be forgotten.
+ * Derives signing keys from yesterday to tomorrow, so that the secret can be forgotten. Yesterday's are needed if
+ * the browser's clock has passed midnight, and the server's next response corrects it.
  * @param {Credentials} credentials
  * @param {string[]} scopes Each is `REGION/SERVICE`.
  * @param {Date} now
@@ -50,7 +51,8 @@ function stampOf(time) {
 export async function signerFor({ accessKeyId, secretAccessKey, token }, scopes, now) {
   const root = await hmacKey(utf8(`AWS4${secretAccessKey}`));
   const keys = new Map();
-  for (const day of [now, new Date(now.getTime() + DAY_MS)].map((time) => stampOf(time).slice(0, 8))) {
+  for (const offsetMs of [-DAY_MS, 0, DAY_MS]) {
+    const day = stampOf(new Date(now.getTime() + offsetMs)).slice(0, 8);
     for (const scope of scopes) {
       let key = root;
       for (const part of [day, ...scope.split("/"), "aws4_request"])
