@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 /// A snapshot up to this size is cheap, and is never postponed.
 const CHEAP_SNAPSHOT_BYTES_MAX: u64 = 16 << 20;
 
-/// What an entry counts in addition to its proposal, so that small entries do not make a replay long.
+/// Bytes counted for each entry in addition to its proposal, so that small entries do not make a replay long.
 const ENTRY_OVERHEAD_BYTES: u64 = 256;
 
 /// Exempts the next snapshot from postponement. openraft does not tell the state machine whether a snapshot
