@@ -2,6 +2,7 @@
 
 use super::{event, lines, options, problems, query, verified, write};
 use crate::journal::NAME;
+use crate::store::raw_path;
 use crate::{Disk, Entry, FormerTrails, Options, Record, Term, Trail, WriteError};
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -135,4 +136,33 @@ async fn imported_trail_of_a_crashed_node_includes_its_journal() {
         former.search(1, &query(&[Term::Name("Encrypt")])).unwrap().len(),
         3
     );
+}
+
+/// A restore moves the segments out of the node's own folder. If it stops before it has finished, its next
+/// attempt finds no segment there, and the new trail then deletes the journal.
+#[tokio::test]
+async fn journal_is_replayed_before_segments_move_to_a_former_trail() {
+    let folder = tempfile::tempdir().unwrap();
+    let (trail, disk) = open_with_journal(folder.path());
+    write(&trail, 1, 3).await;
+    let left = disk.after_power_failure(folder.path());
+    let segment = raw_path(left.path(), 1);
+    // Leave the last call only in the journal, even if the writer was idle and has synced the segment.
+    let text = fs::read_to_string(&segment).unwrap();
+    fs::write(&segment, text.split_inclusive('\n').take(4).collect::<String>()).unwrap();
+    let calls_in_segment = || fs::read_to_string(&segment).unwrap().matches("Encrypt").count();
+    assert!(calls_in_segment() < 3);
+
+    // A folder in the segment's new place stops the import at its first move.
+    let obstacle = raw_path(&left.path().join("former/1"), 1);
+    let former = FormerTrails::open(left.path()).unwrap();
+    fs::create_dir_all(&obstacle).unwrap();
+    former.import(left.path(), 2).unwrap_err();
+    assert_eq!(calls_in_segment(), 3);
+
+    fs::remove_dir(&obstacle).unwrap();
+    former.import(left.path(), 2).unwrap();
+    assert!(!segment.exists());
+    let found = former.search(1, &query(&[Term::Name("Encrypt")])).unwrap();
+    assert_eq!(found.len(), 3);
 }
