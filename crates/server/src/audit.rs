@@ -49,6 +49,7 @@ use kms_storage::{DataFolder, DiskSpace, ReservedSpace};
 use kms_trail::{FormerTrails, Trail, TrailStatus};
 use peers::Peers;
 use serde_json::value::RawValue;
+use std::borrow::Cow;
 use std::sync::{Arc, Mutex};
 
 /// This node's audit trail, and everything needed to build, sign and search its records.
@@ -126,7 +127,7 @@ impl Audit {
     }
 
     /// Limits parameters or a response to `bytes_max`, or to less while the disk is full.
-    fn shortened(&self, json: Option<&RawValue>, bytes_max: usize) -> Option<Box<RawValue>> {
+    fn shortened<'j>(&self, json: Option<&'j RawValue>, bytes_max: usize) -> Option<Cow<'j, RawValue>> {
         let json = json?;
         match json.get().len() > size::FULL_DISK_BYTES_MAX && self.reserve.is_in_use() {
             true => size::shorten(json, size::FULL_DISK_BYTES_MAX, "the disk is full"),

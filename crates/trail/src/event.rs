@@ -1,5 +1,8 @@
 //! The contents of a line: a call in AWS CloudTrail's format, or a note about the trail itself.
 
+mod json;
+
+use crate::Digest;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use std::borrow::Cow;
@@ -23,11 +26,11 @@ pub const STS_SOURCE: &str = "sts.amazonaws.com";
 /// The version of CloudTrail's record format.
 const VERSION: &str = "1.11";
 
-/// Initial capacities for an event's JSON and for its terms.
-const USUAL_BYTES: usize = 1_024;
+/// The initial capacity for an event's terms.
 const USUAL_TERMS: usize = 16;
 
 /// An audit record without its position in the chain. Member names are CloudTrail's where it has one.
+/// `event/json.rs` must write every member.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct Event<'a> {
@@ -59,9 +62,9 @@ pub struct Event<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub error_message: Option<Cow<'a, str>>,
     /// The request, without secrets.
-    pub request_parameters: Option<Box<RawValue>>,
+    pub request_parameters: Option<Cow<'a, RawValue>>,
     /// The response of a change, without secrets.
-    pub response_elements: Option<Box<RawValue>>,
+    pub response_elements: Option<Cow<'a, RawValue>>,
     /// Details for which CloudTrail has no member.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub additional_event_data: Option<Additional>,
@@ -297,53 +300,51 @@ impl Event<'_> {
     /// Returns the terms under which the event is indexed, possibly with repetitions. Intents and
     /// housekeeping notes have none.
     pub fn terms(&self) -> Vec<Term<'_>> {
+        self.map_terms(|term| term)
+    }
+
+    /// Returns the hashes of [`Event::terms`].
+    pub(crate) fn term_hashes(&self) -> Vec<u64> {
+        self.map_terms(Term::hash)
+    }
+
+    fn map_terms<'e, T>(&'e self, convert: impl Fn(Term<'e>) -> T) -> Vec<T> {
         let is_own = self.event_type == NOTE && OWN_NOTES.contains(&&*self.event_name);
         if self.event_type == INTENT || is_own {
             return Vec::new();
         }
         let mut terms = Vec::with_capacity(USUAL_TERMS);
-        terms.extend([
-            Term::Outcomes,
-            Term::Name(&self.event_name),
-            Term::Source(&self.event_source),
-            Term::ReadOnly(self.read_only),
-            Term::Failed(self.error_code.is_some()),
-        ]);
-        terms.extend(self.error_code.as_deref().map(Term::Error));
-        terms.extend(self.request_id.as_deref().map(Term::Request));
-        let account = Some(&*self.recipient_account_id).filter(|account| !account.is_empty());
-        terms.extend(account.map(Term::Account));
+        let mut add = |term: Option<Term<'e>>| terms.extend(term.map(&convert));
+        let account = |id: &'e str| (!id.is_empty()).then_some(Term::Account(id));
+        add(Some(Term::Outcomes));
+        add(Some(Term::Name(&self.event_name)));
+        add(Some(Term::Source(&self.event_source)));
+        add(Some(Term::ReadOnly(self.read_only)));
+        add(Some(Term::Failed(self.error_code.is_some())));
+        add(self.error_code.as_deref().map(Term::Error));
+        add(self.request_id.as_deref().map(Term::Request));
+        add(account(&self.recipient_account_id));
         if let Some(identity) = &self.user_identity {
-            terms.extend(identity.user_name.as_deref().map(Term::UserName));
-            terms.extend(identity.access_key_id.as_deref().map(Term::AccessKey));
+            add(identity.user_name.as_deref().map(Term::UserName));
+            add(identity.access_key_id.as_deref().map(Term::AccessKey));
         }
         for resource in &self.resources {
-            terms.push(Term::Resource(&resource.arn));
-            terms.extend(
-                resource
-                    .arn
-                    .rsplit_once('/')
-                    .map(|(_, name)| Term::Resource(name)),
-            );
-            terms.push(Term::ResourceKind(&resource.kind));
-            if self.is_shown_to_owners() && !resource.account_id.is_empty() {
-                terms.push(Term::Account(&resource.account_id));
+            add(Some(Term::Resource(&resource.arn)));
+            add(resource
+                .arn
+                .rsplit_once('/')
+                .map(|(_, name)| Term::Resource(name)));
+            add(Some(Term::ResourceKind(&resource.kind)));
+            if resource.account_id != self.recipient_account_id && self.is_shown_to_owners() {
+                add(account(&resource.account_id));
             }
         }
         let is_copy = self.copy_of.is_some();
         if self.error_code.as_deref() == Some(INTERRUPTED) || self.is_automatic() || is_copy {
-            terms.push(Term::Id(&self.event_id));
+            add(Some(Term::Id(&self.event_id)));
         }
-        terms.extend(is_copy.then_some(Term::Copy));
+        add(is_copy.then_some(Term::Copy));
         terms
-    }
-
-    /// Returns the distinct hashes of the event's terms.
-    pub(crate) fn term_hashes(&self) -> Vec<u64> {
-        let mut hashes: Vec<u64> = self.terms().iter().map(|term| term.hash()).collect();
-        hashes.sort_unstable();
-        hashes.dedup();
-        hashes
     }
 
     /// Whether the event matches a search term.
@@ -401,14 +402,6 @@ impl Event<'_> {
     /// caller does not learn whether the resource exists.
     fn is_shown_to_owners(&self) -> bool {
         self.error_code.as_deref() != Some("AccessDenied")
-    }
-
-    /// Serializes the event.
-    pub(crate) fn to_json(&self) -> Vec<u8> {
-        let mut json = Vec::with_capacity(USUAL_BYTES);
-        // Every field can be serialized, and writing to a `Vec` cannot fail.
-        let _ = serde_json::to_writer(&mut json, self);
-        json
     }
 }
 
@@ -490,8 +483,6 @@ pub enum Note {
         reason: String,
     },
 }
-
-use crate::Digest;
 
 impl Note {
     fn name(&self) -> &'static str {

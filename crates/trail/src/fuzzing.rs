@@ -3,7 +3,7 @@
 use crate::archive::{Name, Object, Signer};
 use crate::index::Index;
 use crate::journal::frames_in;
-use crate::line::write_line;
+use crate::line::LineWriter;
 use crate::{Digest, Event, Link};
 
 /// Returns the events as a chained trail of node 1.
@@ -17,7 +17,7 @@ pub fn chained(events: &[Event<'_>]) -> Vec<u8> {
             ms: 1_766_000_000_000 + sequence,
             previous,
         };
-        previous = write_line(&mut lines, &event.to_json(), &link);
+        previous = LineWriter::new(link).write(&mut lines, &event.to_json());
     }
     lines
 }

@@ -27,6 +27,31 @@ pub(crate) struct Block {
     pub(crate) latest_ms: u64,
 }
 
+/// The lines that have a term, in order. Most terms are request ids, whose only line needs no allocation.
+#[derive(Debug, Clone, PartialEq, Eq)]
+enum TermLines {
+    One(u32),
+    Many(Vec<u32>),
+}
+
+impl TermLines {
+    /// Appends a line, unless it is the last one already.
+    fn push(&mut self, line: u32) {
+        match self {
+            _ if self.as_slice().last() == Some(&line) => {}
+            Self::One(first) => *self = Self::Many(vec![*first, line]),
+            Self::Many(lines) => lines.push(line),
+        }
+    }
+
+    fn as_slice(&self) -> &[u32] {
+        match self {
+            Self::One(line) => std::slice::from_ref(line),
+            Self::Many(lines) => lines,
+        }
+    }
+}
+
 /// The index of one segment.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Index {
@@ -44,7 +69,7 @@ pub(crate) struct Index {
     pub(crate) last: Digest,
     /// Whether request ids and errors are indexed, which earlier releases did not do.
     pub(crate) has_outcome_terms: bool,
-    terms: HashMap<u64, Vec<u32>>,
+    terms: HashMap<u64, TermLines>,
 }
 
 impl Index {
@@ -80,7 +105,7 @@ impl Index {
             .unwrap_or(0)
     }
 
-    /// Adds a line. `bytes` includes its newline.
+    /// Adds a line. `bytes` includes its newline, and `terms` may have repetitions.
     pub(crate) fn add(&mut self, bytes: u32, ms: u64, digest: Digest, terms: &[u64]) {
         let line = u32::try_from(self.starts.len()).unwrap_or(u32::MAX);
         match self.blocks.last_mut() {
@@ -100,7 +125,8 @@ impl Index {
         self.bytes = self.bytes.saturating_add(bytes);
         self.last = digest;
         for term in terms {
-            self.terms.entry(*term).or_default().push(line);
+            let lines = self.terms.entry(*term).and_modify(|lines| lines.push(line));
+            lines.or_insert(TermLines::One(line));
         }
     }
 
@@ -141,7 +167,7 @@ impl Index {
     pub(crate) fn lines_with(&self, terms: &[u64]) -> Vec<u32> {
         let lists = terms
             .iter()
-            .map(|term| self.terms.get(term).map_or(&[][..], Vec::as_slice));
+            .map(|term| self.terms.get(term).map_or(&[][..], TermLines::as_slice));
         let mut lists: Vec<&[u32]> = lists.collect();
         lists.sort_by_key(|list| list.len());
         let Some((shortest, others)) = lists.split_first() else {
@@ -181,15 +207,13 @@ impl Index {
 
     /// Encodes the index, followed by a checksum.
     pub(crate) fn encode(&self) -> Vec<u8> {
-        let mut terms: Vec<(&u64, &Vec<u32>)> = self.terms.iter().collect();
-        terms.sort_unstable();
-        let deltas = |list: &[u32]| -> Vec<u32> {
-            let before = std::iter::once(0).chain(list.iter().copied());
-            list.iter()
-                .zip(before)
-                .map(|(line, before)| line - before)
-                .collect()
-        };
+        let terms = self.terms.iter().map(|(term, lines)| (*term, lines.as_slice()));
+        let mut terms: Vec<(u64, &[u32])> = terms.collect();
+        terms.sort_unstable_by_key(|(term, _)| *term);
+        let deltas = terms.iter().flat_map(|(_, lines)| {
+            let before = std::iter::once(&0).chain(*lines);
+            lines.iter().zip(before).map(|(line, before)| line - before)
+        });
         let ends = self.starts.iter().skip(1).copied().chain([self.bytes]);
         let lengths = self.starts.iter().zip(ends).map(|(start, end)| end - start);
         let stored = Stored {
@@ -197,9 +221,9 @@ impl Index {
             last: self.last.0.to_vec(),
             lengths: lengths.collect(),
             blocks: self.blocks.iter().map(StoredBlock::from).collect(),
-            terms: terms.iter().map(|(term, _)| **term).collect(),
+            terms: terms.iter().map(|(term, _)| *term).collect(),
             counts: terms.iter().map(|(_, lines)| lines.len() as u32).collect(),
-            lines: terms.iter().flat_map(|(_, lines)| deltas(lines)).collect(),
+            lines: deltas.collect(),
             has_outcome_terms: self.has_outcome_terms,
             packed_bytes: self.packed_bytes,
         };
@@ -230,11 +254,15 @@ impl Index {
         }
         let mut deltas = stored.lines.into_iter();
         for (term, count) in stored.terms.into_iter().zip(stored.counts) {
-            let lines = deltas.by_ref().take(count as usize).scan(0_u32, |line, delta| {
+            let mut lines = deltas.by_ref().take(count as usize).scan(0_u32, |line, delta| {
                 *line = line.checked_add(delta)?;
                 Some(*line)
             });
-            index.terms.insert(term, lines.collect());
+            let lines = match count {
+                1 => TermLines::One(lines.next()?),
+                _ => TermLines::Many(lines.collect()),
+            };
+            index.terms.insert(term, lines);
         }
         Some(index)
     }
@@ -311,7 +339,7 @@ mod tests {
     fn index() -> Index {
         let mut index = Index::new(41);
         for line in 0..1_000_u64 {
-            let terms = [1, 2 + line % 2, 4 + line % 7];
+            let terms = [1, 2 + line % 2, 4 + line % 7, 1, 100 + line, 100 + line];
             index.add(900, 5_000 + line, Digest([7; 32]), &terms);
         }
         index
@@ -336,6 +364,8 @@ mod tests {
         let found = index.lines_with(&[1, 2, 4]);
         let expected: Vec<u32> = (0..1_000).filter(|line| line % 14 == 0).collect();
         assert_eq!(found, expected);
+        assert_eq!(index.lines_with(&[1]).len(), 1_000);
+        assert_eq!(index.lines_with(&[1, 107]), [7]);
         assert!(index.lines_with(&[1, 99]).is_empty());
         assert_eq!(index.block_of(0), Some(0));
         assert_eq!(index.block_of(999), Some(index.blocks.len() - 1));

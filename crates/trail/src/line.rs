@@ -5,7 +5,6 @@ use serde::de::Error;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use sha2::{Digest as _, Sha256};
 use std::fmt;
-use std::io::Write;
 use std::str::FromStr;
 
 /// The start of a line's last member, which holds its position. Quotes inside JSON strings are escaped, so a
@@ -60,35 +59,54 @@ pub(crate) fn original_of(copy: &str) -> Option<String> {
     Some(format!("{event},\"chain\":{link}}}"))
 }
 
-/// Appends a line to `out`: the time, the members of the JSON object `event`, the position and a newline. An
-/// event that has its own `eventTime` keeps it. Returns the line's digest.
-pub(crate) fn write_line(out: &mut Vec<u8>, event: &[u8], link: &Link) -> Digest {
-    let start = out.len();
-    let inner = event
-        .strip_prefix(b"{")
-        .and_then(|event| event.strip_suffix(b"}"));
-    let time = i64::try_from(link.ms / 1_000).unwrap_or(i64::MAX);
-    let time = Timestamp::from_second(time).unwrap_or(Timestamp::MAX);
-    let Link {
-        node,
-        sequence,
-        ms,
-        previous,
-    } = link;
-    // Writing to memory does not fail.
-    match event.starts_with(b"{\"eventTime\":") {
-        true => out.push(b'{'),
-        false => drop(write!(out, "{{\"eventTime\":\"{time}\",")),
+/// Writes consecutive lines with the same time. The text that they share is formatted once.
+pub(crate) struct LineWriter {
+    /// The position of the next line.
+    pub(crate) next: Link,
+    event_time: String,
+    before_sequence: String,
+    before_previous: String,
+}
+
+impl LineWriter {
+    pub(crate) fn new(next: Link) -> Self {
+        let time = i64::try_from(next.ms / 1_000).unwrap_or(i64::MAX);
+        let time = Timestamp::from_second(time).unwrap_or(Timestamp::MAX);
+        Self {
+            next,
+            event_time: format!("\"eventTime\":\"{time}\","),
+            before_sequence: format!("{{\"node\":{},\"sequence\":", next.node),
+            before_previous: format!(",\"ms\":{},\"previous\":\"", next.ms),
+        }
     }
-    out.extend_from_slice(inner.unwrap_or_default());
-    out.extend_from_slice(CHAIN);
-    let _ = write!(
-        out,
-        "{{\"node\":{node},\"sequence\":{sequence},\"ms\":{ms},\"previous\":\"{previous}\"}}}}"
-    );
-    let digest = digest_of(out.get(start..).unwrap_or_default());
-    out.push(b'\n');
-    digest
+
+    /// Appends a line to `out`: the time, the members of the JSON object `event`, the position and a newline.
+    /// An event that has its own `eventTime` keeps it. Returns the line's digest.
+    pub(crate) fn write(&mut self, out: &mut Vec<u8>, event: &[u8]) -> Digest {
+        let start = out.len();
+        let members = event
+            .strip_prefix(b"{")
+            .and_then(|event| event.strip_suffix(b"}"));
+        out.push(b'{');
+        if !event.starts_with(b"{\"eventTime\":") {
+            out.extend_from_slice(self.event_time.as_bytes());
+        }
+        out.extend_from_slice(members.unwrap_or_default());
+        out.extend_from_slice(CHAIN);
+        out.extend_from_slice(self.before_sequence.as_bytes());
+        // Writing to memory does not fail.
+        let _ = serde_json::to_writer(&mut *out, &self.next.sequence);
+        out.extend_from_slice(self.before_previous.as_bytes());
+        let mut digits = [0; 64];
+        out.extend_from_slice(
+            base16ct::lower::encode(&self.next.previous.0, &mut digits).unwrap_or_default(),
+        );
+        out.extend_from_slice(b"\"}}");
+        let digest = digest_of(out.get(start..).unwrap_or_default());
+        out.push(b'\n');
+        (self.next.sequence, self.next.previous) = (self.next.sequence + 1, digest);
+        digest
+    }
 }
 
 impl fmt::Display for Digest {
@@ -134,7 +152,21 @@ impl<'de> Deserialize<'de> for Digest {
 
 #[cfg(test)]
 mod tests {
-    use super::Digest;
+    use super::{Digest, LineWriter, link_of};
+    use crate::Event;
+
+    #[test]
+    fn lines_of_a_release_are_written_again_byte_for_byte() {
+        let path = "/../../tests/releases/76a2c35/us-east-1-audit.jsonl";
+        let released = std::fs::read_to_string([env!("CARGO_MANIFEST_DIR"), path].concat()).unwrap();
+        assert!(!released.is_empty());
+        for line in released.lines() {
+            let event: Event<'_> = serde_json::from_str(line).unwrap();
+            let mut written = Vec::new();
+            LineWriter::new(link_of(line.as_bytes()).unwrap()).write(&mut written, &event.to_json());
+            assert_eq!(String::from_utf8(written).unwrap(), format!("{line}\n"));
+        }
+    }
 
     #[test]
     fn digest_is_exactly_64_lower_case_hex_digits() {

@@ -4,12 +4,13 @@ use crate::changes::Evicted;
 use crate::damage::FileId;
 use crate::index::Index;
 use crate::store::{
-    ClosedSegment, compressed_path, index_path, raw_path, read_at, read_index, save_index, write_atomically,
+    ClosedSegment, compressed_path, index_path, raw_path, read_index, save_index, write_atomically,
 };
 use crate::trail::Shared;
 use crate::{Entry, Head, Note, Options, changes_of};
-use std::fs;
+use std::fs::{self, File};
 use std::io::{self, Write};
+use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, RecvTimeoutError};
@@ -218,10 +219,10 @@ impl SegmentMaintenance {
 
 /// Writes the compressed form of a segment, and its index. The caller deletes the uncompressed file.
 pub(crate) fn compress(folder: &Path, first: u64) -> io::Result<ClosedSegment> {
-    let raw = raw_path(folder, first);
+    let raw = File::open(raw_path(folder, first))?;
     let length = u32::try_from(raw.metadata()?.len()).unwrap_or(u32::MAX);
     let mut index = read_index(folder, first, false)?;
-    let mut packed = Vec::new();
+    let (mut text, mut packed) = (Vec::new(), Vec::new());
     for block in 0..index.blocks.len() {
         let end = index.end_of(block);
         let Some(found) = index.blocks.get_mut(block) else {
@@ -229,7 +230,8 @@ pub(crate) fn compress(folder: &Path, first: u64) -> io::Result<ClosedSegment> {
         };
         found.packed_start = u32::try_from(packed.len()).map_err(io::Error::other)?;
         // `verify` reports the lines of a truncated file.
-        let text = read_at(&raw, found.start, end.min(length))?;
+        text.resize(end.min(length).saturating_sub(found.start) as usize, 0);
+        raw.read_exact_at(&mut text, u64::from(found.start))?;
         let mut encoder = lz4_flex::frame::FrameEncoder::new(&mut packed);
         encoder.write_all(&text)?;
         encoder.finish().map_err(io::Error::other)?;

@@ -281,7 +281,7 @@ pub(crate) fn save_index(folder: &Path, index: &Index) {
     }
 }
 
-pub(crate) fn read_at(path: &Path, start: u32, end: u32) -> io::Result<Vec<u8>> {
+fn read_at(path: &Path, start: u32, end: u32) -> io::Result<Vec<u8>> {
     let mut bytes = vec![0; end.saturating_sub(start) as usize];
     File::open(path)?.read_exact_at(&mut bytes, u64::from(start))?;
     Ok(bytes)

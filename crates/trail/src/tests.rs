@@ -469,7 +469,7 @@ fn caller_text_cannot_imitate_chain_member() {
         previous: Digest([9; 32]),
     };
     let mut line = Vec::new();
-    crate::line::write_line(&mut line, &event.to_json(), &link);
+    crate::line::LineWriter::new(link).write(&mut line, &event.to_json());
     assert_eq!(line.iter().filter(|byte| byte.is_ascii_control()).count(), 1);
     assert_eq!(crate::link_of(line.strip_suffix(b"\n").unwrap()), Some(link));
     assert!(line.starts_with(b"{\"eventTime\":\"1970-01-01T00:00:05Z\",\"eventVersion\":"));

@@ -3,7 +3,7 @@
 use crate::damage::{Damage, FileId};
 use crate::index::Index;
 use crate::journal::{Frame, Journal};
-use crate::line::write_line;
+use crate::line::LineWriter;
 use crate::opening::Tail;
 use crate::queue::{Completion, Job};
 use crate::store::{ClosedSegment, create_folder, raw_path, read_index, sync_folder_of};
@@ -31,7 +31,7 @@ const SEGMENT_MS_MAX: u64 = 24 * 3_600 * 1_000;
 
 /// A line with its position in the chain.
 struct Placed {
-    link: Link,
+    sequence: u64,
     digest: Digest,
     bytes: u32,
 }
@@ -42,6 +42,8 @@ pub(crate) struct Writer {
     file: Option<File>,
     /// The durable length of the active segment.
     written: u64,
+    /// The time of the active segment's earliest line, or 0. The index would search all its blocks for it.
+    earliest_ms: u64,
     next: u64,
     last: Digest,
     /// The sequence numbers of intents without an outcome, by `eventID`.
@@ -56,11 +58,13 @@ pub(crate) struct Writer {
 impl Writer {
     pub(crate) fn new(shared: Arc<Shared>, options: Options, tail: Tail, closed: Sender<Index>) -> Self {
         let written = u64::from(shared.store.active().bytes);
+        let earliest_ms = shared.store.active().earliest_ms();
         Self {
             shared,
             journal: Journal::new(&options),
             options,
             written,
+            earliest_ms,
             file: tail.file,
             next: tail.next,
             last: tail.last,
@@ -194,19 +198,21 @@ impl Writer {
         let mut buffer = std::mem::take(&mut self.buffer);
         buffer.clear();
         let ms = (self.options.clock)();
-        let (mut sequence, mut previous) = (self.next, self.last);
+        let mut lines = LineWriter::new(Link {
+            node: self.options.node,
+            sequence: self.next,
+            ms,
+            previous: self.last,
+        });
         let place = |entry: &Entry| {
-            let link = Link {
-                node: self.options.node,
-                sequence,
-                ms,
-                previous,
-            };
-            let start = buffer.len();
-            let digest = write_line(&mut buffer, &entry.json, &link);
-            (sequence, previous) = (sequence + 1, digest);
+            let (start, sequence) = (buffer.len(), lines.next.sequence);
+            let digest = lines.write(&mut buffer, &entry.json);
             let bytes = u32::try_from(buffer.len() - start).unwrap_or(u32::MAX);
-            Placed { link, digest, bytes }
+            Placed {
+                sequence,
+                digest,
+                bytes,
+            }
         };
         let placed: Vec<Placed> = entries().map(place).collect();
         let frame = Frame {
@@ -224,26 +230,29 @@ impl Writer {
             }
             return Err(error);
         }
+        if self.written == 0 || ms < self.earliest_ms {
+            self.earliest_ms = ms;
+        }
         self.written += buffer.len() as u64;
-        (self.next, self.last) = (sequence, previous);
+        (self.next, self.last) = (lines.next.sequence, lines.next.previous);
         let mut active = self.shared.store.change_active();
         let mut head = None;
         for (entry, placed) in entries().zip(&placed) {
-            active.add(placed.bytes, placed.link.ms, placed.digest, &entry.terms);
+            active.add(placed.bytes, ms, placed.digest, &entry.terms);
             match &entry.record {
-                Record::Intent(id) => drop(self.open.insert(id.clone(), placed.link.sequence)),
+                Record::Intent(id) => drop(self.open.insert(id.clone(), placed.sequence)),
                 Record::Outcome(id) => drop(self.open.remove(id)),
                 Record::Plain | Record::Copy => {}
                 Record::Note => continue,
             }
-            head = Some((placed.link.sequence, placed.digest));
+            head = Some((placed.sequence, placed.digest));
         }
         drop(active);
         self.first.clear();
         self.buffer = buffer;
         let mut status = self.shared.status();
         // An idle node signs too, because its checkpoints record the heads of other nodes.
-        status.head = head.or(status.head).or(Some((sequence - 1, previous)));
+        status.head = head.or(status.head).or(Some((self.next - 1, self.last)));
         if status.problem.take().is_some() {
             tracing::info!("the audit trail can be written again");
         }
@@ -253,12 +262,8 @@ impl Writer {
     /// Starts a new segment if there is none, or if the active one has reached its size or age limit.
     fn begin_segment_if_due(&mut self) -> io::Result<()> {
         let ms = (self.options.clock)();
-        let is_due = {
-            let active = self.shared.store.active();
-            let earliest_ms = active.earliest_ms();
-            let is_old = ms.saturating_sub(earliest_ms) > SEGMENT_MS_MAX && earliest_ms > 0;
-            active.bytes >= self.options.segment_bytes || is_old
-        };
+        let is_old = ms.saturating_sub(self.earliest_ms) > SEGMENT_MS_MAX && self.earliest_ms > 0;
+        let is_due = self.written >= u64::from(self.options.segment_bytes) || is_old;
         if self.file.is_some() && !is_due {
             return Ok(());
         }
@@ -303,7 +308,7 @@ impl Writer {
         // From now on, sign a line of the new segment, which retention deletes last.
         self.shared.status().head = None;
         self.file = Some(file);
-        self.written = 0;
+        (self.written, self.earliest_ms) = (0, 0);
         if before.next() > before.first && self.closed.send(before).is_err() {
             tracing::error!("the audit trail's maintenance thread has stopped");
         }

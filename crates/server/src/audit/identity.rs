@@ -3,18 +3,17 @@
 use jiff::Timestamp;
 use kms_authz::{Caller, Session};
 use kms_domain::State;
-use kms_domain::vocabulary::IamKind;
+use kms_domain::vocabulary::{AccountId, IamKind};
 use kms_trail::{Identity, SessionAttributes, SessionContext, SessionIssuer};
 
-/// Describes the caller, adding the ids and names that the state has for it.
-pub(super) fn identity_of<'a>(caller: &'a Caller, state: &State) -> Identity<'a> {
-    let principal = caller.principal();
-    let arn = principal.arn();
+/// Describes the caller, adding the ids and names that the state has for it. `account` is the caller's.
+pub(super) fn identity_of<'a>(caller: &'a Caller, account: &'a AccountId, state: &State) -> Identity<'a> {
+    let arn = caller.principal().arn();
     let name = arn.rsplit('/').next().unwrap_or_default();
     let plain = Identity {
         kind: "IAMUser".into(),
         arn: Some(arn.into()),
-        account_id: principal.account().to_string().into(),
+        account_id: account.as_str().into(),
         user_name: Some(name.into()),
         ..Identity::default()
     };

@@ -6,17 +6,20 @@ use super::payload::{AuditPayload, members_of, with_defaults};
 use super::size::{AUTHORIZED_BYTES_MAX, UNAUTHORIZED_BYTES_MAX, clip};
 use super::{Audit, decisions};
 use crate::errors::OperationError;
+use crate::random_ids::random_label;
 use crate::service::call::{Call, RequestId};
 use crate::{admin, http, iam};
 use kms_authz::{Action, Caller, Resource, Ruling};
 use kms_domain::State;
 use kms_domain::model::key::KeyName;
-use kms_domain::vocabulary::KeyArn;
+use kms_domain::vocabulary::{AccountId, KeyArn, RegionName};
 use kms_trail::{
     ADMIN_SOURCE, Additional, CALL, Entry, Event, INTENT, INTERRUPTED, Record, STS_SOURCE, WriteError,
 };
 use serde_json::value::RawValue;
 use std::borrow::Cow;
+use std::fmt::Write;
+use std::net::IpAddr;
 use std::sync::Arc;
 use uuid::{Builder, Uuid};
 
@@ -33,6 +36,8 @@ pub(crate) struct Recording<'a, A: Copy + Into<Action>> {
     audit: &'a Audit,
     call: &'a Call<A>,
     action: Action,
+    /// The caller's account, from which the records borrow its text.
+    account: AccountId,
     is_change: bool,
     event_id: String,
     parameters: Option<Box<RawValue>>,
@@ -74,6 +79,7 @@ impl Audit {
             audit: self,
             call,
             action,
+            account: call.account(),
             is_change: is_change(action),
             event_id: event_id(call.context.time.0),
             parameters: request.and_then(|request| with_defaults(action.name(), request.audit_json())),
@@ -114,12 +120,12 @@ impl<'a, A: Copy + Into<Action>> Recording<'a, A> {
         let has_changed = is_change && outcome.is_ok();
         let entry = {
             let error = outcome.err().map(|error| describe(self.action, error));
-            let mut event = self.event(&self.audit.node.view().state, &self.call.rulings(), error);
             let shows_response = is_change || matches!(self.action, Action::Sts(_));
             let response = outcome
                 .ok()
                 .filter(|_| shows_response)
                 .and_then(|answer| answer.audit_json());
+            let mut event = self.event(&self.audit.node.view().state, &self.call.rulings(), error);
             if has_changed {
                 self.add_changed_keys(&mut event, response.as_deref());
             }
@@ -170,7 +176,7 @@ impl<'a, A: Copy + Into<Action>> Recording<'a, A> {
         let named = members
             .iter()
             .find_map(|member| text_of(parameters.get(member)?))?;
-        let account = self.call.account();
+        let account = self.account;
         let resolved = || Some(state.resolve(account, &named.parse().ok()?).ok()?.name());
         let key: KeyName = named.parse().ok().or_else(resolved)?;
         // Callers can read their own records, which must not reveal whether another account's key exists.
@@ -211,7 +217,7 @@ impl<'a, A: Copy + Into<Action>> Recording<'a, A> {
         let region = &context.region;
         let resources = decided.iter().flat_map(|ruling| &ruling.resources);
         let mut resources: Vec<_> = resources
-            .filter_map(|resource| resource_of(resource, region))
+            .filter_map(|resource| resource_of(resource, region, &self.account))
             .collect();
         resources.dedup();
         // Fall back to the parameters: an intent is written before authorization, and operators are
@@ -227,11 +233,11 @@ impl<'a, A: Copy + Into<Action>> Recording<'a, A> {
             item_count: None,
         };
         let mut event = Event {
-            user_identity: Some(identity_of(&context.caller, state)),
+            user_identity: Some(identity_of(&context.caller, &self.account, state)),
             event_source: source_of(self.action).into(),
             event_name: self.action.name().into(),
             aws_region: region.as_str().into(),
-            source_ip_address: Some(context.source.to_canonical().to_string().into()),
+            source_ip_address: Some(address_text(context.source).into()),
             user_agent: context.user_agent.as_deref().map(|agent| clip(agent).into()),
             error_code: code.map(Cow::Owned),
             error_message: message.map(|message| clip(&message).to_owned().into()),
@@ -245,7 +251,7 @@ impl<'a, A: Copy + Into<Action>> Recording<'a, A> {
             read_only: !self.is_change,
             resources,
             event_type: CALL.into(),
-            recipient_account_id: call.account().to_string().into(),
+            recipient_account_id: self.account.as_str().into(),
             ..Event::new()
         };
         let bytes_max = match event.was_allowed() && (event.error_code.is_none() || !event.read_only) {
@@ -290,6 +296,13 @@ fn unwritten(error: WriteError, has_changed: bool) -> OperationError {
 /// Returns the code and the message with which an error is recorded.
 fn describe(action: Action, error: &OperationError) -> (String, String) {
     (code_of(action, error), error.to_string())
+}
+
+fn address_text(address: IpAddr) -> String {
+    // `to_string` would start with less space than an IPv4 address needs. Writing to a string cannot fail.
+    let mut text = String::with_capacity("255.255.255.255".len());
+    let _ = write!(text, "{}", address.to_canonical());
+    text
 }
 
 fn text_of(json: &RawValue) -> Option<String> {
@@ -344,10 +357,11 @@ pub(super) fn key_resource(key: KeyName, region: &str) -> kms_trail::Resource<'s
     }
 }
 
-fn resource_of(
+fn resource_of<'a>(
     resource: &Resource,
-    region: &kms_domain::vocabulary::RegionName,
-) -> Option<kms_trail::Resource<'static>> {
+    region: &RegionName,
+    caller_account: &'a AccountId,
+) -> Option<kms_trail::Resource<'a>> {
     let mut arn = resource.arn(region);
     arn.truncate(clip(&arn).len());
     let kind = match resource {
@@ -365,11 +379,10 @@ fn resource_of(
         Resource::Account(_) | Resource::Region | Resource::Caller => return None,
     };
     Some(kms_trail::Resource {
-        account_id: resource
-            .account()
-            .map(|account| account.to_string())
-            .unwrap_or_default()
-            .into(),
+        account_id: match resource.account() {
+            Some(owner) if owner == *caller_account => caller_account.as_str().into(),
+            owner => owner.map(|owner| owner.to_string()).unwrap_or_default().into(),
+        },
         kind: kind.into(),
         arn: arn.into(),
     })
@@ -377,7 +390,7 @@ fn resource_of(
 
 /// Generates a version 7 UUID. It starts with the timestamp, which lets a search find the event from its id.
 pub(super) fn event_id(ms: u64) -> String {
-    let [_, _, _, _, _, _, random @ ..] = Uuid::new_v4().into_bytes();
+    let [_, _, _, _, _, _, random @ ..] = random_label().into_bytes();
     Builder::from_unix_timestamp_millis(ms, &random)
         .into_uuid()
         .into()

@@ -3,6 +3,7 @@
 use kms_trail::digest_of;
 use serde_json::value::{RawValue, to_raw_value};
 use serde_json::{Map, Value};
+use std::borrow::Cow;
 
 /// The limit for the parameters or the response of an authorized call. CloudTrail has the same limit.
 pub(super) const AUTHORIZED_BYTES_MAX: usize = 100 << 10;
@@ -27,17 +28,17 @@ pub(super) fn clip(text: &str) -> &str {
 
 /// Returns a JSON object of at most `bytes_max` bytes. If `json` is larger, the result keeps its smallest
 /// members, such as the key id, and adds `reason` and the size and digest of the original.
-pub(super) fn shorten(json: &RawValue, bytes_max: usize, reason: &str) -> Option<Box<RawValue>> {
+pub(super) fn shorten<'j>(json: &'j RawValue, bytes_max: usize, reason: &str) -> Option<Cow<'j, RawValue>> {
     let text = json.get();
     if text.len() <= bytes_max {
-        return Some(json.to_owned());
+        return Some(Cow::Borrowed(json));
     }
     let members = serde_json::from_str(text).unwrap_or_default();
     let mut kept = smallest(members, bytes_max.saturating_sub(MARKER_BYTES));
     kept.insert("omitted".to_owned(), reason.into());
     kept.insert("bytes".to_owned(), text.len().into());
     kept.insert("sha256".to_owned(), digest_of(text.as_bytes()).to_string().into());
-    to_raw_value(&kept).ok()
+    to_raw_value(&kept).ok().map(Cow::Owned)
 }
 
 /// Keeps members, smallest first, while they fit. The first nested object that does not fit is shortened in

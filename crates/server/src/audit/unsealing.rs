@@ -10,6 +10,7 @@ use kms_domain::vocabulary::AccountId;
 use kms_trail::{ADMIN_SOURCE, CALL, Entry, Event, Identity, NOTE, Record};
 use serde_json::value::to_raw_value;
 use serde_json::{Value, json};
+use std::borrow::Cow;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 /// The most operator calls that wait for the trail. Further failures are only counted, and a further success
@@ -107,7 +108,8 @@ impl Audit {
                 .outcome
                 .as_ref()
                 .ok()
-                .and_then(|response| to_raw_value(response).ok()),
+                .and_then(|response| to_raw_value(response).ok())
+                .map(Cow::Owned),
             event_type: CALL.into(),
             ..self.admin_event(call.name)
         }
