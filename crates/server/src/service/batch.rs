@@ -1,4 +1,4 @@
-//! What batch operations need of the service: rate limits for many items, and one decision at a time on a
+//! The service's support for batch operations: rate limits for many items, and one decision at a time on a
 //! shared view. The operations themselves are in `operations/encryption/batch.rs`.
 
 use super::authorization::Authorizer;

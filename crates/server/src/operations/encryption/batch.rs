@@ -6,10 +6,12 @@
 
 mod accounting;
 mod items;
+mod parameters;
 mod rounds;
 mod work;
 
 pub(super) use items::{Item, ItemResult, Pairs, Subject};
+pub(super) use parameters::{MemberNames, Shared};
 pub(super) use work::Work;
 
 use crate::audit::AuditPayload;
@@ -17,14 +19,10 @@ use crate::errors::OperationError;
 use crate::service::authorization::Authorizer;
 use crate::service::batch::{Decoded, ITEMS_MAX};
 use crate::service::handler::run_within_deadline;
-use crate::service::validation::text_within;
 use crate::service::{Call, Members, Service};
 use items::Items;
 use kms_domain::{KmsError, Operation};
 use std::time::Instant;
-
-/// The longest `KeyId`, as in the AWS service model.
-const KEY_ID_CHARS_MAX: usize = 2_048;
 
 /// The request of a batch operation.
 pub(super) trait BatchRequest: Send + Sync {
@@ -65,49 +63,56 @@ impl Service {
     /// Runs the batch operation `name`, whose items are calls of `operation`.
     pub(super) async fn run_batch<Q: BatchRequest + Members>(
         &self,
-        (name, operation): (&'static str, Operation),
+        name: &'static str,
+        operation: Operation,
         call: Result<Call, OperationError>,
         decoded: Result<Decoded<Q>, OperationError>,
     ) -> Result<Results, OperationError> {
         let began = Instant::now();
-        let mut count = 1;
-        let results = match (call, decoded) {
-            (Err(error), _) => Err(error),
-            (Ok(call), Err(error)) => Err(self.record_rejection(&call, None, error).await),
-            (
-                Ok(call),
-                Ok(Decoded {
-                    mut request,
-                    unreadable,
-                }),
-            ) => {
-                let (call, items) = (call.with_request(&request), request.take_items());
-                match check_batch(&request, items.len()) {
-                    Ok(()) => {
-                        count = items.len();
-                        self.run_items(&call, &request, items, unreadable).await
-                    }
-                    Err(error) => {
-                        let single = request.single_request(&Subject::default());
-                        Err(self.record_rejection(&call, Some(&*single), error.into()).await)
-                    }
-                }
-            }
+        let (count, finished) = match self.accept_batch(call, decoded).await {
+            Ok((call, Decoded { request, unreadable }, items)) => (
+                items.len(),
+                self.run_items(&call, &request, items, unreadable).await,
+            ),
+            // A batch that is invalid as a whole counts as one call.
+            Err(error) => (1, Err(error)),
         };
         metrics::histogram!("kms_operation_seconds", "operation" => name)
             .record(began.elapsed().as_secs_f64());
-        match results {
+        match finished {
             Ok(items) => {
                 accounting::count_items(operation, &items);
                 Ok(items.into_results())
             }
             Err(error) => {
-                accounting::count(operation, Some(&error), count);
+                accounting::count_outcome(operation, Some(&error), count);
                 Err(error)
             }
         }
     }
 
+    /// Validates the batch as a whole, and moves its items out of the request. A rejection is audited.
+    async fn accept_batch<Q: BatchRequest + Members>(
+        &self,
+        call: Result<Call, OperationError>,
+        decoded: Result<Decoded<Q>, OperationError>,
+    ) -> Result<(Call, Decoded<Q>, Vec<Item>), OperationError> {
+        let call = call?;
+        let mut decoded = match decoded {
+            Ok(decoded) => decoded,
+            Err(error) => return Err(self.record_rejection(&call, None, error).await),
+        };
+        let (call, items) = (call.with_request(&decoded.request), decoded.request.take_items());
+        if let Err(error) = check_batch(&decoded.request, items.len()) {
+            let single = decoded.request.single_request(&Subject::default());
+            // A request with too many items can occupy megabytes, so free them before the audit write.
+            drop((decoded, items));
+            return Err(self.record_rejection(&call, Some(&*single), error.into()).await);
+        }
+        Ok((call, decoded, items))
+    }
+
+    /// Validates, rate-limits, runs and audits the items.
     async fn run_items(
         &self,
         call: &Call,
@@ -126,7 +131,7 @@ impl Service {
     }
 }
 
-/// Checks what concerns the batch as a whole.
+/// Checks the number of items and the shared parameters.
 fn check_batch(request: &dyn BatchRequest, items: usize) -> Result<(), KmsError> {
     if !(1..=ITEMS_MAX).contains(&items) {
         return Err(KmsError::Validation(format!(
@@ -135,25 +140,4 @@ fn check_batch(request: &dyn BatchRequest, items: usize) -> Result<(), KmsError>
     }
     request.check_shared()?;
     request.check_subject(&Subject::default())
-}
-
-/// Checks the length of a key identifier before it is copied into the audit record of every group.
-pub(super) fn check_key_id(member: &str, key_id: Option<&str>) -> Result<(), KmsError> {
-    key_id.map_or(Ok(()), |key_id| text_within(member, key_id, 1, KEY_ID_CHARS_MAX))
-}
-
-/// Returns an item's encryption context: its own, or else that of the batch.
-pub(super) fn own_or_shared(own: &Pairs, shared: &Pairs) -> Pairs {
-    if own.is_empty() { shared } else { own }.clone()
-}
-
-/// Like [`own_or_shared`], but rejects an item that has both. Merging them and replacing one are both
-/// plausible, and a caller that assumed the other would bind its data to the wrong context.
-pub(super) fn only_context(member: &str, own: &Pairs, shared: &Pairs) -> Result<Pairs, KmsError> {
-    match own.is_empty() || shared.is_empty() {
-        true => Ok(own_or_shared(own, shared)),
-        false => Err(KmsError::Validation(format!(
-            "{member} is set both for the batch and for this item. Set it in only one place."
-        ))),
-    }
 }

@@ -1,14 +1,13 @@
 //! The BatchDecrypt operation.
 
-use super::batch::{BatchRequest, Item, Pairs, Subject, Work, check_key_id, only_context, own_or_shared};
-use super::cipher::{DecryptionInput, algorithm, ciphertext_parameter};
+use super::batch::{BatchRequest, Item, MemberNames, Pairs, Shared, Subject, Work};
+use super::cipher::ciphertext_parameter;
 use crate::audit::AuditPayload;
 use crate::errors::OperationError;
 use crate::service::authorization::Authorizer;
 use crate::service::batch::Decoded;
-use crate::service::validation::{encryption_context, grant_tokens, reject_recipient};
+use crate::service::validation::{grant_tokens, reject_recipient};
 use crate::service::{Call, Service};
-use kms_domain::vocabulary::{EncryptionAlgorithm, EncryptionContext};
 use kms_domain::{KmsError, Operation};
 use kms_proto::kms::v1;
 
@@ -20,7 +19,7 @@ impl Service {
         request: Result<Decoded<v1::BatchDecryptRequest>, OperationError>,
     ) -> Result<v1::BatchDecryptResponse, OperationError> {
         let batch = self
-            .run_batch(("BatchDecrypt", Operation::Decrypt), call, request)
+            .run_batch("BatchDecrypt", Operation::Decrypt, call, request)
             .await?;
         let results = batch.items.into_iter().map(|item| v1::BatchDecryptResult {
             plaintext: item.plaintext,
@@ -45,7 +44,7 @@ impl BatchRequest for v1::BatchDecryptRequest {
     fn check_shared(&self) -> Result<(), KmsError> {
         reject_recipient(self.recipient.as_ref())?;
         grant_tokens(&self.grant_tokens)?;
-        check_key_id("keyId", self.key_id.as_deref())
+        shared(self).check_key_id()
     }
 
     fn check_data(&self, ciphertext: &[u8]) -> Result<(), KmsError> {
@@ -53,7 +52,7 @@ impl BatchRequest for v1::BatchDecryptRequest {
     }
 
     fn check_subject(&self, subject: &Subject) -> Result<(), KmsError> {
-        parameters(self, subject).map(drop)
+        shared(self).for_decrypting(subject).map(drop)
     }
 
     fn decide(
@@ -63,24 +62,15 @@ impl BatchRequest for v1::BatchDecryptRequest {
         subject: &Subject,
         ciphertext: &[u8],
     ) -> Result<Work, OperationError> {
-        let (context, algorithm) = parameters(self, subject)?;
-        let input = DecryptionInput {
-            ciphertext,
-            algorithm,
-            context: &context,
-            key_member: "keyId",
-            key_id: self.key_id.as_deref(),
-        };
-        Ok(Work::Decrypt(
-            service.decryption_key(authorizer, &input)?,
-            self.dry_run,
-        ))
+        let parameters = shared(self).for_decrypting(subject)?;
+        let key = service.decryption_key(authorizer, &parameters.input(ciphertext))?;
+        Ok(Work::Decrypt(key, self.dry_run))
     }
 
     fn single_request(&self, subject: &Subject) -> Box<dyn AuditPayload + Send + Sync> {
         Box::new(v1::DecryptRequest {
             key_id: self.key_id.clone(),
-            encryption_context: own_or_shared(&subject.source_context, &self.encryption_context),
+            encryption_context: shared(self).context_of(&subject.source_context),
             encryption_algorithm: self.encryption_algorithm.clone(),
             dry_run: self.dry_run,
             ..Default::default()
@@ -88,21 +78,12 @@ impl BatchRequest for v1::BatchDecryptRequest {
     }
 }
 
-/// Validates a group's encryption context and algorithm.
-fn parameters(
-    request: &v1::BatchDecryptRequest,
-    subject: &Subject,
-) -> Result<(EncryptionContext, EncryptionAlgorithm), KmsError> {
-    let pairs = only_context(
-        "EncryptionContext",
-        &subject.source_context,
-        &request.encryption_context,
-    )?;
-    let context = encryption_context(pairs)?;
-    let algorithm = algorithm(
-        "encryptionAlgorithm",
-        request.encryption_algorithm.as_deref(),
-        &context,
-    )?;
-    Ok((context, algorithm))
+/// Returns the parameters that all items share.
+fn shared(request: &v1::BatchDecryptRequest) -> Shared<'_> {
+    Shared {
+        names: &MemberNames::PLAIN,
+        key_id: request.key_id.as_deref(),
+        context: &request.encryption_context,
+        algorithm: request.encryption_algorithm.as_deref(),
+    }
 }

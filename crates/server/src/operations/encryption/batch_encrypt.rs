@@ -1,14 +1,13 @@
 //! The BatchEncrypt operation.
 
-use super::batch::{BatchRequest, Item, Subject, Work, check_key_id, only_context, own_or_shared};
-use super::cipher::{EncryptionTarget, algorithm, plaintext_parameter};
+use super::batch::{BatchRequest, Item, MemberNames, Shared, Subject, Work};
+use super::cipher::plaintext_parameter;
 use crate::audit::AuditPayload;
 use crate::errors::OperationError;
 use crate::service::authorization::Authorizer;
 use crate::service::batch::Decoded;
-use crate::service::validation::{grant_tokens, new_encryption_context};
+use crate::service::validation::grant_tokens;
 use crate::service::{Call, Service};
-use kms_domain::vocabulary::{EncryptionAlgorithm, EncryptionContext};
 use kms_domain::{KmsError, Operation};
 use kms_proto::kms::v1;
 
@@ -20,7 +19,7 @@ impl Service {
         request: Result<Decoded<v1::BatchEncryptRequest>, OperationError>,
     ) -> Result<v1::BatchEncryptResponse, OperationError> {
         let batch = self
-            .run_batch(("BatchEncrypt", Operation::Encrypt), call, request)
+            .run_batch("BatchEncrypt", Operation::Encrypt, call, request)
             .await?;
         let results = batch.items.into_iter().map(|item| v1::BatchEncryptResult {
             ciphertext_blob: item.ciphertext_blob,
@@ -44,7 +43,7 @@ impl BatchRequest for v1::BatchEncryptRequest {
 
     fn check_shared(&self) -> Result<(), KmsError> {
         grant_tokens(&self.grant_tokens)?;
-        check_key_id("keyId", Some(&self.key_id))
+        shared(self).check_key_id()
     }
 
     fn check_data(&self, plaintext: &[u8]) -> Result<(), KmsError> {
@@ -52,7 +51,7 @@ impl BatchRequest for v1::BatchEncryptRequest {
     }
 
     fn check_subject(&self, subject: &Subject) -> Result<(), KmsError> {
-        parameters(self, subject).map(drop)
+        shared(self).for_encrypting(subject).map(drop)
     }
 
     fn decide(
@@ -62,22 +61,15 @@ impl BatchRequest for v1::BatchEncryptRequest {
         subject: &Subject,
         _: &[u8],
     ) -> Result<Work, OperationError> {
-        let (context, algorithm) = parameters(self, subject)?;
-        let target = EncryptionTarget {
-            key_id: &self.key_id,
-            algorithm,
-            context: &context,
-        };
-        Ok(Work::Encrypt(
-            service.target_key(authorizer, &target)?,
-            self.dry_run,
-        ))
+        let parameters = shared(self).for_encrypting(subject)?;
+        let key = service.target_key(authorizer, &parameters.target())?;
+        Ok(Work::Encrypt(key, self.dry_run))
     }
 
     fn single_request(&self, subject: &Subject) -> Box<dyn AuditPayload + Send + Sync> {
         Box::new(v1::EncryptRequest {
             key_id: self.key_id.clone(),
-            encryption_context: own_or_shared(&subject.destination_context, &self.encryption_context),
+            encryption_context: shared(self).context_of(&subject.destination_context),
             encryption_algorithm: self.encryption_algorithm.clone(),
             dry_run: self.dry_run,
             ..Default::default()
@@ -85,21 +77,12 @@ impl BatchRequest for v1::BatchEncryptRequest {
     }
 }
 
-/// Validates a group's encryption context and algorithm.
-fn parameters(
-    request: &v1::BatchEncryptRequest,
-    subject: &Subject,
-) -> Result<(EncryptionContext, EncryptionAlgorithm), KmsError> {
-    let pairs = only_context(
-        "EncryptionContext",
-        &subject.destination_context,
-        &request.encryption_context,
-    )?;
-    let context = new_encryption_context(pairs)?;
-    let algorithm = algorithm(
-        "encryptionAlgorithm",
-        request.encryption_algorithm.as_deref(),
-        &context,
-    )?;
-    Ok((context, algorithm))
+/// Returns the parameters that all items share.
+fn shared(request: &v1::BatchEncryptRequest) -> Shared<'_> {
+    Shared {
+        names: &MemberNames::PLAIN,
+        key_id: Some(&request.key_id),
+        context: &request.encryption_context,
+        algorithm: request.encryption_algorithm.as_deref(),
+    }
 }

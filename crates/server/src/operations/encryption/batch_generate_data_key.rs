@@ -1,15 +1,13 @@
 //! The BatchGenerateDataKey operation.
 
-use super::batch::{BatchRequest, Item, Subject, Work, check_key_id, only_context, own_or_shared};
+use super::batch::{BatchRequest, Item, MemberNames, Shared, Subject, Work};
 use super::data_key::{DataKeyTarget, length};
 use crate::audit::AuditPayload;
 use crate::errors::OperationError;
 use crate::service::authorization::Authorizer;
 use crate::service::batch::Decoded;
-use crate::service::validation::{grant_tokens, new_encryption_context, reject_recipient};
+use crate::service::validation::{grant_tokens, reject_recipient};
 use crate::service::{Call, Service};
-use kms_crypto::data_key::NumberOfBytes;
-use kms_domain::vocabulary::EncryptionContext;
 use kms_domain::{KmsError, Operation};
 use kms_proto::kms::v1;
 
@@ -21,11 +19,7 @@ impl Service {
         request: Result<Decoded<v1::BatchGenerateDataKeyRequest>, OperationError>,
     ) -> Result<v1::BatchGenerateDataKeyResponse, OperationError> {
         let batch = self
-            .run_batch(
-                ("BatchGenerateDataKey", Operation::GenerateDataKey),
-                call,
-                request,
-            )
+            .run_batch("BatchGenerateDataKey", Operation::GenerateDataKey, call, request)
             .await?;
         let results = batch
             .items
@@ -54,7 +48,7 @@ impl BatchRequest for v1::BatchGenerateDataKeyRequest {
     fn check_shared(&self) -> Result<(), KmsError> {
         reject_recipient(self.recipient.as_ref())?;
         grant_tokens(&self.grant_tokens)?;
-        check_key_id("keyId", Some(&self.key_id))
+        shared(self).check_key_id()
     }
 
     fn check_data(&self, _: &[u8]) -> Result<(), KmsError> {
@@ -62,7 +56,8 @@ impl BatchRequest for v1::BatchGenerateDataKeyRequest {
     }
 
     fn check_subject(&self, subject: &Subject) -> Result<(), KmsError> {
-        parameters(self, subject).map(drop)
+        shared(self).for_encrypting(subject)?;
+        length(self.number_of_bytes, self.key_spec.as_deref()).map(drop)
     }
 
     fn decide(
@@ -72,22 +67,21 @@ impl BatchRequest for v1::BatchGenerateDataKeyRequest {
         subject: &Subject,
         _: &[u8],
     ) -> Result<Work, OperationError> {
-        let (context, length) = parameters(self, subject)?;
+        let parameters = shared(self).for_encrypting(subject)?;
         let target = DataKeyTarget {
             key_id: &self.key_id,
-            context: &context,
+            context: &parameters.context,
             dry_run: self.dry_run,
         };
-        Ok(Work::GenerateDataKey(
-            service.data_key_encryption_key(authorizer, &target)?,
-            length,
-        ))
+        let length = length(self.number_of_bytes, self.key_spec.as_deref())?;
+        let key = service.data_key_encryption_key(authorizer, &target)?;
+        Ok(Work::GenerateDataKey(key, length))
     }
 
     fn single_request(&self, subject: &Subject) -> Box<dyn AuditPayload + Send + Sync> {
         Box::new(v1::GenerateDataKeyRequest {
             key_id: self.key_id.clone(),
-            encryption_context: own_or_shared(&subject.destination_context, &self.encryption_context),
+            encryption_context: shared(self).context_of(&subject.destination_context),
             number_of_bytes: self.number_of_bytes,
             key_spec: self.key_spec.clone(),
             dry_run: self.dry_run,
@@ -96,19 +90,12 @@ impl BatchRequest for v1::BatchGenerateDataKeyRequest {
     }
 }
 
-/// Validates a group's encryption context and the length of its data keys.
-fn parameters(
-    request: &v1::BatchGenerateDataKeyRequest,
-    subject: &Subject,
-) -> Result<(EncryptionContext, NumberOfBytes), KmsError> {
-    let pairs = only_context(
-        "EncryptionContext",
-        &subject.destination_context,
-        &request.encryption_context,
-    )?;
-    let context = new_encryption_context(pairs)?;
-    Ok((
-        context,
-        length(request.number_of_bytes, request.key_spec.as_deref())?,
-    ))
+/// Returns the parameters that all items share.
+fn shared(request: &v1::BatchGenerateDataKeyRequest) -> Shared<'_> {
+    Shared {
+        names: &MemberNames::PLAIN,
+        key_id: Some(&request.key_id),
+        context: &request.encryption_context,
+        algorithm: None,
+    }
 }

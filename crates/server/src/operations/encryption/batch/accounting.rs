@@ -72,12 +72,12 @@ pub(super) fn count_items(operation: Operation, items: &Items) {
     for (error, items) in tally(items.outcomes.iter(), |one, other| {
         one.outcome() == other.outcome()
     }) {
-        count(operation, error, items);
+        count_outcome(operation, error, items);
     }
 }
 
 /// Adds `items` with one outcome to the metrics of `operation`.
-pub(super) fn count(operation: Operation, error: Option<&OperationError>, items: usize) {
+pub(super) fn count_outcome(operation: Operation, error: Option<&OperationError>, items: usize) {
     let (operation, outcome) = (operation.as_str(), error.map_or("ok", OperationError::outcome));
     metrics::counter!("kms_operations_total", "operation" => operation, "outcome" => outcome)
         .increment(items as u64);

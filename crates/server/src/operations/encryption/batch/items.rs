@@ -216,3 +216,76 @@ impl Items {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::super::rounds::TIME_SLICE;
+    use super::*;
+    use crate::audit::AuditPayload;
+    use crate::service::Service;
+    use crate::service::authorization::Authorizer;
+    use futures_util::FutureExt;
+    use kms_proto::kms::v1;
+    use std::sync::atomic::{AtomicUsize, Ordering};
+
+    /// A request that needs at least a whole time slice to validate each group.
+    #[derive(Default)]
+    struct SlowRequest {
+        validated_groups: AtomicUsize,
+    }
+
+    impl BatchRequest for SlowRequest {
+        fn take_items(&mut self) -> Vec<Item> {
+            let context = |row: u8| Pairs::from([("row".to_owned(), row.to_string())]);
+            (0..10)
+                .map(|row| Item::from_plaintext(vec![row], context(row)))
+                .collect()
+        }
+
+        fn check_shared(&self) -> Result<(), KmsError> {
+            Ok(())
+        }
+
+        fn check_data(&self, _: &[u8]) -> Result<(), KmsError> {
+            Ok(())
+        }
+
+        fn check_subject(&self, _: &Subject) -> Result<(), KmsError> {
+            std::thread::sleep(TIME_SLICE);
+            self.validated_groups.fetch_add(1, Ordering::Relaxed);
+            Ok(())
+        }
+
+        fn decide(
+            &self,
+            _: &Service,
+            _: &Authorizer<'_>,
+            _: &Subject,
+            _: &[u8],
+        ) -> Result<Work, OperationError> {
+            Err(KmsError::DryRun.into())
+        }
+
+        fn single_request(&self, _: &Subject) -> Box<dyn AuditPayload + Send + Sync> {
+            Box::new(v1::EncryptRequest::default())
+        }
+    }
+
+    #[test]
+    fn validation_yields_after_each_used_time_slice() {
+        let mut request = SlowRequest::default();
+        let items = request.take_items();
+        let mut validating = std::pin::pin!(Items::new(&request, items, Vec::new()));
+        let mut total = 0;
+        let items = loop {
+            let polled = validating.as_mut().now_or_never();
+            let groups = request.validated_groups.swap(0, Ordering::Relaxed);
+            assert!(groups <= 1, "{groups} groups were validated in one poll");
+            total += groups;
+            if let Some(items) = polled {
+                break items;
+            }
+        };
+        assert_eq!((total, items.groups.len()), (10, 10));
+    }
+}

@@ -19,7 +19,7 @@ use tokio::time::{Instant, timeout_at};
 const RUNNING_ITEMS_MAX: usize = 8;
 
 /// How long a batch computes before it lets the other tasks of its thread run.
-const TIME_SLICE: Duration = Duration::from_micros(500);
+pub(super) const TIME_SLICE: Duration = Duration::from_micros(500);
 
 /// The time for which a batch may keep its thread.
 pub(super) struct TimeSlice {

@@ -7,7 +7,7 @@ use crate::service::{Call, Service};
 use kms_crypto::data_key::NumberOfBytes;
 use kms_crypto::{MaterialName, SecretBytes};
 
-/// What to do with each item of an authorized group. `Option<bool>` is the request's `DryRun`.
+/// The operation and the keys for the items of an authorized group. `Option<bool>` is the request's `DryRun`.
 pub(in super::super) enum Work {
     Encrypt(EncryptionKey, Option<bool>),
     Decrypt(DecryptionKeyLookup, Option<bool>),
@@ -15,7 +15,7 @@ pub(in super::super) enum Work {
     GenerateDataKey(EncryptionKey, NumberOfBytes),
 }
 
-/// What a successful item has produced.
+/// The output of a successful item.
 #[derive(Default)]
 pub(super) struct Output {
     pub(super) ciphertext: Option<Vec<u8>>,
