@@ -107,6 +107,15 @@ fn bad_lines_fail_alone_and_exit_11() {
 }
 
 #[test]
+fn invalid_ciphertext_without_a_message_gets_advice() {
+    let (regions, _node) = one_node(Behaviour::Serve);
+    let command = format!("{ENCRYPT} -e fail=InvalidCiphertextException");
+    let errors = stderr(&run(&regions, &command, input(1)));
+    let expected = "line 1: InvalidCiphertextException: check that the CiphertextBlob is complete";
+    assert!(errors.contains(expected), "{errors}");
+}
+
+#[test]
 fn data_keys_feed_re_encryption_with_the_options() {
     let (regions, node) = one_node(Behaviour::Serve);
     let keys = run(&regions, "batch data-key k --bytes 64 -e a=b -o json", "{}\n");
@@ -212,6 +221,19 @@ fn interrupted_run_keeps_its_results_and_can_be_resumed() {
         &[private_file(&regions, "out.partial"), rest.stdout].concat(),
         1..=5,
     );
+}
+
+#[test]
+fn resuming_beyond_the_end_of_the_input_fails() {
+    let (regions, _node) = one_node(Behaviour::Serve);
+    let output = run(&regions, &format!("{ENCRYPT} --from-line 4 --out out"), input(2));
+    assert_eq!(code(&output), 1);
+    let expected = "cannot read in: it has only 2 lines, but --from-line is 4";
+    assert!(stderr(&output).contains(expected), "{}", stderr(&output));
+    assert!(!file(&regions, "out").exists() && !file(&regions, "out.partial").exists());
+
+    let nothing_left = run(&regions, &format!("{ENCRYPT} --from-line 3"), input(2));
+    assert_eq!((code(&nothing_left), nothing_left.stdout.len()), (0, 0));
 }
 
 #[test]

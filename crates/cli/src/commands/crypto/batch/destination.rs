@@ -15,7 +15,7 @@ use crate::atomic_file::{cannot_write, folder_of, require_absent};
 use crate::failure::Failure;
 use crate::payload;
 
-/// Where results are written. It has no buffer, so that each write is either complete or has failed.
+/// The output for results. It has no buffer, so that each write is either complete or has failed.
 pub(super) struct Destination {
     file: Arc<File>,
     /// The name for messages.

@@ -300,13 +300,20 @@ impl<'a> Members<'a> {
                 "the line is not a JSON object: put one object on each line, as `jq -c` does",
             ));
         }
-        let members: Self = serde_json::from_str(text.trim_end()).map_err(|error| {
+        let mut json = serde_json::Deserializer::from_str(text.trim_end());
+        let members = Self::deserialize(&mut json).map_err(|error| {
             LineError::malformed(match error.is_eof() {
                 true => {
                     "the JSON object is incomplete: put one object on each line, as `jq -c` does".to_owned()
                 }
                 false => format!("invalid JSON at column {}", error.column()),
             })
+        })?;
+        json.end().map_err(|error| {
+            LineError::malformed(format!(
+                "text follows the JSON object at column {}: put one object on each line, as `jq -c` does",
+                error.column()
+            ))
         })?;
         members.distinct()
     }

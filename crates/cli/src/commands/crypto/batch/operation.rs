@@ -24,7 +24,7 @@ pub(super) enum Operation {
 }
 
 impl Operation {
-    /// Makes one call, and returns an outcome for each item.
+    /// Sends one request, and returns an outcome for each item.
     pub(super) async fn call(&self, node: &Connection, items: &[&Item]) -> Result<Vec<Outcome>, Failure> {
         let outcomes = match self {
             Self::Encrypt(shared) => Box::pin(encrypt(node, shared.clone(), items)).await?,

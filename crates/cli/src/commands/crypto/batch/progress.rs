@@ -19,6 +19,10 @@ const BAR_COLUMNS: usize = 20;
 /// The widest progress line. A line that wraps cannot be overwritten.
 const LINE_COLUMNS_MAX: usize = 79;
 
+/// The service gives no reason for this error, so that it reveals nothing about the ciphertext.
+const INVALID_CIPHERTEXT_ADVICE: &str =
+    "check that the CiphertextBlob is complete, and has the EncryptionContext that it was encrypted with";
+
 /// The counts of a run.
 pub(super) struct Progress {
     format: Format,
@@ -63,6 +67,9 @@ impl Progress {
                 self.erase();
                 let cause = match &error.message {
                     Some(message) => format!("{}: {}", error.code, message.replace('\n', " ")),
+                    None if error.code == "InvalidCiphertextException" => {
+                        format!("{}: {INVALID_CIPHERTEXT_ADVICE}", error.code)
+                    }
                     None => error.code.clone(),
                 };
                 output::print_stderr(&format!("line {}: {cause}", entry.line));

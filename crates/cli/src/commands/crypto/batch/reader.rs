@@ -5,6 +5,7 @@ use std::io::{self, IsTerminal};
 use std::os::fd::AsFd;
 use std::path::Path;
 
+use kms_text::count;
 use tokio::sync::mpsc;
 
 use super::entry::{BATCH_BYTES_MAX, Entry, LineError, LineFormat};
@@ -73,7 +74,8 @@ impl Source {
     }
 }
 
-/// Passes the lines from `from_line` on to `send` in batches, until `send` returns false.
+/// Passes the lines from `from_line` on to `send` in batches, until `send` returns false. Fails if the input
+/// ends before `from_line`.
 fn read(
     mut lines: Lines<impl io::Read>,
     format: &LineFormat,
@@ -104,6 +106,12 @@ fn read(
         if is_stream && !flush(&mut batch) {
             return Ok(());
         }
+    }
+    // A run that was interrupted after its last result resumes at the line after the last.
+    if from_line > lines.number + 1 {
+        let length = count(lines.number, "line");
+        let text = format!("it has only {length}, but --from-line is {from_line}");
+        return Err(io::Error::other(text));
     }
     flush(&mut batch);
     Ok(())

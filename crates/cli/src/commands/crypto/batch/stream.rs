@@ -60,7 +60,7 @@ impl Run {
     }
 
     async fn write_all(&mut self, batches: Batches, sender: Rc<Sender>) -> Result<(), Failure> {
-        // A write to a pipe can block for ever, so there a signal keeps its default of ending the process.
+        // A write to a pipe can block indefinitely, so signals are caught only if the output is a file.
         let interrupted = interruption(self.destination.is_file())?;
         let mut interrupted = std::pin::pin!(interrupted);
         let mut tasks = start_tasks(batches, Rc::clone(&sender));
@@ -104,7 +104,7 @@ impl Run {
     }
 }
 
-/// Starts a task for each batch, as soon as there is room for it.
+/// Starts a task for each batch, as soon as the queue has space.
 fn start_tasks(mut batches: Batches, sender: Rc<Sender>) -> Tasks {
     // The oldest task has left the queue, and is being waited for.
     let (queue, tasks) = mpsc::channel(BATCHES_IN_FLIGHT_MAX - 1);

@@ -54,7 +54,15 @@ fn bad_line_names_the_cause_and_quotes_no_value() {
         (r#"[{"Plaintext":"canary"}]"#, "not a JSON object"),
         (r#"{"Plaintext":"canary"#, "incomplete"),
         (r#"{"Plaintext":canary}"#, "column 14"),
-        (r#"{"Plaintext":"AQ=="} canary"#, "column 22"),
+        (
+            r#"{"Plaintext":"AQ=="} canary"#,
+            "follows the JSON object at column 22",
+        ),
+        (r#"{"Plaintext":"AQ=="},"#, "text follows"),
+        (
+            "{\"Plaintext\":\"AQ==\"}\r{\"Plaintext\":\"canary\"}\r",
+            "text follows",
+        ),
         (
             r#"{"Plaintext":"canary","Plaintext":"AQ=="}"#,
             "'Plaintext' appears twice",
