@@ -1,6 +1,7 @@
 //! Deleting and reimporting material, and rotating a symmetric key between imported materials.
 
 use super::{Fixture, state_of};
+use crate::api::batches::round_trip;
 use crate::support::calls::{Presented, mac};
 use crate::support::calls::{
     create, decrypt_with, encrypt_with, expected_refusal, external, refusal, refused_with, sign,
@@ -257,6 +258,7 @@ pub(super) async fn symmetric_key_rotates_to_imported_material(fixture: &mut Fix
         assert_eq!(decrypted.plaintext, plaintext);
         assert_eq!(decrypted.key_material_id.as_ref(), Some(material));
     }
+    Box::pin(round_trip(&mut kms, id, id, 20)).await?;
     deleting_material_blocks_the_key_unless_it_is_pending(fixture, &key, &generated, [&first, &second])
         .await?;
     let decrypted = decrypt_with(&mut kms, id, SYMMETRIC, &old).await?;
