@@ -3,6 +3,7 @@
 use super::json::{self, ReadError, Shape};
 use super::kms::readable;
 use super::refusal::Refusal;
+use super::request::TARGET;
 use crate::errors::OperationError;
 use crate::service::batch::Decoded;
 use crate::service::{Call, Service};
@@ -29,7 +30,7 @@ fn decode<Q: Shape, I: Shape + Default>(
 
 /// Returns the batch operation that X-Amz-Target names, if it names one.
 pub(super) fn named(headers: &HeaderMap) -> Option<Batch> {
-    let target = headers.get("x-amz-target")?.to_str().ok()?;
+    let target = headers.get(&TARGET)?.to_str().ok()?;
     Batch::parse(target.strip_prefix("TrentService.")?).map(|(batch, _)| batch)
 }
 
