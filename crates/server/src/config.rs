@@ -151,6 +151,24 @@ pub struct Rates {
     pub others_per_caller: Option<u32>,
 }
 
+impl Rates {
+    /// Returns a warning for each limit of 0, which is valid but easily mistaken for "no limit".
+    pub(crate) fn warnings(&self) -> impl Iterator<Item = String> + use<> {
+        let limits = [
+            ("uses_per_account", self.uses_per_account),
+            ("uses_per_caller", self.uses_per_caller),
+            ("others_per_account", self.others_per_account),
+            ("others_per_caller", self.others_per_caller),
+        ];
+        let zeros = limits.into_iter().filter(|(_, limit)| *limit == Some(0));
+        zeros.map(|(name, _)| {
+            format!(
+                "rates.{name} is 0, so the node rejects all such requests; remove the setting for no limit"
+            )
+        })
+    }
+}
+
 /// The audit trail's location and retention.
 #[derive(Debug, Clone, Deserialize)]
 #[serde(deny_unknown_fields, default)]

@@ -55,6 +55,7 @@ impl Config {
         found
             .problems
             .extend(endpoints.filter_map(|endpoint| endpoint.load_tls().err()));
+        found.warnings.extend(self.rates.warnings());
         self.check_hsm_files(&mut found);
         self.check_backup_files(&mut found);
         if let Err(error) = self.check_seals(&mut found) {

@@ -207,6 +207,16 @@ fn plain_http_beyond_loopback_needs_explicit_opt_in() {
 }
 
 #[test]
+fn rate_of_zero_is_accepted_with_a_warning() {
+    let rates = "[rates]\nuses_per_account = 1\nuses_per_caller = 0";
+    let config = load(&EXAMPLE.replace("# [rates]", rates)).unwrap();
+    let warnings: Vec<String> = config.rates.warnings().collect();
+    assert_eq!(warnings.len(), 1, "{warnings:?}");
+    assert!(warnings[0].starts_with("rates.uses_per_caller is 0"));
+    assert_eq!(Rates::default().warnings().count(), 0);
+}
+
+#[test]
 fn http_listener_is_off_without_its_section() {
     let without = EXAMPLE.replace("[http]\nlisten = \"127.0.0.1:7106\"\n", "");
     assert!(load(&without).unwrap().http.is_none());

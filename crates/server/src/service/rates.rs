@@ -30,6 +30,9 @@ pub(crate) struct Rates {
 
 impl Rates {
     pub(crate) fn new(limits: Configured) -> Self {
+        for warning in limits.warnings() {
+            tracing::warn!("{warning}");
+        }
         let buckets = Cache::builder()
             .max_capacity(BUCKETS_MAX)
             .time_to_idle(BUCKET_IDLE_MAX)
@@ -119,6 +122,20 @@ mod tests {
         assert!((2..5).contains(&admitted("orders", Operation::ListKeys)));
         let once = call_as("arn:aws:iam::444455556666:user/a", Operation::Encrypt);
         assert!((0..100).all(|_| rates.count(&once).is_ok()), "a call counts once");
+    }
+
+    #[test]
+    fn limit_of_zero_rejects_only_its_own_kind_of_call() {
+        let rates = Rates::new(Configured {
+            uses_per_caller: Some(0),
+            ..Configured::default()
+        });
+        let count = |operation| rates.count(&call_as("arn:aws:iam::111122223333:user/a", operation));
+        assert!(matches!(
+            count(Operation::Encrypt),
+            Err(OperationError::Throttled(_))
+        ));
+        assert!(count(Operation::ListKeys).is_ok());
     }
 
     #[test]
