@@ -67,8 +67,8 @@ mod tests {
     use super::*;
     use std::sync::mpsc::channel;
 
-    /// Runs queued jobs. Returns the order of events, with a letter for each job: `a` when the first job runs,
-    /// and `A` when its result is returned.
+    /// Runs queued jobs. Returns the order of events, with a letter for each job: `a` when the first job
+    /// runs, and `A` when its result is returned.
     fn events(lengths: &[Length], hold_max: Duration) -> String {
         let ((queue, waiting), (log, logged)) = (channel(), channel());
         for (name, &length) in ('a'..).zip(lengths) {
