@@ -5,6 +5,7 @@ pub(crate) mod break_glass;
 pub(crate) mod exclude_replicas;
 pub(crate) mod failback;
 pub(crate) mod failover;
+mod first_heartbeats;
 pub(crate) mod lift_fence;
 pub(crate) mod refound_council;
 pub(crate) mod remake_replicas;

@@ -22,12 +22,12 @@ fn both_are_refused(cluster: &Cluster, arguments: &[&str], reason: &str) {
 async fn dry_run_of_promote_is_refused_like_the_real_command() -> anyhow::Result<()> {
     let cluster = TestCluster::start("dry-run", &THREE_REGIONS, 1).await?;
     cluster.kmsctl(&["--context", LOST, "council", "form"])?;
-    until("the regions to exchange heartbeats", SETTLED, || async {
-        let shown = disaster(&cluster, SUCCESSOR, &["promote", "--lost", LOST, "--dry-run"]);
-        anyhow::ensure!(shown.is_err(), "the dry run succeeds for a live region");
-        Ok(())
-    })
-    .await?;
+    // The regions were paired a moment ago, so the first heartbeats may not have been sent yet.
+    both_are_refused(
+        &cluster,
+        &["--lost", LOST, "--to", SUCCESSOR],
+        "us-east-1 is reachable",
+    );
     both_are_refused(&cluster, &["--lost", LOST], "us-east-1 is reachable");
     let lost = ["--lost", LOST, "--although-it-answers"];
     both_are_refused(
@@ -167,6 +167,17 @@ async fn dismiss_asks_on_a_terminal_and_not_in_a_script() -> anyhow::Result<()> 
                 .contains(THIRD),
         )
     };
+    // A heartbeat fails if it is sent before the peer has completed its half of the pairing.
+    until("the region to respond to a heartbeat", SETTLED, || async {
+        let status = kmsctl_json(&cluster, SUCCESSOR, &["council", "status"])?;
+        let members = status["Council"]["Members"].as_array().context("a list")?;
+        let responds = |member: &Value| {
+            member["Region"] == THIRD && member["LastHeardMs"].is_u64() && member["Problem"].is_null()
+        };
+        anyhow::ensure!(members.iter().any(responds), "{status}");
+        Ok(())
+    })
+    .await?;
     let dismiss = format!("council dismiss {THIRD}");
     let (code, screen) = on_terminal(&cluster, &dismiss, "no")?;
     assert!(

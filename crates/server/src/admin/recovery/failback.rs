@@ -34,7 +34,7 @@ impl AdminCall {
         let region = region_name(&request.region)?;
         let after = request.marker.as_deref();
         let after: Option<KeyName> = after.map(|marker| parse_field("marker", marker)).transpose()?;
-        let view = self.view().await?;
+        let view = self.view_after_first_heartbeats().await?;
         if view.state.peer(&region).is_none() {
             return Err(KmsError::RegionNotPaired(region).into());
         }

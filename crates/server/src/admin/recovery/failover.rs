@@ -48,7 +48,7 @@ impl AdminCall {
         let named = request.lost.iter().map(|region| region_name(region));
         let named: BTreeSet<RegionName> = named.collect::<Result<_, _>>()?;
         let first = request.successor.as_deref().map(region_name).transpose()?;
-        let view = self.view().await?;
+        let view = self.view_after_first_heartbeats().await?;
         let state = &view.state;
         let planned = self.plan(state, &request, &named, first.as_ref());
         let FailoverPlan { lost, order } = planned.map_err(council_error)?;
@@ -137,7 +137,7 @@ impl AdminCall {
     /// Fails if dismissing the region would strand keys or accounts. If an unreachable region is dismissed
     /// without being declared lost, no other region can take over its roles.
     pub(crate) async fn check_leaves_no_orphans(&self, region: &RegionName) -> Result<(), OperationError> {
-        let view = self.view().await?;
+        let view = self.view_after_first_heartbeats().await?;
         let state = &view.state;
         let is_settled = state.is_lost(region) || self.is_reachable(region);
         if state.has_homes_to_take(region) {

@@ -37,7 +37,7 @@ impl AdminCall {
         let without = request.without.iter().map(|region| region_name(region));
         let without: BTreeSet<RegionName> = without.collect::<Result<_, _>>()?;
         let first = request.successor.as_deref().map(region_name).transpose()?;
-        let view = self.view().await?;
+        let view = self.view_after_first_heartbeats().await?;
         let plan = self.plan_refound(&view.state, &without, first.as_ref());
         let plan = plan.map_err(council_error)?;
         let response = build_response(&view.state, &plan);
