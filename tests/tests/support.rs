@@ -58,6 +58,17 @@ pub(crate) async fn describe(kms: &mut Kms, key_id: &str) -> anyhow::Result<KeyM
     response.key_metadata.context("DescribeKey returned no metadata")
 }
 
+/// Fails unless DescribeKey reports that the key does not exist. A timeout does not count.
+pub(crate) async fn ensure_deleted(kms: &mut Kms, key_id: &str) -> anyhow::Result<()> {
+    let error = describe(kms, key_id)
+        .await
+        .err()
+        .context("the key still exists")?;
+    let is_not_found = error.downcast_ref().map(exception).as_deref() == Some("NotFoundException");
+    anyhow::ensure!(is_not_found, "{error:#}");
+    Ok(())
+}
+
 pub(crate) async fn encrypt(kms: &mut Kms, key_id: &str, plaintext: &[u8]) -> anyhow::Result<Vec<u8>> {
     let request = EncryptRequest {
         key_id: key_id.to_owned(),

@@ -98,15 +98,16 @@ async fn secrets_survive_restart_rotation_and_region_loss() -> anyhow::Result<()
     cluster.start_all()?;
     cluster.region_ready(home).await?;
     allow(&cluster, &key, &["kms:Encrypt"])?;
-    let reason = until("the plugin to be unhealthy", NOTICED_WITHIN, || async {
+    until("the plugin to report the denial", NOTICED_WITHIN, || async {
         tokio::time::sleep(POLL).await;
-        Ok(health(&server).await.err().context("it is healthy")?.to_string())
+        let reason = health(&server).await.err().context("it is healthy")?.to_string();
+        ensure!(
+            reason.contains("AccessDeniedException") && reason.contains("kms:Decrypt"),
+            "{reason}"
+        );
+        Ok(())
     })
     .await?;
-    assert!(
-        reason.contains("AccessDeniedException") && reason.contains("kms:Decrypt"),
-        "{reason}"
-    );
     allow(&cluster, &key, &["kms:Encrypt", "kms:Decrypt"])?;
     until("the plugin to recover", NOTICED_WITHIN, || async {
         tokio::time::sleep(POLL).await;

@@ -1,7 +1,9 @@
 //! Operators abandon the replicas in a region that they believe is permanently lost. The keys continue to
 //! work without those replicas.
 
-use crate::support::{CALL, SETTLED, any_kms, create_key, describe, enabled, encrypt, replicate};
+use crate::support::{
+    CALL, SETTLED, any_kms, create_key, describe, enabled, encrypt, ensure_deleted, replicate,
+};
 use anyhow::Context;
 use kms_proto::kms::v1::{RotateKeyOnDemandRequest, ScheduleKeyDeletionRequest};
 use kms_tests::cluster::Cluster;
@@ -75,9 +77,7 @@ async fn key_stays_deleted_when_abandoned_replica_returns() -> anyhow::Result<()
             let offset = cluster.node(&node).data().join("fault-clock-offset-ms");
             std::fs::write(offset, ahead.to_string())?;
         }
-        let described = describe(&mut any_kms(&cluster, here)?, &deleted).await;
-        described.err().context("it still exists")?;
-        Ok(())
+        ensure_deleted(&mut any_kms(&cluster, here)?, &deleted).await
     })
     .await?;
 

@@ -2,6 +2,7 @@
 //! changes from its peers. `scripts/restore-drill` runs the first test.
 
 use super::*;
+use crate::support::ensure_deleted;
 
 /// The keys that exist before the backup. A pair is a key id and a ciphertext under that key.
 struct Keys {
@@ -85,8 +86,7 @@ async fn change_after_backup(cluster: &Cluster, keys: &Keys) -> anyhow::Result<(
             .context("multi-Region")?
             .replica_keys;
         anyhow::ensure!(replicas.is_empty(), "{replicas:?}");
-        let primary = describe(&mut any_kms(cluster, LOST)?, &keys.deleted[1]).await;
-        anyhow::ensure!(primary.is_err(), "the primary is still there");
+        ensure_deleted(&mut any_kms(cluster, LOST)?, &keys.deleted[1]).await?;
         let output = json(cluster, LOST, &["replication", "status"])?;
         let mut peers = output["Peers"].as_array().context("a list")?.iter();
         anyhow::ensure!(peers.all(|peer| peer["OutboxDepth"] == 0), "{output}");
