@@ -3,6 +3,7 @@
 //! The rows are held in ordered persistent maps. Copying the state is O(1), and applying a command never
 //! disturbs a reader's copy.
 
+mod answers;
 pub(crate) mod copies;
 mod council;
 mod grant_index;
@@ -33,8 +34,8 @@ use crate::model::rows::{
 };
 use crate::vocabulary::KeyStoreId;
 use crate::vocabulary::{
-    AccessKeyId, AccountId, AliasName, GrantId, HpkeKeyId, IamId, ImportTokenId, MaterialId, Principal,
-    RegionName, WrappingKeyId,
+    AccessKeyId, AccountId, AliasName, GrantId, HpkeKeyId, IamId, ImportTokenId, MaterialId, RegionName,
+    WrappingKeyId,
 };
 use imbl::OrdMap;
 use indexes::Indexes;
@@ -46,13 +47,19 @@ macro_rules! parts {
     ($($part:ty),+) => { ($($part),+) };
 }
 
+/// The type of the field that holds one kind of row.
+macro_rules! row_map {
+    (answers, $key:ty, $row:ty) => { answers::Answers };
+    ($rows:ident, $key:ty, $row:ty) => { OrdMap<$key, Arc<$row>> };
+}
+
 macro_rules! state {
     ($($(#[$doc:meta])* $number:literal $kind:ident($($part:ident: $type:ty),+) $($value:ident)::+ in $rows:ident wraps [$($wrapped:ident)?];)+) => {
         /// The complete replicated state of a region. Applying the same log always produces the same state.
         #[derive(Debug, Clone, Default, PartialEq, Eq)]
         pub struct State {
             pub(crate) region: Option<Arc<Region>>,
-            $(pub(crate) $rows: OrdMap<parts!($($type),+), Arc<$($value)::+>>,)+
+            $(pub(crate) $rows: row_map!($rows, parts!($($type),+), $($value)::+),)+
             pub(crate) derived: Indexes,
         }
 
@@ -88,29 +95,70 @@ macro_rules! state {
                 }
             }
         }
+
+        /// Builds a large state from the distinct rows of an image or a snapshot, in any order.
+        #[derive(Default)]
+        pub struct StateLoader {
+            region: Option<Arc<Region>>,
+            $($rows: Vec<Arc<$($value)::+>>,)+
+            derived: Indexes,
+        }
+
+        impl StateLoader {
+            /// Adds one stored row.
+            pub fn add(&mut self, mut row: Row) {
+                self.derived.share_policy(&mut row);
+                self.derived.add_row(&row);
+                match row {
+                    Row::Region(row) => self.region = Some(row),
+                    $(Row::$kind(row) => self.$rows.push(row),)+
+                }
+            }
+
+            /// Returns the state, or `None` if two rows of a map have the same key.
+            pub fn finish(self) -> Option<State> {
+                Some(State {
+                    region: self.region,
+                    $($rows: build_map(self.$rows, |row| ($(Clone::clone(&row.$part)),+))?.into(),)+
+                    derived: self.derived,
+                })
+            }
+        }
     };
 }
 
 crate::every_row_kind!(state);
 
+/// Builds the map of `rows`. Returns `None` if two of them have the same key.
+fn build_map<K: Ord + Clone, V>(rows: Vec<Arc<V>>, key_of: fn(&V) -> K) -> Option<OrdMap<K, Arc<V>>> {
+    let count = rows.len();
+    let mut entries: Vec<_> = rows.into_iter().map(|row| (key_of(&row), row)).collect();
+    // In random order, most insertions into a large map would miss the processor's cache.
+    entries.sort_unstable_by(|(left, _), (right, _)| left.cmp(right));
+    // Ascending insertions leave every leaf half full, so a second pass with every other row fills them.
+    let mut is_in_first_pass = false;
+    let first_pass = entries.extract_if(.., |_| {
+        is_in_first_pass = !is_in_first_pass;
+        is_in_first_pass
+    });
+    let mut map: OrdMap<K, Arc<V>> = first_pass.collect();
+    map.extend(entries);
+    (map.len() == count).then_some(map)
+}
+
 impl State {
-    /// Builds a state from the rows of an image or a snapshot, which may come in any order.
+    /// Builds a state from rows in any order. A row replaces an earlier one with the same key. For many
+    /// distinct rows, [`StateLoader`] is faster.
     pub fn from_rows(rows: impl IntoIterator<Item = Row>) -> Self {
         let mut state = Self::default();
-        for row in rows {
-            state.load_row(row);
+        for mut row in rows {
+            state.derived.share_policy(&mut row);
+            state.write_row(row.key(), Some(row));
         }
         state
     }
 
-    /// Adds one stored row to a state that is being loaded. See [`State::from_rows`].
-    pub fn load_row(&mut self, mut row: Row) {
-        self.derived.share_policy(&mut row);
-        self.write_row(row.key(), Some(row));
-    }
-
-    /// Writes rows and returns those that changed. Apart from [`State::load_row`], this is the only function
-    /// that writes to the state.
+    /// Writes rows and returns those that changed. This is the only function that writes to a loaded state.
     pub(crate) fn write(&mut self, rows: std::collections::BTreeMap<RowKey, Option<Row>>) -> Vec<RowChange> {
         let mut changes = Vec::with_capacity(rows.len());
         for (key, mut after) in rows {

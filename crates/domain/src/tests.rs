@@ -17,6 +17,7 @@ mod key_hierarchy;
 mod key_stores;
 mod key_usage;
 mod keys;
+mod loading;
 mod log_time;
 mod memory;
 mod named_rules;

@@ -1,5 +1,6 @@
 //! The memory that a key needs. A node holds every key of its region in memory.
 
+use super::loading::load;
 use super::test_region::{TestRegion, key_name};
 use crate::model::command::PutKeyPolicy;
 use crate::model::key::{Key, Material};
@@ -34,12 +35,13 @@ fn keys_with_equal_policies_share_one_document() {
     assert!(policy(&region.state, 1).is_shared_with(policy(&region.state, 2)));
 
     // Decoding gives each stored row its own copy.
-    let loaded = State::from_rows(region.state.rows().map(|mut row| {
+    let rows = region.state.rows().map(|mut row| {
         if let Row::Key(key) = &mut row {
             Arc::make_mut(key).policy = POLICY.into();
         }
         row
-    }));
+    });
+    let loaded = load(rows).expect("distinct rows");
     assert!(policy(&loaded, 1).is_shared_with(policy(&loaded, 2)));
     assert_eq!(loaded, region.state);
 }

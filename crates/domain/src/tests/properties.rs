@@ -6,6 +6,7 @@ use super::any_identity::{identity_commands, identity_messages};
 use super::any_key_store::key_store_commands;
 use super::any_message::{messages, pairing};
 use super::fit_to_state::fit_to_state;
+use super::loading::load;
 use super::test_region::{TestRegion, make_imported, make_multi_region, visible_rows};
 use crate::model::identity::IdentityId;
 use crate::model::identity::{AccessKeyStatus, AccountStatus};
@@ -179,7 +180,7 @@ fn check_determinism_and_rebuild(log: &[Step]) {
     assert_eq!(one, two);
     assert_eq!(State::from_rows(one.rows()), one);
     // The changed rows alone, in any order, rebuild the same state. The image on disk relies on this.
-    assert_eq!(State::from_rows(image.into_values().rev()), one);
+    assert_eq!(load(image.into_values().rev()), Some(one));
 }
 
 fn check_refusals_change_nothing(log: &[Step]) {

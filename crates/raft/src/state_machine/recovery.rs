@@ -2,10 +2,11 @@
 //! replays the rest of the log. See docs/internals/durability.md.
 
 use kms_domain::State;
+use kms_domain::state::StateLoader;
 use kms_storage::{DataFolder, ImageOptions, ImageOutcome, ImageStore, SnapshotStore, StorageError};
 
 use super::Recovered;
-use super::snapshot::{decode_membership, decode_row, meta_of, read_state};
+use super::snapshot::{decode_membership, decode_row, finish_loading, meta_of, read_state};
 use crate::type_config::{StoredMembership, log_id};
 
 /// Loads the image or the snapshot. Blocks on disk I/O.
@@ -18,14 +19,14 @@ pub(crate) fn recover(
     options: ImageOptions,
 ) -> Result<(Recovered, ImageStore), StorageError> {
     let snapshot = snapshots.current().map(|info| info.last);
-    let mut state = State::default();
+    let mut loader = StateLoader::default();
     let (image, outcome) = ImageStore::open(disk, snapshot.as_ref(), options, &mut |_, value| {
-        state.load_row(decode_row(value).map_err(|error| error.to_string())?);
+        loader.add(decode_row(value).map_err(|error| error.to_string())?);
         Ok(())
     });
     if let ImageOutcome::Usable(meta) = outcome {
         let recovered = Recovered {
-            state,
+            state: finish_loading(loader)?,
             hash: meta.state_hash,
             applied: Some(log_id(meta.applied.term, meta.applied.index)),
             membership: decode_membership(&meta.membership)
@@ -33,7 +34,7 @@ pub(crate) fn recover(
         };
         return Ok((recovered, image));
     }
-    drop(state);
+    drop(loader);
     let Some(reader) = snapshots.read_current()? else {
         let nothing = Recovered {
             state: State::default(),

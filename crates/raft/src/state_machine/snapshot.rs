@@ -4,6 +4,7 @@ use std::io;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use kms_domain::state::StateLoader;
 use kms_domain::{Row, State};
 use kms_storage::{SnapshotInfo, SnapshotReader, SnapshotReceiver, SnapshotStore, StateHash, StorageError};
 use openraft::{RaftSnapshotBuilder, Snapshot};
@@ -131,12 +132,18 @@ pub(crate) fn persist(store: &SnapshotStore, snapshot: SnapshotData) -> Result<(
 /// Reads the state from a snapshot. Blocks on disk I/O.
 pub(crate) fn read_state(reader: SnapshotReader) -> Result<(State, StateHash), StorageError> {
     let hash = reader.info().state_hash;
-    let mut state = State::default();
+    let mut loader = StateLoader::default();
     for row in reader.rows() {
         let (_, value) = row?;
-        state.load_row(decode_row(&value)?);
+        loader.add(decode_row(&value)?);
     }
-    Ok((state, hash))
+    Ok((finish_loading(loader)?, hash))
+}
+
+/// Builds the state from the rows of a snapshot or an image.
+pub(super) fn finish_loading(loader: StateLoader) -> Result<State, StorageError> {
+    let repeated = || StorageError::Corrupt("two stored rows have the same key".to_owned());
+    loader.finish().ok_or_else(repeated)
 }
 
 /// Decodes a row. A failure stops the node, because skipping the row would make its state diverge.
