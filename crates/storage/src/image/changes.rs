@@ -1,10 +1,11 @@
-//! The encoding of row changes in the image: `field(key) || 0x01 || field(value)` for a row that was written,
-//! and `field(key) || 0x00` for a row that was deleted.
+//! The encoding of row changes in the image: `field(key) || 0x02 || field(value)` for a row that was created,
+//! the same with `0x01` for a row that was replaced, and `field(key) || 0x00` for a row that was deleted.
 
 use crate::field;
 
 const DELETED: u8 = 0;
-const WRITTEN: u8 = 1;
+const REPLACED: u8 = 1;
+const CREATED: u8 = 2;
 
 /// Encoded row changes, in the order in which they were applied.
 #[derive(Clone, Default)]
@@ -22,7 +23,7 @@ impl ImageChanges {
         field::append(&mut self.encoded, key);
         match new {
             Some(value) => {
-                self.encoded.push(WRITTEN);
+                self.encoded.push(if old.is_some() { REPLACED } else { CREATED });
                 field::append(&mut self.encoded, value);
                 self.largest_row_bytes = self.largest_row_bytes.max(key.len() + value.len());
             }
@@ -55,6 +56,12 @@ impl ImageChanges {
         self.largest_row_bytes
     }
 
+    /// Returns the changes in their order.
+    pub(super) fn iter(&self) -> impl Iterator<Item = Change<'_>> {
+        let first = split_change(&self.encoded);
+        std::iter::successors(first, |&(_, rest)| split_change(rest)).map(|(change, _)| change)
+    }
+
     /// Splits the encoding into chunks of whole changes. A chunk exceeds `bytes_max` only if it has a single
     /// change.
     pub(super) fn chunks(&self, bytes_max: usize) -> impl Iterator<Item = &[u8]> {
@@ -71,8 +78,16 @@ impl ImageChanges {
     }
 }
 
-/// A row's key and its new value, or `None` if the row was deleted.
-pub(super) type Change<'a> = (&'a [u8], Option<&'a [u8]>);
+/// A change of one row.
+#[derive(Clone, Copy)]
+#[cfg_attr(test, derive(Debug, PartialEq))]
+pub(super) struct Change<'a> {
+    pub(super) key: &'a [u8],
+    /// The new value, or `None` if the row was deleted.
+    pub(super) value: Option<&'a [u8]>,
+    /// Whether the change wrote a row that was absent.
+    pub(super) is_creation: bool,
+}
 
 /// Decodes a chunk. Returns `None` if it is malformed.
 pub(super) fn decode(mut chunk: &[u8]) -> Option<Vec<Change<'_>>> {
@@ -86,17 +101,24 @@ pub(super) fn decode(mut chunk: &[u8]) -> Option<Vec<Change<'_>>> {
 }
 
 /// Returns the encoded size of a written row.
-pub(super) fn row_bytes(key: &[u8], value: &[u8]) -> i64 {
+fn row_bytes(key: &[u8], value: &[u8]) -> i64 {
     (4 + key.len() + 1 + 4 + value.len()) as i64
 }
 
 fn split_change(bytes: &[u8]) -> Option<(Change<'_>, &[u8])> {
     let (key, rest) = field::split(bytes)?;
-    match rest.split_first()? {
-        (&DELETED, rest) => Some(((key, None), rest)),
-        (&WRITTEN, rest) => field::split(rest).map(|(value, rest)| ((key, Some(value)), rest)),
-        _ => None,
-    }
+    let (&kind, rest) = rest.split_first()?;
+    let (value, rest) = match kind {
+        DELETED => (None, rest),
+        REPLACED | CREATED => field::split(rest).map(|(value, rest)| (Some(value), rest))?,
+        _ => return None,
+    };
+    let change = Change {
+        key,
+        value,
+        is_creation: kind == CREATED,
+    };
+    Some((change, rest))
 }
 
 #[cfg(test)]
@@ -106,17 +128,24 @@ mod tests {
     #[test]
     fn chunks_hold_whole_changes_in_order() {
         let large = [7; 100];
-        let expected: [Change<'_>; 5] = [
-            (b"a", Some(b"1")),
-            (b"b", Some(b"")),
-            (b"c", Some(&large)),
-            (b"a", None),
-            (b"d", Some(b"4")),
+        let change = |key, value, is_creation| Change {
+            key,
+            value,
+            is_creation,
+        };
+        let expected = [
+            change(b"a".as_slice(), Some(b"1".as_slice()), true),
+            change(b"b", Some(b"".as_slice()), true),
+            change(b"c", Some(large.as_slice()), true),
+            change(b"a", None, false),
+            change(b"b", Some(b"4".as_slice()), false),
         ];
         let mut changes = ImageChanges::default();
-        for (key, value) in expected {
-            changes.push(key, None, value);
+        for change in expected {
+            let old = (!change.is_creation).then_some(b"old".as_slice());
+            changes.push(change.key, old, change.value);
         }
+        assert_eq!(Vec::from_iter(changes.iter()), expected);
         let chunks: Vec<_> = changes.chunks(30).map(|chunk| decode(chunk).unwrap()).collect();
         assert_eq!(chunks, [&expected[..2], &expected[2..3], &expected[3..]]);
         assert_eq!(ImageChanges::default().chunks(30).count(), 0);
@@ -129,7 +158,7 @@ mod tests {
         for length in 1..changes.encoded.len() {
             assert_eq!(decode(&changes.encoded[..length]), None, "cut at {length}");
         }
-        assert_eq!(decode(b"\0\0\0\x01k\x02"), None);
+        assert_eq!(decode(b"\0\0\0\x01k\x03\0\0\0\0"), None);
     }
 
     #[test]

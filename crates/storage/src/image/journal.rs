@@ -5,7 +5,8 @@
 
 use std::collections::HashSet;
 use std::hash::{BuildHasher, RandomState};
-use std::sync::Arc;
+use std::sync::{Arc, mpsc};
+use std::thread;
 
 use prost::Message;
 
@@ -23,6 +24,10 @@ const HEAD: &[u8] = b"head";
 /// The usual size of a chunk. A full sled page of them fits into one of sled's segments, outside which sled
 /// is not crash-safe.
 const CHUNK_BYTES: usize = 16 << 10;
+
+/// The size at which the reading thread passes on its rows. Single chunks would cost too many wake-ups.
+const READ_BATCH_BYTES: usize = 128 << 10;
+const READ_BATCHES_WAITING_MAX: usize = 8;
 
 /// The chunks may be this many times as large as the current rows, plus `surplus_bytes`.
 const STORED_PER_LIVE_BYTE_MAX: u64 = 2;
@@ -93,22 +98,48 @@ impl Journal {
     /// Passes the newest value of every row to `on_row`, and returns the hash of those rows. Call
     /// [`Journal::read_head`] first.
     pub(super) fn read_rows(&mut self, on_row: &mut OnRow<'_>) -> Result<StateHash, String> {
-        // Digests take far less memory than keys. A collision would hide a row, which the state hash reveals.
-        let (mut seen, digest) = (HashSet::new(), RandomState::new());
-        let mut hash = StateHash::default();
+        // Reading, decrypting and hashing take about as long as `on_row`, so they use a second processor.
+        thread::scope(|scope| {
+            let (sender, batches) = mpsc::sync_channel(READ_BATCHES_WAITING_MAX);
+            let reader = thread::Builder::new()
+                .name("kms-image-reader".to_owned())
+                .spawn_scoped(scope, move || self.send_rows(&sender))
+                .map_err(|error| format!("cannot start a thread to read it: {error}"))?;
+            let passed = batches.into_iter().try_for_each(|batch: ImageChanges| {
+                let mut rows = batch.iter().filter_map(|row| Some((row.key, row.value?)));
+                rows.try_for_each(|(key, value)| on_row(key, value))
+            });
+            let hash = reader.join().map_err(|_| "the thread that read it panicked")?;
+            passed.and(hash)
+        })
+    }
+
+    /// Sends the newest value of every row, and returns the hash of those rows.
+    fn send_rows(&mut self, sender: &mpsc::SyncSender<ImageChanges>) -> Result<StateHash, String> {
+        // The rows whose earlier changes are obsolete. A row leaves the set at its creation, so the set
+        // stays small. Digests take less memory than keys, and the state hash reveals a collision.
+        let (mut superseded, digest) = (HashSet::new(), RandomState::new());
+        let (mut hash, mut batch) = (StateHash::default(), ImageChanges::default());
         for number in (0..self.chunks).rev() {
             let chunk = self.read(&number.to_be_bytes(), "an image chunk")?;
             let chunk = chunk.ok_or_else(|| format!("chunk {number} is missing"))?;
             self.stored_bytes += stored_bytes(&chunk);
             let changes = changes::decode(&chunk).ok_or_else(|| format!("chunk {number} is malformed"))?;
-            for (key, value) in changes.into_iter().rev() {
-                if seen.insert(digest.hash_one(key))
-                    && let Some(value) = value
-                {
-                    self.grow(changes::row_bytes(key, value));
-                    hash.apply(key, None, Some(value));
-                    on_row(key, value)?;
+            for change in changes.into_iter().rev() {
+                let row = digest.hash_one(change.key);
+                let is_newest = match change.is_creation {
+                    true => !superseded.remove(&row),
+                    false => superseded.insert(row),
+                };
+                if is_newest && change.value.is_some() {
+                    hash.apply(change.key, None, change.value);
+                    batch.push(change.key, None, change.value);
                 }
+            }
+            if batch.encoded_bytes() >= READ_BATCH_BYTES || number == 0 {
+                self.grow(batch.growth_bytes());
+                let full = std::mem::take(&mut batch);
+                sender.send(full).map_err(|_| "a row was rejected")?;
             }
         }
         Ok(hash)

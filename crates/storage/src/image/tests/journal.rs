@@ -141,7 +141,51 @@ async fn image_larger_than_its_cache_round_trips() {
 }
 
 #[tokio::test]
-async fn mostly_obsolete_image_is_rebuilt_smaller() {
+async fn newest_change_wins_in_every_history_of_a_row() {
+    const STEPS: u64 = 6;
+    let folder = TempDir::new().unwrap();
+    let disk = open_disk(folder.path());
+    let mut journal = Journal::new(&disk, &options());
+    let mut model = Model::new();
+    // The bits of a row's number say whether each step writes or deletes it.
+    for step in 0..STEPS {
+        let mut changes = ImageChanges::default();
+        for row in 0..1u8 << STEPS {
+            let value = step.to_be_bytes();
+            let new = (row & (1 << step) != 0).then_some(value.as_slice());
+            let old = model.rows.remove([row].as_slice());
+            model.rows.extend(new.map(|new| (vec![row], new.to_vec())));
+            model.hash.apply(&[row], old.as_deref(), new);
+            changes.push(&[row], old.as_deref(), new);
+        }
+        journal.append(&changes).unwrap();
+    }
+    let mut rows = Vec::new();
+    let hash = journal.read_rows(&mut |key, value| {
+        rows.push((key.to_vec(), value.to_vec()));
+        Ok(())
+    });
+    rows.sort();
+    assert_eq!((hash, rows), (Ok(model.hash), Vec::from_iter(model.rows)));
+}
+
+#[tokio::test]
+async fn rejected_row_stops_the_reader_of_a_large_image() {
+    let folder = TempDir::new().unwrap();
+    let disk = open_disk(folder.path());
+    let mut journal = Journal::new(&disk, &options());
+    // These rows do not fit into the queue between the threads.
+    let mut changes = ImageChanges::default();
+    for row in 0..600u32 {
+        changes.push(&row.to_be_bytes(), None, Some(&[0; 4 << 10]));
+    }
+    journal.append(&changes).unwrap();
+    let read = journal.read_rows(&mut |_, _| Err("unknown row kind".to_owned()));
+    assert_eq!(read, Err("unknown row kind".to_owned()));
+}
+
+#[tokio::test]
+async fn mostly_obsolete_image_is_deleted_and_rebuilt_smaller() {
     let folder = TempDir::new().unwrap();
     let mut model = write_image(folder.path()).await;
     let disk = open_disk(folder.path());
@@ -161,6 +205,9 @@ async fn mostly_obsolete_image_is_rebuilt_smaller() {
         image.persist(replace_large_row(&mut model, index));
     }
     wait_until("a rebuild is requested", || image.needs_rebuild());
+    // The rebuild may have to wait for disk space, so the old image must not wait for the rebuild.
+    wait_until("the image is deleted", || !disk.image_folder().exists());
+    assert_eq!(image.persisted_index(), None);
     image.rebuild(model.image_rows(), meta(999, model.hash));
     wait_until("the image is rebuilt", || image.persisted_index() == Some(999));
     let file_bytes = disk.image_folder().join("db").metadata().unwrap().len();
