@@ -275,8 +275,7 @@ impl State {
 
     /// Returns the cached reply to a request.
     pub fn answer(&self, principal: &Principal, operation: &str, id: &str) -> Option<&Arc<Answer>> {
-        self.answers
-            .get(&(principal.clone(), operation.into(), id.into()))
+        self.answers.find((principal, operation, id))
     }
 
     /// The number of cached replies for a principal.
