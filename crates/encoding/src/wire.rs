@@ -442,7 +442,7 @@ pub(super) fn message_from<M: Message + Default>(bytes: &[u8], bytes_max: usize)
 /// nodes' states diverge. This is separate from [`message_from`], so that an unknown command can be
 /// distinguished from other unknown fields.
 pub(super) fn check_canonical(message: &impl Message, bytes: &[u8]) -> Result<(), DecodeError> {
-    if message.encoded_len() == bytes.len() && message.encode_to_vec() == bytes {
+    if message.encode_to_vec() == bytes {
         Ok(())
     } else {
         Err(DecodeError::NotCanonical)

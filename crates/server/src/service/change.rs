@@ -37,7 +37,7 @@ impl AuthorizedChange {
     /// Combines a command with the guard of its authorization.
     pub fn new(allowed: &Authorized, command: Command) -> Self {
         Self {
-            guard: allowed.guard().clone(),
+            guard: allowed.guard(),
             command,
         }
     }
@@ -251,7 +251,7 @@ async fn attempt<A: Copy + Into<Action>, T>(
     }
     let mut decided = decide(&allowed)?;
     for ruling in call.rulings().iter() {
-        decided.extend_guard(&ruling.decision.depended_on);
+        decided.extend_guard(&ruling.guard(&view.state));
     }
     let proposal = Proposal {
         time: (change.now)(),

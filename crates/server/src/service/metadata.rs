@@ -5,7 +5,7 @@ use kms_domain::key_states::KeyState;
 use kms_domain::model::key::{DeletionDeadline, Key};
 use kms_domain::model::multi_region::{MultiRegion, Role};
 use kms_domain::multi_region::is_protected;
-use kms_domain::vocabulary::{AccountId, KeyArn, KeyId, KeySpec, RegionName, Timestamp};
+use kms_domain::vocabulary::{AccountId, KeyArn, KeyId, KeyOrigin, KeySpec, RegionName, Timestamp};
 use kms_proto::kms::v1;
 
 /// Converts a timestamp to protobuf.
@@ -142,6 +142,9 @@ fn multi_region_key(region: &RegionName, account: AccountId, key_id: KeyId) -> v
 /// The earliest expiry among the key's imported materials, excluding one that awaits rotation. Returns `None`
 /// if there are no such materials, and `Some(None)` if none of them expires.
 fn earliest_import_expiry(state: &State, key: &Key) -> Option<Option<Timestamp>> {
+    if key.origin != KeyOrigin::External {
+        return None;
+    }
     let here = state.materials_of(key.name, 0).filter(|material| {
         material.wrapped.is_some() && Some(material.material_id) != key.imported_pending()
     });
