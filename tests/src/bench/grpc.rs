@@ -221,7 +221,7 @@ impl Series {
             Operation::SignRsa2048 => figure.by(signing, ratio).ratio_must_be(Threshold::AtLeast(0.85)),
             Operation::CreateKey => figure
                 .by("redb, grouped", ratio)
-                .must_be(Threshold::AtLeast(1_500.0)),
+                .must_be(Threshold::AtLeast(2_500.0)),
         })
     }
 }
