@@ -20,6 +20,20 @@ pub struct Ruling {
     pub decision: Decision,
 }
 
+impl Ruling {
+    /// Lists the rows that the decision depended on, including absent ones. `state` must be the one that the
+    /// request was evaluated on. The list is built on demand, because only changes need it.
+    pub fn guard(&self, state: &State) -> Guard {
+        let mut guard = Guard::default();
+        self.caller.add_to(state, &mut guard);
+        for resource in &self.resources {
+            resource.add_to(state, &mut guard);
+        }
+        guard.iam.extend(&self.decision.iam_rows);
+        guard
+    }
+}
+
 /// Proof that a request was allowed, together with the state that it was evaluated on.
 ///
 /// Only [`authorize`] can create this value. Code that uses key material or changes the state requires one,
@@ -173,9 +187,10 @@ impl Authorized {
         &self.state
     }
 
-    /// The rows that the decision depended on.
-    pub fn guard(&self) -> &Guard {
-        &self.ruling.decision.depended_on
+    /// The rows that the decision depended on. The state machine rejects a command if any of them has changed
+    /// by the time it is applied.
+    pub fn guard(&self) -> Guard {
+        self.ruling.guard(&self.state)
     }
 }
 

@@ -1,6 +1,6 @@
 //! The result of evaluating a request.
 
-use kms_domain::Guard;
+use kms_domain::vocabulary::IamId;
 
 /// Whether a request is allowed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -59,14 +59,14 @@ impl Reason {
     }
 }
 
-/// A verdict with its reasons and the rows that it depended on.
+/// A verdict with its reasons.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Decision {
     /// Whether the request is allowed.
     pub verdict: Verdict,
     /// One reason for each resource of the request, in the same order.
     pub reasons: Vec<Reason>,
-    /// The rows that were read, including absent ones. The state machine rejects the command if any of them
-    /// has changed by the time it is applied.
-    pub depended_on: Guard,
+    /// The IAM resources that were read for their policies, each with its revision, or `None` if it is
+    /// absent. [`Ruling::guard`](crate::Ruling::guard) adds the rows of the caller and the resources.
+    pub iam_rows: Vec<(IamId, Option<u64>)>,
 }

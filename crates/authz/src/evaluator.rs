@@ -46,10 +46,6 @@ pub fn reads_condition_key(state: &State, caller: &Caller, key: &Key, condition_
 fn evaluate_with(state: &State, request: &Request<'_>, key_policy: Option<&Document>) -> Decision {
     let caller = &request.context.caller;
     let mut depended_on = Guard::default();
-    caller.add_to(state, &mut depended_on);
-    for resource in &request.resources {
-        resource.add_to(state, &mut depended_on);
-    }
     let identity = Identity::of(state, caller, &mut depended_on);
     let denial = caller_denial(state, caller, request.context.time);
     let evaluation = Evaluation {
@@ -69,7 +65,7 @@ fn evaluate_with(state: &State, request: &Request<'_>, key_policy: Option<&Docum
     Decision {
         verdict: if allowed { Verdict::Allow } else { Verdict::Deny },
         reasons,
-        depended_on,
+        iam_rows: depended_on.iam,
     }
 }
 

@@ -186,8 +186,7 @@ impl Decision {
     /// shifted.
     pub fn policy_name<'s>(&self, state: &'s State, caller: &Caller, index: usize) -> Option<&'s str> {
         let mut holders = self
-            .depended_on
-            .iam
+            .iam_rows
             .iter()
             .filter(|(id, _)| id.kind() != IamKind::Policy);
         let is_as_read = holders.all(|(id, read)| state.iam_resource(id).map(|row| row.revision) == *read);

@@ -1,8 +1,8 @@
 //! Authorization: decides whether a caller may perform an action on a resource.
 //!
-//! The crate is pure: it uses no clock, randomness or I/O. Each decision lists its reasons and the rows that
-//! it depended on ([`kms_domain::Guard`]), so the state machine can reject a command whose authorization has
-//! gone stale. Key state and key usage are checked elsewhere.
+//! The crate is pure: it uses no clock, randomness or I/O. Each ruling lists its reasons and the rows that it
+//! depended on ([`Ruling::guard`]), so the state machine can reject a command whose authorization has gone
+//! stale. Key state and key usage are checked elsewhere.
 //!
 //! | Topic | Where |
 //! |---|---|

@@ -4,8 +4,8 @@ mod policies;
 mod web_identity;
 
 use crate::{
-    Action, Authorized, Caller, Context, Decision, Denied, Parameters, Reason, Request, Resource, Verdict,
-    authorize, evaluate,
+    Action, Authorized, Caller, Context, Decision, Denied, Parameters, Reason, Request, Resource, Ruling,
+    Verdict, authorize, evaluate,
 };
 use kms_domain::model::command::{
     Bootstrap, CreateAccessKey, CreateAccount, SetAccessKeyStatus, SetAccountStatus,
@@ -59,6 +59,12 @@ const DELETION: Action = Action::Kms(Operation::ScheduleKeyDeletion);
 
 fn decide(state: &State, caller: &Caller, resources: Vec<Resource>) -> Decision {
     evaluate(state, &request(&context(caller), DELETION, resources))
+}
+
+/// Returns the ruling on a request, whether it is allowed or denied.
+fn rule(state: &State, request: Request<'_>) -> Arc<Ruling> {
+    let decided = authorize(&Arc::new(state.clone()), request);
+    Arc::clone(decided.as_ref().map_or_else(Denied::ruling, Authorized::ruling))
 }
 
 fn try_authorize(state: &State, caller: &Caller, resources: Vec<Resource>) -> Result<Authorized, Denied> {
@@ -349,8 +355,9 @@ fn guard_lists_access_key_and_account_even_if_absent() {
     let identities = Identities::new();
     let id = account("111122223333");
     let guard_of = |state: &State, caller: &Caller| {
-        let decision = decide(state, caller, vec![Resource::Account(id)]);
-        (decision.depended_on.access_keys, decision.depended_on.accounts)
+        let context = context(caller);
+        let guard = rule(state, request(&context, DELETION, vec![Resource::Account(id)])).guard(state);
+        (guard.access_keys, guard.accounts)
     };
     let read = (vec![(access_key_id(), Some(1))], vec![(id, Some(1))]);
     assert_eq!(guard_of(&identities.state, &signer(1)), read);

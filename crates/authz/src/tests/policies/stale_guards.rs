@@ -2,8 +2,8 @@
 //! commit.
 
 use super::Account;
-use crate::tests::{USER, access_key_id, context, request};
-use crate::{Action, Caller, Decision, Resource, Session, Verdict, evaluate};
+use crate::tests::{USER, access_key_id, context, request, rule};
+use crate::{Action, Caller, Resource, Ruling, Session, Verdict};
 use IamKind::{Group, Policy, Role, User};
 use kms_domain::model::command::{
     CreateAccessKey, DeleteAlias, EndGrant, SetAlias, TagResource, UntagResource,
@@ -110,7 +110,7 @@ impl Account {
     }
 
     /// Uses CreateGrant because every source of permission can allow it, including another grant.
-    fn decide_grant(&self, caller: &Caller) -> (Decision, Command) {
+    fn decide_grant(&self, caller: &Caller) -> (Arc<Ruling>, Command) {
         let key = self
             .state()
             .resolve(self.key.account, &KeyReference::KeyId(self.key.key_id));
@@ -121,13 +121,10 @@ impl Account {
             vec![Resource::Key(key.expect("the key"))],
         );
         authz_request.grant = Some(&grant);
-        (
-            evaluate(self.state(), &authz_request),
-            Command::CreateGrant(grant),
-        )
+        (rule(self.state(), authz_request), Command::CreateGrant(grant))
     }
 
-    fn decide_access_key(&self) -> (Decision, Command) {
+    fn decide_access_key(&self) -> (Arc<Ruling>, Command) {
         let arn = USER.replace("app", "other");
         let command = Command::CreateAccessKey(Box::new(CreateAccessKey {
             id: AccessKeyId::from_random([8; 10]),
@@ -140,9 +137,9 @@ impl Account {
         }));
         let (context, user) = (context(&self.caller()), Resource::Iam(self.key.account, arn));
         (
-            evaluate(
+            rule(
                 self.state(),
-                &request(&context, Action::Iam("CreateAccessKey"), vec![user]),
+                request(&context, Action::Iam("CreateAccessKey"), vec![user]),
             ),
             command,
         )
@@ -152,13 +149,14 @@ impl Account {
 type Step = fn(&mut Account);
 
 /// Asserts that the change is applied after an unrelated grant is added, and rejected after `revoke`.
-fn race(what: &str, (permit, revoke): (Step, Step), decide: impl Fn(&Account) -> (Decision, Command)) {
+fn race(what: &str, (permit, revoke): (Step, Step), decide: impl Fn(&Account) -> (Arc<Ruling>, Command)) {
     let decided = || {
         let mut account = Account::with_fixtures();
         permit(&mut account);
-        let (decision, command) = decide(&account);
-        assert_eq!(decision.verdict, Verdict::Allow, "{what}");
-        (account, decision.depended_on, command)
+        let (ruling, command) = decide(&account);
+        assert_eq!(ruling.decision.verdict, Verdict::Allow, "{what}");
+        let guard = ruling.guard(account.state());
+        (account, guard, command)
     };
     let (mut account, guard, command) = decided();
     account.add_grant(2);
@@ -166,7 +164,7 @@ fn race(what: &str, (permit, revoke): (Step, Step), decide: impl Fn(&Account) ->
 
     let (mut account, guard, command) = decided();
     revoke(&mut account);
-    assert_eq!(decide(&account).0.verdict, Verdict::Deny, "{what}");
+    assert_eq!(decide(&account).0.decision.verdict, Verdict::Deny, "{what}");
     let before: Vec<_> = account.state().rows().collect();
     assert_eq!(
         account.identities.run_under(guard, command),
@@ -314,9 +312,7 @@ fn blocked_user_can_still_be_managed() {
     let mut account = Account::with_fixtures();
     ATTACH(&mut account);
     account.block(IdentityId::IamResource(id(User)));
-    let (decision, command) = account.decide_access_key();
-    assert_eq!(
-        account.identities.run_under(decision.depended_on, command),
-        Ok(())
-    );
+    let (ruling, command) = account.decide_access_key();
+    let guard = ruling.guard(account.state());
+    assert_eq!(account.identities.run_under(guard, command), Ok(()));
 }
