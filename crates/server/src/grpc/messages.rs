@@ -2,40 +2,22 @@
 //! compile all of it again for each of many operations, and allocate large buffers for every call.
 
 use super::server::PendingResponse;
-use bytes::{Buf, BufMut, Bytes};
+use bytes::{BufMut, Bytes, BytesMut};
 use futures_util::stream::BoxStream;
 use futures_util::{FutureExt, Stream, StreamExt, stream};
 use http::header::CONTENT_TYPE;
 use http::{HeaderMap, HeaderValue, Request, Response};
 use http_body::Frame;
-use http_body_util::StreamBody;
+use http_body_util::{BodyExt, StreamBody};
 use hyper::body::Incoming;
 use prost::Message;
+use std::error::Error;
+use tonic::Status;
 use tonic::body::Body;
-use tonic::codec::{BufferSettings, DecodeBuf, Decoder};
 use tonic::metadata::{GRPC_CONTENT_TYPE, MetadataValue};
-use tonic::{Status, Streaming};
 
 /// Each message is preceded by a compression flag and its length.
 const PREFIX_BYTES: usize = 5;
-/// The initial size of the buffer for a request.
-const REQUEST_BUFFER_BYTES: usize = 4 << 10;
-
-/// Yields each message without decoding it.
-struct Undecoded;
-
-impl Decoder for Undecoded {
-    type Item = Bytes;
-    type Error = Status;
-
-    fn decode(&mut self, message: &mut DecodeBuf<'_>) -> Result<Option<Bytes>, Status> {
-        Ok(Some(message.copy_to_bytes(message.remaining())))
-    }
-
-    fn buffer_settings(&self) -> BufferSettings {
-        BufferSettings::new(REQUEST_BUFFER_BYTES, REQUEST_BUFFER_BYTES)
-    }
-}
 
 /// Decodes the only message of `request`, which may have up to `bytes_max`, and passes it to `run`.
 pub(crate) fn with_message<Q, F>(
@@ -48,7 +30,6 @@ where
     F: Future<Output = Result<Response<Body>, Status>> + Send + 'static,
 {
     let (http::request::Parts { headers, .. }, body) = request.into_parts();
-    let body = Body::new(body);
     let response = async move {
         let message = read_message(&headers, body, bytes_max).await?;
         let message = Q::decode(message).map_err(|error| Status::internal(error.to_string()))?;
@@ -57,16 +38,58 @@ where
     Box::pin(response.map(|response| response.unwrap_or_else(Status::into_http)))
 }
 
-async fn read_message(headers: &HeaderMap, body: Body, bytes_max: usize) -> Result<Bytes, Status> {
+/// Reads a body that must consist of one message. A message that arrives in one frame is not copied.
+async fn read_message<B>(headers: &HeaderMap, mut body: B, bytes_max: usize) -> Result<Bytes, Status>
+where
+    B: http_body::Body<Data = Bytes, Error: Error + Send + Sync + 'static> + Unpin,
+{
     check_uncompressed(headers)?;
-    let mut messages = Streaming::new_request(Undecoded, body, None, Some(bytes_max));
-    let Some(message) = messages.message().await? else {
-        return Err(Status::internal("the request has no message"));
-    };
-    match messages.message().await? {
-        None => Ok(message),
-        Some(_) => Err(Status::internal("the request has more than one message")),
+    let mut received = Bytes::new();
+    let mut is_complete = false;
+    while let Some(frame) = body.frame().await {
+        let frame = frame.map_err(|error| Status::from_error(error.into()))?;
+        // Frames without data are trailers, which are ignored.
+        let data = frame.into_data().unwrap_or_default();
+        if received.is_empty() {
+            received = data;
+        } else if !data.is_empty() {
+            // Only the first conversion copies, because the result then has no other owner.
+            let mut joined = BytesMut::from(received);
+            joined.extend_from_slice(&data);
+            received = joined.freeze();
+        }
+        is_complete = is_whole_message(&received, bytes_max)?;
     }
+    match (is_complete, received.is_empty()) {
+        (true, _) => Ok(received.split_off(PREFIX_BYTES)),
+        (false, true) => Err(Status::internal("the request has no message")),
+        (false, false) => Err(Status::internal("the request ends in the middle of its message")),
+    }
+}
+
+/// Whether `received` is a prefix and its whole message, rather than only their beginning.
+///
+/// # Errors
+/// If the message is compressed or longer than `bytes_max`, or more bytes follow it.
+fn is_whole_message(received: &[u8], bytes_max: usize) -> Result<bool, Status> {
+    let Some((&[flag, ref length @ ..], message)) = received.split_first_chunk::<PREFIX_BYTES>() else {
+        return Ok(false);
+    };
+    if flag != 0 {
+        return Err(Status::internal(
+            "the message is marked as compressed, which is not supported; turn off compression",
+        ));
+    }
+    let bytes = usize::try_from(u32::from_be_bytes(*length)).unwrap_or(usize::MAX);
+    if bytes > bytes_max {
+        return Err(Status::out_of_range(format!(
+            "the request is too large: it has {bytes} bytes, but the limit is {bytes_max} bytes"
+        )));
+    }
+    if message.len() > bytes {
+        return Err(Status::internal("the request has more than one message"));
+    }
+    Ok(message.len() == bytes)
 }
 
 fn check_uncompressed(headers: &HeaderMap) -> Result<(), Status> {
@@ -140,11 +163,12 @@ fn response_of(frames: impl Stream<Item = Result<Frame<Bytes>, Status>> + Send +
 #[cfg(test)]
 mod tests {
     use super::*;
-    use http_body_util::{BodyExt, Full};
+    use http_body_util::Full;
+    use std::convert::Infallible;
     use tonic::Code;
 
     async fn read(headers: &HeaderMap, body: &'static [u8]) -> Result<Bytes, Status> {
-        read_message(headers, Body::new(Full::new(Bytes::from_static(body))), 3).await
+        read_message(headers, Full::new(Bytes::from_static(body)), 3).await
     }
 
     #[tokio::test]
@@ -166,6 +190,38 @@ mod tests {
         for body in malformed {
             assert_eq!(code(body).await, Err(Code::Internal), "{body:?}");
         }
+    }
+
+    #[tokio::test]
+    async fn result_does_not_depend_on_how_the_body_is_split_into_frames() {
+        let headers = HeaderMap::new();
+        let bodies: [&'static [u8]; 5] = [
+            b"\0\0\0\0\x03abc",
+            b"\0\0\0\0\0",
+            b"\0\0\0\0\x03ab",
+            b"\0\0\0\0\x04abcd",
+            b"\0\0\0\0\x01a\0",
+        ];
+        for body in bodies {
+            let whole = read(&headers, body).await.map_err(|status| status.code());
+            for frame_bytes in 1..=body.len() {
+                let data = body.chunks(frame_bytes).flat_map(|chunk| [chunk, &[]]);
+                let frames = data.map(|chunk| Frame::data(Bytes::from_static(chunk)));
+                let frames = frames.chain([Frame::trailers(HeaderMap::new())]);
+                let frames = StreamBody::new(stream::iter(frames.map(Ok::<_, Infallible>)));
+                let split = read_message(&headers, frames, 3).await;
+                assert_eq!(split.map_err(|status| status.code()), whole, "{body:?}");
+            }
+        }
+    }
+
+    #[tokio::test]
+    async fn oversized_request_is_rejected_before_its_message_arrives() {
+        let prefix = Ok::<_, Infallible>(Frame::data(Bytes::from_static(b"\0\xff\xff\xff\xff")));
+        let endless = StreamBody::new(stream::iter([prefix]).chain(stream::pending()));
+        let status = read_message(&HeaderMap::new(), endless, 3).await.unwrap_err();
+        assert_eq!(status.code(), Code::OutOfRange);
+        assert!(status.message().contains("the limit is 3 bytes"), "{status}");
     }
 
     #[tokio::test]
