@@ -15,6 +15,7 @@ use super::refusal::Refusal;
 use super::sigv4::{self, AuthHeaders, AwsService, ReplayGuard, Signed};
 use super::{batch, json, kms, query, request};
 use crate::errors::OperationError;
+use crate::random_ids::random_label;
 use crate::service::call::CALL_DURATION_MAX;
 use crate::service::{Call, RequestId, Service, TimedView};
 use bytes::Bytes;
@@ -122,7 +123,7 @@ impl AwsApi {
                 is_authenticated: false,
             };
         }
-        let (parts, body) = request.into_parts();
+        let (mut parts, body) = request.into_parts();
         let request_id = request_id_of(&parts.headers);
         let protocol = request::protocol(&parts.headers, parts.uri.query());
         let is_get = parts.method == Method::GET;
@@ -131,19 +132,19 @@ impl AwsApi {
         let is_secure = forwarded
             .and_then(|origin| origin.is_secure)
             .unwrap_or(self.is_secure);
-        let mut response = match self
+        let outcome = self
             .execute(
                 (&request_id, from, is_secure),
                 forwarder,
                 protocol,
-                parts,
+                &mut parts,
                 body,
                 &mut is_authenticated,
             )
             .instrument(tracing::debug_span!("http", request_id))
-            .await
-        {
-            Ok(Outcome::Local(body)) => response(StatusCode::OK, protocol, &request_id, body),
+            .await;
+        let mut response = match outcome {
+            Ok(Outcome::Local(body)) => response(StatusCode::OK, protocol, request_id, parts.headers, body),
             Ok(Outcome::Forwarded(response)) => response,
             Err(refusal) => error_response(&refusal, protocol, &request_id),
         };
@@ -168,7 +169,7 @@ impl AwsApi {
         (request_id, from, is_secure): (&str, SocketAddr, bool),
         forwarder: Option<&RegionForwarder>,
         protocol: AwsService,
-        mut parts: Parts,
+        parts: &mut Parts,
         body: B,
         is_authenticated: &mut bool,
     ) -> Result<Outcome, Refusal>
@@ -176,11 +177,12 @@ impl AwsApi {
         B: Body<Data = Bytes>,
     {
         if protocol == AwsService::Sts && !parts.headers.contains_key(AUTHORIZATION) {
-            let session = Box::pin(self.assume_with_web_identity((request_id, from), &parts, body)).await?;
+            let session = Box::pin(self.assume_with_web_identity((request_id, from), parts, body)).await?;
             *is_authenticated = true;
             return Ok(Outcome::Local(session));
         }
-        let (auth, scope) = self.parse_head(&mut parts, protocol, forwarder)?;
+        let arrived_at = self.authenticator.clock().now();
+        let (auth, scope) = self.parse_head(parts, protocol, forwarder, arrived_at)?;
         let authenticator = scope
             .as_ref()
             .map_or(&self.authenticator, OtherScope::authenticator);
@@ -199,7 +201,7 @@ impl AwsApi {
         let mut body = self.read_body(&parts.headers, body, &mut key).await?;
         let deadline = Instant::now() + CALL_DURATION_MAX;
         let authenticated = authenticator
-            .verify_caller(parts, std::mem::take(&mut body.bytes), &auth, key)
+            .verify_caller(parts, std::mem::take(&mut body.bytes), &auth, key, arrived_at)
             .await?;
         *is_authenticated = true;
         if let (Some(forwarder), Some(OtherScope::Peer(region))) = (forwarder, &scope) {
@@ -211,7 +213,6 @@ impl AwsApi {
             signed,
             timed_view,
         } = authenticated;
-        self.service.record_use_by(&caller, protocol.as_str());
         let incoming = AuthenticatedRequest {
             context: self
                 .service
@@ -221,8 +222,14 @@ impl AwsApi {
             read_at: timed_view.as_ref().map(|view| view.read_at),
             timed_view,
         };
+        self.service.record_use_by(&incoming.context, protocol.as_str());
         let response = match protocol {
-            AwsService::Kms => self.start_kms(&auth, incoming, signed)?.await,
+            AwsService::Kms => {
+                let running = self.start_kms(&auth, incoming, signed)?;
+                // The values keep the connection's read buffer alive, so free them before waiting.
+                parts.headers.clear();
+                running.await
+            }
             AwsService::Sts => Box::pin(self.call_sts(incoming, &signed)).await,
             AwsService::Iam => Box::pin(self.call_iam(&auth, incoming, &signed)).await,
             AwsService::CloudTrail => Box::pin(self.look_up_events(incoming, &signed)).await,
@@ -236,9 +243,9 @@ impl AwsApi {
         parts: &mut Parts,
         protocol: AwsService,
         forwarder: Option<&RegionForwarder>,
+        now: Timestamp,
     ) -> Result<(AuthHeaders, Option<OtherScope>), Refusal> {
         let own = &self.authenticator;
-        let now = own.clock().now();
         let refusal = match parse_request_head(parts, protocol, own.region(), now) {
             Ok(auth) => return Ok((auth, None)),
             Err(refusal) => refusal,
@@ -291,7 +298,7 @@ impl AwsApi {
         &self,
         auth: &AuthHeaders,
         mut incoming: AuthenticatedRequest<'_>,
-        signed: Signed,
+        signed: Signed<'_>,
     ) -> Result<PendingResponse<'_>, Refusal> {
         let operation = request::operation(&signed.parts.headers)?;
         let invocation = signed.parts.headers.get(&request::INVOCATION_ID);
@@ -353,7 +360,7 @@ fn request_id_of(headers: &HeaderMap) -> String {
         .get(&request::INVOCATION_ID)
         .and_then(|id| id.to_str().ok());
     let given = given.filter(|id| uuid::Uuid::parse_str(id).is_ok());
-    given.map_or_else(|| uuid::Uuid::new_v4().to_string(), str::to_owned)
+    given.map_or_else(|| random_label().to_string(), str::to_owned)
 }
 
 /// Validates the request line and parses the authentication headers, without reading the body or the state.
@@ -381,20 +388,23 @@ impl RequestHandler for Arc<AwsApi> {
     }
 }
 
+/// Builds a response. It reuses the memory of `headers`, but none of their contents.
 fn response(
     status: StatusCode,
     protocol: AwsService,
-    request_id: &str,
+    request_id: String,
+    mut headers: HeaderMap,
     body: Bytes,
 ) -> Response<Full<Bytes>> {
-    let mut response = Response::new(Full::new(body));
-    *response.status_mut() = status;
-    let headers = response.headers_mut();
+    headers.clear();
     headers.insert(CONTENT_TYPE, if protocol.is_json() { JSON } else { XML });
     // A UUID is always a valid header value.
-    if let Ok(id) = HeaderValue::from_str(request_id) {
+    if let Ok(id) = HeaderValue::try_from(request_id) {
         headers.insert(REQUEST_ID, id);
     }
+    let mut response = Response::new(Full::new(body));
+    *response.status_mut() = status;
+    *response.headers_mut() = headers;
     response
 }
 
@@ -416,7 +426,13 @@ fn error_response(refusal: &Refusal, protocol: AwsService, request_id: &str) -> 
         }
     };
     tracing::debug!(code = error.code, request_id, "rejected a request");
-    response(error.status, protocol, request_id, body)
+    response(
+        error.status,
+        protocol,
+        request_id.to_owned(),
+        HeaderMap::new(),
+        body,
+    )
 }
 
 #[cfg(test)]
@@ -427,6 +443,23 @@ mod tests {
     async fn text_of(response: Response<Full<Bytes>>) -> String {
         let bytes = response.into_body().collect().await.unwrap().to_bytes();
         String::from_utf8(bytes.to_vec()).unwrap()
+    }
+
+    #[test]
+    fn response_has_none_of_the_headers_of_its_request() {
+        let sent = HeaderMap::from_iter([
+            (AUTHORIZATION, HeaderValue::from_static("a")),
+            (CONTENT_TYPE, XML),
+        ]);
+        let built = response(
+            StatusCode::OK,
+            AwsService::Kms,
+            "r".to_owned(),
+            sent,
+            Bytes::new(),
+        );
+        let expected = [(CONTENT_TYPE, JSON), (REQUEST_ID, HeaderValue::from_static("r"))];
+        assert_eq!(*built.headers(), HeaderMap::from_iter(expected));
     }
 
     #[tokio::test]

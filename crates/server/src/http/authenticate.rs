@@ -14,7 +14,7 @@ use http::request::Parts;
 use kms_authz::Caller;
 use kms_crypto::SecretBytes;
 use kms_domain::model::identity::{AccessKey, AccessKeyStatus, AccountStatus};
-use kms_domain::vocabulary::RegionName;
+use kms_domain::vocabulary::{RegionName, Timestamp};
 use kms_domain::{KmsError, State};
 use kms_raft::Node;
 use std::sync::Arc;
@@ -44,9 +44,9 @@ impl UnverifiedKey {
 }
 
 /// A verified request and its caller, with the state view used for authentication unless it was released.
-pub(crate) struct Authenticated {
+pub(crate) struct Authenticated<'a> {
     pub(crate) caller: Caller,
-    pub(crate) signed: Signed,
+    pub(crate) signed: Signed<'a>,
     pub(crate) timed_view: Option<TimedView>,
 }
 
@@ -139,15 +139,15 @@ impl Authenticator {
     ///
     /// # Errors
     /// If the signature is wrong.
-    pub(crate) async fn verify_caller(
+    pub(crate) async fn verify_caller<'a>(
         &self,
-        parts: Parts,
+        parts: &'a Parts,
         body: Bytes,
         auth: &AuthHeaders,
         key: UnverifiedKey,
-    ) -> Result<Authenticated, Refusal> {
-        let now = self.clock.now();
-        let signed = sigv4::verify(parts, body, auth, &self.region, &key.signing_key, now).await?;
+        arrived_at: Timestamp,
+    ) -> Result<Authenticated<'a>, Refusal> {
+        let signed = sigv4::verify(parts, body, auth, &self.region, &key.signing_key, arrived_at).await?;
         Ok(Authenticated {
             caller: key.caller,
             signed,

@@ -90,7 +90,7 @@ impl AwsApi {
     pub(super) async fn look_up_events(
         &self,
         incoming: AuthenticatedRequest<'_>,
-        signed: &Signed,
+        signed: &Signed<'_>,
     ) -> Result<Bytes, Refusal> {
         if request::cloudtrail_operation(&signed.parts.headers) != Some(LISTING) {
             return Err(Refusal::UnknownOperation);

@@ -20,7 +20,7 @@ use hyper_util::server::conn::auto;
 use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::pin::pin;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::time::Instant;
@@ -154,7 +154,7 @@ impl Protocols {
     }
 }
 
-/// What the requests of one connection share.
+/// The handler, connection slot and shutdown signal that all requests of one connection use.
 struct Shared<A> {
     api: Arc<A>,
     open: OpenConnection,
@@ -195,15 +195,13 @@ impl Activity {
         }
     }
 
-    fn update(&self, change: impl FnOnce(&mut ActivityState)) {
-        let mut state = self.now.lock().unwrap_or_else(PoisonError::into_inner);
-        change(&mut state);
-        state.since = Instant::now();
+    fn state(&self) -> MutexGuard<'_, ActivityState> {
+        self.now.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Returns when the idle timeout `after` expires, or `None` while requests are in flight.
     fn idle_deadline(&self, after: impl Fn(&ActivityState) -> Duration) -> Option<Instant> {
-        let state = self.now.lock().unwrap_or_else(PoisonError::into_inner);
+        let state = self.state();
         (state.requests == 0).then(|| state.since + after(&state))
     }
 
@@ -223,7 +221,7 @@ impl Activity {
     /// Resolves when no request has been in flight for `time`.
     async fn quiet_for(&self, time: Duration) {
         // Restart the timer, so that an already idle connection gets the full grace period.
-        self.update(|_| {});
+        self.state().since = Instant::now();
         self.idle_beyond(|_| time).await;
     }
 
@@ -245,17 +243,18 @@ struct InFlight(Arc<Activity>);
 
 impl InFlight {
     fn start(activity: &Arc<Activity>) -> Self {
-        activity.update(|state| {
-            state.requests += 1;
-            state.served_any = true;
-        });
+        let mut state = activity.state();
+        state.requests += 1;
+        state.served_any = true;
         Self(Arc::clone(activity))
     }
 }
 
 impl Drop for InFlight {
     fn drop(&mut self) {
-        self.0.update(|state| state.requests -= 1);
+        let mut state = self.0.state();
+        state.requests -= 1;
+        state.since = Instant::now();
     }
 }
 

@@ -79,7 +79,7 @@ impl RegionForwarder {
     pub(super) async fn forward(
         &self,
         to: &PeerRegion,
-        signed: &Signed,
+        signed: &Signed<'_>,
         (from, is_secure): (SocketAddr, bool),
     ) -> Result<Response<Full<Bytes>>, Refusal> {
         let region = to.authenticator.region();

@@ -37,8 +37,8 @@ where
 
 macro_rules! operations {
     ($($method:ident $name:ident $kind:ident $request:ident -> $response:ident;)+) => {
-        /// Decodes an authenticated KMS request and returns the future that runs it. The future does not borrow
-        /// `body`, so the caller can free the request before it waits.
+        /// Decodes an authenticated KMS request and returns the future that runs it. The future does not
+        /// borrow `body`, so the caller can free the request before it waits.
         ///
         /// # Errors
         /// If the body is malformed.

@@ -13,7 +13,8 @@ use zeroize::Zeroizing;
 /// The header in which SDKs send the same id with a request and its retries.
 pub(super) static INVOCATION_ID: HeaderName = HeaderName::from_static(REQUEST_ID_HEADER);
 
-static TARGET: HeaderName = HeaderName::from_static("x-amz-target");
+/// The header that names the operation of an AWS JSON request.
+pub(super) static TARGET: HeaderName = HeaderName::from_static("x-amz-target");
 const TARGET_PREFIX: &str = "TrentService.";
 const FORM: &str = "application/x-www-form-urlencoded";
 

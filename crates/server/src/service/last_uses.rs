@@ -2,11 +2,11 @@
 //! the log and reports them to peer regions in batches.
 
 use super::Service;
-use kms_authz::Caller;
+use kms_authz::{Caller, Context};
 use kms_domain::State;
 use kms_domain::model::identity::IdentityId;
 use kms_domain::model::last_use::{LastUse, SERVICE_NAME_BYTES_MAX};
-use kms_domain::vocabulary::{IamKind, RegionName};
+use kms_domain::vocabulary::{IamKind, RegionName, Timestamp};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -41,6 +41,26 @@ impl UseQueue {
         self.uses().insert(used.of, used);
     }
 
+    /// Like [`Self::add`] for a use in this queue's own region. It allocates only if the identity has no
+    /// waiting use of `service`.
+    fn add_local(&self, of: IdentityId, at: Timestamp, region: &RegionName, service: &str) {
+        let mut uses = self.uses();
+        if let Some(known) = uses.get_mut(&of).filter(|known| known.service == service) {
+            known.at = at;
+            return;
+        }
+        let (region, service) = (region.clone(), service.to_owned());
+        uses.insert(
+            of,
+            LastUse {
+                of,
+                at,
+                region,
+                service,
+            },
+        );
+    }
+
     /// A copy of all waiting uses.
     pub(crate) fn waiting(&self) -> Vec<LastUse> {
         self.uses().values().cloned().collect()
@@ -63,10 +83,11 @@ impl UseQueue {
 
 impl Service {
     /// Records a request to `service` whose signature was verified, whether or not it is then allowed.
-    pub(crate) fn record_use_by(&self, caller: &Caller, service: &str) {
-        match caller {
-            Caller::AccessKey { id, .. } => self.record_use(IdentityId::AccessKey(*id), service),
-            Caller::Session(session) => self.record_use(IdentityId::IamResource(session.of), service),
+    pub(crate) fn record_use_by(&self, context: &Context, service: &str) {
+        let record = |of| self.record_use_at(of, service, context.time);
+        match &context.caller {
+            Caller::AccessKey { id, .. } => record(IdentityId::AccessKey(*id)),
+            Caller::Session(session) => record(IdentityId::IamResource(session.of)),
             Caller::Administrator(_)
             | Caller::Operator(_)
             | Caller::WebIdentity(_)
@@ -76,18 +97,15 @@ impl Service {
 
     /// Records a use of an access key or role. Users have no last use, so their sessions are skipped.
     pub(crate) fn record_use(&self, of: IdentityId, service: &str) {
+        self.record_use_at(of, service, self.clock.now());
+    }
+
+    fn record_use_at(&self, of: IdentityId, service: &str, at: Timestamp) {
         if matches!(of, IdentityId::IamResource(id) if id.kind() != IamKind::Role) {
             return;
         }
-        self.pending_uses.local.add(LastUse {
-            of,
-            at: self.clock.now(),
-            region: self.region.clone(),
-            service: service
-                .get(..SERVICE_NAME_BYTES_MAX)
-                .unwrap_or(service)
-                .to_owned(),
-        });
+        let service = service.get(..SERVICE_NAME_BYTES_MAX).unwrap_or(service);
+        self.pending_uses.local.add_local(of, at, &self.region, service);
     }
 
     /// The newest use that this region has recorded or this node has served.
@@ -101,5 +119,25 @@ impl Service {
             .last_use(&of)
             .map(|row| LastUse::clone(row));
         recorded.into_iter().chain(pending).max_by_key(|used| used.at)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn queue_keeps_the_time_and_service_of_the_newest_use() {
+        let queue = UseQueue::default();
+        let of = IdentityId::AccessKey("AKIAIOSFODNN7EXAMPLE".parse().unwrap());
+        let region = "us-east-1".parse().unwrap();
+        let mut recorded = Vec::new();
+        for (at, service) in [(1, "kms"), (2, "kms"), (3, "iam")] {
+            queue.add_local(of, Timestamp(at), &region, service);
+            queue.remove(&recorded);
+            recorded = queue.waiting();
+            let waiting: Vec<_> = recorded.iter().map(|used| (used.at.0, &*used.service)).collect();
+            assert_eq!(waiting, [(at, service)]);
+        }
     }
 }

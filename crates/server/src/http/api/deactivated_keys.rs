@@ -24,7 +24,7 @@ impl AwsApi {
         &self,
         (request_id, from, is_secure): (&str, SocketAddr, bool),
         (authenticator, auth): (&Authenticator, &AuthHeaders),
-        parts: Parts,
+        parts: &Parts,
         body: B,
     ) -> Option<()>
     where
@@ -37,7 +37,7 @@ impl AwsApi {
             .await
             .ok()?;
         let known = authenticator
-            .verify_caller(parts, body.bytes.clone(), auth, key)
+            .verify_caller(parts, body.bytes.clone(), auth, key, authenticator.clock().now())
             .await
             .ok()?;
         // A revoked secret must not be enough to flood the trail.
@@ -53,7 +53,7 @@ impl AwsApi {
             }
             AwsService::Iam | AwsService::Sts => {
                 let signed = &known.signed;
-                let parsed = request::parameters(auth.service, &signed.parts, &signed.body).ok()?;
+                let parsed = request::parameters(auth.service, signed.parts, &signed.body).ok()?;
                 let action = match auth.service {
                     AwsService::Iam => IamOperation::named(&parsed.action)?.into(),
                     _ if parsed.action == sts::GET_CALLER_IDENTITY => Action::GetCallerIdentity,

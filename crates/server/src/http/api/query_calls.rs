@@ -21,10 +21,10 @@ impl AwsApi {
     pub(super) async fn call_sts(
         &self,
         incoming: AuthenticatedRequest<'_>,
-        signed: &Signed,
+        signed: &Signed<'_>,
     ) -> Result<Bytes, Refusal> {
         let (protocol, request_id) = (AwsService::Sts, incoming.request_id);
-        let parsed = request::parameters(protocol, &signed.parts, &signed.body)?;
+        let parsed = request::parameters(protocol, signed.parts, &signed.body)?;
         if parsed.action != sts::GET_CALLER_IDENTITY {
             let operation = sts_operation(&parsed.action)
                 .ok_or_else(|| query::unknown_action(protocol, parsed.action.clone()))?;
@@ -55,9 +55,9 @@ impl AwsApi {
         &self,
         auth: &AuthHeaders,
         mut incoming: AuthenticatedRequest<'_>,
-        signed: &Signed,
+        signed: &Signed<'_>,
     ) -> Result<Bytes, Refusal> {
-        let parsed = request::parameters(AwsService::Iam, &signed.parts, &signed.body)?;
+        let parsed = request::parameters(AwsService::Iam, signed.parts, &signed.body)?;
         let request_id = incoming.request_id;
         let operation = IamOperation::named(&parsed.action)
             .ok_or_else(|| query::unknown_action(AwsService::Iam, parsed.action.clone()))?;

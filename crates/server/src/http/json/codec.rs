@@ -405,6 +405,14 @@ impl<S: Shape> Value for S {
 
 /// Writes a JSON string, with quotes and escapes.
 pub(super) fn write_text(text: &str, out: &mut SecretBuffer) {
+    // Most strings are ids and names without escapes. Unlike `any`, a fold is vectorized.
+    let needs_escape = |byte| (byte < b' ') | (byte == b'"') | (byte == b'\\');
+    if !text.bytes().fold(false, |found, byte| found | needs_escape(byte)) {
+        out.append(b"\"");
+        out.append(text.as_bytes());
+        out.append(b"\"");
+        return;
+    }
     // Serializing a string to memory cannot fail.
     let written = serde_json::to_writer(out, text);
     debug_assert!(written.is_ok());

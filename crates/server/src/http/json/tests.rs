@@ -463,3 +463,13 @@ fn errors_of_an_overlong_batch_are_limited() {
     let (request, errors) = read_batch_encrypt(&body).unwrap();
     assert_eq!((request.items.len(), errors.len()), (5_000, ITEM_ERRORS_MAX));
 }
+
+#[test]
+fn every_ascii_character_is_written_as_serde_json_writes_it() {
+    for character in ('\0'..='\u{80}').chain(['€']) {
+        let text = format!("a{character}b");
+        let mut out = super::SecretBuffer::default();
+        super::codec::write_text(&text, &mut out);
+        assert_eq!(out.as_ref(), serde_json::to_vec(&text).unwrap(), "{text:?}");
+    }
+}

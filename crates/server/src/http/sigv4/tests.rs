@@ -210,7 +210,7 @@ impl ReceivedRequest {
         }
         let scope = key_scope(1, auth.signed_at.date_naive(), auth.service);
         let key = SigningKeys::new(region()).get_or_derive(scope, test_secret)?;
-        verify(self.parts, self.body, &auth, &region(), &key, now)
+        verify(&self.parts, self.body, &auth, &region(), &key, now)
             .await
             .map(|_| ())
     }

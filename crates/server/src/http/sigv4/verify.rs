@@ -34,8 +34,8 @@ static SIGNED_FOR_QUERY: LazyLock<VecSignedHeaderRequirements> = LazyLock::new(|
 });
 
 /// A request whose signature has been verified.
-pub(crate) struct Signed {
-    pub(crate) parts: Parts,
+pub(crate) struct Signed<'a> {
+    pub(crate) parts: &'a Parts,
     pub(crate) body: Bytes,
 }
 
@@ -43,25 +43,25 @@ pub(crate) struct Signed {
 ///
 /// # Errors
 /// If the signature is wrong or omits a required header, or the declared hash does not match the body.
-pub(crate) async fn verify(
-    parts: Parts,
+pub(crate) async fn verify<'a>(
+    parts: &'a Parts,
     body: Bytes,
     auth: &AuthHeaders,
     region: &RegionName,
     key: &SigningKey,
     now: Timestamp,
-) -> Result<Signed, Refusal> {
+) -> Result<Signed<'a>, Refusal> {
     let body_sha256 = fast_path::sha256_hex(&body);
     check_payload_hash(&parts.headers, &body_sha256)?;
     let expected = Expected::of(auth.service, region, now);
-    if fast_path::signature_matches(&parts, &body_sha256, auth, &expected, &key.for_fast_path) {
-        return Ok(Signed { parts, body });
+    if !fast_path::signature_matches(parts, &body_sha256, auth, &expected, &key.for_fast_path) {
+        // Boxed, because this rarely used future would otherwise enlarge that of every request.
+        Box::pin(verify_as(parts.clone(), body.clone(), &expected, key.for_library)).await?;
     }
-    // Boxed, because this rarely used future would otherwise enlarge that of every request.
-    Box::pin(verify_as(parts, body, &expected, key.for_library)).await
+    Ok(Signed { parts, body })
 }
 
-/// What a signature is verified against.
+/// The scope, required headers and time against which a signature is verified.
 pub(super) struct Expected<'a> {
     pub(super) region: &'a str,
     pub(super) service: &'a str,
@@ -90,7 +90,7 @@ pub(super) async fn verify_as(
     body: Bytes,
     expected: &Expected<'_>,
     key: KSigningKey,
-) -> Result<Signed, Refusal> {
+) -> Result<(), Refusal> {
     // Defined outside the call below, where the compiler would infer that the closure is only `FnOnce`.
     let signing_key = move |_: GetSigningKeyRequest| {
         std::future::ready(
@@ -115,10 +115,7 @@ pub(super) async fn verify_as(
         options,
     )
     .await;
-    match verified {
-        Ok((parts, body, _)) => Ok(Signed { parts, body }),
-        Err(error) => Err(refusal(&error)),
-    }
+    verified.map(drop).map_err(|error| refusal(&error))
 }
 
 /// Converts the library's error. Its messages copy AWS's and quote only the caller's own headers and scope,

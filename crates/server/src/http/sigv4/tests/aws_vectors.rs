@@ -33,7 +33,7 @@ async fn verifies(signed: &str, required: &VecSignedHeaderRequirements) -> Resul
         required,
         now: VECTORS_AT,
     };
-    verify_as(parts, body, &expected, key).await.map(|_| ())
+    verify_as(parts, body, &expected, key).await
 }
 
 #[tokio::test]
