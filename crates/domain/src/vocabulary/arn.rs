@@ -46,11 +46,14 @@ pub enum KeyReference {
 }
 
 impl KeyArn {
-    /// Formats the ARN with one allocation, where `to_string` needs five. Every use of a key formats its ARN.
+    /// Returns the same text as `to_string`, with one allocation and little use of the formatting machinery,
+    /// because every use of a key formats its ARN.
     pub fn to_text(&self) -> String {
         let mut text = String::with_capacity(USUAL_KEY_ARN_BYTES_MAX);
+        let (region, account) = (self.region.as_str(), self.account.as_str());
+        text.extend(["arn:", PARTITION, ":kms:", region, ":", account, ":key/"]);
         // Writing to a string cannot fail.
-        let _ = write!(text, "{self}");
+        let _ = write!(text, "{}", self.key_id);
         text
     }
 }
@@ -120,5 +123,22 @@ impl FromStr for KeyReference {
             account,
             alias: resource.parse()?,
         }))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::KeyArn;
+
+    #[test]
+    fn both_ways_to_format_a_key_arn_give_the_parsed_text() {
+        for key_id in [
+            "1234abcd-12ab-34cd-56ef-1234567890ab",
+            "mrk-1234abcd12ab34cd56ef1234567890ab",
+        ] {
+            let text = format!("arn:aws:kms:us-east-1:111122223333:key/{key_id}");
+            let formatted = text.parse().map(|arn: KeyArn| [arn.to_text(), arn.to_string()]);
+            assert_eq!(formatted, Ok([text.clone(), text]));
+        }
     }
 }

@@ -61,31 +61,35 @@ kms_proto::every_kms_operation!(requests);
 ///
 /// `execute` does not receive the state. It can reach the state only through an authorization check
 /// ([`super::authorization::Authorizer`]).
-pub(crate) async fn handle_call<A, Q, R, F>(
+pub(crate) fn handle_call<A, Q, R, F>(
     audit: &Audit,
     call: Result<Call<A>, OperationError>,
     request: Result<Q, OperationError>,
     execute: impl FnOnce(Arc<Call<A>>, Q) -> F,
-) -> Result<R, OperationError>
+) -> impl Future<Output = Result<R, OperationError>>
 where
     A: Copy + Into<Action>,
     Q: AuditPayload + Sync,
     R: AuditPayload,
     F: Future<Output = Result<R, OperationError>>,
 {
-    let call = Arc::new(call?);
-    let recording = audit
-        .begin(&call, request.as_ref().ok().map(|request| request as _))
-        .await?;
-    let result = match request {
-        Err(unreadable) => Err(unreadable),
-        Ok(request) => run_within_deadline(&call, execute(Arc::clone(&call), request)).await,
-    };
-    if let Some(recording) = recording {
-        let written = recording.end(result.as_ref().map(|response| response as _));
-        written.await?;
+    // Move the call to the heap first, so that the future neither contains nor copies it.
+    let call = call.map(Arc::new);
+    async move {
+        let call = call?;
+        let recording = audit
+            .begin(&call, request.as_ref().ok().map(|request| request as _))
+            .await?;
+        let result = match request {
+            Err(unreadable) => Err(unreadable),
+            Ok(request) => run_within_deadline(&call, execute(Arc::clone(&call), request)).await,
+        };
+        if let Some(recording) = recording {
+            let written = recording.end(result.as_ref().map(|response| response as _));
+            written.await?;
+        }
+        result
     }
-    result
 }
 
 /// Runs `work` in the call's span, and cancels it at the call's deadline.

@@ -38,7 +38,10 @@ impl KeyUsages {
                 let known = known.get_mut();
                 known.operation = operation;
                 known.at = at;
-                known.request_id = request_id.map(str::to_owned);
+                match (&mut known.request_id, request_id) {
+                    (Some(buffer), Some(id)) => id.clone_into(buffer),
+                    (earlier, id) => *earlier = id.map(str::to_owned),
+                }
             }
             Entry::Vacant(entry) if has_capacity => {
                 entry.insert(KeyUsageRow {
@@ -109,6 +112,15 @@ mod tests {
         usages.mark_flushed(&usages.batch(None));
         assert_eq!(usages.newest_of(&key(1)), None);
         assert!(usages.batch(None).is_empty());
+    }
+
+    #[test]
+    fn request_id_is_that_of_the_newest_use() {
+        let usages = KeyUsages::default();
+        for id in [None, Some("a longer id"), Some("short"), None] {
+            usages.record(key(1), Operation::Encrypt, Timestamp(5), id);
+            assert_eq!(usages.newest_of(&key(1)).unwrap().request_id.as_deref(), id);
+        }
     }
 
     #[test]

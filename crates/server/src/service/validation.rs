@@ -159,7 +159,6 @@ pub fn region_name(member: &str, text: &str) -> Result<RegionName, KmsError> {
 
 /// Validates an encryption context for decryption.
 pub fn encryption_context(pairs: BTreeMap<String, String>) -> Result<EncryptionContext, KmsError> {
-    let pairs: BTreeMap<String, String> = pairs.into_iter().collect();
     EncryptionContext::new(pairs)
         .map_err(|e| KmsError::Validation(format!("Invalid encryption context: {e}")))
 }

@@ -75,7 +75,11 @@ impl Service {
         let generated = self.read_then_run(
             call,
             |authorizer| self.data_key_encryption_key(authorizer, target),
-            |key| async move { Ok((self.encrypt_new_data_key(call, &key, length).await?, key)) },
+            |mut key| async move {
+                // One system call then supplies both the data key and the salt.
+                self.prepare_for_many(&mut key, 1, length.get());
+                Ok((self.encrypt_new_data_key(call, &key, length).await?, key))
+            },
         );
         let ((data_key, ciphertext), key) = generated.await?;
         self.record_key_use(call, key.key);

@@ -61,7 +61,7 @@ impl Service {
             key_material_id: key.material_id(),
             key_id: key.key_arn,
             plaintext: plaintext.into_vec(),
-            encryption_algorithm: algorithm.to_string(),
+            encryption_algorithm: algorithm.as_str().to_owned(),
             ciphertext_for_recipient: None,
         })
     }

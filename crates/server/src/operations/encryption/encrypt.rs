@@ -39,7 +39,7 @@ impl Service {
         Ok(v1::EncryptResponse {
             ciphertext_blob,
             key_id: key.key_arn,
-            encryption_algorithm: algorithm.to_string(),
+            encryption_algorithm: algorithm.as_str().to_owned(),
         })
     }
 }

@@ -150,7 +150,8 @@ impl Service {
     /// `data_key_bytes` each. The encryptions must run in a fixed order, or the clones of a virtual machine
     /// could use one buffered salt for different plaintexts.
     pub(super) fn prepare_for_many(&self, key: &mut EncryptionKey, count: usize, data_key_bytes: usize) {
-        if count > 1 && key.is_local_symmetric() {
+        let draws_repeatedly = count > 1 || data_key_bytes > 0;
+        if draws_repeatedly && key.is_local_symmetric() {
             let expected_bytes = count * (SALT_BYTES + data_key_bytes);
             key.rng = Some(Mutex::new(self.keyring.buffered_rng(expected_bytes)));
         }
@@ -195,7 +196,7 @@ impl Service {
         Ok(ciphertext)
     }
 
-    /// Generates a data key and returns it with its ciphertext. The data key of an HSM key comes from the HSM.
+    /// Generates a data key and returns it with its ciphertext. For an HSM key, the HSM generates it.
     pub(super) async fn encrypt_new_data_key(
         &self,
         call: &Call,
