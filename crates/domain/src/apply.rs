@@ -165,7 +165,7 @@ impl State {
         let kept = self.answer_count_of(principal);
         let surplus = (kept + 1).saturating_sub(ANSWERS_PER_PRINCIPAL_MAX);
         let mut earlier = self.answers_of(principal).peekable();
-        // The replies of a principal share its ARN, and usually the operation's name, to save memory.
+        // Sharing these texts saves memory, and cache misses in every comparison of the replies' keys.
         let oldest = earlier.peek().copied();
         let same_operation = oldest.filter(|oldest| *oldest.operation == *request.operation);
         for answer in earlier.take(surplus.min(EVICTIONS_PER_COMMAND_MAX)) {

@@ -3,7 +3,6 @@
 //! The rows are held in ordered persistent maps. Copying the state is O(1), and applying a command never
 //! disturbs a reader's copy.
 
-mod answers;
 pub(crate) mod copies;
 mod council;
 mod grant_index;
@@ -34,8 +33,8 @@ use crate::model::rows::{
 };
 use crate::vocabulary::KeyStoreId;
 use crate::vocabulary::{
-    AccessKeyId, AccountId, AliasName, GrantId, HpkeKeyId, IamId, ImportTokenId, MaterialId, RegionName,
-    WrappingKeyId,
+    AccessKeyId, AccountId, AliasName, GrantId, HpkeKeyId, IamId, ImportTokenId, MaterialId, Principal,
+    RegionName, WrappingKeyId,
 };
 use imbl::OrdMap;
 use indexes::Indexes;
@@ -47,19 +46,13 @@ macro_rules! parts {
     ($($part:ty),+) => { ($($part),+) };
 }
 
-/// The type of the field that holds one kind of row.
-macro_rules! row_map {
-    (answers, $key:ty, $row:ty) => { answers::Answers };
-    ($rows:ident, $key:ty, $row:ty) => { OrdMap<$key, Arc<$row>> };
-}
-
 macro_rules! state {
     ($($(#[$doc:meta])* $number:literal $kind:ident($($part:ident: $type:ty),+) $($value:ident)::+ in $rows:ident wraps [$($wrapped:ident)?];)+) => {
         /// The complete replicated state of a region. Applying the same log always produces the same state.
         #[derive(Debug, Clone, Default, PartialEq, Eq)]
         pub struct State {
             pub(crate) region: Option<Arc<Region>>,
-            $(pub(crate) $rows: row_map!($rows, parts!($($type),+), $($value)::+),)+
+            $(pub(crate) $rows: OrdMap<parts!($($type),+), Arc<$($value)::+>>,)+
             pub(crate) derived: Indexes,
         }
 
@@ -119,7 +112,7 @@ macro_rules! state {
             pub fn finish(self) -> Option<State> {
                 Some(State {
                     region: self.region,
-                    $($rows: build_map(self.$rows, |row| ($(Clone::clone(&row.$part)),+))?.into(),)+
+                    $($rows: build_map(self.$rows, |row| ($(Clone::clone(&row.$part)),+))?,)+
                     derived: self.derived,
                 })
             }

@@ -204,7 +204,7 @@ pub struct Refusal {
 pub struct Answer {
     /// The caller.
     pub principal: Principal,
-    /// AWS operation name. Like the id, it is shared with the row's key.
+    /// AWS operation name. Like the id, it is shared, because every write copies some of the map's keys.
     pub operation: Arc<str>,
     /// The request's id.
     pub request_id: Arc<str>,

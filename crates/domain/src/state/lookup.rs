@@ -275,7 +275,8 @@ impl State {
 
     /// Returns the cached reply to a request.
     pub fn answer(&self, principal: &Principal, operation: &str, id: &str) -> Option<&Arc<Answer>> {
-        self.answers.find((principal, operation, id))
+        self.answers
+            .get(&(principal.clone(), operation.into(), id.into()))
     }
 
     /// The number of cached replies for a principal.
