@@ -31,7 +31,6 @@ pub mod memory;
 pub mod node;
 mod object_stores;
 pub mod operations;
-mod random_ids;
 pub mod seal;
 pub mod service;
 pub mod tls;

@@ -6,7 +6,6 @@ use super::payload::{AuditPayload, members_of, with_defaults};
 use super::size::{AUTHORIZED_BYTES_MAX, UNAUTHORIZED_BYTES_MAX, clip};
 use super::{Audit, decisions};
 use crate::errors::OperationError;
-use crate::random_ids::random_label;
 use crate::service::call::{Call, RequestId};
 use crate::{admin, http, iam};
 use kms_authz::{Action, Caller, Resource, Ruling};
@@ -390,7 +389,7 @@ fn resource_of<'a>(
 
 /// Generates a version 7 UUID. It starts with the timestamp, which lets a search find the event from its id.
 pub(super) fn event_id(ms: u64) -> String {
-    let [_, _, _, _, _, _, random @ ..] = random_label().into_bytes();
+    let [_, _, _, _, _, _, random @ ..] = Uuid::new_v4().into_bytes();
     Builder::from_unix_timestamp_millis(ms, &random)
         .into_uuid()
         .into()

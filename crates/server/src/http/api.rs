@@ -15,7 +15,6 @@ use super::refusal::Refusal;
 use super::sigv4::{self, AuthHeaders, AwsService, ReplayGuard, Signed};
 use super::{batch, json, kms, query, request};
 use crate::errors::OperationError;
-use crate::random_ids::random_label;
 use crate::service::call::CALL_DURATION_MAX;
 use crate::service::{Call, RequestId, Service, TimedView};
 use bytes::Bytes;
@@ -181,8 +180,7 @@ impl AwsApi {
             *is_authenticated = true;
             return Ok(Outcome::Local(session));
         }
-        let arrived_at = self.authenticator.clock().now();
-        let (auth, scope) = self.parse_head(parts, protocol, forwarder, arrived_at)?;
+        let (auth, scope) = self.parse_head(parts, protocol, forwarder)?;
         let authenticator = scope
             .as_ref()
             .map_or(&self.authenticator, OtherScope::authenticator);
@@ -201,7 +199,7 @@ impl AwsApi {
         let mut body = self.read_body(&parts.headers, body, &mut key).await?;
         let deadline = Instant::now() + CALL_DURATION_MAX;
         let authenticated = authenticator
-            .verify_caller(parts, std::mem::take(&mut body.bytes), &auth, key, arrived_at)
+            .verify_caller(parts, std::mem::take(&mut body.bytes), &auth, key)
             .await?;
         *is_authenticated = true;
         if let (Some(forwarder), Some(OtherScope::Peer(region))) = (forwarder, &scope) {
@@ -243,9 +241,9 @@ impl AwsApi {
         parts: &mut Parts,
         protocol: AwsService,
         forwarder: Option<&RegionForwarder>,
-        now: Timestamp,
     ) -> Result<(AuthHeaders, Option<OtherScope>), Refusal> {
         let own = &self.authenticator;
+        let now = own.clock().now();
         let refusal = match parse_request_head(parts, protocol, own.region(), now) {
             Ok(auth) => return Ok((auth, None)),
             Err(refusal) => refusal,
@@ -360,7 +358,7 @@ fn request_id_of(headers: &HeaderMap) -> String {
         .get(&request::INVOCATION_ID)
         .and_then(|id| id.to_str().ok());
     let given = given.filter(|id| uuid::Uuid::parse_str(id).is_ok());
-    given.map_or_else(|| random_label().to_string(), str::to_owned)
+    given.map_or_else(|| uuid::Uuid::new_v4().to_string(), str::to_owned)
 }
 
 /// Validates the request line and parses the authentication headers, without reading the body or the state.

@@ -14,7 +14,7 @@ use http::request::Parts;
 use kms_authz::Caller;
 use kms_crypto::SecretBytes;
 use kms_domain::model::identity::{AccessKey, AccessKeyStatus, AccountStatus};
-use kms_domain::vocabulary::{RegionName, Timestamp};
+use kms_domain::vocabulary::RegionName;
 use kms_domain::{KmsError, State};
 use kms_raft::Node;
 use std::sync::Arc;
@@ -145,9 +145,10 @@ impl Authenticator {
         body: Bytes,
         auth: &AuthHeaders,
         key: UnverifiedKey,
-        arrived_at: Timestamp,
     ) -> Result<Authenticated<'a>, Refusal> {
-        let signed = sigv4::verify(parts, body, auth, &self.region, &key.signing_key, arrived_at).await?;
+        // A slow body must not outlast the signature, which the replay guard forgets when it expires.
+        let now = self.clock.now();
+        let signed = sigv4::verify(parts, body, auth, &self.region, &key.signing_key, now).await?;
         Ok(Authenticated {
             caller: key.caller,
             signed,

@@ -37,7 +37,7 @@ impl AwsApi {
             .await
             .ok()?;
         let known = authenticator
-            .verify_caller(parts, body.bytes.clone(), auth, key, authenticator.clock().now())
+            .verify_caller(parts, body.bytes.clone(), auth, key)
             .await
             .ok()?;
         // A revoked secret must not be enough to flood the trail.
