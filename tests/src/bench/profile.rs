@@ -315,13 +315,12 @@ fn print(
         max_us,
         ..
     } = Latency::of(&result.latency_us);
-    let ticks = after.machine.total - before.machine.total;
     writeln!(
         out,
         "{:.0} calls/s; p50 {p50_us} us, p99 {p99_us} us, max {max_us} us; machine {:.0} % idle, {:.0} % stolen",
         result.per_second(),
-        100.0 * (after.machine.idle - before.machine.idle) / ticks,
-        100.0 * (after.machine.stolen - before.machine.stolen) / ticks,
+        after.machine.idle_percent_since(before.machine),
+        after.machine.stolen_percent_since(before.machine),
     )?;
     if !result.late_us.is_empty() {
         let Latency { p50_us, p99_us, .. } = Latency::of(&result.late_us);

@@ -127,6 +127,16 @@ impl MachineTime {
             stolen,
         })
     }
+
+    /// Returns the idle share of the time since `before`, in percent.
+    pub fn idle_percent_since(self, before: Self) -> f64 {
+        100.0 * (self.idle - before.idle) / (self.total - before.total)
+    }
+
+    /// Returns the stolen share of the time since `before`, in percent.
+    pub fn stolen_percent_since(self, before: Self) -> f64 {
+        100.0 * (self.stolen - before.stolen) / (self.total - before.total)
+    }
 }
 
 /// Describes this machine's processors and memory.

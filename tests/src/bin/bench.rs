@@ -4,9 +4,11 @@ use anyhow::Context;
 use clap::{Parser, Subcommand};
 use kms_tests::bench::echo::{self, Protocol};
 use kms_tests::bench::operations::Operation;
+use kms_tests::bench::report::Figure;
 use kms_tests::bench::run::{Settings, report, run};
 use kms_tests::bench::scale::memory;
 use kms_tests::bench::timing;
+use kms_tests::bench::usage::MachineTime;
 use kms_tests::bench::vault::chart::Results;
 use kms_tests::bench::{audit, decisions, drain, hsm, http, profile, rotation, vault};
 use kms_tests::cluster::Cluster;
@@ -239,6 +241,7 @@ async fn bench(arguments: &Arguments, settings: &Settings) -> anyhow::Result<Exi
     }
     let folder = cluster.folder().to_owned();
     writeln!(out, "nodes per region: {nodes}; files in {}", folder.display())?;
+    let began = MachineTime::now()?;
     let measured = async {
         cluster.bring_up_region(REGIONS[0]).await?;
         let leader = wait_for_leader(&cluster, REGIONS[0]).await?;
@@ -267,7 +270,10 @@ async fn bench(arguments: &Arguments, settings: &Settings) -> anyhow::Result<Exi
     }
     .await
     .with_context(|| format!("the benchmark was aborted; its logs are in {}", folder.display()));
-    let report = measured?;
+    let mut report = measured?;
+    let stolen = MachineTime::now()?.stolen_percent_since(began);
+    let stolen = Figure::plain("processor time stolen by the hypervisor", stolen, "%");
+    report.figures.push(stolen);
     write!(out, "{}", report.text()?)?;
     save(&arguments.json, &serde_json::to_vec_pretty(&report)?)?;
     writeln!(out, "results: {}", arguments.json.display())?;
