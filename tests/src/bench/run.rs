@@ -134,7 +134,8 @@ pub async fn run(
     })?);
     writeln!(out, "creating {} keys and restarting a node", settings.keys)?;
     let keys = fill(cluster, leader, &bench.leader, &bench.fixture, settings.keys).await?;
-    figures.extend(Restart::measure(&mut bench).await?.figures(keys, settings.keys));
+    let restart = Restart::measure(&mut bench, settings).await?;
+    figures.extend(restart.figures(keys, settings.keys));
     writeln!(out, "measuring replication latency to {there}")?;
     let round_trip = bench.round_trip(settings).await?;
     figures.extend(peer(cluster, here, there, settings, &disk, &round_trip).await?);

@@ -103,7 +103,7 @@ async fn measure_stage(
         Figure::plain(format!("disk with {keys} keys"), mib(disk()?), "MiB"),
     ]);
 
-    let restart = Restart::measure(bench).await?;
+    let restart = Restart::measure(bench, settings).await?;
     figures.extend(restart.figures(keys, wanted_keys));
 
     bench.wait_until_idle(settings).await?;
@@ -138,21 +138,26 @@ fn growth(base: &Stage, large: &Stage) -> [Figure; 4] {
     ]
 }
 
-/// The restart of a follower.
+/// Several restarts of a follower.
 pub(super) struct Restart {
+    /// The median time until it serves requests.
     seconds: f64,
-    /// Its memory as soon as it serves requests.
+    /// Its largest memory at that moment.
     resident_mib: f64,
 }
 
 impl Restart {
-    pub(super) async fn measure(bench: &mut GrpcBench<'_>) -> anyhow::Result<Self> {
+    pub(super) async fn measure(bench: &mut GrpcBench<'_>, settings: &Settings) -> anyhow::Result<Self> {
         bench.find_leader().await?;
         let follower = follower_of(bench.cluster, &bench.leader_name)?;
-        let took = restart(bench.cluster, &follower).await?;
+        let (mut seconds, mut resident_bytes) = (Vec::new(), 0);
+        for _ in 0..settings.repetitions {
+            seconds.push(restart(bench.cluster, &follower).await?.as_secs_f64());
+            resident_bytes = resident_bytes.max(memory(bench.cluster, &follower)?.resident_bytes);
+        }
         Ok(Self {
-            seconds: took.as_secs_f64(),
-            resident_mib: mib(memory(bench.cluster, &follower)?.resident_bytes),
+            seconds: median(&seconds),
+            resident_mib: mib(resident_bytes),
         })
     }
 
