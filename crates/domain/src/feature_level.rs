@@ -6,17 +6,18 @@
 //!
 //! | Level | First release | What it introduced |
 //! |---|---|---|
-//! | 1 | 490e71a | Keys, aliases, tags, rotation, import, multi-Region keys, accounts and access keys |
-//! | 2 | 76a2c35 | The council; the `PutKeyPolicy` command |
-//! | 3 | 76a2c35 | Failover: lost regions, claims for orphans, new home regions for identities |
-//! | 4 | 76a2c35 | Rolled-back changes, excluded replicas, failover without a majority |
-//! | 5 | 76a2c35 | Re-creation of lost replicas, removal of declined replicas, long imported HMAC keys |
-//! | 6 | 76a2c35 | Restore from a backup: fencing, readmission, rollback detection |
-//! | 7 | 76a2c35 | IAM, key policies, grants, deny lists; abandoned replicas; re-forming the council |
-//! | 8 | 76a2c35 | Service keys, linked keys; rules for copies that were restored or destroyed |
-//! | 9 | 76a2c35 | Failover of users that were generated for older access keys |
-//! | 10 | 76a2c35 | Deletion notices to all members, signed rollback detection, sessions by role id |
-//! | 11 | unreleased | Everything added since 76a2c35 |
+//! | 1 | 0.1.0 | Keys, aliases, tags, rotation, import, multi-Region keys, accounts and access keys |
+//! | 2 | 0.2.0 | The council; the `PutKeyPolicy` command |
+//! | 3 | 0.2.0 | Failover: lost regions, claims for orphans, new home regions for identities |
+//! | 4 | 0.2.0 | Rolled-back changes, excluded replicas, failover without a majority |
+//! | 5 | 0.2.0 | Re-creation of lost replicas, removal of declined replicas, long imported HMAC keys |
+//! | 6 | 0.2.0 | Restore from a backup: fencing, readmission, rollback detection |
+//! | 7 | 0.2.0 | IAM, key policies, grants, deny lists; abandoned replicas; re-forming the council |
+//! | 8 | 0.2.0 | Service keys, linked keys; rules for copies that were restored or destroyed |
+//! | 9 | 0.2.0 | Failover of users that were generated for older access keys |
+//! | 10 | 0.2.0 | Deletion notices to all members, signed rollback detection, sessions by role id |
+//! | 11 | 0.3.0 | Custom key stores, last use of credentials, published endpoints, the audit journal |
+//! | 12 | unreleased | Everything added since 0.3.0 |
 //!
 //! Every level stays supported: `kmsctl region raise-feature-level --to N` can leave a region at any of them.
 //! The rules of a released level never change, because stored logs are replayed with them.
@@ -29,10 +30,10 @@
 //! command, and `crates/encoding/tests/golden/levels.txt` that of each stored field.
 
 /// The newest feature level that this version supports.
-pub const FEATURE_LEVEL: u32 = 11;
+pub const FEATURE_LEVEL: u32 = 12;
 
 /// The newest feature level that a release supports. The rules and formats up to this level are frozen.
-pub const NEWEST_RELEASED_LEVEL: u32 = 10;
+pub const NEWEST_RELEASED_LEVEL: u32 = 11;
 
 // At most one level is unreleased.
 const _: () = assert!(matches!(FEATURE_LEVEL - NEWEST_RELEASED_LEVEL, 0 | 1));
