@@ -2,7 +2,7 @@
 # Its credentials are public and its traffic is unencrypted, so never store real secrets in it.
 services:
   kms:
-    image: concord-kms:0.1.0
+    image: concord-kms:0.4.0
     build: .
     pull_policy: never
     command: dev --regions us-east-1,eu-west-1 --listen 0.0.0.0:4599 --fixed-credentials --folder /var/lib/concord/dev

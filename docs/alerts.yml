@@ -90,7 +90,7 @@ groups:
           runbook: "`kmsctl status` names what it is waiting for. Callers are not affected: docs/operations/rotation.md."
       - alert: KmsVersionsDiffer
         expr: >-
-          count by (region) (count by (region, version) (kms_build_info)) > 1
+          count by (region) (count by (region, version, commit) (kms_build_info)) > 1
           or max by (region) (kms_newest_feature_level) != min by (region) (kms_newest_feature_level)
         for: 1h
         labels: { severity: warning }

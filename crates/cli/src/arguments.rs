@@ -56,7 +56,8 @@ use crate::options::Options;
 
 /// Command line of Concord KMS
 #[derive(Debug, Parser)]
-#[command(name = "kmsctl", version, about, after_help = exit_code::HELP, max_term_width = 110)]
+#[command(name = "kmsctl", version = kms_version::DESCRIPTION)]
+#[command(about, after_help = exit_code::HELP, max_term_width = 110)]
 #[command(grouped_help = GROUPS)]
 pub(crate) struct Arguments {
     #[command(flatten)]

@@ -47,7 +47,7 @@ export interface Region {
   Backup: "ok" | "old" | "missing" | "not_configured" | null;
   BackupAgeS: number | null;
   CertificateExpiresInS: number | null;
-  Versions: string[];
+  Builds: { Version: string; Commit: string | null }[];
   /** The codes of the region's problems. The page adds them. */
   Codes: string[];
   Layout: {
@@ -88,6 +88,7 @@ export interface NodeStatus {
   KeyCount: number;
   UptimeS: number;
   SoftwareVersion: string;
+  SoftwareCommit: string;
   NotServingReason?: string;
   ClockOffsetMs?: number;
   Health?: {

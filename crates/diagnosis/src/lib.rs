@@ -24,7 +24,7 @@ pub use catalog::ProblemKind;
 pub use layout::{RegionLayout, layout};
 pub use observation::{ContextObservation, LegacyResponses, NodeError, NodeObservation, Observations};
 pub use report::{
-    AuditState, BackupState, DiskState, Problem, Reachability, RegionSummary, Report, Severity,
+    AuditState, BackupState, Build, DiskState, Problem, Reachability, RegionSummary, Report, Severity,
 };
 pub use topology::LinkState;
 

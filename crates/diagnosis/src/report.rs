@@ -99,6 +99,22 @@ pub struct RegionSummary {
     pub clock_offset_ms: Option<i64>,
     /// The distinct versions that the nodes run, each as `VERSION/NEWEST-FEATURE-LEVEL`.
     pub versions: Vec<String>,
+    /// The distinct builds that the nodes run. Builds of one version can differ in their commit.
+    pub builds: Vec<Build>,
+}
+
+/// A build of `kmsd`, and the nodes of a region that run it.
+#[derive(Clone, Debug, Eq, PartialEq, Serialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct Build {
+    /// The version number. All releases before 0.4.0 report 0.1.0.
+    pub version: String,
+    /// The commit, or `unknown` for a build outside Git. Releases before 0.4.0 report none.
+    pub commit: Option<String>,
+    /// The highest feature level that the build supports.
+    pub newest_feature_level: u32,
+    /// The ids of the nodes.
+    pub nodes: Vec<u64>,
 }
 
 /// Whether the observer could query a region.

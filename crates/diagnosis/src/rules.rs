@@ -10,7 +10,7 @@ mod replication;
 mod rotation;
 mod seals;
 
-pub(crate) use nodes::{backup_state, first_certificate_expiry, versions, worst_clock_offset_ms};
+pub(crate) use nodes::{backup_state, builds, first_certificate_expiry, worst_clock_offset_ms};
 pub(crate) use recovery::is_in_split_brain;
 
 use crate::topology::{Region, Topology};

@@ -1,5 +1,7 @@
 //! Condenses the observations and problems of a region into one [`RegionSummary`].
 
+use std::collections::BTreeSet;
+
 use crate::report::worst;
 use crate::topology::{Region, Topology};
 use crate::{AuditState, DiskState, Problem, ProblemKind, RegionSummary, rules};
@@ -30,6 +32,11 @@ pub(crate) fn summarize(topology: &Topology<'_>, region: &Region<'_>, problems: 
     let lags: Option<Vec<u64>> = region.peers().map(|peer| peer.lag_ms).collect();
     let lags = lags.filter(|_| region.health.is_some());
     let backup = rules::backup_state(region);
+    let builds = rules::builds(region);
+    let versions: BTreeSet<String> = builds
+        .iter()
+        .map(|build| format!("{}/{}", build.version, build.newest_feature_level))
+        .collect();
     RegionSummary {
         cluster: region.cluster.clone(),
         region: region.name.clone(),
@@ -55,6 +62,7 @@ pub(crate) fn summarize(topology: &Topology<'_>, region: &Region<'_>, problems: 
         backup_age_s: backup.and_then(|(_, age_s)| age_s),
         certificate_expires_in_s: rules::first_certificate_expiry(topology, region),
         clock_offset_ms: rules::worst_clock_offset_ms(region),
-        versions: rules::versions(region),
+        versions: versions.into_iter().collect(),
+        builds,
     }
 }

@@ -1,6 +1,7 @@
 //! Scenarios on three regions of three nodes. `tests/tests/operating/status` produces each problem for real.
 
 mod failover;
+mod versions;
 
 use kms_proto::admin::v1::{
     AuditTrailStatus, CertificateExpiry, Council, CouncilMember, Member, NodeHealth, PeerHealth,

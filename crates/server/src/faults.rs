@@ -23,6 +23,12 @@ pub(crate) fn lowers_hsm_limits() -> bool {
     *FAULT == "low-hsm-limits"
 }
 
+/// Returns the commit that the node must report instead of its own.
+pub(crate) fn commit() -> Option<&'static str> {
+    static COMMIT: LazyLock<Option<String>> = LazyLock::new(|| std::env::var("CONCORD_FAULT_COMMIT").ok());
+    COMMIT.as_deref()
+}
+
 /// Aborts the process if the fault `abort-hsm-key-STEP` names this step of creating an HSM key, such as
 /// `Stored(1)`.
 pub(crate) fn abort_key_creation_at(step: kms_hsm::CreateStep) {

@@ -34,6 +34,7 @@ pub mod operations;
 pub mod seal;
 pub mod service;
 pub mod tls;
+mod version;
 pub mod web_identity;
 mod xks_proxy;
 

@@ -23,7 +23,7 @@ extraSecrets: []
 image:
   # No registry has this image. Build it from the Dockerfile, and push it to yours.
   repository: concord-kms
-  # The default is the chart's appVersion. A digest may follow the tag: 0.1.0@sha256:...
+  # The default is the chart's appVersion. A digest may follow the tag: 0.4.0@sha256:...
   tag: ""
   pullPolicy: IfNotPresent
   pullSecrets: []

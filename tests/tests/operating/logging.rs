@@ -185,10 +185,11 @@ async fn metrics_have_help_texts_and_cover_the_process() -> anyhow::Result<()> {
         .filter(|(name, _)| !metrics.contains(&format!("# HELP {name} ")))
         .collect();
     assert!(silent.is_empty(), "without a help text: {silent:?}");
-    assert!(metrics.contains(concat!(
-        "kms_build_info{version=\"",
-        env!("CARGO_PKG_VERSION"),
-        "\"} 1\n"
+    // The test of `kmsctl status` compares this commit with the output of `--version`.
+    let commit = cluster.status(&cluster.nodes()[0]).await?.software_commit;
+    let version = env!("CARGO_PKG_VERSION");
+    assert!(metrics.contains(&format!(
+        "kms_build_info{{version=\"{version}\",commit=\"{commit}\"}} 1\n"
     )));
     assert_eq!(value(&metrics, "kms_log_lines_lost_total")?, 0.0);
     assert!(value(&metrics, "process_resident_memory_bytes")? > 10e6);

@@ -12,7 +12,7 @@ import { badge, card, command, dash, empty, page } from "../shared/ui.js";
 import { kmsctl } from "./api.js";
 import { keyed, live, liveClock, outdatedNotice } from "./parts/live.js";
 import { withCode } from "./parts/problems.js";
-import { bestNode, nodesOf, regionState, shortDuration, stateBadge } from "./parts/regions.js";
+import { bestNode, nodesOf, regionState, shortDuration, stateBadge, versionText } from "./parts/regions.js";
 
 /** The offset at which `kmsctl status` starts to warn. */
 const CLOCK_WARNING_MS = 1000;
@@ -67,7 +67,10 @@ const COLUMNS = [
     class: "nowrap",
     cell: ({ status }) =>
       status
-        ? [status.SoftwareVersion, h("div", { class: "small muted" }, `level ${status.NewestFeatureLevel}`)]
+        ? [
+            versionText(status.SoftwareVersion, status.SoftwareCommit),
+            h("div", { class: "small muted" }, `level ${status.NewestFeatureLevel}`),
+          ]
         : dash(),
   },
 ];

@@ -20,6 +20,7 @@ import {
   regionState,
   shortDuration,
   stateBadge,
+  versionText,
 } from "./parts/regions.js";
 import { selectedCluster } from "./status.js";
 
@@ -133,7 +134,10 @@ function regionCard(region, { Problems }) {
       ["Replication lag", lag === null ? dash() : lag === 0 ? "None" : shortDuration(lag / 1000)],
       ["Newest backup", backupView(region)],
       ["Certificates expire", expiryView(region.CertificateExpiresInS)],
-      ["Version", region.Versions.map((version) => version.split("/")[0]).join(", ") || dash()],
+      [
+        "Version",
+        region.Builds.map((build) => versionText(build.Version, build.Commit)).join(", ") || dash(),
+      ],
     ]),
     problems.length > 0 &&
       h(

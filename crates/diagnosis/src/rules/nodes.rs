@@ -2,15 +2,15 @@
 //!
 //! The thresholds are those of `docs/alerts.yml`.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 
 use kms_proto::admin::v1::NodeHealth;
 use kms_text::{count, plural};
 
 use super::seals::is_sealed;
-use crate::text::{duration, list, nodes, offset};
+use crate::text::{duration, nodes, offset};
 use crate::topology::{Region, Topology, audit_problem};
-use crate::{BackupState, Problem, ProblemKind};
+use crate::{BackupState, Build, Problem, ProblemKind};
 
 const LOW_DISK_BYTES: u64 = 2_000_000_000;
 const CERTIFICATE_WARNING_S: i64 = 14 * 86_400;
@@ -344,22 +344,54 @@ fn clock_skew(topology: &Topology<'_>, region: &Region<'_>) -> Option<Problem> {
     Some(problem.show_nodes(topology, region))
 }
 
-/// The distinct versions of the region's nodes. Builds with one version number can differ in feature level.
-pub(crate) fn versions(region: &Region<'_>) -> Vec<String> {
-    let nodes = region.nodes.iter();
-    let versions = nodes.map(|node| format!("{}/{}", node.software_version, node.newest_feature_level));
-    versions.collect::<BTreeSet<_>>().into_iter().collect()
+/// The distinct builds that the region's nodes run.
+pub(crate) fn builds(region: &Region<'_>) -> Vec<Build> {
+    let mut ids_by_build: BTreeMap<_, Vec<u64>> = BTreeMap::new();
+    for node in &region.nodes {
+        let build = (
+            &node.software_version,
+            node.newest_feature_level,
+            &node.software_commit,
+        );
+        ids_by_build.entry(build).or_default().push(node.node_id);
+    }
+    ids_by_build
+        .into_iter()
+        .map(|((version, newest_feature_level, commit), nodes)| Build {
+            version: version.clone(),
+            commit: (!commit.is_empty()).then(|| commit.clone()),
+            newest_feature_level,
+            nodes,
+        })
+        .collect()
+}
+
+fn describe_build(build: &Build) -> String {
+    let commit = match &build.commit {
+        Some(commit) => format!("commit {commit}, "),
+        None => String::new(),
+    };
+    format!(
+        "{} ({commit}feature level {}) on {}",
+        build.version,
+        build.newest_feature_level,
+        nodes(&build.nodes)
+    )
 }
 
 fn version_skew(topology: &Topology<'_>, region: &Region<'_>) -> Option<Problem> {
-    let versions = Some(versions(region)).filter(|versions| versions.len() > 1)?;
+    let builds = builds(region);
+    if builds.len() < 2 {
+        return None;
+    }
+    let descriptions: Vec<String> = builds.iter().map(describe_build).collect();
     let summary = format!(
-        "The nodes of {} run different versions: {} (version/feature level).",
+        "The nodes of {} run different versions: {}.",
         region.name,
-        list(versions)
+        descriptions.join("; ")
     );
     let problem = Problem::warning(ProblemKind::VersionSkew, region, summary)
-        .effect("Requests succeed, but new features stay unavailable until every node is upgraded.")
+        .effect("Requests succeed, but fixes and new features are incomplete until every node is upgraded.")
         .advice("Finish the rolling upgrade, one node at a time.");
     Some(problem.show_nodes(topology, region))
 }

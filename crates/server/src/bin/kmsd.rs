@@ -30,7 +30,8 @@ const STDERR_TIMEOUT: Duration = Duration::from_secs(1);
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 #[derive(Parser)]
-#[command(name = "kmsd", version, about = "The Concord KMS server: runs one node")]
+#[command(name = "kmsd", version = kms_version::DESCRIPTION)]
+#[command(about = "The Concord KMS server: runs one node")]
 struct Arguments {
     #[command(subcommand)]
     command: Command,

@@ -48,7 +48,7 @@ kms_audit_refuses_calls 1 if the node rejects all requests because it cannot wri
 kms_audit_removed_early_total Audit records deleted before their retention ended, because of the size limit.
 kms_backup_age_seconds Age of the newest backup in the node's backup folder or bucket; infinite if there is none.
 kms_backup_interval_seconds Configured time between backups; absent if backups are not configured.
-kms_build_info Always 1. The label gives the version of kmsd.
+kms_build_info Always 1. The labels give the version and the commit of kmsd.
 kms_certificate_expires_timestamp_seconds Unix time at which a listener's certificate expires.
 kms_clock_offset_seconds How far the node's clock is ahead of its region's time.
 kms_connections_refused_total Rejected connections, by listener and reason.
@@ -174,7 +174,8 @@ pub(super) fn install() -> Result<PrometheusHandle, NodeError> {
     for (name, text) in HELP.lines().filter_map(|line| line.split_once(' ')) {
         describe_gauge!(name, text);
     }
-    gauge!("kms_build_info", "version" => env!("CARGO_PKG_VERSION")).set(1.0);
+    gauge!("kms_build_info", "version" => kms_version::VERSION, "commit" => crate::version::commit())
+        .set(1.0);
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     gauge!("process_start_time_seconds").set(now.as_secs_f64());
     Ok(recorder)

@@ -88,7 +88,8 @@ pub async fn run(mut config: Config) -> Result<(), NodeError> {
         cluster = %running.config.cluster,
         region = %running.config.region,
         node = running.config.node_id,
-        version = env!("CARGO_PKG_VERSION"),
+        version = kms_version::VERSION,
+        commit = crate::version::commit(),
         "the node has started"
     );
     tokio::spawn(systemd::report_status(running.readiness.clone()));

@@ -9,12 +9,12 @@ use kms_tests::certificates::Subject;
 use kms_tests::cluster::Cluster;
 use kms_tests::names::NodeName;
 use kms_tests::replacement::start_new_node;
-use kms_tests::test_cluster::TestCluster;
+use kms_tests::test_cluster::{TestCluster, binaries};
 use nix::sys::signal::Signal;
 use serde_json::Value;
 use std::fs;
 use std::io::{BufRead, BufReader};
-use std::process::Stdio;
+use std::process::{Command, Stdio};
 use std::time::Duration;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -59,6 +59,36 @@ async fn node_problems_are_reported_with_their_severity() -> anyhow::Result<()> 
     expect_resolved(&cluster, "node_not_serving", US).await?;
     start_new_node(&mut cluster, US).await?;
     expect_problem(&cluster, "node_not_serving", US, AT_MOST_WARNINGS).await?;
+    cluster.passed();
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn builds_of_the_same_feature_level_are_reported_as_mixed() -> anyhow::Result<()> {
+    const OTHER_COMMIT: &str = "0123456789ab";
+    let mut cluster = TestCluster::make("status-builds", &[US], 3, |_| ()).await?;
+    let nodes = cluster.nodes_of(US);
+    let other_build = vec![("CONCORD_FAULT_COMMIT".to_owned(), OTHER_COMMIT.to_owned())];
+    cluster.set_environment(&nodes[2], other_build);
+    cluster.bring_up().await?;
+
+    let commit = cluster.status(&nodes[0]).await?.software_commit;
+    let binaries = binaries()?;
+    for (name, program) in [("kmsd", binaries.kmsd), ("kmsctl", binaries.kmsctl)] {
+        let printed = String::from_utf8(Command::new(program).arg("--version").output()?.stdout)?;
+        let version = env!("CARGO_PKG_VERSION");
+        assert_eq!(printed, format!("{name} {version} (commit {commit})\n"));
+    }
+
+    expect_problem(&cluster, "version_skew", US, AT_MOST_WARNINGS).await?;
+    let output = kmsctl(&cluster, &cluster.kmsctl_config())
+        .arg("status")
+        .output()?;
+    let text = String::from_utf8(output.stdout)?;
+    assert!(text.contains(" MIXED\n"), "{text}");
+    for commit in [commit.as_str(), OTHER_COMMIT] {
+        assert!(text.contains(&format!("commit {commit}: {US}\n")), "{text}");
+    }
     cluster.passed();
     Ok(())
 }

@@ -1,6 +1,6 @@
 //! Formats a report for a terminal of 80 columns. Commands are never wrapped, so that they can be pasted.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use kms_diagnosis::{
     AuditState, BackupState, DiskState, Problem, Reachability, RegionSummary, Report, Severity,
@@ -15,9 +15,11 @@ const HEADINGS: [&str; 12] = [
     "REGION", "UP", "QUORUM", "DISK", "AUDIT", "FENCED", "SPLIT", "LAG", "BACKUP", "CERT", "CLOCK", "VERSION",
 ];
 
-/// The table of regions, the problems, and a last line with the verdict.
+/// The table of regions, their commits, the problems, and a last line with the verdict.
 pub(super) fn report(report: &Report) -> String {
-    let table = table(&report.regions);
+    let mut lines = vec![table(&report.regions)];
+    lines.extend(commits(&report.regions));
+    let table = lines.join("\n");
     if report.problems.is_empty() {
         return format!("{table}\n\nOK: no problems found.");
     }
@@ -54,6 +56,23 @@ fn table(regions: &[RegionSummary]) -> String {
         padded.join(" ").trim_end().to_owned()
     });
     lines.collect::<Vec<_>>().join("\n")
+}
+
+/// Names the regions that run each commit. The table has no room for another column.
+fn commits(regions: &[RegionSummary]) -> Vec<String> {
+    let mut regions_by_commit: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
+    for region in regions {
+        for commit in region.builds.iter().filter_map(|build| build.commit.as_deref()) {
+            regions_by_commit
+                .entry(commit)
+                .or_default()
+                .insert(&region.region);
+        }
+    }
+    regions_by_commit
+        .into_iter()
+        .flat_map(|(commit, names)| wrap(&format!("commit {commit}: {}", Vec::from_iter(names).join(", "))))
+        .collect()
 }
 
 /// The cells of one region. Values that need attention are in upper case.
@@ -96,9 +115,9 @@ fn row(region: &RegionSummary, shows_cluster: bool) -> [String; 12] {
             short_duration(ms / 1_000)
         ),
     };
-    let version = match region.versions.as_slice() {
+    let version = match region.builds.as_slice() {
         [] => None,
-        [only] => only.split('/').next(),
+        [only] => Some(only.version.as_str()),
         _ => Some("MIXED"),
     };
     let cells = [
@@ -197,7 +216,8 @@ mod tests {
             incarnation: "first".to_owned(),
             node_id: 1,
             leader_id: Some(1),
-            software_version: "0.1.0".to_owned(),
+            software_version: "0.4.0".to_owned(),
+            software_commit: "0123456789ab".to_owned(),
             clock_offset_ms: Some(3),
             not_serving_reason: not_serving_reason.map(str::to_owned),
             audit_trail: Some(AuditTrailStatus::default()),
@@ -226,7 +246,8 @@ mod tests {
     fn healthy_region_fits_one_line_of_80_columns() {
         let expected = "\
 REGION         UP  QUORUM DISK AUDIT FENCED SPLIT LAG BACKUP CERT CLOCK VERSION
-ap-southeast-1 1/1 yes    ok   ok    no     no    0s  2h     ?    ok    0.1.0
+ap-southeast-1 1/1 yes    ok   ok    no     no    0s  2h     ?    ok    0.4.0
+  commit 0123456789ab: ap-southeast-1
 
 OK: no problems found.";
         assert_eq!(report(&diagnose_node(None)), expected);

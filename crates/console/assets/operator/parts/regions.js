@@ -23,6 +23,15 @@ export function stateBadge({ label, tone }) {
   return badge(label, tone);
 }
 
+/**
+ * A version with its commit, which older releases do not report.
+ * @param {string} version
+ * @param {string | null} commit
+ */
+export function versionText(version, commit) {
+  return commit ? `${version} (${commit})` : version;
+}
+
 /** @param {Status} status */
 export function verdictOf({ Problems, Pending }) {
   const failing = Problems.filter((problem) => problem.Severity === "failing").length;

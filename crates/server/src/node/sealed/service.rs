@@ -41,7 +41,8 @@ impl SealedService {
             cluster: config.cluster.clone(),
             region: config.region.to_string(),
             node_id: config.node_id,
-            software_version: env!("CARGO_PKG_VERSION").to_owned(),
+            software_version: kms_version::VERSION.to_owned(),
+            software_commit: crate::version::commit().to_owned(),
             newest_feature_level: crate::feature_level::known(&config.data_dir),
             ..Default::default()
         };
