@@ -45,7 +45,11 @@ fn scripts_build_the_binaries_that_they_run() -> anyhow::Result<()> {
         };
         // The command continues with `PROFILE/BINARY"`.
         let binary = command.split(['/', '"']).nth(1).unwrap_or_default().to_owned();
-        let words: Vec<_> = script.split_whitespace().collect();
+        let mut commands = script.clone();
+        if script.contains("scripts/build") {
+            commands += &files::read("scripts/build")?;
+        }
+        let words: Vec<_> = commands.split_whitespace().collect();
         let is_built = words.windows(2).any(|pair| pair == ["--bin", binary.as_str()]);
         assert!(is_built, "{} does not build {binary}", path.display());
         binaries.insert(binary);
