@@ -31,6 +31,7 @@ pub mod memory;
 pub mod node;
 mod object_stores;
 pub mod operations;
+mod rate_clock;
 pub mod seal;
 pub mod service;
 pub mod tls;

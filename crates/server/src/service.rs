@@ -45,6 +45,7 @@ use crate::config::Config;
 use crate::errors::OperationError;
 use crate::key_stores::KeyStores;
 use crate::keyring::Keyring;
+use crate::rate_clock::RateClock;
 use crate::tls::ReloadingTls;
 use crate::web_identity::{Fetcher, WebIdentities};
 use confirmation::{ChangeTarget, TimedOutRegions};
@@ -99,6 +100,7 @@ pub struct Service {
     pub(crate) region: RegionName,
     /// The services that may act on behalf of callers, by service name.
     pub(crate) services: ConfiguredServices,
+    pub(crate) rate_clock: RateClock,
     rates: Rates,
     unresponsive: TimedOutRegions,
     slow: TimedOutRegions,
@@ -127,6 +129,7 @@ impl Service {
     pub(crate) fn new(parts: &ServiceParts<'_>) -> Self {
         let (node, keyring, clock) = (parts.raft, parts.keyring, parts.clock);
         let issuers = Arc::clone(parts.issuers);
+        let rate_clock = RateClock::new(&parts.config.data_dir);
         Self {
             node: node.clone(),
             replication: parts.replication.clone(),
@@ -146,7 +149,8 @@ impl Service {
             web_identities: WebIdentities::new(node.clone(), clock.clone(), issuers),
             region: parts.config.region.clone(),
             services: Arc::new(parts.config.services.clone()),
-            rates: Rates::new(parts.config.rates.clone()),
+            rates: Rates::new(parts.config.rates.clone(), rate_clock.clone()),
+            rate_clock,
             unresponsive: TimedOutRegions::default(),
             slow: TimedOutRegions::default(),
             on_demand_rotations_max: parts.config.limits.on_demand_rotations_max,

@@ -93,13 +93,13 @@ impl AwsApi {
         is_secure: bool,
     ) -> Self {
         Self {
+            failed_tokens: FailedTokens::new(service.rate_clock.clone()),
             service,
             authenticator,
             replays: ReplayGuard::default(),
             unauthenticated_bodies: bodies.for_unauthenticated(),
             bodies,
             forwarder,
-            failed_tokens: FailedTokens::new(),
             is_secure,
         }
     }

@@ -4,13 +4,11 @@
 //! share one address behind NAT or a load balancer, so no request is rejected unchecked. Instead, rejections
 //! beyond the address's allowance are delayed, which limits what each connection can cost.
 
-use crate::bucket::{Bucket, Rate};
+use crate::bucket::{Buckets, Rate};
+use crate::rate_clock::RateClock;
 use ipnet::Ipv6Net;
-use moka::sync::Cache;
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
-use tokio::time::Instant;
 
 /// How long a rejection beyond the allowance is delayed.
 pub(super) const REJECTION_DELAY: Duration = Duration::from_secs(1);
@@ -26,24 +24,19 @@ const FORGOTTEN_AFTER: Duration = Duration::from_secs(30);
 
 /// The remaining allowance of rejections for each address.
 pub(super) struct FailedTokens {
-    allowance: Cache<IpAddr, Arc<Mutex<Bucket>>>,
+    allowance: Buckets<IpAddr>,
 }
 
 impl FailedTokens {
-    pub(super) fn new() -> Self {
-        let allowance = Cache::builder()
-            .max_capacity(ADDRESSES_MAX)
-            .time_to_idle(FORGOTTEN_AFTER)
-            .build();
-        Self { allowance }
+    pub(super) fn new(clock: RateClock) -> Self {
+        Self {
+            allowance: Buckets::new(ADDRESSES_MAX, FORGOTTEN_AFTER, clock),
+        }
     }
 
     /// Counts a rejection, and returns whether it is within the address's allowance.
-    pub(super) fn allows_another(&self, from: IpAddr, now: Instant) -> bool {
-        let full = || Arc::new(Mutex::new(Bucket::full(FAILURES, now)));
-        let allowance = self.allowance.get_with(rate_limit_key(from), full);
-        let mut allowance = allowance.lock().unwrap_or_else(PoisonError::into_inner);
-        allowance.take(FAILURES, now)
+    pub(super) fn allows_another(&self, from: IpAddr) -> bool {
+        self.allowance.take_up_to(rate_limit_key(from), 1, FAILURES) == 1
     }
 }
 
@@ -61,12 +54,16 @@ mod tests {
 
     #[test]
     fn each_address_has_its_own_allowance_of_rejections() {
-        let (failed, now) = (FailedTokens::new(), Instant::now());
-        let [one, other]: [IpAddr; 2] = ["2001:db8::1", "2001:db8:0:1::1"].map(|ip| ip.parse().unwrap());
-        let failures = (0..1_000).filter(|_| failed.allows_another(one, now)).count();
-        assert_eq!(failures, FAILURES.burst as usize);
-        assert!(!failed.allows_another("2001:db8::2".parse().unwrap(), now));
-        assert!(failed.allows_another(other, now));
-        assert!(failed.allows_another(one, now + Duration::from_secs(1)));
+        let (clock, advance_ms) = RateClock::stopped();
+        let failed = FailedTokens::new(clock);
+        let allowed = |address: &str| {
+            let address = address.parse().unwrap();
+            (0..1_000).filter(|_| failed.allows_another(address)).count()
+        };
+        assert_eq!(allowed("2001:db8::1"), 100);
+        assert_eq!(allowed("2001:db8::2"), 0, "the same /64 prefix");
+        assert_eq!(allowed("2001:db8:0:1::1"), 100);
+        advance_ms(1_000);
+        assert_eq!(allowed("2001:db8::1"), 10);
     }
 }

@@ -14,6 +14,7 @@ pub(crate) use secrets::secret;
 use crate::config::Config;
 use crate::errors::{OperationError, blocking};
 use crate::keyring::Keyring;
+use crate::rate_clock::RateClock;
 use attempts::Attempts;
 use kms_crypto::wrap::{RootKey, RootKeyId};
 use kms_domain::KmsError;
@@ -63,7 +64,7 @@ impl SealManager {
             store: super::offline::seals_of(config),
             config_path: config.path.clone(),
             state: Mutex::default(),
-            guesses: Guesses::default(),
+            guesses: Guesses::new(RateClock::new(&config.data_dir)),
             changing: tokio::sync::Mutex::default(),
             listing: tokio::sync::Mutex::default(),
             changed: watch::Sender::new(()),

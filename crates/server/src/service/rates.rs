@@ -2,15 +2,13 @@
 //! others. No limits apply unless they are configured.
 
 use super::call::Call;
-use crate::bucket::{Bucket, Rate};
+use crate::bucket::{Buckets, Rate};
 use crate::config::Rates as Configured;
 use crate::errors::OperationError;
+use crate::rate_clock::RateClock;
 use kms_authz::{Action, Caller};
-use moka::sync::Cache;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
-use tokio::time::Instant;
 
 /// The message of AWS KMS, which some tools match on.
 pub(super) const EXCEEDED: &str =
@@ -25,18 +23,15 @@ const BUCKET_IDLE_MAX: Duration = Duration::from_secs(10);
 pub(crate) struct Rates {
     limits: Configured,
     /// Indexed by account id or caller ARN, and by whether the operation is cryptographic.
-    buckets: Cache<(String, bool), Arc<Mutex<Bucket>>>,
+    buckets: Buckets<(String, bool)>,
 }
 
 impl Rates {
-    pub(crate) fn new(limits: Configured) -> Self {
+    pub(crate) fn new(limits: Configured, clock: RateClock) -> Self {
         for warning in limits.warnings() {
             tracing::warn!("{warning}");
         }
-        let buckets = Cache::builder()
-            .max_capacity(BUCKETS_MAX)
-            .time_to_idle(BUCKET_IDLE_MAX)
-            .build();
+        let buckets = Buckets::new(BUCKETS_MAX, BUCKET_IDLE_MAX, clock);
         Self { limits, buckets }
     }
 
@@ -82,11 +77,7 @@ impl Rates {
             burst: per_second,
             per_second,
         };
-        let now = Instant::now();
-        let full = || Arc::new(Mutex::new(Bucket::full(rate, now)));
-        let bucket = self.buckets.get_with((who(), uses_keys), full);
-        let mut bucket = bucket.lock().unwrap_or_else(PoisonError::into_inner);
-        bucket.take_up_to(wanted, rate, now)
+        self.buckets.take_up_to((who(), uses_keys), wanted, rate)
     }
 }
 
@@ -95,67 +86,83 @@ mod tests {
     use super::*;
     use kms_domain::Operation;
 
-    fn call_as(arn: &str, operation: Operation) -> Call {
+    fn call_as(name: &str, operation: Operation) -> Call {
+        let arn = format!("arn:aws:iam::111122223333:user/{name}");
         let mut call = crate::testing::call(operation, Duration::from_secs(1));
         call.context.caller = Caller::Administrator(arn.parse().unwrap());
         call
     }
 
+    const LIMITS: Configured = Configured {
+        uses_per_account: Some(30),
+        uses_per_caller: Some(20),
+        others_per_account: Some(7),
+        others_per_caller: Some(5),
+    };
+
+    /// Makes 100 calls as the user `name`, and returns how many are admitted.
+    fn admitted(rates: &Rates, name: &str, operation: Operation) -> usize {
+        (0..100)
+            .filter(|_| rates.count(&call_as(name, operation)).is_ok())
+            .count()
+    }
+
     #[test]
     fn throttled_caller_does_not_exhaust_the_account_limit() {
-        let rates = Rates::new(Configured {
-            uses_per_account: Some(30),
-            uses_per_caller: Some(20),
-            others_per_account: Some(7),
-            others_per_caller: Some(5),
-        });
-        let admitted = |name: &str, operation| {
-            let arn = format!("arn:aws:iam::111122223333:user/{name}");
-            (0..100)
-                .filter(|_| rates.count(&call_as(&arn, operation)).is_ok())
-                .count()
-        };
-        // The buckets refill a little while the test runs.
-        assert!((20..25).contains(&admitted("runaway", Operation::Encrypt)));
-        assert!((10..15).contains(&admitted("orders", Operation::Decrypt)));
-        assert!((5..8).contains(&admitted("runaway", Operation::ListKeys)));
-        assert!((2..5).contains(&admitted("orders", Operation::ListKeys)));
-        let once = call_as("arn:aws:iam::444455556666:user/a", Operation::Encrypt);
-        assert!((0..100).all(|_| rates.count(&once).is_ok()), "a call counts once");
+        let (clock, _) = RateClock::stopped();
+        let rates = Rates::new(LIMITS, clock);
+        assert_eq!(admitted(&rates, "runaway", Operation::Encrypt), 20);
+        assert_eq!(admitted(&rates, "orders", Operation::Decrypt), 10);
+        assert_eq!(admitted(&rates, "runaway", Operation::ListKeys), 5);
+        assert_eq!(admitted(&rates, "orders", Operation::ListKeys), 2);
+        let mut foreign = call_as("a", Operation::Encrypt);
+        foreign.context.caller = Caller::Administrator("arn:aws:iam::444455556666:user/a".parse().unwrap());
+        assert_eq!(rates.admit(&foreign, 100), 20, "another account");
+    }
+
+    #[test]
+    fn call_counts_only_once() {
+        let (clock, _) = RateClock::stopped();
+        let rates = Rates::new(LIMITS, clock);
+        let call = call_as("orders", Operation::Encrypt);
+        assert!((0..100).all(|_| rates.count(&call).is_ok()));
+        assert_eq!(admitted(&rates, "orders", Operation::Encrypt), 19);
+    }
+
+    #[test]
+    fn tokens_return_at_the_rate_and_last_for_one_second() {
+        let (clock, advance_ms) = RateClock::stopped();
+        let rates = Rates::new(LIMITS, clock);
+        assert_eq!(admitted(&rates, "runaway", Operation::Encrypt), 20);
+        advance_ms(250);
+        assert_eq!(admitted(&rates, "runaway", Operation::Encrypt), 5);
+        advance_ms(60_000);
+        assert_eq!(admitted(&rates, "runaway", Operation::Encrypt), 20);
     }
 
     #[test]
     fn limit_of_zero_rejects_only_its_own_kind_of_call() {
-        let rates = Rates::new(Configured {
+        let (clock, _) = RateClock::stopped();
+        let limits = Configured {
             uses_per_caller: Some(0),
             ..Configured::default()
-        });
-        let count = |operation| rates.count(&call_as("arn:aws:iam::111122223333:user/a", operation));
+        };
+        let rates = Rates::new(limits, clock);
         assert!(matches!(
-            count(Operation::Encrypt),
+            rates.count(&call_as("a", Operation::Encrypt)),
             Err(OperationError::Throttled(_))
         ));
-        assert!(count(Operation::ListKeys).is_ok());
+        assert_eq!(admitted(&rates, "a", Operation::ListKeys), 100);
     }
 
     #[test]
     fn items_of_a_batch_consume_the_tokens_of_single_calls() {
-        let rates = Rates::new(Configured {
-            uses_per_account: Some(30),
-            uses_per_caller: Some(20),
-            others_per_account: None,
-            others_per_caller: None,
-        });
-        let call = |name: &str| {
-            call_as(
-                &format!("arn:aws:iam::111122223333:user/{name}"),
-                Operation::Encrypt,
-            )
-        };
-        assert_eq!(rates.admit(&call("runaway"), 15), 15);
-        // The buckets refill a little while the test runs.
-        assert!((5..10).contains(&rates.admit(&call("runaway"), 1_000)));
-        assert!((10..15).contains(&rates.admit(&call("orders"), 1_000)));
-        assert!((0..100).filter(|_| rates.count(&call("third")).is_ok()).count() < 5);
+        let (clock, _) = RateClock::stopped();
+        let rates = Rates::new(LIMITS, clock);
+        let batch = |name, items| rates.admit(&call_as(name, Operation::Encrypt), items);
+        assert_eq!(batch("runaway", 15), 15);
+        assert_eq!(batch("runaway", 1_000), 5);
+        assert_eq!(batch("orders", 1_000), 10);
+        assert_eq!(admitted(&rates, "third", Operation::Encrypt), 0);
     }
 }

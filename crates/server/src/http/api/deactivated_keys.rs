@@ -41,7 +41,7 @@ impl AwsApi {
             .await
             .ok()?;
         // A revoked secret must not be enough to flood the trail.
-        if !self.failed_tokens.allows_another(from.ip(), Instant::now()) {
+        if !self.failed_tokens.allows_another(from.ip()) {
             return None;
         }
         let headers = &known.signed.parts.headers;

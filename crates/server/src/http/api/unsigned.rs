@@ -72,7 +72,7 @@ impl AwsApi {
             handle_call(&self.service.audit, Ok(call), Ok(request), begin).await
         };
         let session = assume.await;
-        if session.is_err() && !self.failed_tokens.allows_another(from.ip(), Instant::now()) {
+        if session.is_err() && !self.failed_tokens.allows_another(from.ip()) {
             tokio::time::sleep(REJECTION_DELAY).await;
         }
         let xml = query::response(AwsService::Sts, &parsed.action, &session?, request_id);

@@ -3,11 +3,11 @@
 use super::refusal;
 use crate::bucket::{Bucket, Rate};
 use crate::errors::OperationError;
+use crate::rate_clock::RateClock;
 use kms_domain::KmsError;
 use kms_proto::admin::v1::SealSecret;
 use kms_seal::{Passphrase, SealError, Secret, Share};
 use std::sync::{Mutex, MutexGuard, PoisonError};
-use tokio::time::Instant;
 use zeroize::Zeroizing;
 
 /// Five guesses in a row, and then one every ten seconds.
@@ -21,19 +21,19 @@ const GUESSES: Rate = Rate {
 pub(super) struct Guesses {
     shares: Mutex<Bucket>,
     passphrases: Mutex<Bucket>,
-}
-
-impl Default for Guesses {
-    fn default() -> Self {
-        let full = || Mutex::new(Bucket::full(GUESSES, Instant::now()));
-        Self {
-            shares: full(),
-            passphrases: full(),
-        }
-    }
+    clock: RateClock,
 }
 
 impl Guesses {
+    pub(super) fn new(clock: RateClock) -> Self {
+        let full = || Mutex::new(Bucket::full(GUESSES, clock.now()));
+        Self {
+            shares: full(),
+            passphrases: full(),
+            clock,
+        }
+    }
+
     /// Runs `opening` unless too many guesses were wrong. The guess is counted first, so that a caller gains
     /// nothing by cancelling calls or sending many at once. A right guess restores the allowance.
     pub(super) async fn limit<T>(
@@ -41,7 +41,7 @@ impl Guesses {
         secret: &Secret,
         opening: impl Future<Output = Result<T, SealError>>,
     ) -> Result<T, OperationError> {
-        if !self.bucket(secret).take(GUESSES, Instant::now()) {
+        if !self.bucket(secret).take(GUESSES, self.clock.now()) {
             return Err(OperationError::Throttled(
                 "too many wrong shares or passphrases: this node now accepts one attempt every 10 seconds"
                     .to_owned(),
@@ -49,7 +49,7 @@ impl Guesses {
         }
         let result = opening.await;
         match &result {
-            Ok(_) => *self.bucket(secret) = Bucket::full(GUESSES, Instant::now()),
+            Ok(_) => *self.bucket(secret) = Bucket::full(GUESSES, self.clock.now()),
             Err(error) if error.is_invalid_input() => {
                 metrics::counter!("kms_seal_wrong_secrets_total").increment(1);
             }
