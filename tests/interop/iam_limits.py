@@ -1,16 +1,16 @@
 """Every limit of IAM, STS and grants through boto3: what just fits is taken, and one more is refused with AWS's code.
 
 Usage: iam_limits.py fill REGION [OTHER_REGION --long]
-       iam_limits.py rates REGION CALLS_OF_A_CALLER CALLS_OF_AN_ACCOUNT
+       iam_limits.py rates REGION CALLS_OF_A_CALLER CALLS_OF_AN_ACCOUNT RATE_CLOCK_FILE
 The first leaves the account at its limits; with --long also at those that take hundreds of calls, and sees them in another region.
 The second is for nodes with `[rates]`. Prints one line for each promise that was kept.
 """
 
 import sys
-import time
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
+from pathlib import Path
 
 import boto3
 from aws_calls import CLIENT, REFUSAL, allow, policy, refused
@@ -169,18 +169,11 @@ def another_region_gets_all_of_it() -> None:
     until("the other region to have the same", lambda: held(there) == wanted, REFUSAL)
 
 
-def run_away(calls: list[Callable[[], object]], rate: int, code: str = "ThrottlingException", made: int = 0) -> None:
-    """Calls in turn until one is throttled: not before a second's calls are answered, and before any more than the rate gives."""
-    began, answered = time.monotonic(), 0
-    while True:
-        try:
-            calls[answered % len(calls)]()
-        except REFUSAL as error:
-            told = error.response["Error"]
-            assert (told["Code"], told["Message"]) == (code, EXCEEDED) and made + answered >= rate, (told, answered)
-            return
-        answered, took = answered + 1, time.monotonic() - began
-        assert answered <= rate * (1 + took) and took < 30, f"{answered} calls were answered in {took} s"
+def run_away(calls: list[Callable[[], object]], tokens: int, code: str = "ThrottlingException") -> None:
+    """Makes the calls in turn, and checks that exactly `tokens` of them succeed before one is throttled."""
+    for number in range(tokens):
+        calls[number % len(calls)]()
+    assert refused(code, calls[tokens % len(calls)]) == EXCEEDED
 
 
 def job(name: str, key: str) -> Callable[[], object]:
@@ -198,18 +191,22 @@ def job(name: str, key: str) -> Callable[[], object]:
 
 
 def a_runaway_account_or_caller_is_throttled_and_others_are_not() -> None:
-    of_caller, of_account = map(int, REST)
+    of_caller, of_account = map(int, REST[:2])
+    clock = Path(REST[2])
     key = SESSION.client("kms", config=PATIENT).list_keys()["Keys"][0]["KeyId"]
     # Each of them stays below a caller's rate.
     jobs = [job(f"job-{number}", key) for number in range(of_account // of_caller + 2)]
     other = boto3.Session(profile_name=f"concord-2-{HERE}")
     kms, iam = other.client("kms", config=ONCE), other.client("iam", config=ONCE)
+    # The clock stops one second ahead, so every bucket is full.
+    clock.write_text("1000", encoding="utf-8")
     its_key = kms.create_key()["KeyMetadata"]["KeyId"]
     run_away(jobs, of_account)
     run_away([partial(kms.encrypt, KeyId=its_key, Plaintext=b"x")], of_caller)
     # What uses no key is counted apart, and IAM has its own name for the refusal. CreateKey was one such call.
-    run_away([iam.list_users], of_caller, "Throttling", made=1)
-    until("a throttled caller to be answered again", jobs[0], REFUSAL)
+    run_away([iam.list_users], of_caller - 1, "Throttling")
+    clock.write_text(str(1_000 + 1_000 // of_account), encoding="utf-8")
+    run_away(jobs, 1)
 
 
 PROMISES = {

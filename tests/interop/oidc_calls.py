@@ -4,7 +4,6 @@ Usage: oidc_calls.py REGION FOLDER PORT CLOCK_OFFSET_FILE
 FOLDER has the certificates from `web_identity.py prepare`. The last case moves the node's clock.
 """
 
-import concurrent.futures
 import itertools
 import pathlib
 import sys
@@ -27,6 +26,7 @@ NUMBERS = itertools.count()
 HOUR_S = 3_600
 # How long a node waits for newer keys before it uses the stored ones.
 REFRESH_PATIENCE_S = 0.5
+REJECTION_DELAY_S = 1
 
 
 class Provider:
@@ -165,10 +165,18 @@ def an_empty_key_set_withdraws_all_keys():
 def rejected_tokens_do_not_throttle_valid_ones():
     provider = Provider()
     valid, expired = provider.token(), provider.token(exp=1_700_000_000)
-    with concurrent.futures.ThreadPoolExecutor(8) as pool:
-        list(pool.map(lambda _: provider.rejects("ExpiredTokenException", expired), range(140)))
+    # The rate clock stops ten seconds ahead, so the address has its full allowance of 100 rejections.
+    clock = pathlib.Path(CLOCK_OFFSET_FILE).with_name("fault-rate-clock-ms")
+    clock.write_text("10000", encoding="utf-8")
+    for _ in range(100):
+        provider.rejects("ExpiredTokenException", expired)
+    started = time.monotonic()
+    provider.rejects("ExpiredTokenException", expired)
+    assert time.monotonic() - started >= REJECTION_DELAY_S, "a rejection beyond the allowance was not delayed"
     for _ in range(10):
         assert provider.assume(valid)["ResponseMetadata"]["RetryAttempts"] == 0
+    # Later cases get a full allowance.
+    clock.write_text("20000", encoding="utf-8")
 
 
 def the_first_call_after_an_idle_period_refreshes_the_keys():

@@ -9,6 +9,7 @@ default timeout, requires a client certificate and limits each caller's rate.
 
 import dataclasses
 import datetime
+import itertools
 import json
 import os
 import shutil
@@ -328,12 +329,17 @@ def client_certificates_and_rate_limit(scene):
         for name in [None, "other-name", "other-issuer"]:
             disconnected(scene.strict_client(name, version_1_2=version_1_2).get_health_status)
     client = scene.strict_client()
+    clock, seconds = Path(scene.nodes[2]["rate_clock"]), itertools.count(1)
 
-    def burst():
-        for _ in range(20):
-            client.encrypt(scene.key, PLAINTEXT)
+    def two_calls_per_second():
+        clock.write_text(str(next(seconds) * 1_000), encoding="utf-8")
+        client.encrypt(scene.key, PLAINTEXT)
+        client.encrypt(scene.key, PLAINTEXT)
+        refused("Throttling", lambda: client.encrypt(scene.key, PLAINTEXT))
 
-    until("throttling", lambda: refused("Throttling", burst))
+    # The strict node's short timeout can fail a call on a busy machine. Each attempt starts with a full bucket.
+    until("the third call to be throttled", two_calls_per_second)
+    clock.unlink()
 
 
 def lost_quorum(scene):

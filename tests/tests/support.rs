@@ -6,6 +6,7 @@ pub(crate) mod documented_commands;
 pub(crate) mod every_operation;
 pub(crate) mod imports;
 pub(crate) mod raft_client;
+pub(crate) mod rate_clock;
 pub(crate) mod service_model;
 pub(crate) mod xks_proxy;
 

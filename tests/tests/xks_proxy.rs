@@ -1,5 +1,6 @@
 //! Concord as the XKS proxy of another KMS.
 
+use crate::support::rate_clock::rate_clock_file;
 use crate::support::xks_proxy::{PATIENT, add_listener, port};
 use crate::support::{any_kms, create_key, documented_commands};
 use anyhow::{Context, ensure};
@@ -71,6 +72,7 @@ async fn independent_client_gets_every_operation_and_error() -> anyhow::Result<(
             "metrics": format!("{}/metrics", cluster.address(node, Endpoint::Metrics)),
             "pid": files.running(),
             "trail": files.data().join("audit"),
+            "rate_clock": rate_clock_file(&cluster, node),
             "folder": files.folder,
         })
     });

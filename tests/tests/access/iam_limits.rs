@@ -2,6 +2,7 @@
 //! only the caller or account that exceeds them.
 
 use crate::security::hostile_http;
+use crate::support::rate_clock::rate_clock_file;
 use crate::support::{SETTLED, log_lines, same_state_hash, status};
 use kms_tests::interop::python;
 use kms_tests::summary::{figure, skipped};
@@ -17,7 +18,7 @@ const GUARANTEE: &str = "limits of IAM";
 const PROGRAM: &str = "iam_limits.py";
 const DONE_WITHIN: Duration = Duration::from_secs(1_800);
 
-/// Rate limits in calls per second, low enough that even a busy machine exceeds them.
+/// Rate limits in calls per second.
 const CALLER_RATE: &str = "3";
 const ACCOUNT_RATE: &str = "5";
 
@@ -82,10 +83,11 @@ async fn account_at_iam_limits_survives_restart_and_is_throttled() -> anyhow::Re
         assert!(logged.is_empty(), "{node}: {logged:?}");
     }
 
+    let clock = rate_clock_file(&cluster, &nodes[0]).display().to_string();
     hostile_http::run(
         &cluster,
         PROGRAM,
-        &["rates", HOME, CALLER_RATE, ACCOUNT_RATE],
+        &["rates", HOME, CALLER_RATE, ACCOUNT_RATE, &clock],
         DONE_WITHIN,
     )
     .await?;

@@ -6,6 +6,7 @@ use super::support::{
 };
 use crate::recovery::backups::kmsd;
 use crate::support::SETTLED;
+use crate::support::rate_clock::set_rate_clock;
 use kms_proto::admin::v1::{SealSecret, UnsealRequest};
 use kms_tests::client::exception;
 use kms_tests::cluster::Cluster;
@@ -84,11 +85,18 @@ async fn wrong_shares_are_explained_limited_and_audited() -> anyhow::Result<()> 
         &["belongs to a different set"],
     );
 
-    // Node 1 stops accepting guesses, and its automatic seal opens it nevertheless.
-    let mut answered = 0;
-    while exception(&submit(&cluster, &nodes[0], &revoked).await?) != "ThrottlingException" {
-        answered += 1;
-        assert!(answered <= 5, "the guesses are not limited");
+    // Node 1 accepts five guesses, and then one every ten seconds. Its automatic seal opens it nevertheless.
+    for (clock_ms, guesses) in [(60_000, 5), (69_000, 0), (71_000, 1)] {
+        set_rate_clock(&cluster, &nodes[0], clock_ms)?;
+        for guess in 0..=guesses {
+            let error = submit(&cluster, &nodes[0], &revoked).await?;
+            let is_throttled = exception(&error) == "ThrottlingException";
+            assert_eq!(
+                is_throttled,
+                guess == guesses,
+                "guess {guess} at {clock_ms} ms: {error}"
+            );
+        }
     }
     fs::copy(&kept, &key_file)?;
     witness.check(&cluster).await?;

@@ -37,8 +37,10 @@ async fn node_serves_and_ignores_requests_to_inject_faults() -> anyhow::Result<(
     assert_eq!(status(&cluster, &node).await?.feature_level, FEATURE_LEVEL);
     assert_eq!(log_lines(&cluster, &node, "feature `faults`")?, [""; 0]);
     let binary = std::fs::read(&cluster.binaries().kmsd)?;
-    let has_hooks = String::from_utf8_lossy(&binary).contains("CONCORD_FAULT_");
-    assert!(!has_hooks, "kmsd reads a variable that injects faults");
+    let binary = String::from_utf8_lossy(&binary);
+    for hook in ["CONCORD_FAULT_", "fault-rate-clock-ms"] {
+        assert!(!binary.contains(hook), "kmsd reads {hook}, which injects faults");
+    }
     cluster.passed();
     Ok(())
 }
