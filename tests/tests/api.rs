@@ -1,8 +1,33 @@
 //! Behaviour and limits of the KMS operations.
 
 pub(crate) mod batches;
-pub(crate) mod importing;
-pub(crate) mod interoperability;
+mod forwarding;
+mod importing;
+mod interoperability;
 pub(crate) mod key_types;
 pub(crate) mod limits;
-pub(crate) mod quotas;
+mod quotas;
+
+use crate::support::{any_kms, log_lines};
+use kms_tests::client::Kms;
+use kms_tests::test_cluster::TestCluster;
+
+const REGION: &str = "us-east-1";
+const OTHER_REGION: &str = "eu-west-1";
+
+/// Runs `check` against a new cluster of one node.
+async fn on_one_node(check: impl AsyncFnOnce(&mut Kms) -> anyhow::Result<()>) -> anyhow::Result<()> {
+    let cluster = TestCluster::start("api", &[REGION], 1).await?;
+    check(&mut any_kms(&cluster, REGION)?).await?;
+    pass_unless_panicked(cluster)
+}
+
+/// Ends a test, which fails if a node has logged a panic.
+fn pass_unless_panicked(cluster: TestCluster) -> anyhow::Result<()> {
+    for node in &cluster.nodes() {
+        let panics = log_lines(&cluster, node, "panicked")?;
+        assert!(panics.is_empty(), "{panics:?}");
+    }
+    cluster.passed();
+    Ok(())
+}

@@ -93,6 +93,17 @@ pub(crate) fn with_id<T>(mut request: tonic::Request<T>, id: &str) -> tonic::Req
 
 /// Replicates a key and waits until the replica is Enabled.
 pub(crate) async fn replicate(cluster: &Cluster, from: &str, to: &str, key_id: &str) -> anyhow::Result<()> {
+    create_replica(cluster, from, to, key_id).await?;
+    enabled(cluster, to, key_id).await
+}
+
+/// Calls ReplicateKey until the other region has confirmed the replica.
+pub(crate) async fn create_replica(
+    cluster: &Cluster,
+    from: &str,
+    to: &str,
+    key_id: &str,
+) -> anyhow::Result<()> {
     let request = ReplicateKeyRequest {
         key_id: key_id.to_owned(),
         replica_region: to.to_owned(),
@@ -117,7 +128,7 @@ pub(crate) async fn replicate(cluster: &Cluster, from: &str, to: &str, key_id: &
         shown.key_state == "Creating" && !shown.enabled,
         "a new replica is Creating: {shown:?}"
     );
-    enabled(cluster, to, key_id).await
+    Ok(())
 }
 
 /// Sets a primary's rotation period, and waits until the node `replica` in another region reports it.

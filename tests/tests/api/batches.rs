@@ -1,26 +1,24 @@
-//! The batch operations: their results, limits, rate limits and audit records.
+//! The batch operations: their results, limits and audit records.
 
 mod like_single_calls;
+mod rates;
 
+use super::{OTHER_REGION, REGION};
 use crate::audit::export;
 use crate::compatibility::releases::aws_client::AwsClient;
 use crate::support::calls::{create, key_of, refused_with};
-use crate::support::{CALL, SETTLED, any_kms, create_key, encrypt, replicate, with_id};
+use crate::support::{CALL, any_kms, create_key, replicate, with_id};
 use aws_credential_types::Credentials;
 use kms_proto::kms::v1::*;
 use kms_tests::aws_profiles::AwsCredentials;
 use kms_tests::client::Kms;
-use kms_tests::cluster::{ACCOUNT, Cluster, Endpoint};
+use kms_tests::cluster::{ACCOUNT, Endpoint};
 use kms_tests::ledger::within;
 use kms_tests::names::NodeName;
 use kms_tests::test_cluster::TestCluster;
-use kms_tests::wait::until;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-
-const REGION: &str = "us-east-1";
-const OTHER_REGION: &str = "eu-west-1";
 
 fn signer(credentials: AwsCredentials) -> Credentials {
     Credentials::from_keys(credentials.access_key_id, credentials.secret_access_key, None)
@@ -147,24 +145,26 @@ pub(crate) async fn round_trip(kms: &mut Kms, first: &str, second: &str, items: 
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn batches_return_results_in_order_and_account_for_each_item() -> anyhow::Result<()> {
+async fn largest_batches_return_their_results_in_order() -> anyhow::Result<()> {
+    let cluster = TestCluster::start("batches", &[REGION], 1).await?;
+    let kms = &mut any_kms(&cluster, REGION)?;
+    let first = create_key(kms, false).await?;
+    let second = create_key(kms, true).await?;
+    round_trip(kms, &first, &second, 1_000).await?;
+    cluster.passed();
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn replica_serves_batches_but_no_region_forwards_them() -> anyhow::Result<()> {
     let cluster = TestCluster::start("batches", &[REGION, OTHER_REGION], 1).await?;
     let caller = signer(cluster.create_administrator(ACCOUNT).await?);
-    let mut kms = any_kms(&cluster, REGION)?;
-    let (first, second) = (
-        create_key(&mut kms, false).await?,
-        create_key(&mut kms, true).await?,
-    );
-    every_item_is_accounted_for(&cluster, &first).await?;
-    round_trip(&mut kms, &first, &second, 1_000).await?;
-    replicate(&cluster, REGION, OTHER_REGION, &second).await?;
-    round_trip(&mut any_kms(&cluster, OTHER_REGION)?, &second, &second, 5).await?;
-    rsa_items_round_trip(&mut kms).await?;
-    limits_apply_to_the_whole_batch(&mut kms, &first).await?;
-    malformed_item_fails_alone(&cluster, &caller, &first).await?;
+    let key = create_key(&mut any_kms(&cluster, REGION)?, true).await?;
+    replicate(&cluster, REGION, OTHER_REGION, &key).await?;
+    round_trip(&mut any_kms(&cluster, OTHER_REGION)?, &key, &key, 5).await?;
 
     // A region must not see the plaintexts of another one.
-    let request = json!({"KeyId": second, "Items": [{"Plaintext": "AQ=="}]});
+    let request = json!({"KeyId": key, "Items": [{"Plaintext": "AQ=="}]});
     let strayed = AwsClient::new(&cluster, REGION, 0)?.signing_for(OTHER_REGION);
     let refused = strayed.kms(&caller, "BatchEncrypt", &request).await?;
     assert_eq!(refused["__type"], "InvalidSignatureException", "{refused}");
@@ -172,9 +172,11 @@ async fn batches_return_results_in_order_and_account_for_each_item() -> anyhow::
     Ok(())
 }
 
-/// Must run before any other encryption, because it compares the metrics with its own items.
-async fn every_item_is_accounted_for(cluster: &Cluster, key: &str) -> anyhow::Result<()> {
-    let mut kms = any_kms(cluster, REGION)?;
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn audit_trail_and_metrics_account_for_every_item() -> anyhow::Result<()> {
+    let cluster = TestCluster::start("batches", &[REGION], 1).await?;
+    let kms = &mut any_kms(&cluster, REGION)?;
+    let key = &create_key(kms, false).await?;
     let mut shared = numbered(key, 1_000, 2);
     shared.items[0].plaintext.clear();
     let shared = kms
@@ -192,7 +194,7 @@ async fn every_item_is_accounted_for(cluster: &Cluster, key: &str) -> anyhow::Re
     let distinct = within(numbered(key, 1_000, 1_000), CALL);
     kms.batch_encrypt(with_id(distinct, "distinct")).await?;
 
-    let events = export(cluster, "batches.jsonl", &[])?;
+    let events = export(&cluster, "batches.jsonl", &[])?;
     let records_of = |id: &str| -> anyhow::Result<BTreeSet<(String, bool, u64)>> {
         let events = events
             .iter()
@@ -264,10 +266,14 @@ async fn every_item_is_accounted_for(cluster: &Cluster, key: &str) -> anyhow::Re
             "{name} {labels}: {line:?}"
         );
     }
+    cluster.passed();
     Ok(())
 }
 
-async fn rsa_items_round_trip(kms: &mut Kms) -> anyhow::Result<()> {
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn rsa_items_round_trip() -> anyhow::Result<()> {
+    let cluster = TestCluster::start("batches", &[REGION], 1).await?;
+    let kms = &mut any_kms(&cluster, REGION)?;
     let key_id = create(kms, key_of("RSA_2048", "ENCRYPT_DECRYPT")).await?.key_id;
     let mut request = numbered(&key_id, 50, 1);
     request.encryption_algorithm = Some("RSAES_OAEP_SHA_256".to_owned());
@@ -298,10 +304,15 @@ async fn rsa_items_round_trip(kms: &mut Kms) -> anyhow::Result<()> {
         (decrypted.iter().map(|result| result.plaintext()))
             .eq(request.items.iter().map(|item| &item.plaintext[..]))
     );
+    cluster.passed();
     Ok(())
 }
 
-async fn limits_apply_to_the_whole_batch(kms: &mut Kms, key: &str) -> anyhow::Result<()> {
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn limits_apply_to_the_whole_batch() -> anyhow::Result<()> {
+    let cluster = TestCluster::start("batches", &[REGION], 1).await?;
+    let kms = &mut any_kms(&cluster, REGION)?;
+    let key = &create_key(kms, false).await?;
     let one = numbered(key, 1, 1);
     for invalid in [
         numbered(key, 0, 1),
@@ -348,15 +359,16 @@ async fn limits_apply_to_the_whole_batch(kms: &mut Kms, key: &str) -> anyhow::Re
     };
     let refused = kms.batch_generate_data_key(within(for_enclave, CALL)).await;
     assert_eq!(refused_with(refused), "UnsupportedOperationException");
+    cluster.passed();
     Ok(())
 }
 
-async fn malformed_item_fails_alone(
-    cluster: &Cluster,
-    caller: &Credentials,
-    key: &str,
-) -> anyhow::Result<()> {
-    let client = AwsClient::new(cluster, REGION, 0)?;
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn malformed_item_fails_alone() -> anyhow::Result<()> {
+    let cluster = TestCluster::start("batches", &[REGION], 1).await?;
+    let caller = &signer(cluster.create_administrator(ACCOUNT).await?);
+    let key = create_key(&mut any_kms(&cluster, REGION)?, false).await?;
+    let client = AwsClient::new(&cluster, REGION, 0)?;
     let request = json!({"KeyId": key, "EncryptionContext": {"table": "a"}, "Items": [
         {"Plaintext": "AQ=="},
         {"Plaintext": "not base64!"},
@@ -391,60 +403,6 @@ async fn malformed_item_fails_alone(
         let refused: Value = client.kms(caller, "BatchEncrypt", &invalid).await?;
         assert_eq!(refused["__type"], exception, "{invalid}: {refused}");
     }
-    Ok(())
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn each_item_counts_against_the_rate_limit() -> anyhow::Result<()> {
-    const RATE: usize = 5;
-    let cluster = TestCluster::make("batch-rates", &[REGION], 1, |_| ()).await?;
-    let config = cluster.node(&NodeName::new(REGION, 1)).config();
-    let limits = format!("\n[rates]\nuses_per_caller = {RATE}\n");
-    std::fs::write(&config, std::fs::read_to_string(&config)? + &limits)?;
-    cluster.bring_up().await?;
-    let mut kms = any_kms(&cluster, REGION)?;
-    let key = create_key(&mut kms, false).await?;
-
-    // An invalid item takes no token, and the tokens go to the first valid items whatever their groups.
-    let mut request = numbered(&key, 100, 7);
-    request.items[0].plaintext.clear();
-    let response = kms
-        .batch_encrypt(with_id(within(request, CALL), "limited"))
-        .await?
-        .into_inner();
-    let throttled = 99 - RATE;
-    let expected = [
-        ("ValidationException", 1),
-        ("ok", RATE),
-        ("ThrottlingException", throttled),
-    ];
-    assert_eq!(outcomes(&response), expected.into());
-    assert!(
-        response.results[1..=RATE]
-            .iter()
-            .all(|result| result.error_code.is_none())
-    );
-
-    // A token returns every 200 ms, so a busy machine may need another attempt.
-    until(
-        "a batch to use up the tokens of single calls",
-        SETTLED,
-        || async {
-            let mut kms = kms.clone();
-            kms.batch_encrypt(within(numbered(&key, 100, 1), CALL)).await?;
-            let single = encrypt(&mut kms, &key, b"x").await;
-            anyhow::ensure!(single.is_err_and(|error| error.to_string().contains("exceeded the rate")));
-            Ok(())
-        },
-    )
-    .await?;
-
-    let events = export(&cluster, "rates.jsonl", &[])?;
-    let recorded = (events.iter())
-        .filter(|event| event.request_id.as_deref() == Some("limited"))
-        .filter(|event| event.error_code.as_deref() == Some("ThrottlingException"))
-        .filter_map(|event| event.additional_event_data.as_ref()?.item_count);
-    assert_eq!(recorded.sum::<u64>(), throttled as u64);
     cluster.passed();
     Ok(())
 }

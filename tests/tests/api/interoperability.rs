@@ -12,24 +12,21 @@ mod encryption;
 mod macs;
 mod signatures;
 
+use super::REGION;
+use crate::support::any_kms;
 use crate::support::calls::{create, external, key_of, public_key};
 use crate::support::imports::import_material;
-use anyhow::Context;
 use kms_tests::client::Kms;
 use kms_tests::interop::{Peer, PeerKey};
 use kms_tests::summary::{figure, skipped};
 use kms_tests::test_cluster::TestCluster;
-use std::collections::BTreeMap;
 
-const REGION: &str = "us-east-1";
 const GUARANTEE: &str = "interoperability";
 
-/// Clients of the cluster's nodes, the reference implementation, and the keys that the reference generated.
+/// A client of the cluster, and the reference implementation.
 struct Sides {
-    nodes: Vec<Kms>,
-    turn: usize,
+    here: Kms,
     there: Peer,
-    reference_keys: BTreeMap<&'static str, PeerKey>,
 }
 
 /// A KMS key that the cluster generated, or imported from the reference.
@@ -49,15 +46,9 @@ struct Accepted {
 }
 
 impl Sides {
-    /// Returns a client of the next node, so that one node's output is checked by another.
-    fn here(&mut self) -> &mut Kms {
-        self.turn = (self.turn + 1) % self.nodes.len();
-        &mut self.nodes[self.turn]
-    }
-
     async fn create_here(&mut self, spec: &str, usage: &str) -> anyhow::Result<ClusterKey> {
-        let id = create(self.here(), key_of(spec, usage)).await?.key_id;
-        let public = public_key(self.here(), &id).await?;
+        let id = create(&mut self.here, key_of(spec, usage)).await?.key_id;
+        let public = public_key(&mut self.here, &id).await?;
         Ok(ClusterKey {
             id,
             public,
@@ -65,25 +56,14 @@ impl Sides {
         })
     }
 
-    /// Imports the reference's key of this spec. It is generated only once, because RSA key generation is
-    /// slow.
-    async fn import_here(&mut self, spec: &'static str, usage: &str) -> anyhow::Result<ClusterKey> {
-        if !self.reference_keys.contains_key(spec) {
-            let generated = self.there.generate(spec).await?;
-            self.reference_keys.insert(spec, generated);
-        }
-        let generated = self
-            .reference_keys
-            .get(spec)
-            .cloned()
-            .context("the key was generated above")?;
-        self.turn = (self.turn + 1) % self.nodes.len();
-        let kms = &mut self.nodes[self.turn];
-        let id = create(kms, external(spec, usage)).await?.key_id;
-        import_material(kms, &mut self.there, &id, &generated.private).await?;
+    /// Imports a key that the reference generates.
+    async fn import_here(&mut self, spec: &str, usage: &str) -> anyhow::Result<ClusterKey> {
+        let generated = self.there.generate(spec).await?;
+        let id = create(&mut self.here, external(spec, usage)).await?.key_id;
+        import_material(&mut self.here, &mut self.there, &id, &generated.private).await?;
         let mut public = Vec::new();
         if !generated.public.is_empty() {
-            public = public_key(self.here(), &id).await?;
+            public = public_key(&mut self.here, &id).await?;
             assert_eq!(
                 public, generated.public,
                 "{spec}: the public key of an imported key"
@@ -97,42 +77,23 @@ impl Sides {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn every_spec_and_algorithm_interoperates_with_the_reference() -> anyhow::Result<()> {
+/// Runs `check` with a new cluster of one node, and reports how many of `what` each side accepted.
+async fn compare(
+    what: &str,
+    check: impl AsyncFnOnce(&mut Sides) -> anyhow::Result<Accepted>,
+) -> anyhow::Result<()> {
     let Some(there) = Peer::start()? else {
         skipped(GUARANTEE, "CONCORD_PYTHON names no Python");
         return Ok(());
     };
-    let cluster = TestCluster::start("interoperability", &[REGION], 3).await?;
-    let nodes = cluster.nodes_of(REGION);
-    let mut sides = Sides {
-        nodes: nodes
-            .iter()
-            .map(|node| cluster.kms(node))
-            .collect::<anyhow::Result<_>>()?,
-        turn: 0,
-        there,
-        reference_keys: BTreeMap::new(),
-    };
-    let results = [
-        ("signatures", signatures::are_accepted(&mut sides).await?),
-        ("MACs", macs::are_accepted(&mut sides).await?),
-        ("RSA ciphertexts", encryption::is_accepted(&mut sides).await?),
-        (
-            "ECDH secrets",
-            agreement::gives_the_same_secret(&mut sides).await?,
-        ),
-        ("ML-KEM secrets", agreement::decapsulates_here(&mut sides).await?),
-        ("data key pairs", data_key_pairs::work_there(&mut sides).await?),
-    ];
-    for (what, accepted) in results {
-        let (there, here) = (accepted.there, accepted.here);
-        figure(
-            GUARANTEE,
-            &format!("{what}: {there} accepted by the reference, {here} accepted by the cluster"),
-        );
-        assert!(there + here > 0, "{what}: nothing was compared");
-    }
+    let cluster = TestCluster::start("interoperability", &[REGION], 1).await?;
+    let here = any_kms(&cluster, REGION)?;
+    let Accepted { there, here } = check(&mut Sides { here, there }).await?;
+    figure(
+        GUARANTEE,
+        &format!("{what}: {there} accepted by the reference, {here} accepted by the cluster"),
+    );
+    assert!(there + here > 0, "{what}: nothing was compared");
     cluster.passed();
     Ok(())
 }

@@ -1,19 +1,13 @@
-//! Leaders and followers reject malformed input and exceeded limits with the right exception, and never
-//! panic.
+//! Malformed input gets the right exception, and causes no panic.
 
-use crate::api::quotas::every_quota;
+use super::{REGION, on_one_node};
 use crate::support::every_operation::every_operation_once;
-use crate::support::{CALL, create_key, encrypt, log_lines};
+use crate::support::{CALL, create_key, encrypt};
 use kms_proto::kms::v1::*;
 use kms_tests::client::{Kms, exception};
-use kms_tests::cluster::Plan;
 use kms_tests::ledger::within;
-use kms_tests::names::NodeName;
-use kms_tests::test_cluster::TestCluster;
 use std::collections::BTreeMap;
 use tonic::Code;
-
-const REGION: &str = "us-east-1";
 
 pub(crate) fn key(key_id: &str) -> String {
     key_id.to_owned()
@@ -39,7 +33,17 @@ macro_rules! refused {
 
 pub(crate) use refused;
 
-async fn wrong_identifiers(kms: &mut Kms) -> anyhow::Result<()> {
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn every_operation_accepts_valid_input() -> anyhow::Result<()> {
+    on_one_node(every_operation_once).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn wrong_key_identifiers_are_refused() -> anyhow::Result<()> {
+    on_one_node(wrong_identifiers).await
+}
+
+pub(super) async fn wrong_identifiers(kms: &mut Kms) -> anyhow::Result<()> {
     let unknown = "11111111-2222-4333-8444-555555555555";
     let foreign_region = format!("arn:aws:kms:mars-1:111122223333:key/{unknown}");
     let foreign_account = format!("arn:aws:kms:{REGION}:999999999999:key/{unknown}");
@@ -90,7 +94,13 @@ async fn wrong_identifiers(kms: &mut Kms) -> anyhow::Result<()> {
     Ok(())
 }
 
-async fn wrong_cryptographic_parameters(kms: &mut Kms, id: &str) -> anyhow::Result<()> {
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn wrong_cryptographic_parameters_are_refused() -> anyhow::Result<()> {
+    on_one_node(wrong_cryptographic_parameters).await
+}
+
+pub(super) async fn wrong_cryptographic_parameters(kms: &mut Kms) -> anyhow::Result<()> {
+    let id = &create_key(kms, false).await?;
     let encrypt_of = |plaintext: usize| EncryptRequest {
         key_id: key(id),
         plaintext: vec![7; plaintext],
@@ -183,7 +193,14 @@ async fn wrong_cryptographic_parameters(kms: &mut Kms, id: &str) -> anyhow::Resu
     Ok(())
 }
 
-async fn foreign_and_altered_ciphertexts(kms: &mut Kms, id: &str, other: &str) -> anyhow::Result<()> {
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn foreign_and_altered_ciphertexts_are_refused() -> anyhow::Result<()> {
+    on_one_node(foreign_and_altered_ciphertexts).await
+}
+
+pub(super) async fn foreign_and_altered_ciphertexts(kms: &mut Kms) -> anyhow::Result<()> {
+    let id = &create_key(kms, false).await?;
+    let other = &create_key(kms, false).await?;
     let ciphertext = encrypt(kms, id, b"secret").await?;
     let decrypt_of = |blob: Vec<u8>, key_id: Option<&str>| DecryptRequest {
         ciphertext_blob: Some(blob),
@@ -216,7 +233,13 @@ async fn foreign_and_altered_ciphertexts(kms: &mut Kms, id: &str, other: &str) -
     Ok(())
 }
 
-async fn wrong_management_parameters(kms: &mut Kms, id: &str) -> anyhow::Result<()> {
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn wrong_management_parameters_are_refused() -> anyhow::Result<()> {
+    on_one_node(wrong_management_parameters).await
+}
+
+pub(super) async fn wrong_management_parameters(kms: &mut Kms) -> anyhow::Result<()> {
+    let id = &create_key(kms, false).await?;
     let create = |change: fn(&mut CreateKeyRequest)| {
         let mut request = CreateKeyRequest::default();
         change(&mut request);
@@ -311,7 +334,13 @@ async fn wrong_management_parameters(kms: &mut Kms, id: &str) -> anyhow::Result<
     Ok(())
 }
 
-async fn wrong_markers_and_states(kms: &mut Kms, id: &str) -> anyhow::Result<()> {
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn wrong_markers_and_key_states_are_refused() -> anyhow::Result<()> {
+    on_one_node(wrong_markers_and_states).await
+}
+
+pub(super) async fn wrong_markers_and_states(kms: &mut Kms) -> anyhow::Result<()> {
+    let id = &create_key(kms, false).await?;
     for marker in ["", "x", "AAAA", &"A".repeat(5_000)] {
         let request = ListKeysRequest {
             marker: Some(marker.to_owned()),
@@ -356,20 +385,13 @@ async fn wrong_markers_and_states(kms: &mut Kms, id: &str) -> anyhow::Result<()>
     Ok(())
 }
 
-async fn the_26th_on_demand_rotation(kms: &mut Kms) -> anyhow::Result<()> {
-    let id = create_key(kms, false).await?;
-    let request = RotateKeyOnDemandRequest { key_id: key(&id) };
-    for _ in 0..25 {
-        kms.rotate_key_on_demand(within(request.clone(), CALL)).await?;
-    }
-    assert_eq!(
-        refused!(kms, rotate_key_on_demand, request),
-        "LimitExceededException"
-    );
-    Ok(())
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn repeated_request_takes_effect_once() -> anyhow::Result<()> {
+    on_one_node(requests_that_are_repeated).await
 }
 
-async fn requests_that_are_repeated(kms: &mut Kms, id: &str) -> anyhow::Result<()> {
+pub(super) async fn requests_that_are_repeated(kms: &mut Kms) -> anyhow::Result<()> {
+    let id = "repeated";
     let with_id = |id: &str| {
         let mut request = within(CreateKeyRequest::default(), CALL);
         request
@@ -399,50 +421,5 @@ async fn requests_that_are_repeated(kms: &mut Kms, id: &str) -> anyhow::Result<(
         (status.code(), exception(&status).as_str()),
         (Code::InvalidArgument, "ValidationException")
     );
-    Ok(())
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn bad_input_gets_the_right_exception_and_causes_no_panic() -> anyhow::Result<()> {
-    let cluster = TestCluster::start("limits", &[REGION], 3).await?.alone().await?;
-    let leader = cluster.leader(REGION).await?;
-    let nodes = cluster.nodes_of(REGION);
-    let follower = nodes.iter().find(|node| **node != leader).unwrap();
-    for node in [&leader, follower] {
-        let mut kms = cluster.kms(node)?;
-        every_operation_once(&mut kms).await?;
-        wrong_identifiers(&mut kms).await?;
-        let id = create_key(&mut kms, false).await?;
-        let other = create_key(&mut kms, false).await?;
-        wrong_cryptographic_parameters(&mut kms, &id).await?;
-        foreign_and_altered_ciphertexts(&mut kms, &id, &other).await?;
-        wrong_management_parameters(&mut kms, &id).await?;
-        wrong_markers_and_states(&mut kms, &id).await?;
-        the_26th_on_demand_rotation(&mut kms).await?;
-        requests_that_are_repeated(&mut kms, &node.to_string()).await?;
-        every_quota(&mut kms).await?;
-    }
-    for node in &nodes {
-        let panics = log_lines(&cluster, node, "panicked")?;
-        assert!(panics.is_empty(), "{panics:?}");
-    }
-    cluster.passed();
-    Ok(())
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn configured_on_demand_rotation_limit_is_enforced() -> anyhow::Result<()> {
-    let set = |plan: &mut Plan| plan.on_demand_rotations_max = Some(1);
-    let cluster = TestCluster::start_with("rotations", &[REGION], 1, set).await?;
-    let mut kms = cluster.kms(&NodeName::new(REGION, 1))?;
-    let request = RotateKeyOnDemandRequest {
-        key_id: create_key(&mut kms, false).await?,
-    };
-    kms.rotate_key_on_demand(within(request.clone(), CALL)).await?;
-    assert_eq!(
-        refused!(kms, rotate_key_on_demand, request),
-        "LimitExceededException"
-    );
-    cluster.passed();
     Ok(())
 }

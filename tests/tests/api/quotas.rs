@@ -1,29 +1,27 @@
 //! Limits on counts and lengths, tested at the limit and just above it.
 
-use crate::api::limits::{key, refused, tag};
+use super::limits::{key, refused, tag};
+use super::{REGION, on_one_node};
 use crate::support::{CALL, create_key};
 use kms_proto::kms::v1::*;
 use kms_tests::client::{Kms, exception};
-use kms_tests::cluster::ACCOUNT;
+use kms_tests::cluster::{ACCOUNT, Plan};
 use kms_tests::ledger::within;
+use kms_tests::names::NodeName;
+use kms_tests::test_cluster::TestCluster;
 use tonic::Code;
-
-/// Checks every limit that can be reached in a single region.
-pub(crate) async fn every_quota(kms: &mut Kms) -> anyhow::Result<()> {
-    aliases(kms).await?;
-    tags(kms).await?;
-    long_texts(kms).await?;
-    random_and_data_keys(kms).await?;
-    lists(kms).await?;
-    request_ids(kms).await
-}
 
 fn alias(run: &str, number: usize) -> String {
     format!("alias/{run}-{number:02}")
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn key_has_at_most_50_aliases() -> anyhow::Result<()> {
+    on_one_node(aliases).await
+}
+
 /// A key has at most 50 aliases, whether they come from CreateAlias or UpdateAlias.
-async fn aliases(kms: &mut Kms) -> anyhow::Result<()> {
+pub(super) async fn aliases(kms: &mut Kms) -> anyhow::Result<()> {
     let id = create_key(kms, false).await?;
     let other = create_key(kms, false).await?;
     let run = uuid::Uuid::new_v4().to_string();
@@ -51,8 +49,13 @@ async fn aliases(kms: &mut Kms) -> anyhow::Result<()> {
     Ok(())
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn number_and_length_of_tags_are_limited() -> anyhow::Result<()> {
+    on_one_node(tags).await
+}
+
 /// A key has at most 50 tags across requests. A tag key has at most 128 characters, and a value 256.
-async fn tags(kms: &mut Kms) -> anyhow::Result<()> {
+pub(super) async fn tags(kms: &mut Kms) -> anyhow::Result<()> {
     let id = create_key(kms, false).await?;
     let request = |tags: Vec<Tag>| TagResourceRequest {
         key_id: key(&id),
@@ -98,9 +101,14 @@ async fn tags(kms: &mut Kms) -> anyhow::Result<()> {
     Ok(())
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn policy_and_description_are_limited_in_size() -> anyhow::Result<()> {
+    on_one_node(long_texts).await
+}
+
 /// The limits are 8,192 characters for a description, 72 KiB for description and tags together, and 32 KiB
 /// for a policy.
-async fn long_texts(kms: &mut Kms) -> anyhow::Result<()> {
+pub(super) async fn long_texts(kms: &mut Kms) -> anyhow::Result<()> {
     let of_bytes = |bytes: usize| {
         let policy = format!(
             r#"{{"Statement":{{"Effect":"Allow","Principal":{{"AWS":"{ACCOUNT}"}},"Action":"kms:*","Resource":"*"}}}}"#
@@ -139,8 +147,13 @@ async fn long_texts(kms: &mut Kms) -> anyhow::Result<()> {
     Ok(())
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn data_key_has_1_to_1024_bytes() -> anyhow::Result<()> {
+    on_one_node(random_and_data_keys).await
+}
+
 /// A data key has 1 to 1,024 bytes.
-async fn random_and_data_keys(kms: &mut Kms) -> anyhow::Result<()> {
+pub(super) async fn random_and_data_keys(kms: &mut Kms) -> anyhow::Result<()> {
     let id = create_key(kms, false).await?;
     let of = |bytes: i32| GenerateDataKeyRequest {
         key_id: key(&id),
@@ -169,8 +182,13 @@ async fn random_and_data_keys(kms: &mut Kms) -> anyhow::Result<()> {
     Ok(())
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn lists_refuse_wrong_page_sizes_and_markers() -> anyhow::Result<()> {
+    on_one_node(lists).await
+}
+
 /// Checks page sizes, and markers that are invented, altered or from another listing.
-async fn lists(kms: &mut Kms) -> anyhow::Result<()> {
+pub(super) async fn lists(kms: &mut Kms) -> anyhow::Result<()> {
     let id = create_key(kms, false).await?;
     let run = uuid::Uuid::new_v4().to_string();
     let tags = vec![tag("one"), tag("two")];
@@ -268,8 +286,13 @@ async fn lists(kms: &mut Kms) -> anyhow::Result<()> {
     Ok(())
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn long_or_malformed_request_id_is_refused() -> anyhow::Result<()> {
+    on_one_node(request_ids).await
+}
+
 /// A request id has 1 to 128 visible ASCII characters.
-async fn request_ids(kms: &mut Kms) -> anyhow::Result<()> {
+pub(super) async fn request_ids(kms: &mut Kms) -> anyhow::Result<()> {
     let long = "i".repeat(128);
     let too_long = "i".repeat(129);
     for (id, fits) in [
@@ -290,5 +313,40 @@ async fn request_ids(kms: &mut Kms) -> anyhow::Result<()> {
         };
         assert_eq!(actual, expected, "{} characters", id.len());
     }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn key_rotates_on_demand_at_most_25_times() -> anyhow::Result<()> {
+    on_one_node(on_demand_rotations).await
+}
+
+pub(super) async fn on_demand_rotations(kms: &mut Kms) -> anyhow::Result<()> {
+    let id = create_key(kms, false).await?;
+    let request = RotateKeyOnDemandRequest { key_id: key(&id) };
+    for _ in 0..25 {
+        kms.rotate_key_on_demand(within(request.clone(), CALL)).await?;
+    }
+    assert_eq!(
+        refused!(kms, rotate_key_on_demand, request),
+        "LimitExceededException"
+    );
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn configured_on_demand_rotation_limit_is_enforced() -> anyhow::Result<()> {
+    let set = |plan: &mut Plan| plan.on_demand_rotations_max = Some(1);
+    let cluster = TestCluster::start_with("rotations", &[REGION], 1, set).await?;
+    let mut kms = cluster.kms(&NodeName::new(REGION, 1))?;
+    let request = RotateKeyOnDemandRequest {
+        key_id: create_key(&mut kms, false).await?,
+    };
+    kms.rotate_key_on_demand(within(request.clone(), CALL)).await?;
+    assert_eq!(
+        refused!(kms, rotate_key_on_demand, request),
+        "LimitExceededException"
+    );
+    cluster.passed();
     Ok(())
 }

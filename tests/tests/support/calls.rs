@@ -70,14 +70,15 @@ pub(crate) async fn create(kms: &mut Kms, request: CreateKeyRequest) -> anyhow::
     response.key_metadata.context("CreateKey returned no metadata")
 }
 
-/// Retries a call that generates an RSA key while it times out or is throttled. Such a call has no effect.
-/// The prime search is random, and on a slow machine it can exceed the call's deadline.
+/// Retries a call that generates an RSA key while it times out or is throttled. The prime search is random,
+/// and on a slow machine it can exceed the call's deadline. A timeout in the client is `Cancelled`.
 pub(crate) async fn retry_slow_rsa<T>(mut call: impl AsyncFnMut() -> Result<T, Status>) -> Result<T, Status> {
     let deadline = Instant::now() + RSA_KEY_WITHIN;
     loop {
         let response = call().await;
         let slow = response.as_ref().is_err_and(|status| {
-            status.code() == Code::DeadlineExceeded || exception(status) == "ThrottlingException"
+            matches!(status.code(), Code::DeadlineExceeded | Code::Cancelled)
+                || exception(status) == "ThrottlingException"
         });
         if !slow || Instant::now() > deadline {
             return response;

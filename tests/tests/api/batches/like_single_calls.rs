@@ -16,6 +16,7 @@ use kms_tests::client::Kms;
 use kms_tests::cluster::{ACCOUNT, Cluster};
 use kms_tests::test_cluster::TestCluster;
 use serde_json::{Value, json};
+use std::cell::Cell;
 use std::collections::BTreeMap;
 
 const OTHER_ACCOUNT: &str = "444455556666";
@@ -35,12 +36,29 @@ const ONLY_B: [&str; 4] = [DENIED, OK, DENIED, DENIED];
 struct Caller {
     client: AwsClient,
     credentials: Credentials,
+    /// The number of items that this caller has compared.
+    compared: Cell<u64>,
 }
 
 impl Caller {
     fn new(cluster: &Cluster, credentials: Credentials) -> anyhow::Result<Self> {
         let client = AwsClient::new(cluster, REGION, 0)?;
-        Ok(Self { client, credentials })
+        Ok(Self {
+            client,
+            credentials,
+            compared: Cell::new(0),
+        })
+    }
+
+    async fn administrator(cluster: &Cluster, account: &str) -> anyhow::Result<Self> {
+        Self::new(cluster, signer(cluster.create_administrator(account).await?))
+    }
+
+    /// Creates a user without permissions, and returns it with its ARN.
+    async fn user(cluster: &Cluster) -> anyhow::Result<(Self, String)> {
+        cluster.create_administrator(ACCOUNT).await?;
+        let user = Self::new(cluster, signer(new_user(cluster, REGION, "orders")?))?;
+        Ok((user, format!("arn:aws:iam::{ACCOUNT}:user/orders")))
     }
 
     /// Checks that each item ends like its single call, and returns the outcomes.
@@ -74,6 +92,7 @@ impl Caller {
             } else if result["ErrorCode"].is_null() {
                 assert_eq!(batch["KeyId"], single["KeyId"], "{what}");
             }
+            self.compared.set(self.compared.get() + 1);
             outcomes.push(result["ErrorCode"].as_str().unwrap_or(OK).to_owned());
         }
         if outcomes.iter().all(|outcome| outcome != OK) {
@@ -186,33 +205,13 @@ async fn key_with(kms: &mut Kms, mut statements: Vec<Value>) -> anyhow::Result<(
     Ok((arn, ciphertexts))
 }
 
+/// Conditions and grants apply to each item.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn batch_grants_and_records_exactly_what_single_calls_do() -> anyhow::Result<()> {
     let cluster = TestCluster::start("batch-permissions", &[REGION], 1).await?;
-    let owner = Caller::new(&cluster, signer(cluster.create_administrator(ACCOUNT).await?))?;
-    let foreigner = Caller::new(
-        &cluster,
-        signer(cluster.create_administrator(OTHER_ACCOUNT).await?),
-    )?;
-    let user = Caller::new(&cluster, signer(new_user(&cluster, REGION, "orders")?))?;
-    let user_arn = format!("arn:aws:iam::{ACCOUNT}:user/orders");
+    let (user, arn) = &Caller::user(&cluster).await?;
     let kms = &mut any_kms(&cluster, REGION)?;
 
-    conditions_and_grants_apply_to_each_item(kms, &user, &user_arn).await?;
-    re_encrypt_needs_both_permissions(kms, &user, &user_arn).await?;
-    other_account_learns_nothing_about_forbidden_keys(kms, &foreigner).await?;
-    unusable_keys_and_bad_items_fail_alike(kms, &owner).await?;
-    audit_records_are_equal(&cluster)?;
-    key_owner_sees_the_counts_of_other_accounts(kms, &owner, &foreigner).await?;
-    cluster.passed();
-    Ok(())
-}
-
-async fn conditions_and_grants_apply_to_each_item(
-    kms: &mut Kms,
-    user: &Caller,
-    arn: &str,
-) -> anyhow::Result<()> {
     let uses = ["kms:Encrypt", "kms:Decrypt", "kms:GenerateDataKey"];
     let (by_policy, of_policy) = key_with(kms, vec![allow(arn, &uses, is_tenant("a"))]).await?;
     assert_eq!(user.encrypts(json!({"KeyId": by_policy})).await?, ONLY_A);
@@ -273,10 +272,17 @@ async fn conditions_and_grants_apply_to_each_item(
         assert_eq!(user.encrypts(json!({"KeyId": key})).await?, [expected; 4]);
         assert_eq!(user.decrypts(json!({}), &ciphertexts).await?, [expected; 4]);
     }
+    audit_records_are_equal(&cluster, user)?;
+    cluster.passed();
     Ok(())
 }
 
-async fn re_encrypt_needs_both_permissions(kms: &mut Kms, user: &Caller, arn: &str) -> anyhow::Result<()> {
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn re_encrypt_needs_both_permissions() -> anyhow::Result<()> {
+    let cluster = TestCluster::start("batch-permissions", &[REGION], 1).await?;
+    let (user, arn) = &Caller::user(&cluster).await?;
+    let kms = &mut any_kms(&cluster, REGION)?;
+
     let (a, b) = (Some("a"), Some("b"));
     let (source, of_source) = key_with(kms, vec![allow(arn, &["kms:ReEncryptFrom"], is_tenant("a"))]).await?;
     let (target, of_target) = key_with(kms, vec![allow(arn, &["kms:ReEncryptTo"], is_tenant("b"))]).await?;
@@ -300,13 +306,17 @@ async fn re_encrypt_needs_both_permissions(kms: &mut Kms, user: &Caller, arn: &s
         user.re_encrypts(&mixed, &target, [b; 4]).await?,
         [DENIED, OK, DENIED, OK]
     );
+    audit_records_are_equal(&cluster, user)?;
+    cluster.passed();
     Ok(())
 }
 
-async fn other_account_learns_nothing_about_forbidden_keys(
-    kms: &mut Kms,
-    foreigner: &Caller,
-) -> anyhow::Result<()> {
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn other_account_learns_nothing_about_forbidden_keys() -> anyhow::Result<()> {
+    let cluster = TestCluster::start("batch-permissions", &[REGION], 1).await?;
+    let foreigner = &Caller::administrator(&cluster, OTHER_ACCOUNT).await?;
+    let kms = &mut any_kms(&cluster, REGION)?;
+
     let (shared, of_shared) = key_with(kms, vec![allow(OTHER_ACCOUNT, &["kms:*"], is_tenant("b"))]).await?;
     assert_eq!(foreigner.encrypts(json!({"KeyId": shared})).await?, ONLY_B);
     assert_eq!(foreigner.decrypts(json!({}), &of_shared).await?, ONLY_B);
@@ -320,10 +330,17 @@ async fn other_account_learns_nothing_about_forbidden_keys(
     of_absent[3..19].fill(7);
     let ciphertexts = [of_private[0].clone(), (of_absent, tenant)];
     assert_eq!(foreigner.decrypts(json!({}), &ciphertexts).await?, [DENIED; 2]);
+    audit_records_are_equal(&cluster, foreigner)?;
+    cluster.passed();
     Ok(())
 }
 
-async fn unusable_keys_and_bad_items_fail_alike(kms: &mut Kms, owner: &Caller) -> anyhow::Result<()> {
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn unusable_keys_and_bad_items_fail_alike() -> anyhow::Result<()> {
+    let cluster = TestCluster::start("batch-permissions", &[REGION], 1).await?;
+    let owner = &Caller::administrator(&cluster, ACCOUNT).await?;
+    let kms = &mut any_kms(&cluster, REGION)?;
+
     let (key, of_key) = key_with(kms, Vec::new()).await?;
     let (disabled, of_disabled) = key_with(kms, Vec::new()).await?;
     kms.disable_key(DisableKeyRequest {
@@ -395,14 +412,18 @@ async fn unusable_keys_and_bad_items_fail_alike(kms: &mut Kms, owner: &Caller) -
         [INVALID, OK, INVALID]
     );
     assert_eq!(owner.decrypts(shared, &[(vec![1; 256], None)]).await?, [CORRUPT]);
+    audit_records_are_equal(&cluster, owner)?;
+    cluster.passed();
     Ok(())
 }
 
-async fn key_owner_sees_the_counts_of_other_accounts(
-    kms: &mut Kms,
-    owner: &Caller,
-    foreigner: &Caller,
-) -> anyhow::Result<()> {
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn key_owner_sees_the_counts_of_other_accounts() -> anyhow::Result<()> {
+    let cluster = TestCluster::start("batch-permissions", &[REGION], 1).await?;
+    let owner = &Caller::administrator(&cluster, ACCOUNT).await?;
+    let foreigner = &Caller::administrator(&cluster, OTHER_ACCOUNT).await?;
+    let kms = &mut any_kms(&cluster, REGION)?;
+
     let (key, _) = key_with(kms, vec![allow(OTHER_ACCOUNT, &["kms:*"], is_tenant("a"))]).await?;
     let items = vec![json!({"Plaintext": "AQ=="}); 3];
     let request = json!({"KeyId": key, "EncryptionContext": {"tenant": "a"}, "Items": items});
@@ -416,11 +437,12 @@ async fn key_owner_sees_the_counts_of_other_accounts(
     let newest: Value = serde_json::from_str(newest.with_context(|| found.to_string())?)?;
     assert_eq!(newest["userIdentity"]["accountId"], OTHER_ACCOUNT);
     assert_eq!(newest["additionalEventData"], json!({"itemCount": 3}));
+    cluster.passed();
     Ok(())
 }
 
 /// Checks that the records of the batches, weighted by their counts, are those of the single calls.
-fn audit_records_are_equal(cluster: &Cluster) -> anyhow::Result<()> {
+fn audit_records_are_equal(cluster: &Cluster, caller: &Caller) -> anyhow::Result<()> {
     let (mut of_batches, mut of_calls) = (BTreeMap::new(), BTreeMap::new());
     for event in export(cluster, "compared.jsonl", &[])? {
         // Only the calls of `Caller` are signed with an access key.
@@ -447,6 +469,9 @@ fn audit_records_are_equal(cluster: &Cluster) -> anyhow::Result<()> {
     for (record, count) in &of_calls {
         assert_eq!(of_batches.get(record), Some(count), "{record}");
     }
-    assert!(of_batches.len() == of_calls.len() && of_calls.len() > 100);
+    assert_eq!(of_batches.len(), of_calls.len());
+    // A call to a key of another account has a record in each account.
+    let recorded: u64 = of_calls.values().sum();
+    assert!(recorded >= caller.compared.get(), "only {recorded} records");
     Ok(())
 }

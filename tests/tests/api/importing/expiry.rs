@@ -16,7 +16,6 @@ use kms_tests::wait::until;
 use prost_types::Timestamp;
 use std::time::{Duration, SystemTime};
 
-const SECOND: Duration = Duration::from_secs(1);
 const HOUR: Duration = Duration::from_secs(3_600);
 const HOUR_MS: i64 = 3_600_000;
 const YEAR: Duration = Duration::from_secs(365 * 86_400);
@@ -26,9 +25,11 @@ fn from_now(duration: Duration) -> Timestamp {
     Timestamp::from(SystemTime::now() + duration)
 }
 
-pub(super) async fn valid_to_and_the_expiration_model_must_agree(
-    fixture: &mut Fixture,
-) -> anyhow::Result<()> {
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn valid_to_and_the_expiration_model_must_agree() -> anyhow::Result<()> {
+    let Some(mut fixture) = Fixture::start(&[REGION], 1).await? else {
+        return Ok(());
+    };
     let mut kms = fixture.kms()?;
     let id = create(&mut kms, external(SYMMETRIC, ENCRYPT)).await?.key_id;
     let material = fixture.peer.generate(SYMMETRIC).await?.private;
@@ -74,6 +75,7 @@ pub(super) async fn valid_to_and_the_expiration_model_must_agree(
         (key.expiration_model.as_deref(), key.valid_to),
         (Some(NEVER_EXPIRES), None)
     );
+    fixture.cluster.passed();
     Ok(())
 }
 
@@ -103,46 +105,47 @@ impl Expiring {
     }
 }
 
-/// Log time advances only with a pulse, once a second. Expiry must take effect without waiting for one.
-pub(super) async fn material_is_unusable_as_soon_as_it_expires(fixture: &mut Fixture) -> anyhow::Result<()> {
-    let expiring = Expiring::within(fixture, 3 * SECOND, SYMMETRIC, ENCRYPT).await?;
-    let mut kms = fixture.kms()?;
+/// Expiry must take effect without waiting for a pulse. While the clocks of a region's two nodes disagree,
+/// log time follows the earlier one, and a restarted node has only its own clock.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn material_is_unusable_as_soon_as_it_expires() -> anyhow::Result<()> {
+    let Some(mut fixture) = Fixture::start(&[REGION], 2).await? else {
+        return Ok(());
+    };
+    let expiring = Expiring::within(&mut fixture, 2 * HOUR, SYMMETRIC, ENCRYPT).await?;
     let id = &expiring.key.key_id;
-    let shown = describe(&mut kms, id)
-        .await?
-        .valid_to
-        .context("ValidTo is missing")?;
-    let expires = SystemTime::try_from(shown)?;
-    let (mut before, mut after) = (0, 0);
-    while SystemTime::now() < expires + SECOND {
-        let is_past = SystemTime::now() >= expires;
-        let response = encrypt_with(&mut kms, id, SYMMETRIC, b"x").await;
-        if is_past {
-            assert_eq!(
-                refusal(response),
-                expiring.is_pending_import(),
-                "call {after} after expiry"
-            );
-            after += 1;
-        } else {
-            before += u32::from(response.is_ok());
-        }
-    }
-    assert!(before > 0 && after > 0, "{before} calls before, {after} after");
+    let cluster = &fixture.cluster;
+    let ahead = &cluster.nodes()[1];
+    cluster.kill(ahead)?;
+    move_clock(cluster, ahead, HOUR_MS)?;
+    cluster.start(ahead)?;
+    cluster.region_ready(REGION).await?;
+    let mut kms = cluster.kms(ahead)?;
+    encrypt_with(&mut kms, id, SYMMETRIC, b"x").await?;
+
+    move_clock(cluster, ahead, 2 * HOUR_MS)?;
+    let response = encrypt_with(&mut kms, id, SYMMETRIC, b"x").await;
+    assert_eq!(refusal(response), expiring.is_pending_import());
+    // No pulse has deleted the material.
+    encrypt_with(&mut fixture.kms()?, id, SYMMETRIC, b"x").await?;
+    fixture.cluster.passed();
     Ok(())
 }
 
-pub(super) async fn expired_material_and_tokens_are_refused(fixture: &mut Fixture) -> anyhow::Result<()> {
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn expired_material_is_refused_until_it_is_reimported() -> anyhow::Result<()> {
+    let Some(mut fixture) = Fixture::start(&[REGION], 1).await? else {
+        return Ok(());
+    };
     let mut kms = fixture.kms()?;
-    let symmetric = Expiring::within(fixture, HOUR, SYMMETRIC, ENCRYPT).await?;
-    let hmac = Expiring::within(fixture, HOUR, "HMAC_256", MAC).await?;
+    let symmetric = Expiring::within(&mut fixture, HOUR, SYMMETRIC, ENCRYPT).await?;
+    let hmac = Expiring::within(&mut fixture, HOUR, "HMAC_256", MAC).await?;
     let id = &symmetric.key.key_id;
     let ciphertext = encrypt_with(&mut kms, id, SYMMETRIC, b"attack at dawn").await?;
 
-    one_fast_clock_expires_nothing(fixture, id, &ciphertext).await?;
-    move_all_clocks(fixture, 2 * HOUR_MS).await?;
+    move_all_clocks(&fixture, 2 * HOUR_MS).await?;
     for expiring in [&symmetric, &hmac] {
-        becomes_pending_import(fixture, &expiring.key.key_id).await?;
+        becomes_pending_import(&fixture, &expiring.key.key_id).await?;
     }
     let response = encrypt_with(&mut kms, id, SYMMETRIC, b"x").await;
     assert_eq!(refusal(response), symmetric.is_pending_import());
@@ -161,23 +164,30 @@ pub(super) async fn expired_material_and_tokens_are_refused(fixture: &mut Fixtur
         decrypted.plaintext, b"attack at dawn",
         "reimporting restores the key"
     );
-    token_expires_after_a_day(fixture).await
+    fixture.cluster.passed();
+    Ok(())
 }
 
 /// All nodes evaluate expiry in cluster time, including the node whose own clock is past the expiry.
-async fn one_fast_clock_expires_nothing(
-    fixture: &Fixture,
-    id: &str,
-    ciphertext: &[u8],
-) -> anyhow::Result<()> {
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn one_fast_clock_expires_nothing() -> anyhow::Result<()> {
+    let Some(mut fixture) = Fixture::start(&[REGION], 3).await? else {
+        return Ok(());
+    };
+    let expiring = Expiring::within(&mut fixture, HOUR, SYMMETRIC, ENCRYPT).await?;
+    let id = &expiring.key.key_id;
+    let ciphertext = encrypt_with(&mut fixture.kms()?, id, SYMMETRIC, b"x").await?;
+    // A new node must first learn the region's time.
+    move_all_clocks(&fixture, 0).await?;
     let nodes = fixture.cluster.nodes_of(REGION);
     move_clock(&fixture.cluster, &nodes[0], 2 * HOUR_MS)?;
     for node in &nodes {
         let mut kms = fixture.cluster.kms(node)?;
         assert_eq!(state_of(&mut kms, id).await?, "Enabled", "{node}");
         encrypt_with(&mut kms, id, SYMMETRIC, b"x").await?;
-        decrypt_with(&mut kms, id, SYMMETRIC, ciphertext).await?;
+        decrypt_with(&mut kms, id, SYMMETRIC, &ciphertext).await?;
     }
+    fixture.cluster.passed();
     Ok(())
 }
 
@@ -212,13 +222,17 @@ async fn becomes_pending_import(fixture: &Fixture, key_id: &str) -> anyhow::Resu
     .await
 }
 
-async fn token_expires_after_a_day(fixture: &mut Fixture) -> anyhow::Result<()> {
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn token_expires_after_a_day() -> anyhow::Result<()> {
+    let Some(mut fixture) = Fixture::start(&[REGION], 1).await? else {
+        return Ok(());
+    };
     let mut kms = fixture.kms()?;
     let id = create(&mut kms, external(SYMMETRIC, ENCRYPT)).await?.key_id;
     let material = fixture.peer.generate(SYMMETRIC).await?.private;
     let parameters = usual_parameters(&mut kms, &id).await?;
     let request = parameters.request(&mut fixture.peer, &material).await?;
-    move_all_clocks(fixture, DAY_MS + 3 * HOUR_MS).await?;
+    move_all_clocks(&fixture, DAY_MS + 3 * HOUR_MS).await?;
     let expired = expected_refusal("ExpiredImportTokenException", "The import token has expired.");
     let response = import(&mut kms, request.clone()).await;
     assert_eq!(refusal(response), expired);
@@ -240,5 +254,6 @@ async fn token_expires_after_a_day(fixture: &mut Fixture) -> anyhow::Result<()> 
     assert_eq!(refusal(response), expired);
     import_material(&mut kms, &mut fixture.peer, &id, &material).await?;
     assert_eq!(state_of(&mut kms, &id).await?, "Enabled");
+    fixture.cluster.passed();
     Ok(())
 }

@@ -1,6 +1,6 @@
 //! Material that is not a valid key of the KMS key's spec.
 
-use super::{Fixture, state_of};
+use super::{Fixture, REGION, state_of};
 use crate::support::calls::{create, external, random_bytes, refusal};
 use crate::support::imports::{Parameters, import, usual_parameters};
 use crate::support::service_model::{ENCRYPT, MAC, RSA, SIGN, SYMMETRIC};
@@ -55,7 +55,11 @@ impl PendingKey {
 }
 
 /// AES material must be 32 bytes. HMAC material must be between the digest length and 128 bytes.
-pub(super) async fn material_of_a_wrong_length_is_refused(fixture: &mut Fixture) -> anyhow::Result<()> {
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn material_of_a_wrong_length_is_refused() -> anyhow::Result<()> {
+    let Some(mut fixture) = Fixture::start(&[REGION], 1).await? else {
+        return Ok(());
+    };
     let mut kms = fixture.kms()?;
     let peer = &mut fixture.peer;
     for (spec, usage, shortest, longest) in [
@@ -72,10 +76,15 @@ pub(super) async fn material_of_a_wrong_length_is_refused(fixture: &mut Fixture)
         }
         key.accepts(&mut kms, peer, &random_bytes(longest)).await?;
     }
+    fixture.cluster.passed();
     Ok(())
 }
 
-pub(super) async fn weak_and_malformed_keys_are_refused(fixture: &mut Fixture) -> anyhow::Result<()> {
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn weak_and_malformed_keys_are_refused() -> anyhow::Result<()> {
+    let Some(mut fixture) = Fixture::start(&[REGION], 1).await? else {
+        return Ok(());
+    };
     let mut kms = fixture.kms()?;
     let peer = &mut fixture.peer;
     let malformed: &[&str] = &["public key", "cut short", "followed by a byte", "not DER"];
@@ -109,10 +118,15 @@ pub(super) async fn weak_and_malformed_keys_are_refused(fixture: &mut Fixture) -
         }
         key.accepts(&mut kms, peer, &good).await?;
     }
+    fixture.cluster.passed();
     Ok(())
 }
 
-pub(super) async fn keys_of_another_curve_or_size_are_refused(fixture: &mut Fixture) -> anyhow::Result<()> {
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn keys_of_another_curve_or_size_are_refused() -> anyhow::Result<()> {
+    let Some(mut fixture) = Fixture::start(&[REGION], 1).await? else {
+        return Ok(());
+    };
     let mut kms = fixture.kms()?;
     let peer = &mut fixture.peer;
     for family in [ECC, RSA] {
@@ -128,5 +142,6 @@ pub(super) async fn keys_of_another_curve_or_size_are_refused(fixture: &mut Fixt
             }
         }
     }
+    fixture.cluster.passed();
     Ok(())
 }

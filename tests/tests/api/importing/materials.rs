@@ -1,10 +1,10 @@
 //! Deleting and reimporting material, and rotating a symmetric key between imported materials.
 
-use super::{Fixture, state_of};
+use super::{Fixture, REGION, state_of};
 use crate::api::batches::round_trip;
 use crate::support::calls::{Presented, mac};
 use crate::support::calls::{
-    create, decrypt_with, encrypt_with, expected_refusal, external, refusal, refused_with, sign,
+    create, decrypt_with, encrypt_with, expected_refusal, external, random_bytes, refusal, refused_with, sign,
 };
 use crate::support::imports::{
     EXISTING, NEW, delete_material, import, import_as, import_material, import_request, materials, rotate_now,
@@ -43,9 +43,11 @@ pub(super) fn expected_states(materials: &[(&str, &str, &str)]) -> Vec<(String, 
     materials.iter().map(own).collect()
 }
 
-pub(super) async fn deleted_material_is_restored_only_by_the_same_bytes(
-    fixture: &mut Fixture,
-) -> anyhow::Result<()> {
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn deleted_material_is_restored_only_by_the_same_bytes() -> anyhow::Result<()> {
+    let Some(mut fixture) = Fixture::start(&[REGION], 1).await? else {
+        return Ok(());
+    };
     let mut kms = fixture.kms()?;
     let peer = &mut fixture.peer;
     let key = create(&mut kms, external(SYMMETRIC, ENCRYPT)).await?;
@@ -135,13 +137,16 @@ pub(super) async fn deleted_material_is_restored_only_by_the_same_bytes(
     assert_eq!(state_of(&mut kms, id).await?, "Enabled");
     let decrypted = decrypt_with(&mut kms, id, SYMMETRIC, &ciphertext).await?;
     assert_eq!(decrypted.plaintext, b"attack at dawn");
+    fixture.cluster.passed();
     Ok(())
 }
 
 /// Asymmetric and HMAC keys follow the same rules, but have no material ids and accept no new material.
-pub(super) async fn asymmetric_and_hmac_material_cannot_be_replaced(
-    fixture: &mut Fixture,
-) -> anyhow::Result<()> {
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn asymmetric_and_hmac_material_cannot_be_replaced() -> anyhow::Result<()> {
+    let Some(mut fixture) = Fixture::start(&[REGION], 1).await? else {
+        return Ok(());
+    };
     let mut kms = fixture.kms()?;
     let peer = &mut fixture.peer;
     for (spec, usage) in [("ECC_NIST_P256", SIGN), ("HMAC_256", MAC)] {
@@ -174,6 +179,7 @@ pub(super) async fn asymmetric_and_hmac_material_cannot_be_replaced(
         // Equal MACs prove that the key is unchanged. ECDSA signatures are randomized and cannot be compared.
         assert!(spec != "HMAC_256" || before == after, "{spec}: the key changed");
     }
+    fixture.cluster.passed();
     Ok(())
 }
 
@@ -189,7 +195,11 @@ async fn use_once(kms: &mut Kms, spec: &str, id: &str) -> anyhow::Result<Vec<u8>
     Ok(sign(kms, id, "ECDSA_SHA_256", &message).await?)
 }
 
-pub(super) async fn symmetric_key_rotates_to_imported_material(fixture: &mut Fixture) -> anyhow::Result<()> {
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn symmetric_key_rotates_to_imported_material() -> anyhow::Result<()> {
+    let Some(mut fixture) = Fixture::start(&[REGION], 1).await? else {
+        return Ok(());
+    };
     let mut kms = fixture.kms()?;
     let peer = &mut fixture.peer;
     let key = create(&mut kms, external(SYMMETRIC, ENCRYPT)).await?;
@@ -259,22 +269,27 @@ pub(super) async fn symmetric_key_rotates_to_imported_material(fixture: &mut Fix
         assert_eq!(decrypted.key_material_id.as_ref(), Some(material));
     }
     Box::pin(round_trip(&mut kms, id, id, 20)).await?;
-    deleting_material_blocks_the_key_unless_it_is_pending(fixture, &key, &generated, [&first, &second])
-        .await?;
-    let decrypted = decrypt_with(&mut kms, id, SYMMETRIC, &old).await?;
-    assert_eq!(decrypted.plaintext, b"old");
-    automatic_rotation_is_refused(&mut kms, &key).await
+    fixture.cluster.passed();
+    Ok(())
 }
 
-async fn deleting_material_blocks_the_key_unless_it_is_pending(
-    fixture: &mut Fixture,
-    key: &KeyMetadata,
-    generated: &[Vec<u8>],
-    [first, second]: [&str; 2],
-) -> anyhow::Result<()> {
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn deleting_material_blocks_the_key_unless_it_is_pending() -> anyhow::Result<()> {
+    let Some(mut fixture) = Fixture::start(&[REGION], 1).await? else {
+        return Ok(());
+    };
     let mut kms = fixture.kms()?;
     let peer = &mut fixture.peer;
+    let key = create(&mut kms, external(SYMMETRIC, ENCRYPT)).await?;
     let id = &key.key_id;
+    let generated = [(); 3].map(|()| random_bytes(32));
+    let first = import_material(&mut kms, peer, id, &generated[0]).await?;
+    let first = first.as_deref().context("an id")?;
+    let old = encrypt_with(&mut kms, id, SYMMETRIC, b"old").await?;
+    let second = import_as(&mut kms, peer, id, &generated[1], NEW).await??;
+    let second = second.key_material_id.as_deref().context("an id")?;
+    rotate_now(&mut kms, id).await?;
+
     delete_material(&mut kms, id, Some(first)).await?;
     assert_eq!(state_of(&mut kms, id).await?, "PendingImport");
     let response = encrypt_with(&mut kms, id, SYMMETRIC, b"x").await;
@@ -311,10 +326,21 @@ async fn deleting_material_blocks_the_key_unless_it_is_pending(
         .await??
         .key_material_id;
     assert_ne!(again, third, "removed material gets a new id");
+    let decrypted = decrypt_with(&mut kms, id, SYMMETRIC, &old).await?;
+    assert_eq!(decrypted.plaintext, b"old");
+    fixture.cluster.passed();
     Ok(())
 }
 
-async fn automatic_rotation_is_refused(kms: &mut Kms, key: &KeyMetadata) -> anyhow::Result<()> {
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn automatic_rotation_is_refused() -> anyhow::Result<()> {
+    let Some(mut fixture) = Fixture::start(&[REGION], 1).await? else {
+        return Ok(());
+    };
+    let mut kms = fixture.kms()?;
+    let key = create(&mut kms, external(SYMMETRIC, ENCRYPT)).await?;
+    let material = fixture.peer.generate(SYMMETRIC).await?.private;
+    import_material(&mut kms, &mut fixture.peer, &key.key_id, &material).await?;
     let request = EnableKeyRotationRequest {
         key_id: key.key_id.clone(),
         ..Default::default()
@@ -328,5 +354,6 @@ async fn automatic_rotation_is_refused(kms: &mut Kms, key: &KeyMetadata) -> anyh
         refusal(response),
         expected_refusal("UnsupportedOperationException", origin)
     );
+    fixture.cluster.passed();
     Ok(())
 }

@@ -2,7 +2,7 @@
 //! and a rotation waits until every region has them.
 
 use super::materials::{expected_states, material_states};
-use super::{Fixture, OTHER, REGION, state_of};
+use super::{Fixture, OTHER_REGION, REGION, state_of};
 use crate::support::calls::{
     create, decrypt_with, encrypt_with, expected_refusal, external, mac, refusal, refused_with, verify_mac,
 };
@@ -10,10 +10,9 @@ use crate::support::imports::{
     EXISTING, NEW, delete_material, import, import_as, import_material, import_request, rotate_now,
 };
 use crate::support::service_model::{ENCRYPT, MAC, SYMMETRIC};
-use crate::support::{CALL, SETTLED, any_kms, describe};
+use crate::support::{SETTLED, any_kms, create_replica, describe};
 use anyhow::Context;
 use kms_proto::kms::v1::*;
-use kms_tests::ledger::within;
 use kms_tests::wait::until;
 
 const INVALID_STATE: &str = "KMSInvalidStateException";
@@ -32,13 +31,8 @@ async fn replicated(
     };
     let key = create(&mut kms, request).await?;
     let material_id = import_material(&mut kms, &mut fixture.peer, &key.key_id, material).await?;
-    let request = ReplicateKeyRequest {
-        key_id: key.key_id.clone(),
-        replica_region: OTHER.to_owned(),
-        ..Default::default()
-    };
-    kms.replicate_key(within(request, CALL)).await?;
-    wait_for_state(fixture, OTHER, &key.key_id, "PendingImport").await?;
+    create_replica(&fixture.cluster, REGION, OTHER_REGION, &key.key_id).await?;
+    wait_for_state(fixture, OTHER_REGION, &key.key_id, "PendingImport").await?;
     Ok((key, material_id))
 }
 
@@ -76,19 +70,29 @@ async fn wait_for_materials(
     .await
 }
 
-pub(super) async fn each_region_imports_the_same_bytes(fixture: &mut Fixture) -> anyhow::Result<()> {
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn each_region_imports_the_same_bytes() -> anyhow::Result<()> {
+    let Some(mut fixture) = Fixture::start(&[REGION, OTHER_REGION], 1).await? else {
+        return Ok(());
+    };
     let (mut here, mut there) = (fixture.kms()?, fixture.other()?);
     let material = fixture.peer.generate(SYMMETRIC).await?.private;
-    let (key, material_id) = replicated(fixture, SYMMETRIC, ENCRYPT, &material).await?;
+    let (key, material_id) = replicated(&mut fixture, SYMMETRIC, ENCRYPT, &material).await?;
     let id = &key.key_id;
     let named = material_id
         .clone()
         .context("a symmetric key has no material id")?;
     let ciphertext = encrypt_with(&mut here, id, SYMMETRIC, b"attack at dawn").await?;
-    let pending = format!("{} is pending import.", key.arn.replace(REGION, OTHER));
+    let pending = format!("{} is pending import.", key.arn.replace(REGION, OTHER_REGION));
     let response = decrypt_with(&mut there, id, SYMMETRIC, &ciphertext).await;
     assert_eq!(refusal(response), expected_refusal(INVALID_STATE, pending));
-    wait_for_materials(fixture, OTHER, id, &[(&named, "CURRENT", "PENDING_IMPORT")]).await?;
+    wait_for_materials(
+        &fixture,
+        OTHER_REGION,
+        id,
+        &[(&named, "CURRENT", "PENDING_IMPORT")],
+    )
+    .await?;
 
     let peer = &mut fixture.peer;
     let other = peer.generate(SYMMETRIC).await?.private;
@@ -121,14 +125,18 @@ pub(super) async fn each_region_imports_the_same_bytes(fixture: &mut Fixture) ->
         "Enabled",
         "deletion affects only one region"
     );
-
-    hmac_in_both_regions(fixture).await
+    fixture.cluster.passed();
+    Ok(())
 }
 
-async fn hmac_in_both_regions(fixture: &mut Fixture) -> anyhow::Result<()> {
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn each_region_imports_the_same_hmac_key() -> anyhow::Result<()> {
+    let Some(mut fixture) = Fixture::start(&[REGION, OTHER_REGION], 1).await? else {
+        return Ok(());
+    };
     let (mut here, mut there) = (fixture.kms()?, fixture.other()?);
     let material = fixture.peer.generate("HMAC_384").await?.private;
-    let (key, _) = replicated(fixture, "HMAC_384", MAC, &material).await?;
+    let (key, _) = replicated(&mut fixture, "HMAC_384", MAC, &material).await?;
     let id = &key.key_id;
     let other = fixture.peer.generate("HMAC_384").await?.private;
     let request = import_request(&mut there, &mut fixture.peer, id, &other).await?;
@@ -140,15 +148,18 @@ async fn hmac_in_both_regions(fixture: &mut Fixture) -> anyhow::Result<()> {
     let tag = mac(&mut here, id, "HMAC_SHA_384", b"attack at dawn").await?;
     let response = verify_mac(&mut there, id, "HMAC_SHA_384", b"attack at dawn", &tag).await?;
     assert!(response.mac_valid);
+    fixture.cluster.passed();
     Ok(())
 }
 
-pub(super) async fn rotation_waits_until_every_region_has_the_new_material(
-    fixture: &mut Fixture,
-) -> anyhow::Result<()> {
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn rotation_waits_until_every_region_has_the_new_material() -> anyhow::Result<()> {
+    let Some(mut fixture) = Fixture::start(&[REGION, OTHER_REGION], 1).await? else {
+        return Ok(());
+    };
     let (mut here, mut there) = (fixture.kms()?, fixture.other()?);
     let material = fixture.peer.generate(SYMMETRIC).await?.private;
-    let (key, first) = replicated(fixture, SYMMETRIC, ENCRYPT, &material).await?;
+    let (key, first) = replicated(&mut fixture, SYMMETRIC, ENCRYPT, &material).await?;
     let first = first.context("an id")?;
     let id = &key.key_id;
     import_material(&mut there, &mut fixture.peer, id, &material).await?;
@@ -159,8 +170,14 @@ pub(super) async fn rotation_waits_until_every_region_has_the_new_material(
     let second = second.key_material_id.context("an id")?;
     let waits = "PENDING_MULTI_REGION_IMPORT_AND_ROTATION";
     let current = (first.as_str(), "CURRENT", "IMPORTED");
-    wait_for_materials(fixture, REGION, id, &[current, (&second, waits, "IMPORTED")]).await?;
-    wait_for_materials(fixture, OTHER, id, &[current, (&second, waits, "PENDING_IMPORT")]).await?;
+    wait_for_materials(&fixture, REGION, id, &[current, (&second, waits, "IMPORTED")]).await?;
+    wait_for_materials(
+        &fixture,
+        OTHER_REGION,
+        id,
+        &[current, (&second, waits, "PENDING_IMPORT")],
+    )
+    .await?;
     assert_eq!(
         state_of(&mut there, id).await?,
         "Enabled",
@@ -178,14 +195,14 @@ pub(super) async fn rotation_waits_until_every_region_has_the_new_material(
     let response = import_as(&mut there, &mut fixture.peer, id, &newer, EXISTING).await??;
     assert_eq!(response.key_material_id.as_deref(), Some(second.as_str()));
     let ready = (second.as_str(), "PENDING_ROTATION", "IMPORTED");
-    wait_for_materials(fixture, REGION, id, &[current, ready]).await?;
+    wait_for_materials(&fixture, REGION, id, &[current, ready]).await?;
     rotate_now(&mut here, id).await?;
     let rotated = [
         (first.as_str(), "NON_CURRENT", "IMPORTED"),
         (second.as_str(), "CURRENT", "IMPORTED"),
     ];
-    wait_for_materials(fixture, REGION, id, &rotated).await?;
-    wait_for_materials(fixture, OTHER, id, &rotated).await?;
+    wait_for_materials(&fixture, REGION, id, &rotated).await?;
+    wait_for_materials(&fixture, OTHER_REGION, id, &rotated).await?;
     let new = encrypt_with(&mut here, id, SYMMETRIC, b"new").await?;
     for (ciphertext, plaintext) in [(&old, &b"old"[..]), (&new, b"new")] {
         assert_eq!(
@@ -195,27 +212,40 @@ pub(super) async fn rotation_waits_until_every_region_has_the_new_material(
             plaintext
         );
     }
-    deleting_pending_material_on_the_primary_reaches_replicas(fixture, id, &rotated).await
+    fixture.cluster.passed();
+    Ok(())
 }
 
-async fn deleting_pending_material_on_the_primary_reaches_replicas(
-    fixture: &mut Fixture,
-    id: &str,
-    rotated: &[(&str, &str, &str)],
-) -> anyhow::Result<()> {
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn deleting_pending_material_on_the_primary_reaches_replicas() -> anyhow::Result<()> {
+    let Some(mut fixture) = Fixture::start(&[REGION, OTHER_REGION], 1).await? else {
+        return Ok(());
+    };
     let (mut here, mut there) = (fixture.kms()?, fixture.other()?);
+    let original = fixture.peer.generate(SYMMETRIC).await?.private;
+    let (key, first) = replicated(&mut fixture, SYMMETRIC, ENCRYPT, &original).await?;
+    let id = &key.key_id;
+    import_material(&mut there, &mut fixture.peer, id, &original).await?;
+    let current = (first.as_deref().context("an id")?, "CURRENT", "IMPORTED");
+
     let material = fixture.peer.generate(SYMMETRIC).await?.private;
-    let third = import_as(&mut here, &mut fixture.peer, id, &material, NEW).await??;
-    let third = third.key_material_id.context("an id")?;
+    let pending = import_as(&mut here, &mut fixture.peer, id, &material, NEW).await??;
+    let pending = pending.key_material_id.context("an id")?;
     let waits = "PENDING_MULTI_REGION_IMPORT_AND_ROTATION";
-    let with_third = [rotated, &[(third.as_str(), waits, "PENDING_IMPORT")]].concat();
-    wait_for_materials(fixture, OTHER, id, &with_third).await?;
+    wait_for_materials(
+        &fixture,
+        OTHER_REGION,
+        id,
+        &[current, (&pending, waits, "PENDING_IMPORT")],
+    )
+    .await?;
     import_as(&mut there, &mut fixture.peer, id, &material, EXISTING).await??;
-    delete_material(&mut here, id, Some(&third)).await?;
-    wait_for_materials(fixture, REGION, id, rotated).await?;
-    wait_for_materials(fixture, OTHER, id, rotated).await?;
+    delete_material(&mut here, id, Some(&pending)).await?;
+    wait_for_materials(&fixture, REGION, id, &[current]).await?;
+    wait_for_materials(&fixture, OTHER_REGION, id, &[current]).await?;
     for kms in [&mut here, &mut there] {
         assert_eq!(state_of(kms, id).await?, "Enabled");
     }
+    fixture.cluster.passed();
     Ok(())
 }

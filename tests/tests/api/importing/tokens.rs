@@ -1,24 +1,23 @@
 //! The scope and lifetime of import tokens.
 
-use super::{Fixture, OTHER, REGION, state_of};
+use super::{Fixture, OTHER_REGION, REGION, state_of};
 use crate::support::calls::{create, expected_refusal, external, refusal, refused_with};
 use crate::support::imports::{import, import_request, usual_parameters};
 use crate::support::service_model::{ENCRYPT, SYMMETRIC};
-use crate::support::{CALL, SETTLED, describe};
+use crate::support::{SETTLED, create_replica, describe};
 use anyhow::Context;
 use kms_proto::kms::v1::*;
-use kms_tests::ledger::within;
 use kms_tests::wait::until;
 
 const INVALID: &str = "InvalidImportTokenException";
 
-pub(super) async fn altered_and_foreign_tokens_are_invalid(fixture: &mut Fixture) -> anyhow::Result<()> {
-    let (mut kms, mut other_region) = (fixture.kms()?, fixture.other()?);
-    let request = CreateKeyRequest {
-        multi_region: Some(true),
-        ..external(SYMMETRIC, ENCRYPT)
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn altered_and_foreign_tokens_are_invalid() -> anyhow::Result<()> {
+    let Some(mut fixture) = Fixture::start(&[REGION], 1).await? else {
+        return Ok(());
     };
-    let id = create(&mut kms, request).await?.key_id;
+    let mut kms = fixture.kms()?;
+    let id = create(&mut kms, external(SYMMETRIC, ENCRYPT)).await?.key_id;
     let material = fixture.peer.generate(SYMMETRIC).await?.private;
     let right = import_request(&mut kms, &mut fixture.peer, &id, &material).await?;
     let with_token = |import_token: Vec<u8>| ImportKeyMaterialRequest {
@@ -44,27 +43,49 @@ pub(super) async fn altered_and_foreign_tokens_are_invalid(fixture: &mut Fixture
     let response = import(&mut kms, with_token(of_another_key.token)).await;
     assert_eq!(refused_with(response), INVALID, "a token of another key");
 
-    import(&mut kms, right.clone()).await?;
+    import(&mut kms, right).await?;
     assert_eq!(state_of(&mut kms, &id).await?, "Enabled");
-    let replicate = ReplicateKeyRequest {
-        key_id: id.clone(),
-        replica_region: OTHER.to_owned(),
-        ..Default::default()
+    fixture.cluster.passed();
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn token_of_another_region_is_invalid() -> anyhow::Result<()> {
+    let Some(mut fixture) = Fixture::start(&[REGION, OTHER_REGION], 1).await? else {
+        return Ok(());
     };
-    kms.replicate_key(within(replicate, CALL)).await?;
+    let mut kms = fixture.kms()?;
+    let request = CreateKeyRequest {
+        multi_region: Some(true),
+        ..external(SYMMETRIC, ENCRYPT)
+    };
+    let id = create(&mut kms, request).await?.key_id;
+    let material = fixture.peer.generate(SYMMETRIC).await?.private;
+    let right = import_request(&mut kms, &mut fixture.peer, &id, &material).await?;
+    import(&mut kms, right.clone()).await?;
+    create_replica(&fixture.cluster, REGION, OTHER_REGION, &id).await?;
     until("the replica to await its material", SETTLED, || async {
         let state = describe(&mut fixture.other()?, &id).await?.key_state;
         anyhow::ensure!(state == "PendingImport", "it is {state}");
         Ok(())
     })
     .await?;
-    let of_another_region = usual_parameters(&mut other_region, &id).await?;
-    let response = import(&mut kms, with_token(of_another_region.token)).await;
+    let of_another_region = usual_parameters(&mut fixture.other()?, &id).await?;
+    let request = ImportKeyMaterialRequest {
+        import_token: of_another_region.token,
+        ..right
+    };
+    let response = import(&mut kms, request).await;
     assert_eq!(refused_with(response), INVALID, "a token of another region");
+    fixture.cluster.passed();
     Ok(())
 }
 
-pub(super) async fn token_allows_one_import_and_its_retries(fixture: &mut Fixture) -> anyhow::Result<()> {
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn token_allows_one_import_and_its_retries() -> anyhow::Result<()> {
+    let Some(mut fixture) = Fixture::start(&[REGION], 3).await? else {
+        return Ok(());
+    };
     let mut kms = fixture.kms()?;
     let id = create(&mut kms, external(SYMMETRIC, ENCRYPT)).await?.key_id;
     let material = fixture.peer.generate(SYMMETRIC).await?.private;
@@ -89,12 +110,15 @@ pub(super) async fn token_allows_one_import_and_its_retries(fixture: &mut Fixtur
         INVALID,
         "the same material, with another description"
     );
+    fixture.cluster.passed();
     Ok(())
 }
 
-pub(super) async fn parameters_work_on_any_node_and_survive_leader_loss(
-    fixture: &mut Fixture,
-) -> anyhow::Result<()> {
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn parameters_of_one_node_work_on_another() -> anyhow::Result<()> {
+    let Some(mut fixture) = Fixture::start(&[REGION], 3).await? else {
+        return Ok(());
+    };
     let nodes = fixture.cluster.nodes_of(REGION);
     let mut kms = fixture.kms()?;
     for (issuer, used) in [(0, 1), (1, 2), (2, 0)] {
@@ -104,7 +128,17 @@ pub(super) async fn parameters_work_on_any_node_and_survive_leader_loss(
         let request = import_request(&mut issuer, &mut fixture.peer, &id, &material).await?;
         import(&mut fixture.cluster.kms(&nodes[used])?, request).await?;
     }
+    fixture.cluster.passed();
+    Ok(())
+}
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn parameters_survive_the_loss_of_the_leader() -> anyhow::Result<()> {
+    let Some(mut fixture) = Fixture::start(&[REGION], 3).await? else {
+        return Ok(());
+    };
+    let nodes = fixture.cluster.nodes_of(REGION);
+    let mut kms = fixture.kms()?;
     let id = create(&mut kms, external(SYMMETRIC, ENCRYPT)).await?.key_id;
     let material = fixture.peer.generate(SYMMETRIC).await?.private;
     let leader = fixture.cluster.leader(REGION).await?;
@@ -119,6 +153,6 @@ pub(super) async fn parameters_work_on_any_node_and_survive_leader_loss(
     })
     .await?;
     assert_eq!(state_of(&mut survivor, &id).await?, "Enabled");
-    fixture.cluster.start(&leader)?;
-    fixture.cluster.region_ready(REGION).await
+    fixture.cluster.passed();
+    Ok(())
 }

@@ -1,15 +1,16 @@
 //! Wrapping algorithms and wrapping keys for imported material.
 
-use super::{Fixture, state_of};
+use super::{Fixture, REGION, state_of};
 use crate::support::calls::{
     create, decrypt_with, encrypt_with, expected_refusal, external, key_of, refusal, refused_with,
 };
-use crate::support::describe;
 use crate::support::imports::{
     NEVER_EXPIRES, USUAL_ALGORITHM, USUAL_WRAPPING_KEY, WRAPPING_ALGORITHMS, delete_material, get_parameters,
     import, import_material, usual_parameters,
 };
 use crate::support::service_model::{AGREE, ENCRYPT, MAC, RSA, SIGN, SYMMETRIC};
+use crate::support::{any_kms, describe};
+use kms_tests::test_cluster::TestCluster;
 
 /// Returns the DER length of the SubjectPublicKeyInfo of an RSA key with e = 65537.
 fn public_key_bytes(wrapping_key: &str) -> usize {
@@ -22,9 +23,11 @@ fn public_key_bytes(wrapping_key: &str) -> usize {
 
 /// Reimports the same bytes with each option. An unchanged material id proves that they were unwrapped
 /// intact.
-pub(super) async fn symmetric_material_imports_with_every_wrapping_option(
-    fixture: &mut Fixture,
-) -> anyhow::Result<()> {
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn symmetric_material_imports_with_every_wrapping_option() -> anyhow::Result<()> {
+    let Some(mut fixture) = Fixture::start(&[REGION], 1).await? else {
+        return Ok(());
+    };
     let mut kms = fixture.kms()?;
     let id = create(&mut kms, external(SYMMETRIC, ENCRYPT)).await?.key_id;
     let material = fixture.peer.generate(SYMMETRIC).await?.private;
@@ -46,12 +49,15 @@ pub(super) async fn symmetric_material_imports_with_every_wrapping_option(
             );
         }
     }
+    fixture.cluster.passed();
     Ok(())
 }
 
-pub(super) async fn other_specs_import_with_a_compatible_algorithm(
-    fixture: &mut Fixture,
-) -> anyhow::Result<()> {
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn other_specs_import_with_a_compatible_algorithm() -> anyhow::Result<()> {
+    let Some(mut fixture) = Fixture::start(&[REGION], 1).await? else {
+        return Ok(());
+    };
     let mut kms = fixture.kms()?;
     let cases = [
         ("RSA_2048", SIGN, "RSA_AES_KEY_WRAP_SHA_1", "RSA_2048"),
@@ -86,11 +92,14 @@ pub(super) async fn other_specs_import_with_a_compatible_algorithm(
             "{spec}"
         );
     }
+    fixture.cluster.passed();
     Ok(())
 }
 
-pub(super) async fn incompatible_algorithms_are_refused(fixture: &mut Fixture) -> anyhow::Result<()> {
-    let mut kms = fixture.kms()?;
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn incompatible_algorithms_are_refused() -> anyhow::Result<()> {
+    let cluster = TestCluster::start("importing", &[REGION], 1).await?;
+    let mut kms = any_kms(&cluster, REGION)?;
     let unsupported = "UnsupportedOperationException";
     let too_long = RSA
         .iter()
@@ -137,12 +146,15 @@ pub(super) async fn incompatible_algorithms_are_refused(fixture: &mut Fixture) -
         generated_key.arn
     );
     assert_eq!(refusal(response), expected_refusal(unsupported, text));
+    cluster.passed();
     Ok(())
 }
 
-pub(super) async fn bad_wrapping_gives_invalid_ciphertext_without_details(
-    fixture: &mut Fixture,
-) -> anyhow::Result<()> {
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn bad_wrapping_gives_invalid_ciphertext_without_details() -> anyhow::Result<()> {
+    let Some(mut fixture) = Fixture::start(&[REGION], 1).await? else {
+        return Ok(());
+    };
     let mut kms = fixture.kms()?;
     let id = create(&mut kms, external(SYMMETRIC, ENCRYPT)).await?.key_id;
     let material = fixture.peer.generate(SYMMETRIC).await?.private;
@@ -191,5 +203,6 @@ pub(super) async fn bad_wrapping_gives_invalid_ciphertext_without_details(
         "Enabled",
         "the token is still valid"
     );
+    fixture.cluster.passed();
     Ok(())
 }

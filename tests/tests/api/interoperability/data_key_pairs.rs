@@ -1,7 +1,7 @@
 //! The reference can load the private key of every data key pair spec, and use it with the returned public
 //! key.
 
-use super::{Accepted, ClusterKey, Sides};
+use super::{Accepted, ClusterKey, Sides, compare};
 use crate::support::CALL;
 use crate::support::calls::{create, decrypt_with, derive, key_of, retry_slow_rsa};
 use crate::support::service_model::{
@@ -17,9 +17,14 @@ struct Pair {
     public: Vec<u8>,
 }
 
-pub(super) async fn work_there(sides: &mut Sides) -> anyhow::Result<Accepted> {
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn reference_can_use_every_data_key_pair() -> anyhow::Result<()> {
+    compare("data key pairs", work_there).await
+}
+
+async fn work_there(sides: &mut Sides) -> anyhow::Result<Accepted> {
     let mut accepted = Accepted::default();
-    let under = create(sides.here(), key_of(SYMMETRIC, ENCRYPT)).await?.key_id;
+    let under = create(&mut sides.here, key_of(SYMMETRIC, ENCRYPT)).await?.key_id;
     for spec in DATA_KEY_PAIRS {
         let mut pairs = vec![with_plaintext(sides, &under, spec).await?];
         // Skip the larger RSA sizes, which are slow to generate and use the same code.
@@ -45,12 +50,12 @@ async fn with_plaintext(sides: &mut Sides, under: &str, spec: &str) -> anyhow::R
         key_pair_spec: spec.to_owned(),
         ..Default::default()
     };
-    let kms = sides.here();
+    let kms = &mut sides.here;
     let generated = retry_slow_rsa(async || kms.generate_data_key_pair(within(request.clone(), CALL)).await);
     let generated = generated.await?.into_inner();
     assert_eq!(generated.key_pair_spec, *spec);
     let decrypted = decrypt_with(
-        sides.here(),
+        &mut sides.here,
         under,
         SYMMETRIC,
         &generated.private_key_ciphertext_blob,
@@ -73,14 +78,14 @@ async fn without_plaintext(sides: &mut Sides, under: &str, spec: &str) -> anyhow
         key_pair_spec: spec.to_owned(),
         ..Default::default()
     };
-    let kms = sides.here();
+    let kms = &mut sides.here;
     let generated = retry_slow_rsa(async || {
         kms.generate_data_key_pair_without_plaintext(within(request.clone(), CALL))
             .await
     });
     let generated = generated.await?.into_inner();
     let decrypted = decrypt_with(
-        sides.here(),
+        &mut sides.here,
         under,
         SYMMETRIC,
         &generated.private_key_ciphertext_blob,
@@ -111,7 +116,7 @@ async fn works_there(sides: &mut Sides, spec: &str, pair: &Pair) -> anyhow::Resu
         anyhow::ensure!(decrypted == MESSAGE, "{algorithm}");
     } else if NIST_CURVES.contains(&spec) {
         let ClusterKey { id, public, .. } = sides.create_here(spec, AGREE).await?;
-        let here = derive(sides.here(), &id, &pair.public).await?;
+        let here = derive(&mut sides.here, &id, &pair.public).await?;
         anyhow::ensure!(here == sides.there.agree(&pair.private, &public).await?, "ECDH");
     } else if spec.starts_with("ML_KEM") {
         let generated = sides.there.encapsulate(&pair.public).await?;

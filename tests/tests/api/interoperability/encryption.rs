@@ -1,13 +1,18 @@
 //! RSA ciphertexts.
 
-use super::{Accepted, ClusterKey, Sides};
+use super::{Accepted, ClusterKey, Sides, compare};
 use crate::support::calls::{decrypt_with, encrypt_with, expected_refusal, random_bytes, refusal};
 use crate::support::service_model::{ENCRYPT, ENCRYPTION, RSA, SYMMETRIC};
 
 /// The longest plaintext that fits every RSA key size and algorithm.
 const PLAINTEXT_BYTES: usize = 190;
 
-pub(super) async fn is_accepted(sides: &mut Sides) -> anyhow::Result<Accepted> {
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn each_side_decrypts_the_rsa_ciphertexts_of_the_other() -> anyhow::Result<()> {
+    compare("RSA ciphertexts", is_accepted).await
+}
+
+async fn is_accepted(sides: &mut Sides) -> anyhow::Result<Accepted> {
     let mut accepted = Accepted::default();
     for spec in RSA {
         let generated = sides.create_here(spec, ENCRYPT).await?;
@@ -31,14 +36,14 @@ async fn cluster_decrypts_reference_ciphertext(
 ) -> anyhow::Result<()> {
     let plaintext = random_bytes(PLAINTEXT_BYTES);
     let mut ciphertext = sides.there.encrypt(&key.public, algorithm, &plaintext).await?;
-    let decrypted = decrypt_with(sides.here(), &key.id, algorithm, &ciphertext).await?;
+    let decrypted = decrypt_with(&mut sides.here, &key.id, algorithm, &ciphertext).await?;
     assert_eq!(decrypted.plaintext, plaintext, "{algorithm}");
     assert_eq!(
         decrypted.key_material_id, None,
         "only symmetric keys have a material id"
     );
     ciphertext[100] ^= 1;
-    let response = decrypt_with(sides.here(), &key.id, algorithm, &ciphertext).await;
+    let response = decrypt_with(&mut sides.here, &key.id, algorithm, &ciphertext).await;
     assert_eq!(
         refusal(response),
         expected_refusal("InvalidCiphertextException", ""),
@@ -53,7 +58,7 @@ async fn reference_decrypts_cluster_ciphertext(
     algorithm: &str,
 ) -> anyhow::Result<()> {
     let plaintext = random_bytes(PLAINTEXT_BYTES);
-    let ciphertext = encrypt_with(sides.here(), &key.id, algorithm, &plaintext).await?;
+    let ciphertext = encrypt_with(&mut sides.here, &key.id, algorithm, &plaintext).await?;
     let private = key
         .imported
         .as_ref()

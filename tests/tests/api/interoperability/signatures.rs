@@ -1,6 +1,6 @@
 //! Signatures: all algorithms of all specs, over every type of message.
 
-use super::{Accepted, ClusterKey, Sides};
+use super::{Accepted, ClusterKey, Sides, compare};
 use crate::support::calls::{Presented, expected_refusal, random_bytes, refusal, sign, verify};
 use crate::support::service_model::{SIGN, SPECS, SigningAlgorithm, can_be_imported, signing_algorithms};
 use anyhow::Context;
@@ -12,7 +12,12 @@ const MESSAGE_BYTES: usize = 1_000;
 /// A PSS salt length that RFC 8017 allows but KMS rejects. KMS requires the digest length.
 const OTHER_SALT_BYTES: u32 = 20;
 
-pub(super) async fn are_accepted(sides: &mut Sides) -> anyhow::Result<Accepted> {
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn each_side_accepts_the_signatures_of_the_other() -> anyhow::Result<()> {
+    compare("signatures", are_accepted).await
+}
+
+async fn are_accepted(sides: &mut Sides) -> anyhow::Result<Accepted> {
     let mut accepted = Accepted::default();
     for (spec, usages) in SPECS {
         if !usages.contains(&SIGN) {
@@ -88,7 +93,7 @@ async fn check_cluster_signature(
     presented: &Presented,
 ) -> anyhow::Result<()> {
     let name = algorithm.name;
-    let signature = sign(sides.here(), &key.id, name, presented).await?;
+    let signature = sign(&mut sides.here, &key.id, name, presented).await?;
     let there = &mut sides.there;
     anyhow::ensure!(
         there
@@ -115,7 +120,7 @@ async fn check_reference_signature(
     let name = algorithm.name;
     let private = &key.imported.as_ref().context("an imported key")?.private;
     let mut signature = sides.there.sign(private, name, message).await?;
-    let response = verify(sides.here(), &key.id, name, presented, &signature).await?;
+    let response = verify(&mut sides.here, &key.id, name, presented, &signature).await?;
     assert!(
         response.signature_valid,
         "a successful response must report a valid signature"
@@ -125,7 +130,7 @@ async fn check_reference_signature(
             .there
             .sign_with_salt(private, name, message, OTHER_SALT_BYTES)
             .await?;
-        let response = verify(sides.here(), &key.id, name, presented, &salted).await;
+        let response = verify(&mut sides.here, &key.id, name, presented, &salted).await;
         assert_eq!(
             refusal(response),
             expected_refusal("KMSInvalidSignatureException", ""),
@@ -134,7 +139,7 @@ async fn check_reference_signature(
     }
     let last = signature.last_mut().context("a signature has bytes")?;
     *last ^= 1;
-    let response = verify(sides.here(), &key.id, name, presented, &signature).await;
+    let response = verify(&mut sides.here, &key.id, name, presented, &signature).await;
     assert_eq!(
         refusal(response),
         expected_refusal("KMSInvalidSignatureException", "")

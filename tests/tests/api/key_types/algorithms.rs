@@ -1,7 +1,7 @@
 //! The algorithms and message types that each key spec supports.
 
-use super::Keys;
 use super::attempts::{MESSAGE, presented};
+use super::{Keys, quick_specs};
 use crate::support::CALL;
 use crate::support::calls::{
     Presented, Refusal, decrypt_with, encrypt_with, expected_refusal, mac, refusal, sign, verify, verify_mac,
@@ -19,9 +19,15 @@ fn incompatible(algorithm: &str, spec: &str) -> Refusal {
     expected_refusal("InvalidKeyUsageException", text)
 }
 
-pub(super) async fn every_pair_of_spec_and_signing_algorithm_signs_or_is_refused(
-    keys: &Keys,
-) -> anyhow::Result<()> {
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn every_pair_of_spec_and_signing_algorithm_signs_or_is_refused() -> anyhow::Result<()> {
+    let keys = Keys::of(&quick_specs()).await?;
+    check_signing_algorithms(&keys).await?;
+    keys.cluster.passed();
+    Ok(())
+}
+
+pub(super) async fn check_signing_algorithms(keys: &Keys) -> anyhow::Result<()> {
     let mut kms = keys.kms()?;
     for subject in keys.with_usage(SIGN) {
         let (spec, id) = (subject.spec(), subject.id());
@@ -42,10 +48,16 @@ pub(super) async fn every_pair_of_spec_and_signing_algorithm_signs_or_is_refused
     Ok(())
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn every_pair_of_spec_and_other_algorithm_works_or_is_refused() -> anyhow::Result<()> {
+    let keys = Keys::of(&quick_specs()).await?;
+    check_other_algorithms(&keys).await?;
+    keys.cluster.passed();
+    Ok(())
+}
+
 /// Key agreement and encapsulation are omitted: each has one algorithm, which all keys of that usage support.
-pub(super) async fn every_pair_of_spec_and_other_algorithm_works_or_is_refused(
-    keys: &Keys,
-) -> anyhow::Result<()> {
+pub(super) async fn check_other_algorithms(keys: &Keys) -> anyhow::Result<()> {
     let mut kms = keys.kms()?;
     for subject in keys.with_usage(ENCRYPT) {
         let (spec, id) = (subject.spec(), subject.id());
@@ -111,14 +123,21 @@ async fn re_encrypt_to(
     Ok(kms.re_encrypt(within(request, CALL)).await.map(drop))
 }
 
-pub(super) async fn every_pair_of_algorithm_and_message_type_signs_or_is_refused(
-    keys: &Keys,
-) -> anyhow::Result<()> {
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn every_pair_of_algorithm_and_message_type_signs_or_is_refused() -> anyhow::Result<()> {
+    let keys = Keys::of(&quick_specs()).await?;
+    check_message_types(&keys).await?;
+    keys.cluster.passed();
+    Ok(())
+}
+
+pub(super) async fn check_message_types(keys: &Keys) -> anyhow::Result<()> {
     let mut kms = keys.kms()?;
     for algorithm in SIGNING {
         let name = algorithm.name;
-        for spec in algorithm.specs {
-            let subject = keys.with_spec(spec, SIGN)?;
+        let subjects = keys.with_usage(SIGN);
+        for subject in subjects.filter(|subject| algorithm.specs.contains(&subject.spec())) {
+            let spec = subject.spec();
             for message_type in MESSAGE_TYPES {
                 // 64 bytes are valid both as an EXTERNAL_MU representative and as a RAW message.
                 let length = algorithm

@@ -1,6 +1,6 @@
 //! The specs, usages and origins that CreateKey accepts.
 
-use super::Keys;
+use super::{Keys, quick_specs};
 use crate::support::CALL;
 use crate::support::calls::{expected_refusal, external, key_of, refusal, refused_with};
 use crate::support::service_model::{
@@ -23,16 +23,15 @@ async fn try_to_create(
     kms.create_key(within(request, CALL)).await
 }
 
-/// [`Keys`] has already created the valid combinations.
-pub(super) async fn every_spec_and_usage_is_created_or_refused(keys: &Keys) -> anyhow::Result<()> {
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn usage_that_does_not_suit_the_spec_is_refused() -> anyhow::Result<()> {
+    let keys = Keys::of(&[]).await?;
     let mut kms = keys.kms()?;
-    let (mut created, mut refused) = (0, 0);
+    let (mut valid, mut refused) = (0, 0);
     for (spec, usages) in SPECS {
         for usage in USAGES {
             if usages.contains(usage) {
-                let subject = keys.with_spec(spec, usage)?;
-                assert_eq!(subject.key.key_state, "Enabled", "{spec} for {usage}");
-                created += 1;
+                valid += 1;
                 continue;
             }
             let response = try_to_create(&mut kms, key_of(spec, usage)).await;
@@ -51,15 +50,25 @@ pub(super) async fn every_spec_and_usage_is_created_or_refused(keys: &Keys) -> a
             assert_eq!(refusal(response), expected_refusal(VALIDATION, text));
         }
     }
-    assert_eq!((created, refused), (25, 70), "19 specs and 5 usages");
+    assert_eq!((valid, refused), (25, 70), "19 specs and 5 usages");
+    keys.cluster.passed();
     Ok(())
 }
 
-pub(super) fn metadata_lists_the_supported_algorithms(keys: &Keys) -> anyhow::Result<()> {
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn new_keys_are_enabled_and_list_their_algorithms() -> anyhow::Result<()> {
+    let keys = Keys::of(&quick_specs()).await?;
+    check_metadata(&keys);
+    keys.cluster.passed();
+    Ok(())
+}
+
+pub(super) fn check_metadata(keys: &Keys) {
     for subject in &keys.subjects {
         let key = &subject.key;
         let (spec, usage) = (key.key_spec.as_str(), key.key_usage.as_str());
         let what = format!("{spec} for {usage}");
+        assert_eq!(key.key_state, "Enabled", "{what}");
         let signing: BTreeSet<&str> = signing_algorithms(spec).map(|algorithm| algorithm.name).collect();
         let signing = if usage == SIGN { signing } else { BTreeSet::new() };
         assert_eq!(as_set(&key.signing_algorithms), signing, "{what}");
@@ -84,7 +93,6 @@ pub(super) fn metadata_lists_the_supported_algorithms(keys: &Keys) -> anyhow::Re
         assert_eq!(key.origin, "AWS_KMS", "{what}");
         assert_eq!(key.current_key_material_id.is_some(), spec == SYMMETRIC, "{what}");
     }
-    Ok(())
 }
 
 fn as_set(names: &[String]) -> BTreeSet<&str> {
@@ -98,7 +106,9 @@ fn of(algorithms: &'static [Algorithm], spec: &str) -> BTreeSet<&'static str> {
     of_spec.map(|algorithm| algorithm.name).collect()
 }
 
-pub(super) async fn unsupported_origins_and_specs_are_refused(keys: &Keys) -> anyhow::Result<()> {
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn unsupported_origins_and_specs_are_refused() -> anyhow::Result<()> {
+    let keys = Keys::of(&[]).await?;
     let mut kms = keys.kms()?;
     for (spec, usages) in SPECS {
         let response = try_to_create(&mut kms, external(spec, usages[0])).await;
@@ -128,11 +138,14 @@ pub(super) async fn unsupported_origins_and_specs_are_refused(keys: &Keys) -> an
             )
         );
     }
-    sm2_is_refused(keys).await
+    keys.cluster.passed();
+    Ok(())
 }
 
 /// AWS supports SM2 only in its China Regions.
-async fn sm2_is_refused(keys: &Keys) -> anyhow::Result<()> {
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn sm2_is_refused() -> anyhow::Result<()> {
+    let keys = Keys::of(&["ECC_NIST_P256"]).await?;
     let mut kms = keys.kms()?;
     for usage in USAGES {
         let response = try_to_create(&mut kms, key_of("SM2", usage)).await;
@@ -164,5 +177,6 @@ async fn sm2_is_refused(keys: &Keys) -> anyhow::Result<()> {
         ..Default::default()
     };
     assert_eq!(refused_with(kms.encrypt(within(encrypt, CALL)).await), VALIDATION);
+    keys.cluster.passed();
     Ok(())
 }

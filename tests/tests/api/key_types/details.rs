@@ -1,14 +1,14 @@
 //! Details of errors and responses that clients rely on.
 
-use super::Keys;
 use super::attempts::{MESSAGE, presented};
+use super::{Keys, quick_specs};
 use crate::support::calls::{
     Presented, Refusal, create, decapsulate, decrypt_with, derive, encrypt_with, expected_refusal, key_of,
     public_key, refusal, sign, verify, verify_mac,
 };
 use crate::support::imports::rotate_now;
 use crate::support::service_model::{
-    AGREE, ENCAPSULATE, ENCRYPT, MAC, RSA, SIGN, SIGNING, SYMMETRIC, signing_algorithms,
+    AGREE, ENCAPSULATE, ENCRYPT, MAC, SIGN, SIGNING, SYMMETRIC, signing_algorithms,
 };
 use crate::support::{CALL, describe};
 use kms_proto::kms::v1::*;
@@ -25,11 +25,23 @@ fn altered(bytes: &[u8]) -> Vec<u8> {
     altered
 }
 
+fn invalid_signature() -> Refusal {
+    expected_refusal("KMSInvalidSignatureException", "")
+}
+
 fn invalid_ciphertext() -> Refusal {
     expected_refusal("InvalidCiphertextException", "")
 }
 
-pub(super) async fn failures_of_cryptography_carry_no_message(keys: &Keys) -> anyhow::Result<()> {
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn failures_of_cryptography_carry_no_message() -> anyhow::Result<()> {
+    let keys = Keys::of(&quick_specs()).await?;
+    check_failures_of_cryptography(&keys).await?;
+    keys.cluster.passed();
+    Ok(())
+}
+
+pub(super) async fn check_failures_of_cryptography(keys: &Keys) -> anyhow::Result<()> {
     let mut kms = keys.kms()?;
     for subject in keys.with_usage(ENCRYPT) {
         let (id, algorithm) = (subject.id(), subject.encryption_algorithm());
@@ -85,7 +97,9 @@ pub(super) async fn failures_of_cryptography_carry_no_message(keys: &Keys) -> an
     Ok(())
 }
 
-pub(super) async fn decrypt_with_wrong_key_gives_incorrect_key(keys: &Keys) -> anyhow::Result<()> {
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn decrypt_with_wrong_key_gives_incorrect_key() -> anyhow::Result<()> {
+    let keys = Keys::of(&["RSA_2048"]).await?;
     let mut kms = keys.kms()?;
     let right = keys.with_spec(SYMMETRIC, ENCRYPT)?;
     let wrong = create(&mut kms, key_of(SYMMETRIC, ENCRYPT)).await?.key_id;
@@ -119,12 +133,20 @@ pub(super) async fn decrypt_with_wrong_key_gives_incorrect_key(keys: &Keys) -> a
         refusal(kms.decrypt(within(request, CALL)).await),
         expected_refusal(VALIDATION, text)
     );
+    keys.cluster.passed();
     Ok(())
 }
 
-pub(super) async fn verify_succeeds_or_returns_an_error(keys: &Keys) -> anyhow::Result<()> {
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn verify_succeeds_or_returns_an_error() -> anyhow::Result<()> {
+    let keys = Keys::of(&quick_specs()).await?;
+    check_verification(&keys).await?;
+    keys.cluster.passed();
+    Ok(())
+}
+
+pub(super) async fn check_verification(keys: &Keys) -> anyhow::Result<()> {
     let mut kms = keys.kms()?;
-    let invalid = || expected_refusal("KMSInvalidSignatureException", "");
     for subject in keys.with_usage(SIGN) {
         let (spec, id) = (subject.spec(), subject.id());
         for algorithm in signing_algorithms(spec) {
@@ -139,31 +161,44 @@ pub(super) async fn verify_succeeds_or_returns_an_error(keys: &Keys) -> anyhow::
                 vec![0; signature.len()],
             ] {
                 let response = verify(&mut kms, id, name, &message, &wrong).await;
-                assert_eq!(refusal(response), invalid(), "{spec}, {name}");
+                assert_eq!(refusal(response), invalid_signature(), "{spec}, {name}");
             }
             let another = Presented {
                 bytes: altered(&message.bytes),
                 ..message
             };
             let response = verify(&mut kms, id, name, &another, &signature).await;
-            assert_eq!(refusal(response), invalid(), "{spec}, {name}: another message");
+            assert_eq!(
+                refusal(response),
+                invalid_signature(),
+                "{spec}, {name}: another message"
+            );
         }
     }
-    // Verification also fails with another key of the same spec, and with another algorithm of the same key.
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn verify_fails_with_another_key_or_algorithm() -> anyhow::Result<()> {
+    let keys = Keys::of(&["RSA_2048"]).await?;
+    let mut kms = keys.kms()?;
     let rsa = keys.with_spec("RSA_2048", SIGN)?;
     let other = create(&mut kms, key_of("RSA_2048", SIGN)).await?.key_id;
     let message = presented("RSASSA_PSS_SHA_256");
     let signature = sign(&mut kms, rsa.id(), "RSASSA_PSS_SHA_256", &message).await?;
     let response = verify(&mut kms, &other, "RSASSA_PSS_SHA_256", &message, &signature).await;
-    assert_eq!(refusal(response), invalid());
+    assert_eq!(refusal(response), invalid_signature());
     for name in ["RSASSA_PSS_SHA_384", "RSASSA_PKCS1_V1_5_SHA_256"] {
         let response = verify(&mut kms, rsa.id(), name, &message, &signature).await;
-        assert_eq!(refusal(response), invalid(), "{name}");
+        assert_eq!(refusal(response), invalid_signature(), "{name}");
     }
+    keys.cluster.passed();
     Ok(())
 }
 
-pub(super) async fn wrong_digest_length_error_names_the_algorithm(keys: &Keys) -> anyhow::Result<()> {
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn wrong_digest_length_error_names_the_algorithm() -> anyhow::Result<()> {
+    let keys = Keys::of(&quick_specs()).await?;
     let mut kms = keys.kms()?;
     for algorithm in SIGNING {
         let subject = keys.with_spec(algorithm.specs[0], SIGN)?;
@@ -192,10 +227,13 @@ pub(super) async fn wrong_digest_length_error_names_the_algorithm(keys: &Keys) -
             assert_eq!(refusal(verified), refused(), "Verify, {length} bytes");
         }
     }
+    keys.cluster.passed();
     Ok(())
 }
 
-pub(super) async fn decrypt_returns_the_material_id(keys: &Keys) -> anyhow::Result<()> {
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn decrypt_returns_the_material_id() -> anyhow::Result<()> {
+    let keys = Keys::of(&["RSA_2048"]).await?;
     let mut kms = keys.kms()?;
     let id = create(&mut kms, key_of(SYMMETRIC, ENCRYPT)).await?.key_id;
     let first = describe(&mut kms, &id).await?.current_key_material_id;
@@ -226,14 +264,27 @@ pub(super) async fn decrypt_returns_the_material_id(keys: &Keys) -> anyhow::Resu
     let rsa = keys.with_spec("RSA_2048", ENCRYPT)?;
     let decrypted = decrypt_with(&mut kms, rsa.id(), rsa.encryption_algorithm(), &rsa.ciphertext).await?;
     assert_eq!(decrypted.key_material_id, None, "an RSA key has no material id");
+    keys.cluster.passed();
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn long_oaep_plaintext_error_names_the_limit() -> anyhow::Result<()> {
+    let keys = Keys::of(&["RSA_2048"]).await?;
+    check_oaep_limits(&keys).await?;
+    keys.cluster.passed();
     Ok(())
 }
 
 /// RFC 8017, section 7.1.1: the limit is the modulus length minus two digests and two bytes.
-pub(super) async fn long_oaep_plaintext_error_names_the_limit(keys: &Keys) -> anyhow::Result<()> {
+pub(super) async fn check_oaep_limits(keys: &Keys) -> anyhow::Result<()> {
     let mut kms = keys.kms()?;
-    for (spec, modulus_bytes) in RSA.iter().zip([256, 384, 512]) {
-        let id = keys.with_spec(spec, ENCRYPT)?.id();
+    for subject in keys.with_usage(ENCRYPT) {
+        let (spec, id) = (subject.spec(), subject.id());
+        let Some(modulus_bits) = spec.strip_prefix("RSA_") else {
+            continue;
+        };
+        let modulus_bytes = modulus_bits.parse::<usize>()? / 8;
         for (algorithm, digest_bytes) in [("RSAES_OAEP_SHA_1", 20), ("RSAES_OAEP_SHA_256", 32)] {
             let limit = modulus_bytes - 2 * digest_bytes - 2;
             encrypt_with(&mut kms, id, algorithm, &vec![7; limit]).await?;
@@ -278,7 +329,9 @@ pub(super) async fn long_oaep_plaintext_error_names_the_limit(keys: &Keys) -> an
     Ok(())
 }
 
-pub(super) async fn number_of_bytes_and_key_spec_exclude_each_other(keys: &Keys) -> anyhow::Result<()> {
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn number_of_bytes_and_key_spec_exclude_each_other() -> anyhow::Result<()> {
+    let keys = Keys::of(&[]).await?;
     let mut kms = keys.kms()?;
     let id = keys.with_spec(SYMMETRIC, ENCRYPT)?.id();
     let either = || expected_refusal(VALIDATION, "Please specify either number of bytes or key spec.");
@@ -304,10 +357,13 @@ pub(super) async fn number_of_bytes_and_key_spec_exclude_each_other(keys: &Keys)
             .await;
         assert_eq!(refusal(response), either());
     }
+    keys.cluster.passed();
     Ok(())
 }
 
-pub(super) async fn invalid_public_key_gives_a_validation_error(keys: &Keys) -> anyhow::Result<()> {
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn invalid_public_key_gives_a_validation_error() -> anyhow::Result<()> {
+    let keys = Keys::of(&["ECC_NIST_P256", "ECC_NIST_P384", "ECC_SECG_P256K1"]).await?;
     let mut kms = keys.kms()?;
     let p256 = keys.with_spec("ECC_NIST_P256", AGREE)?;
     let own = public_key(&mut kms, p256.id()).await?;
@@ -328,5 +384,6 @@ pub(super) async fn invalid_public_key_gives_a_validation_error(keys: &Keys) -> 
             "{what}: {shown}"
         );
     }
+    keys.cluster.passed();
     Ok(())
 }

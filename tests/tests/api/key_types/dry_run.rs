@@ -1,7 +1,7 @@
 //! Dry runs.
 
-use super::Keys;
 use super::attempts::{Attempt, Subject, attempt};
+use super::{Keys, quick_specs};
 use crate::support::calls::{expected_refusal, refusal};
 use crate::support::service_model::{ENCRYPT, SYMMETRIC};
 use kms_proto::kms::v1::KeyMetadata;
@@ -25,7 +25,15 @@ const OPERATIONS: [&str; 14] = [
     "VerifyMac",
 ];
 
-pub(super) async fn dry_run_validates_every_operation_without_effect(keys: &Keys) -> anyhow::Result<()> {
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn dry_run_validates_every_operation_without_effect() -> anyhow::Result<()> {
+    let keys = Keys::of(&quick_specs()).await?;
+    check_dry_runs(&keys).await?;
+    keys.cluster.passed();
+    Ok(())
+}
+
+pub(super) async fn check_dry_runs(keys: &Keys) -> anyhow::Result<()> {
     let mut kms = keys.kms()?;
     let helper = keys.with_spec(SYMMETRIC, ENCRYPT)?;
     let text = "The request would have succeeded, but the DryRun option is set.";
@@ -68,11 +76,19 @@ pub(super) async fn dry_run_validates_every_operation_without_effect(keys: &Keys
         tried.insert(operation.operation());
     }
     assert_eq!(tried, BTreeSet::from(OPERATIONS));
-    dry_run_fails_like_the_real_call(keys).await
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn dry_run_fails_like_the_real_call() -> anyhow::Result<()> {
+    let keys = Keys::of(&quick_specs()).await?;
+    check_failing_dry_runs(&keys).await?;
+    keys.cluster.passed();
+    Ok(())
 }
 
 /// A dry run fails if verification or decryption would fail.
-async fn dry_run_fails_like_the_real_call(keys: &Keys) -> anyhow::Result<()> {
+pub(super) async fn check_failing_dry_runs(keys: &Keys) -> anyhow::Result<()> {
     let mut kms = keys.kms()?;
     let helper = keys.with_spec(SYMMETRIC, ENCRYPT)?;
     let cases = [

@@ -1,21 +1,20 @@
 //! GetKeyLastUsage.
 
-use super::attempts::{Attempt, Subject, attempt};
+use super::attempts::{Attempt, REPRESENTATIVES, Subject, attempt};
 use super::{Keys, REGION};
-use crate::support::CALL;
 use crate::support::calls::{create, key_of, public_key};
 use crate::support::service_model::{AGREE, ENCRYPT, SYMMETRIC};
+use crate::support::{CALL, SETTLED, any_kms, create_key, with_id};
 use anyhow::Context;
 use kms_proto::kms::v1::*;
 use kms_tests::client::Kms;
 use kms_tests::ledger::within;
+use kms_tests::test_cluster::TestCluster;
 use kms_tests::wait::until;
 use prost_types::Timestamp;
-use std::time::{Duration, SystemTime};
+use std::time::SystemTime;
 
 const REQUEST_ID: &str = "the-last-use";
-/// Nodes flush their recorded uses every 30 s.
-const KNOWN_WITHIN: Duration = Duration::from_secs(60);
 
 async fn last_usage(kms: &mut Kms, key_id: &str) -> anyhow::Result<GetKeyLastUsageResponse> {
     let request = GetKeyLastUsageRequest {
@@ -29,8 +28,19 @@ async fn last_operation(kms: &mut Kms, key_id: &str) -> anyhow::Result<Option<St
     Ok(usage.context("KeyLastUsage is missing")?.operation)
 }
 
-/// Uses a new key on one node, checks that this node reports the use immediately, and returns the key's id.
-pub(super) async fn serving_node_reports_a_use_immediately(keys: &Keys) -> anyhow::Result<String> {
+async fn encrypt_with_request_id(kms: &mut Kms, key_id: &str) -> anyhow::Result<()> {
+    let request = EncryptRequest {
+        key_id: key_id.to_owned(),
+        plaintext: vec![7],
+        ..Default::default()
+    };
+    kms.encrypt(with_id(within(request, CALL), REQUEST_ID)).await?;
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn serving_node_reports_a_use_immediately() -> anyhow::Result<()> {
+    let keys = Keys::of(&[]).await?;
     let mut kms = keys.kms()?;
     let key = create(&mut kms, key_of(SYMMETRIC, ENCRYPT)).await?;
     let unused = last_usage(&mut kms, &key.key_id).await?;
@@ -44,16 +54,7 @@ pub(super) async fn serving_node_reports_a_use_immediately(keys: &Keys) -> anyho
     assert_eq!(unused.tracking_start_date, key.creation_date);
 
     let before = Timestamp::from(SystemTime::now()).seconds;
-    let encrypt = EncryptRequest {
-        key_id: key.key_id.clone(),
-        plaintext: vec![7],
-        ..Default::default()
-    };
-    let mut request = within(encrypt, CALL);
-    request
-        .metadata_mut()
-        .insert("amz-sdk-invocation-id", REQUEST_ID.parse()?);
-    kms.encrypt(request).await?;
+    encrypt_with_request_id(&mut kms, &key.key_id).await?;
     let used = last_usage(&mut kms, &key.key_id)
         .await?
         .key_last_usage
@@ -67,12 +68,14 @@ pub(super) async fn serving_node_reports_a_use_immediately(keys: &Keys) -> anyho
         (before..=now).contains(&at),
         "{at} is not within {before} and {now}"
     );
-    Ok(key.key_id)
+    keys.cluster.passed();
+    Ok(())
 }
 
-pub(super) async fn every_tracked_operation_is_recorded(keys: &Keys) -> anyhow::Result<()> {
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn every_tracked_operation_is_recorded() -> anyhow::Result<()> {
+    let keys = Keys::of(&REPRESENTATIVES.map(|(spec, _)| spec)).await?;
     let mut kms = keys.kms()?;
-    let helper = keys.with_spec(SYMMETRIC, ENCRYPT)?;
     let destination = create(&mut kms, key_of(SYMMETRIC, ENCRYPT)).await?;
     let destination = Subject::of(&mut kms, destination).await?;
     for operation in Attempt::ALL {
@@ -91,11 +94,16 @@ pub(super) async fn every_tracked_operation_is_recorded(keys: &Keys) -> anyhow::
             assert_eq!(other.as_deref(), Some(name), "the other key");
         }
     }
-    other_calls_are_not_recorded(&mut kms, keys, helper).await
+    keys.cluster.passed();
+    Ok(())
 }
 
 /// Refused calls, dry runs and non-cryptographic operations do not count as uses.
-async fn other_calls_are_not_recorded(kms: &mut Kms, keys: &Keys, symmetric: &Subject) -> anyhow::Result<()> {
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn other_calls_are_not_recorded() -> anyhow::Result<()> {
+    let keys = Keys::of(&["ECC_NIST_P256"]).await?;
+    let kms = &mut keys.kms()?;
+    let symmetric = keys.with_spec(SYMMETRIC, ENCRYPT)?;
     attempt(kms, Attempt::Encrypt, symmetric, symmetric, None).await?;
     let wrong = Subject::unused(symmetric.key.clone());
     for (operation, subject, dry_run) in [
@@ -112,29 +120,29 @@ async fn other_calls_are_not_recorded(kms: &mut Kms, keys: &Keys, symmetric: &Su
     let before = last_operation(kms, agreeing.id()).await?;
     public_key(kms, agreeing.id()).await?;
     assert_eq!(last_operation(kms, agreeing.id()).await?, before, "GetPublicKey");
+    keys.cluster.passed();
     Ok(())
 }
 
-pub(super) async fn other_nodes_report_a_use_after_the_next_flush(
-    keys: &Keys,
-    used: &str,
-) -> anyhow::Result<()> {
-    for node in keys.cluster.nodes_of(REGION) {
-        until(
-            &format!("{node} to report the last use"),
-            KNOWN_WITHIN,
-            || async {
-                let usage = last_usage(&mut keys.cluster.kms(&node)?, used).await?;
-                let usage = usage.key_last_usage.unwrap_or_default();
-                let known = (usage.operation.as_deref(), usage.kms_request_id.as_deref());
-                anyhow::ensure!(
-                    known == (Some("Encrypt"), Some(REQUEST_ID)),
-                    "it reports {known:?}"
-                );
-                Ok(())
-            },
-        )
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn every_node_reports_a_use() -> anyhow::Result<()> {
+    let cluster = TestCluster::start("last-usage", &[REGION], 3).await?;
+    let mut kms = any_kms(&cluster, REGION)?;
+    let used = create_key(&mut kms, false).await?;
+    encrypt_with_request_id(&mut kms, &used).await?;
+    for node in cluster.nodes_of(REGION) {
+        until(&format!("{node} to report the last use"), SETTLED, || async {
+            let usage = last_usage(&mut cluster.kms(&node)?, &used).await?;
+            let usage = usage.key_last_usage.unwrap_or_default();
+            let known = (usage.operation.as_deref(), usage.kms_request_id.as_deref());
+            anyhow::ensure!(
+                known == (Some("Encrypt"), Some(REQUEST_ID)),
+                "it reports {known:?}"
+            );
+            Ok(())
+        })
         .await?;
     }
+    cluster.passed();
     Ok(())
 }

@@ -1,31 +1,32 @@
 //! For multi-Region keys of every spec, each region accepts the other region's output.
 
 use super::attempts::{MESSAGE, Subject, presented};
-use super::{Keys, OTHER};
+use super::{Keys, OTHER_REGION, REGION, quick_specs};
 use crate::support::calls::{
     decapsulate, decrypt_with, derive, encapsulate, encrypt_with, mac, public_key, sign, verify, verify_mac,
 };
 use crate::support::service_model::{AGREE, ENCRYPT, MAC, SIGN, signing_algorithms};
-use crate::support::{CALL, enabled};
+use crate::support::{create_replica, enabled};
 use anyhow::Context;
-use kms_proto::kms::v1::ReplicateKeyRequest;
 use kms_tests::client::Kms;
-use kms_tests::ledger::within;
 
-pub(super) async fn replicas_of_every_spec_interoperate(keys: &Keys) -> anyhow::Result<()> {
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn replicas_of_every_spec_interoperate() -> anyhow::Result<()> {
+    let keys = Keys::in_regions(&[REGION, OTHER_REGION], &quick_specs()).await?;
+    check_replicas(&keys).await?;
+    keys.cluster.passed();
+    Ok(())
+}
+
+pub(super) async fn check_replicas(keys: &Keys) -> anyhow::Result<()> {
     let (mut here, mut there) = (keys.kms()?, keys.other()?);
     for subject in &keys.subjects {
-        let request = ReplicateKeyRequest {
-            key_id: subject.id().to_owned(),
-            replica_region: OTHER.to_owned(),
-            ..Default::default()
-        };
-        let response = here.replicate_key(within(request, CALL)).await;
+        let response = create_replica(&keys.cluster, REGION, OTHER_REGION, subject.id()).await;
         response.with_context(|| format!("ReplicateKey of {}", subject.spec()))?;
     }
     for subject in &keys.subjects {
         let (spec, usage) = (subject.spec(), &subject.key.key_usage);
-        enabled(&keys.cluster, OTHER, subject.id()).await?;
+        enabled(&keys.cluster, OTHER_REGION, subject.id()).await?;
         for (from, to) in [(here.clone(), there.clone()), (there.clone(), here.clone())] {
             accepts(from, to, subject)
                 .await

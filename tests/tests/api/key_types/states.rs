@@ -9,7 +9,9 @@ use crate::support::service_model::{ENCAPSULATE, ENCRYPT, SYMMETRIC};
 use kms_proto::kms::v1::*;
 use kms_tests::ledger::within;
 
-pub(super) async fn every_operation_refuses_keys_in_other_states(keys: &Keys) -> anyhow::Result<()> {
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn every_operation_refuses_keys_in_other_states() -> anyhow::Result<()> {
+    let keys = Keys::of(&[]).await?;
     let mut kms = keys.kms()?;
     for (spec, usage) in REPRESENTATIVES {
         let key = create(&mut kms, key_of(spec, usage)).await?;
@@ -19,21 +21,28 @@ pub(super) async fn every_operation_refuses_keys_in_other_states(keys: &Keys) ->
             key_id: key_id.clone(),
         };
         kms.disable_key(within(disable, CALL)).await?;
-        refuses(keys, &subject, "DisabledException", "is disabled.").await?;
-        usage_error_precedes_state_error(keys, &subject).await?;
+        refuses(&keys, &subject, "DisabledException", "is disabled.").await?;
+        usage_error_precedes_state_error(&keys, &subject).await?;
         let schedule = ScheduleKeyDeletionRequest {
             key_id,
             pending_window_in_days: Some(7),
         };
         kms.schedule_key_deletion(within(schedule, CALL)).await?;
-        refuses(keys, &subject, "KMSInvalidStateException", "is pending deletion.").await?;
+        refuses(
+            &keys,
+            &subject,
+            "KMSInvalidStateException",
+            "is pending deletion.",
+        )
+        .await?;
         // ML-KEM keys cannot be imported.
         if usage != ENCAPSULATE {
             let key = create(&mut kms, external(spec, usage)).await?;
             let subject = Subject::unused(key);
-            refuses(keys, &subject, "KMSInvalidStateException", "is pending import.").await?;
+            refuses(&keys, &subject, "KMSInvalidStateException", "is pending import.").await?;
         }
     }
+    keys.cluster.passed();
     Ok(())
 }
 

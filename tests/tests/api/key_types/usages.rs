@@ -1,7 +1,7 @@
 //! The key usages that each operation accepts.
 
-use super::Keys;
 use super::attempts::{Attempt, attempt};
+use super::{Keys, quick_specs};
 use crate::support::CALL;
 use crate::support::calls::{Refusal, expected_refusal, refusal};
 use crate::support::service_model::{ENCRYPT, HMAC, SYMMETRIC};
@@ -11,7 +11,20 @@ use std::collections::BTreeSet;
 
 const UNSUPPORTED: &str = "UnsupportedOperationException";
 
-pub(super) async fn every_operation_refuses_keys_of_other_usages(keys: &Keys) -> anyhow::Result<()> {
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn every_operation_refuses_keys_of_other_usages() -> anyhow::Result<()> {
+    let keys = Keys::of(&quick_specs()).await?;
+    assert_eq!(
+        check_usages(&keys).await?,
+        14 * 5,
+        "every operation with every usage"
+    );
+    keys.cluster.passed();
+    Ok(())
+}
+
+/// Returns the number of pairs of operation and usage that it has tried.
+pub(super) async fn check_usages(keys: &Keys) -> anyhow::Result<usize> {
     let mut kms = keys.kms()?;
     let helper = keys.with_spec(SYMMETRIC, ENCRYPT)?;
     let mut pairs = BTreeSet::new();
@@ -38,11 +51,18 @@ pub(super) async fn every_operation_refuses_keys_of_other_usages(keys: &Keys) ->
             }
         }
     }
-    assert_eq!(pairs.len(), 14 * 5, "every operation with every usage");
+    Ok(pairs.len())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn public_keys_and_rotation_depend_on_the_spec() -> anyhow::Result<()> {
+    let keys = Keys::of(&quick_specs()).await?;
+    check_public_keys_and_rotation(&keys).await?;
+    keys.cluster.passed();
     Ok(())
 }
 
-pub(super) async fn public_keys_and_rotation_depend_on_the_spec(keys: &Keys) -> anyhow::Result<()> {
+pub(super) async fn check_public_keys_and_rotation(keys: &Keys) -> anyhow::Result<()> {
     let mut kms = keys.kms()?;
     for subject in &keys.subjects {
         let (spec, arn) = (subject.spec(), &subject.key.arn);
