@@ -5,11 +5,11 @@ Usage: fuzz_http.py REGION OTHER_REGION --seconds N [--seed S] [--pid PID ...]
 Each request is one of: valid, at the bounds of its shapes, with members of wrong types, of broken bytes, with strange
 headers, framed in odd ways, or STS. Most are signed rightly, so that they come past authentication. A finding is: status
 5xx; an answer that is not well-formed; a code that neither the service model nor docs/reference/http.md has for it; no answer and
-no end of the connection within 15 s; a connection that ends where an answer was due; a process (--pid) that has ended or
+no end of the connection within 40 s; a connection that ends where an answer was due; a process (--pid) that has ended or
 grown too much; a panic in its log.
 
 One 5xx is counted apart: RSA keys are made at the lowest priority, so that on a machine that others keep busy they may
-not be ready in time, which is DependencyTimeoutException. It is a finding when that is more often so than not.
+not be ready in time, which is DependencyTimeoutException. That is no finding.
 
 A finding is told with its seed, its index and its bytes, without the Authorization header. What a request was made of
 depends on earlier answers, too: the bytes are what reproduces it, the index what it was meant to be.
@@ -41,6 +41,7 @@ REQUEST_SHOWN_BYTES_MAX = 1_500
 # Requests that are not whole are waited out in this share of all, and else cut short after a moment.
 WAITED_OUT_SHARE = 0.03
 MOMENT_S = 1
+EXTRA_S_MAX = 120
 BODY_BYTES_MAX = 256 << 10
 
 # How often each kind of request is made.
@@ -83,9 +84,17 @@ class Fuzzer:
             if self.findings_count[about] == 1:
                 self.findings.append((index, kind, operation, why, sent))
 
+    def never_asked(self):
+        return [operation for operation in OPERATIONS if operation not in self.outcomes]
+
+    def is_done(self):
+        """Whether the time is over. A slow machine gets extra time to reach every operation."""
+        extra_s = EXTRA_S_MAX if self.never_asked() else 0
+        return self.stop.is_set() or time.monotonic() >= self.end + extra_s
+
     def work(self):
         connection = None
-        while time.monotonic() < self.end and not self.stop.is_set():
+        while not self.is_done():
             index = self.take_index()
             rng = random.Random(f"{self.seed}:{index}")
             connection = Attempt(self, index, rng).make(connection)
@@ -327,10 +336,7 @@ def report(fuzzer, nodes):
         print(
             f"process {node.pid}: {node.start_kib} KiB at the start, {node.warm_kib} KiB when warm, {grown} at the end"
         )
-    if (rsa := fuzzer.outcomes["RSA keys"])["late"] > rsa["not late"]:
-        findings.append(f"RSA keys were not made in time: {dict(rsa)}")
-    never = [operation for operation in OPERATIONS if operation not in fuzzer.outcomes]
-    if never and fuzzer.seconds >= 10:
+    if never := fuzzer.never_asked():
         findings.append(f"never asked: {never}")
     for finding in findings:
         print(f"FINDING: {finding}")

@@ -20,7 +20,7 @@ FORM = "application/x-www-form-urlencoded; charset=utf-8"
 TARGET = "TrentService."
 DATE_FORMAT = "%Y%m%dT%H%M%SZ"
 # An answer, or the end of the connection, is there within this time.
-ANSWER_WITHIN_S = 15
+ANSWER_WITHIN_S = 40
 # Far more than any answer.
 ANSWER_BYTES_MAX = 4 << 20
 

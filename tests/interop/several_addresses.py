@@ -1,9 +1,9 @@
 """An unmodified boto3 whose endpoint is one name with the addresses of all nodes of a region, as a DNS server would give
 them. AWS_CONFIG_FILE and AWS_SHARED_CREDENTIALS_FILE name the region's profile.
 
-Usage: several_addresses.py REGION PORT END ADDRESS...
+Usage: several_addresses.py REGION PORT PROGRESS END ADDRESS...
 Calls until the file END is there, and prints how many calls were made. Ends with an exception at the first that fails after
-the SDK's own repetitions.
+the SDK's own repetitions. Adds a byte to the file PROGRESS after each round of calls.
 """
 
 import pathlib
@@ -13,7 +13,7 @@ import sys
 
 import boto3
 
-REGION, PORT, END, *ADDRESSES = sys.argv[1:]
+REGION, PORT, PROGRESS, END, *ADDRESSES = sys.argv[1:]
 NAME = "kms.test"
 
 resolve = socket.getaddrinfo
@@ -47,6 +47,8 @@ def main():
         assert kms.decrypt(CiphertextBlob=sealed)["Plaintext"] == text
         kms.update_key_description(KeyId=key, Description=str(calls))
         calls += 3
+        with open(PROGRESS, "ab") as progress:
+            progress.write(b".")
     print(calls)
 
 

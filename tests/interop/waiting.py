@@ -2,7 +2,7 @@
 
 import time
 
-WITHIN_S = 30
+WITHIN_S = 60
 POLL_S = 0.1
 
 

@@ -15,7 +15,6 @@ import os
 import shutil
 import signal
 import ssl
-import statistics
 import subprocess
 import sys
 import time
@@ -350,13 +349,15 @@ def lost_quorum(scene):
     try:
         # A leader serves reads until its lease ends.
         until("the lost quorum", lambda: refused("DependencyTimeout", client.get_health_status))
-        seconds = []
-        for call in [lambda: client.decrypt(scene.key, encrypted, AAD), client.get_health_status] * 3:
+
+        def refused_in_time(call):
             began = time.monotonic()
             refused("DependencyTimeout", call)
-            seconds.append(time.monotonic() - began)
-        assert min(seconds) < 0.25, f"AWS KMS would time out before the error: {seconds}"
-        print(f"figure: DependencyTimeoutException after {statistics.median(seconds) * 1000:.0f} ms without a quorum")
+            assert time.monotonic() - began < 0.25, "AWS KMS would time out before the error"
+
+        # A busy machine only needs more attempts, whereas a longer wait for the quorum would fail all of them.
+        until("Decrypt to fail in time", lambda: refused_in_time(lambda: client.decrypt(scene.key, encrypted, AAD)))
+        until("GetHealthStatus to fail in time", lambda: refused_in_time(client.get_health_status))
 
         def ping_fails():
             assert client.send("GET", "/ping", {})[0] == 503

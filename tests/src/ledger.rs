@@ -8,16 +8,21 @@ pub use crate::client::within;
 use crate::client::{Kms, exception};
 use crate::cluster::Cluster;
 use crate::names::NodeName;
+use crate::wait::{until, until_true};
 use anyhow::Context;
 use kms_proto::kms::v1::{
     CreateKeyRequest, DecryptRequest, DescribeKeyRequest, EncryptRequest, UpdateKeyDescriptionRequest,
 };
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 use tokio::task::JoinSet;
 
-const CALL_WITHIN: Duration = Duration::from_secs(2);
+/// The deadline of a call that is expected to get a response. It is far above a node's own limit of five
+/// seconds, so that the node's response arrives first even on a busy machine.
+pub const CALL_WITHIN: Duration = Duration::from_secs(20);
+
+const PROGRESS_WITHIN: Duration = Duration::from_secs(60);
 const PAUSE_AFTER_FAILURE: Duration = Duration::from_millis(20);
 
 /// The ledger of one writer: everything that the cluster acknowledged to it.
@@ -38,8 +43,15 @@ pub struct Ledger {
 /// A set of running writers.
 #[derive(Debug)]
 pub struct Writers {
-    stop: Arc<AtomicBool>,
+    progress: Arc<Progress>,
     tasks: JoinSet<anyhow::Result<Ledger>>,
+}
+
+/// The state that all writers of a set share.
+#[derive(Debug, Default)]
+struct Progress {
+    stop: AtomicBool,
+    rounds: AtomicU64,
 }
 
 impl Writers {
@@ -49,7 +61,7 @@ impl Writers {
     /// # Errors
     /// Fails if a writer's own key cannot be created.
     pub async fn start(cluster: &Cluster, region: &str, count: usize) -> anyhow::Result<Self> {
-        let stop = Arc::new(AtomicBool::new(false));
+        let progress = Arc::<Progress>::default();
         let mut tasks = JoinSet::new();
         for i in 0..count {
             let mut clients = clients_of(cluster, region)?;
@@ -63,9 +75,23 @@ impl Writers {
                 key_id,
                 ..Ledger::default()
             };
-            tasks.spawn(write(clients, ledger, Arc::clone(&stop)));
+            tasks.spawn(write(clients, ledger, Arc::clone(&progress)));
         }
-        Ok(Self { stop, tasks })
+        Ok(Self { progress, tasks })
+    }
+
+    /// Waits until the writers together have completed `count` more rounds. A round is an acknowledged
+    /// change and an Encrypt.
+    ///
+    /// # Errors
+    /// Fails on timeout, and like [`Writers::stop`].
+    pub async fn complete_rounds(&mut self, count: u64) -> anyhow::Result<()> {
+        let rounds = || self.progress.rounds.load(Ordering::Relaxed);
+        let wanted = rounds() + count;
+        tokio::select! {
+            reached = until_true("more writes", PROGRESS_WITHIN, || async { rounds() >= wanted }) => reached,
+            Some(failed) = self.tasks.join_next() => failed?.map(drop),
+        }
     }
 
     /// Stops the writers and returns their ledgers.
@@ -73,7 +99,7 @@ impl Writers {
     /// # Errors
     /// Fails if a writer received an exception other than a timeout or an internal error.
     pub async fn stop(mut self) -> anyhow::Result<Vec<Ledger>> {
-        self.stop.store(true, Ordering::Relaxed);
+        self.progress.stop.store(true, Ordering::Relaxed);
         let mut ledgers = Vec::new();
         while let Some(done) = self.tasks.join_next().await {
             ledgers.push(done??);
@@ -90,7 +116,7 @@ fn clients_of(cluster: &Cluster, region: &str) -> anyhow::Result<Vec<Kms>> {
         .collect()
 }
 
-async fn create_key(kms: &mut Kms) -> anyhow::Result<String> {
+pub(crate) async fn create_key(kms: &mut Kms) -> anyhow::Result<String> {
     let response = kms
         .create_key(within(CreateKeyRequest::default(), CALL_WITHIN))
         .await?
@@ -101,8 +127,8 @@ async fn create_key(kms: &mut Kms) -> anyhow::Result<String> {
         .key_id)
 }
 
-async fn write(mut clients: Vec<Kms>, mut ledger: Ledger, stop: Arc<AtomicBool>) -> anyhow::Result<Ledger> {
-    while !stop.load(Ordering::Relaxed) {
+async fn write(mut clients: Vec<Kms>, mut ledger: Ledger, progress: Arc<Progress>) -> anyhow::Result<Ledger> {
+    while !progress.stop.load(Ordering::Relaxed) {
         let Some(kms) = clients.first_mut() else { break };
         if let Err(status) = one_round(kms, &mut ledger).await {
             let refused = exception(&status);
@@ -113,6 +139,8 @@ async fn write(mut clients: Vec<Kms>, mut ledger: Ledger, stop: Arc<AtomicBool>)
             );
             clients.rotate_left(1);
             tokio::time::sleep(PAUSE_AFTER_FAILURE).await;
+        } else {
+            progress.rounds.fetch_add(1, Ordering::Relaxed);
         }
     }
     Ok(ledger)
@@ -144,6 +172,24 @@ async fn one_round(kms: &mut Kms, ledger: &mut Ledger) -> Result<(), tonic::Stat
         ledger
             .created
             .extend(response.key_metadata.map(|metadata| metadata.key_id));
+    }
+    Ok(())
+}
+
+/// Waits until a change and an Encrypt with the key have succeeded through each of `nodes`.
+///
+/// # Errors
+/// Fails on timeout.
+pub async fn wait_until_working(cluster: &Cluster, nodes: &[NodeName], key_id: &str) -> anyhow::Result<()> {
+    for node in nodes {
+        until(&format!("{node} to serve again"), PROGRESS_WITHIN, || async {
+            let mut ledger = Ledger {
+                key_id: key_id.to_owned(),
+                ..Ledger::default()
+            };
+            Ok(one_round(&mut cluster.kms(node)?, &mut ledger).await?)
+        })
+        .await?;
     }
     Ok(())
 }

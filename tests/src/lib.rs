@@ -6,6 +6,7 @@
 pub mod bench;
 pub mod block_device;
 pub mod chaos;
+pub mod disk_filling;
 pub mod fault_proxy;
 pub mod interop;
 pub mod kubernetes;

@@ -7,6 +7,7 @@
 use crate::cluster::{Cluster, Endpoint};
 use crate::fault_proxy::FaultProxy;
 use crate::ledger::within;
+use crate::replacement::wait_for_leader;
 use anyhow::Context;
 use kms_proto::admin::v1::{GetRegionIdentityRequest, PairRegionRequest};
 use std::collections::BTreeMap;
@@ -75,7 +76,8 @@ async fn link(cluster: &Cluster, from: &str, to: &str) -> anyhow::Result<Vec<Fau
         let port = cluster.port(&node, Endpoint::Replication);
         link.push(FaultProxy::open(SocketAddr::from((Ipv4Addr::LOCALHOST, port))).await?);
     }
-    let (caller, called) = (cluster.leader(from).await?, cluster.leader(to).await?);
+    let caller = wait_for_leader(cluster, from).await?;
+    let called = wait_for_leader(cluster, to).await?;
     let request = within(GetRegionIdentityRequest {}, CALL_WITHIN);
     let identity = cluster.admin(&called)?.get_region_identity(request).await?;
     let request = PairRegionRequest {

@@ -104,7 +104,9 @@ pub async fn wipe_and_replace(cluster: &mut Cluster, victim: &NodeName) -> anyho
     let newcomer = start_new_node(cluster, &region).await?;
     cluster.forget_node(victim)?;
     add_once(cluster, &newcomer)?;
-    let members = cluster.status(&newcomer).await?.members;
+    let members = until("its status", SETTLED_WITHIN, || cluster.status(&newcomer))
+        .await?
+        .members;
     let votes = members
         .iter()
         .any(|member| member.node_id == newcomer.id && member.voter);

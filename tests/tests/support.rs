@@ -19,14 +19,31 @@ use kms_proto::kms::v1::{
 use kms_tests::aws_profiles::AwsCredentials;
 use kms_tests::client::{Kms, exception};
 use kms_tests::cluster::Cluster;
-use kms_tests::ledger::within;
+use kms_tests::ledger::{CALL_WITHIN, within};
 use kms_tests::names::NodeName;
+use kms_tests::test_cluster::TestCluster;
 use kms_tests::wait::until;
 use serde_json::Value;
 use std::time::Duration;
 
-pub(crate) const CALL: Duration = Duration::from_secs(5);
+pub(crate) const CALL: Duration = CALL_WITHIN;
 pub(crate) const SETTLED: Duration = Duration::from_secs(60);
+
+/// Starts three nodes whose timeouts are so long that a busy machine causes no election.
+pub(crate) async fn start_with_stable_leader(test: &str, region: &str) -> anyhow::Result<TestCluster> {
+    const TIMING: &str =
+        "[consensus]\nheartbeat_ms = 1000\nelection_ms_min = 20000\nelection_ms_max = 30000\n";
+    let cluster = TestCluster::make(test, &[region], 3, |_| ()).await?;
+    for node in cluster.nodes() {
+        let path = cluster.node(&node).config();
+        std::fs::write(
+            &path,
+            std::fs::read_to_string(&path)?.replace("[consensus]\n", TIMING),
+        )?;
+    }
+    cluster.bring_up().await?;
+    Ok(cluster)
+}
 
 /// Returns a client of a region's first running node.
 pub(crate) fn any_kms(cluster: &Cluster, region: &str) -> anyhow::Result<Kms> {
@@ -91,6 +108,25 @@ pub(crate) fn with_id<T>(mut request: tonic::Request<T>, id: &str) -> tonic::Req
     request
 }
 
+/// Sends a change that another region must confirm. Like an SDK, it retries a timeout with the same request id.
+pub(crate) async fn confirmed<Request: Clone, Response, Calling>(
+    kms: &Kms,
+    request: Request,
+    call: impl Fn(Kms, tonic::Request<Request>) -> Calling,
+) -> anyhow::Result<Response>
+where
+    Calling: Future<Output = Result<tonic::Response<Response>, tonic::Status>>,
+{
+    let id = format!("{:x}", rand::random::<u128>());
+    let response = until("the change to be confirmed", SETTLED, || async {
+        match call(kms.clone(), with_id(within(request.clone(), CALL), &id)).await {
+            Err(status) if exception(&status) == "DependencyTimeoutException" => Err(status.into()),
+            response => Ok(response),
+        }
+    });
+    Ok(response.await??.into_inner())
+}
+
 /// Replicates a key and waits until the replica is Enabled.
 pub(crate) async fn replicate(cluster: &Cluster, from: &str, to: &str, key_id: &str) -> anyhow::Result<()> {
     create_replica(cluster, from, to, key_id).await?;
@@ -109,18 +145,10 @@ pub(crate) async fn create_replica(
         replica_region: to.to_owned(),
         ..Default::default()
     };
-    // Like an SDK, retry with the same request id until the other region has confirmed the replica.
-    let id = format!("{:x}", rand::random::<u128>());
-    let response = until("the replica to be confirmed", SETTLED, || async {
-        match any_kms(cluster, from)?
-            .replicate_key(with_id(within(request.clone(), CALL), &id))
-            .await
-        {
-            Err(status) if exception(&status) == "DependencyTimeoutException" => Err(status.into()),
-            response => Ok(response),
-        }
-    });
-    let response = response.await??.into_inner();
+    let response = confirmed(&any_kms(cluster, from)?, request, |mut kms, request| async move {
+        kms.replicate_key(request).await
+    })
+    .await?;
     let shown = response
         .replica_key_metadata
         .context("ReplicateKey returned no metadata")?;

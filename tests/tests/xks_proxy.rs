@@ -6,7 +6,7 @@ use crate::support::{any_kms, create_key, documented_commands};
 use anyhow::{Context, ensure};
 use kms_tests::cluster::{ACCOUNT, Endpoint};
 use kms_tests::interop::python;
-use kms_tests::summary::{figure, skipped};
+use kms_tests::summary::skipped;
 use kms_tests::test_cluster::TestCluster;
 use serde_json::json;
 use std::ffi::OsStr;
@@ -18,7 +18,7 @@ const GUARANTEE: &str = "XKS proxy";
 const GUIDE: &str = include_str!("../../docs/guides/xks-proxy.md");
 
 /// Runs a step of `xks_proxy_calls.py`, and returns its output.
-async fn run_script(python: &OsStr, step: &str, argument: &str) -> anyhow::Result<String> {
+async fn run_script(python: &OsStr, step: &str, argument: &str) -> anyhow::Result<()> {
     let script = concat!(env!("CARGO_MANIFEST_DIR"), "/interop/xks_proxy_calls.py");
     let mut command = tokio::process::Command::new(python);
     let output = command
@@ -32,7 +32,7 @@ async fn run_script(python: &OsStr, step: &str, argument: &str) -> anyhow::Resul
         "{printed}{}",
         String::from_utf8_lossy(&output.stderr)
     );
-    Ok(printed)
+    Ok(())
 }
 
 /// The client is written from the specification alone. The script fails unless it has provoked each of the
@@ -86,10 +86,7 @@ async fn independent_client_gets_every_operation_and_error() -> anyhow::Result<(
         "policy": policies.first().context("the guide shows no policy")?.1,
         "nodes": described.collect::<Vec<_>>(),
     });
-    let printed = run_script(&python, "calls", &settings.to_string()).await?;
-    for text in printed.lines().filter_map(|line| line.strip_prefix("figure: ")) {
-        figure(GUARANTEE, text);
-    }
+    run_script(&python, "calls", &settings.to_string()).await?;
     cluster.passed();
     Ok(())
 }

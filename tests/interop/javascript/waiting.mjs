@@ -2,7 +2,7 @@
 
 import { setTimeout as pause } from "node:timers/promises";
 
-const WITHIN_MS = 30_000;
+const WITHIN_MS = 60_000;
 const POLL_MS = 100;
 
 /** Asks until the answer is true; a refusal means not yet, and the last one is told when it never becomes true. */

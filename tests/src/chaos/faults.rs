@@ -6,31 +6,27 @@ mod upkeep;
 
 use crate::chaos::plan::{Fault, FaultKind, Plan, Step, one_of};
 use crate::chaos::roster::Publisher;
-use crate::client::Kms;
 use crate::cluster::Cluster;
 use crate::fault_proxy::FaultProxy;
-use crate::ledger::within;
+use crate::ledger::{wait_until_working, within};
 use crate::names::NodeName;
 use crate::region_links::RegionLinks;
 use crate::replacement::wipe_and_replace;
 use crate::wait::until;
 use anyhow::Context;
-use kms_proto::kms::v1::{CreateKeyRequest, EncryptRequest, UpdateKeyDescriptionRequest};
+use kms_proto::kms::v1::CreateKeyRequest;
 use nix::sys::signal::Signal;
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
-use tokio::task::JoinSet;
 
-const LEADER_WITHIN: Duration = Duration::from_secs(30);
-const WORKING_WITHIN: Duration = Duration::from_secs(30);
+const LEADER_WITHIN: Duration = Duration::from_secs(60);
+const WORKING_WITHIN: Duration = Duration::from_secs(60);
 /// The smallest region that keeps its quorum when one node fails.
 const NODES_TO_LOSE_ONE: usize = 3;
 const STOP_WITHIN: Duration = Duration::from_secs(15);
-/// The probe timeout. It is short, so that a probe stuck on a dead leader does not inflate the failover time.
-const PROBE_WITHIN: Duration = Duration::from_millis(500);
 const REGION_HELD_AT_LEAST: Duration = Duration::from_secs(4);
 
 /// The result of one injected fault.
@@ -167,7 +163,13 @@ impl<'a> FaultInjector<'a> {
         let began = Instant::now();
         tokio::task::block_in_place(|| self.cluster.kill(victim))?;
         let mut problems = Vec::new();
-        let working = self.working(&survivors, began).await;
+        let key = self
+            .probes
+            .get(&victim.region)
+            .context("the region has no probe key")?;
+        let working = wait_until_working(self.cluster, &survivors, key)
+            .await
+            .map(|()| began.elapsed());
         let failover = match &working {
             Ok(took) => leads.then_some(*took),
             Err(error) => {
@@ -277,46 +279,6 @@ impl<'a> FaultInjector<'a> {
         }
         problems
     }
-
-    /// Returns the time from `began` until a write and a read have succeeded through each of `nodes`.
-    async fn working(&self, nodes: &[NodeName], began: Instant) -> anyhow::Result<Duration> {
-        let mut probes = JoinSet::new();
-        for node in nodes {
-            let key = self
-                .probes
-                .get(&node.region)
-                .context("the region has no probe key")?
-                .clone();
-            let (kms, node) = (self.cluster.kms(node)?, node.clone());
-            probes.spawn(async move {
-                until(&format!("{node} to serve again"), WORKING_WITHIN, || {
-                    probe(kms.clone(), key.clone())
-                })
-                .await
-                .map(|()| began.elapsed())
-            });
-        }
-        let mut slowest = Duration::ZERO;
-        while let Some(probe) = probes.join_next().await {
-            slowest = slowest.max(probe??);
-        }
-        Ok(slowest)
-    }
-}
-
-async fn probe(mut kms: Kms, key: String) -> anyhow::Result<()> {
-    let request = UpdateKeyDescriptionRequest {
-        key_id: key.clone(),
-        description: "a probe".to_owned(),
-    };
-    kms.update_key_description(within(request, PROBE_WITHIN)).await?;
-    let request = EncryptRequest {
-        key_id: key,
-        plaintext: b"a probe".to_vec(),
-        ..Default::default()
-    };
-    kms.encrypt(within(request, PROBE_WITHIN)).await?;
-    Ok(())
 }
 
 fn done(step: &Step, detail: String, failover: Option<Duration>, problems: &[String]) -> FaultResult {

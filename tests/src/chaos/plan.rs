@@ -127,7 +127,7 @@ pub struct Plan {
     pub steps: Vec<Step>,
     /// Another `kmsd` binary to use for rolling upgrades.
     pub other_program: Option<PathBuf>,
-    /// How long the load continues after the last fault.
+    /// The minimum time that the load continues after the last fault.
     pub quiet_at_the_end: Duration,
     /// The number of callers in each region.
     pub callers_per_region: u64,

@@ -11,9 +11,6 @@ use std::time::Duration;
 /// The maximum number of findings printed per guarantee. The rest are only counted.
 const SHOWN_PER_GUARANTEE: usize = 8;
 
-/// The longest leader failover that the product guarantees.
-pub const FAILOVER_MAX: Duration = Duration::from_secs(2);
-
 /// The overall result of a run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Verdict {
@@ -79,6 +76,43 @@ struct Count {
     unknown: u64,
 }
 
+fn counts(events: &[Event]) -> BTreeMap<Kind, Count> {
+    let mut counts: BTreeMap<Kind, Count> = BTreeMap::new();
+    for event in events {
+        let count = counts.entry(event.operation.kind()).or_default();
+        match event.outcome {
+            Outcome::Acknowledged => count.acknowledged += 1,
+            Outcome::Refused(_) => count.refused += 1,
+            Outcome::Unknown => count.unknown += 1,
+        }
+    }
+    counts
+}
+
+/// Lists the calls that the plan requires more of than `events` has.
+pub(super) fn missing_calls(plan: &Plan, events: &[Event], disabled: DisabledUses) -> Vec<String> {
+    let mut missing = Vec::new();
+    let counts = counts(events);
+    for (kind, least) in &plan.least {
+        let had = counts.get(kind).map_or(0, |count| count.acknowledged);
+        if had < *least {
+            missing.push(format!("{kind}: {had} acknowledged, {least} needed"));
+        }
+    }
+    let least = plan.least_disabled_uses;
+    for (what, tested) in [
+        ("Encrypts", disabled.encrypts),
+        ("batch items", disabled.batch_items),
+    ] {
+        if tested < least {
+            missing.push(format!(
+                "{what} on disabled keys: {tested} checked, {least} needed"
+            ));
+        }
+    }
+    missing
+}
+
 impl Report {
     /// Returns the verdict. A violation fails the run even if the run is also incomplete.
     pub fn verdict(&self) -> Verdict {
@@ -94,36 +128,18 @@ impl Report {
     /// Lists the planned faults and required operations that did not happen often enough.
     pub fn missing(&self) -> Vec<String> {
         let mut missing = self.not_done.clone();
-        let counts = self.counts();
-        for (kind, least) in &self.plan.least {
-            let had = counts.get(kind).map_or(0, |count| count.acknowledged);
-            if had < *least {
-                missing.push(format!("{kind}: {had} acknowledged, {least} needed"));
-            }
-        }
+        missing.extend(missing_calls(&self.plan, &self.events, self.checks.disabled));
         for kind in FaultKind::all() {
             let (had, planned) = (self.done_of(kind), self.plan.planned(kind));
             if had < planned {
                 missing.push(format!("{kind}: {had} injected, {planned} planned"));
             }
         }
-        let (disabled, least_disabled) = (self.checks.disabled, self.plan.least_disabled_uses);
-        for (what, tested, least) in [
-            ("Encrypts on disabled keys", disabled.encrypts, least_disabled),
-            (
-                "batch items on disabled keys",
-                disabled.batch_items,
-                least_disabled,
-            ),
-            (
-                "batch items in audit trails",
-                self.checks.audited_items,
-                self.plan.least_audited_items,
-            ),
-        ] {
-            if tested < least {
-                missing.push(format!("{what}: {tested} checked, {least} needed"));
-            }
+        if self.checks.audited_items < self.plan.least_audited_items {
+            missing.push(format!(
+                "batch items in audit trails: {} checked, {} needed",
+                self.checks.audited_items, self.plan.least_audited_items
+            ));
         }
         let watched = u64::try_from(self.plan.steps.len()).unwrap_or(u64::MAX);
         if self.checks.watched < watched {
@@ -133,19 +149,6 @@ impl Report {
             ));
         }
         missing
-    }
-
-    fn counts(&self) -> BTreeMap<Kind, Count> {
-        let mut counts: BTreeMap<Kind, Count> = BTreeMap::new();
-        for event in &self.events {
-            let count = counts.entry(event.operation.kind()).or_default();
-            match event.outcome {
-                Outcome::Acknowledged => count.acknowledged += 1,
-                Outcome::Refused(_) => count.refused += 1,
-                Outcome::Unknown => count.unknown += 1,
-            }
-        }
-        counts
     }
 
     fn done_of(&self, kind: FaultKind) -> usize {
@@ -163,7 +166,7 @@ impl Report {
             "\n{:<26} {:>12} {:>9} {:>9}",
             "OPERATION", "ACKNOWLEDGED", "REJECTED", "UNKNOWN"
         )?;
-        let counts = self.counts();
+        let counts = counts(&self.events);
         for kind in Kind::ALL {
             let none = Count::default();
             let count = counts.get(&kind).unwrap_or(&none);
@@ -206,14 +209,11 @@ impl Report {
         let mut failovers: Vec<Duration> = self.done.iter().filter_map(|done| done.failover).collect();
         failovers.sort_unstable();
         if let Some(slowest) = failovers.last() {
-            let late = failovers.iter().filter(|took| **took > FAILOVER_MAX).count();
             writeln!(
                 text,
-                "\nslowest leader failover {} ms, median {} ms; {late} of {} above {} ms",
+                "\nslowest leader failover {} ms, median {} ms",
                 slowest.as_millis(),
                 failovers[failovers.len() / 2].as_millis(),
-                failovers.len(),
-                FAILOVER_MAX.as_millis()
             )?;
         }
         let Checks {

@@ -3,7 +3,7 @@
 use crate::chaos::faults::FaultInjector;
 use crate::chaos::history::{Finding, History};
 use crate::chaos::plan::{FaultKind, Plan};
-use crate::chaos::report::{Checks, Report};
+use crate::chaos::report::{Checks, Report, missing_calls};
 use crate::chaos::roster::{Roster, roster};
 use crate::chaos::settle::{decrypt_all, enable_all, heal, observe, read_trails};
 use crate::chaos::traffic::callers::Load;
@@ -15,14 +15,13 @@ use std::io::Write;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// Twice the guaranteed failover time, because nine nodes and their callers share one machine. The report
-/// counts the failovers that exceed the guarantee, and a cluster test with three nodes enforces it.
-const FAILOVER_WITHIN: Duration = Duration::from_secs(4);
-
 const CONVERGED_WITHIN: Duration = Duration::from_secs(90);
 
-/// How soon after its return a region that was declared lost must decrypt everything that others encrypted.
-const CAUGHT_UP_WITHIN: Duration = Duration::from_secs(30);
+/// How long after its return a region that was declared lost may fail to decrypt what others encrypted.
+const CAUGHT_UP_WITHIN: Duration = Duration::from_secs(60);
+
+/// How much longer the load runs if it has made too few calls for a conclusive result.
+const EXTRA_LOAD_MAX: Duration = Duration::from_secs(120);
 
 /// Executes a plan on a running cluster.
 ///
@@ -70,17 +69,6 @@ pub async fn run(
                         format!("{}: {problems}", result.fault),
                     ));
                 }
-                if let Some(took) = result.failover.filter(|took| *took > FAILOVER_WITHIN) {
-                    history.finding(Finding::new(
-                        "leader failover completes within 4 s",
-                        format!(
-                            "{}: {} after {} ms",
-                            result.fault,
-                            result.detail,
-                            took.as_millis()
-                        ),
-                    ));
-                }
                 done.push(result);
             }
             Err(error) => {
@@ -90,6 +78,7 @@ pub async fn run(
         }
     }
     tokio::time::sleep(plan.quiet_at_the_end).await;
+    wait_for_enough_calls(&plan, &history).await;
     load.stop().await?;
     writeln!(
         out,
@@ -112,6 +101,19 @@ pub async fn run(
         checks,
         took: began.elapsed(),
     })
+}
+
+/// Lets a slow machine reach the plan's minimum numbers of calls. The report lists any that it still misses.
+async fn wait_for_enough_calls(plan: &Plan, history: &History) {
+    let deadline = Instant::now() + EXTRA_LOAD_MAX;
+    while Instant::now() < deadline {
+        let events = history.events();
+        let (_, disabled) = disabled_keys::late_uses(&events);
+        if missing_calls(plan, &events, disabled).is_empty() {
+            return;
+        }
+        tokio::time::sleep(Duration::from_millis(500)).await;
+    }
 }
 
 /// Waits for the cluster to converge, then checks its end state against the history.

@@ -10,7 +10,7 @@ use crate::chaos::validate::convergence::disagreements;
 use crate::chaos::validate::observed::{Observed, ObservedKey};
 use crate::chaos::watch::replication;
 use crate::cluster::Cluster;
-use crate::ledger::within;
+use crate::ledger::{CALL_WITHIN, within};
 use crate::wait::until;
 use anyhow::Context;
 use kms_proto::admin::v1::{KeyReplication, ReadAuditTrailRequest};
@@ -20,9 +20,8 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::task::JoinSet;
 
-const CALL_WITHIN: Duration = Duration::from_secs(5);
 const CALLS_AT_ONCE: usize = 24;
-const ATTEMPTS: usize = 3;
+const ATTEMPTS: usize = 10;
 const PAGE: i32 = 1_000;
 const TRAIL_PAGE_BYTES_MAX: usize = 64 << 20;
 

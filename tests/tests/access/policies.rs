@@ -9,6 +9,7 @@ use kms_proto::kms::v1::{
 use kms_tests::client::{Kms, exception};
 use kms_tests::cluster::{ACCOUNT, Endpoint};
 use kms_tests::interop::python;
+use kms_tests::replacement::wait_for_leader;
 use kms_tests::summary::skipped;
 use kms_tests::test_cluster::TestCluster;
 use kms_tests::wait::until;
@@ -88,7 +89,7 @@ async fn trailing_days_count_unflushed_uses_on_other_members() -> anyhow::Result
     let cluster = TestCluster::start("trailing-days", &[REGION], 3).await?;
     cluster.create_administrator(ACCOUNT).await?;
     let nodes = cluster.nodes_of(REGION);
-    let leader = cluster.leader(REGION).await?;
+    let leader = wait_for_leader(&cluster, REGION).await?;
     let follower = nodes.iter().find(|node| **node != leader).unwrap();
     let mut kms = cluster.kms(&leader)?;
     let used = create_protected_key(&mut kms).await?;

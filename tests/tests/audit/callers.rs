@@ -1,13 +1,14 @@
 //! Background callers, and the check that the audit trail has a record of each request that they sent.
 
-use crate::support::CALL;
+use crate::support::{CALL, SETTLED};
 use kms_proto::kms::v1::{DescribeKeyRequest, EncryptRequest, UpdateKeyDescriptionRequest};
 use kms_tests::client::{Kms, exception};
 use kms_tests::ledger::within;
+use kms_tests::wait::until_true;
 use kms_trail::{CALL as OUTCOME, Event, INTENT};
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 use tokio::task::JoinSet;
 use tonic::Status;
@@ -16,16 +17,19 @@ use tonic::Status;
 /// whether it was a change.
 pub(crate) struct Callers {
     stop: Arc<AtomicBool>,
+    responses: Arc<AtomicUsize>,
     tasks: JoinSet<BTreeMap<String, bool>>,
 }
 
 impl Callers {
     pub(crate) fn start(clients: &[Kms], key_id: &str, count: usize) -> Self {
         let stop = Arc::new(AtomicBool::new(false));
+        let responses = Arc::new(AtomicUsize::new(0));
         let mut tasks = JoinSet::new();
         for caller in 0..count {
             let (mut kms, stop) = (clients[caller % clients.len()].clone(), Arc::clone(&stop));
             let key_id = key_id.to_owned();
+            let responses = Arc::clone(&responses);
             tasks.spawn(async move {
                 let mut answered = BTreeMap::new();
                 for call in 0.. {
@@ -43,13 +47,27 @@ impl Callers {
                         {
                             tokio::time::sleep(Duration::from_millis(20)).await;
                         }
-                        _ => drop(answered.insert(id, is_change)),
+                        _ => {
+                            answered.insert(id, is_change);
+                            responses.fetch_add(1, Ordering::Relaxed);
+                        }
                     }
                 }
                 answered
             });
         }
-        Self { stop, tasks }
+        Self {
+            stop,
+            responses,
+            tasks,
+        }
+    }
+
+    /// Waits until `count` more requests have got a response.
+    pub(crate) async fn receive(&self, count: usize) -> anyhow::Result<()> {
+        let responses = || self.responses.load(Ordering::Relaxed);
+        let wanted = responses() + count;
+        until_true("more responses", SETTLED, || async { responses() >= wanted }).await
     }
 
     pub(crate) async fn end(mut self) -> anyhow::Result<BTreeMap<String, bool>> {

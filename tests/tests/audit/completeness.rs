@@ -28,10 +28,10 @@ async fn every_response_has_one_record_despite_crashes() -> anyhow::Result<()> {
     let key_id = create_key(&mut clients[0].clone(), false).await?;
     let callers = Callers::start(&clients, &key_id, 9);
     for round in 0..rounds(3, 30) {
-        tokio::time::sleep(Duration::from_millis(700)).await;
+        callers.receive(100).await?;
         let node = &nodes[round % nodes.len()];
         cluster.kill(node)?;
-        tokio::time::sleep(Duration::from_millis(300)).await;
+        callers.receive(20).await?;
         cluster.start(node)?;
         cluster.region_ready(REGION).await?;
     }
@@ -47,11 +47,6 @@ async fn every_response_has_one_record_despite_crashes() -> anyhow::Result<()> {
         );
     }
     let answered = callers.end().await?;
-    anyhow::ensure!(
-        answered.len() > 100,
-        "only {} calls were answered",
-        answered.len()
-    );
     complete(&export_and_verify(&cluster, "all.jsonl")?, &answered)?;
     figure(
         SKIP_LABEL,

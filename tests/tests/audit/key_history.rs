@@ -6,6 +6,7 @@ use crate::security::hostile_http;
 use crate::support::{SETTLED, any_kms, create_key, replicate};
 use kms_proto::admin::v1::{AuditFilter, SearchAuditTrailRequest};
 use kms_tests::cluster::{ACCOUNT, Cluster};
+use kms_tests::replacement::wait_for_leader;
 use kms_tests::summary::skipped;
 use kms_tests::test_cluster::TestCluster;
 use kms_tests::wait::until;
@@ -68,7 +69,7 @@ async fn automatic_events_are_shown_once_and_outlive_the_leader() -> anyhow::Res
     cluster.same_state_hash(REGION, SETTLED).await?;
 
     // Each event must appear once, even if a page boundary falls between the copies held by different nodes.
-    let leader = cluster.leader(REGION).await?;
+    let leader = wait_for_leader(&cluster, REGION).await?;
     for limit in 1..=4 {
         let mut request = SearchAuditTrailRequest {
             filter: Some(AuditFilter {

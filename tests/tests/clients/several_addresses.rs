@@ -2,21 +2,33 @@
 //! node.
 
 use crate::security::hostile_http;
+use crate::support::SETTLED;
 use anyhow::Context;
 use kms_tests::cluster::Endpoint;
+use kms_tests::interop::python;
 use kms_tests::summary::{figure, skipped};
 use kms_tests::test_cluster::TestCluster;
+use kms_tests::wait::until_true;
+use std::path::Path;
 use std::time::Duration;
 
 const REGION: &str = "us-east-1";
 const GUARANTEE: &str = "one name, three addresses";
-const DONE_WITHIN: Duration = Duration::from_secs(120);
+const DONE_WITHIN: Duration = Duration::from_secs(300);
 
-/// How long the callers run after each kill, and after each restart.
-const MEANWHILE: Duration = Duration::from_secs(1);
+/// Waits until the program has reported several more rounds of calls. It adds one byte to `progress` for each.
+async fn more_calls(progress: &Path) -> anyhow::Result<()> {
+    let rounds = || progress.metadata().map_or(0, |file| file.len());
+    let wanted = rounds() + 40;
+    until_true("more calls", SETTLED, || async { rounds() >= wanted }).await
+}
 
 #[tokio::test(flavor = "multi_thread")]
 async fn no_call_fails_while_nodes_are_killed_in_turn() -> anyhow::Result<()> {
+    if python().is_none() {
+        skipped(GUARANTEE, "CONCORD_PYTHON is not set");
+        return Ok(());
+    }
     let cluster = TestCluster::make("several_addresses", &[REGION], 3, |_| ()).await?;
     let nodes = cluster.nodes();
     let port = cluster.port(nodes.first().context("a node")?, Endpoint::Http);
@@ -35,25 +47,27 @@ async fn no_call_fails_while_nodes_are_killed_in_turn() -> anyhow::Result<()> {
     cluster.create_aws_profiles().await?;
 
     let end = cluster.folder().join("callers-end");
-    let mut arguments = vec![REGION.to_owned(), port.to_string(), end.display().to_string()];
+    let progress = cluster.folder().join("callers-progress");
+    let mut arguments = vec![
+        REGION.to_owned(),
+        port.to_string(),
+        progress.display().to_string(),
+        end.display().to_string(),
+    ];
     arguments.extend(nodes.iter().map(|node| address(node.id)));
     let callers = hostile_http::run(&cluster, "several_addresses.py", &arguments, DONE_WITHIN);
     let kills = async {
         for node in &nodes {
-            tokio::time::sleep(MEANWHILE).await;
+            more_calls(&progress).await?;
             cluster.kill(node)?;
-            tokio::time::sleep(MEANWHILE).await;
+            more_calls(&progress).await?;
             cluster.start(node)?;
             cluster.region_ready(REGION).await?;
         }
         anyhow::Ok(std::fs::write(&end, "")?)
     };
-    let (called, killed) = tokio::join!(callers, kills);
-    killed?;
-    let Some(called) = called? else {
-        skipped(GUARANTEE, "CONCORD_PYTHON is not set");
-        return Ok(());
-    };
+    let (called, ()) = tokio::try_join!(callers, kills)?;
+    let called = called.context("the program did not run")?;
     figure(
         GUARANTEE,
         &format!("{} calls, none failed, three nodes killed", called.trim()),

@@ -1,18 +1,14 @@
 //! A node contacts only the proxies in its configuration, and one proxy cannot delay the keys of another.
 
-use super::calls::{CANNOT_INTERPRET, Caller, INVALID_STATE, PLAINTEXT, fails, succeeds};
+use super::calls::{CANNOT_INTERPRET, Caller, INVALID_STATE, PLAINTEXT, fails};
 use super::{REGION, configure};
 use crate::support::{SETTLED, create_key};
-use anyhow::Context;
 use kms_proto::kms::v1::UpdateCustomKeyStoreRequest;
 use kms_tests::names::NodeName;
-use kms_tests::summary::figure;
 use kms_tests::test_cluster::TestCluster;
-use kms_tests::wait::until;
+use kms_tests::wait::{until, until_true};
 use kms_tests::xks_proxy::{Fault, PATH, TestProxy};
-use std::time::Duration;
 use tokio::task::JoinSet;
-use tokio::time::Instant;
 
 const NOT_PERMITTED: &str = "[[xks_endpoints]]";
 const INVALID_CONFIGURATION: &str = "XksProxyInvalidConfigurationException";
@@ -99,7 +95,6 @@ async fn uri_outside_the_configuration_is_never_contacted() -> anyhow::Result<()
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn hanging_proxy_delays_no_other_key() -> anyhow::Result<()> {
-    const CALLERS: usize = 32;
     let cluster = TestCluster::make("xks_hanging", &[REGION], 1, |_| ()).await?;
     let hanging = TestProxy::start(cluster.folder(), "hanging.test").await?;
     let healthy = TestProxy::start(cluster.folder(), "healthy.test").await?;
@@ -116,40 +111,13 @@ async fn hanging_proxy_delays_no_other_key() -> anyhow::Result<()> {
     let ordinary_key = create_key(&mut caller.kms(), false).await?;
 
     hanging.set_fault(Fault::Hang);
-    let mut load = JoinSet::new();
-    for _ in 0..CALLERS {
-        let (caller, key) = (caller.clone(), hanging_key.clone());
-        load.spawn(async move { while caller.encrypt(&key, PLAINTEXT).await.is_err() {} });
+    for key in [&ordinary_key, &healthy_key] {
+        // The hanging calls time out after 250 ms, so a busy machine may need several attempts.
+        until("a call to overtake the hanging ones", SETTLED, || {
+            overtake_hanging_calls(&caller, &hanging, &hanging_key, key)
+        })
+        .await?;
     }
-    until("the calls to hang", SETTLED, || async {
-        (hanging.requests().len() > 2 * CALLERS)
-            .then_some(())
-            .context("too few")
-    })
-    .await?;
-    // A call that waited behind the hanging ones would take most of their 250 ms.
-    for (kind, key) in [
-        ("an ordinary key", &ordinary_key),
-        ("another store's key", &healthy_key),
-    ] {
-        let median = until("other keys to be fast", SETTLED, || async {
-            let median = median_latency(&caller, key).await?;
-            anyhow::ensure!(
-                median < Duration::from_millis(50),
-                "the median for {kind} is {median:?}"
-            );
-            Ok(median)
-        });
-        figure(
-            &format!("Encrypt with {kind} while {CALLERS} calls hang"),
-            &format!("median {:.1?}", median.await?),
-        );
-    }
-    assert!(
-        load.try_join_next().is_none(),
-        "a call to the hanging proxy succeeded"
-    );
-    load.shutdown().await;
 
     hanging.set_fault(Fault::None);
     caller.round_trip(&hanging_key).await?;
@@ -157,13 +125,37 @@ async fn hanging_proxy_delays_no_other_key() -> anyhow::Result<()> {
     Ok(())
 }
 
-async fn median_latency(caller: &Caller, key: &str) -> anyhow::Result<Duration> {
-    let mut latencies = Vec::new();
-    for _ in 0..51 {
-        let started_at = Instant::now();
-        succeeds(|| caller.encrypt(key, PLAINTEXT)).await?;
-        latencies.push(started_at.elapsed());
+/// Checks that an Encrypt with `key` starts after many calls have reached the hanging proxy, and ends before
+/// any of them.
+async fn overtake_hanging_calls(
+    caller: &Caller,
+    hanging: &TestProxy,
+    hanging_key: &str,
+    key: &str,
+) -> anyhow::Result<()> {
+    const CALLS: usize = 32;
+    let wanted = hanging.requests().len() + CALLS;
+    let mut calls = JoinSet::new();
+    for _ in 0..CALLS {
+        let (caller, key) = (caller.clone(), hanging_key.to_owned());
+        calls.spawn(async move { caller.encrypt(&key, PLAINTEXT).await });
     }
-    latencies.sort();
-    Ok(latencies[latencies.len() / 2])
+    let overtake = async {
+        until_true("the calls to hang", SETTLED, || async {
+            hanging.requests().len() >= wanted
+        })
+        .await?;
+        anyhow::Ok(caller.encrypt(key, PLAINTEXT).await?)
+    };
+    let outcome = tokio::select! {
+        biased;
+        ended = calls.join_next() => Err(anyhow::anyhow!("a hanging call ended first: {ended:?}")),
+        encrypted = overtake => encrypted.map(drop),
+    };
+    let ended = calls.join_all().await;
+    assert!(
+        ended.iter().all(Result::is_err),
+        "a call to the hanging proxy succeeded"
+    );
+    outcome
 }

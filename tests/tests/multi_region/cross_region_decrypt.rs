@@ -1,11 +1,11 @@
 //! A ciphertext from any region decrypts in every region with a replica, even after three rotations and a
 //! primary move, and while the other regions are down.
 
-use crate::support::{CALL, SETTLED, any_kms, create_key, describe, enabled, encrypt, replicate};
+use crate::support::{SETTLED, any_kms, confirmed, create_key, describe, enabled, encrypt, replicate};
 use kms_proto::kms::v1::{RotateKeyOnDemandRequest, UpdatePrimaryRegionRequest};
 use kms_tests::cluster::Cluster;
-use kms_tests::ledger::{decrypt, within};
-use kms_tests::test_cluster::{THREE_REGIONS, TestCluster};
+use kms_tests::ledger::decrypt;
+use kms_tests::test_cluster::{THREE_REGIONS, TestCluster, long};
 use kms_tests::wait::until;
 
 type Ciphertexts = Vec<(Vec<u8>, Vec<u8>)>;
@@ -36,12 +36,12 @@ async fn decrypt_all(cluster: &Cluster, region: &str, ciphertexts: &Ciphertexts)
 async fn rotate(cluster: &Cluster, primary: &str, key: &str) -> anyhow::Result<()> {
     let mut kms = any_kms(cluster, primary)?;
     let before = describe(&mut kms, key).await?.current_key_material_id;
-    kms.rotate_key_on_demand(within(
-        RotateKeyOnDemandRequest {
-            key_id: key.to_owned(),
-        },
-        CALL,
-    ))
+    let request = RotateKeyOnDemandRequest {
+        key_id: key.to_owned(),
+    };
+    confirmed(&kms, request, |mut kms, request| async move {
+        kms.rotate_key_on_demand(request).await
+    })
     .await?;
     until(
         "all regions to encrypt under one new material",
@@ -70,9 +70,10 @@ pub(crate) async fn move_primary(cluster: &Cluster, from: &str, to: &str, key: &
         key_id: key.to_owned(),
         primary_region: to.to_owned(),
     };
-    any_kms(cluster, from)?
-        .update_primary_region(within(request, CALL))
-        .await?;
+    confirmed(&any_kms(cluster, from)?, request, |mut kms, request| async move {
+        kms.update_primary_region(request).await
+    })
+    .await?;
     until(&format!("{to} to be primary everywhere"), SETTLED, || async {
         for region in cluster.regions() {
             let metadata = describe(&mut any_kms(cluster, region)?, key).await?;
@@ -93,7 +94,8 @@ pub(crate) async fn move_primary(cluster: &Cluster, from: &str, to: &str, key: &
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn ciphertext_decrypts_in_every_region_even_when_isolated() -> anyhow::Result<()> {
-    let cluster = TestCluster::start("main-job", &THREE_REGIONS, 3).await?;
+    let nodes = if long() { 3 } else { 1 };
+    let cluster = TestCluster::start("main-job", &THREE_REGIONS, nodes).await?;
     let [first, second, third] = THREE_REGIONS;
     let key = create_key(&mut any_kms(&cluster, first)?, true).await?;
     replicate(&cluster, first, second, &key).await?;

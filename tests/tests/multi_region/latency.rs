@@ -1,6 +1,6 @@
 //! Replication and primary moves work over high-latency links. The test reports how long they take.
 
-use crate::support::{CALL, SETTLED, any_kms, create_key, describe, enabled, replicate};
+use crate::support::{self, CALL, SETTLED, any_kms, create_key, describe, enabled, replicate};
 use anyhow::Context;
 use kms_proto::kms::v1::{EnableKeyRotationRequest, GetKeyRotationStatusRequest, UpdatePrimaryRegionRequest};
 use kms_tests::ledger::within;
@@ -64,7 +64,10 @@ async fn changes_and_primary_moves_complete_over_slow_links() -> anyhow::Result<
             let mut kms = any_kms(&cluster, home)?;
             describe(&mut kms, &key).await?;
             let began = Instant::now();
-            kms.enable_key_rotation(within(request, CALL * 2)).await?;
+            support::confirmed(&kms, request, |mut kms, request| async move {
+                kms.enable_key_rotation(request).await
+            })
+            .await?;
             confirmed.0.push(began.elapsed());
             for region in THREE_REGIONS {
                 until("the change to arrive", SETTLED, || async {
@@ -86,9 +89,12 @@ async fn changes_and_primary_moves_complete_over_slow_links() -> anyhow::Result<
             primary_region: next.to_owned(),
         };
         let began = Instant::now();
-        any_kms(&cluster, home)?
-            .update_primary_region(within(request, CALL * 2))
-            .await?;
+        support::confirmed(
+            &any_kms(&cluster, home)?,
+            request,
+            |mut kms, request| async move { kms.update_primary_region(request).await },
+        )
+        .await?;
         until("the other region to become primary", SETTLED, || async {
             let metadata = describe(&mut any_kms(&cluster, next)?, &key).await?;
             let set = metadata

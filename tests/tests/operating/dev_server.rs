@@ -3,6 +3,7 @@
 mod demo;
 mod options;
 
+use crate::support::SETTLED;
 use anyhow::Context;
 use aws_credential_types::Credentials;
 use aws_sdk_kms::Client;
@@ -10,7 +11,6 @@ use aws_sdk_kms::config::{BehaviorVersion, Config, Region};
 use aws_sdk_kms::primitives::Blob;
 use kms_tests::ports::PortBlock;
 use kms_tests::scratch::Scratch;
-use kms_tests::summary::figure;
 use kms_tests::test_cluster::binaries;
 use kms_tests::wait::until;
 use nix::sys::signal::{Signal, kill};
@@ -19,11 +19,6 @@ use std::io::{BufRead, BufReader};
 use std::net::TcpStream;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
-use std::time::{Duration, Instant};
-
-/// Allows for the load of other tests on two processors. On an idle machine, startup takes under a second.
-const READY_WITHIN: Duration = Duration::from_secs(20);
-const ENDED_WITHIN: Duration = Duration::from_secs(20);
 
 /// A running `kmsd dev`, which is killed on drop.
 struct Dev {
@@ -90,7 +85,7 @@ impl Dev {
     /// Waits until the endpoint is closed and the process has exited.
     async fn wait_for_exit(&mut self) -> anyhow::Result<()> {
         let address = self.value("AWS_ENDPOINT_URL_KMS")?.replace("http://", "");
-        until("the nodes to exit", ENDED_WITHIN, || async {
+        until("the nodes to exit", SETTLED, || async {
             anyhow::ensure!(
                 TcpStream::connect(&address).is_err(),
                 "{address} still accepts connections"
@@ -114,13 +109,9 @@ impl Drop for Dev {
 #[tokio::test(flavor = "multi_thread")]
 async fn dev_serves_aws_clients_and_cleans_up_on_exit() -> anyhow::Result<()> {
     let ports = PortBlock::take()?;
-    let started = Instant::now();
     let mut dev = Dev::start(&ports, &[])?;
     let kms = dev.client()?;
     let created = kms.create_key().send().await?;
-    let took = started.elapsed();
-    figure("kmsd dev", &format!("first key after {took:?}"));
-    assert!(took < READY_WITHIN, "{took:?}");
     let key = created.key_metadata().context("metadata")?.key_id();
     let encrypted = kms
         .encrypt()

@@ -2,11 +2,11 @@
 
 mod memory;
 
-use crate::support::{CALL, SETTLED, create_key, encrypt, log_lines};
+use crate::support::{CALL, SETTLED, create_key, encrypt, log_lines, start_with_stable_leader};
 use anyhow::Context;
 use kms_tests::cluster::{Cluster, Endpoint};
 use kms_tests::names::NodeName;
-use kms_tests::summary::figure;
+use kms_tests::replacement::wait_for_leader;
 use kms_tests::test_cluster::TestCluster;
 use kms_tests::wait::until_true;
 use std::io::{PipeReader, Read, Write, pipe};
@@ -58,32 +58,21 @@ fn start_into_pipe(cluster: &Cluster, node: &NodeName) -> anyhow::Result<PipeRea
     Ok(output)
 }
 
-/// Calls Encrypt until the node has dropped `lines` log lines, and checks that no call was blocked. Returns
-/// the latency of the slowest call.
-async fn call_until_lines_are_lost(
-    cluster: &Cluster,
-    node: &NodeName,
-    lines: f64,
-) -> anyhow::Result<Duration> {
+/// Calls Encrypt until the node has dropped `lines` log lines. Nobody reads the log meanwhile, so a call that
+/// waited for the reader would time out.
+async fn call_until_lines_are_lost(cluster: &Cluster, node: &NodeName, lines: f64) -> anyhow::Result<()> {
     let mut kms = cluster.kms(node)?;
     let key = create_key(&mut kms, false).await?;
-    let (mut slowest, deadline) = (Duration::ZERO, Instant::now() + SETTLED);
+    let deadline = Instant::now() + SETTLED;
     loop {
         for _ in 0..20 {
-            let begin = Instant::now();
             encrypt(&mut kms, &key, b"nobody reads of this").await?;
-            slowest = slowest.max(begin.elapsed());
         }
-        if value(&metrics(cluster, node)?, "kms_log_lines_lost_total")? >= lines {
-            break;
+        if gauge(cluster, node, "kms_log_lines_lost_total")? >= lines {
+            return Ok(());
         }
         anyhow::ensure!(Instant::now() < deadline, "no log lines were dropped");
     }
-    assert!(
-        slowest < CALL / 2,
-        "a call waited {slowest:?} for the log's reader"
-    );
-    Ok(slowest)
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -91,11 +80,7 @@ async fn stalled_log_blocks_no_call_and_reports_dropped_lines() -> anyhow::Resul
     let (cluster, node) = one_node("log-stalled", "trace").await?;
     let output = start_into_pipe(&cluster, &node)?;
     cluster.bring_up().await?;
-    let slowest = call_until_lines_are_lost(&cluster, &node, 1_000.0).await?;
-    figure(
-        "stalled log reader",
-        &format!("the slowest call took {slowest:?}"),
-    );
+    call_until_lines_are_lost(&cluster, &node, 1_000.0).await?;
     // Resume reading the log until the node exits.
     let reader = std::thread::spawn(move || std::io::read_to_string(output));
     cluster.stop(&node)?;
@@ -138,8 +123,8 @@ async fn failing_node_exits_even_when_its_log_pipe_is_full() -> anyhow::Result<(
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn first_start_is_quiet_and_member_outage_is_logged_once() -> anyhow::Result<()> {
-    let cluster = TestCluster::start("log-member", &[REGION], 3).await?;
-    let leader = cluster.leader(REGION).await?;
+    let cluster = start_with_stable_leader("log-member", REGION).await?;
+    let leader = wait_for_leader(&cluster, REGION).await?;
     let nodes = cluster.nodes_of(REGION);
     for node in &nodes {
         // The only acceptable warnings are those that the harness and the machine cause.

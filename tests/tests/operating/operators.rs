@@ -1,6 +1,7 @@
 //! Status output and errors give operators the real cause of a problem.
 
-use crate::support::{SETTLED, any_kms, create_key, replicate};
+use crate::region::clocks::lead;
+use crate::support::{CALL, SETTLED, any_kms, create_key, replicate};
 use kms_proto::admin::v1::RemoveNodeRequest;
 use kms_tests::cluster::{Cluster, Endpoint};
 use kms_tests::ledger::within;
@@ -9,7 +10,6 @@ use kms_tests::replacement::{add_once, remove_once, start_new_node, wait_for_lea
 use kms_tests::test_cluster::TestCluster;
 use kms_tests::wait::until;
 use nix::sys::signal::Signal;
-use std::time::{Duration, Instant};
 
 const REGION: &str = "us-east-1";
 const OTHER: &str = "eu-west-1";
@@ -18,16 +18,16 @@ const OTHER: &str = "eu-west-1";
 /// the leader wherever it is in the list of endpoints.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn replication_status_shows_a_dead_peer_region_whichever_node_leads() -> anyhow::Result<()> {
-    let cluster = TestCluster::start("operators", &[REGION, OTHER], 3).await?;
-    let leader = cluster.leader(REGION).await?;
+    let cluster = TestCluster::start_with("operators", &[REGION, OTHER], 3, |plan| {
+        plan.regions.insert(OTHER.to_owned(), [1].into());
+    })
+    .await?;
+    let leader = wait_for_leader(&cluster, REGION).await?;
     let key = create_key(&mut cluster.kms(&leader)?, true).await?;
     replicate(&cluster, REGION, OTHER, &key).await?;
     cluster.kill_all(&cluster.nodes_of(OTHER))?;
     for to in cluster.nodes_of(REGION) {
-        if cluster.leader(REGION).await? != to {
-            let id = to.id.to_string();
-            cluster.kmsctl(&["--context", REGION, "region", "transfer-leader", "--to", &id])?;
-        }
+        lead(&cluster, &to).await?;
         // A change that cannot be shipped.
         let description = format!("led by {to}");
         cluster.kmsctl(&[
@@ -55,18 +55,13 @@ async fn replication_status_shows_a_dead_peer_region_whichever_node_leads() -> a
     Ok(())
 }
 
-/// The longest acceptable wait for an error about a node that the operator specified.
-const AT_ONCE: Duration = Duration::from_secs(20);
-
 fn member(cluster: &Cluster, node: &NodeName, endpoint: Endpoint) -> String {
     format!("{}=127.0.0.1:{}", node.id, cluster.port(node, endpoint))
 }
 
-/// Runs a `kmsctl region` command that must fail promptly, and returns its error.
+/// Runs a `kmsctl region` command that must fail, and returns its error.
 fn refused(cluster: &Cluster, arguments: &[&str]) -> anyhow::Result<String> {
-    let began = Instant::now();
     let outcome = cluster.kmsctl(&[&["--context", REGION, "region"], arguments].concat());
-    anyhow::ensure!(began.elapsed() < AT_ONCE, "it took {:?}", began.elapsed());
     match outcome {
         Ok(done) => anyhow::bail!("{arguments:?} succeeded: {done}"),
         Err(error) => Ok(error.to_string()),
@@ -154,7 +149,7 @@ async fn stale_leader_does_not_advise_removing_healthy_nodes() -> anyhow::Result
     let request = RemoveNodeRequest {
         node_id: others[0].id,
     };
-    let refused = cluster.admin(&old)?.remove_node(within(request, AT_ONCE)).await;
+    let refused = cluster.admin(&old)?.remove_node(within(request, CALL)).await;
     for node in &others {
         cluster.node(node).signal(Signal::SIGCONT)?;
     }

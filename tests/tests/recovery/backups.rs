@@ -15,7 +15,7 @@ use crate::operating::logging::gauge;
 use crate::region::replacement::copy_folder;
 use crate::support::documented_commands::run;
 use crate::support::{
-    CALL, SETTLED, any_kms, create_key, describe, enabled, encrypt, kmsctl_json, replicate,
+    CALL, SETTLED, any_kms, confirmed, create_key, describe, enabled, encrypt, kmsctl_json, replicate, status,
 };
 use anyhow::Context;
 use aws_sdk_kms::error::ProvideErrorMetadata;
@@ -184,13 +184,16 @@ async fn check_fenced(cluster: &Cluster, region: &str, key: &str) -> anyhow::Res
             .contains("restored from an older state, and is fenced"),
         "{status}"
     );
-    let changed = cluster.kmsctl(&["--context", region, "--timeout", "2s", "rotation", "enable", key]);
-    assert!(changed.unwrap_err().to_string().contains("is fenced"));
-    assert_eq!(
-        gauge(cluster, &cluster.leader(region).await?, "kms_region_fenced")?,
-        1.0
-    );
-    Ok(())
+    until("kmsctl and the metric to show the fence", SETTLED, || async {
+        // kmsctl retries until its timeout, and reports the fence only if a response has arrived by then.
+        let changed = cluster.kmsctl(&["--context", region, "--timeout", "1s", "rotation", "enable", key]);
+        let error = changed.unwrap_err().to_string();
+        anyhow::ensure!(error.contains("is fenced"), "{error}");
+        let fenced = gauge(cluster, &cluster.leader(region).await?, "kms_region_fenced")?;
+        anyhow::ensure!(fenced == 1.0, "the metric is {fenced}");
+        Ok(())
+    })
+    .await
 }
 
 /// Checks that an AWS client gets KeyUnavailableException, with the fence as the reason.
@@ -316,7 +319,7 @@ async fn region_is_restored_from_an_online_backup() -> anyhow::Result<()> {
     // The restored region accepts new nodes, and its membership has none of the old ones.
     let second = start_new_node(&mut cluster, LOST).await?;
     add_node(&cluster, &second).await?;
-    assert_eq!(cluster.status(&second).await?.members.len(), 2);
+    assert_eq!(status(&cluster, &second).await?.members.len(), 2);
     cluster.passed();
     Ok(())
 }
@@ -384,9 +387,12 @@ async fn rotate(cluster: &Cluster, region: &str, key: &str) -> anyhow::Result<()
     let request = RotateKeyOnDemandRequest {
         key_id: key.to_owned(),
     };
-    any_kms(cluster, region)?
-        .rotate_key_on_demand(within(request, CALL))
-        .await?;
+    confirmed(
+        &any_kms(cluster, region)?,
+        request,
+        |mut kms, request| async move { kms.rotate_key_on_demand(request).await },
+    )
+    .await?;
     until("the rotation to complete", SETTLED, || async {
         anyhow::ensure!(rotations()? > before, "still pending");
         Ok(())

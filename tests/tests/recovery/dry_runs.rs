@@ -1,7 +1,7 @@
 //! Repeatedly loses a region during rotations. Each key must fail over to the region that the dry run
 //! predicted, and the lost region must follow the new primary when it returns.
 
-use crate::recovery::failover::{LOST, RETURNED_WITHIN, SUCCESSOR, THIRD, disaster, primary};
+use crate::recovery::failover::{LOST, SUCCESSOR, THIRD, disaster, primary};
 use crate::support::imports::rotate_now;
 use crate::support::{SETTLED, any_kms, create_key, enabled, encrypt, replicate};
 use anyhow::Context;
@@ -118,7 +118,7 @@ async fn each_key_fails_over_as_the_dry_run_predicts() -> anyhow::Result<()> {
         }
         until(
             "all copies to follow the new primary and decrypt everything",
-            RETURNED_WITHIN,
+            SETTLED,
             || async {
                 for (key, regions, ciphertext) in &ciphertexts {
                     for region in regions.iter().chain(&[LOST]) {

@@ -1,6 +1,6 @@
-//! Failover after the loss of a whole region. Its keys get new primaries within seconds, as the dry run
-//! predicted, and callers in the surviving regions see no errors. The lost region follows the new primaries
-//! when it returns.
+//! Failover after the loss of a whole region. Its keys get new primaries as the dry run predicted, and
+//! callers in the surviving regions see no errors. The lost region follows the new primaries when it returns.
+//! `scripts/bench recovery` checks the time limits.
 
 mod break_glass;
 mod cut_off;
@@ -12,7 +12,9 @@ pub(crate) use break_glass::{add_operator, two_operators};
 
 use crate::clients::rust_sdk::client;
 use crate::operating::logging::gauge;
-use crate::support::{CALL, SETTLED, any_kms, create_key, describe, enabled, encrypt, replicate, with_id};
+use crate::support::{
+    CALL, SETTLED, any_kms, confirmed, create_key, describe, enabled, encrypt, replicate, with_id,
+};
 use anyhow::Context;
 use aws_sdk_kms::primitives::Blob;
 use kms_proto::kms::v1::{
@@ -23,9 +25,9 @@ use kms_tests::cluster::{ACCOUNT, Cluster};
 use kms_tests::ledger::{decrypt, within};
 use kms_tests::names::NodeName;
 use kms_tests::region_links::RegionLinks;
-use kms_tests::summary::figure;
+use kms_tests::replacement::wait_for_leader;
 use kms_tests::test_cluster::{THREE_REGIONS, TestCluster, rounds};
-use kms_tests::wait::until;
+use kms_tests::wait::{until, until_true};
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -40,13 +42,6 @@ pub(crate) const THIRD: &str = "ap-southeast-1";
 
 /// An account whose home is the lost region.
 const TENANT: &str = "444455556666";
-
-/// Maximum time from the failover command until every key has a primary. It allows for the load of all other
-/// tests on two processors.
-const PROMOTED_WITHIN: Duration = Duration::from_secs(20);
-
-/// Maximum time from restarting the lost region until all of its keys follow their new primaries.
-pub(crate) const RETURNED_WITHIN: Duration = Duration::from_secs(30);
 
 pub(crate) fn disaster(cluster: &Cluster, region: &str, arguments: &[&str]) -> anyhow::Result<Value> {
     let command = [&["--context", region, "--output", "json", "disaster"], arguments].concat();
@@ -70,7 +65,10 @@ async fn keys_everywhere(cluster: &Cluster, count: usize) -> anyhow::Result<BTre
                         replica_region: region.to_owned(),
                         ..Default::default()
                     };
-                    kms.replicate_key(within(request, CALL)).await?;
+                    confirmed(&kms, request, |mut kms, request| async move {
+                        kms.replicate_key(request).await
+                    })
+                    .await?;
                 }
                 let ciphertext = encrypt(&mut kms, &key, key.as_bytes()).await?;
                 created.push((key, ciphertext));
@@ -173,13 +171,16 @@ impl Callers {
         Ok(callers)
     }
 
-    async fn end(self) -> (u64, u64) {
+    /// Stops the callers once they have made a few more calls, and fails if any call has failed.
+    async fn end(self) -> anyhow::Result<()> {
+        let total = || self.total.load(Ordering::Relaxed);
+        let wanted = total() + 20;
+        until_true("more calls", SETTLED, || async { total() >= wanted }).await?;
         self.stop.store(true, Ordering::Relaxed);
         self.tasks.join_all().await;
-        (
-            self.total.load(Ordering::Relaxed),
-            self.failed.load(Ordering::Relaxed),
-        )
+        let failed = self.failed.load(Ordering::Relaxed);
+        anyhow::ensure!(failed == 0, "{failed} of {} calls failed", total());
+        Ok(())
     }
 }
 
@@ -250,7 +251,6 @@ async fn keys_fail_over_and_the_lost_region_follows_on_return() -> anyhow::Resul
     let some = keys.keys().next().context("there are keys")?;
     let callers = Callers::start(&cluster, &[SUCCESSOR, THIRD], some)?;
     cluster.kill_all(&cluster.nodes_of(LOST))?;
-    let began = Instant::now();
     let seen = predicted["Resolution"].to_string();
     let go = [
         "--yes",
@@ -261,9 +261,6 @@ async fn keys_fail_over_and_the_lost_region_follows_on_return() -> anyhow::Resul
         &seen,
     ];
     let done = disaster(&cluster, SUCCESSOR, &[&promote_args[..], &go].concat())?;
-    let took = began.elapsed();
-    figure("failover", &format!("{} keys in {took:?}", keys.len()));
-    assert!(took < PROMOTED_WITHIN, "{took:?}");
     assert_eq!(
         (&done["Successors"], &done["Keys"]),
         (&predicted["Successors"], &predicted["Keys"])
@@ -271,8 +268,7 @@ async fn keys_fail_over_and_the_lost_region_follows_on_return() -> anyhow::Resul
     for key in keys.keys().chain([&alone]) {
         assert_eq!(primary(&cluster, SUCCESSOR, key).await?, SUCCESSOR);
     }
-    let (total, failed) = callers.end().await;
-    assert!(total > 20 && failed == 0, "{failed} of {total} calls failed");
+    callers.end().await?;
     let decrypted = aws
         .decrypt()
         .ciphertext_blob(Blob::new(keys[some].clone()))
@@ -294,12 +290,19 @@ async fn keys_fail_over_and_the_lost_region_follows_on_return() -> anyhow::Resul
         line.contains("INC-4211") && line.contains("\"Operator\"") && !line.contains("errorCode")
     };
     assert!(records.lines().any(is_it), "{records}");
-    let resolution = gauge(
-        &cluster,
-        &cluster.leader(SUCCESSOR).await?,
-        "kms_council_resolution",
-    )?;
-    assert_eq!(Some(resolution), done["Resolution"].as_f64());
+    until("the metric to show the resolution", SETTLED, || async {
+        let resolution = gauge(
+            &cluster,
+            &cluster.leader(SUCCESSOR).await?,
+            "kms_council_resolution",
+        )?;
+        anyhow::ensure!(
+            Some(resolution) == done["Resolution"].as_f64(),
+            "it is {resolution}"
+        );
+        Ok(())
+    })
+    .await?;
     let again = disaster(
         &cluster,
         SUCCESSOR,
@@ -313,7 +316,10 @@ async fn keys_fail_over_and_the_lost_region_follows_on_return() -> anyhow::Resul
     replicate(&cluster, SUCCESSOR, THIRD, &alone).await?;
     let request = RotateKeyOnDemandRequest { key_id: some.clone() };
     let old = encrypt(&mut successor, some, b"x").await?;
-    successor.rotate_key_on_demand(within(request, CALL)).await?;
+    confirmed(&successor, request, |mut kms, request| async move {
+        kms.rotate_key_on_demand(request).await
+    })
+    .await?;
     until("the rotation to complete", SETTLED, || async {
         let shown = cluster.kmsctl(&[
             "--context",
@@ -346,21 +352,15 @@ async fn keys_fail_over_and_the_lost_region_follows_on_return() -> anyhow::Resul
     for node in cluster.nodes_of(LOST) {
         cluster.start(&node)?;
     }
-    let began = Instant::now();
     cluster.region_ready(LOST).await?;
     for key in keys.keys().chain([&alone]) {
-        until("the returned region to follow", RETURNED_WITHIN, || async {
+        until("the returned region to follow", SETTLED, || async {
             let primary = primary(&cluster, LOST, key).await?;
             anyhow::ensure!(primary == SUCCESSOR, "the primary of {key} is in {primary}");
             Ok(())
         })
         .await?;
     }
-    figure(
-        "return after a loss",
-        &format!("{} keys in {:?}", keys.len(), began.elapsed()),
-    );
-    assert!(began.elapsed() < RETURNED_WITHIN, "{:?}", began.elapsed());
     until(
         "the returned region to decrypt newer ciphertexts",
         SETTLED,
@@ -405,11 +405,14 @@ async fn keys_fail_over_and_the_lost_region_follows_on_return() -> anyhow::Resul
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn concurrent_failovers_agree_when_a_leader_dies_midway() -> anyhow::Result<()> {
-    let cluster = TestCluster::start("two-heirs", &THREE_REGIONS, 3).await?;
+    let cluster = TestCluster::start_with("two-heirs", &THREE_REGIONS, 3, |plan| {
+        plan.regions.insert(LOST.to_owned(), [1].into());
+    })
+    .await?;
     cluster.kmsctl(&["--context", LOST, "council", "form"])?;
     let keys = keys_everywhere(&cluster, 60).await?;
     cluster.kill_all(&cluster.nodes_of(LOST))?;
-    let leader = cluster.leader(SUCCESSOR).await?;
+    let leader = wait_for_leader(&cluster, SUCCESSOR).await?;
     std::thread::scope(|scope| {
         for successor in [SUCCESSOR, THIRD] {
             let cluster = &cluster;

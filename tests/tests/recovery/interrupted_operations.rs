@@ -5,7 +5,7 @@ use crate::operating::logging::gauge;
 use crate::recovery::failover::{LOST, SUCCESSOR, THIRD, disaster, kill_and_promote, primary};
 use crate::support::calls::{create, external, random_bytes};
 use crate::support::imports::{NEW, import_as, import_material, materials, rotate_now};
-use crate::support::{SETTLED, any_kms, create_key, describe, enabled, encrypt, replicate};
+use crate::support::{CALL, SETTLED, any_kms, create_key, describe, enabled, encrypt, replicate};
 use kms_crypto::symmetric::CiphertextHeader;
 use kms_proto::kms::v1::{CreateKeyRequest, ReplicateKeyRequest, UpdatePrimaryRegionRequest};
 use kms_tests::client::{Kms, exception};
@@ -18,9 +18,6 @@ use kms_tests::summary::skipped;
 use kms_tests::test_cluster::{THREE_REGIONS, TestCluster};
 use kms_tests::wait::until;
 use std::time::Duration;
-
-/// A short deadline. A call spends half of it waiting for an unreachable region.
-const BRIEFLY: Duration = Duration::from_secs(2);
 
 /// Three regions, one key, and the ciphertexts produced with it.
 struct Scenario {
@@ -89,7 +86,7 @@ impl Scenario {
             primary_region,
         };
         self.kms(from)
-            .update_primary_region(within(request, BRIEFLY))
+            .update_primary_region(within(request, CALL))
             .await?;
         self.wait_for_state(from, "Updating").await
     }
@@ -346,7 +343,7 @@ async fn linked_key_retry_succeeds_only_if_change_survived_failover() -> anyhow:
     };
     run("replication link --yes")?;
     let kept = "--invocation-id kept aliases create alias/kept";
-    let undone = "--timeout 2s --invocation-id undone aliases create alias/undone";
+    let undone = "--timeout 5s --invocation-id undone aliases create alias/undone";
     run(kept)?;
     scenario.links.cut_off(LOST);
     run(undone).unwrap_err();
@@ -389,7 +386,7 @@ async fn replicate_with_wait_succeeds_when_the_link_returns() -> anyhow::Result<
     let printed = std::thread::scope(|scope| {
         let waiting = scope.spawn(|| scenario.cluster.kmsctl(&replicate));
         // Keep the link cut for longer than the call's timeout.
-        std::thread::sleep(BRIEFLY * 2);
+        std::thread::sleep(Duration::from_secs(4));
         scenario.links.repair(LOST);
         waiting.join().unwrap()
     })?;

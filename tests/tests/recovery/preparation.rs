@@ -114,7 +114,7 @@ async fn linked_key_follows_its_primary_and_survives_a_drill() -> anyhow::Result
     links.cut_off(LOST);
     refused(
         LOST,
-        &["--timeout", "2s", "aliases", "create", "alias/late", &key],
+        &["--timeout", "5s", "aliases", "create", "alias/late", &key],
         "not confirmed by",
     );
     kmsctl_in(LOST, &["keys", "disable", &key])?;
@@ -141,7 +141,7 @@ async fn create_with_replicas_resumes_after_a_region_outage() -> anyhow::Result<
     cluster.kmsctl(&["--context", LOST, "council", "form"])?;
     cluster.kill_all(&cluster.nodes_of(THIRD))?;
     let create = format!(
-        "--context {LOST} --timeout 3s --invocation-id orders keys create --replica {THIRD} --replica {SUCCESSOR}"
+        "--context {LOST} --timeout 5s --invocation-id orders keys create --replica {THIRD} --replica {SUCCESSOR}"
     );
     let create: Vec<&str> = create.split(' ').collect();
     let message = cluster.kmsctl(&create).unwrap_err().to_string();

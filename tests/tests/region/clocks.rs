@@ -9,7 +9,6 @@ use kms_tests::ledger::within;
 use kms_tests::names::NodeName;
 use kms_tests::test_cluster::TestCluster;
 use kms_tests::wait::until;
-use std::time::Duration;
 
 const REGION: &str = "us-east-1";
 pub(crate) const DAY_MS: i64 = 86_400_000;
@@ -87,7 +86,7 @@ async fn deletion_follows_cluster_time_and_ignores_one_wrong_clock() -> anyhow::
 
 /// Makes `node` the leader.
 pub(crate) async fn lead(cluster: &Cluster, node: &NodeName) -> anyhow::Result<()> {
-    until(&format!("{node} to lead"), Duration::from_secs(30), || async {
+    until(&format!("{node} to lead"), SETTLED, || async {
         if cluster.leader(&node.region).await? == *node {
             return Ok(());
         }

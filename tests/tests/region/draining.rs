@@ -1,11 +1,13 @@
 //! A node that shuts down responds to every request that it has accepted.
 
+use crate::support::SETTLED;
 use anyhow::Context;
 use kms_proto::kms::v1::CreateKeyRequest;
 use kms_tests::bench::http::callers::{Call, Callers, Target};
 use kms_tests::cluster::{ACCOUNT, Endpoint};
 use kms_tests::summary::figure;
 use kms_tests::test_cluster::{TestCluster, rounds};
+use kms_tests::wait::until_true;
 use std::collections::BTreeMap;
 use std::error::Error;
 use std::sync::Arc;
@@ -98,13 +100,19 @@ async fn rolling_restart_leaves_no_http_request_unanswered() -> anyhow::Result<(
         })?;
         cluster.region_ready(REGION).await?;
     }
+    let is_enough = || async {
+        calls
+            .values()
+            .all(|calls| calls.load(Ordering::Relaxed) >= CALLS_MIN)
+    };
+    let enough = until_true("enough calls over each protocol", SETTLED, is_enough).await;
     ended.store(true, Ordering::Relaxed);
     while let Some(caller) = callers.join_next().await {
         caller??;
     }
+    enough?;
     for (protocol, calls) in calls {
         let calls = calls.load(Ordering::Relaxed);
-        anyhow::ensure!(calls >= CALLS_MIN, "only {calls} calls over {protocol}");
         figure(
             "a rolling restart",
             &format!("{calls} calls over {protocol}, each answered"),

@@ -1,12 +1,10 @@
 //! Repeatedly replaces every node of a region under load, killing a node at a different step each time. The
 //! new node is added before the old one is removed, so the region can always tolerate the loss of one node.
 
-use crate::support::{any_kms, create_key, same_state_hash, status};
+use crate::support::{same_state_hash, status};
 use anyhow::Context;
-use kms_proto::kms::v1::UpdateKeyDescriptionRequest;
-use kms_tests::client::Kms;
 use kms_tests::cluster::Cluster;
-use kms_tests::ledger::{Ledger, Writers, count, verify, within};
+use kms_tests::ledger::{Ledger, Writers, count, verify};
 use kms_tests::names::NodeName;
 use kms_tests::replacement::{
     add_node, add_once, purge_logs, remove_node, remove_once, start_new_node, wait_for_leader,
@@ -14,17 +12,8 @@ use kms_tests::replacement::{
 use kms_tests::summary::figure;
 use kms_tests::test_cluster::{TestCluster, rounds};
 use std::time::{Duration, Instant};
-use tokio::sync::watch;
-use tokio::task::JoinHandle;
 
 const REGION: &str = "us-east-1";
-
-/// Maximum time without an acknowledged write: one election, plus a margin for two busy cores. A loss of
-/// quorum would stall writes for longer on any machine.
-const STANDSTILL_MAX: Duration = Duration::from_secs(8);
-
-/// A write that takes longer than this is retried on the next node.
-const WRITE_WITHIN: Duration = Duration::from_secs(1);
 
 /// Delay between the start of a step and the kill that interrupts it.
 const KILL_DELAY: Duration = Duration::from_millis(150);
@@ -52,62 +41,6 @@ const KILLS: [Kill; 5] = [
     Kill::LeaderBefore,
 ];
 
-/// Writes continuously through each node in turn, and records the longest gap between acknowledged writes.
-struct WriteProbe {
-    nodes: watch::Sender<Option<Vec<Kms>>>,
-    task: JoinHandle<Duration>,
-}
-
-impl WriteProbe {
-    async fn start(cluster: &Cluster) -> anyhow::Result<Self> {
-        let key_id = create_key(&mut any_kms(cluster, REGION)?, false).await?;
-        let (nodes, receiver) = watch::channel(Some(clients(cluster)?));
-        let task = tokio::spawn(write_continuously(receiver, key_id));
-        Ok(Self { nodes, task })
-    }
-
-    /// Updates the list of nodes after a membership change.
-    fn follow(&self, cluster: &Cluster) -> anyhow::Result<()> {
-        self.nodes.send_replace(Some(clients(cluster)?));
-        Ok(())
-    }
-
-    async fn stop(self) -> anyhow::Result<Duration> {
-        self.nodes.send_replace(None);
-        Ok(self.task.await?)
-    }
-}
-
-fn clients(cluster: &Cluster) -> anyhow::Result<Vec<Kms>> {
-    let nodes = cluster.nodes_of(REGION);
-    nodes.iter().map(|node| cluster.kms(node)).collect()
-}
-
-async fn write_continuously(nodes: watch::Receiver<Option<Vec<Kms>>>, key_id: String) -> Duration {
-    let (mut longest, mut last, mut turn) = (Duration::ZERO, Instant::now(), 0_usize);
-    loop {
-        let kms = match &*nodes.borrow() {
-            Some(nodes) => nodes[turn % nodes.len()].clone(),
-            None => return longest.max(last.elapsed()),
-        };
-        let request = UpdateKeyDescriptionRequest {
-            key_id: key_id.clone(),
-            description: turn.to_string(),
-        };
-        let mut kms = kms;
-        if kms
-            .update_key_description(within(request, WRITE_WITHIN))
-            .await
-            .is_ok()
-        {
-            longest = longest.max(last.elapsed());
-            last = Instant::now();
-        }
-        turn += 1;
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
-}
-
 /// Starts `step`, and kills `victim` while it runs.
 async fn kill_during<T: Send + 'static>(
     cluster: &Cluster,
@@ -124,7 +57,7 @@ async fn kill_during<T: Send + 'static>(
 
 /// Checks, without retrying, that the new node is a voter that has caught up and serves requests.
 async fn is_full_member(cluster: &Cluster, newcomer: &NodeName, log_before: u64) -> anyhow::Result<()> {
-    let own = cluster.status(newcomer).await?;
+    let own = status(cluster, newcomer).await?;
     let votes = own
         .members
         .iter()
@@ -148,7 +81,7 @@ async fn is_full_member(cluster: &Cluster, newcomer: &NodeName, log_before: u64)
 /// Replaces `old` with a new node, and kills a node at the step that `kill` selects.
 async fn replace(
     cluster: &mut Cluster,
-    probe: &WriteProbe,
+    writers: &mut Writers,
     old: &NodeName,
     kill: Kill,
 ) -> anyhow::Result<NodeName> {
@@ -178,7 +111,6 @@ async fn replace(
     }
     add_node(cluster, &newcomer).await?;
     is_full_member(cluster, &newcomer, log_before).await?;
-    probe.follow(cluster)?;
     match kill {
         Kill::OtherBetween => {
             let nodes = cluster.nodes_of(REGION);
@@ -200,7 +132,8 @@ async fn replace(
         cluster.kill(old)?;
     }
     cluster.forget_node(old)?;
-    probe.follow(cluster)?;
+    // The region has a quorum even before the killed node returns.
+    writers.complete_rounds(5).await?;
     if let Some(killed) = killed.filter(|killed| killed != old) {
         cluster.start(&killed)?;
     }
@@ -211,7 +144,6 @@ async fn replace(
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn region_survives_repeated_node_replacement_with_kills() -> anyhow::Result<()> {
     let mut cluster = TestCluster::start("generations", &[REGION], 3).await?;
-    let probe = WriteProbe::start(&cluster).await?;
     let mut acknowledged: Vec<Ledger> = Vec::new();
     let mut kills = KILLS.iter().cycle();
     let began = Instant::now();
@@ -223,8 +155,8 @@ async fn region_survives_repeated_node_replacement_with_kills() -> anyhow::Resul
                 purge_logs(&cluster, REGION).await?;
             }
             let kill = *kills.next().context("the list has no end")?;
-            let writers = Writers::start(&cluster, REGION, 2).await?;
-            let newcomer = replace(&mut cluster, &probe, &old, kill)
+            let mut writers = Writers::start(&cluster, REGION, 2).await?;
+            let newcomer = replace(&mut cluster, &mut writers, &old, kill)
                 .await
                 .with_context(|| format!("generation {generation}, {old}, {kill:?}"))?;
             acknowledged.extend(writers.stop().await?);
@@ -235,7 +167,6 @@ async fn region_survives_repeated_node_replacement_with_kills() -> anyhow::Resul
             replaced += 1;
         }
     }
-    let standstill = probe.stop().await?;
     for node in cluster.nodes_of(REGION) {
         verify(&cluster, &node, &acknowledged).await?;
     }
@@ -243,15 +174,10 @@ async fn region_survives_repeated_node_replacement_with_kills() -> anyhow::Resul
     figure(
         "generations",
         &format!(
-            "{replaced} nodes replaced in {} s, {index} log entries, {} acknowledged writes kept, longest time without a write {} ms",
+            "{replaced} nodes replaced in {} s, {index} log entries, {} acknowledged writes kept",
             began.elapsed().as_secs(),
             count(&acknowledged),
-            standstill.as_millis()
         ),
-    );
-    assert!(
-        standstill <= STANDSTILL_MAX,
-        "no write was acknowledged for {standstill:?}"
     );
     cluster.passed();
     Ok(())

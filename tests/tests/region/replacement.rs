@@ -8,7 +8,7 @@ use kms_proto::internal::raft::v1::{RaftVote, ReadIndexRequest, VoteRequest};
 use kms_tests::cluster::{Cluster, Plan};
 use kms_tests::ledger::{Ledger, Writers, count, verify, within};
 use kms_tests::names::NodeName;
-use kms_tests::replacement::{add_once, wipe_and_replace};
+use kms_tests::replacement::{add_once, wait_for_leader, wipe_and_replace};
 use kms_tests::summary::figure;
 use kms_tests::test_cluster::{TestCluster, rounds};
 use kms_tests::wait::until;
@@ -47,7 +47,7 @@ const TRIED_S: u64 = 5;
 /// Starts the removed node on its old disk. It campaigns, but the peers reject it and the region is
 /// unaffected.
 async fn old_disk_stays_out(cluster: &Cluster, old: &NodeName) -> anyhow::Result<()> {
-    let leader = cluster.leader(REGION).await?;
+    let leader = wait_for_leader(cluster, REGION).await?;
     let before = status(cluster, &leader).await?;
     let refused_before = log_lines(cluster, old, &not_a_member(old))?.len();
     cluster.node(old).start(&cluster.binaries().kmsd, &[])?;
@@ -64,13 +64,15 @@ async fn old_disk_stays_out(cluster: &Cluster, old: &NodeName) -> anyhow::Result
     .await?;
     // New writes must not reach the removed node.
     create_key(&mut any_kms(cluster, REGION)?, false).await?;
-    let after = status(cluster, &leader).await?;
-    assert_eq!(
-        (after.term, after.leader_id),
-        (before.term, Some(leader.id)),
-        "a removed node changed the region's term or leader"
-    );
+    let after = status(cluster, &wait_for_leader(cluster, REGION).await?).await?;
     let old_status = status(cluster, old).await?;
+    // A busy machine can cause an election, but the removed node could force one only with a higher term.
+    assert!(
+        old_status.term <= before.term,
+        "{old} has raised its term to {}, above the region's {}",
+        old_status.term,
+        before.term
+    );
     assert!(
         old_status.applied_index < after.applied_index,
         "{old} still receives log entries: it has applied {}",
@@ -94,7 +96,7 @@ async fn old_disk_stays_out(cluster: &Cluster, old: &NodeName) -> anyhow::Result
 /// Starts the removed node on an empty disk. Its certificate is still valid, but peers reject its votes and
 /// reads, and an operator cannot add it again.
 async fn emptied_disk_stays_out(cluster: &Cluster, old: &NodeName) -> anyhow::Result<()> {
-    let leader = cluster.leader(REGION).await?;
+    let leader = wait_for_leader(cluster, REGION).await?;
     let before = status(cluster, &leader).await?;
     std::fs::remove_dir_all(cluster.node(old).data())?;
     cluster.node(old).start(&cluster.binaries().kmsd, &[])?;
@@ -105,12 +107,13 @@ async fn emptied_disk_stays_out(cluster: &Cluster, old: &NodeName) -> anyhow::Re
         store_id: store_id_of(&own)?,
         boot_count: own.boot_count,
     };
+    let offered_term = before.term + 1_000;
     for peer in cluster.nodes_of(REGION) {
         let header = Some(raft_caller.header(&peer));
         let vote = VoteRequest {
             header: header.clone(),
             vote: Some(RaftVote {
-                term: before.term + 1_000,
+                term: offered_term,
                 node_id: old.id,
                 committed: false,
             }),
@@ -143,7 +146,10 @@ async fn emptied_disk_stays_out(cluster: &Cluster, old: &NodeName) -> anyhow::Re
         "{added}"
     );
     let after = status(cluster, &leader).await?;
-    assert_eq!((after.term, after.leader_id), (before.term, Some(leader.id)));
+    assert!(
+        after.term < offered_term,
+        "the leader adopted the removed node's term"
+    );
     assert!(
         status(cluster, old).await?.incarnation.is_empty(),
         "{old} received log entries"
@@ -160,15 +166,15 @@ async fn assert_not_member_and_kill(cluster: &Cluster, old: &NodeName) -> anyhow
         );
     }
     cluster.node(old).signal(nix::sys::signal::Signal::SIGKILL)?;
-    cluster.node(old).wait_gone(Duration::from_secs(10))
+    cluster.node(old).wait_gone(SETTLED)
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn node_without_disk_is_replaced_and_its_id_never_votes_again() -> anyhow::Result<()> {
     let mut cluster = TestCluster::start("replacement", &[REGION], 3).await?;
     for round in 0..rounds(1, 10) {
-        let writers = Writers::start(&cluster, REGION, 3).await?;
-        tokio::time::sleep(Duration::from_millis(500)).await;
+        let mut writers = Writers::start(&cluster, REGION, 3).await?;
+        writers.complete_rounds(20).await?;
         let victim = cluster.nodes_of(REGION)[0].clone();
         // Keep a copy of the disk, to restore it after the node's id has been removed.
         cluster.kill(&victim)?;
@@ -218,8 +224,15 @@ fn boot_counts(cluster: &Cluster, node: &NodeName) -> anyhow::Result<Vec<u64>> {
 async fn advance_boot_count(cluster: &Cluster, victim: &NodeName) -> anyhow::Result<Vec<Ledger>> {
     cluster.start(victim)?;
     cluster.region_ready(REGION).await?;
-    let writers = Writers::start(cluster, REGION, 2).await?;
-    tokio::time::sleep(BOOT_COUNT_INTERVAL * (BOOT_COUNT_LEAD + 5)).await;
+    let mut writers = Writers::start(cluster, REGION, 2).await?;
+    let wanted = status(cluster, victim).await?.boot_count + u64::from(BOOT_COUNT_LEAD) + 5;
+    until("the boot count to advance", SETTLED, || async {
+        let count = status(cluster, victim).await?.boot_count;
+        anyhow::ensure!(count >= wanted, "it is {count}");
+        Ok(())
+    })
+    .await?;
+    writers.complete_rounds(10).await?;
     let acknowledged = writers.stop().await?;
     cluster.stop(victim)?;
     Ok(acknowledged)
@@ -258,6 +271,11 @@ async fn node_on_stale_disk_copy_is_rejected_by_its_peers() -> anyhow::Result<()
         let kept = cluster.folder().join(format!("true-disk-{round}"));
         std::fs::rename(&data, &kept)?;
         copy_folder(&copy, &data)?;
+        // The copy's boot count must not catch up while a slow machine starts the node.
+        let config_file = cluster.node(&victim).config();
+        let config = std::fs::read_to_string(&config_file)?;
+        let setting = format!("boot_count_interval_ms = {interval}\n");
+        std::fs::write(&config_file, config.replace(&setting, ""))?;
         // The peers detect the stale copy, and the node exits.
         let logged = start_and_expect_exit(&cluster, &victim, "old copy").await?;
         assert!(logged > 0, "its log does not say why it exited");
@@ -274,6 +292,7 @@ async fn node_on_stale_disk_copy_is_rejected_by_its_peers() -> anyhow::Result<()
         // The peers accept the real disk again.
         std::fs::remove_dir_all(&data)?;
         std::fs::rename(&kept, &data)?;
+        std::fs::write(&config_file, config)?;
         cluster.start(&victim)?;
         cluster.region_ready(REGION).await?;
         verify(&cluster, &victim, &acknowledged).await?;

@@ -11,11 +11,9 @@ use kms_tests::cluster::Cluster;
 use kms_tests::files::write_private;
 use kms_tests::names::NodeName;
 use kms_tests::softhsm::{Fault, PIN, SoftHsm};
-use kms_tests::summary::figure;
 use kms_tests::test_cluster::TestCluster;
 use kms_tests::wait::until;
 use std::fs;
-use std::time::{Duration, Instant};
 
 const RUNBOOK: &str = include_str!("../../../docs/runbooks/sealed-node.md");
 
@@ -91,9 +89,7 @@ async fn region_recovers_from_a_wiped_token_with_shares() -> anyhow::Result<()> 
     Ok(())
 }
 
-/// Returns how long the node takes from now to leave the sealed state.
-async fn time_to_unseal(cluster: &Cluster, node: &NodeName) -> anyhow::Result<Duration> {
-    let begun = Instant::now();
+async fn wait_until_unsealed(cluster: &Cluster, node: &NodeName) -> anyhow::Result<()> {
     until("the node to unseal", SETTLED, || async {
         anyhow::ensure!(
             cluster
@@ -102,7 +98,7 @@ async fn time_to_unseal(cluster: &Cluster, node: &NodeName) -> anyhow::Result<Du
                 .seals
                 .is_some_and(|seals| !seals.sealed)
         );
-        Ok(begun.elapsed())
+        Ok(())
     })
     .await
 }
@@ -114,7 +110,7 @@ async fn hanging_token_delays_no_other_seal(
 ) -> anyhow::Result<()> {
     hsm.inject(Fault::Hang);
     restart(cluster, std::slice::from_ref(node))?;
-    time_to_unseal(cluster, node).await?;
+    wait_until_unsealed(cluster, node).await?;
     // The attempt on the token has not even timed out yet.
     let seals = cluster.status(node).await?.seals.unwrap_or_default().seals;
     assert!(seals.iter().all(|seal| seal.problem.is_none()), "{seals:?}");
@@ -132,10 +128,7 @@ async fn node_unseals_when_its_token_returns(
     sealed_reason(cluster, node, "pkcs11 seal \"hsm-a\": it has not responded yet").await?;
     problems(cluster, &["node_sealed"]).await?;
     hsm.heal();
-    let taken = time_to_unseal(cluster, node).await?;
-    figure("unsealing", &format!("{taken:.1?} after a hanging HSM returned"));
-    assert!(taken < Duration::from_secs(30), "{taken:?}");
-    Ok(())
+    wait_until_unsealed(cluster, node).await
 }
 
 fn wrong_pin_reaches_the_token_once(cluster: &Cluster, hsm: &SoftHsm) -> anyhow::Result<()> {

@@ -7,13 +7,12 @@ use anyhow::Context;
 use kms_tests::client::Credentials;
 use kms_tests::cluster::{Cluster, Endpoint};
 use kms_tests::names::NodeName;
-use kms_tests::summary::figure;
 use kms_tests::test_cluster::TestCluster;
 use kms_tests::wait::until;
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Duration, SystemTime};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream, UnixDatagram};
 use tokio::time::timeout;
@@ -84,17 +83,9 @@ async fn sealed_node_opens_no_data_and_sends_no_raft_message() -> anyhow::Result
     sealed_reason(&cluster, node, "does not open the data folder").await?;
 
     fs::rename(&kept, &key_file)?;
-    let returned = Instant::now();
-    timeout(Duration::from_secs(30), peer.accept())
+    timeout(SETTLED, peer.accept())
         .await
         .context("the node did not unseal")??;
-    figure(
-        "unsealing",
-        &format!(
-            "a Raft message {:.1?} after the root key file returned",
-            returned.elapsed()
-        ),
-    );
     drop(peer);
     cluster.start_all()?;
     witness.check(&cluster).await?;
@@ -124,7 +115,14 @@ async fn reports_that_it_is_sealed(cluster: &Cluster, node: &NodeName) -> anyhow
         "{shown}"
     );
     assert_eq!(health(cluster, node).await?, NOT_SERVING);
-    let refused = cluster.kmsctl(&["region", "wrapping-keys", "--timeout", "3s"]);
+    // kmsctl retries until its timeout, and reports the seal only if a response has arrived by then.
+    let refused = until("kmsctl to report the seal", SETTLED, || async {
+        match cluster.kmsctl(&["region", "wrapping-keys", "--timeout", "1s"]) {
+            Err(error) if !error.to_string().contains("is sealed") => Err(error),
+            outcome => Ok(outcome),
+        }
+    })
+    .await?;
     assert_fails(refused, &["node 1 is sealed: ", "root.key"]);
     // Above all, the status must not suggest that the region is empty.
     assert_eq!(

@@ -1,7 +1,7 @@
 //! Every listener admits the certificates that it is meant for, and rejects all others.
 
 use crate::support::raft_client::{RaftCaller, store_id_of};
-use crate::support::{SETTLED, status};
+use crate::support::{CALL, SETTLED, status};
 use kms_proto::admin::v1::RegionStatusRequest;
 use kms_proto::admin::v1::admin_client::AdminClient;
 use kms_proto::internal::raft::v1::raft_internal_client::RaftInternalClient;
@@ -15,9 +15,9 @@ use kms_tests::client::Credentials;
 use kms_tests::cluster::{ACCOUNT, Cluster, Endpoint};
 use kms_tests::ledger::within;
 use kms_tests::names::NodeName;
+use kms_tests::replacement::wait_for_leader;
 use kms_tests::test_cluster::TestCluster;
 use std::path::PathBuf;
-use std::time::Duration;
 use tonic::Code;
 use tonic::transport::Channel;
 
@@ -171,14 +171,13 @@ fn attempts(cluster: &Cluster) -> anyhow::Result<Vec<Attempt>> {
 
 /// Whether a listener serves a call instead of rejecting the caller.
 async fn admitted(cluster: &Cluster, endpoint: Endpoint, channel: Channel) -> bool {
-    let deadline = Duration::from_secs(3);
     let outcome = match endpoint {
         Endpoint::Client => KmsClient::new(channel)
-            .list_keys(within(ListKeysRequest::default(), deadline))
+            .list_keys(within(ListKeysRequest::default(), CALL))
             .await
             .map(|_| ()),
         Endpoint::Admin => AdminClient::new(channel)
-            .region_status(within(RegionStatusRequest {}, deadline))
+            .region_status(within(RegionStatusRequest {}, CALL))
             .await
             .map(|_| ()),
         // Any node of the region may call Identify if its header matches its certificate. This header is node
@@ -194,12 +193,12 @@ async fn admitted(cluster: &Cluster, endpoint: Endpoint, channel: Channel) -> bo
                 header: Some(raft_caller.header(&NodeName::new(REGION, 1))),
             };
             RaftInternalClient::new(channel)
-                .identify(within(request, deadline))
+                .identify(within(request, CALL))
                 .await
                 .map(|_| ())
         }
         Endpoint::Replication => ReplicationInternalClient::new(channel)
-            .ship(within(ShipRequest::default(), deadline))
+            .ship(within(ShipRequest::default(), CALL))
             .await
             .map(|_| ()),
         Endpoint::Metrics | Endpoint::Http => Ok(()),
@@ -272,7 +271,7 @@ async fn each_listener_admits_only_its_own_kind_of_certificate() -> anyhow::Resu
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn removed_node_is_refused_despite_a_valid_certificate() -> anyhow::Result<()> {
     let cluster = TestCluster::start("removed", &[REGION], 3).await?;
-    let leader = cluster.leader(REGION).await?;
+    let leader = wait_for_leader(&cluster, REGION).await?;
     let removed = cluster
         .nodes_of(REGION)
         .into_iter()
@@ -293,7 +292,7 @@ async fn removed_node_is_refused_despite_a_valid_certificate() -> anyhow::Result
             ..Default::default()
         };
         let mut raft = raft_caller.raft(&leader)?;
-        let response = raft.read_index(within(request, Duration::from_secs(3))).await;
+        let response = raft.read_index(within(request, CALL)).await;
         anyhow::Ok(response.map(|_| ()))
     };
     let as_member = call_as_node().await?;

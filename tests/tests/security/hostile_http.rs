@@ -3,6 +3,7 @@
 
 use kms_tests::cluster::Cluster;
 use kms_tests::interop::python;
+use kms_tests::names::NodeName;
 use kms_tests::programs;
 use kms_tests::summary::{figure, skipped};
 use kms_tests::test_cluster::{TestCluster, long};
@@ -18,7 +19,14 @@ const DONE_WITHIN: Duration = Duration::from_secs(300);
 
 #[tokio::test(flavor = "multi_thread")]
 async fn bad_signatures_and_hostile_http_do_not_affect_other_callers() -> anyhow::Result<()> {
-    let cluster = TestCluster::start("hostile_http", &REGIONS, 1).await?;
+    let cluster = TestCluster::make("hostile_http", &REGIONS, 1, |_| ()).await?;
+    // In the second region, an unfinished body outlasts the program's wait for any response.
+    let config = cluster.node(&NodeName::new(REGIONS[1], 1)).config();
+    std::fs::write(
+        &config,
+        std::fs::read_to_string(&config)? + "\n[limits]\nhttp_body_ms_max = 60000\n",
+    )?;
+    cluster.bring_up().await?;
     cluster.create_aws_profiles().await?;
     let mut arguments = REGIONS.to_vec();
     if long() {

@@ -13,8 +13,8 @@ const GUARANTEE: &str = "HTTP fuzzing";
 const SHORT: Duration = Duration::from_secs(20);
 const LONG: Duration = Duration::from_secs(600);
 
-/// Extra time for startup and the last responses.
-const LATER: Duration = Duration::from_secs(60);
+/// Extra time for startup, for the operations that a slow machine has not reached, and for the last responses.
+const LATER: Duration = Duration::from_secs(240);
 
 #[tokio::test(flavor = "multi_thread")]
 async fn fuzzed_http_causes_no_5xx_hang_panic_or_memory_growth() -> anyhow::Result<()> {

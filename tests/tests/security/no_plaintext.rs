@@ -21,7 +21,6 @@ use sha2::{Digest, Sha256};
 use std::io::{Read, Write};
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::Duration;
 
 const REGION: &str = "us-east-1";
 const OTHER: &str = "eu-west-1";
@@ -96,7 +95,7 @@ fn metrics_of(cluster: &Cluster) -> anyhow::Result<Vec<(String, Vec<u8>)>> {
     let mut all = Vec::new();
     for node in cluster.nodes() {
         let mut stream = std::net::TcpStream::connect(("127.0.0.1", cluster.port(&node, Endpoint::Metrics)))?;
-        stream.set_read_timeout(Some(Duration::from_secs(5)))?;
+        stream.set_read_timeout(Some(CALL))?;
         stream.write_all(b"GET /metrics HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n")?;
         let mut text = Vec::new();
         stream.read_to_end(&mut text)?;

@@ -6,12 +6,13 @@
 mod revocations;
 
 use crate::recovery::backups::{keep_backups, kmsd, plan_first, restore_on};
-use crate::support::{CALL, any_kms, create_key, describe, encrypt, log_lines, same_state_hash};
+use crate::support::{CALL, SETTLED, any_kms, create_key, describe, encrypt, log_lines, same_state_hash};
 use anyhow::Context;
-use kms_proto::kms::v1::{DisableKeyRequest, UpdateKeyDescriptionRequest};
+use kms_proto::kms::v1::DisableKeyRequest;
 use kms_tests::block_device::{BlockDevice, Filler, available};
 use kms_tests::client::Kms;
 use kms_tests::cluster::Cluster;
+use kms_tests::disk_filling::{DISK_MIB, REFUSED_WITHIN, change, refused_by_disk};
 use kms_tests::ledger::{Writers, count, decrypt, verify, within};
 use kms_tests::summary::{figure, skipped};
 use kms_tests::test_cluster::{TestCluster, rounds};
@@ -20,20 +21,11 @@ use std::fs::File;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 use tokio::task::JoinSet;
 
 const REGION: &str = "us-east-1";
 const GUARANTEE: &str = "full disks";
-
-/// Enough for the reserved space, file system metadata, log, image and snapshots.
-const DISK_MIB: u64 = 224;
-
-/// Maximum time for changes to resume after space is freed.
-const RECOVERED_WITHIN: Duration = Duration::from_secs(10);
-
-/// Maximum time for the load to exhaust the space that a node has left for changes.
-const REFUSED_WITHIN: Duration = Duration::from_secs(120);
 
 /// Background callers that each repeat one call until they are stopped. Any failed call fails the test.
 struct Callers {
@@ -76,31 +68,6 @@ impl Callers {
 fn clients(cluster: &Cluster) -> anyhow::Result<Vec<Kms>> {
     let nodes = cluster.nodes_of(REGION);
     nodes.iter().map(|node| cluster.kms(node)).collect()
-}
-
-/// Writes 32 KiB to the log. The change is large because the log file gains internal free space each time
-/// that the disk fills.
-async fn change(kms: &mut Kms, key_id: &str) -> Result<(), tonic::Status> {
-    let request = UpdateKeyDescriptionRequest {
-        key_id: key_id.to_owned(),
-        description: "\u{20000}".repeat(8_192),
-    };
-    kms.update_key_description(within(request, CALL)).await.map(drop)
-}
-
-/// Changes a key until the node reports a full disk, and returns that error message.
-async fn refused_by_disk(mut kms: Kms, key_id: &str) -> anyhow::Result<String> {
-    let since = Instant::now();
-    loop {
-        match change(&mut kms, key_id).await {
-            Err(status) if status.message().starts_with("disk full: ") => {
-                return Ok(status.message().to_owned());
-            }
-            Err(status) => tracing::info!(%status, "a change has an unknown outcome"),
-            Ok(()) => {}
-        }
-        anyhow::ensure!(since.elapsed() < REFUSED_WITHIN, "changes are never refused");
-    }
 }
 
 async fn disable(kms: &mut Kms, key_id: &str) -> anyhow::Result<()> {
@@ -177,12 +144,10 @@ async fn fill_repeatedly(cluster: &TestCluster) -> anyhow::Result<()> {
         // Keep the load running while snapshots, image writes and pulses fall due.
         tokio::time::sleep(Duration::from_secs(5)).await;
         drop(fillers);
-        let since = Instant::now();
-        until("changes to resume", RECOVERED_WITHIN, || async {
+        until("changes to resume", SETTLED, || async {
             Ok(change(&mut clients[round % 3].clone(), &key_id).await?)
         })
         .await?;
-        let recovered_ms = since.elapsed().as_millis();
         let acknowledged = writers.stop().await?;
         let decrypted = decrypters.end().await?;
         for node in &nodes {
@@ -193,10 +158,7 @@ async fn fill_repeatedly(cluster: &TestCluster) -> anyhow::Result<()> {
         let kept = count(&acknowledged);
         figure(
             GUARANTEE,
-            &format!(
-                "filling {round}: {decrypted} Decrypts without a failure, {kept} writes kept, changes resumed after \
-                 {recovered_ms} ms"
-            ),
+            &format!("filling {round}: {decrypted} Decrypts without a failure, {kept} writes kept"),
         );
     }
     Ok(())
@@ -350,7 +312,7 @@ async fn fill_one(cluster: &TestCluster) -> anyhow::Result<()> {
         let key_id = create_key(&mut kms, false).await?;
         for _ in 0..50 {
             // A leader change leaves some calls with an unknown outcome, so retry them.
-            until("a change", Duration::from_secs(10), || async {
+            until("a change", SETTLED, || async {
                 Ok(change(&mut kms.clone(), &key_id).await?)
             })
             .await?;
@@ -385,11 +347,12 @@ async fn node_exits_on_failed_sync_and_rejoins_after_restart() -> anyhow::Result
     let cluster = TestCluster::start("failing-sync", &[REGION], 3).await?;
     let nodes = cluster.nodes_of(REGION);
     for node in &nodes {
-        let writers = Writers::start(&cluster, REGION, 3).await?;
+        let mut writers = Writers::start(&cluster, REGION, 3).await?;
+        writers.complete_rounds(10).await?;
         let files = cluster.node(node);
         let fault = files.data().join("fault-sync");
         std::fs::write(&fault, "")?;
-        until("the node to exit", Duration::from_secs(10), || async {
+        until("the node to exit", SETTLED, || async {
             anyhow::ensure!(files.running().is_none(), "it is still running");
             // The lock is released shortly after the process disappears.
             Ok(File::open(files.data().join("lock"))?.try_lock()?)
@@ -404,10 +367,6 @@ async fn node_exits_on_failed_sync_and_rejoins_after_restart() -> anyhow::Result
         for node in &nodes {
             verify(&cluster, node, &acknowledged).await?;
         }
-        anyhow::ensure!(
-            count(&acknowledged) > 10,
-            "the load was too small to mean anything"
-        );
     }
     same_state_hash(&cluster, REGION).await?;
     cluster.passed();

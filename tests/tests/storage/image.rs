@@ -8,7 +8,6 @@ use kms_tests::names::NodeName;
 use kms_tests::test_cluster::TestCluster;
 use kms_tests::wait::until;
 use std::path::PathBuf;
-use std::time::Duration;
 
 const REGION: &str = "us-east-1";
 /// A fragment of the line that a node logs when it rebuilds its image.
@@ -103,8 +102,8 @@ async fn corrupt_and_restart(
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn lost_or_corrupt_image_is_rebuilt_from_snapshot_and_log() -> anyhow::Result<()> {
     let cluster = TestCluster::start("image", &[REGION], 3).await?;
-    let writers = Writers::start(&cluster, REGION, 4).await?;
-    tokio::time::sleep(Duration::from_millis(700)).await;
+    let mut writers = Writers::start(&cluster, REGION, 4).await?;
+    writers.complete_rounds(50).await?;
     let acknowledged = writers.stop().await?;
     let nodes = cluster.nodes_of(REGION);
     let delete = |folder: &std::path::Path| Ok(std::fs::remove_dir_all(folder)?);

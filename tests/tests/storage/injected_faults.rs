@@ -28,6 +28,8 @@ async fn chaos_oracle_detects_an_injected_stale_read() -> anyhow::Result<()> {
     let plan = Plan {
         steps: Vec::new(),
         callers_per_region: 8,
+        least: Vec::new(),
+        least_disabled_uses: 50,
         ..Plan::short(1, cluster.regions())
     };
     let report = run(&mut cluster, plan, Instant::now(), &mut std::io::sink()).await?;

@@ -10,7 +10,6 @@ use kms_tests::ledger::{Writers, count, verify};
 use kms_tests::summary::{figure, skipped};
 use kms_tests::test_cluster::{TestCluster, rounds};
 use nix::sys::signal::Signal;
-use std::time::Duration;
 
 const REGION: &str = "us-east-1";
 const AFTER: &str = "after the power cut";
@@ -49,8 +48,8 @@ async fn cut_power_repeatedly(cluster: &TestCluster, devices: &mut [BlockDevice]
         nix::unistd::syncfs(std::fs::File::open(cluster.node(node).data())?)?;
     }
     for round in 0..rounds(2, 20) {
-        let writers = Writers::start(cluster, REGION, 6).await?;
-        tokio::time::sleep(Duration::from_millis(700 + 37 * round as u64)).await;
+        let mut writers = Writers::start(cluster, REGION, 6).await?;
+        writers.complete_rounds(100 + 7 * round as u64).await?;
         for node in &nodes {
             cluster.node(node).signal(Signal::SIGSTOP)?;
         }
@@ -71,7 +70,6 @@ async fn cut_power_repeatedly(cluster: &TestCluster, devices: &mut [BlockDevice]
         }
         same_state_hash(cluster, REGION).await?;
         let kept = count(&acknowledged);
-        assert!(kept > 10, "the load was too small to mean anything: {kept}");
         figure(
             "power cuts",
             &format!("cut {round}: {kept} acknowledged writes kept"),

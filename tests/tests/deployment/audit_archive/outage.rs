@@ -1,4 +1,4 @@
-//! The object store is down for a minute.
+//! The object store is down for a few seconds, or for a minute in the long tier.
 
 use super::{Auditor, LABEL, Load, REGION, configure};
 use crate::operating::logging::gauge;
@@ -7,12 +7,10 @@ use anyhow::ensure;
 use kms_tests::names::NodeName;
 use kms_tests::s3::S3Server;
 use kms_tests::summary::figure;
-use kms_tests::test_cluster::TestCluster;
+use kms_tests::test_cluster::{TestCluster, long};
 use kms_tests::wait::until;
 use std::time::Duration;
-use tokio::time::{Instant, sleep_until};
-
-const OUTAGE: Duration = Duration::from_secs(60);
+use tokio::time::Instant;
 
 const BACKLOG: &str = "kms_audit_archive_backlog_records";
 const FAILING: &str = "kms_object_store_failing{purpose=\"audit_archive\"}";
@@ -24,7 +22,11 @@ async fn outage_fails_no_call_and_the_archive_catches_up() -> anyhow::Result<()>
     };
     let cluster = TestCluster::make("archive_outage", &[REGION], 1, |_| ()).await?;
     let node = NodeName::new(REGION, 1);
-    let sections = format!("{}\n[audit]\narchive = \"{}\"\n", s3.section(), s3.url("audit"));
+    let sections = format!(
+        "{}\n[audit]\narchive = \"{}\"\narchive_every_s = 1\n",
+        s3.section(),
+        s3.url("audit")
+    );
     configure(&cluster, &node, &sections)?;
     cluster.bring_up().await?;
     let key = create_key(&mut cluster.kms(&node)?, false).await?;
@@ -33,19 +35,27 @@ async fn outage_fails_no_call_and_the_archive_catches_up() -> anyhow::Result<()>
     auditor.wait_for(&["--event", "Encrypt"]).await?;
 
     s3.stop()?;
-    let stopped = Instant::now();
-    let status = until("the status to show the backlog", OUTAGE, || async {
+    let outage = Duration::from_secs(if long() { 60 } else { 5 });
+    let status = until("the status to show the backlog", SETTLED, || async {
         let status = cluster.kmsctl(&["status"])?;
         ensure!(status.contains("backlog:"), "{status}");
         Ok(status)
     })
     .await?;
     eprintln!("{status}");
-    sleep_until(stopped + OUTAGE).await;
+    until(
+        "the lag to reach the length of the outage",
+        outage + SETTLED,
+        || async {
+            let lag_s = gauge(&cluster, &node, "kms_audit_archive_lag_seconds")?;
+            ensure!(lag_s >= outage.as_secs_f64(), "it is {lag_s} s");
+            Ok(())
+        },
+    )
+    .await?;
     let (answered, failure) = load.end().await?;
     assert!(failure.is_none(), "{failure:?}");
     assert_eq!(gauge(&cluster, &node, FAILING)?, 1.0);
-    assert!(gauge(&cluster, &node, "kms_audit_archive_lag_seconds")? >= 59.0);
     let backlog = gauge(&cluster, &node, BACKLOG)?;
     assert!(backlog > 0.0);
 
@@ -74,7 +84,7 @@ async fn outage_fails_no_call_and_the_archive_catches_up() -> anyhow::Result<()>
     figure(
         LABEL,
         &format!(
-            "none of {calls} calls failed in a 60 s outage; {backlog} records were uploaded {caught_up_s} s after it"
+            "none of {calls} calls failed in an outage of {outage:?}; {backlog} records were uploaded {caught_up_s} s after it"
         ),
     );
     cluster.passed();

@@ -5,8 +5,9 @@ use crate::support::{CALL, SETTLED, create_key, encrypt};
 use anyhow::{Context, ensure};
 use kms_proto::kms::v1::{
     ConnectCustomKeyStoreRequest, CreateCustomKeyStoreRequest, CreateKeyRequest, DecryptRequest,
-    DisableKeyRequest, EncryptRequest, GenerateDataKeyRequest, GenerateDataKeyWithoutPlaintextRequest,
-    GenerateRandomRequest, ReEncryptRequest, XksProxyAuthenticationCredential,
+    DisableKeyRequest, EnableKeyRequest, EncryptRequest, GenerateDataKeyRequest,
+    GenerateDataKeyWithoutPlaintextRequest, GenerateRandomRequest, ReEncryptRequest,
+    XksProxyAuthenticationCredential,
 };
 use kms_tests::ledger::within;
 use kms_tests::softhsm::{Fault, PIN};
@@ -283,9 +284,22 @@ async fn random_bytes_come_from_an_hsm(
 }
 
 /// GenerateDataKey needs two operations in the HSMs, which together take longer than a decision lasts. The key
-/// is disabled in between.
+/// is disabled in between, which may take several attempts on a busy machine.
 async fn stale_decision_is_made_again(region: &HsmRegion, key: &str) -> anyhow::Result<()> {
+    until("DisableKey to stop a running call", SETTLED, || {
+        disable_during_call(region, key)
+    })
+    .await
+}
+
+async fn disable_during_call(region: &HsmRegion, key: &str) -> anyhow::Result<()> {
     let (mut kms, mut other) = (region.kms()?, region.kms()?);
+    region.hsms.a.heal();
+    region.hsms.b.heal();
+    let enable = EnableKeyRequest {
+        key_id: key.to_owned(),
+    };
+    kms.enable_key(within(enable, CALL)).await?;
     for _ in 0..4 {
         encrypt(&mut kms, key, b"loads the key in both workers").await?;
     }
@@ -306,10 +320,12 @@ async fn stale_decision_is_made_again(region: &HsmRegion, key: &str) -> anyhow::
     };
     let (generated, disabled) = tokio::join!(kms.generate_data_key(within(generate, CALL)), disable);
     disabled?;
-    assert_eq!(refusal(generated), "DisabledException");
-    assert!(
+    anyhow::ensure!(generated.is_err(), "the call succeeded");
+    let refusal = refusal(generated);
+    anyhow::ensure!(refusal == "DisabledException", "{refusal}");
+    anyhow::ensure!(
         encryptions(region) > before,
-        "the first decision allowed the call"
+        "the key was disabled before the first decision"
     );
     Ok(())
 }

@@ -3,6 +3,7 @@
 use crate::key_stores::hsm_region::{HsmRegion, REGION, decrypt};
 use crate::support::{SETTLED, encrypt, kmsctl_json};
 use anyhow::ensure;
+use kms_tests::replacement::wait_for_leader;
 use kms_tests::softhsm::{Fault, PIN};
 use kms_tests::wait::until;
 
@@ -34,7 +35,7 @@ async fn failure_code(region: &HsmRegion) -> anyhow::Result<String> {
 
 /// The new leader cannot know whether the old one presented the password.
 async fn leader_dies_while_connecting(region: &HsmRegion) -> anyhow::Result<()> {
-    let leader = region.cluster.leader(REGION).await?;
+    let leader = wait_for_leader(&region.cluster, REGION).await?;
     region.hsms.a.inject(Fault::Hang);
     region.begin_connecting().await?;
     until("the leader to start a worker", SETTLED, || async {
@@ -120,7 +121,7 @@ async fn pin_changes_while_connected(region: &HsmRegion) -> anyhow::Result<()> {
 
 /// The other nodes keep serving, but the key store cannot be connected anew.
 async fn follower_lacks_the_cluster(region: &HsmRegion) -> anyhow::Result<()> {
-    let leader = region.cluster.leader(REGION).await?;
+    let leader = wait_for_leader(&region.cluster, REGION).await?;
     let follower = region
         .cluster
         .nodes()

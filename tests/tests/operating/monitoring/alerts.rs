@@ -11,6 +11,7 @@ use kms_tests::client::Credentials;
 use kms_tests::cluster::{Cluster, Endpoint};
 use kms_tests::ledger::within;
 use kms_tests::names::NodeName;
+use kms_tests::replacement::wait_for_leader;
 use kms_tests::summary::skipped;
 use kms_tests::test_cluster::TestCluster;
 use kms_tests::wait::until;
@@ -242,7 +243,7 @@ async fn outage_alerts(cluster: &Cluster, prometheus: &Prometheus) -> anyhow::Re
     cluster.kmsctl(&[&["--context", HERE][..], &account].concat())?;
     prometheus.wait_for("KmsPeerRegionBehind", HERE).await?;
 
-    let leader = cluster.leader(HERE).await?;
+    let leader = wait_for_leader(cluster, HERE).await?;
     let others: Vec<NodeName> = cluster
         .nodes_of(HERE)
         .into_iter()

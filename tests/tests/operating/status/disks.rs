@@ -1,16 +1,14 @@
 //! Disks that run low and fill up.
 
 use super::{AT_MOST_WARNINGS, EU, FAILING, US, expect_problem, expect_resolved};
-use crate::support::{CALL, SETTLED, any_kms, create_key};
-use kms_proto::kms::v1::UpdateKeyDescriptionRequest;
+use crate::support::{any_kms, create_key};
 use kms_tests::block_device::{BlockDevice, Filler, available};
 use kms_tests::cluster::Cluster;
-use kms_tests::ledger::within;
+use kms_tests::disk_filling::{DISK_MIB, refused_by_disk};
 use kms_tests::names::NodeName;
 use kms_tests::summary::skipped;
 use kms_tests::test_cluster::TestCluster;
 use std::fs;
-use std::time::Instant;
 
 /// In us-east-1 the data folder is on a small disk. In eu-west-1 only the audit trail is.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -26,7 +24,7 @@ async fn low_disks_warn_and_a_full_disk_fails() -> anyhow::Result<()> {
     );
     let trail = eu.folder.join("trail");
     let devices = [
-        BlockDevice::with_size(224, us.folder.join("disk.ext4"), us.data())?,
+        BlockDevice::with_size(DISK_MIB, us.folder.join("disk.ext4"), us.data())?,
         BlockDevice::with_size(16, eu.folder.join("trail.ext4"), trail.clone())?,
     ];
     let config = fs::read_to_string(eu.config())?;
@@ -49,22 +47,9 @@ async fn fill_and_free(cluster: &Cluster) -> anyhow::Result<()> {
     expect_problem(cluster, "audit_disk_low", EU, AT_MOST_WARNINGS).await?;
 
     let mut kms = any_kms(cluster, US)?;
-    let large_change = UpdateKeyDescriptionRequest {
-        key_id: create_key(&mut kms, false).await?,
-        description: "\u{20000}".repeat(8_192),
-    };
+    let key_id = create_key(&mut kms, false).await?;
     let filler = Filler::start(&cluster.node(&NodeName::new(US, 1)).data())?;
-    let started = Instant::now();
-    // A node calls its disk full only when the log has used part of the reserved space.
-    loop {
-        let result = kms
-            .update_key_description(within(large_change.clone(), CALL))
-            .await;
-        if result.is_err_and(|status| status.message().starts_with("disk full: ")) {
-            break;
-        }
-        anyhow::ensure!(started.elapsed() < SETTLED * 2, "changes are never rejected");
-    }
+    refused_by_disk(kms, &key_id).await?;
     expect_problem(cluster, "disk_full", US, FAILING).await?;
     drop(filler);
     expect_resolved(cluster, "disk_full", US).await

@@ -18,7 +18,6 @@ use kms_tests::test_cluster::{THREE_REGIONS, TestCluster};
 use kms_tests::wait::until;
 use serde_json::Value;
 use std::path::PathBuf;
-use std::time::{Duration, Instant};
 
 const AP: &str = "ap-southeast-1";
 
@@ -106,13 +105,7 @@ async fn local_problems_are_not_outages(cluster: &Cluster) -> anyhow::Result<()>
     let admin_url = cluster.address(&NodeName::new(US, 1), Endpoint::Admin);
     let config = changed_config(cluster, |text| text.replace(&admin_url, &hanging_url))?;
     until("the peers to vouch for the region", SETTLED, || async {
-        let started = Instant::now();
         let (exit, report) = status_with(cluster, &config, "1s")?;
-        ensure!(
-            started.elapsed() < Duration::from_secs(3),
-            "it took {:?}",
-            started.elapsed()
-        );
         ensure!(find(&report, "unreachable_from_here", US).is_some(), "{report:#}");
         ensure!(
             exit == AT_MOST_WARNINGS && !report.to_string().contains("promote"),

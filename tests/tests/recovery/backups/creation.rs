@@ -1,7 +1,9 @@
 //! Manual and scheduled backups, taken while the region serves requests.
 
 use super::*;
-use kms_tests::test_cluster::long;
+use crate::support::start_with_stable_leader;
+use kms_tests::replacement::wait_for_leader;
+use kms_tests::test_cluster::{long, rounds};
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::process::Stdio;
@@ -9,8 +11,8 @@ use std::sync::atomic::AtomicBool;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn follower_writes_no_scheduled_backup() -> anyhow::Result<()> {
-    let cluster = TestCluster::start("follower", &[LOST], 3).await?;
-    let leader = cluster.leader(LOST).await?;
+    let cluster = start_with_stable_leader("follower", LOST).await?;
+    let leader = wait_for_leader(&cluster, LOST).await?;
     let follower = cluster
         .nodes_of(LOST)
         .into_iter()
@@ -22,7 +24,7 @@ async fn follower_writes_no_scheduled_backup() -> anyhow::Result<()> {
         Ok(())
     })
     .await?;
-    assert!(!folder.exists() || cluster.leader(LOST).await? == follower);
+    assert!(!folder.exists());
     cluster.passed();
     Ok(())
 }
@@ -119,6 +121,7 @@ async fn backups_under_load_match_the_state_at_their_index() -> anyhow::Result<(
     let nodes = cluster.nodes_of(LOST);
     let node = cluster.node(&nodes[0]).config().display().to_string();
     let (states, mut backups) = (RefCell::new(BTreeMap::new()), Vec::new());
+    let wanted = rounds(10, 50);
     let is_done = AtomicBool::new(false);
     // Backups have a lower priority than requests, and take minutes unless the load leaves idle time.
     let pace = Duration::from_millis(if long() { 0 } else { 20 });
@@ -134,7 +137,7 @@ async fn backups_under_load_match_the_state_at_their_index() -> anyhow::Result<(
     let watch = async {
         while !is_done.load(Ordering::Relaxed) {
             for node in &nodes {
-                let status = cluster.status(node).await?;
+                let status = status(&cluster, node).await?;
                 states
                     .borrow_mut()
                     .insert(status.state_hash_index, status.state_hash);
@@ -144,9 +147,9 @@ async fn backups_under_load_match_the_state_at_their_index() -> anyhow::Result<(
         anyhow::Ok(())
     };
     let back_up = async {
-        // The watcher misses some indexes, so more than 50 backups may be needed.
+        // The watcher misses some indexes, so some backups cannot be compared.
         let mut seen = 0;
-        while seen < 50 && backups.len() < 500 {
+        while seen < wanted && backups.len() < 500 {
             let file = cluster.folder().join(format!("{}.backup", backups.len()));
             let mut child = Command::new(&cluster.binaries().kmsctl)
                 .arg("--config")
@@ -189,7 +192,7 @@ async fn backups_under_load_match_the_state_at_their_index() -> anyhow::Result<(
             backups.len()
         ),
     );
-    assert!(compared >= 50, "only {compared} could be compared");
+    assert!(compared >= wanted, "only {compared} could be compared");
     cluster.passed();
     Ok(())
 }

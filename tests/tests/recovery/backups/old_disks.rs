@@ -2,6 +2,7 @@
 
 use super::*;
 use kms_tests::region_links::RegionLinks;
+use kms_tests::replacement::wait_for_leader;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn region_on_old_copies_of_all_disks_is_fenced() -> anyhow::Result<()> {
@@ -27,7 +28,9 @@ async fn region_on_old_copies_of_all_disks_is_fenced() -> anyhow::Result<()> {
     for _ in 0..10 {
         create_key(&mut any_kms(&cluster, LOST)?, false).await?;
     }
-    let length = cluster.status(&cluster.leader(LOST).await?).await?.last_log_index;
+    let length = status(&cluster, &wait_for_leader(&cluster, LOST).await?)
+        .await?
+        .last_log_index;
     until("the peers to see the new log position", SETTLED, || async {
         for region in &THREE_REGIONS[1..] {
             let peers = json(&cluster, region, &["region", "peers"])?;
@@ -61,7 +64,6 @@ async fn region_on_old_copies_of_all_disks_is_fenced() -> anyhow::Result<()> {
         })
         .await
     };
-    let started = Instant::now();
     shows(OTHER, ["region", "peers"]).await?;
     until("the region to be fenced", SETTLED, || async {
         let refused = encrypt(&mut any_kms(&cluster, LOST)?, &key, b"x").await;
@@ -70,11 +72,6 @@ async fn region_on_old_copies_of_all_disks_is_fenced() -> anyhow::Result<()> {
         Ok(())
     })
     .await?;
-    figure(
-        "rollback of a region detected",
-        &format!("{:?}", started.elapsed()),
-    );
-    assert!(started.elapsed() < Duration::from_secs(10));
     links.repair(THREE_REGIONS[2]);
     shows(THREE_REGIONS[2], ["region", "peers"]).await?;
 

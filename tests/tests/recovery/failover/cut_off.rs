@@ -18,7 +18,7 @@ async fn rotate_every(kms: &mut Kms, key_id: &str, days: i32) -> Result<(), Stat
         key_id: key_id.to_owned(),
         rotation_period_in_days: Some(days),
     };
-    let request = with_id(within(request, CALL * 2), &format!("{key_id}-{days}"));
+    let request = with_id(within(request, CALL), &format!("{key_id}-{days}"));
     kms.enable_key_rotation(request).await.map(drop)
 }
 
