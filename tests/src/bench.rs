@@ -16,6 +16,7 @@ pub mod in_process;
 pub mod load;
 pub mod operations;
 pub mod profile;
+pub mod recovery;
 pub mod report;
 pub mod rotation;
 pub mod run;

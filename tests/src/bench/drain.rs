@@ -26,33 +26,7 @@ pub async fn drain(cluster: &Cluster, count: u64, rest: Duration) -> anyhow::Res
     let (sender, receivers) = nodes.split_first().context("the cluster has no nodes")?;
     let connections = Connections::open(cluster, &cluster.address(sender, Endpoint::Client))?;
     let regions: Arc<[String]> = receivers.iter().map(|node| node.region.clone()).collect();
-    let keys = each_of(count, |number| {
-        let (mut kms, regions) = (connections.client(number), Arc::clone(&regions));
-        async move {
-            let request = CreateKeyRequest {
-                multi_region: Some(true),
-                ..Default::default()
-            };
-            let key_id = kms
-                .create_key(request)
-                .await?
-                .into_inner()
-                .key_metadata
-                .unwrap_or_default()
-                .key_id;
-            for replica_region in regions.iter().cloned() {
-                let key_id = key_id.clone();
-                kms.replicate_key(ReplicateKeyRequest {
-                    key_id,
-                    replica_region,
-                    ..Default::default()
-                })
-                .await?;
-            }
-            Ok(key_id)
-        }
-    })
-    .await?;
+    let keys = replicated_keys(&connections, regions, count).await?;
     wait_until_drained(cluster, sender).await?;
     receivers.iter().try_for_each(|node| cluster.stop(node))?;
     each_of(count, |number| {
@@ -95,6 +69,41 @@ pub async fn drain(cluster: &Cluster, count: u64, rest: Duration) -> anyhow::Res
     ])
 }
 
+/// Creates `count` multi-Region keys with a replica in each of `regions`, and returns their ids.
+pub(super) async fn replicated_keys(
+    connections: &Connections,
+    regions: Arc<[String]>,
+    count: u64,
+) -> anyhow::Result<Vec<String>> {
+    each_of(count, |number| {
+        let (mut kms, regions) = (connections.client(number), Arc::clone(&regions));
+        async move {
+            let request = CreateKeyRequest {
+                multi_region: Some(true),
+                ..Default::default()
+            };
+            let key_id = kms
+                .create_key(request)
+                .await?
+                .into_inner()
+                .key_metadata
+                .unwrap_or_default()
+                .key_id;
+            for replica_region in regions.iter().cloned() {
+                let key_id = key_id.clone();
+                kms.replicate_key(ReplicateKeyRequest {
+                    key_id,
+                    replica_region,
+                    ..Default::default()
+                })
+                .await?;
+            }
+            Ok(key_id)
+        }
+    })
+    .await
+}
+
 async fn outbox_depth(cluster: &Cluster, sender: &NodeName) -> anyhow::Result<u64> {
     let request = DescribeReplicationRequest {
         limit: Some(1),
@@ -109,7 +118,7 @@ async fn outbox_depth(cluster: &Cluster, sender: &NodeName) -> anyhow::Result<u6
 }
 
 /// Waits until the sender's outbox is empty. Returns the sender's peak resident memory in bytes.
-async fn wait_until_drained(cluster: &Cluster, sender: &NodeName) -> anyhow::Result<u64> {
+pub(super) async fn wait_until_drained(cluster: &Cluster, sender: &NodeName) -> anyhow::Result<u64> {
     let (began, mut most) = (Instant::now(), 0);
     loop {
         most = most.max(memory(cluster, sender)?.resident_bytes);

@@ -4,13 +4,13 @@ use anyhow::Context;
 use clap::{Parser, Subcommand};
 use kms_tests::bench::echo::{self, Protocol};
 use kms_tests::bench::operations::Operation;
-use kms_tests::bench::report::Figure;
+use kms_tests::bench::report::{Figure, Report};
 use kms_tests::bench::run::{Settings, report, run};
 use kms_tests::bench::scale::memory;
 use kms_tests::bench::timing;
 use kms_tests::bench::usage::MachineTime;
 use kms_tests::bench::vault::chart::Results;
-use kms_tests::bench::{audit, decisions, drain, hsm, http, profile, rotation, vault};
+use kms_tests::bench::{audit, decisions, drain, hsm, http, profile, recovery, rotation, vault};
 use kms_tests::cluster::Cluster;
 use kms_tests::process::wait_for_stop_signal;
 use kms_tests::replacement::wait_for_leader;
@@ -96,6 +96,9 @@ enum Part {
     Hsm,
     /// Measure Encrypt while a region with `--keys` keys rotates its wrapping key and its root key.
     Rotation,
+    /// Check the time limits for recovering from a killed leader, a lost quorum, a broken seal, a full disk and a
+    /// lost region. The full disk needs root.
+    Recovery,
     /// Test whether the time to reject a ciphertext or MAC reveals which check failed (Welch's t-test).
     Timing {
         /// Number of samples for each kind of corruption. RSA uses a twentieth of this.
@@ -211,6 +214,11 @@ async fn bench(arguments: &Arguments, settings: &Settings) -> anyhow::Result<Exi
         Box::pin(profile::run(options, settings, &mut out)).await?;
         return Ok(ExitCode::SUCCESS);
     }
+    if let Some(Part::Recovery) = arguments.part {
+        let began = MachineTime::now()?;
+        let figures = Box::pin(recovery::measure(settings)).await?;
+        return publish(report(settings, figures)?, began, &arguments.json);
+    }
     let is_vault = matches!(arguments.part, Some(Part::Vault));
     if is_vault && let Err(missing) = vault::find_program() {
         anyhow::ensure!(settings.smoke, missing);
@@ -270,13 +278,24 @@ async fn bench(arguments: &Arguments, settings: &Settings) -> anyhow::Result<Exi
     }
     .await
     .with_context(|| format!("the benchmark was aborted; its logs are in {}", folder.display()));
-    let mut report = measured?;
+    let code = publish(measured?, began, &arguments.json)?;
+    if code == ExitCode::FAILURE {
+        writeln!(out, "logs: {}", folder.display())?;
+    } else {
+        cluster.passed();
+    }
+    Ok(code)
+}
+
+/// Prints and saves the report of a run that started at `began`, and returns the exit status.
+fn publish(mut report: Report, began: MachineTime, json: &Path) -> anyhow::Result<ExitCode> {
+    let mut out = std::io::stdout();
     let stolen = MachineTime::now()?.stolen_percent_since(began);
     let stolen = Figure::plain("processor time stolen by the hypervisor", stolen, "%");
     report.figures.push(stolen);
     write!(out, "{}", report.text()?)?;
-    save(&arguments.json, &serde_json::to_vec_pretty(&report)?)?;
-    writeln!(out, "results: {}", arguments.json.display())?;
+    save(json, &serde_json::to_vec_pretty(&report)?)?;
+    writeln!(out, "results: {}", json.display())?;
     let broken = report.broken();
     for figure in &broken {
         writeln!(
@@ -287,10 +306,8 @@ async fn bench(arguments: &Arguments, settings: &Settings) -> anyhow::Result<Exi
         )?;
     }
     if !broken.is_empty() {
-        writeln!(out, "logs: {}", folder.display())?;
         return Ok(ExitCode::FAILURE);
     }
-    cluster.passed();
     let missed = report.figures.iter().filter(|f| f.met == Some(false)).count();
     if missed > 0 {
         writeln!(out, "thresholds missed: {missed}")?;
