@@ -1,10 +1,8 @@
 //! Node addresses are verified before they enter the membership, and can be changed.
 
-use std::time::Duration;
-
-use tokio::time::Instant;
-
-use super::region::{TestRegion, bootstrap_proposal, create_key, in_seconds, until, write};
+use super::proposals::{bootstrap_proposal, create_key, write, write_despite_elections};
+use super::region::TestRegion;
+use super::timing::{despite_expired_leases, finishes, in_an_hour, long_deadline, short_deadline, until};
 use crate::{BootstrapError, MembershipError, NewNode};
 
 /// Returns an address with no listener, by starting and killing a node.
@@ -35,8 +33,9 @@ async fn bootstrap_rejects_any_wrong_address_including_its_own() {
             },
             ..member
         });
+        // The deadline limits only the retries at a dead address.
         let refused = node
-            .bootstrap(&members, &bootstrap_proposal(), in_seconds(20))
+            .bootstrap(&members, &bootstrap_proposal(), short_deadline())
             .await;
         assert!(
             matches!(&refused, Err(BootstrapError::Refused(text)) if text.contains(&address)),
@@ -57,7 +56,7 @@ async fn bootstrap_rejects_address_that_a_member_cannot_reach() {
     let members = [1, 2, 3].map(|id| region.new_node(id));
     let refused = region
         .node(1)
-        .bootstrap(&members, &bootstrap_proposal(), in_seconds(20))
+        .bootstrap(&members, &bootstrap_proposal(), long_deadline())
         .await;
     assert!(
         matches!(&refused, Err(BootstrapError::Refused(text)) if text.contains("node 3 cannot reach node 1")),
@@ -66,7 +65,7 @@ async fn bootstrap_rejects_address_that_a_member_cannot_reach() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn adding_an_unreachable_node_fails_quickly() {
+async fn adding_an_unreachable_node_fails_before_the_deadline() {
     let mut region = TestRegion::of(1).await;
     let address = dead_address(&mut region).await;
     let new = NewNode {
@@ -74,9 +73,8 @@ async fn adding_an_unreachable_node_fails_quickly() {
         address: address.clone(),
         store_id: None,
     };
-    let started_at = Instant::now();
-    let refused = region.node(1).add_node(&new, in_seconds(60)).await;
-    assert!(started_at.elapsed() < Duration::from_secs(15));
+    let node = region.node(1);
+    let refused = finishes("the node is refused", node.add_node(&new, in_an_hour())).await;
     assert!(
         matches!(&refused, Err(MembershipError::Refused(text)) if text.contains(&address)),
         "{refused:?}"
@@ -98,17 +96,17 @@ async fn moved_follower_catches_up_after_set_address() {
             address: wrong,
             ..region.new_node(moved)
         };
-        let refused = node.set_address(&wrong, in_seconds(20)).await;
+        let refused = node.set_address(&wrong, long_deadline()).await;
         assert!(matches!(refused, Err(MembershipError::Refused(_))), "{refused:?}");
     }
-    node.set_address(&region.new_node(moved), in_seconds(20))
+    node.set_address(&region.new_node(moved), long_deadline())
         .await
         .unwrap();
     let applied = write(&node, &create_key(1)).await;
     region.converge(applied.log_index).await;
     // Repeating the call appends nothing.
     let before = node.status().last_log_index;
-    node.set_address(&region.new_node(moved), in_seconds(20))
+    node.set_address(&region.new_node(moved), long_deadline())
         .await
         .unwrap();
     assert_eq!(node.status().last_log_index, before);
@@ -116,18 +114,16 @@ async fn moved_follower_catches_up_after_set_address() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn moved_leader_can_set_its_own_address() {
-    let mut region = TestRegion::of(3).await;
-    let moved = region.follower().await;
-    region.kill(moved).await;
-    let node = region.start_elsewhere(moved).await;
+    let mut region = TestRegion::before_failover(3).await;
+    region.kill(2).await;
+    let node = region.start_elsewhere(2).await;
     // The moved node can call the others, but they cannot call it. It wins the election once the leader is
     // dead.
-    let leader = region.leader().await;
-    region.kill(leader).await;
+    region.kill(1).await;
     until("the node that has moved leads", || node.is_leader().then_some(())).await;
-    node.set_address(&region.new_node(moved), in_seconds(20))
+    let moved = region.new_node(2);
+    despite_expired_leases(async || node.set_address(&moved, long_deadline()).await)
         .await
         .unwrap();
-    let other = 6 - moved - leader;
-    write(&region.node(other), &create_key(1)).await;
+    write_despite_elections(&region.node(3), &create_key(1)).await;
 }

@@ -6,7 +6,8 @@ use kms_proto::internal::raft::v1 as pb;
 use kms_proto::internal::raft::v1::raft_internal_client::RaftInternalClient;
 use tonic::{Code, Status};
 
-use super::region::{PlainDial, TestRegion, create_key, write};
+use super::proposals::{create_key, write};
+use super::region::{PlainDial, TestRegion};
 use crate::{Dial, Node};
 
 /// Corrupts one field of a header.

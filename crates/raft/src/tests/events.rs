@@ -10,7 +10,9 @@ use kms_domain::model::key_event::{KeyEvent, KeyEventKind};
 use tokio::sync::{Semaphore, mpsc};
 
 use super::old_disks::copy_folder;
-use super::region::{TestRegion, create_key, key_name, proposal, pulse, write};
+use super::proposals::{create_key, key_name, proposal, pulse, write};
+use super::region::TestRegion;
+use super::timing::finishes;
 use crate::EventRecorder;
 
 const DAY_MS: u64 = 86_400_000;
@@ -48,12 +50,7 @@ async fn event_is_repeated_after_a_crash_during_recording() {
     for proposal in [create_key(1), schedule, pulse(DAY_MS), pulse(60 * DAY_MS)] {
         write(&region.node(1), &proposal).await;
     }
-    let mut next = async || {
-        tokio::time::timeout(Duration::from_secs(20), recorded.recv())
-            .await
-            .unwrap()
-            .unwrap()
-    };
+    let mut next = async || finishes("an event is recorded", recorded.recv()).await.unwrap();
     let first = next().await;
     assert_eq!(first.1.kind, KeyEventKind::Deleted);
 

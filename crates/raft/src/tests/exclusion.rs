@@ -1,12 +1,14 @@
 //! Excluded nodes learn why they are excluded, and can never rejoin.
 
-use super::region::{TestRegion, bootstrap_proposal, create_key, in_seconds, until, write};
+use super::proposals::{bootstrap_proposal, create_key, pulse, write};
+use super::region::TestRegion;
+use super::timing::{long_deadline, short_deadline, short_timeouts, until};
 use crate::{BootstrapError, Exclusion, MembershipError, Node, ReadError};
 
 /// Waits until the node knows why it is excluded, and checks that a read fails with that reason.
 async fn wait_for_exclusion(node: &Node) -> Exclusion {
     let why = until("the node learns why it is excluded", || node.exclusion()).await;
-    let read = node.read(in_seconds(5)).await;
+    let read = node.read(long_deadline()).await;
     assert!(
         matches!(&read, Err(ReadError::Unavailable(text)) if *text == why.to_string()),
         "{read:?}"
@@ -18,9 +20,12 @@ async fn wait_for_exclusion(node: &Node) -> Exclusion {
 async fn removed_node_reports_its_removal_also_after_restart() {
     let mut region = TestRegion::of(3).await;
     let (leader, gone) = (region.leader().await, region.follower().await);
+    // A node that misses the entry of its removal learns of it when it calls the others after a timeout.
+    region.settings = short_timeouts();
+    region.restart(gone).await;
     region
         .node(leader)
-        .remove_node(gone, in_seconds(10))
+        .remove_node(gone, long_deadline())
         .await
         .unwrap();
     assert_eq!(
@@ -50,7 +55,9 @@ async fn node_with_emptied_disk_reports_it_and_cannot_bootstrap() {
     };
     assert_eq!(wait_for_exclusion(&node).await, why);
     let alone = [region.new_node(emptied)];
-    let refused = node.bootstrap(&alone, &bootstrap_proposal(), in_seconds(5)).await;
+    let refused = node
+        .bootstrap(&alone, &bootstrap_proposal(), long_deadline())
+        .await;
     assert_eq!(refused, Err(BootstrapError::Refused(why.to_string())));
 }
 
@@ -65,9 +72,12 @@ async fn removed_node_cannot_rejoin_after_all_members_change() {
         region.retire(old).await;
     }
     // All original members are gone. Restart their replacements, one from its snapshot alone.
-    region.node(4).trigger_snapshot(in_seconds(10)).await.unwrap();
-    for node_id in 4..=6 {
+    region.node(4).trigger_snapshot(long_deadline()).await.unwrap();
+    for (node_id, leader) in [(4, 5), (5, 6), (6, 4)] {
+        region.move_leadership(leader).await;
         region.restart(node_id).await;
+        let applied = write(&region.node(leader), &pulse(node_id)).await;
+        region.converge(applied.log_index).await;
     }
     region.start(1).await;
     let with_its_disk = region.add(1).await;
@@ -84,24 +94,21 @@ async fn removed_node_cannot_rejoin_after_all_members_change() {
     // A node that joins later receives the list of removed nodes too.
     region.start(7).await;
     region.add(7).await.unwrap();
-    let leader = region.leader().await;
-    if leader != 7 {
-        region
-            .node(leader)
-            .transfer_leader(7, in_seconds(10))
-            .await
-            .unwrap();
-    }
-    let refused = region.node(7).add_node(&region.new_node(1), in_seconds(10)).await;
+    region.move_leadership(7).await;
+    let refused = region
+        .node(7)
+        .add_node(&region.new_node(1), long_deadline())
+        .await;
     assert!(matches!(refused, Err(MembershipError::Refused(_))), "{refused:?}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn partitioned_leader_does_not_advise_removing_nodes() {
-    let region = TestRegion::of(3).await;
+    let region = TestRegion::before_failover(3).await;
     let old = region.leader().await;
     let healthy = (1..=3).find(|id| *id != old).unwrap();
     region.cut_off(old);
+    region.allow_elections();
     until("another node leads", || {
         let others = (1..=3).filter(|id| *id != old);
         others
@@ -110,7 +117,7 @@ async fn partitioned_leader_does_not_advise_removing_nodes() {
             .map(drop)
     })
     .await;
-    let refused = region.node(old).remove_node(healthy, in_seconds(20)).await;
+    let refused = region.node(old).remove_node(healthy, short_deadline()).await;
     match &refused {
         Err(MembershipError::Unconfirmed(text)) => {
             assert!(!text.contains("remove"), "{text}");

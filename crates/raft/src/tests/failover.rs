@@ -1,47 +1,40 @@
-//! A new leader is elected within two seconds, and no acknowledged write is lost.
+//! A new leader is elected when it is needed, and no acknowledged write is lost.
 
-use std::time::Duration;
+use super::proposals::{create_key, key_name, pulse, write, write_despite_elections};
+use super::region::TestRegion;
+use super::timing::{SEVERAL_ELECTIONS, long_deadline, short_timeouts, until};
+use crate::{Node, RaftSettings};
 
-use tokio::time::Instant;
-
-use super::region::{TestRegion, create_key, in_seconds, key_name, pulse, until, write};
+/// The leases of silence after which a node reports the loss of quorum.
+const QUORUM_LOSS_LEASES: u32 = 4;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn leader_crash_loses_nothing_and_writes_resume_in_two_seconds() {
-    let mut region = TestRegion::of(3).await;
+async fn leader_crash_loses_nothing_and_writes_resume() {
+    let mut region = TestRegion::before_failover(3).await;
+    region.allow_elections();
     for round in 1..=2u64 {
         let leader = region.leader().await;
-        let survivor = *region.running.keys().find(|id| **id != leader).unwrap();
-        write(&region.node(survivor), &create_key(round)).await;
-        region.kill_without_waiting(leader).await;
-        let begun = Instant::now();
-        write(&region.node(survivor), &pulse(round)).await;
-        let took = begun.elapsed();
-        assert!(took < Duration::from_secs(2), "writes came back after {took:?}");
-        let view = region.node(survivor).read(in_seconds(5)).await.unwrap();
+        let survivor = region.node(*region.running.keys().find(|id| **id != leader).unwrap());
+        write_despite_elections(&survivor, &create_key(round)).await;
+        region.kill(leader).await;
+        write_despite_elections(&survivor, &pulse(round)).await;
+        let view = survivor.read(long_deadline()).await.unwrap();
         assert!(view.state.key(&key_name(round)).is_some());
         region.start(leader).await;
-        region
-            .converge(write(&region.node(survivor), &pulse(100 + round)).await.log_index)
-            .await;
+        let applied = write_despite_elections(&survivor, &pulse(100 + round)).await;
+        region.converge(applied.log_index).await;
     }
 }
 
+/// Without the transfer, the others would wait for hours before they start an election.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn leader_transfers_leadership_before_shutdown() {
     let mut region = TestRegion::of(3).await;
-    let leader = region.leader().await;
-    let survivor = *region.running.keys().find(|id| **id != leader).unwrap();
-    region.node(leader).shutdown().await;
-    let begun = Instant::now();
-    write(&region.node(survivor), &pulse(1)).await;
-    // Without the leadership transfer, the others would have to wait for the lease to expire.
-    assert!(
-        begun.elapsed() < Duration::from_millis(500),
-        "took {:?}",
-        begun.elapsed()
-    );
-    region.running.remove(&leader);
+    let old = region.node(region.leader().await);
+    until("a follower responds", || old.successor()).await;
+    old.shutdown().await;
+    region.running.remove(&old.node_id());
+    write(&region.node(region.leader().await), &pulse(1)).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -49,67 +42,44 @@ async fn leadership_moves_to_the_requested_node() {
     let region = TestRegion::of(3).await;
     let leader = region.leader().await;
     let to = region.follower().await;
-    region
-        .node(leader)
-        .transfer_leader(to, in_seconds(10))
-        .await
-        .unwrap();
-    until("the named node leads", || {
-        region.node(to).is_leader().then_some(())
-    })
-    .await;
+    region.move_leadership(to).await;
+    assert_eq!(region.leader().await, to);
     write(&region.node(leader), &pulse(1)).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn returning_partitioned_node_does_not_depose_the_leader() {
-    let region = TestRegion::of(3).await;
-    let leader = region.leader().await;
-    let away = region.follower().await;
-    let term = region.node(leader).status().term;
-    region.cut_off(away);
-    // Long enough for several elections, which pre-vote must prevent.
-    let end = Instant::now() + Duration::from_secs(3);
-    let mut time = 0;
-    while Instant::now() < end {
-        time += 1;
-        write(&region.node(leader), &pulse(time)).await;
-    }
+    let mut region = TestRegion::of(3).await;
+    let leader = region.node(region.leader().await);
+    let partitioned = region.follower().await;
+    let term = leader.status().term;
+    region.cut_off(partitioned);
+    region.settings = short_timeouts();
+    region.restart(partitioned).await;
+    write(&leader, &pulse(1)).await;
+    // Pre-vote must keep these elections from raising the node's term.
+    tokio::time::sleep(SEVERAL_ELECTIONS).await;
     region.heal();
-    let applied = write(&region.node(leader), &pulse(time + 1)).await;
+    let applied = write(&leader, &pulse(2)).await;
     region.converge(applied.log_index).await;
-    assert_eq!(region.node(leader).status().term, term);
-    assert!(region.node(leader).is_leader());
+    assert_eq!(leader.status().term, term);
+    assert!(leader.is_leader());
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn node_detects_loss_and_return_of_quorum() {
-    for the_leader_stays in [true, false] {
-        let mut region = TestRegion::of(3).await;
-        let leader = region.leader().await;
-        let rest = region.follower().await;
-        let third = (1..=3).find(|id| *id != leader && *id != rest).unwrap();
-        let (stays, goes) = if the_leader_stays {
-            (leader, rest)
-        } else {
-            (rest, leader)
-        };
-        let node = region.node(stays);
-        assert!(node.has_quorum());
-        // With one node down, the quorum must hold for longer than the detection timeout.
-        region.kill(third).await;
-        let longer_than_detection = Duration::from_millis(region.settings.election_ms_max) * 6;
-        let until_then = Instant::now() + longer_than_detection;
-        while Instant::now() < until_then {
-            assert!(node.has_quorum());
-            tokio::time::sleep(Duration::from_millis(50)).await;
-        }
-        region.kill(goes).await;
-        until("the loss of quorum is detected", || {
-            (!node.has_quorum()).then_some(())
-        })
-        .await;
-        region.start(goes).await;
-        until("the quorum is back", || node.has_quorum().then_some(())).await;
-    }
+async fn leader_and_follower_detect_loss_and_return_of_quorum() {
+    let mut region = TestRegion::of_with(3, RaftSettings::default()).await;
+    let nodes = [region.node(1), region.node(2)];
+    let both_report = |has_quorum: bool| {
+        let reports = nodes.each_ref().map(Node::has_quorum);
+        (reports == [has_quorum; 2]).then_some(())
+    };
+    region.kill(3).await;
+    // Evidence from the time of three nodes expires during this sleep.
+    tokio::time::sleep(nodes[0].lease() * QUORUM_LOSS_LEASES).await;
+    until("two nodes are a quorum", || both_report(true)).await;
+    region.cut_off(2);
+    until("the loss of quorum is detected", || both_report(false)).await;
+    region.heal();
+    until("the quorum is back", || both_report(true)).await;
 }

@@ -3,8 +3,10 @@
 use kms_domain::Command;
 use kms_domain::model::command::RaiseFeatureLevel;
 
-use super::region::{TestRegion, bootstrap_proposal, in_seconds, proposal, pulse, write};
-use crate::{BootstrapError, MembershipError, Node, ProposeError, RaftSettings};
+use super::proposals::{bootstrap_proposal, proposal, pulse, write};
+use super::region::TestRegion;
+use super::timing::{long_deadline, until};
+use crate::{BootstrapError, MembershipError, Node, ProposeError};
 
 async fn raise(node: &Node, level: u32) {
     let raise = Command::RaiseFeatureLevel(RaiseFeatureLevel { level });
@@ -22,8 +24,8 @@ async fn proposal_above_the_regions_level_is_rejected() {
     region.bootstrap_alone(1, &first).await;
     let before = node.status().last_log_index;
     let refused = [
-        node.propose(&pulse(5), in_seconds(5)).await,
-        node.propose_as_leader(&pulse(5), in_seconds(5)).await,
+        node.propose(&pulse(5), long_deadline()).await,
+        node.propose_as_leader(&pulse(5), long_deadline()).await,
     ];
     for refused in refused {
         assert!(
@@ -44,7 +46,9 @@ async fn binary_below_the_regions_level_cannot_join_or_start() {
     region.feature_level = 1;
     region.start(2).await;
     let both = [1, 2].map(|id| region.new_node(id));
-    let refused = node.bootstrap(&both, &bootstrap_proposal(), in_seconds(5)).await;
+    let refused = node
+        .bootstrap(&both, &bootstrap_proposal(), long_deadline())
+        .await;
     assert!(
         matches!(&refused, Err(BootstrapError::Refused(text)) if text.contains("node 2 runs an older version")),
         "{refused:?}"
@@ -97,13 +101,16 @@ async fn feature_level_query_names_the_unresponsive_member() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn automatic_level_raise_follows_the_configured_delay() {
-    for (after_s, raises) in [(0, false), (1, true), (86_400, false)] {
-        let settings = RaftSettings {
-            raise_feature_level_after_s: after_s,
-            ..RaftSettings::default()
-        };
-        let region = TestRegion::of_with(1, settings).await;
-        tokio::time::sleep(std::time::Duration::from_millis(1_100)).await;
-        assert_eq!(region.node(1).raises_feature_level(), raises, "{after_s}");
+    let mut region = TestRegion::new();
+    let mut nodes = Vec::new();
+    for (node_id, after_s) in [(1, 0), (2, 86_400), (3, 1)] {
+        region.settings.raise_feature_level_after_s = after_s;
+        nodes.push(region.start(node_id).await);
     }
+    until("the node that started last agrees", || {
+        nodes[2].raises_feature_level().then_some(())
+    })
+    .await;
+    assert!(!nodes[0].raises_feature_level());
+    assert!(!nodes[1].raises_feature_level());
 }

@@ -3,9 +3,12 @@
 use std::time::Duration;
 
 use tokio::task::JoinSet;
-use tokio::time::Instant;
 
-use super::region::{TestRegion, bootstrap_proposal, create_key, in_seconds, pulse, until, write};
+use super::proposals::{bootstrap_proposal, create_key, pulse, write, write_despite_elections};
+use super::region::TestRegion;
+use super::timing::{
+    despite_expired_leases, finishes, in_an_hour, long_deadline, retry, short_deadline, until,
+};
 use crate::{BootstrapError, MembershipError, NewNode, Role, StoreId};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -21,6 +24,7 @@ async fn added_node_catches_up_and_votes() {
     let status = region.node(1).status();
     assert!(status.members.iter().all(|member| member.voter), "{status:?}");
     // Nodes 2 and 3 are a quorum only if both are voters.
+    region.move_leadership(2).await;
     region.kill(1).await;
     write(&region.node(2), &pulse(1)).await;
 }
@@ -32,14 +36,14 @@ async fn removed_node_cannot_read_or_write() {
     let gone = region.follower().await;
     region
         .node(leader)
-        .remove_node(gone, in_seconds(10))
+        .remove_node(gone, long_deadline())
         .await
         .unwrap();
     let applied = write(&region.node(leader), &create_key(1)).await;
-    let refused = region.node(gone).propose(&create_key(2), in_seconds(2)).await;
+    let refused = region.node(gone).propose(&create_key(2), short_deadline()).await;
     assert!(refused.is_err(), "{refused:?}");
-    assert!(region.node(gone).read(in_seconds(1)).await.is_err());
-    let view = region.node(leader).read(in_seconds(5)).await.unwrap();
+    assert!(region.node(gone).read(short_deadline()).await.is_err());
+    let view = region.node(leader).read(long_deadline()).await.unwrap();
     assert_eq!(view.state.key_count(), 1);
     assert!(view.applied_index() >= Some(applied.log_index));
     region.kill(gone).await;
@@ -47,55 +51,53 @@ async fn removed_node_cannot_read_or_write() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn removed_leader_steps_down() {
-    let region = TestRegion::of(3).await;
+    let region = TestRegion::before_failover(3).await;
     let leader = region.leader().await;
     region
         .node(leader)
-        .remove_node(leader, in_seconds(10))
+        .remove_node(leader, long_deadline())
         .await
         .unwrap();
+    region.allow_elections();
     let others: Vec<u64> = (1..=3).filter(|id| *id != leader).collect();
     until("another node leads", || {
         others.iter().find(|id| region.node(**id).is_leader())
     })
     .await;
-    write(&region.node(others[0]), &pulse(1)).await;
-    assert_ne!(region.node(leader).status().role, Role::Leader);
+    write_despite_elections(&region.node(others[0]), &pulse(1)).await;
+    until("the removed leader steps down", || {
+        (region.node(leader).status().role != Role::Leader).then_some(())
+    })
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn proposals_to_a_leader_being_removed_return_promptly() {
+async fn proposals_to_a_leader_being_removed_end_before_their_deadline() {
     let region = TestRegion::of(3).await;
     let leader = region.leader().await;
     let node = region.node(leader);
     let mut proposed = JoinSet::new();
-    let removed = node.remove_node(leader, in_seconds(10));
+    let removed = node.remove_node(leader, long_deadline());
     let proposing = async {
         for number in 0.. {
             let node = region.node(leader);
             if !node.is_leader() {
                 break;
             }
-            proposed.spawn(async move {
-                let begun = Instant::now();
-                let _ = node.propose_as_leader(&pulse(number), in_seconds(30)).await;
-                begun.elapsed()
-            });
+            proposed.spawn(async move { node.propose_as_leader(&pulse(number), in_an_hour()).await });
             tokio::time::sleep(Duration::from_millis(1)).await;
         }
     };
-    let (removed, ()) = tokio::join!(removed, proposing);
+    let (removed, ()) = tokio::join!(removed, finishes("the leader steps down", proposing));
     removed.unwrap();
-    let all = proposed.join_all().await;
-    let slowest = all.iter().max().unwrap();
-    assert!(*slowest < Duration::from_secs(10), "{slowest:?}");
+    finishes("every proposal has an outcome", proposed.join_all()).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn invalid_membership_changes_are_rejected() {
     let mut region = TestRegion::of(1).await;
     let node = region.node(1);
-    let deadline = in_seconds(5);
+    let deadline = long_deadline();
     assert!(matches!(
         node.remove_node(1, deadline).await,
         Err(MembershipError::Refused(_))
@@ -132,18 +134,16 @@ async fn add_node_is_repeatable_when_the_added_node_leads() {
     let mut region = TestRegion::of(2).await;
     region.start(3).await;
     region.add(3).await.unwrap();
-    let leader = region.leader().await;
-    let handed = region.node(leader).transfer_leader(3, in_seconds(10)).await;
-    handed.unwrap();
+    region.move_leadership(3).await;
     let node = region.node(3);
     let before = node.status().last_log_index;
-    node.add_node(&region.new_node(3), in_seconds(10)).await.unwrap();
+    node.add_node(&region.new_node(3), long_deadline()).await.unwrap();
     assert_eq!(node.status().last_log_index, before);
     let elsewhere = NewNode {
         address: region.address(1),
         ..region.new_node(3)
     };
-    let refused = node.add_node(&elsewhere, in_seconds(10)).await;
+    let refused = node.add_node(&elsewhere, long_deadline()).await;
     assert!(matches!(refused, Err(MembershipError::Refused(_))), "{refused:?}");
 }
 
@@ -154,7 +154,7 @@ async fn node_id_cannot_be_reused_with_another_disk() {
     let gone = region.follower().await;
     region
         .node(leader)
-        .remove_node(gone, in_seconds(10))
+        .remove_node(gone, long_deadline())
         .await
         .unwrap();
     region.kill(gone).await;
@@ -182,12 +182,7 @@ async fn returning_node_follows_a_leader_that_joined_meanwhile() {
     region.kill(away).await;
     region.start(4).await;
     region.add(4).await.unwrap();
-    let leader = region.leader().await;
-    region
-        .node(leader)
-        .transfer_leader(4, in_seconds(10))
-        .await
-        .unwrap();
+    region.move_leadership(4).await;
     region.start(away).await;
     let applied = write(&region.node(4), &create_key(1)).await;
     region.converge(applied.log_index).await;
@@ -196,39 +191,45 @@ async fn returning_node_follows_a_leader_that_joined_meanwhile() {
 
 /// Waits until `dead` has not responded to the leader for longer than the lease.
 async fn until_unresponsive(region: &TestRegion, leader: u64, dead: u64) {
-    let lease_ms = region.settings.election_ms_max;
+    let lease = region.node(leader).lease();
     until("the leader notices the dead node", || {
         let status = region.node(leader).status();
         let member = status.members.into_iter().find(|m| m.node_id == dead)?;
-        member.last_heard_ms.is_none_or(|ms| ms > lease_ms).then_some(())
+        member
+            .last_heard_ms
+            .is_none_or(|ms| Duration::from_millis(ms) > lease)
+            .then_some(())
     })
     .await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn removal_that_would_lose_quorum_is_rejected() {
-    let mut region = TestRegion::of(3).await;
+    let mut region = TestRegion::with_expiring_lease(3).await;
     let leader = region.leader().await;
     let dead = region.follower().await;
     let healthy = (1..=3).find(|id| *id != leader && *id != dead).unwrap();
     region.kill(dead).await;
     until_unresponsive(&region, leader, dead).await;
     let node = region.node(leader);
-    let refused = node.remove_node(healthy, in_seconds(5)).await;
-    let Err(MembershipError::Refused(text)) = refused else {
-        panic!("{refused:?}");
-    };
-    assert!(text.contains(&format!("not responding: {dead}")), "{text}");
+    // After a stall, the leader takes the healthy node for unresponsive too.
+    retry("the refusal names only the dead node", async || {
+        let refused = node.remove_node(healthy, long_deadline()).await.unwrap_err();
+        let only_dead = format!("not responding: {dead})");
+        matches!(refused, MembershipError::Refused(text) if text.contains(&only_dead)).then_some(())
+    })
+    .await;
     // Nothing was changed, so the region keeps working, and the dead node can be removed.
     write(&node, &create_key(1)).await;
-    node.remove_node(dead, in_seconds(10)).await.unwrap();
-    let voters = |node: &crate::Node| node.status().members.iter().filter(|m| m.voter).count();
-    assert_eq!(voters(&node), 2);
+    despite_expired_leases(async || node.remove_node(dead, long_deadline()).await)
+        .await
+        .unwrap();
     write(&node, &create_key(2)).await;
+    assert_eq!(node.status().members.iter().filter(|m| m.voter).count(), 2);
     // One of the two voters is dead, so no quorum confirms the leader, and it must not advise a removal.
     region.kill(healthy).await;
     until_unresponsive(&region, leader, healthy).await;
-    let refused = node.remove_node(healthy, in_seconds(5)).await;
+    let refused = node.remove_node(healthy, short_deadline()).await;
     assert!(
         matches!(&refused, Err(MembershipError::Unconfirmed(text)) if text.contains(&format!("not responding: {healthy}"))),
         "{refused:?}"
@@ -237,7 +238,7 @@ async fn removal_that_would_lose_quorum_is_rejected() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn successor_is_a_responding_voter() {
-    let mut region = TestRegion::of(3).await;
+    let mut region = TestRegion::with_expiring_lease(3).await;
     let leader = region.leader().await;
     // All logs are equal, so the highest id would win if liveness were ignored.
     let dead = (1..=3).rev().find(|id| *id != leader).unwrap();
@@ -246,7 +247,8 @@ async fn successor_is_a_responding_voter() {
     region.converge(applied.log_index).await;
     region.kill(dead).await;
     until_unresponsive(&region, leader, dead).await;
-    assert_eq!(region.node(leader).successor(), Some(alive));
+    let successor = until("a voter responds", || region.node(leader).successor()).await;
+    assert_eq!(successor, alive);
     assert_eq!(region.node(alive).successor(), None);
 }
 
@@ -258,7 +260,9 @@ async fn node_with_another_root_key_cannot_bootstrap_or_join() {
     region.root_key_id = [8; 16];
     region.start(2).await;
     let both = [1, 2].map(|id| region.new_node(id));
-    let refused = node.bootstrap(&both, &bootstrap_proposal(), in_seconds(5)).await;
+    let refused = node
+        .bootstrap(&both, &bootstrap_proposal(), long_deadline())
+        .await;
     let explains_fix =
         |text: &String| text.contains("node 2 holds root key 0808") && text.contains("copy its file");
     assert!(

@@ -6,14 +6,16 @@ use std::path::Path;
 use kms_storage::StorageError;
 use tokio::time::Duration;
 
-use super::region::{TestRegion, create_key, in_seconds, open_disk, try_open_disk, until, write};
+use super::proposals::{create_key, write};
+use super::region::{TestRegion, open_disk, try_open_disk};
+use super::timing::{finishes, long_timeouts, short_deadline, until};
 use crate::{RaftSettings, Role};
 
 /// Settings that raise the boot count every 50 ms.
 fn fast() -> RaftSettings {
     RaftSettings {
         boot_count_interval_ms: 50,
-        ..RaftSettings::default()
+        ..long_timeouts()
     }
 }
 
@@ -59,16 +61,15 @@ async fn region_with_an_old_copy() -> (TestRegion, u64, u64) {
 async fn node_on_old_disk_copy_stops_and_cannot_restart() {
     let (mut region, copied, reached) = region_with_an_old_copy().await;
     let node = region.start(copied).await;
-    let reason = tokio::time::timeout(Duration::from_secs(20), node.stopped()).await;
-    let reason = reason.expect("the node on the old copy stops");
+    let reason = finishes("the node on the old copy stops", node.stopped()).await;
     assert!(reason.contains("old copy"), "{reason}");
     assert_eq!(node.status().role, Role::Stopped);
     assert!(
         node.status().boot_count < reached,
         "the copy overtook the original's boot count"
     );
-    assert!(node.read(in_seconds(1)).await.is_err());
-    assert!(node.propose(&create_key(2), in_seconds(1)).await.is_err());
+    assert!(node.read(short_deadline()).await.is_err());
+    assert!(node.propose(&create_key(2), short_deadline()).await.is_err());
     drop(node);
     region.kill(copied).await;
     // Try often enough that the copy's boot count would have overtaken the original's.
@@ -94,8 +95,8 @@ async fn isolated_disk_copy_does_not_raise_its_boot_count() {
     tokio::time::sleep(Duration::from_secs(1)).await;
     assert_eq!(node.status().boot_count, before);
     region.heal();
-    let reason = tokio::time::timeout(Duration::from_secs(20), node.stopped()).await;
-    assert!(reason.is_ok_and(|reason| reason.contains("old copy")));
+    let reason = finishes("the node on the old copy stops", node.stopped()).await;
+    assert!(reason.contains("old copy"), "{reason}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -9,11 +9,8 @@ use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use kms_domain::model::command::{Bootstrap, CreateKey, NewMaterial, Pulse};
-use kms_domain::model::key::{KeyName, WrappedMaterial};
-use kms_domain::model::rows::{HpkeKeyRow, WrappingKeyRow};
-use kms_domain::vocabulary::{Incarnation, KeyId, KeyOrigin, KeySpec, KeyUsage, MaterialId, Timestamp};
-use kms_domain::{Command, Guard, Proposal};
+use kms_domain::Proposal;
+use kms_domain::vocabulary::Timestamp;
 use kms_storage::{
     DataFolder, FolderOwner, ImageOptions, LogOptions, RootKey, RootKeyError, SnapshotOptions, StorageError,
 };
@@ -29,9 +26,11 @@ use tonic::transport::{Channel, Endpoint, Server};
 use tower::util::MapRequestLayer;
 use zeroize::Zeroizing;
 
+use super::proposals::bootstrap_proposal;
+use super::timing::{long_deadline, long_timeouts, until};
 use crate::{
-    Applied, CallingNode, Dial, DialError, EmittedEffect, MembershipError, NewNode, Node, NodeOptions,
-    RaftSettings, StartError, Started,
+    CallingNode, Dial, DialError, EmittedEffect, MembershipError, NewNode, Node, NodeOptions, RaftSettings,
+    StartError, Started,
 };
 
 pub(super) const REGION: &str = "us-east-1";
@@ -62,9 +61,7 @@ impl Dial for PlainDial {
         let endpoint = endpoint
             .user_agent(format!("node/{}", self.0))
             .map_err(|e| DialError(e.to_string()))?;
-        Ok(endpoint
-            .connect_timeout(Duration::from_millis(500))
-            .connect_lazy())
+        Ok(endpoint.connect_lazy())
     }
 }
 
@@ -130,14 +127,14 @@ pub(super) async fn open_disk(path: &Path, node_id: u64) -> Arc<DataFolder> {
     opened.unwrap_or_else(|error| panic!("cannot open the data folder: {error}"))
 }
 
-/// Opens a node's data folder, and retries for up to 10 seconds while it is locked.
+/// Opens a node's data folder, and retries while it is locked.
 pub(super) async fn try_open_disk(path: &Path, node_id: u64) -> Result<Arc<DataFolder>, StorageError> {
     let identity = FolderOwner {
         cluster: "test".to_owned(),
         region: REGION.to_owned(),
         node_id,
     };
-    let deadline = Instant::now() + Duration::from_secs(10);
+    let deadline = long_deadline();
     loop {
         let (path, identity) = (path.to_owned(), identity.clone());
         let opening = tokio::task::spawn_blocking(move || {
@@ -183,9 +180,16 @@ fn has_open_files(folder: &Path) -> bool {
     files.any(|file| file.starts_with(folder))
 }
 
+fn set_elections(node: &Node, enabled: bool) {
+    node.inner_for_test().core.raft.runtime_config().elect(enabled);
+}
+
 /// A region's nodes, running or not.
+///
+/// By default the nodes have [`long_timeouts`], so node 1 leads until the test moves the leadership.
 pub(super) struct TestRegion {
     pub(super) folder: tempfile::TempDir,
+    /// The settings for nodes that are started from now on.
     pub(super) settings: RaftSettings,
     pub(super) cuts: Cuts,
     /// The root key id for nodes that are started from now on.
@@ -201,7 +205,7 @@ pub(super) struct TestRegion {
 
 impl TestRegion {
     pub(super) fn new() -> Self {
-        Self::with(RaftSettings::default())
+        Self::with(long_timeouts())
     }
 
     pub(super) fn with(settings: RaftSettings) -> Self {
@@ -220,16 +224,40 @@ impl TestRegion {
 
     /// A bootstrapped region of nodes 1 to `nodes`.
     pub(super) async fn of(nodes: u64) -> Self {
-        Self::of_with(nodes, RaftSettings::default()).await
+        Self::of_with(nodes, long_timeouts()).await
     }
 
     pub(super) async fn of_with(nodes: u64, settings: RaftSettings) -> Self {
-        let mut region = Self::with(settings);
-        for node_id in 1..=nodes {
-            region.start(node_id).await;
+        Self::led_by_first(nodes, settings.clone(), settings).await
+    }
+
+    /// A region in which the followers of node 1 have the default timeouts, but start no election before
+    /// [`TestRegion::allow_elections`].
+    pub(super) async fn before_failover(nodes: u64) -> Self {
+        Self::led_by_first(nodes, long_timeouts(), RaftSettings::default()).await
+    }
+
+    /// A region in which node 1 has the default lease, and keeps the leadership even if that expires.
+    pub(super) async fn with_expiring_lease(nodes: u64) -> Self {
+        Self::led_by_first(nodes, RaftSettings::default(), long_timeouts()).await
+    }
+
+    async fn led_by_first(nodes: u64, leader: RaftSettings, followers: RaftSettings) -> Self {
+        let mut region = Self::with(leader);
+        region.start(1).await;
+        region.settings = followers;
+        for node_id in 2..=nodes {
+            set_elections(&region.start(node_id).await, false);
         }
         region.bootstrap(1).await;
         region
+    }
+
+    /// Lets every running node start an election when its timeout expires.
+    pub(super) fn allow_elections(&self) {
+        for running in self.running.values() {
+            set_elections(&running.node, true);
+        }
     }
 
     pub(super) fn path(&self, node_id: u64) -> PathBuf {
@@ -256,16 +284,32 @@ impl TestRegion {
     /// Has the leader add a running node.
     pub(super) async fn add(&self, node_id: u64) -> Result<(), MembershipError> {
         let leader = self.node(self.leader().await);
-        leader.add_node(&self.new_node(node_id), in_seconds(20)).await
+        leader.add_node(&self.new_node(node_id), long_deadline()).await
     }
 
-    /// Has the leader remove a node, and kills that node.
+    /// Removes a node and kills it. If it leads, the running voter with the highest id takes over first.
     pub(super) async fn retire(&mut self, node_id: u64) {
+        if self.leader().await == node_id {
+            let members = self.node(node_id).status().members;
+            let voters = members
+                .iter()
+                .filter(|member| member.voter)
+                .map(|member| member.node_id);
+            let others = voters.filter(|id| *id != node_id && self.running.contains_key(id));
+            self.move_leadership(others.max().unwrap()).await;
+        }
         let leader = self.node(self.leader().await);
-        leader.remove_node(node_id, in_seconds(20)).await.unwrap();
-        // This may be a handle of the removed node.
-        drop(leader);
+        leader.remove_node(node_id, long_deadline()).await.unwrap();
         self.kill(node_id).await;
+    }
+
+    /// Transfers the leadership, and waits until node `to` has committed an entry as the leader.
+    pub(super) async fn move_leadership(&self, to: u64) {
+        let old = self.node(self.leader().await);
+        old.transfer_leader(to, long_deadline()).await.unwrap();
+        let new = self.node(to);
+        until("the named node leads", || new.is_leader().then_some(())).await;
+        new.read(long_deadline()).await.unwrap();
     }
 
     /// Starts a node from its folder at a new address.
@@ -343,15 +387,13 @@ impl TestRegion {
     ///
     /// A [`Node`] handle keeps the storage open, so the test must drop its handles of this node first.
     pub(super) async fn kill(&mut self, node_id: u64) {
-        self.kill_without_waiting(node_id).await;
+        self.stop(node_id).await;
         let folder = self.path(node_id).canonicalize().unwrap();
         let what = format!("killed node {node_id} closes its files (does the test still hold its `Node`?)");
         until(&what, || (!has_open_files(&folder)).then_some(())).await;
     }
 
-    /// Like [`TestRegion::kill`], but background threads may still write to the node's folder afterwards. For
-    /// tests whose timing starts at the moment the node stops responding.
-    pub(super) async fn kill_without_waiting(&mut self, node_id: u64) {
+    async fn stop(&mut self, node_id: u64) {
         let running = self.running.remove(&node_id).unwrap();
         running.stop_serving.cancel();
         running.node.abort_for_test().await;
@@ -372,21 +414,30 @@ impl TestRegion {
         self.start(node_id).await
     }
 
-    /// Bootstraps the region with all running nodes, by a request to node `on`.
+    /// Bootstraps the region with all running nodes, by a request to node `on`. Waits until all of them
+    /// know the leader and the members.
     pub(super) async fn bootstrap(&self, on: u64) {
         let members: Vec<_> = self.running.keys().map(|id| self.new_node(*id)).collect();
         let applied = self
             .node(on)
-            .bootstrap(&members, &bootstrap_proposal(), in_seconds(10))
+            .bootstrap(&members, &bootstrap_proposal(), long_deadline())
             .await
             .unwrap();
         applied.reply.unwrap();
+        self.converge(applied.log_index).await;
+        for Running { node, .. } in self.running.values() {
+            until("a node knows its leader", || {
+                let leader = node.watch_leadership().borrow().leader?;
+                node.inner_for_test().core.peer(leader)
+            })
+            .await;
+        }
     }
 
     /// Bootstraps the region with a single node and the given first command.
     pub(super) async fn bootstrap_alone(&self, node_id: u64, first: &Proposal) {
         let (node, members) = (self.node(node_id), [self.new_node(node_id)]);
-        let founded = node.bootstrap(&members, first, in_seconds(10)).await;
+        let founded = node.bootstrap(&members, first, long_deadline()).await;
         founded.unwrap().reply.unwrap();
     }
 
@@ -441,99 +492,4 @@ impl TestRegion {
         })
         .await;
     }
-}
-
-/// Polls a condition until it holds; fails the test after 20 seconds.
-pub(super) async fn until<T>(what: &str, mut condition: impl FnMut() -> Option<T>) -> T {
-    let deadline = Instant::now() + Duration::from_secs(20);
-    loop {
-        if let Some(value) = condition() {
-            return value;
-        }
-        assert!(Instant::now() < deadline, "timed out waiting until: {what}");
-        tokio::time::sleep(Duration::from_millis(5)).await;
-    }
-}
-
-pub(super) fn in_seconds(seconds: u64) -> Instant {
-    Instant::now() + Duration::from_secs(seconds)
-}
-
-pub(super) fn proposal(command: Command) -> Proposal {
-    Proposal {
-        time: Timestamp(1),
-        principal: None,
-        request: None,
-        guard: Guard::default(),
-        command,
-    }
-}
-
-pub(super) fn bootstrap_proposal() -> Proposal {
-    proposal(Command::Bootstrap(Bootstrap {
-        cluster: "test".to_owned(),
-        region: REGION.parse().unwrap(),
-        incarnation: Incarnation([1; 16]),
-        wrapping_key: WrappingKeyRow {
-            id: 1,
-            root_key_id: [2; 16],
-            wrapped: [3; 40].as_slice().into(),
-            retired: false,
-        },
-        hpke_key: HpkeKeyRow {
-            id: 1,
-            public: [4; 32].as_slice().into(),
-            private_wrapped: [5; 40].as_slice().into(),
-            valid_until: Timestamp(u64::MAX),
-            signature: [6; 64].as_slice().into(),
-        },
-        signing_public: [7; 32],
-        signing_private_wrapped: [8; 40].as_slice().into(),
-        feature_level: 1,
-    }))
-}
-
-/// A command that advances log time to `time`. It is a write whose effect is easy to check.
-pub(super) fn pulse(time: u64) -> Proposal {
-    proposal(Command::Pulse(Pulse {
-        readings: vec![(1, Timestamp(time))],
-    }))
-}
-
-pub(super) fn key_name(number: u64) -> KeyName {
-    let mut id = [0; 16];
-    id[8..].copy_from_slice(&number.to_be_bytes());
-    KeyName {
-        account: "123456789012".parse().unwrap(),
-        key_id: KeyId::uuid(id),
-    }
-}
-
-pub(super) fn create_key(number: u64) -> Proposal {
-    let mut material_id = [0; 32];
-    material_id[..8].copy_from_slice(&number.to_be_bytes());
-    proposal(Command::CreateKey(Box::new(CreateKey {
-        name: key_name(number),
-        spec: KeySpec::SymmetricDefault,
-        usage: KeyUsage::EncryptDecrypt,
-        origin: KeyOrigin::AwsKms,
-        description: format!("key {number}"),
-        policy: String::new(),
-        tags: Default::default(),
-        multi_region: None,
-        material: Some(NewMaterial {
-            material_id: MaterialId(material_id),
-            wrapped: WrappedMaterial {
-                wrapping_key: 1,
-                bytes: [9; 80].as_slice().into(),
-            },
-        }),
-    })))
-}
-
-/// Proposes a command and asserts that the state machine accepts it.
-pub(super) async fn write(node: &Node, proposal: &Proposal) -> Applied {
-    let applied = node.propose(proposal, in_seconds(10)).await.unwrap();
-    applied.reply.clone().unwrap();
-    applied
 }

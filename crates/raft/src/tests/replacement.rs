@@ -1,16 +1,16 @@
 //! Nodes that join, or return from downtime, after the original members have been replaced.
 
-use std::time::Duration;
-
-use super::region::{TestRegion, create_key, in_seconds, pulse, until, write};
-use crate::{Node, ProposeError, RaftSettings};
+use super::proposals::{create_key, pulse, write, write_despite_elections};
+use super::region::TestRegion;
+use super::timing::{SEVERAL_ELECTIONS, long_deadline, long_timeouts, short_deadline, short_timeouts, until};
+use crate::{Node, RaftSettings};
 
 /// Settings that purge the log so early that a new node needs a snapshot.
 fn aggressive_purging() -> RaftSettings {
     RaftSettings {
         snapshot_every_entries: 20,
         keep_entries: 5,
-        ..RaftSettings::default()
+        ..long_timeouts()
     }
 }
 
@@ -18,7 +18,7 @@ fn aggressive_purging() -> RaftSettings {
 fn in_small_steps() -> RaftSettings {
     RaftSettings {
         append_entries_max: 2,
-        ..RaftSettings::default()
+        ..long_timeouts()
     }
 }
 
@@ -52,7 +52,7 @@ async fn node_joins_by_log_after_all_founders_are_replaced() {
     region.start(7).await;
     region.add(7).await.unwrap();
     assert!(is_full_member(&region.node(7)));
-    let view = region.node(7).read(in_seconds(10)).await.unwrap();
+    let view = region.node(7).read(long_deadline()).await.unwrap();
     assert_eq!(view.state.key_count(), 1);
     // Node 7 counts as a voter: after one removal and one crash, the quorum depends on it.
     region.retire(4).await;
@@ -67,10 +67,15 @@ async fn node_joins_by_snapshot_after_all_founders_are_replaced() {
         write(&region.node(1), &create_key(number)).await;
     }
     replace_all(&mut region).await;
+    let leader = region.node(region.leader().await);
+    until("the leader's log is purged", || leader.status().purged_index).await;
     region.start(7).await;
     region.add(7).await.unwrap();
-    assert!(region.node(7).status().snapshot_index.is_some());
-    let view = region.node(7).read(in_seconds(10)).await.unwrap();
+    until("the new node has a snapshot", || {
+        region.node(7).status().snapshot_index
+    })
+    .await;
+    let view = region.node(7).read(long_deadline()).await.unwrap();
     assert_eq!(view.state.key_count(), 60);
 }
 
@@ -93,7 +98,7 @@ async fn returning_voter_forms_quorum_with_an_unknown_member() {
     // The quorum of 3, 4 and 5 now depends on node 3, which knows only nodes 1 and 2.
     region.start(3).await;
     write(&region.node(3), &create_key(3)).await;
-    let view = region.node(3).read(in_seconds(10)).await.unwrap();
+    let view = region.node(3).read(long_deadline()).await.unwrap();
     assert_eq!(view.state.key_count(), 3);
 }
 
@@ -103,11 +108,12 @@ async fn removed_founders_do_not_disrupt_their_replacements() {
     replace_all(&mut region).await;
     let leader = region.leader().await;
     let term = region.node(leader).status().term;
+    region.settings = short_timeouts();
     for old in 1..=3 {
         region.start(old).await;
     }
-    // Long enough for the removed nodes to attempt several elections.
-    tokio::time::sleep(Duration::from_secs(3)).await;
+    region.settings = long_timeouts();
+    tokio::time::sleep(SEVERAL_ELECTIONS).await;
     for node_id in 4..=6 {
         let status = region.node(node_id).status();
         assert_eq!((status.term, status.leader), (term, Some(leader)));
@@ -121,13 +127,13 @@ async fn removed_founders_do_not_disrupt_their_replacements() {
             node.view().applied_index() < Some(applied.log_index),
             "removed node {old} received entries"
         );
-        assert!(node.propose(&create_key(9), in_seconds(2)).await.is_err());
+        assert!(node.propose(&create_key(9), short_deadline()).await.is_err());
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn new_leader_completes_an_interrupted_membership_change() {
-    let mut region = TestRegion::of(5).await;
+    let mut region = TestRegion::before_failover(5).await;
     let leader = region.leader().await;
     let gone = region.follower().await;
     let node = region.node(leader);
@@ -136,21 +142,12 @@ async fn new_leader_completes_an_interrupted_membership_change() {
     assert_eq!(half, 2, "sets of voters");
     drop(node);
     region.kill(leader).await;
-    let next = region.leader().await;
-    until("the new leader to finish the change", || {
-        let members = region.node(next).status().members;
+    region.allow_elections();
+    let remaining = region.node(*region.running.keys().find(|id| **id != gone).unwrap());
+    until("a new leader finishes the change", || {
+        let members = remaining.status().members;
         members.iter().all(|member| member.node_id != gone).then_some(())
     })
     .await;
-    // Leadership may move once more, so retry the proposal.
-    let proposal = create_key(1);
-    let mut written = Err(ProposeError::Unavailable("not tried".to_owned()));
-    for _ in 0..5 {
-        let leader = region.leader().await;
-        written = region.node(leader).propose(&proposal, in_seconds(5)).await;
-        if written.is_ok() {
-            break;
-        }
-    }
-    written.unwrap().reply.clone().unwrap();
+    write_despite_elections(&remaining, &create_key(1)).await;
 }

@@ -1,6 +1,8 @@
 //! A node that is behind the purged log catches up through a snapshot.
 
-use super::region::{TestRegion, create_key, in_seconds, pulse, until, write};
+use super::proposals::{create_key, pulse, write};
+use super::region::TestRegion;
+use super::timing::{long_deadline, long_timeouts, until};
 use crate::RaftSettings;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -8,7 +10,7 @@ async fn node_behind_the_purged_log_receives_a_snapshot() {
     let settings = RaftSettings {
         snapshot_every_entries: 30,
         keep_entries: 5,
-        ..RaftSettings::default()
+        ..long_timeouts()
     };
     let mut region = TestRegion::of_with(3, settings).await;
     let leader = region.leader().await;
@@ -25,11 +27,13 @@ async fn node_behind_the_purged_log_receives_a_snapshot() {
     region.start(away).await;
     let applied = write(&region.node(leader), &pulse(1)).await;
     region.converge(applied.log_index).await;
-    let status = region.node(away).status();
-    assert!(status.snapshot_index >= Some(missed), "{status:?}");
+    until("the node reports the snapshot", || {
+        (region.node(away).status().snapshot_index >= Some(missed)).then_some(())
+    })
+    .await;
     // The installed snapshot survives a restart.
     region.restart(away).await;
-    let view = region.node(away).read(in_seconds(10)).await.unwrap();
+    let view = region.node(away).read(long_deadline()).await.unwrap();
     assert_eq!(view.state.key_count(), 150);
 }
 
@@ -37,7 +41,7 @@ async fn node_behind_the_purged_log_receives_a_snapshot() {
 async fn triggered_snapshot_purges_the_log() {
     let settings = RaftSettings {
         keep_entries: 5_000,
-        ..RaftSettings::default()
+        ..long_timeouts()
     };
     let region = TestRegion::of_with(3, settings).await;
     let leader = region.leader().await;
@@ -48,7 +52,7 @@ async fn triggered_snapshot_purges_the_log() {
     region.converge(written).await;
     region
         .node(leader)
-        .trigger_snapshot(in_seconds(10))
+        .trigger_snapshot(long_deadline())
         .await
         .unwrap();
     let status = region.node(leader).status();

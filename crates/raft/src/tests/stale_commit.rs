@@ -4,7 +4,9 @@ use kms_proto::internal::raft::v1 as pb;
 use kms_proto::internal::raft::v1::append_entries_response::Outcome;
 use kms_proto::internal::raft::v1::raft_internal_client::RaftInternalClient;
 
-use super::region::{PlainDial, TestRegion, create_key, key_name, until, write};
+use super::proposals::{create_key, key_name, write};
+use super::region::{PlainDial, TestRegion};
+use super::timing::until;
 use crate::Dial;
 use crate::type_config::{Entry, Payload, ProposalBytes, log_id};
 use crate::wire::{entry_to_pb, log_id_to_pb};

@@ -6,7 +6,9 @@ use std::time::Duration;
 
 use kms_storage::{DataFolder, LogRecord, StorageError};
 
-use super::region::{PlainRootKey, TestRegion, create_key, log_options, open_disk, write};
+use super::proposals::{create_key, write};
+use super::region::{PlainRootKey, TestRegion, log_options, open_disk};
+use super::timing::long_timeouts;
 use crate::type_config::{Payload, ProposalBytes};
 use crate::wire::encode_payload;
 use crate::{RaftSettings, first_free_node_id, state_hash, surviving_state};
@@ -29,7 +31,7 @@ async fn surviving_disk_yields_its_whole_log_and_is_not_modified() {
     let settings = RaftSettings {
         snapshot_every_entries: 20,
         keep_entries: 5,
-        ..RaftSettings::default()
+        ..long_timeouts()
     };
     let mut region = TestRegion::of_with(3, settings).await;
     for number in 1..=50 {

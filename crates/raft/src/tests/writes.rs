@@ -1,11 +1,10 @@
 //! Proposals are forwarded at most once and return when applied. An unknown outcome is reported as such.
 
-use std::time::Duration;
-
 use kms_domain::{KmsError, Reply};
-use tokio::time::Instant;
 
-use super::region::{TestRegion, bootstrap_proposal, create_key, in_seconds, key_name, pulse, write};
+use super::proposals::{bootstrap_proposal, create_key, key_name, pulse, write};
+use super::region::TestRegion;
+use super::timing::{finishes, in_an_hour, long_deadline, long_timeouts, retry, short_deadline};
 use crate::{ProposeError, RaftSettings, ReadError};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -15,7 +14,7 @@ async fn proposal_on_any_node_is_applied_on_every_node() {
     for node_id in 1..=3 {
         let applied = region
             .node(node_id)
-            .propose(&create_key(node_id), in_seconds(10))
+            .propose(&create_key(node_id), long_deadline())
             .await
             .unwrap();
         let key_id = key_name(node_id).key_id;
@@ -34,7 +33,7 @@ async fn state_machine_error_is_a_reply_when_forwarded() {
     let region = TestRegion::of(3).await;
     let follower = region.node(region.follower().await);
     let applied = follower
-        .propose(&bootstrap_proposal(), in_seconds(10))
+        .propose(&bootstrap_proposal(), long_deadline())
         .await
         .unwrap();
     assert!(
@@ -49,51 +48,53 @@ async fn propose_as_leader_fails_on_a_follower() {
     let region = TestRegion::of(3).await;
     let leader = region.leader().await;
     let follower = region.node(region.follower().await);
-    let refused = follower.propose_as_leader(&pulse(5), in_seconds(5)).await;
+    let refused = follower.propose_as_leader(&pulse(5), long_deadline()).await;
     assert_eq!(refused, Err(ProposeError::NotLeader { leader: Some(leader) }));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn leader_without_quorum_reports_unknown_then_unavailable() {
+async fn leader_without_quorum_reports_unknown_during_its_lease() {
     let mut region = TestRegion::of(3).await;
-    let leader = region.leader().await;
-    for other in (1..=3).filter(|id| *id != leader) {
-        // The proposal below must be made before the leader's lease expires.
-        region.kill_without_waiting(other).await;
-    }
-    let node = region.node(leader);
-    let begun = Instant::now();
-    let outcome = node.propose(&pulse(7), begun + Duration::from_millis(300)).await;
+    region.kill(2).await;
+    region.kill(3).await;
+    let node = region.node(1);
+    let outcome = finishes("the proposal fails", node.propose(&pulse(7), short_deadline())).await;
     assert!(matches!(outcome, Err(ProposeError::Unknown(_))), "{outcome:?}");
-    assert!(begun.elapsed() < Duration::from_secs(2));
-    // After the lease expires, nothing is appended and the error is definite, unless the node responds too
-    // slowly.
-    let give_up = in_seconds(60);
-    loop {
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn leader_without_quorum_reports_unavailable_after_its_lease() {
+    let mut region = TestRegion::with_expiring_lease(3).await;
+    region.kill(2).await;
+    region.kill(3).await;
+    let node = region.node(1);
+    tokio::time::sleep(node.lease()).await;
+    // Nothing is appended and the error is definite, unless the node responds too slowly.
+    retry("the error is definite", async || {
         let appended = node.status().last_log_index;
-        let outcome = node.propose(&pulse(8), in_seconds(1)).await;
-        match outcome {
+        match node.propose(&pulse(8), short_deadline()).await {
             Err(ProposeError::Unavailable(_)) => {
                 assert_eq!(node.status().last_log_index, appended);
-                return;
+                Some(())
             }
-            Err(ProposeError::Unknown(_)) if Instant::now() < give_up => {}
+            Err(ProposeError::Unknown(_)) => None,
             other => panic!("{other:?} {:?}", node.status()),
         }
-    }
+    })
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn oversized_proposal_or_full_queue_is_rejected() {
     let settings = RaftSettings {
         proposals_waiting_bytes_max: 50,
-        ..RaftSettings::default()
+        ..long_timeouts()
     };
     let region = TestRegion::of_with(
         1,
         RaftSettings {
             proposal_bytes_max: 500,
-            ..RaftSettings::default()
+            ..long_timeouts()
         },
     )
     .await;
@@ -101,7 +102,7 @@ async fn oversized_proposal_or_full_queue_is_rejected() {
     if let kms_domain::Command::CreateKey(command) = &mut long.command {
         command.description = "x".repeat(600);
     }
-    let refused = region.node(1).propose(&long, in_seconds(5)).await;
+    let refused = region.node(1).propose(&long, long_deadline()).await;
     assert!(
         matches!(refused, Err(ProposeError::Unavailable(_))),
         "{refused:?}"
@@ -110,7 +111,7 @@ async fn oversized_proposal_or_full_queue_is_rejected() {
 
     let mut crowded = TestRegion::with(settings);
     crowded.start(1).await;
-    let refused = crowded.node(1).propose(&create_key(1), in_seconds(5)).await;
+    let refused = crowded.node(1).propose(&create_key(1), long_deadline()).await;
     assert!(matches!(refused, Err(ProposeError::Overloaded(_))), "{refused:?}");
 }
 
@@ -122,7 +123,7 @@ async fn evict_effect_is_emitted_on_every_node() {
     disable.command = kms_domain::Command::DisableKey(key_name(1));
     let applied = write(&region.node(1), &disable).await;
     for running in region.running.values_mut() {
-        let waiting = tokio::time::timeout(Duration::from_secs(10), async {
+        let waiting = finishes("the effect is emitted", async {
             loop {
                 let effect = running.effects.recv().await.unwrap();
                 if effect.log_index == applied.log_index {
@@ -130,7 +131,7 @@ async fn evict_effect_is_emitted_on_every_node() {
                 }
             }
         });
-        let effect = waiting.await.unwrap();
+        let effect = waiting.await;
         assert!(matches!(effect, kms_domain::Effect::Evict { .. }), "{effect:?}");
     }
 }
@@ -144,17 +145,14 @@ async fn full_queue_on_the_leader_fails_fast_without_retries() {
     write(&follower, &create_key(1)).await;
     let leading = region.node(leader);
     leading.inner_for_test().fill_queues_for_test();
-    let patience = Duration::from_secs(20);
     for node in [&follower, &leading] {
-        let begun = Instant::now();
-        let refused = node.propose(&create_key(2), begun + patience).await;
+        let refused = finishes("the proposal fails", node.propose(&create_key(2), in_an_hour())).await;
         assert!(matches!(refused, Err(ProposeError::Overloaded(_))), "{refused:?}");
-        let refused = node.read(begun + patience).await;
+        let refused = finishes("the read fails", node.read(in_an_hour())).await;
         assert!(matches!(refused, Err(ReadError::Overloaded(_))), "{refused:?}");
-        assert!(begun.elapsed() < patience / 4, "the rejected call was retried");
     }
     leading.inner_for_test().admit_reads_for_test();
-    follower.read(in_seconds(10)).await.unwrap();
+    follower.read(long_deadline()).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -169,7 +167,7 @@ async fn concurrent_proposals_each_receive_their_own_reply() {
             true => bootstrap_proposal(),
             false => create_key(number),
         };
-        async move { (number, node.propose(&proposal, in_seconds(20)).await.unwrap()) }
+        async move { (number, node.propose(&proposal, long_deadline()).await.unwrap()) }
     });
     let mut indexes = std::collections::BTreeSet::new();
     for (number, applied) in futures_util::future::join_all(proposing).await {

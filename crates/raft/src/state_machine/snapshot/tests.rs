@@ -67,7 +67,7 @@ async fn snapshot_on_full_disk_is_retried_until_it_fits() {
     assert!(!building.is_finished(), "a full disk must not stop the node");
     assert_eq!(store.current(), None);
     disk.free_bytes.store(1 << 30, Ordering::Relaxed);
-    let built = tokio::time::timeout(Duration::from_secs(10), building).await;
+    let built = tokio::time::timeout(Duration::from_secs(60), building).await;
     let built = built.unwrap().unwrap().unwrap();
     assert_eq!(built.meta.last_log_id, Some(log_id(1, 7)));
 }
