@@ -3,7 +3,6 @@
 use crate::config::Listener;
 use crate::keyring::Keyring;
 use crate::service::Call;
-use crate::service::call::deadline;
 use kms_authz::{Caller, Context};
 use kms_crypto::wrap::RootKey;
 use kms_domain::vocabulary::Timestamp;
@@ -17,7 +16,14 @@ use rcgen::{
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
+use tokio::time::Instant;
 use x509_parser::prelude::{FromDer, X509Certificate};
+
+/// The time limit for anything that is expected to happen. Only a failing test reaches it.
+pub(crate) const LONG_WAIT: Duration = Duration::from_secs(60);
+
+/// A value for a timeout of the server that must not expire during a test.
+pub(crate) const HOUR_MS: u64 = 3_600_000;
 
 /// An in-memory certificate authority.
 pub(crate) struct Authority {
@@ -135,7 +141,7 @@ pub(crate) fn write_key(path: &PathBuf, pem: &str) {
     std::fs::set_permissions(path, std::fs::Permissions::from_mode(0o600)).unwrap();
 }
 
-/// A call from an administrator with the timeout `allowed`.
+/// A call from an administrator with the timeout `allowed`, which may exceed the server's limit.
 pub(crate) fn call(operation: Operation, allowed: Duration) -> Call {
     let context = Context {
         caller: Caller::Administrator("arn:aws:iam::123456789012:user/alice".parse().unwrap()),
@@ -146,7 +152,7 @@ pub(crate) fn call(operation: Operation, allowed: Duration) -> Call {
         user_agent: None,
         services: Default::default(),
     };
-    Call::new(operation, context, None, deadline(Some(allowed)))
+    Call::new(operation, context, None, Instant::now() + allowed)
 }
 
 /// The state of a region that has just been bootstrapped.

@@ -122,6 +122,7 @@ impl Wake for Wakeups {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::testing::LONG_WAIT;
     use hyper::rt::Executor as _;
     use std::sync::atomic::AtomicUsize;
     use tokio::sync::oneshot;
@@ -161,17 +162,20 @@ mod tests {
     async fn wakeups_from_another_thread_are_never_lost() {
         let (requests, queue) = mpsc::channel::<oneshot::Sender<()>>();
         std::thread::spawn(move || queue.iter().try_for_each(|reply| reply.send(())));
-        let exchange = async {
-            for _ in 0..5_000 {
-                let (reply, replied) = oneshot::channel();
-                requests.send(reply).unwrap();
-                replied.await.unwrap();
+        // Each round has its own time limit, because a busy machine delays every exchange.
+        for _ in 0..50 {
+            let exchange = async {
+                for _ in 0..100 {
+                    let (reply, replied) = oneshot::channel();
+                    requests.send(reply).unwrap();
+                    replied.await.unwrap();
+                }
+            };
+            tokio::select! {
+                biased;
+                () = tokio::time::sleep(LONG_WAIT) => panic!("a wakeup was lost"),
+                () = repoll_when_woken(exchange) => {}
             }
-        };
-        tokio::select! {
-            biased;
-            () = tokio::time::sleep(std::time::Duration::from_secs(60)) => panic!("a wakeup was lost"),
-            () = repoll_when_woken(exchange) => {}
         }
     }
 

@@ -118,8 +118,10 @@ impl Write for &Lines {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::testing::LONG_WAIT;
     use std::sync::mpsc::{Receiver, Sender, channel};
     use std::thread;
+    use std::time::Instant;
 
     /// An output that accepts one line per permit, and fails once the permit sender is dropped.
     struct Reader {
@@ -146,6 +148,15 @@ mod tests {
         (lines, permit, written)
     }
 
+    /// Flushes until the queue is empty. A single flush may give up on a slow machine.
+    fn drain(lines: &Lines) {
+        let deadline = Instant::now() + LONG_WAIT;
+        while !lines.waiting().idle {
+            assert!(Instant::now() < deadline, "the writer does not finish");
+            lines.flush_all();
+        }
+    }
+
     fn log(mut lines: &Lines, text: &str) {
         lines.write_all(text.as_bytes()).unwrap();
     }
@@ -170,12 +181,12 @@ mod tests {
         for _ in 0..1_000 {
             permit.send(()).unwrap();
         }
-        lines.flush_all();
+        drain(lines);
         let all: Vec<String> = written.try_iter().collect();
         assert_eq!(all.len() as u64 + lost, 1_000);
         assert!(all.len() >= WAITING_BYTES_MAX / line.len() && all.iter().all(|one| *one == line));
         log(lines, "there is room again\n");
-        lines.flush_all();
+        drain(lines);
         assert_eq!(written.try_iter().last().unwrap(), "there is room again\n");
     }
 
@@ -186,8 +197,7 @@ mod tests {
         for _ in 0..10 {
             log(lines, "unread\n");
         }
-        lines.flush_all();
-        assert!(lines.waiting().idle);
+        drain(lines);
         assert_eq!(lines.lost(), 10);
     }
 

@@ -70,51 +70,53 @@ impl<Spec: Ord + Copy + Send + 'static, Key: Send + 'static> LateKeys<Spec, Key>
 mod tests {
     use super::*;
     use crate::service::work_pool::{GENERATION, SPARE_GENERATION};
-    use crate::testing;
-    use kms_crypto::KeyMaterial;
+    use crate::testing::{self, LONG_WAIT};
     use kms_domain::Operation;
-    use kms_domain::vocabulary::KeySpec;
-    use rand::rand_core::UnwrapErr;
-    use rand::rngs::SysRng;
-    use std::time::{Duration, Instant};
+    use std::sync::mpsc;
+    use std::time::Duration;
 
-    #[tokio::test]
-    async fn late_key_goes_to_the_next_caller() {
-        let (keys, pool, spec) = (LateKeys::default(), WorkPool::new(GENERATION), KeySpec::Rsa4096);
-        let slowly = || {
-            std::thread::sleep(Duration::from_millis(100));
-            KeyMaterial::generate(KeySpec::SymmetricDefault, &mut UnwrapErr(SysRng))
-        };
-        let hasty = testing::call(Operation::CreateKey, Duration::from_millis(20));
-        let refused = keys.take_or_generate(&hasty, &pool, spec, slowly).await;
-        assert!(matches!(refused, Err(OperationError::Timeout(_))));
-        let deadline = Instant::now() + Duration::from_secs(10);
-        while keys.0.lock().unwrap().is_empty() {
-            assert!(Instant::now() < deadline, "what was found is thrown away");
-            tokio::time::sleep(Duration::from_millis(5)).await;
-        }
-        let patient = testing::call(Operation::CreateKey, Duration::from_secs(4));
-        let never = || panic!("one is there");
-        assert!(keys.take_or_generate(&patient, &pool, spec, never).await.is_ok());
-        assert!(keys.0.lock().unwrap().is_empty(), "nobody else gets it");
-    }
-
-    #[tokio::test]
-    async fn a_queued_retry_receives_the_key_of_its_first_attempt() {
-        // This pool has one thread on every machine.
-        let (keys, pool) = (LateKeys::default(), WorkPool::new(SPARE_GENERATION));
-        let (finish, may_finish) = std::sync::mpsc::channel::<()>();
+    /// Starts to generate the key "first" for a caller that then gives up. The generation finishes when the
+    /// returned sender sends.
+    async fn abandon_generation(keys: &LateKeys<(), &'static str>, pool: &WorkPool) -> mpsc::Sender<()> {
+        let (finish, may_finish) = mpsc::channel();
         let (started, has_started) = tokio::sync::oneshot::channel();
-        let call = testing::call(Operation::CreateKey, Duration::from_secs(60));
+        let call = testing::call(Operation::CreateKey, LONG_WAIT);
         let slowly = move || {
             started.send(()).unwrap();
             may_finish.recv().unwrap();
             Ok("first")
         };
         tokio::select! {
-            _ = keys.take_or_generate(&call, &pool, (), slowly) => panic!("it cannot finish yet"),
+            _ = keys.take_or_generate(&call, pool, (), slowly) => panic!("it cannot finish yet"),
             _ = has_started => {}
         }
+        finish
+    }
+
+    #[tokio::test]
+    async fn late_key_goes_to_the_next_caller() {
+        let (keys, pool) = (LateKeys::default(), WorkPool::new(GENERATION));
+        abandon_generation(&keys, &pool).await.send(()).unwrap();
+        let kept = async {
+            while !keys.contains(()) {
+                tokio::time::sleep(Duration::from_millis(5)).await;
+            }
+        };
+        tokio::time::timeout(LONG_WAIT, kept)
+            .await
+            .expect("the late key is kept");
+        let call = testing::call(Operation::CreateKey, LONG_WAIT);
+        let key = keys.take_or_generate(&call, &pool, (), || Ok("second")).await;
+        assert_eq!(key, Ok("first"));
+        assert!(!keys.contains(()), "nobody else gets it");
+    }
+
+    #[tokio::test]
+    async fn a_queued_retry_receives_the_key_of_its_first_attempt() {
+        // This pool has one thread on every machine.
+        let (keys, pool) = (LateKeys::default(), WorkPool::new(SPARE_GENERATION));
+        let finish = abandon_generation(&keys, &pool).await;
+        let call = testing::call(Operation::CreateKey, LONG_WAIT);
         let retry = keys.take_or_generate(&call, &pool, (), || Ok("second"));
         let (key, ()) = tokio::join!(biased; retry, async { finish.send(()).unwrap() });
         assert_eq!(key, Ok("first"));

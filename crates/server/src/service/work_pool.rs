@@ -223,7 +223,7 @@ fn lower_priority(bounds: Bounds) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing;
+    use crate::testing::{self, LONG_WAIT};
     use kms_domain::Operation;
     use std::sync::mpsc;
     use std::time::Duration;
@@ -234,9 +234,7 @@ mod tests {
 
     #[tokio::test]
     async fn result_is_returned_to_the_caller() {
-        let made = WorkPool::new(GENERATION)
-            .run(&call(Duration::from_secs(4)), || 7)
-            .await;
+        let made = WorkPool::new(GENERATION).run(&call(LONG_WAIT), || 7).await;
         assert_eq!(made, Ok(7));
     }
 
@@ -244,9 +242,7 @@ mod tests {
     async fn work_for_a_waiting_caller_runs_at_normal_priority() {
         let priority = || rustix::process::getpriority_process(None).expect("a thread has a priority");
         for bounds in [GENERATION, PRIVATE_OPERATIONS] {
-            let found = WorkPool::new(bounds)
-                .run(&call(Duration::from_secs(4)), priority)
-                .await;
+            let found = WorkPool::new(bounds).run(&call(LONG_WAIT), priority).await;
             assert_eq!(found, Ok(priority()), "{}", bounds.name);
         }
     }
@@ -265,10 +261,7 @@ mod tests {
                 }))
                 .expect("the queue has space");
         }
-        assert_eq!(
-            pools.select(true).run(&call(Duration::from_secs(4)), || 7).await,
-            Ok(7)
-        );
+        assert_eq!(pools.select(true).run(&call(LONG_WAIT), || 7).await, Ok(7));
     }
 
     /// Calls that occupy a pool until they are released.
@@ -301,7 +294,7 @@ mod tests {
                     let _ = begun.send(());
                     let _ = gate.recv();
                 };
-                pool.run(&call(Duration::from_secs(4)), hold).await
+                pool.run(&call(LONG_WAIT), hold).await
             }));
             has_begun
         }
@@ -322,29 +315,27 @@ mod tests {
             held.add(&pool);
             tokio::task::yield_now().await;
         }
-        let refused = pool.run(&call(Duration::from_secs(4)), || ()).await;
+        let refused = pool.run(&call(LONG_WAIT), || ()).await;
         assert!(
             matches!(refused, Err(OperationError::Throttled(_))),
             "{refused:?}"
         );
         held.release().await;
-        assert_eq!(pool.run(&call(Duration::from_secs(4)), || 1).await, Ok(1));
+        assert_eq!(pool.run(&call(LONG_WAIT), || 1).await, Ok(1));
     }
 
     #[tokio::test]
     async fn panic_fails_only_its_own_call() {
         let pool = WorkPool::new(GENERATION);
         for _ in 0..=GENERATION.threads.count() {
-            let failed = pool
-                .run(&call(Duration::from_secs(4)), || panic!("a test of panics"))
-                .await;
+            let failed = pool.run(&call(LONG_WAIT), || panic!("a test of panics")).await;
             let failed: Result<(), OperationError> = failed;
             assert!(
                 matches!(failed, Err(OperationError::Kms(KmsError::Internal(_)))),
                 "{failed:?}"
             );
         }
-        assert_eq!(pool.run(&call(Duration::from_secs(4)), || 1).await, Ok(1));
+        assert_eq!(pool.run(&call(LONG_WAIT), || 1).await, Ok(1));
     }
 
     #[tokio::test]
@@ -357,7 +348,7 @@ mod tests {
             .await;
         assert!(matches!(late, Err(OperationError::Timeout(_))), "{late:?}");
         held.release().await;
-        assert_eq!(pool.run(&call(Duration::from_secs(4)), || ()).await, Ok(()));
+        assert_eq!(pool.run(&call(LONG_WAIT), || ()).await, Ok(()));
         assert!(has_begun.try_recv().is_err());
     }
 }

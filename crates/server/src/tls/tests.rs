@@ -7,11 +7,10 @@ use super::*;
 use crate::config::{Limits, Mode};
 use crate::grpc;
 use crate::identity::{self, Identity, IdentityError, Subject, node_dns_name, region_dns_name};
-use crate::testing::{Authority, Issued, listener_files, write_key};
+use crate::testing::{Authority, HOUR_MS, Issued, LONG_WAIT, listener_files, write_key};
 use kms_domain::vocabulary::{NodeId, RegionName};
 use std::path::Path;
 use std::sync::Arc;
-use std::time::Duration;
 use tokio::net::TcpListener;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
@@ -39,11 +38,15 @@ fn loaded(folder: &Path, name: &str, issued: &Issued, ca_pem: &str) -> Arc<Reloa
 
 /// Serves the health service to nodes of the cluster `local`, and returns its address.
 async fn serve(tls: Arc<ReloadingTls>) -> String {
+    serve_with_handshake_timeout(tls, HOUR_MS).await
+}
+
+async fn serve_with_handshake_timeout(tls: Arc<ReloadingTls>, handshake_ms_max: u64) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
     let identify: Identify<(RegionName, NodeId)> = Arc::new(|_, chain, _| identity::node("local", chain));
     let limits = Limits {
-        handshake_ms_max: 500,
+        handshake_ms_max,
         ..Limits::default()
     };
     let connections = incoming("test", listener, tls, identify, &limits);
@@ -72,7 +75,7 @@ async fn reaches(dialler: &Arc<ReloadingTls>, address: &str) -> bool {
     let check = HealthCheckRequest {
         service: String::new(),
     };
-    timeout(Duration::from_secs(5), dial(dialler, address).check(check))
+    timeout(LONG_WAIT, dial(dialler, address).check(check))
         .await
         .unwrap()
         .is_ok()
@@ -138,7 +141,7 @@ async fn peer_without_a_certificate_is_rejected() {
     if let Ok(mut stream) = stream {
         let mut buffer = [0; 64];
         let read = tokio::io::AsyncReadExt::read(&mut stream, &mut buffer);
-        let answer = timeout(Duration::from_secs(5), read).await.unwrap();
+        let answer = timeout(LONG_WAIT, read).await.unwrap();
         assert!(answer.is_err(), "{answer:?}");
     }
 }
@@ -148,11 +151,12 @@ async fn idle_connection_is_closed_at_handshake_timeout() {
     let folder = tempfile::tempdir().unwrap();
     let authority = Authority::new("test");
     let issued = node_certificate(&authority, 1);
-    let address = serve(loaded(folder.path(), "server", &issued, &authority.pem())).await;
+    let server = loaded(folder.path(), "server", &issued, &authority.pem());
+    let address = serve_with_handshake_timeout(server, 100).await;
     let mut socket = tokio::net::TcpStream::connect(&address).await.unwrap();
     let mut buffer = [0; 64];
     let read = tokio::io::AsyncReadExt::read(&mut socket, &mut buffer);
-    let read = timeout(Duration::from_secs(5), read).await.unwrap();
+    let read = timeout(LONG_WAIT, read).await.unwrap();
     assert!(matches!(read, Ok(0) | Err(_)));
 }
 
@@ -226,7 +230,7 @@ async fn region_certificate_must_come_from_the_pinned_ca() {
         let check = HealthCheckRequest {
             service: String::new(),
         };
-        let answer = timeout(Duration::from_secs(5), HealthClient::new(channel).check(check))
+        let answer = timeout(LONG_WAIT, HealthClient::new(channel).check(check))
             .await
             .unwrap();
         assert_eq!(answer.is_ok(), admitted);

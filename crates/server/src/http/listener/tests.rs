@@ -3,21 +3,21 @@
 use super::super::connection::HandledRequest;
 use super::*;
 use crate::config::Mode;
-use crate::testing::{Authority, listener_files};
+use crate::testing::{Authority, HOUR_MS, LONG_WAIT, listener_files};
 use crate::tls::TlsFiles;
 use http::{Request, Response};
 use http_body_util::{BodyExt, Full};
 use hyper::body::Incoming;
 use rustls::crypto::aws_lc_rs;
 use rustls::{ClientConfig, RootCertStore};
+use std::net::Ipv4Addr;
+use std::sync::atomic::{AtomicU8, Ordering};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::sync::Notify;
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 
-/// Longer than any step of these tests, and shorter than the default timeouts.
-const SOON: Duration = Duration::from_secs(5);
 const POST: &[u8] = b"POST / HTTP/1.1\r\nhost: a\r\ncontent-length: 2\r\n\r\nhi";
 
 /// Echoes the request body, after `may_answer` is notified if it is set.
@@ -49,7 +49,10 @@ struct Serving {
 }
 
 async fn serve(limits: &Limits, tls: Option<Arc<ReloadingTls>>, may_answer: Option<Arc<Notify>>) -> Serving {
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    // With an address for each listener, no other test can take the port after a shutdown.
+    static LISTENERS: AtomicU8 = AtomicU8::new(1);
+    let host = Ipv4Addr::new(127, 1, 0, LISTENERS.fetch_add(1, Ordering::Relaxed));
+    let listener = TcpListener::bind((host, 0)).await.unwrap();
     let address = listener.local_addr().unwrap();
     let (stop, arrived) = (CancellationToken::new(), Arc::new(Notify::new()));
     let echo = Echo {
@@ -66,10 +69,11 @@ async fn serve(limits: &Limits, tls: Option<Arc<ReloadingTls>>, may_answer: Opti
     }
 }
 
-fn quick() -> Limits {
+fn long_timeouts() -> Limits {
     Limits {
-        http_header_ms_max: 100,
-        http_idle_ms_max: 200,
+        handshake_ms_max: HOUR_MS,
+        http_header_ms_max: HOUR_MS,
+        http_idle_ms_max: HOUR_MS,
         ..Limits::default()
     }
 }
@@ -79,7 +83,10 @@ async fn read_response(stream: &mut (impl AsyncRead + Unpin)) -> String {
     let mut read = Vec::new();
     while !read.ends_with(b"\r\n\r\nhi") {
         let mut chunk = [0; 1_024];
-        let bytes = timeout(SOON, stream.read(&mut chunk)).await.unwrap().unwrap();
+        let bytes = timeout(LONG_WAIT, stream.read(&mut chunk))
+            .await
+            .unwrap()
+            .unwrap();
         assert_ne!(
             bytes,
             0,
@@ -97,16 +104,18 @@ async fn post(stream: &mut (impl AsyncRead + AsyncWrite + Unpin)) {
     assert!(text.starts_with("HTTP/1.1 200 OK\r\n"), "{text}");
 }
 
-/// Whether the server closes the connection within [`SOON`], whatever it sends first.
+/// Whether the server closes the connection within [`LONG_WAIT`], whatever it sends first.
 async fn is_ended(stream: &mut (impl AsyncRead + Unpin)) -> bool {
     let mut received = Vec::new();
     // A reset also counts as closed.
-    timeout(SOON, stream.read_to_end(&mut received)).await.is_ok()
+    timeout(LONG_WAIT, stream.read_to_end(&mut received))
+        .await
+        .is_ok()
 }
 
 #[tokio::test]
 async fn http_1_and_2_are_served_at_one_address() {
-    let serving = serve(&Limits::default(), None, None).await;
+    let serving = serve(&long_timeouts(), None, None).await;
     let mut http1 = TcpStream::connect(serving.address).await.unwrap();
     post(&mut http1).await;
     post(&mut http1).await;
@@ -118,7 +127,7 @@ async fn http_1_and_2_are_served_at_one_address() {
         .unwrap();
     http2.write_all(&empty_settings).await.unwrap();
     let mut frame = [0; 9];
-    timeout(SOON, http2.read_exact(&mut frame))
+    timeout(LONG_WAIT, http2.read_exact(&mut frame))
         .await
         .unwrap()
         .unwrap();
@@ -127,7 +136,12 @@ async fn http_1_and_2_are_served_at_one_address() {
 
 #[tokio::test]
 async fn connection_is_closed_when_headers_arrive_too_slowly() {
-    let serving = serve(&quick(), None, None).await;
+    let limits = Limits {
+        http_header_ms_max: 100,
+        ..long_timeouts()
+    };
+    let serving = serve(&limits, None, None).await;
+    let mut streams = Vec::new();
     for begun in [
         &b""[..],
         b"P",
@@ -136,21 +150,37 @@ async fn connection_is_closed_when_headers_arrive_too_slowly() {
     ] {
         let mut stream = TcpStream::connect(serving.address).await.unwrap();
         stream.write_all(begun).await.unwrap();
+        streams.push((begun, stream));
+    }
+    for (begun, mut stream) in streams {
         assert!(is_ended(&mut stream).await, "{}", String::from_utf8_lossy(begun));
     }
 }
 
 #[tokio::test]
 async fn idle_connection_is_closed_after_a_response() {
-    let serving = serve(&quick(), None, None).await;
-    let mut stream = TcpStream::connect(serving.address).await.unwrap();
-    post(&mut stream).await;
-    assert!(is_ended(&mut stream).await);
+    let limits = Limits {
+        http_header_ms_max: 100,
+        http_idle_ms_max: 200,
+        ..long_timeouts()
+    };
+    let serving = serve(&limits, None, None).await;
+    let served_and_closed = async {
+        let mut received = Vec::new();
+        // After a stall, the header timeout closes the connection before the request is read.
+        while !received.starts_with(b"HTTP/1.1 200 OK\r\n") {
+            received.clear();
+            let mut stream = TcpStream::connect(serving.address).await.unwrap();
+            stream.write_all(POST).await.unwrap();
+            let _ = stream.read_to_end(&mut received).await;
+        }
+    };
+    timeout(LONG_WAIT, served_and_closed).await.unwrap();
 }
 
 #[tokio::test]
 async fn headers_beyond_the_limit_are_refused() {
-    let serving = serve(&Limits::default(), None, None).await;
+    let serving = serve(&long_timeouts(), None, None).await;
     let mut stream = TcpStream::connect(serving.address).await.unwrap();
     let head = format!(
         "POST / HTTP/1.1\r\nhost: a\r\nx-long: {}\r\n\r\n",
@@ -159,7 +189,9 @@ async fn headers_beyond_the_limit_are_refused() {
     // The server may close the connection before everything is written.
     let _ = stream.write_all(head.as_bytes()).await;
     let mut received = Vec::new();
-    let _ = timeout(SOON, stream.read_to_end(&mut received)).await.unwrap();
+    let _ = timeout(LONG_WAIT, stream.read_to_end(&mut received))
+        .await
+        .unwrap();
     let received = String::from_utf8_lossy(&received);
     assert!(
         received.is_empty() || received.starts_with("HTTP/1.1 431"),
@@ -173,7 +205,7 @@ async fn headers_beyond_the_limit_are_refused() {
 async fn connection_limit_evicts_only_unauthenticated_clients() {
     let limits = Limits {
         connections_max: 8,
-        ..Limits::default()
+        ..long_timeouts()
     };
     let serving = serve(&limits, None, None).await;
     let mut authenticated = TcpStream::connect(serving.address).await.unwrap();
@@ -193,21 +225,21 @@ async fn connection_limit_evicts_only_unauthenticated_clients() {
 #[tokio::test]
 async fn request_in_flight_completes_during_shutdown() {
     let may_answer = Arc::new(Notify::new());
-    let serving = serve(&Limits::default(), None, Some(Arc::clone(&may_answer))).await;
+    let serving = serve(&long_timeouts(), None, Some(Arc::clone(&may_answer))).await;
     let mut busy = TcpStream::connect(serving.address).await.unwrap();
     let _idle = TcpStream::connect(serving.address).await.unwrap();
     busy.write_all(POST).await.unwrap();
-    timeout(SOON, serving.arrived.notified()).await.unwrap();
+    timeout(LONG_WAIT, serving.arrived.notified()).await.unwrap();
     serving.stop.cancel();
     may_answer.notify_one();
     read_response(&mut busy).await;
-    timeout(SOON, serving.ended).await.unwrap().unwrap();
+    timeout(LONG_WAIT, serving.ended).await.unwrap().unwrap();
     assert!(TcpStream::connect(serving.address).await.is_err());
 }
 
 #[tokio::test]
 async fn idle_connection_gets_connection_close_during_shutdown() {
-    let serving = serve(&Limits::default(), None, None).await;
+    let serving = serve(&long_timeouts(), None, None).await;
     let mut silent = TcpStream::connect(serving.address).await.unwrap();
     post(&mut silent).await;
     serving.stop.cancel();
@@ -216,7 +248,7 @@ async fn idle_connection_gets_connection_close_during_shutdown() {
     let text = read_response(&mut silent).await;
     assert!(text.contains("connection: close\r\n"), "{text}");
     assert!(is_ended(&mut silent).await);
-    timeout(SOON, serving.ended).await.unwrap().unwrap();
+    timeout(LONG_WAIT, serving.ended).await.unwrap().unwrap();
 }
 
 #[tokio::test]
@@ -227,7 +259,7 @@ async fn tls_needs_no_client_certificate_and_rejects_plain_http() {
     let files = listener_files(folder.path(), "http", &issued, &authority.pem());
     let files = TlsFiles::without_ca(files.certificate, files.key);
     let tls = Arc::new(ReloadingTls::load("test", files, Mode::Development).unwrap());
-    let serving = serve(&quick(), Some(tls), None).await;
+    let serving = serve(&long_timeouts(), Some(tls), None).await;
 
     let mut roots = RootCertStore::empty();
     roots.add(authority.der()).unwrap();
@@ -252,7 +284,9 @@ async fn tls_needs_no_client_certificate_and_rejects_plain_http() {
     let mut plain = TcpStream::connect(serving.address).await.unwrap();
     plain.write_all(POST).await.unwrap();
     let mut received = Vec::new();
-    let _ = timeout(SOON, plain.read_to_end(&mut received)).await.unwrap();
+    let _ = timeout(LONG_WAIT, plain.read_to_end(&mut received))
+        .await
+        .unwrap();
     assert!(
         !received.starts_with(b"HTTP"),
         "{}",

@@ -2,7 +2,7 @@
 
 use super::{AuthorizedChange, ChangeRequest, Region, commit_change};
 use crate::errors::OperationError;
-use crate::testing::{bootstrapped_state, call};
+use crate::testing::{LONG_WAIT, bootstrapped_state, call};
 use kms_authz::Authorized;
 use kms_domain::model::command::{
     CreateKey, DeleteAlias, NewMaterial, PutKeyPolicy, RaiseFeatureLevel, SetAlias,
@@ -14,7 +14,6 @@ use kms_domain::{Command, Guard, Operation, Proposal, Reply, State};
 use kms_raft::{Applied, AppliedId, ProposeError, ReadError, View};
 use std::future::{Future, ready};
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
 use tokio::time::Instant;
 
 /// A real state machine that applies the command `first` before every proposal.
@@ -82,7 +81,7 @@ fn create(name: KeyName) -> Command {
 
 /// Deletes an alias while its key concurrently gets a policy with this `effect`.
 async fn delete_alias(effect: &str) -> Result<Reply, OperationError> {
-    let call = call(Operation::DeleteAlias, Duration::from_secs(10));
+    let call = call(Operation::DeleteAlias, LONG_WAIT);
     let (account, key_id) = (call.account(), KeyId::uuid([7; 16]));
     let key = KeyName { account, key_id };
     let alias: AliasName = "alias/a".parse().unwrap();

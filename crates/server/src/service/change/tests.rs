@@ -3,7 +3,7 @@
 use super::{AuthorizedChange, ChangeRequest, Region, commit_change};
 use crate::errors::OperationError;
 use crate::service::DECISION_AGE_MAX;
-use crate::testing::{bootstrapped_state, call};
+use crate::testing::{LONG_WAIT, bootstrapped_state, call};
 use kms_authz::Authorized;
 use kms_domain::model::proposal::RequestKey;
 use kms_domain::vocabulary::Timestamp;
@@ -12,7 +12,6 @@ use kms_raft::{Applied, AppliedId, ProposeError, ReadError, View};
 use std::collections::VecDeque;
 use std::future::{Future, ready};
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
 use tokio::time::Instant;
 
 /// A region that returns scripted results. The last result of each script repeats.
@@ -73,7 +72,7 @@ async fn run_script_after(
         reads: Mutex::new(reads.into()),
         proposals: Mutex::new(proposals.into()),
     };
-    let mut call = call(Operation::DisableKey, Duration::from_secs(2));
+    let mut call = call(Operation::DisableKey, LONG_WAIT);
     call.read_at = read_at;
     let change = ChangeRequest {
         call: &call,
@@ -124,17 +123,18 @@ async fn failure_before_any_proposal_is_unavailable() {
 #[tokio::test]
 async fn only_a_first_attempt_relies_on_a_recent_read() {
     // Every further read fails, so a change succeeds only if it needs none.
-    let run = |age: Duration, replies: Vec<Result<Reply, KmsError>>| {
-        let read_at = Some(Instant::now() - age);
+    let run = |read_at: Instant, replies: Vec<Result<Reply, KmsError>>| {
         let applied = replies
             .into_iter()
             .map(|reply| Ok(Applied { log_index: 1, reply }));
-        run_script_after(read_at, vec![Err(no_quorum())], applied.collect())
+        run_script_after(Some(read_at), vec![Err(no_quorum())], applied.collect())
     };
-    let recent = run(Duration::ZERO, vec![Ok(Reply::Done)]).await;
+    // A time in the future has an age of zero, however slowly the test runs.
+    let just_now = Instant::now() + LONG_WAIT;
+    let recent = run(just_now, vec![Ok(Reply::Done)]).await;
     assert!(matches!(recent, Ok(Reply::Done)), "{recent:?}");
-    let old = run(2 * DECISION_AGE_MAX, vec![Ok(Reply::Done)]).await;
-    let repeated = run(Duration::ZERO, vec![Err(KmsError::StaleGuard), Ok(Reply::Done)]).await;
+    let old = run(Instant::now() - 2 * DECISION_AGE_MAX, vec![Ok(Reply::Done)]).await;
+    let repeated = run(just_now, vec![Err(KmsError::StaleGuard), Ok(Reply::Done)]).await;
     for result in [old, repeated] {
         assert!(
             matches!(result, Err(OperationError::Unavailable(_))),

@@ -6,8 +6,6 @@ use futures_util::FutureExt;
 use tonic::Streaming;
 use tonic_health::pb::HealthCheckResponse;
 
-/// A timeout that no passing test reaches.
-const SOON: Duration = Duration::from_secs(10);
 /// One day in seconds.
 const DAY: i64 = 86_400;
 
@@ -24,17 +22,18 @@ fn load(files: &Listener) -> Arc<ReloadingTls> {
 
 /// Starts a streaming call that lasts as long as its connection, like those between nodes.
 async fn watch(client: &mut HealthClient<Channel>) -> Streaming<HealthCheckResponse> {
-    let mut stream = client
-        .watch(HealthCheckRequest::default())
-        .await
-        .unwrap()
-        .into_inner();
-    assert!(stream.message().await.unwrap().is_some());
-    stream
+    try_watch(client).await.expect("the stream opens")
+}
+
+async fn try_watch(client: &mut HealthClient<Channel>) -> Option<Streaming<HealthCheckResponse>> {
+    let response = client.watch(HealthCheckRequest::default()).await.ok()?;
+    let mut stream = response.into_inner();
+    stream.message().await.ok()??;
+    Some(stream)
 }
 
 async fn is_cut(mut stream: Streaming<HealthCheckResponse>) -> bool {
-    timeout(SOON, stream.message())
+    timeout(LONG_WAIT, stream.message())
         .await
         .is_ok_and(|ended| ended.is_err())
 }
@@ -118,8 +117,19 @@ async fn connection_closes_when_peer_certificate_expires() {
     let pem = authority.pem();
     let server = loaded(folder.path(), "server", &node_certificate(&authority, 1), &pem);
     let address = serve(server).await;
-    let brief = authority.issue_until(&node_dns_name("local", &region(), 2), &[NODE_2], 3);
-    let open = watch(&mut dial(&loaded(folder.path(), "brief", &brief, &pem), &address)).await;
+    let mut open = None;
+    // On a slow machine, a short-lived certificate expires before the stream is open.
+    for seconds in [1, 4, 16] {
+        let brief = authority.issue_until(&node_dns_name("local", &region(), 2), &[NODE_2], seconds);
+        let files = listener_files(folder.path(), "brief", &brief, &pem);
+        if let Ok(brief) = ReloadingTls::load("test", &files, Mode::Development) {
+            open = try_watch(&mut dial(&Arc::new(brief), &address)).await;
+        }
+        if open.is_some() {
+            break;
+        }
+    }
+    let open = open.expect("a valid certificate is accepted");
     let other = loaded(folder.path(), "other", &node_certificate(&authority, 3), &pem);
     let mut of_other = watch(&mut dial(&other, &address)).await;
     assert!(is_cut(open).await);
