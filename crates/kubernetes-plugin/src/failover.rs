@@ -56,8 +56,7 @@ impl<E: Display> Failover<E> {
     {
         let deadline = Instant::now() + limit;
         let order = self.order();
-        // Even the last endpoint gets more than half of the time.
-        let head_start = HEAD_START_MAX.min(limit.div_f64(2.0 * order.len().max(1) as f64));
+        let head_start = head_start(limit, order.len());
         let mut running = FuturesUnordered::new();
         // One entry for each attempt, in the order of `order`.
         let mut problems = Vec::new();
@@ -108,6 +107,11 @@ impl<E: Display> Failover<E> {
     }
 }
 
+/// How long an attempt runs before the next one starts. Even the last endpoint gets over half of `limit`.
+fn head_start(limit: Duration, endpoints: usize) -> Duration {
+    HEAD_START_MAX.min(limit.div_f64(2.0 * endpoints.max(1) as f64))
+}
+
 async fn numbered<T>(number: usize, future: impl Future<Output = T>) -> (usize, T) {
     (number, future.await)
 }
@@ -116,7 +120,8 @@ async fn numbered<T>(number: usize, future: impl Future<Output = T>) -> (usize, 
 mod tests {
     use super::*;
 
-    const LIMIT: Duration = Duration::from_secs(2);
+    /// A time limit that only a failing test reaches.
+    const LIMIT: Duration = Duration::from_secs(60);
 
     /// Behaves as the endpoint's name says.
     async fn attempt(endpoint: &&str) -> Result<(), String> {
@@ -131,12 +136,20 @@ mod tests {
         }
     }
 
+    #[test]
+    fn last_of_many_endpoints_starts_in_the_first_half_of_the_limit() {
+        let limit = Duration::from_secs(2);
+        for earlier in [1_u16, 21, 500] {
+            assert!(head_start(limit, usize::from(earlier) + 1) * u32::from(earlier) < limit / 2);
+        }
+    }
+
     #[tokio::test]
-    async fn last_of_many_endpoints_serves_in_time_and_is_then_tried_first() {
-        let failover = Failover::new([vec!["refusing"], vec!["silent"; 20], vec!["good"]].concat());
+    async fn last_endpoint_serves_and_is_then_tried_first() {
+        let failover = Failover::new(vec!["silent", "refusing", "good"]);
         let first = failover.call(LIMIT, attempt).await.unwrap();
-        assert_eq!((*first.endpoint, first.problems.len()), ("good", 21));
-        assert_eq!(first.problems[..2], ["refused", "silent did not respond in time"]);
+        assert_eq!(*first.endpoint, "good");
+        assert_eq!(first.problems, ["silent did not respond in time", "refused"]);
         let second = failover.call(LIMIT, attempt).await.unwrap();
         assert_eq!((*second.endpoint, second.problems.len()), ("good", 0));
     }
@@ -158,8 +171,11 @@ mod tests {
 
     #[tokio::test]
     async fn failure_gives_every_reason_at_the_limit() {
-        let failover = Failover::new(vec!["silent", "refusing"]);
-        let error = failover.call(LIMIT / 4, attempt).await.unwrap_err();
-        assert_eq!(error, "silent did not respond in time; refused");
+        let failover = Failover::new(vec!["refusing", "silent"]);
+        let error = failover
+            .call(Duration::from_millis(500), attempt)
+            .await
+            .unwrap_err();
+        assert_eq!(error, "refused; silent did not respond in time");
     }
 }

@@ -1,9 +1,9 @@
 //! Tests that a backup file appears under its final name only when it is complete.
 
 use std::fs;
-use std::time::{Duration, Instant};
 
 use crate::nodes::{Behaviour, Regions};
+use crate::runs::until;
 
 /// Returns the names of the final and temporary backup files in the test directory.
 fn leftover_files(regions: &Regions) -> Vec<String> {
@@ -32,16 +32,12 @@ fn killed_backup_leaves_no_file_under_the_final_name() {
     regions.context("here", "client", &[&url]);
     let arguments = ["--context", "here", "backup", "create", "--out", "region.backup"];
     let mut child = regions.start_kmsctl(&arguments);
-    let deadline = Instant::now() + Duration::from_secs(20);
     let is_written = || {
         leftover_files(&regions)
             .iter()
             .any(|name| fs::metadata(regions.folder().join(name)).is_ok_and(|file| file.len() > 0))
     };
-    while !is_written() {
-        assert!(Instant::now() < deadline, "nothing is written");
-        std::thread::sleep(Duration::from_millis(10));
-    }
+    until("something is written", is_written);
     child.kill().unwrap();
     child.wait().unwrap();
     assert!(

@@ -3,7 +3,6 @@
 use std::fs;
 use std::io::{BufRead, BufReader, Write};
 use std::process::{Command, Output};
-use std::time::{Duration, Instant};
 
 use kms_proto::kms::v1::{BatchGenerateDataKeyRequest, BatchReEncryptRequest};
 use rustix::process::{Pid, Signal, kill_process};
@@ -12,7 +11,7 @@ use tonic::Code;
 
 use crate::kms::ADMITTED_ITEMS;
 use crate::nodes::{Behaviour, Regions};
-use crate::runs::{code, file, one_node, private_file, stderr};
+use crate::runs::{code, file, one_node, private_file, stderr, until};
 
 const ENCRYPT: &str = "batch encrypt k --text";
 
@@ -199,17 +198,10 @@ fn interrupted_run_keeps_its_results_and_can_be_resumed() {
     let mut child = regions.start_kmsctl(&words(&format!("{ENCRYPT} --out out")));
     let mut pipe = child.stdin.take().unwrap();
     pipe.write_all(input(2).as_bytes()).unwrap();
-    let deadline = Instant::now() + Duration::from_secs(30);
-    while fs::read(file(&regions, "out.partial"))
-        .unwrap_or_default()
-        .is_empty()
-    {
-        assert!(
-            Instant::now() < deadline,
-            "no result while the input is still open"
-        );
-        std::thread::sleep(Duration::from_millis(10));
-    }
+    until("both results are written while the input is still open", || {
+        let written = fs::read_to_string(file(&regions, "out.partial")).unwrap_or_default();
+        written.matches('\n').count() == 2
+    });
     kill_process(Pid::from_child(&child), Signal::INT).unwrap();
     let output = child.wait_with_output().unwrap();
     assert_eq!(code(&output), 130);

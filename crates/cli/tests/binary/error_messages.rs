@@ -3,7 +3,7 @@
 use serde_json::Value;
 
 use crate::nodes::Behaviour;
-use crate::runs::{code, one_node, stderr};
+use crate::runs::{code, one_node, stderr, with_sufficient_timeout};
 
 #[test]
 fn usage_errors_use_the_requested_output_format() {
@@ -40,14 +40,17 @@ fn usage_errors_use_the_requested_output_format() {
 
 #[test]
 fn timeout_warns_of_a_possible_change_only_for_writes() {
-    let (regions, _node) = one_node(Behaviour::Hang);
     for (line, may_have_changed) in [
         ("keys list", false),
         ("encrypt alias/a", false),
         ("keys disable k", true),
     ] {
-        let arguments: Vec<_> = line.split(' ').chain(["--timeout", "500ms"]).collect();
-        let output = regions.kmsctl(&arguments, b"hi");
+        let output = with_sufficient_timeout("the node receives the call", |timeout| {
+            let (regions, node) = one_node(Behaviour::Hang);
+            let arguments: Vec<_> = line.split(' ').chain(["--timeout", timeout]).collect();
+            let output = regions.kmsctl(&arguments, b"hi");
+            (!node.calls().is_empty()).then_some(output)
+        });
         assert_eq!(code(&output), 6, "{line}");
         let text = stderr(&output);
         assert_eq!(

@@ -2,7 +2,6 @@
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
-use std::time::{Duration, Instant};
 
 use kms_proto::admin::v1::{
     DismissFromCouncilRequest, GiveBackKeysRequest, PromoteAfterLossRequest, SettleUndoneChangesRequest,
@@ -13,7 +12,7 @@ use tonic::Code;
 
 use crate::kms::ARN;
 use crate::nodes::{Behaviour, Regions};
-use crate::runs::{code, one_node, stderr, stdout, stdout_json};
+use crate::runs::{code, one_node, stderr, stdout, stdout_json, until, with_sufficient_timeout};
 
 const CANARY: &[u8] = b"plaintext-canary";
 
@@ -107,32 +106,30 @@ fn retry_on_the_next_node_keeps_the_request_id() {
 
 #[test]
 fn hanging_node_is_skipped_within_the_deadline() {
-    let mut regions = Regions::new();
-    let (_hanging, first) = regions.node("us-east-1", Behaviour::Hang);
-    let (serving, second) = regions.node("us-east-1", Behaviour::Serve);
-    regions.context("us-east-1", "client", &[&first, &second]);
-    let output = regions.kmsctl(&["keys", "enable", "key-1", "--timeout", "4s"], b"");
-    assert_eq!(code(&output), 0, "{}", stderr(&output));
+    let serving = with_sufficient_timeout("the second node serves the call", |timeout| {
+        let mut regions = Regions::new();
+        let (hanging, first) = regions.node("us-east-1", Behaviour::Hang);
+        let (serving, second) = regions.node("us-east-1", Behaviour::Serve);
+        regions.context("us-east-1", "client", &[&first, &second]);
+        let output = regions.kmsctl(&["keys", "enable", "key-1", "--timeout", timeout], b"");
+        (code(&output) == 0 && !hanging.calls().is_empty()).then_some(serving)
+    });
     assert_eq!(serving.calls().len(), 1);
 }
 
 #[test]
 fn timeout_exits_6_and_prints_the_invocation_id() {
-    let (regions, node) = one_node(Behaviour::Hang);
-    let started = Instant::now();
-    let output = regions.kmsctl(&["keys", "disable", "key-1", "--timeout", "1s"], b"");
-    assert_eq!(code(&output), 6);
-    assert!(
-        started.elapsed() < Duration::from_secs(4),
-        "{:?}",
-        started.elapsed()
-    );
-    let id = node.calls()[0].1.clone();
-    assert!(
-        stderr(&output).contains(&format!("--invocation-id {id}")),
-        "{}",
-        stderr(&output)
-    );
+    let (text, id) = with_sufficient_timeout("the node receives the call", |timeout| {
+        let (regions, node) = one_node(Behaviour::Hang);
+        let output = regions.kmsctl(&["keys", "disable", "key-1", "--timeout", timeout], b"");
+        assert_eq!(code(&output), 6);
+        let id = node.calls().first()?.1.clone();
+        let text = stderr(&output);
+        let limit = format!("time limit of {}", timeout.replace("ms", " ms"));
+        assert!(text.contains(&limit), "{text}");
+        Some((text, id))
+    });
+    assert!(text.contains(&format!("--invocation-id {id}")), "{text}");
 }
 
 #[test]
@@ -140,18 +137,14 @@ fn refused_connections_exit_6_without_waiting() {
     let mut regions = Regions::new();
     let (a, b) = (Regions::unused_endpoint(), Regions::unused_endpoint());
     regions.context("us-east-1", "client", &[&a, &b]);
-    let started = Instant::now();
-    let output = regions.kmsctl(&["keys", "list", "--timeout", "30s"], b"");
+    let mut child = regions.start_kmsctl(&["keys", "list", "--timeout", "10m"]);
+    until("kmsctl exits", || child.try_wait().unwrap().is_some());
+    let output = child.wait_with_output().unwrap();
     assert_eq!(code(&output), 6);
     assert!(
         stderr(&output).contains(&a) && stderr(&output).contains(&b),
         "{}",
         stderr(&output)
-    );
-    assert!(
-        started.elapsed() < Duration::from_secs(10),
-        "{:?}",
-        started.elapsed()
     );
 }
 

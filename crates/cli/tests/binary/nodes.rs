@@ -1,6 +1,5 @@
 //! Mock nodes behind real mutual TLS, and a kmsctl.toml that points to them.
 
-use std::net::TcpListener as StdListener;
 use std::path::{Path, PathBuf};
 use std::pin::Pin;
 use std::process::{Child, Command, Output, Stdio};
@@ -13,7 +12,7 @@ use kms_proto::admin::v1::{self as admin, RegionIdentity, RegionPair, SealingKey
 use kms_proto::kms::v1::kms_server::KmsServer;
 use prost::Message;
 use tempfile::TempDir;
-use tokio::net::TcpListener;
+use tokio::net::{TcpListener, TcpSocket};
 use tokio::runtime::Runtime;
 use tokio_stream::wrappers::TcpListenerStream;
 use tokio_stream::{Stream, StreamExt};
@@ -402,10 +401,14 @@ impl Regions {
         (node, url)
     }
 
-    /// Returns the URL of a closed local port.
+    /// Returns the URL of a local port that refuses connections.
     pub(crate) fn unused_endpoint() -> String {
-        let listener = StdListener::bind("127.0.0.1:0").unwrap();
-        format!("https://localhost:{}", listener.local_addr().unwrap().port())
+        let socket = TcpSocket::new_v4().unwrap();
+        socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
+        let url = format!("https://{}", socket.local_addr().unwrap());
+        // The port stays bound until the process ends, so that no mock node can take it.
+        std::mem::forget(socket);
+        url
     }
 
     /// Adds a context for `urls`. `caller` selects the certificate: `client` is trusted, and `stranger` is

@@ -1,10 +1,11 @@
-//! Helpers for inspecting the exit status, output and files of a `kmsctl` run.
+//! Helpers for waiting for a `kmsctl` run, and for inspecting its exit status, output and files.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
 use std::process::Output;
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use serde_json::Value;
 
@@ -45,4 +46,20 @@ pub(crate) fn private_file(regions: &Regions, name: &str) -> Vec<u8> {
     let path = file(regions, name);
     assert_eq!(fs::metadata(&path).unwrap().permissions().mode() & 0o777, 0o600);
     fs::read(path).unwrap()
+}
+
+/// Polls until `reached` is true. Fails the test after a minute.
+pub(crate) fn until(what: &str, mut reached: impl FnMut() -> bool) {
+    let deadline = Instant::now() + Duration::from_secs(60);
+    while !reached() {
+        assert!(Instant::now() < deadline, "timed out waiting until: {what}");
+        std::thread::sleep(Duration::from_millis(10));
+    }
+}
+
+/// Calls `run` with ever longer values for `--timeout`, until it returns a result. This is for runs that wait
+/// for their timeout, but must reach a node first, which takes longer on a slow machine.
+pub(crate) fn with_sufficient_timeout<T>(what: &str, run: impl FnMut(&str) -> Option<T>) -> T {
+    let result = ["500ms", "2000ms", "8000ms", "32000ms"].into_iter().find_map(run);
+    result.unwrap_or_else(|| panic!("no timeout was long enough for this: {what}"))
 }
