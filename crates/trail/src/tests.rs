@@ -305,11 +305,10 @@ async fn failed_write_leaves_nothing_and_writing_resumes() {
     );
     assert!(trail.status().problem.is_some());
     disk.0.store(false, Ordering::Relaxed);
-    let since = std::time::Instant::now();
-    while trail.status().problem.is_some() {
-        assert!(since.elapsed().as_secs() < 10, "an idle writer did not resume");
-        tokio::time::sleep(std::time::Duration::from_millis(20)).await;
-    }
+    until("an idle writer did not resume", || {
+        trail.status().problem.is_none()
+    })
+    .await;
     write(&trail, 5, 6).await;
     let calls = trail.search(&query(&[Term::Account("111122223333")])).unwrap();
     assert_eq!(calls.len(), 5);
@@ -444,12 +443,18 @@ async fn old_segments_are_compressed_searchable_and_expire() {
         trail.search(&query(&[Term::Resource("key-7")])).unwrap().len(),
         40
     );
-    now.fetch_add(91 * DAY_MS, Ordering::Relaxed);
-    write(&trail, 401, 401).await;
-    until("nothing is removed", || {
-        trail.search(&query(&[Term::Resource("key-7")])).unwrap().len() <= 20
+    let last_old_ms = now.fetch_add(91 * DAY_MS, Ordering::Relaxed);
+    // Closing a segment starts the maintenance. The trail is read only after its last deletion.
+    write(&trail, 401, 450).await;
+    until("expired segments remain", || {
+        trail
+            .store()
+            .closed()
+            .values()
+            .all(|closed| closed.latest_ms > last_old_ms)
     })
     .await;
+    assert!(trail.search(&query(&[Term::Resource("key-7")])).unwrap().len() <= 20);
     let report = verified(&lines(&trail));
     assert_eq!(problems(&report), Vec::<String>::new());
     assert!(report.trails[&(REGION.to_owned(), 1)].first > 1);

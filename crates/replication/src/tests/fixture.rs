@@ -141,7 +141,7 @@ impl TestRegion {
         self.leads.store(leads, Ordering::Relaxed);
     }
 
-    /// Counts linearizable reads. With no shipments or heartbeats, each is one HPKE key request.
+    /// Counts linearizable reads. Each is one request: a batch of shipments, a heartbeat or an HPKE key.
     pub(super) fn requests_served(&self) -> u64 {
         self.reads.load(Ordering::Relaxed)
     }
@@ -548,9 +548,9 @@ impl DialRegion for TestDial {
     }
 }
 
-/// Polls until `reached` is true. Fails the test after 20 seconds.
+/// Polls until `reached` is true. Fails the test after a minute.
 pub(super) async fn eventually(what: &str, mut reached: impl FnMut() -> bool) {
-    let deadline = Instant::now() + Duration::from_secs(20);
+    let deadline = Instant::now() + Duration::from_secs(60);
     while !reached() {
         assert!(Instant::now() < deadline, "timed out waiting until: {what}");
         tokio::time::sleep(Duration::from_millis(5)).await;

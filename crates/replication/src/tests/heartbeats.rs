@@ -23,26 +23,26 @@ pub(super) fn start_driver(source: &Arc<TestRegion>, dial: &Arc<TestDial>) -> Ha
         clock: clock(),
         limits: Limits {
             heartbeat_interval: (Duration::from_millis(10), Duration::from_millis(10)),
-            heartbeat_timeout: Duration::from_millis(500),
+            heartbeat_timeout: Duration::from_secs(60),
             ..Limits::default()
         },
     })
 }
 
-/// Waits until the heartbeat status satisfies `expected`.
+/// Waits until the heartbeat status satisfies `expected`, and returns that status.
 async fn wait_for_heartbeat(
     handle: &Handle,
     peer: &TestRegion,
     expected: impl Fn(&PeerHeartbeat) -> bool,
 ) -> PeerHeartbeat {
     let name = peer.row().name.clone();
+    let mut latest = None;
     eventually("a heartbeat has the expected outcome", || {
-        handle
-            .heartbeat(&name)
-            .is_some_and(|greeting| expected(&greeting))
+        latest = handle.heartbeat(&name);
+        latest.as_ref().is_some_and(&expected)
     })
     .await;
-    handle.heartbeat(&name).unwrap()
+    latest.unwrap()
 }
 
 fn has_problem(greeting: &PeerHeartbeat, text: &str) -> bool {

@@ -14,7 +14,7 @@ use kms_domain::model::multi_region::{
     AcceptOutcome, IdentityOutcome, IdentityReceipt, Receipt, ReplicaPhase,
 };
 use kms_domain::vocabulary::{KeySpec, MaterialId};
-use tokio::time::Instant;
+use tokio::net::TcpSocket;
 
 use super::fixture::{
     NOW, TestDial, TestRegion, access_key_id, account_id, clock, eventually, key_name, material_id,
@@ -34,6 +34,14 @@ struct World {
 impl World {
     /// Creates two regions and starts the first one's driver. `https://live` works once `serve` is called.
     fn new(endpoints: &[&str]) -> Self {
+        let limits = Limits {
+            hpke_key_interval: Duration::from_millis(20),
+            ..Limits::default()
+        };
+        Self::with_limits(endpoints, limits)
+    }
+
+    fn with_limits(endpoints: &[&str], limits: Limits) -> Self {
         let (source, destination) = (TestRegion::new("us-east-1"), TestRegion::new("eu-west-1"));
         source.pin(&destination, endpoints);
         destination.pin(&source, &["https://us"]);
@@ -44,10 +52,7 @@ impl World {
             key_ring: Arc::new(source.keys.clone()),
             dial: Arc::clone(&dial) as Arc<dyn DialRegion>,
             clock: clock(),
-            limits: Limits {
-                hpke_key_interval: Duration::from_millis(20),
-                ..Limits::default()
-            },
+            limits,
         });
         Self {
             source,
@@ -206,15 +211,23 @@ async fn region_paired_later_receives_all_accounts_and_access_keys() {
     handle.shutdown().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+/// On this single thread, the driver cannot run before all keys are pending.
+#[tokio::test]
 async fn many_pending_keys_converge_in_batches() {
     const KEYS: u32 = 300;
-    let world = World::new(&["https://live"]);
+    // The destination then serves almost nothing but batches, and none of them twice.
+    let hour = Duration::from_secs(3_600);
+    let limits = Limits {
+        call_timeout: Duration::from_secs(60),
+        hpke_key_interval: hour,
+        heartbeat_interval: (hour, hour),
+        ..Limits::default()
+    };
+    let world = World::with_limits(&["https://live"], limits);
+    world.serve().await;
     for number in 0..KEYS {
         world.replicate(number);
     }
-    let started = Instant::now();
-    world.serve().await;
     world.until_settled().await;
     for number in (0..KEYS).step_by(50) {
         assert_eq!(
@@ -223,10 +236,10 @@ async fn many_pending_keys_converge_in_batches() {
         );
     }
     assert_eq!(world.destination.state().key_count(), KEYS as usize);
+    let requests = world.destination.requests_served();
     assert!(
-        started.elapsed() < Duration::from_secs(15),
-        "{:?}",
-        started.elapsed()
+        (1..=u64::from(KEYS) / 10).contains(&requests),
+        "{requests} requests"
     );
     world.handle.shutdown().await;
 }
@@ -234,9 +247,10 @@ async fn many_pending_keys_converge_in_batches() {
 #[tokio::test]
 async fn endpoints_are_tried_in_turn() {
     let world = World::new(&["https://unknown", "https://dead", "https://live"]);
-    let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-    world.dial.set("https://dead", listener.local_addr().unwrap());
-    drop(listener);
+    // A socket that does not listen refuses connections, and keeps other listeners off its port.
+    let dead = TcpSocket::new_v4().unwrap();
+    dead.bind(([127, 0, 0, 1], 0).into()).unwrap();
+    world.dial.set("https://dead", dead.local_addr().unwrap());
     world.serve().await;
     world.replicate(1);
     world.until_settled().await;

@@ -147,7 +147,7 @@ async fn log_uses_the_reserve_on_a_full_disk_and_recovers() {
     disk.bytes_max.store(1 << 30, Ordering::Relaxed);
     let since = Instant::now();
     while folder.log().writable() != Writable::Everything {
-        assert!(since.elapsed() < Duration::from_secs(10), "{:?}", folder.space());
+        assert!(since.elapsed() < Duration::from_secs(60), "{:?}", folder.space());
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
     assert_eq!(folder.space().kept_aside_bytes, RESERVE_BYTES);

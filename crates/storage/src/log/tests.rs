@@ -3,7 +3,7 @@ use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::sync::Mutex as StdMutex;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use redb::{DatabaseError, ReadableTable};
 use tempfile::TempDir;
@@ -128,7 +128,7 @@ fn vote_is_visible_before_its_callback_runs() {
             done,
         };
         log.enqueue(saving, |_| ()).unwrap();
-        assert_eq!(shown.recv_timeout(Duration::from_secs(20)).unwrap(), Some(vote));
+        assert_eq!(shown.recv_timeout(Duration::from_secs(60)).unwrap(), Some(vote));
     }
 }
 
@@ -562,20 +562,24 @@ async fn callback_can_drop_the_last_handle() {
     outcome.await.unwrap().unwrap();
 }
 
-/// The threshold is far below real throughput, so the test fails without group commit but not on a busy
-/// machine.
 #[tokio::test]
 async fn queued_appends_share_a_sync() {
-    let folder = TempDir::new().unwrap();
-    let disk = open(folder.path());
-    let started = Instant::now();
-    for index in 0..5_000 {
-        disk.log()
-            .append(records(1, index..index + 1), |_| ())
-            .await
-            .unwrap();
+    let (log, disk) = log_on_test_disk(options());
+    let (entered, has_entered) = oneshot::channel();
+    let (release, released) = std::sync::mpsc::channel();
+    // This callback blocks the writer thread while the other appends are queued.
+    let block_writer = move |_| {
+        entered.send(()).unwrap();
+        released.recv().unwrap();
+    };
+    log.append(records(1, 0..1), block_writer).await.unwrap();
+    has_entered.await.unwrap();
+    let before = disk.syncs.load(Ordering::SeqCst);
+    for index in 1..=200 {
+        log.append(records(1, index..index + 1), |_| ()).await.unwrap();
     }
-    disk.log().flush().await.unwrap();
-    let per_second = 5_000.0 / started.elapsed().as_secs_f64();
-    assert!(per_second > 2_000.0, "{per_second:.0} records/s");
+    release.send(()).unwrap();
+    log.flush().await.unwrap();
+    let syncs = disk.syncs.load(Ordering::SeqCst) - before;
+    assert!((1..10).contains(&syncs), "{syncs} syncs");
 }

@@ -121,6 +121,8 @@ async fn a_truncated_closed_file_is_recorded_and_does_not_stop_searches() {
     let trail = Trail::open(options(folder.path())).unwrap();
     write(&trail, 1, 50).await;
     fs::write(raw_path(folder.path(), 1), "").unwrap();
+    // Closing a segment starts the maintenance.
+    write(&trail, 51, 100).await;
     let gaps = || trail.search(&query(&[Term::Name("LinesLost")])).unwrap();
     until("the gap to be recorded", || !gaps().is_empty()).await;
     assert!(gaps()[0].text.contains("was truncated"));
