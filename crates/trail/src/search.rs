@@ -92,12 +92,12 @@ impl Store {
                 && segment.earliest_ms <= query.to_ms
                 && segment.latest_ms >= query.from_ms;
             if is_within && segment.first != active.first {
-                let index = match self.index_of(&segment) {
+                let index = self.index_of(&segment);
+                match index.and_then(|index| search.check_lines(&index, &candidates(&index))) {
                     // Retention has just deleted the segment.
-                    Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
-                    index => index?,
-                };
-                search.check_lines(&index, &candidates(&index))?;
+                    Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+                    checked => checked?,
+                }
             }
         }
         Ok(search.found)

@@ -133,7 +133,14 @@ impl Store {
         if let Some(index) = last_read().clone().filter(is_it) {
             return Ok(index);
         }
-        let index = Arc::new(read_index(&self.folder, closed.first, closed.is_compressed)?);
+        let index = match read_index(&self.folder, closed.first, closed.is_compressed) {
+            // The segment may have been compressed since the caller looked it up.
+            Err(error) if error.kind() == io::ErrorKind::NotFound && !closed.is_compressed => {
+                read_index(&self.folder, closed.first, true)
+            }
+            index => index,
+        };
+        let index = Arc::new(index?);
         *last_read() = Some(Arc::clone(&index));
         Ok(index)
     }

@@ -444,17 +444,14 @@ async fn old_segments_are_compressed_searchable_and_expire() {
         40
     );
     let last_old_ms = now.fetch_add(91 * DAY_MS, Ordering::Relaxed);
-    // Closing a segment starts the maintenance. The trail is read only after its last deletion.
+    // Closing a segment starts the maintenance. Searches work during it, but verifying needs its end.
     write(&trail, 401, 450).await;
     until("expired segments remain", || {
-        trail
-            .store()
-            .closed()
-            .values()
-            .all(|closed| closed.latest_ms > last_old_ms)
+        let found = trail.search(&query(&[Term::Resource("key-7")])).unwrap();
+        let closed = trail.store().closed();
+        found.len() <= 20 && closed.values().all(|closed| closed.latest_ms > last_old_ms)
     })
     .await;
-    assert!(trail.search(&query(&[Term::Resource("key-7")])).unwrap().len() <= 20);
     let report = verified(&lines(&trail));
     assert_eq!(problems(&report), Vec::<String>::new());
     assert!(report.trails[&(REGION.to_owned(), 1)].first > 1);

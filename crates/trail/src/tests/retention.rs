@@ -131,6 +131,19 @@ async fn a_truncated_closed_file_is_recorded_and_does_not_stop_searches() {
     assert!(problems(&verified(&lines(&trail)))[0].contains("are missing"));
 }
 
+/// Searches and exports look a segment up first, and read it without a lock.
+#[tokio::test]
+async fn segment_compressed_after_its_lookup_is_still_read() {
+    let folder = tempfile::tempdir().unwrap();
+    let trail = Trail::open(options(folder.path())).unwrap();
+    write(&trail, 1, 50).await;
+    let looked_up = trail.store().closed()[&1].clone();
+    assert!(!looked_up.is_compressed);
+    write(&trail, 51, 300).await;
+    until("nothing is compressed", || !raw_path(folder.path(), 1).exists()).await;
+    assert_eq!(trail.store().index_of(&looked_up).unwrap().next(), looked_up.next);
+}
+
 #[tokio::test]
 async fn only_a_signed_acknowledgement_excuses_a_loss() {
     let folder = tempfile::tempdir().unwrap();
