@@ -99,3 +99,11 @@ where
     let encapsulation_key = ml_kem::KeyExport::to_bytes(key.encapsulation_key());
     [key.to_expanded_bytes().as_slice(), encapsulation_key.as_slice()].concat()
 }
+
+/// The positions of the bits that a test flips in `bytes`: all of them with `CONCORD_LONG=yes`, and otherwise
+/// every 13th. That step reaches each position within a byte.
+pub(crate) fn bits_to_flip(bytes: &[u8]) -> impl Iterator<Item = usize> + use<> {
+    #[expect(clippy::disallowed_methods, reason = "only tests read the variable")]
+    let is_long = std::env::var("CONCORD_LONG").is_ok_and(|value| value == "yes");
+    (0..bytes.len() * 8).step_by(if is_long { 1 } else { 13 })
+}

@@ -3,7 +3,7 @@
 use super::EccMaterial;
 use super::curve::Curve;
 use crate::error::CryptoError;
-use crate::testing::{from_hex, test_rng};
+use crate::testing::{bits_to_flip, from_hex, test_rng};
 use aws_lc_rs::signature::{EcdsaKeyPair, Ed25519KeyPair, KeyPair};
 use kms_domain::vocabulary::KeySpec;
 use pkcs8::der::asn1::{AnyRef, BitStringRef, OctetStringRef};
@@ -183,7 +183,7 @@ fn stored_key_in_a_non_canonical_encoding_is_rejected() {
 fn altered_or_truncated_stored_key_is_rejected() {
     for spec in WEIERSTRASS {
         let bytes = generated(spec).bytes().to_vec();
-        for bit in 0..bytes.len() * 8 {
+        for bit in bits_to_flip(&bytes) {
             let mut flipped = bytes.clone();
             flipped[bit / 8] ^= 1 << (bit % 8);
             assert!(

@@ -4,7 +4,7 @@ use super::{MlKemMaterial, ParameterSet};
 use crate::encapsulation::{decapsulate, encapsulate};
 use crate::error::CryptoError;
 use crate::material::KeyMaterial;
-use crate::testing::{expand_ml_kem_seed, from_hex, test_rng};
+use crate::testing::{bits_to_flip, expand_ml_kem_seed, from_hex, test_rng};
 use aws_lc_rs::digest::{SHA3_256, digest};
 use kms_domain::vocabulary::KeySpec;
 use ml_kem::{Decapsulate, DecapsulationKey512, DecapsulationKey768, DecapsulationKey1024, Encapsulate};
@@ -48,10 +48,10 @@ fn shared_secrets_agree_and_have_32_bytes() {
 /// Under FIPS 203, an altered ciphertext yields a different but deterministic secret instead of an error.
 #[test]
 fn altered_ciphertext_is_rejected_implicitly() {
-    for (spec, ciphertext_bytes) in SPECS {
+    for (spec, _) in SPECS {
         let key = KeyMaterial::MlKem(material(spec));
         let generated = encapsulate(&key).expect("encapsulates");
-        for bit in 0..ciphertext_bytes * 8 {
+        for bit in bits_to_flip(&generated.ciphertext) {
             let mut flipped = generated.ciphertext.clone();
             flipped[bit / 8] ^= 1 << (bit % 8);
             let secret = decapsulate(&key, &flipped).expect("no error");

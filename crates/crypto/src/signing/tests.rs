@@ -4,7 +4,7 @@ use super::{sign, verify};
 use crate::SecretBytes;
 use crate::error::CryptoError;
 use crate::material::KeyMaterial;
-use crate::testing::{from_hex, mu_of, test_rng};
+use crate::testing::{bits_to_flip, from_hex, mu_of, test_rng};
 use aws_lc_rs::digest;
 use kms_domain::vocabulary::{KeySpec, KeyUsage, MessageType, SigningAlgorithm};
 
@@ -116,7 +116,7 @@ fn altered_truncated_or_extended_signature_is_rejected() {
                     Err(CryptoError::InvalidSignature)
                 );
             };
-            for bit in 0..signature.len() * 8 {
+            for bit in bits_to_flip(&signature) {
                 let mut flipped = signature.clone();
                 flipped[bit / 8] ^= 1 << (bit % 8);
                 refused(&flipped);
@@ -137,7 +137,7 @@ fn signature_is_rejected_for_an_altered_message() {
             let message = message(&material, algorithm, message_type);
             let signature =
                 sign(&material, algorithm, message_type, &message, &mut test_rng()).expect("signs");
-            for bit in 0..message.len() * 8 {
+            for bit in bits_to_flip(&message) {
                 let mut flipped = message.clone();
                 flipped[bit / 8] ^= 1 << (bit % 8);
                 assert_eq!(

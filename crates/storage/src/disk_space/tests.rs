@@ -35,7 +35,8 @@ impl SmallDisk {
         let mut used = self.used.lock().unwrap();
         if let Ok(reserve) = std::fs::metadata(self.folder.join(RESERVE_FILE)) {
             let end = reserve.len().div_ceil(BLOCK_BYTES);
-            used.retain(|(inode, block)| *inode != reserve.ino() || *block < end);
+            let freed = (reserve.ino(), end)..=(reserve.ino(), u64::MAX);
+            used.extract_if(freed, |_| true).for_each(drop);
         }
         used.len() as u64 * BLOCK_BYTES
     }
