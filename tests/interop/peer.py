@@ -13,6 +13,7 @@ the KMS was given: hashing it is part of what is compared.
 """
 
 import base64
+import functools
 import hashlib
 import json
 import os
@@ -22,6 +23,7 @@ import malformed
 import ml_kem
 from cryptography.hazmat.primitives import hashes, hmac, keywrap
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519, mldsa, padding, rsa
+from cryptography.hazmat.primitives.asymmetric.types import PrivateKeyTypes
 from cryptography.hazmat.primitives.serialization import (
     Encoding,
     NoEncryption,
@@ -51,6 +53,12 @@ CURVES = {
 HMAC_BYTES = {"HMAC_224": 28, "HMAC_256": 32, "HMAC_384": 48, "HMAC_512": 64}
 MODULUS_BITS = {"RSA_2048": 2048, "RSA_3072": 3072, "RSA_4096": 4096}
 MU_BYTES = 64
+
+
+@functools.cache
+def private_key(der: bytes) -> PrivateKeyTypes:
+    """Loads each key only once, because validating an RSA key is slow."""
+    return load_der_private_key(der, None)
 
 
 def hash_of(algorithm):
@@ -87,7 +95,7 @@ def public(private):
     """The public half of a private key."""
     if ml_kem.is_512(private):
         return {"public": ml_kem.public_512(private)}
-    return {"public": public_der(load_der_private_key(private, None).public_key())}
+    return {"public": public_der(private_key(private).public_key())}
 
 
 def rsa_padding(algorithm, salt_bytes):
@@ -99,7 +107,7 @@ def rsa_padding(algorithm, salt_bytes):
 
 
 def sign(private, algorithm, message, salt_bytes=None):
-    key = load_der_private_key(private, None)
+    key = private_key(private)
     if algorithm.startswith("RSASSA_"):
         signature = key.sign(message, rsa_padding(algorithm, salt_bytes), hash_of(algorithm))
     elif algorithm.startswith("ECDSA_"):
@@ -172,12 +180,12 @@ def encrypt(public, algorithm, plaintext):
 
 
 def decrypt(private, algorithm, ciphertext):
-    return {"plaintext": load_der_private_key(private, None).decrypt(ciphertext, oaep(algorithm))}
+    return {"plaintext": private_key(private).decrypt(ciphertext, oaep(algorithm))}
 
 
 def agree(private, public):
     """The raw shared secret of ECDH."""
-    key = load_der_private_key(private, None)
+    key = private_key(private)
     return {"secret": key.exchange(ec.ECDH(), load_der_public_key(public))}
 
 
@@ -192,7 +200,7 @@ def encapsulate(public):
 def decapsulate(private, ciphertext):
     if ml_kem.is_512(private):
         return {"secret": ml_kem.decapsulate_512(private, ciphertext)}
-    return {"secret": load_der_private_key(private, None).decapsulate(ciphertext)}
+    return {"secret": private_key(private).decapsulate(ciphertext)}
 
 
 def wrap(public, algorithm, material):

@@ -16,7 +16,7 @@ pub type Kms = KmsClient<Channel>;
 /// A client of the operators' API.
 pub type Admin = AdminClient<Channel>;
 
-const CONNECT_WITHIN: Duration = Duration::from_secs(2);
+const CONNECT_WITHIN: Duration = Duration::from_secs(10);
 
 /// The TLS settings of a client.
 #[derive(Debug, Clone)]

@@ -12,6 +12,9 @@ use kms_proto::admin::v1::{
 use kms_proto::kms::v1::ListKeysRequest;
 use std::time::Duration;
 
+/// How long a node may take to respond to a probe. It allows for a busy machine.
+const PROBE_WITHIN: Duration = Duration::from_secs(5);
+
 /// The time limit for a newly started region to serve.
 pub const READY_WITHIN: Duration = Duration::from_secs(60);
 
@@ -165,7 +168,7 @@ impl Cluster {
     /// If the node does not respond.
     pub async fn status(&self, node: &NodeName) -> anyhow::Result<RegionStatusResponse> {
         let mut request = tonic::Request::new(RegionStatusRequest {});
-        request.set_timeout(Duration::from_secs(2));
+        request.set_timeout(PROBE_WITHIN);
         Ok(self.admin(node)?.region_status(request).await?.into_inner())
     }
 
@@ -211,7 +214,7 @@ impl Cluster {
             limit: Some(1),
             ..Default::default()
         });
-        request.set_timeout(Duration::from_secs(2));
+        request.set_timeout(PROBE_WITHIN);
         self.kms(node)?.list_keys(request).await?;
         Ok(())
     }

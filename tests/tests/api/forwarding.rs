@@ -2,13 +2,13 @@
 
 use super::{REGION, limits, pass_unless_panicked, quotas};
 use crate::support::every_operation::every_operation_once;
+use crate::support::start_with_stable_leader;
 use anyhow::Context;
 use kms_tests::client::Kms;
-use kms_tests::test_cluster::TestCluster;
 
 /// Runs `check` against a follower in a new cluster.
 async fn on_a_follower(check: impl AsyncFnOnce(&mut Kms) -> anyhow::Result<()>) -> anyhow::Result<()> {
-    let cluster = TestCluster::start("follower", &[REGION], 3).await?;
+    let cluster = start_with_stable_leader("follower", REGION).await?;
     let leader = cluster.leader(REGION).await?;
     let follower = cluster.nodes().into_iter().find(|node| *node != leader);
     check(&mut cluster.kms(&follower.context("the region has no follower")?)?).await?;
