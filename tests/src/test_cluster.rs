@@ -15,8 +15,8 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 use tokio::sync::{Semaphore, SemaphorePermit};
 
-/// How long to wait for another process to free the ports of the clusters in `tests/releases`.
-const RELEASES_WITHIN: Duration = Duration::from_secs(300);
+/// How long to wait for the ports of the clusters in `tests/releases`. All their tests may have their turn first.
+const RELEASES_WITHIN: Duration = Duration::from_secs(1_200);
 
 /// The maximum total number of nodes in the clusters that run concurrently in one process.
 const NODES_AT_ONCE: u32 = 6;

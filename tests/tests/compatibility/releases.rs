@@ -8,7 +8,9 @@ mod access;
 mod audit;
 pub(crate) mod aws_client;
 mod expected;
+mod key_stores;
 mod keys;
+mod seals;
 
 use crate::recovery::backups::{kmsd, plan_first, restore_on};
 use crate::recovery::failover::{add_operator, two_operators};
@@ -16,10 +18,12 @@ use crate::support::{kmsctl_json, status};
 use anyhow::Context;
 use aws_client::AwsClient;
 use expected::{assert_contains, object, text, time};
+use kms_domain::feature_level::NEWEST_RELEASED_LEVEL;
 use kms_tests::files::write_private;
 use kms_tests::names::NodeName;
 use kms_tests::test_cluster::TestCluster;
 use serde_json::Value;
+use std::collections::BTreeMap;
 use std::fs::{self, OpenOptions};
 use std::io::Write;
 use std::path::{Path, PathBuf};
@@ -27,9 +31,6 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 const EAST: &str = "us-east-1";
 const WEST: &str = "eu-west-1";
-
-/// Each release, with the newest feature level that it supports.
-pub(crate) const RELEASES: [(&str, u32); 2] = [("490e71a", 1), ("76a2c35", 10)];
 
 /// How long after the creation of its newest key a store's clock resumes. This is later than its last log
 /// entry.
@@ -44,6 +45,9 @@ struct Store {
     folder: PathBuf,
     /// The contents of `expected.json`.
     expected: Value,
+    /// By role name, the last use that the release recorded. It is not left in `expected`, because the tests
+    /// use the roles again.
+    last_uses: BTreeMap<String, Value>,
     /// The difference between the nodes' clocks and the real time.
     clock_offset_ms: i64,
 }
@@ -55,7 +59,8 @@ fn stores_folder() -> PathBuf {
 impl Store {
     fn read(release: &str) -> anyhow::Result<Self> {
         let folder = stores_folder().join(release);
-        let expected: Value = serde_json::from_slice(&fs::read(folder.join("expected.json"))?)?;
+        let mut expected: Value = serde_json::from_slice(&fs::read(folder.join("expected.json"))?)?;
+        let last_uses = access::take_last_uses(&mut expected);
         let keys = object(&expected["east"])?.values();
         let newest = keys.filter_map(|key| time(&key["key"]["CreationDate"])).max();
         let newest_ms = newest.context("no key has a creation date")?.as_millisecond();
@@ -63,8 +68,23 @@ impl Store {
         Ok(Self {
             folder,
             expected,
+            last_uses,
             clock_offset_ms: newest_ms + CLOCK_AHEAD_MS - now_ms,
         })
+    }
+
+    /// Creates a cluster from a copy of the store, but does not start it.
+    async fn cluster(&self, regions: &[&str]) -> anyhow::Result<TestCluster> {
+        let mut cluster = TestCluster::from_release(&self.folder, regions).await?;
+        for node in cluster.nodes() {
+            self.configure(&mut cluster, &node)?;
+        }
+        Ok(cluster)
+    }
+
+    fn backup_file(&self) -> String {
+        let name = text(&self.expected["rights"]["backup"]["file"]);
+        self.folder.join(name).display().to_string()
     }
 
     /// Gives a node the store's clock and settings.
@@ -80,37 +100,53 @@ impl Store {
 
 #[test]
 fn every_stored_release_is_listed() -> anyhow::Result<()> {
-    let mut stored = Vec::new();
+    let sources = [include_str!("releases.rs"), include_str!("upgrade.rs")].concat();
+    let mut newest_level = None;
     for entry in stores_folder().read_dir()? {
         let entry = entry?;
-        if entry.path().is_dir() {
-            stored.push(entry.file_name());
+        if !entry.path().is_dir() {
+            continue;
         }
+        let release = entry.file_name().to_string_lossy().into_owned();
+        for test in [
+            format!("store_of_release_{release}_opens_completely"),
+            format!("rolling_upgrade_from_{release}_loses_no_write"),
+        ] {
+            assert!(sources.contains(&format!("fn {test}(")), "add the test {test}");
+        }
+        newest_level = newest_level.max(Store::read(&release)?.expected["rights"]["feature_level"].as_u64());
     }
-    stored.sort();
-    let mut listed = RELEASES.map(|(release, _)| release);
-    listed.sort_unstable();
-    assert_eq!(stored, listed);
+    assert_eq!(
+        newest_level,
+        Some(NEWEST_RELEASED_LEVEL.into()),
+        "add the newest release's store"
+    );
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn store_of_each_release_opens_completely() -> anyhow::Result<()> {
-    for (release, level) in RELEASES {
-        open_store(&Store::read(release)?, level)
-            .await
-            .with_context(|| format!("the store of release {release}"))?;
-    }
-    Ok(())
+async fn store_of_release_490e71a_opens_completely() -> anyhow::Result<()> {
+    open_store(&Store::read("490e71a")?, 1).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn store_of_release_76a2c35_opens_completely() -> anyhow::Result<()> {
+    open_store(&Store::read("76a2c35")?, 10).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn store_of_release_583ec436_opens_completely() -> anyhow::Result<()> {
+    open_store(&Store::read("583ec436")?, 11).await
 }
 
 async fn open_store(store: &Store, level: u32) -> anyhow::Result<()> {
-    let mut cluster = TestCluster::from_release(&store.folder, &[EAST, WEST]).await?;
-    for node in cluster.nodes() {
-        store.configure(&mut cluster, &node)?;
-    }
+    let cluster = store.cluster(&[EAST, WEST]).await?;
     cluster.bring_up().await?;
-    let (expected, rights) = (&store.expected, store.expected.get("rights"));
+    let expected = &store.expected;
+    let rights = expected.get("rights");
+    for region in [EAST, WEST] {
+        access::check_last_uses(&cluster, region, &store.last_uses)?;
+    }
     for region in [EAST, WEST] {
         let node = NodeName::new(region, 1);
         assert_eq!(status(&cluster, &node).await?.feature_level, level, "{region}");
@@ -146,12 +182,28 @@ async fn check_contents(cluster: &TestCluster, store: &Store, region: &str) -> a
     Ok(())
 }
 
-/// The region is restored alone, on a new node, with nothing but its root key and the backup.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn backup_of_release_76a2c35_restores_completely() -> anyhow::Result<()> {
-    let mut store = Store::read("76a2c35")?;
+    restore_backup(Store::read("76a2c35")?).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn backup_of_release_583ec436_restores_completely() -> anyhow::Result<()> {
+    restore_backup(Store::read("583ec436")?).await
+}
+
+/// Checks the output of `kmsd verify-backup`.
+#[track_caller]
+fn assert_backup_opens(store: &Store, output: &str) {
+    let counts = &store.expected["rights"]["backup"]["opened"];
+    let expected = format!("decrypted {} keys and {} access keys", counts[0], counts[1]);
+    assert!(output.contains(&expected), "{output}");
+}
+
+/// Restores the region alone, on a new node, with nothing but its root key and the backup.
+async fn restore_backup(mut store: Store) -> anyhow::Result<()> {
     let backup = &store.expected["rights"]["backup"];
-    let file = store.folder.join(text(&backup["file"])).display().to_string();
+    let file = store.backup_file();
     let mut cluster = TestCluster::make("released", &[EAST], 1, |plan| plan.cluster = "local".into()).await?;
     let root_key = Path::new(EAST).join("root.key");
     write_private(
@@ -165,11 +217,7 @@ async fn backup_of_release_76a2c35_restores_completely() -> anyhow::Result<()> {
     assert_contains("backup verify", &backup["verify"], &verified)?;
     let config = cluster.node(&node).config().display().to_string();
     let opened = kmsd(&cluster, &["verify-backup", "--config", &config, &file])?;
-    let (keys, access_keys) = (&backup["opened"][0], &backup["opened"][1]);
-    assert!(
-        opened.contains(&format!("decrypted {keys} keys and {access_keys} access keys")),
-        "{opened}"
-    );
+    assert_backup_opens(&store, &opened);
 
     restore_on(&cluster, EAST, &node, ["--from", &file]).await?;
     add_operator(&cluster)?;

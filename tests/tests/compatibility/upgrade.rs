@@ -4,9 +4,10 @@
 mod access;
 
 use crate::audit::{Callers, complete, export};
-use crate::compatibility::releases::RELEASES;
 use crate::region::clocks::lead;
-use crate::support::{any_kms, create_key, replicate, rotation_reaches, same_state_hash, status};
+use crate::support::{
+    SETTLED, any_kms, create_key, describe, replicate, rotation_reaches, same_state_hash, status,
+};
 use access::Access;
 use anyhow::Context;
 use kms_domain::feature_level::{FEATURE_LEVEL, FIRST_LEVEL};
@@ -16,6 +17,7 @@ use kms_tests::names::NodeName;
 use kms_tests::replacement::{add_node, remove_node, start_new_node};
 use kms_tests::summary::{figure, skipped};
 use kms_tests::test_cluster::TestCluster;
+use kms_tests::wait::until;
 use std::env::consts::ARCH;
 use std::fs::{File, Permissions};
 use std::os::unix::fs::PermissionsExt;
@@ -25,6 +27,9 @@ use std::process::Command;
 const EAST: &str = "us-east-1";
 const WEST: &str = "eu-west-1";
 const GUARANTEE: &str = "rolling upgrades";
+
+/// How many keys the writers must create after each step of the upgrade.
+const KEYS_PER_STEP: u64 = 6;
 
 /// Returns the path of `RELEASE-kmsd-ARCHITECTURE.xz` in the folder `CONCORD_RELEASED_PROGRAMS`, if it
 /// exists.
@@ -52,23 +57,27 @@ async fn restart_with_binary(cluster: &Cluster, node: &NodeName, binary: &Path) 
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn rolling_upgrade_under_load_loses_no_write() -> anyhow::Result<()> {
-    for (release, level) in RELEASES {
-        let Some(packed) = released_binary(release) else {
-            skipped(
-                GUARANTEE,
-                &format!("CONCORD_RELEASED_PROGRAMS has no kmsd of {release} for {ARCH}"),
-            );
-            continue;
-        };
-        upgrade_from(release, level, &packed)
-            .await
-            .with_context(|| format!("from release {release}"))?;
-    }
-    Ok(())
+async fn rolling_upgrade_from_490e71a_loses_no_write() -> anyhow::Result<()> {
+    upgrade_from("490e71a", 1).await
 }
 
-async fn upgrade_from(release: &str, level: u32, packed: &Path) -> anyhow::Result<()> {
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn rolling_upgrade_from_76a2c35_loses_no_write() -> anyhow::Result<()> {
+    upgrade_from("76a2c35", 10).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn rolling_upgrade_from_583ec436_loses_no_write() -> anyhow::Result<()> {
+    upgrade_from("583ec436", 11).await
+}
+
+/// `level` is the newest feature level that the release supports.
+async fn upgrade_from(release: &str, level: u32) -> anyhow::Result<()> {
+    let Some(packed) = released_binary(release) else {
+        let reason = format!("CONCORD_RELEASED_PROGRAMS has no kmsd of {release} for {ARCH}");
+        skipped(GUARANTEE, &reason);
+        return Ok(());
+    };
     let one_in_the_west = |plan: &mut Plan| {
         plan.regions.insert(WEST.to_owned(), [1].into());
     };
@@ -77,7 +86,7 @@ async fn upgrade_from(release: &str, level: u32, packed: &Path) -> anyhow::Resul
         cluster.folder().join("released-kmsd"),
         cluster.binaries().kmsd.clone(),
     );
-    unpack(packed, &old)?;
+    unpack(&packed, &old)?;
     for node in cluster.nodes() {
         cluster.node(&node).start(&old, &[])?;
     }
@@ -93,21 +102,18 @@ async fn upgrade_from(release: &str, level: u32, packed: &Path) -> anyhow::Resul
     };
     restart_with_binary(&cluster, first, &new).await?;
     rotate_leadership(&cluster).await?;
+    wait_for_writers(&cluster, first).await?;
     // A node can be replaced while the region runs mixed versions.
     let newcomer = start_new_node(&mut cluster, EAST).await?;
     add_node(&cluster, &newcomer).await?;
     remove_node(&cluster, third).await?;
     cluster.stop(third)?;
     cluster.forget_node(third)?;
-    restart_with_binary(&cluster, second, &new).await?;
-    for binary in [&old, &new] {
-        restart_with_binary(&cluster, first, binary).await?;
+    for (node, binary) in [(second, &new), (first, &old), (first, &new)] {
+        restart_with_binary(&cluster, node, binary).await?;
+        wait_for_writers(&cluster, node).await?;
     }
     let acknowledged = writers.stop().await?;
-    anyhow::ensure!(
-        count(&acknowledged) > 100,
-        "the load was too small to mean anything"
-    );
     for node in cluster.nodes_of(EAST) {
         verify(&cluster, &node, &acknowledged).await?;
     }
@@ -122,9 +128,10 @@ async fn upgrade_from(release: &str, level: u32, packed: &Path) -> anyhow::Resul
     let callers = Callers::start(&clients?, &shared, 3);
     for node in &nodes {
         restart_with_binary(&cluster, node, &new).await?;
+        wait_for_callers(&cluster, &shared).await?;
     }
     let answered = callers.end().await?;
-    anyhow::ensure!(answered.len() > 10, "only {} calls were answered", answered.len());
+    anyhow::ensure!(!answered.is_empty(), "no call was answered");
     // The replaced node's audit trail was lost with its disk.
     let without_replaced = ["--without", &third.to_string()];
     complete(&export(&cluster, "upgraded.jsonl", &without_replaced)?, &answered)?;
@@ -144,6 +151,29 @@ async fn upgrade_from(release: &str, level: u32, packed: &Path) -> anyhow::Resul
     );
     cluster.passed();
     Ok(())
+}
+
+/// Waits until the writers have created further keys. A writer does so only after its other writes were
+/// acknowledged, so every step of the upgrade is followed by load, however slow the machine is.
+async fn wait_for_writers(cluster: &Cluster, node: &NodeName) -> anyhow::Result<()> {
+    let wanted = status(cluster, node).await?.key_count + KEYS_PER_STEP;
+    until("the writers to create keys", SETTLED, || async {
+        let keys = cluster.status(node).await?.key_count;
+        anyhow::ensure!(keys >= wanted, "{node} has {keys} keys, not {wanted}");
+        Ok(())
+    })
+    .await
+}
+
+/// Waits until one of the callers has changed the key's description.
+async fn wait_for_callers(cluster: &Cluster, key: &str) -> anyhow::Result<()> {
+    let read = || async { anyhow::Ok(describe(&mut any_kms(cluster, EAST)?, key).await?.description) };
+    let before = until("the key's description", SETTLED, read).await?;
+    until("a caller to change the description", SETTLED, || async {
+        anyhow::ensure!(read().await? != before, "it is still {before:?}");
+        Ok(())
+    })
+    .await
 }
 
 /// Checks that the upgraded nodes keep the release's feature level, and refuse newer features, until an

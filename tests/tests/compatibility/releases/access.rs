@@ -16,6 +16,7 @@ use kms_tests::wait::until;
 use rustls_pki_types::PrivatePkcs8KeyDer;
 use rustls_pki_types::pem::PemObject;
 use serde_json::{Value, json};
+use std::collections::BTreeMap;
 use std::time::UNIX_EPOCH;
 
 /// Checks users, groups, roles, policies, access keys and OpenID Connect providers.
@@ -46,6 +47,35 @@ pub(super) fn check_iam(cluster: &Cluster, region: &str, expected: &Value) -> an
     for (arn, provider) in object(&expected["providers"])? {
         let shown = call("GetOpenIDConnectProvider", "OpenIDConnectProviderArn", arn)?;
         assert_contains(arn, provider, &shown)?;
+    }
+    Ok(())
+}
+
+/// Removes the roles' last uses from the contents of `expected.json`, and returns them by role name.
+pub(super) fn take_last_uses(expected: &mut Value) -> BTreeMap<String, Value> {
+    let mut last_uses = BTreeMap::new();
+    for list in ["/rights/iam/roles", "/rights/iam/RoleDetailList"] {
+        let Some(Value::Object(roles)) = expected.pointer_mut(list) else {
+            continue;
+        };
+        for role in roles.values_mut().filter_map(Value::as_object_mut) {
+            if let Some(last_use) = role.remove("RoleLastUsed") {
+                last_uses.insert(text(&role["RoleName"]), last_use);
+            }
+        }
+    }
+    last_uses
+}
+
+/// Checks when and where each role was last used. Call it before any region starts a session.
+pub(super) fn check_last_uses(
+    cluster: &Cluster,
+    region: &str,
+    expected: &BTreeMap<String, Value>,
+) -> anyhow::Result<()> {
+    for (name, last_use) in expected {
+        let shown = iam(cluster, region, &["GetRole", &format!("RoleName={name}")])?;
+        assert_contains(name, last_use, &shown["Role"]["RoleLastUsed"])?;
     }
     Ok(())
 }

@@ -1,9 +1,12 @@
 //! The audit trails of a released store.
 
 use super::expected::{object, same, text};
+use super::{EAST, Store, WEST};
 use anyhow::Context;
 use kms_tests::cluster::Cluster;
+use kms_tests::names::NodeName;
 use serde_json::Value;
+use std::fs;
 use std::path::Path;
 
 /// Checks that a search finds the release's records unchanged, and that this version continues the hash
@@ -35,5 +38,27 @@ pub(super) fn check_export(cluster: &Cluster, store: &Path, expected: &Value) ->
     verify(&text(&expected["signed_by"]))?;
     let refused = verify(&"0".repeat(64)).unwrap_err().to_string();
     assert!(refused.contains("exit status: 8"), "{refused}");
+    Ok(())
+}
+
+/// The release's node in eu-west-1 was killed, so its journal remains. A power failure would also have
+/// discarded the end of the segment, which the test therefore cuts off.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn journal_of_release_583ec436_restores_unsynced_records() -> anyhow::Result<()> {
+    let store = Store::read("583ec436")?;
+    let cluster = store.cluster(&[EAST, WEST]).await?;
+    let trail = cluster.node(&NodeName::new(WEST, 1)).data().join("audit");
+    let segment = trail.join("00000000000000000001.jsonl");
+    let written = fs::read(&segment)?;
+    // The first frame's offset follows its checksum and its segment's number.
+    let journal = fs::read(trail.join("active.journal"))?;
+    let synced_bytes = usize::try_from(u64::from_be_bytes(journal[12..20].try_into()?))?;
+    assert!(synced_bytes < written.len(), "the journal has no lines");
+    fs::write(&segment, &written[..synced_bytes])?;
+
+    cluster.bring_up().await?;
+    assert!(fs::read(&segment)?.starts_with(&written), "lines were lost");
+    check_trail(&cluster, WEST, &store.expected["rights"]["audit"])?;
+    cluster.passed();
     Ok(())
 }

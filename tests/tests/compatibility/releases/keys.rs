@@ -21,7 +21,25 @@ const MESSAGE: &[u8] = b"kept";
 /// Checks that a region has exactly the expected keys, and that everything the release produced with them
 /// still works.
 pub(super) async fn check_region(cluster: &Cluster, region: &str, expected: &Value) -> anyhow::Result<()> {
-    let keys = object(&expected[if region == EAST { "east" } else { "west" }])?;
+    check_keys(
+        cluster,
+        region,
+        &expected[if region == EAST { "east" } else { "west" }],
+    )
+    .await?;
+    for used in array(&expected["uses"])? {
+        if used["region"] == region {
+            check_use(cluster, used)
+                .await
+                .with_context(|| format!("{} with {}", used["do"], used["key"]))?;
+        }
+    }
+    Ok(())
+}
+
+/// Checks that a region has exactly these keys, and describes each as the release did.
+pub(super) async fn check_keys(cluster: &Cluster, region: &str, expected: &Value) -> anyhow::Result<()> {
+    let keys = object(expected)?;
     let request = within(ListKeysRequest::default(), CALL);
     let listed = any_kms(cluster, region)?.list_keys(request).await?.into_inner();
     let listed: BTreeSet<&String> = listed.keys.iter().map(|key| &key.key_id).collect();
@@ -30,13 +48,6 @@ pub(super) async fn check_region(cluster: &Cluster, region: &str, expected: &Val
         check_key(cluster, region, id, key)
             .await
             .with_context(|| format!("key {id} in {region}"))?;
-    }
-    for used in array(&expected["uses"])? {
-        if used["region"] == region {
-            check_use(cluster, used)
-                .await
-                .with_context(|| format!("{} with {}", used["do"], used["key"]))?;
-        }
     }
     Ok(())
 }
@@ -99,7 +110,7 @@ async fn check_rotation(kms: &mut Kms, id: &str, expected: &Value) -> anyhow::Re
 }
 
 /// Decrypts a ciphertext, or verifies a signature or MAC, that the release produced.
-async fn check_use(cluster: &Cluster, used: &Value) -> anyhow::Result<()> {
+pub(super) async fn check_use(cluster: &Cluster, used: &Value) -> anyhow::Result<()> {
     let region = used["region"].as_str().context("a region")?;
     let mut kms = any_kms(cluster, region)?;
     let key_id = text(&used["key"]);
