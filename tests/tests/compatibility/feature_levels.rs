@@ -27,6 +27,17 @@ fn raise(cluster: &Cluster, to: u32) -> anyhow::Result<String> {
     cluster.kmsctl(&["region", "raise-feature-level", "--to", &to.to_string()])
 }
 
+/// Tries to raise the level until the refusal has this reason. On a busy machine, another node may fail to
+/// report in time.
+async fn wait_for_refusal(cluster: &Cluster, to: u32, reason: &str) -> anyhow::Result<()> {
+    until(reason, SETTLED, || async {
+        let refused = raise(cluster, to).unwrap_err().to_string();
+        anyhow::ensure!(refused.contains(reason), "{refused}");
+        Ok(())
+    })
+    .await
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn new_feature_level_needs_every_node_and_excludes_old_binaries() -> anyhow::Result<()> {
     let cluster = TestCluster::start("feature_levels", &[REGION], 3).await?;
@@ -36,17 +47,16 @@ async fn new_feature_level_needs_every_node_and_excludes_old_binaries() -> anyho
     for node in &nodes[..2] {
         restart_with_level(&cluster, node, next).await?;
     }
-    let refused = raise(&cluster, next).unwrap_err().to_string();
-    assert!(
-        refused.contains(&format!("node 3 supports feature level {known} but not {next}")),
-        "{refused}"
-    );
+    let too_old = format!("node 3 supports feature level {known} but not {next}");
+    wait_for_refusal(&cluster, next, &too_old).await?;
     cluster.stop(&nodes[2])?;
-    let refused = raise(&cluster, next).unwrap_err().to_string();
-    assert!(refused.contains("node 3 did not report"), "{refused}");
+    wait_for_refusal(&cluster, next, "node 3 did not report").await?;
     cluster.start(&nodes[2])?;
     restart_with_level(&cluster, &nodes[2], next).await?;
-    let raised = raise(&cluster, next)?;
+    let raised = until("every node to report", SETTLED, || async {
+        raise(&cluster, next)
+    })
+    .await?;
     assert!(raised.contains(&next.to_string()), "{raised}");
 
     // The following level is raised automatically once every node has run long enough.

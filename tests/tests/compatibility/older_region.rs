@@ -29,6 +29,13 @@ async fn region_without_iam_gets_only_administrators_and_is_no_successor() -> an
         })
         .await?;
     }
+    let kms = client(&cluster, THIRD, &app)?;
+    until("the user to be known in the newer region", SETTLED, || async {
+        let refused = kms.list_keys().send().await.unwrap_err();
+        anyhow::ensure!(refused.code() == Some("AccessDeniedException"), "{refused:?}");
+        Ok(())
+    })
+    .await?;
 
     cluster.kill_all(&cluster.nodes_of(LOST))?;
     let promote = |to, how| {

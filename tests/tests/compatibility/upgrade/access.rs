@@ -61,7 +61,7 @@ impl Access {
     async fn all_administer(&self, cluster: &TestCluster) -> anyhow::Result<()> {
         for caller in [&self.stays, &self.demoted, &self.leaves] {
             expect(cluster, EAST, caller, ALLOWED).await?;
-            expect(cluster, WEST, caller, ALLOWED).await?;
+            soon(cluster, WEST, caller, ALLOWED).await?;
         }
         Ok(())
     }
