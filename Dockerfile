@@ -2,6 +2,8 @@
 FROM rust:1.95-bookworm AS build
 WORKDIR /source
 COPY . .
+# The commit that the programs report. The build cannot read it from Git, because .dockerignore excludes .git.
+ARG CONCORD_COMMIT
 RUN --mount=type=cache,target=/usr/local/cargo/registry --mount=type=cache,target=/source/target \
     cargo build --locked --profile dist --package kms-server --bin kmsd --package kms-cli --bin kmsctl \
     && mkdir /programs && cp target/dist/kmsd target/dist/kmsctl /programs && strip --strip-debug /programs/*

@@ -3,7 +3,9 @@
 services:
   kms:
     image: concord-kms:0.4.0
-    build: .
+    build:
+      context: .
+      args: [CONCORD_COMMIT]
     pull_policy: never
     command: dev --regions us-east-1,eu-west-1 --listen 0.0.0.0:4599 --fixed-credentials --folder /var/lib/concord/dev
     ports:
