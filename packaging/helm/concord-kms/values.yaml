@@ -21,7 +21,7 @@ config: {}
 extraSecrets: []
 
 image:
-  # No registry has this image. Build it from the Dockerfile, and push it to yours.
+  # No registry has this image. Take it from a release or build it, and push it to yours.
   repository: concord-kms
   # The default is the chart's appVersion. A digest may follow the tag: 0.4.0@sha256:...
   tag: ""
