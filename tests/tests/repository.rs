@@ -10,3 +10,4 @@ mod markdown;
 mod metrics;
 mod operations;
 mod skips;
+mod versions;

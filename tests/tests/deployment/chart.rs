@@ -140,11 +140,13 @@ async fn upgrade(site: &Site) -> anyhow::Result<()> {
     let changed_ids = format!("{HELM_UPGRADE} --set 'nodeIds={{1}}'");
     let refusal = site.refusal(&changed_ids).await?;
     ensure!(refusal.contains("would change from [1,2,3] to [1]"), "{refusal}");
-    let unchecked = format!("{changed_ids} --set upgradeCheck.requireReadyNodes=false --set image.tag=0.3.0");
+    let unchecked =
+        format!("{changed_ids} --set upgradeCheck.requireReadyNodes=false --set image.tag=99.0.0");
     let refusal = site.refusal(&unchecked).await?;
     ensure!(refusal.contains("also restart every pod"), "{refusal}");
 
-    site.edit("site.yaml", "tag: 0.1.0", "tag: 0.2.0")?;
+    let current = concat!("tag: ", env!("CARGO_PKG_VERSION"));
+    site.edit("site.yaml", current, "tag: 98.0.0")?;
     site.run_section("## Upgrade").await?;
     let after = site.pod_ids()?;
     ensure!(
@@ -171,7 +173,7 @@ async fn renew_certificate(site: &Site) -> anyhow::Result<()> {
 async fn replace_node(site: &Site) -> anyhow::Result<()> {
     let before = site.pod_ids()?;
     site.kubelet.lose_volume("kms-us-1")?;
-    site.refusal(&format!("{HELM_UPGRADE} --set image.tag=0.3.0"))
+    site.refusal(&format!("{HELM_UPGRADE} --set image.tag=99.0.0"))
         .await?;
     let log = site.kubelet.log("kms-us-upgrade-check")?;
     let expected = format!("localhost:{} is not ready", site.port_base + 17);

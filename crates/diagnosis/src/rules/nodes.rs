@@ -348,11 +348,9 @@ fn clock_skew(topology: &Topology<'_>, region: &Region<'_>) -> Option<Problem> {
 pub(crate) fn builds(region: &Region<'_>) -> Vec<Build> {
     let mut ids_by_build: BTreeMap<_, Vec<u64>> = BTreeMap::new();
     for node in &region.nodes {
-        let build = (
-            &node.software_version,
-            node.newest_feature_level,
-            &node.software_commit,
-        );
+        // Release 0.1.0 supports level 1, but does not report a level.
+        let level = node.newest_feature_level.max(1);
+        let build = (&node.software_version, level, &node.software_commit);
         ids_by_build.entry(build).or_default().push(node.node_id);
     }
     ids_by_build

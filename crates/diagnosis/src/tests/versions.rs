@@ -46,18 +46,18 @@ fn builds_that_differ_only_in_their_commit_are_mixed() {
 }
 
 #[test]
-fn release_without_a_commit_is_named_by_its_feature_level() {
+fn first_release_is_named_without_a_commit_at_level_1() {
     let report = diagnose_with_third_node(|node| {
         node.software_version = "0.1.0".to_owned();
         node.software_commit.clear();
-        node.newest_feature_level = 11;
+        node.newest_feature_level = 0;
     });
     let text = &report.problems[0].summary;
-    assert!(text.contains(": 0.1.0 (feature level 11) on node 3; "), "{text}");
+    assert!(text.contains(": 0.1.0 (feature level 1) on node 3; "), "{text}");
     let region = serde_json::to_value(summary(&report, US)).unwrap();
-    assert_eq!(region["Versions"], json!(["0.1.0/11", "0.4.0/12"]));
+    assert_eq!(region["Versions"], json!(["0.1.0/1", "0.4.0/12"]));
     let expected = json!([
-        {"Version": "0.1.0", "Commit": null, "NewestFeatureLevel": 11, "Nodes": [3]},
+        {"Version": "0.1.0", "Commit": null, "NewestFeatureLevel": 1, "Nodes": [3]},
         {"Version": "0.4.0", "Commit": "aaaaaaaaaaaa", "NewestFeatureLevel": 12, "Nodes": [1, 2]},
     ]);
     assert_eq!(region["Builds"], expected);
