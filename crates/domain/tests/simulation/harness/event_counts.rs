@@ -141,7 +141,16 @@ impl EventCounts {
                         self.count("a replica was recreated");
                     }
                 }
+                (None, Some(Row::Key(_))) if matches!(proposal.command, Command::CreateKeyInStore(_)) => {
+                    self.count("a key store got a key");
+                }
                 (Some(Row::Key(_)), None) => self.count("a key was destroyed"),
+                (Some(Row::WrappingKey(_)), None) => self.count("a wrapping key retired"),
+                (Some(Row::KeyHierarchy(before)), Some(Row::KeyHierarchy(after)))
+                    if before.destroyed_before != after.destroyed_before =>
+                {
+                    self.count("deleted material was destroyed");
+                }
                 (None, Some(Row::Aside(_))) => self.count("rolled-back changes were saved"),
                 (Some(Row::Key(before)), Some(Row::Key(after))) => {
                     self.count_key_change(proposal, before, after)

@@ -1,6 +1,11 @@
 //! Commands that the random workload does not send, mixed into it: single-Region keys, aliases, tags,
-//! policies, grants, deny lists and retried requests. They must not disturb replication, and the recorded
-//! logs need them.
+//! policies, grants, deny lists, key stores, rotations of a region's own keys, and retried requests. They must
+//! not disturb replication, and the recorded logs need them.
+
+mod key_hierarchy;
+mod key_stores;
+mod peer_reports;
+mod proxy_stores;
 
 use crate::simulation::harness::event_counts::EventCounts;
 use crate::simulation::harness::levels::Levels;
@@ -29,8 +34,42 @@ const SEEDS_MAX: usize = 100;
 const KEYS_MAX: usize = 6;
 const SINGLE_REGION_KEYS_MAX: usize = 3;
 
+/// Chooses a command for a region, or none.
+type Workload = fn(&mut World, usize) -> Option<Command>;
+
 #[test]
 fn regions_converge_while_regional_commands_are_applied() {
+    run(regional_command, &["a request was retried"]);
+}
+
+#[test]
+fn regions_converge_while_key_stores_change() {
+    run(
+        |world, here| match world.prng.below(6) {
+            0..=2 => key_stores::command(world, here),
+            3..=4 => proxy_stores::command(world, here),
+            _ => peer_reports::command(world, here),
+        },
+        &["a key store got a key"],
+    );
+}
+
+#[test]
+fn regions_converge_while_wrapping_and_root_keys_rotate() {
+    run(
+        |world, here| match world.prng.below(8) {
+            0..=3 => key_hierarchy::command(world, here),
+            // These stores have secrets that must be re-wrapped, too.
+            4 => key_stores::command(world, here),
+            5 => proxy_stores::command(world, here),
+            _ => None,
+        },
+        &["a wrapping key retired", "deleted material was destroyed"],
+    );
+}
+
+/// Mixes a workload into random runs of two regions. With enough seeds, the `required` events must occur.
+fn run(workload: Workload, required: &[&str]) {
     let mut event_counts = EventCounts::default();
     let seeds = seeds();
     for seed in seeds.iter().take(SEEDS_MAX) {
@@ -38,7 +77,7 @@ fn regions_converge_while_regional_commands_are_applied() {
         for _ in 0..STEPS {
             world.step(KEYS_MAX);
             let here = world.prng.below(2);
-            if let Some(command) = regional_command(&mut world, here) {
+            if let Some(command) = workload(&mut world, here) {
                 send_with_retry(&mut world, here, command);
             }
         }
@@ -49,7 +88,7 @@ fn regions_converge_while_regional_commands_are_applied() {
         event_counts.add(&world.event_counts);
     }
     if seeds.len() >= SEEDS_MAX {
-        event_counts.assert_has(&["a request was retried"]);
+        event_counts.assert_has(required);
     }
 }
 
@@ -126,7 +165,7 @@ fn regional_command(world: &mut World, here: usize) -> Option<Command> {
     }
 }
 
-fn create_single_region_key(world: &mut World, here: usize) -> Command {
+fn single_region_key(world: &mut World, here: usize) -> CreateKey {
     let Command::CreateKey(template) = world.create_key(here) else {
         unreachable!("create_key returns CreateKey");
     };
@@ -135,6 +174,11 @@ fn create_single_region_key(world: &mut World, here: usize) -> Command {
         ..*template
     };
     key.name.key_id = KeyId::uuid(world.prng.bytes());
+    key
+}
+
+fn create_single_region_key(world: &mut World, here: usize) -> Command {
+    let mut key = single_region_key(world, here);
     match world.prng.below(4) {
         0 => {
             let alias = "alias/aws/s3".parse().unwrap();

@@ -2,6 +2,7 @@
 //! identity never reappears, and an access key has a secret exactly until it is deleted.
 
 use super::{AppliedEntry, Invariant};
+use kms_domain::Command;
 use kms_domain::model::identity::{AccessKey, AccessKeyStatus, Account, AccountStatus};
 use kms_domain::model::rows::Row;
 use kms_domain::vocabulary::{RegionName, Timestamp};
@@ -28,11 +29,14 @@ struct Record {
 
 impl Invariant for IdentitiesFollowHome {
     fn observe(&mut self, entry: &AppliedEntry<'_>) -> Result<(), String> {
+        let is_rewrap = matches!(entry.proposal.command, Command::RewrapSecrets(_));
         for change in entry.changes {
             let before = change.before.as_ref().map(record).transpose()?.flatten();
             let after = change.after.as_ref().map(record).transpose()?.flatten();
             match (before, after) {
                 (None, None) => {}
+                // Re-wrapping changes only the secret, which is not part of the record.
+                (Some(before), Some(after)) if is_rewrap && before.text == after.text => {}
                 (Some(before), None) => return Err(format!("{} lost its row", before.id)),
                 (before, Some(after)) => {
                     if let Some(before) = before {

@@ -64,7 +64,9 @@ impl ImportedBytes {
         let Some(wrapped) = &after.wrapped else {
             return Ok(());
         };
-        if before.is_none_or(|row| row.wrapped.as_ref() != Some(wrapped))
+        // Re-wrapping changes the wrapping key, but not the secret.
+        let held = before.and_then(|row| unwrap(here, row.wrapped.as_ref()?));
+        if held.is_none_or(|secret| Some(secret) != unwrap(here, wrapped))
             && !matches!(entry.proposal.command, Command::ImportKeyMaterial(_))
         {
             return Err(format!("imported material appeared in {here} without an import"));

@@ -3,6 +3,7 @@
 
 use super::{AppliedEntry, Invariant, has_split_brain, key_changes};
 use crate::simulation::harness::model_crypto::unwrap;
+use kms_domain::Command;
 use kms_domain::model::key::KeyName;
 use kms_domain::model::rows::{Row, RowKey};
 use kms_domain::vocabulary::MaterialId;
@@ -54,9 +55,10 @@ impl Invariant for MaterialsOnlyGrow {
                     entry.here.name, key.key_id
                 ));
             }
+            let is_rewrap = matches!(entry.proposal.command, Command::RewrapSecrets(_));
             if let Some(Row::Material(before)) = &change.before
                 && !(before.sequence == material.sequence
-                    && (before.wrapped == material.wrapped || material.imported.is_some()))
+                    && (before.wrapped == material.wrapped || material.imported.is_some() || is_rewrap))
             {
                 return Err(format!(
                     "{} changed a material of {}",
