@@ -289,7 +289,7 @@ fn grant_constraint_matches_an_equal_or_larger_context() {
 #[test]
 fn built_in_policy_cannot_be_attached_below_its_feature_level() {
     for policy in crate::model::iam::BUILT_IN_POLICIES {
-        let mut region = region_at(crate::feature_level::NEWEST_RELEASED_LEVEL);
+        let mut region = region_at(crate::feature_level::COMMON_POLICIES_LEVEL - 1);
         let user = IamResource {
             attached_policies: policy.id().into_iter().collect(),
             ..new(IamKind::User, 1, "alice")

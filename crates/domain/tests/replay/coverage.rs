@@ -131,6 +131,8 @@ fn command_kind(command: &Command) -> String {
         Command::NoteReceipt(receipt) => variant(&receipt.outcome),
         Command::AcceptIdentity(shipment) => variant(&shipment.record),
         Command::NoteIdentityReceipt(receipt) => variant(&receipt.outcome),
+        Command::ChangeKeyHierarchy(change) => variant(change),
+        Command::ReportKeyStoreConnection(report) => variant(&report.event),
         _ => String::new(),
     };
     format!("{} {content}", variant(command))
@@ -153,6 +155,13 @@ fn change_kind(change: &RowChange) -> String {
     let how = match (&change.before, &change.after) {
         (Some(Row::Key(before)), Some(Row::Key(after))) => {
             format!("{:?}", [before, after].map(|key| key_kind(key)))
+        }
+        (Some(Row::KeyStore(before)), Some(Row::KeyStore(after))) => {
+            let kinds = [before, after].map(|store| (store.backend.store_type(), store.state));
+            format!("{kinds:?}")
+        }
+        (Some(Row::KeyHierarchy(before)), Some(Row::KeyHierarchy(after))) => {
+            format!("{:?}", [before, after].map(|row| row.destruction.is_some()))
         }
         (before, after) => format!("{:?}", (before.is_some(), after.is_some())),
     };

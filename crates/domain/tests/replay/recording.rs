@@ -127,13 +127,16 @@ fn record_newest_level() {
     );
     let directory =
         log_directory().expect("set CONCORD_SIM_LOGS to the directory that the simulation wrote to");
-    let paths = format::files_in(directory).unwrap();
+    let mut paths = format::files_in(directory).unwrap();
     assert!(
         !paths.is_empty(),
         "{} is empty: run the simulation first",
         directory.display()
     );
     let read = |path: &Path| format::read(path).unwrap().remove(0);
+    // Only the first entries of each kind are probed for the rules that decide them. The scripted scenarios of
+    // rare rules have short logs, so those go first.
+    paths.sort_by_cached_key(|path| read(path).entries.len());
     let mut coverage = Coverage::default();
     let candidates: Vec<_> = paths
         .iter()

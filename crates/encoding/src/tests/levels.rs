@@ -15,7 +15,7 @@ const PACKAGE: &str = "concord.kms.internal.state.v1.";
 const SAMPLES: u64 = 1_000;
 
 /// Digest of the lines up to `NEWEST_RELEASED_LEVEL`, sorted by name. Only a release may change it.
-const RELEASED_LINES_SHA256: &str = "ea8803fade8ea6d29d6538bc65984963d605f25036ee0a54f66c23cce2aefb3f";
+const RELEASED_LINES_SHA256: &str = "c5f940ac7511f3d3355f3f32b0e6d55bb31f9113615839b6dd6506f26bc6b673";
 
 /// The names of all fields and enum values in state.proto, without the package prefix.
 fn declared(pool: &DescriptorPool) -> Vec<String> {

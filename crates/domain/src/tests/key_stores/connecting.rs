@@ -100,6 +100,17 @@ fn rejected_password_fails_every_attempt_until_it_is_set_again() {
     region.bring_store_to(id, Connected);
 }
 
+/// The detail is part of the state hash, so nodes of different releases must word it alike.
+#[test]
+fn detail_of_a_rejected_password_keeps_its_released_wording() {
+    let (mut region, id) = TestRegion::with_store(AwsCloudHsm, Connecting);
+    region.run(rejection(&region, id)).expect("recorded");
+    assert_eq!(
+        region.store(id).failure.expect("failed").detail,
+        "HSM hsm-a rejected the password. It is not tried again until UpdateCustomKeyStore sets the password."
+    );
+}
+
 #[test]
 fn rejection_is_recorded_without_changing_a_settled_state() {
     for state in [Connected, Disconnected] {
