@@ -165,6 +165,7 @@ async fn verify(cluster: &Cluster, acknowledged: &Acknowledged) -> anyhow::Resul
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn acknowledged_access_key_changes_survive_leader_kills() -> anyhow::Result<()> {
     let cluster =
         TestCluster::start_with("access-keys", &[HOME, OTHER], 3, |plan| plan.http_tls = true).await?;

@@ -11,6 +11,7 @@ use std::time::Duration;
 const DONE_WITHIN: Duration = Duration::from_secs(180);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn sessions_and_permissions_survive_restart_and_home_region_loss() -> anyhow::Result<()> {
     let cluster = TestCluster::start("home_away", &THREE_REGIONS, 1).await?;
     cluster.kmsctl(&["--context", LOST, "council", "form"])?;

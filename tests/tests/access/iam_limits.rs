@@ -23,6 +23,7 @@ const CALLER_RATE: &str = "3";
 const ACCOUNT_RATE: &str = "5";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn account_at_iam_limits_survives_restart_and_is_throttled() -> anyhow::Result<()> {
     if python().is_none() {
         skipped(GUARANTEE, "CONCORD_PYTHON is not set");

@@ -40,6 +40,7 @@ async fn responses_and_errors_match_those_of_aws() -> anyhow::Result<()> {
 /// Uses in another region arrive with the periodic flush. Uses just before a stop arrive with the final
 /// flush.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn last_use_reaches_the_home_region_and_survives_restarts() -> anyhow::Result<()> {
     if python().is_none() {
         skipped("last use of access keys", "CONCORD_PYTHON is not set");

@@ -41,6 +41,7 @@ fn append_to_configs(cluster: &TestCluster, section: &str) -> anyhow::Result<()>
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn web_identity_survives_provider_and_home_region_outages() -> anyhow::Result<()> {
     if python().is_none() {
         skipped(GUARANTEE, "CONCORD_PYTHON is not set");

@@ -35,6 +35,7 @@ fn verify_export(cluster: &Cluster, name: &str, options: &[&str]) -> anyhow::Res
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn history_survives_removal_and_restore() -> anyhow::Result<()> {
     let mut cluster = TestCluster::start("audit_former", &[REGION], 3).await?;
     let nodes = cluster.nodes_of(REGION);

@@ -75,6 +75,7 @@ async fn encrypt_with_context(mut kms: Kms, key_id: String, bytes: usize) -> boo
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn a_flood_of_calls_evicts_no_change() -> anyhow::Result<()> {
     let cluster = TestCluster::make("audit_flood", &[REGION], 1, |_| ()).await?;
     let node = NodeName::new(REGION, 1);

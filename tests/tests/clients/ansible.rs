@@ -13,6 +13,7 @@ const GUARANTEE: &str = "Ansible";
 const DONE_WITHIN: Duration = Duration::from_secs(300);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn second_playbook_run_changes_nothing() -> anyhow::Result<()> {
     // The path of `ansible-playbook`, installed with the amazon.aws collection.
     let Some(ansible) = std::env::var_os("CONCORD_ANSIBLE") else {

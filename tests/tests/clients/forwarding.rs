@@ -79,6 +79,7 @@ async fn replica_over_quota_is_refused(here: &Client) -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn request_signed_for_another_region_is_forwarded_or_refused() -> anyhow::Result<()> {
     let cluster = TestCluster::start("other_region", &[HERE, THERE], 1).await?;
     let signer = cluster.create_administrator(ACCOUNT).await?;

@@ -12,6 +12,7 @@ use kms_tests::test_cluster::{THREE_REGIONS, TestCluster};
 use kms_tests::wait::until;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn region_without_iam_gets_only_administrators_and_is_no_successor() -> anyhow::Result<()> {
     let cluster = TestCluster::make("older_region", &THREE_REGIONS, 1, |_| ()).await?;
     let data = cluster.node(&NodeName::new(SUCCESSOR, 1)).data();

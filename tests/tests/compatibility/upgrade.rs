@@ -57,11 +57,13 @@ async fn restart_with_binary(cluster: &Cluster, node: &NodeName, binary: &Path) 
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn rolling_upgrade_from_490e71a_loses_no_write() -> anyhow::Result<()> {
     upgrade_from("490e71a", 1).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn rolling_upgrade_from_76a2c35_loses_no_write() -> anyhow::Result<()> {
     upgrade_from("76a2c35", 10).await
 }

@@ -12,6 +12,7 @@ use serde_json::{Value, json};
 const REGION: &str = "us-east-1";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn sessions_store_no_secret_and_resume_after_expiry() -> anyhow::Result<()> {
     let Some(browser) = Browser::find("console sign-in")? else {
         return Ok(());
@@ -30,6 +31,7 @@ async fn sessions_store_no_secret_and_resume_after_expiry() -> anyhow::Result<()
 
 /// The console uses TLS here, and therefore HTTP/2. The provider borrows the node's certificate.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn single_sign_on_works_with_a_real_provider() -> anyhow::Result<()> {
     let Some(browser) = Browser::find("console single sign-on")? else {
         return Ok(());
@@ -55,6 +57,7 @@ async fn single_sign_on_works_with_a_real_provider() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn audit_pages_explain_denials_and_keep_markup_as_text() -> anyhow::Result<()> {
     let Some(browser) = Browser::find("console audit pages")? else {
         return Ok(());

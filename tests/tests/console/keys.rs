@@ -40,6 +40,7 @@ async fn multi_region_key_is_managed_from_creation_to_deletion() -> anyhow::Resu
 
 /// Imports material, tries each key usage, and manages grants, aliases, tags and an external key store.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn every_kind_of_key_is_imported_and_used() -> anyhow::Result<()> {
     let Some(browser) = Browser::find("console key kinds")? else {
         return Ok(());
@@ -64,6 +65,7 @@ async fn every_kind_of_key_is_imported_and_used() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn pages_work_by_keyboard_with_markup_and_few_permissions() -> anyhow::Result<()> {
     let Some(browser) = Browser::find("console key pages for all users")? else {
         return Ok(());
@@ -76,6 +78,7 @@ async fn pages_work_by_keyboard_with_markup_and_few_permissions() -> anyhow::Res
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn ten_thousand_keys_are_listed_with_bounded_calls() -> anyhow::Result<()> {
     let Some(browser) = Browser::find("console with 10,000 keys")? else {
         return Ok(());

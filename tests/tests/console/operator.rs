@@ -294,6 +294,7 @@ async fn pages_are_accessible_and_changes_need_the_terminal() -> anyhow::Result<
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn guided_failover_and_failback_work_by_keyboard() -> anyhow::Result<()> {
     let Some(browser) = find_browser("the guided failover and failback")? else {
         return Ok(());
@@ -318,6 +319,7 @@ async fn guided_failover_and_failback_work_by_keyboard() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn two_operators_fail_over_without_a_majority() -> anyhow::Result<()> {
     let Some(browser) = find_browser("the guided failover without a majority")? else {
         return Ok(());

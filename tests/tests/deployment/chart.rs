@@ -19,6 +19,7 @@ const HELM_UPGRADE: &str =
 const US_PODS: [&str; 3] = ["kms-us-0", "kms-us-1", "kms-us-2"];
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier"]
 async fn region_is_installed_upgraded_repaired_and_restored() -> anyhow::Result<()> {
     let Some(mut site) = Site::start("chart-life").await? else {
         return Ok(());
@@ -217,6 +218,7 @@ async fn restore(site: &Site) -> anyhow::Result<()> {
 
 /// The second region's root key is sealed by a key of the first. Both run in one Kubernetes cluster.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier"]
 async fn sealed_region_is_installed_and_paired() -> anyhow::Result<()> {
     const INSTALL: &str = "### 3. Install the release";
     const WAIT: &str = "### 4. Wait for the bootstrap";

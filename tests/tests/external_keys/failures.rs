@@ -146,6 +146,7 @@ fn table() -> Vec<(Fault, Expected)> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn each_proxy_failure_gives_the_specified_exception() -> anyhow::Result<()> {
     let fixture = Fixture::start("xks_failures").await?;
     let Fixture {

@@ -14,6 +14,7 @@ const URI: &str = "https://localhost";
 
 /// The inner cluster calls one node of the outer cluster, and the key is disabled through another.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn inner_cluster_cannot_decrypt_once_the_outer_key_is_disabled() -> anyhow::Result<()> {
     let mut outer = TestCluster::make("xks_outer", &[OUTER_REGION], 3, |_| ()).await?;
     // Waiting for the second cluster's turn while holding the first one's could deadlock.

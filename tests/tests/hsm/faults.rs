@@ -66,6 +66,7 @@ async fn no_call_fails_while_one_hsm_has_any_fault() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier"]
 async fn hung_hsms_fail_calls_and_fill_only_their_queue() -> anyhow::Result<()> {
     let Some(pair) = HsmPair::new() else { return Ok(()) };
     let mut config = pair.config(&[]);

@@ -15,6 +15,7 @@ PATH=${PATH#*:} exec softhsm2-util "$@"
 "#;
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier"]
 async fn demo_encrypts_while_one_hsm_is_stopped() -> anyhow::Result<()> {
     if softhsm_module().is_none() {
         skipped("HSMs", "local-cluster up --hsm needs the package softhsm2");

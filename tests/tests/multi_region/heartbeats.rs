@@ -19,6 +19,7 @@ fn heartbeat(cluster: &Cluster) -> anyhow::Result<Value> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn peer_status_shows_how_long_a_region_is_unreachable() -> anyhow::Result<()> {
     let cluster = TestCluster::start("greetings", &[HERE, THERE], 3).await?;
     let answers = || async {

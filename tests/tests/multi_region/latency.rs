@@ -33,6 +33,7 @@ impl Times {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn changes_and_primary_moves_complete_over_slow_links() -> anyhow::Result<()> {
     let cluster = TestCluster::start("far", &THREE_REGIONS, 1).await?;
     let links = RegionLinks::between(&cluster).await?;

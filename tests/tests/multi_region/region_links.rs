@@ -146,6 +146,7 @@ async fn cut_and_repair(
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn link_failures_lose_no_change_and_leak_no_resources() -> anyhow::Result<()> {
     let cluster = TestCluster::start("region_links", &[HERE, THERE], 1).await?;
     let links = RegionLinks::between(&cluster).await?;

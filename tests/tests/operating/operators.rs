@@ -17,6 +17,7 @@ const OTHER: &str = "eu-west-1";
 /// Only the leader replicates to peer regions, so only it knows why one is unreachable. `kmsctl` must find
 /// the leader wherever it is in the list of endpoints.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn replication_status_shows_a_dead_peer_region_whichever_node_leads() -> anyhow::Result<()> {
     let cluster = TestCluster::start_with("operators", &[REGION, OTHER], 3, |plan| {
         plan.regions.insert(OTHER.to_owned(), [1].into());
@@ -124,6 +125,7 @@ async fn wrong_raft_address_is_refused_and_moved_member_is_reached() -> anyhow::
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn stale_leader_does_not_advise_removing_healthy_nodes() -> anyhow::Result<()> {
     let cluster = TestCluster::start("overtaken", &[REGION], 3).await?;
     let old = wait_for_leader(&cluster, REGION).await?;

@@ -57,6 +57,7 @@ fn mode(path: &Path) -> anyhow::Result<u32> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier"]
 async fn archive_package_and_image_each_serve_a_region() -> anyhow::Result<()> {
     let mut scratch = Scratch::new("packages")?;
     let built = binaries()?.kmsd;

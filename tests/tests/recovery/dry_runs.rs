@@ -69,6 +69,7 @@ async fn keys_of_all_kinds(cluster: &Cluster) -> anyhow::Result<Vec<String>> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn each_key_fails_over_as_the_dry_run_predicts() -> anyhow::Result<()> {
     let cluster = TestCluster::start("foretold", &THREE_REGIONS, 1).await?;
     cluster.kmsctl(&["--context", LOST, "council", "form"])?;

@@ -404,6 +404,7 @@ async fn keys_fail_over_and_the_lost_region_follows_on_return() -> anyhow::Resul
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn concurrent_failovers_agree_when_a_leader_dies_midway() -> anyhow::Result<()> {
     let cluster = TestCluster::start_with("two-heirs", &THREE_REGIONS, 3, |plan| {
         plan.regions.insert(LOST.to_owned(), [1].into());

@@ -102,6 +102,7 @@ async fn runbooks_fail_over_fail_back_abandon_and_recreate() -> anyhow::Result<(
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn runbooks_break_glass_and_resolve_the_split_brain() -> anyhow::Result<()> {
     let cluster = TestCluster::start("page-split", &[LOST, SUCCESSOR], 1).await?;
     let links = RegionLinks::between(&cluster).await?;

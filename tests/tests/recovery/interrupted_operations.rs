@@ -169,6 +169,7 @@ impl Scenario {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn failover_during_move_from_lost_region_picks_the_successor() -> anyhow::Result<()> {
     let scenario = Scenario::new("move-from", LOST, &[SUCCESSOR, THIRD]).await?;
     scenario.begin_move(LOST, THIRD).await?;
@@ -177,6 +178,7 @@ async fn failover_during_move_from_lost_region_picks_the_successor() -> anyhow::
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn failover_during_move_to_lost_region_cancels_the_move() -> anyhow::Result<()> {
     let scenario = Scenario::new("move-to", SUCCESSOR, &[LOST, THIRD]).await?;
     scenario.begin_move(SUCCESSOR, LOST).await?;
@@ -196,6 +198,7 @@ async fn failover_during_rotation_completes_it_with_same_material() -> anyhow::R
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn failover_to_excluded_replica_delivers_missed_material() -> anyhow::Result<()> {
     let mut scenario = Scenario::new("excluded-heir", LOST, &[SUCCESSOR, THIRD]).await?;
     scenario.cut(LOST, SUCCESSOR);
@@ -260,6 +263,7 @@ async fn stale_primary_reports_newer_ciphertext_as_key_unavailable() -> anyhow::
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn failover_during_replica_creation_allows_a_retry() -> anyhow::Result<()> {
     let scenario = Scenario::new("creating", LOST, &[SUCCESSOR]).await?;
     scenario.cut(LOST, THIRD);
@@ -277,6 +281,7 @@ async fn failover_during_replica_creation_allows_a_retry() -> anyhow::Result<()>
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn failover_during_deletion_keeps_it_on_the_lost_copy_only() -> anyhow::Result<()> {
     let scenario = Scenario::new("deleting", LOST, &[SUCCESSOR, THIRD]).await?;
     let keys = |command| {
@@ -295,6 +300,7 @@ async fn failover_during_deletion_keeps_it_on_the_lost_copy_only() -> anyhow::Re
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn failover_during_import_lets_successor_import_and_rotate() -> anyhow::Result<()> {
     let Some(mut peer) = Peer::start()? else {
         skipped("a promotion during an import", "CONCORD_PYTHON is not set");
@@ -335,6 +341,7 @@ async fn failover_during_import_lets_successor_import_and_rotate() -> anyhow::Re
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn linked_key_retry_succeeds_only_if_change_survived_failover() -> anyhow::Result<()> {
     let scenario = Scenario::new("linked-undone", LOST, &[SUCCESSOR, THIRD]).await?;
     let run = |words: &str| {
@@ -370,6 +377,7 @@ async fn linked_key_retry_succeeds_only_if_change_survived_failover() -> anyhow:
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn replicate_with_wait_succeeds_when_the_link_returns() -> anyhow::Result<()> {
     let scenario = Scenario::new("waited-for", LOST, &[]).await?;
     scenario.cut(LOST, THIRD);
@@ -396,6 +404,7 @@ async fn replicate_with_wait_succeeds_when_the_link_returns() -> anyhow::Result<
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn key_has_no_primary_while_last_replica_is_pending_deletion() -> anyhow::Result<()> {
     let scenario = Scenario::new("no-primary", LOST, &[SUCCESSOR]).await?;
     let keys = |command| {
@@ -422,6 +431,7 @@ async fn key_has_no_primary_while_last_replica_is_pending_deletion() -> anyhow::
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn failover_is_refused_while_a_second_region_is_unreachable() -> anyhow::Result<()> {
     let scenario = Scenario::new("two-down", LOST, &[SUCCESSOR]).await?;
     scenario.cluster.kill_all(&scenario.cluster.nodes_of(THIRD))?;

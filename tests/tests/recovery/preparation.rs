@@ -136,6 +136,7 @@ async fn linked_key_follows_its_primary_and_survives_a_drill() -> anyhow::Result
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn create_with_replicas_resumes_after_a_region_outage() -> anyhow::Result<()> {
     let cluster = TestCluster::start("resumed", &THREE_REGIONS, 1).await?;
     cluster.kmsctl(&["--context", LOST, "council", "form"])?;

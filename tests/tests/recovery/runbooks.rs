@@ -47,6 +47,7 @@ async fn runbooks_regain_the_quorum_and_replace_a_node() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn runbook_revokes_a_leaked_access_key_in_every_region() -> anyhow::Result<()> {
     let cluster = TestCluster::start("page-leak", &THREE_REGIONS, 1).await?;
     cluster.create_administrator(ACCOUNT).await?;

@@ -117,6 +117,7 @@ fn audit_has_every_call(cluster: &Cluster, ledgers: &[Ledger]) -> anyhow::Result
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn all_nodes_are_replaced_without_restarts_or_pairing() -> anyhow::Result<()> {
     let mut cluster = TestCluster::start_with("moved-region", &[MOVED, PEER, ABSENT], 1, |plan| {
         plan.regions.insert(MOVED.to_owned(), BTreeSet::from([1, 2, 3]));

@@ -142,6 +142,7 @@ async fn replace(
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn region_survives_repeated_node_replacement_with_kills() -> anyhow::Result<()> {
     let mut cluster = TestCluster::start("generations", &[REGION], 3).await?;
     let mut acknowledged: Vec<Ledger> = Vec::new();

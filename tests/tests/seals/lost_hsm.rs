@@ -18,6 +18,7 @@ use std::fs;
 const RUNBOOK: &str = include_str!("../../../docs/runbooks/sealed-node.md");
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn region_recovers_from_a_wiped_token_with_shares() -> anyhow::Result<()> {
     let (Some(old), Some(new)) = (SoftHsm::new("hsm-a"), SoftHsm::new("hsm-b")) else {
         return Ok(());

@@ -92,6 +92,7 @@ async fn each_provider_opens_the_region_and_migration_fails_no_call() -> anyhow:
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn regions_that_seal_each_other_come_back_with_shares() -> anyhow::Result<()> {
     let cluster = two_regions("seal-mutual").await?;
     let own = Box::pin(add_kms(&cluster, OTHER_REGION, "itself", OTHER_REGION)).await;

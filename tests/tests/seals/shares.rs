@@ -142,6 +142,7 @@ async fn wrong_shares_are_explained_limited_and_audited() -> anyhow::Result<()> 
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn interrupted_changes_are_repeatable_and_keep_a_tested_seal() -> anyhow::Result<()> {
     let cluster = TestCluster::start("seal-changes", &[REGION], 3).await?;
     let nodes = cluster.nodes();

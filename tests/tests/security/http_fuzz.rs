@@ -17,6 +17,7 @@ const LONG: Duration = Duration::from_secs(600);
 const LATER: Duration = Duration::from_secs(240);
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier"]
 async fn fuzzed_http_causes_no_5xx_hang_panic_or_memory_growth() -> anyhow::Result<()> {
     let cluster = TestCluster::start("http_fuzz", &REGIONS, 1).await?;
     cluster.create_aws_profiles().await?;

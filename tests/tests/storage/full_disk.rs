@@ -282,6 +282,7 @@ async fn restore_to_full_disk(
 
 /// The region keeps accepting changes even if the node with the full disk leads it and exhausts its reserve.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn one_full_disk_of_three_does_not_stop_the_region() -> anyhow::Result<()> {
     if !available() {
         skipped(GUARANTEE, "they need root and loop devices");

@@ -22,6 +22,7 @@ async fn with_fault(fault: &str) -> anyhow::Result<TestCluster> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn chaos_oracle_detects_an_injected_stale_read() -> anyhow::Result<()> {
     let mut cluster = with_fault("stale-read").await?;
     cluster.bring_up().await?;
@@ -47,6 +48,7 @@ async fn chaos_oracle_detects_an_injected_stale_read() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn power_cut_test_detects_a_skipped_sync() -> anyhow::Result<()> {
     if !available() {
         skipped(GUARANTEE, "power cuts need root and loop devices");

@@ -13,6 +13,7 @@ const TOPIC: &str = "Kubernetes service accounts";
 const PAGE: &str = include_str!("../../../../docs/guides/web-identity.md");
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn a_service_account_of_a_real_api_server_uses_a_key() -> anyhow::Result<()> {
     if python().is_none() {
         skipped(TOPIC, "CONCORD_PYTHON is not set");

@@ -6,6 +6,7 @@ use super::{
 };
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn large_rsa_keys_follow_the_service_model() -> anyhow::Result<()> {
     let keys = Keys::in_regions(&[REGION, OTHER_REGION], &LARGE_RSA).await?;
     creation::check_metadata(&keys);

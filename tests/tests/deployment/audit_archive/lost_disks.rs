@@ -26,6 +26,7 @@ fn kmsctl(cluster: &Cluster, arguments: &[&str]) -> anyhow::Result<Value> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn history_outlives_every_disk_of_the_region() -> anyhow::Result<()> {
     let Some(s3) = S3Server::start(LABEL).await? else {
         return Ok(());

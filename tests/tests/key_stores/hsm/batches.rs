@@ -12,6 +12,7 @@ use std::time::Duration;
 const ALIAS: &str = "alias/moving";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn slow_batch_obeys_revocation_deadline_and_encryption_limit() -> anyhow::Result<()> {
     let Some(mut region) = HsmRegion::start("hsm-batches", 1).await? else {
         return Ok(());

@@ -9,6 +9,7 @@ use std::fs;
 use std::process::Command;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn each_cause_fails_the_connection_with_its_code() -> anyhow::Result<()> {
     let Some(mut region) = HsmRegion::make("hsm-connecting", 1, |_| ()).await? else {
         return Ok(());

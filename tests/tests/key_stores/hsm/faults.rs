@@ -20,6 +20,7 @@ const PASSWORD: &str = "canary-pin-5f3a9c71";
 const PLAINTEXT: &[u8] = b"canary-plaintext-for-an-hsm-key";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn faults_of_one_hsm_fail_no_call_and_leak_no_secret() -> anyhow::Result<()> {
     let verbose = "info,kms_server=trace,kms_hsm=trace";
     let made = HsmRegion::make("hsm-faults", 3, |plan| plan.log_filter = verbose.to_owned());

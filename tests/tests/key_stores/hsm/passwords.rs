@@ -10,6 +10,7 @@ use kms_tests::wait::until;
 const NEW_PIN: &str = "a-changed-pin";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn rejected_password_is_never_presented_again() -> anyhow::Result<()> {
     let Some(mut region) = HsmRegion::make("hsm-passwords", 3, |_| ()).await? else {
         return Ok(());

@@ -24,6 +24,7 @@ const PROGRAMS: [(&str, &str); 2] = [
 
 /// `key_store_calls.py` has the table of every operation in every connection state, and every refusal.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn aws_clients_manage_key_stores_in_every_state() -> anyhow::Result<()> {
     let Some(python) = python() else {
         skipped("key stores with AWS clients", "CONCORD_PYTHON names no Python");
@@ -86,6 +87,7 @@ async fn apply_requested_faults(scene: &Scene) -> std::io::Error {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn terraform_manages_key_stores_and_their_keys() -> anyhow::Result<()> {
     let Some(providers) = provider_mirror() else {
         return Ok(());

@@ -11,6 +11,7 @@ const SECOND_ID: &str = "SECONDCREDENTIAL234567";
 const SECOND_SECRET: &str = "dGhlIHNlY29uZCBzZWNyZXQgb2YgdGhlIHRlc3QgcHJveHk=";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn kmsctl_manages_key_stores_without_recording_secrets() -> anyhow::Result<()> {
     let Some(scene) = Scene::start("key_store_kmsctl").await? else {
         return Ok(());

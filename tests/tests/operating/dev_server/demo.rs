@@ -43,6 +43,7 @@ async fn demo_fails_over_and_back_and_can_be_repeated() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier"]
 async fn demo_skips_failover_with_fewer_than_three_regions() -> anyhow::Result<()> {
     for (regions, nodes) in [(1, 3), (2, 1)] {
         let cluster = TestCluster::start("demo", &THREE_REGIONS[..regions], nodes).await?;

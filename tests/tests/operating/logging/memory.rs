@@ -28,6 +28,7 @@ fn memory_mib(cluster: &Cluster, node: &NodeName, what: &str) -> anyhow::Result<
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn locked_memory_is_released_after_a_burst() -> anyhow::Result<()> {
     let (cluster, node) = one_node("memory", "info").await?;
     cluster.bring_up().await?;

@@ -189,6 +189,7 @@ async fn missing(prometheus: &Prometheus, expression: &str) -> anyhow::Result<Op
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn every_dashboard_query_returns_data() -> anyhow::Result<()> {
     let Some(binaries) = binaries() else {
         skipped("dashboard", "there is no Prometheus (CONCORD_PROMETHEUS)");

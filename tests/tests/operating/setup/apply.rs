@@ -139,6 +139,7 @@ impl Site {
 }
 
 #[test]
+#[ignore = "long tier"]
 fn interrupted_runs_end_with_exactly_one_access_key() -> anyhow::Result<()> {
     let mut site = Site::start(&REGIONS[..2])?;
     let misspelled = site.command().args(["--operator", "alcie"]).output()?;
@@ -187,6 +188,7 @@ fn lone_region_with_lost_disks_is_not_bootstrapped_again() -> anyhow::Result<()>
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier"]
 async fn region_known_to_a_peer_is_not_bootstrapped_or_repinned() -> anyhow::Result<()> {
     let mut site = Site::start(&REGIONS[..2])?;
     site.apply()?;
@@ -223,6 +225,7 @@ async fn region_known_to_a_peer_is_not_bootstrapped_or_repinned() -> anyhow::Res
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier"]
 async fn dismissal_and_unpairing_by_an_operator_are_not_undone() -> anyhow::Result<()> {
     let mut site = Site::start(&REGIONS[..2])?;
     site.apply()?;

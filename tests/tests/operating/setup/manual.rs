@@ -42,6 +42,7 @@ pub(crate) async fn shell(folder: &Path, script: &str) -> anyhow::Result<String>
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier"]
 async fn manual_sets_up_three_regions_and_adds_a_fourth() -> anyhow::Result<()> {
     let (ports, programs) = (PortBlock::take()?, binaries()?);
     let mut scratch = Scratch::new("setup-manual")?;

@@ -104,6 +104,7 @@ async fn backup_and_shares_restore_a_region_that_lost_its_hsm() -> anyhow::Resul
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier"]
 async fn region_with_only_shares_grows_and_is_restored() -> anyhow::Result<()> {
     let mut site = Site::new("seal-shamir")?;
     site.section = "[seal]\nprovider = \"shamir\"\nshares = 3\nthreshold = 2\n".to_owned();
@@ -184,6 +185,7 @@ async fn region_with_only_shares_grows_and_is_restored() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier"]
 async fn region_with_a_passphrase_grows_and_is_restored() -> anyhow::Result<()> {
     let mut site = Site::new("seal-passphrase")?;
     site.section = "[seal]\nprovider = \"passphrase\"\n".to_owned();
@@ -217,6 +219,7 @@ async fn region_with_a_passphrase_grows_and_is_restored() -> anyhow::Result<()> 
 
 /// The KMS is another installation, whose region happens to have the same name.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier"]
 async fn region_sealed_by_a_kms_grows_and_is_restored() -> anyhow::Result<()> {
     let kms =
         TestCluster::start_with("seal-kms-server", &["us-east-1"], 1, |plan| plan.http_tls = true).await?;
@@ -265,6 +268,7 @@ async fn region_sealed_by_a_kms_grows_and_is_restored() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier"]
 async fn root_key_files_follow_a_rotation() -> anyhow::Result<()> {
     let mut site = Site::new("seal-file")?;
     site.section = format!("[backup]\nfolder = {:?}\n", site.path("backups"));

@@ -12,6 +12,7 @@ use std::fs;
 
 /// In us-east-1 the data folder is on a small disk. In eu-west-1 only the audit trail is.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn low_disks_warn_and_a_full_disk_fails() -> anyhow::Result<()> {
     if !available() {
         skipped("full disks", "they need root and loop devices");

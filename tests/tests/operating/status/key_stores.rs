@@ -9,6 +9,7 @@ use kms_tests::wait::until;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn stopped_hsms_and_exhausted_keys_are_reported() -> anyhow::Result<()> {
     let Some(mut region) = HsmRegion::make("status-key-stores", 1, |_| ()).await? else {
         return Ok(());

@@ -29,6 +29,7 @@ fn changed_config(cluster: &Cluster, change: impl FnOnce(String) -> String) -> a
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn printed_commands_fail_over_and_readmit_a_lost_region() -> anyhow::Result<()> {
     let mut cluster = TestCluster::start("status-failover", &THREE_REGIONS, 1).await?;
     let problem = expect_problem(&cluster, "no_council", AP, AT_MOST_WARNINGS).await?;
@@ -135,6 +136,7 @@ async fn local_problems_are_not_outages(cluster: &Cluster) -> anyhow::Result<()>
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn printed_command_settles_a_split_brain() -> anyhow::Result<()> {
     let cluster = TestCluster::start("status-split", &[US, EU], 1).await?;
     let links = RegionLinks::between(&cluster).await?;

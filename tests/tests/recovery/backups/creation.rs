@@ -116,6 +116,7 @@ async fn scheduled_backups_delete_the_oldest_file() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn backups_under_load_match_the_state_at_their_index() -> anyhow::Result<()> {
     let cluster = TestCluster::start("fifty", &[LOST], 3).await?;
     let nodes = cluster.nodes_of(LOST);

@@ -119,6 +119,7 @@ async fn check_stays_deleted(cluster: &Cluster, key: &str) -> anyhow::Result<()>
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn restore_from_backup_catches_up_with_peers() -> anyhow::Result<()> {
     drill("--from", async |cluster| {
         Ok(back_up(cluster, LOST, "drill.backup")?.0)

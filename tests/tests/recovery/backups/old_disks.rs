@@ -5,6 +5,7 @@ use kms_tests::region_links::RegionLinks;
 use kms_tests::replacement::wait_for_leader;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn region_on_old_copies_of_all_disks_is_fenced() -> anyhow::Result<()> {
     let one_node_peers = |plan: &mut Plan| {
         for region in &THREE_REGIONS[1..] {

@@ -86,6 +86,7 @@ fn restored_grants(response: &Value) -> Value {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn restore_keeps_blocks_and_reports_revoked_grants() -> anyhow::Result<()> {
     let mut cluster = TestCluster::start("revocations", &THREE_REGIONS, 1).await?;
     cluster.kmsctl(&["--context", LOST, "council", "form"])?;

@@ -108,6 +108,7 @@ async fn refound(cluster: &Cluster, regions: &[&str], more: &[&str]) -> anyhow::
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn council_is_reformed_after_all_regions_are_restored() -> anyhow::Result<()> {
     let mut cluster = TestCluster::start("all", &THREE_REGIONS, 1).await?;
     add_operator(&cluster)?;
@@ -188,6 +189,7 @@ async fn council_is_reformed_after_all_regions_are_restored() -> anyhow::Result<
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn council_is_reformed_without_an_unrestored_region() -> anyhow::Result<()> {
     let mut cluster = TestCluster::start("without", &THREE_REGIONS, 1).await?;
     let (left, gone) = ([LOST, OTHER], THREE_REGIONS[2]);

@@ -3,6 +3,7 @@
 use super::*;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn rotation_completes_without_excluded_replica_which_catches_up() -> anyhow::Result<()> {
     let cluster = TestCluster::start("excluded", &THREE_REGIONS, 1).await?;
     let keys = keys_everywhere(&cluster, 3).await?;

@@ -19,6 +19,7 @@ fn both_are_refused(cluster: &Cluster, arguments: &[&str], reason: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn dry_run_of_promote_is_refused_like_the_real_command() -> anyhow::Result<()> {
     let cluster = TestCluster::start("dry-run", &THREE_REGIONS, 1).await?;
     cluster.kmsctl(&["--context", LOST, "council", "form"])?;
@@ -58,6 +59,7 @@ async fn dry_run_of_promote_is_refused_like_the_real_command() -> anyhow::Result
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn give_back_fails_and_names_a_key_that_stays() -> anyhow::Result<()> {
     let cluster = TestCluster::start("give-back", &THREE_REGIONS, 1).await?;
     cluster.kmsctl(&["--context", LOST, "council", "form"])?;
@@ -153,6 +155,7 @@ fn on_terminal(cluster: &Cluster, arguments: &str, response: &str) -> anyhow::Re
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn dismiss_asks_on_a_terminal_and_not_in_a_script() -> anyhow::Result<()> {
     if Command::new("script").arg("--version").output().is_err() {
         skipped("confirmation on a terminal", "it needs script(1)");

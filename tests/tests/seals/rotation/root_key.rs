@@ -169,6 +169,7 @@ async fn rotate_root_key_with_crashes(cluster: &Cluster, new: &NewSecrets) -> an
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn both_keys_rotate_under_load_with_the_leader_killed_at_each_step() -> anyhow::Result<()> {
     let cluster = two_regions("rotation").await?;
     let (old_shares, user) = (
@@ -254,6 +255,7 @@ async fn both_keys_rotate_under_load_with_the_leader_killed_at_each_step() -> an
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn rotation_with_manual_seals_survives_restarts_of_all_nodes() -> anyhow::Result<()> {
     let cluster = TestCluster::start("rotation-manual", &[REGION], 3).await?;
     let (witness, old_shares) = (

@@ -17,6 +17,7 @@ async fn advance_to(cluster: &Cluster, user: &Credentials, offset_ms: i64) -> an
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn old_wrapping_key_retires_when_its_sessions_expire_or_are_ended() -> anyhow::Result<()> {
     let cluster = TestCluster::start("wrapping-key", &[REGION], 3).await?;
     let (witness, user) = (

@@ -81,6 +81,7 @@ async fn peer_shows_policies(cluster: &Cluster, count: usize) -> anyhow::Result<
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn full_disks_accept_every_removal_and_policy_replacement() -> anyhow::Result<()> {
     if !available() {
         skipped(GUARANTEE, "they need root and loop devices");
