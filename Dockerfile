@@ -6,7 +6,7 @@ COPY . .
 ARG CONCORD_COMMIT
 RUN --mount=type=cache,target=/usr/local/cargo/registry --mount=type=cache,target=/source/target \
     cargo build --locked --profile dist --package kms-server --bin kmsd --package kms-cli --bin kmsctl \
-    && mkdir /programs && cp target/dist/kmsd target/dist/kmsctl /programs && strip --strip-debug /programs/*
+    && mkdir /programs && cp target/dist/kmsd target/dist/kmsctl /programs
 
 # The programs need glibc, as do the PKCS#11 modules of HSM vendors.
 FROM debian:bookworm-slim
