@@ -11,6 +11,7 @@
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 mod disk;
+mod disk_monitor;
 mod disk_space;
 mod encryption;
 mod error;
@@ -24,6 +25,7 @@ mod snapshot;
 mod state_hash;
 
 pub use disk::{Boot, DATA_FORMAT_VERSION, DataFolder, FolderOwner, PeerPresence, PeerRefused, StoreId};
+pub use disk_monitor::{DiskMonitor, WriteTimer};
 pub use disk_space::{DiskCalls, DiskSpace, PlainDisk, ReservedSpace, Writable, allocate_by_writing};
 pub use encryption::{ENCRYPTION_OVERHEAD_BYTES, RootKey, RootKeyError, StorageCipher};
 pub use error::StorageError;

@@ -29,6 +29,7 @@ use tokio::sync::{oneshot, watch};
 pub use options::{FatalHook, LogOptions};
 pub use record::{LogMark, LogRecord};
 
+use crate::disk_monitor::WriteTimer;
 use crate::disk_space::{Reserve, Writable};
 use crate::encryption::StorageCipher;
 use crate::error::StorageError;
@@ -277,6 +278,11 @@ impl LogStore {
     /// Returns the data folder's path, for use in messages.
     pub fn folder(&self) -> &Path {
         self.shared().reserve.folder()
+    }
+
+    /// Returns the timer of the log's commits.
+    pub fn commit_timer(&self) -> &Arc<WriteTimer> {
+        &self.shared().commit_timer
     }
 
     /// Returns the database, for the unencrypted rows. redb makes their writer wait for the log's.

@@ -2,6 +2,7 @@
 //! a disk from voting again.
 
 use std::collections::BTreeMap;
+use std::io::ErrorKind;
 use std::sync::{PoisonError, RwLock};
 
 use prost::Message;
@@ -123,6 +124,11 @@ impl PeerTable {
         let _one_at_a_time = self.changing.lock().await;
         if !self.validate(node_id, presence, expected)? {
             return Ok(());
+        }
+        // The peer repeats its call, and each attempt would add a row to the log's queue.
+        if log.commit_timer().is_hung() {
+            let source = StorageError::io("the disk does not complete writes")(ErrorKind::TimedOut.into());
+            return Err(PeerRefused::Storage { node_id, source });
         }
         let row = PeerRow {
             store_id: presence.store_id.0.to_vec(),

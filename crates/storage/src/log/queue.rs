@@ -10,6 +10,7 @@ use tokio::sync::{Notify, watch};
 
 use super::view::View;
 use super::{LogMark, LogOptions, LogRecord};
+use crate::disk_monitor::WriteTimer;
 use crate::disk_space::Reserve;
 use crate::encryption::StorageCipher;
 use crate::error::StorageError;
@@ -123,6 +124,7 @@ pub(super) struct Shared {
     pub(super) options: LogOptions,
     pub(super) reserve: Arc<Reserve>,
     pub(super) flushed_index: watch::Sender<Option<u64>>,
+    pub(super) commit_timer: Arc<WriteTimer>,
     state: Mutex<State>,
     work: Condvar,
     space: Notify,
@@ -152,6 +154,7 @@ impl Shared {
             options,
             reserve,
             flushed_index: watch::Sender::new(flushed),
+            commit_timer: Arc::default(),
             state: Mutex::new(state),
             work: Condvar::new(),
             space: Notify::new(),

@@ -29,8 +29,13 @@ fn run(shared: &Shared) {
         let sequence = batch.last().map_or(0, |queued| queued.sequence);
         let bytes = batch.iter().map(|queued| queued.bytes).sum();
         let flushed_before = *shared.flushed_index.borrow();
+        let timed_commit = || {
+            shared
+                .commit_timer
+                .time(|| commit(shared, &batch, flushed_before))
+        };
         // redb may panic if its file is modified externally. Treat that as a failed commit.
-        let committed = catch_unwind(AssertUnwindSafe(|| commit(shared, &batch, flushed_before)))
+        let committed = catch_unwind(AssertUnwindSafe(timed_commit))
             .unwrap_or_else(|_| Err(StorageError::Engine("panicked during a commit".to_owned())));
         match committed {
             Ok(outcome) => {
