@@ -304,6 +304,16 @@ impl<'a> Region<'a> {
         members.filter(|member| member.voter).count()
     }
 
+    /// Whether every majority of the voters includes a node that responded and satisfies `test`.
+    pub(crate) fn every_majority_has(&self, test: impl Fn(&RegionStatusResponse) -> bool) -> bool {
+        let members = self.best_node().into_iter().flat_map(|node| &node.members);
+        let matches = |id: u64| self.nodes.iter().any(|node| node.node_id == id && test(node));
+        let matching = members
+            .filter(|member| member.voter && matches(member.node_id))
+            .count();
+        matching > 0 && matching * 2 >= self.voter_count()
+    }
+
     /// The id and health report of each node that sent one.
     pub(crate) fn node_health(&self) -> impl Iterator<Item = (u64, &'a NodeHealth)> {
         let nodes = self.nodes.iter().copied();

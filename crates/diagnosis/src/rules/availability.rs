@@ -20,7 +20,9 @@ pub(super) fn check(topology: &Topology<'_>, region: &Region<'_>) -> Vec<Problem
         if !is_explained {
             problems.push(failed_over(topology, region));
         }
-    } else if topology.is_up(region) || region.reachability() == Reachability::Denied {
+    } else if (topology.is_up(region) && !lacks_quorum(region))
+        || region.reachability() == Reachability::Denied
+    {
         if was_queried && !region.has_quorum() {
             problems.push(unreachable_from_here(topology, region, &links));
         }
@@ -38,6 +40,11 @@ pub(super) fn check(topology: &Topology<'_>, region: &Region<'_>) -> Vec<Problem
         problems.push(region_unreachable(topology, region, &links));
     }
     problems
+}
+
+/// Whether the region's own nodes show that it has no quorum. That is newer than any peer's heartbeat.
+fn lacks_quorum(region: &Region<'_>) -> bool {
+    !region.has_quorum() && region.every_majority_has(|_| true)
 }
 
 fn access_denied(topology: &Topology<'_>, region: &Region<'_>) -> Vec<Problem> {

@@ -103,11 +103,15 @@ fn node_not_serving(topology: &Topology<'_>, region: &Region<'_>) -> Option<Prob
         return None;
     }
     let none_serves = region.nodes.iter().all(|node| node.not_serving_reason.is_some());
+    let no_majority_serves = region.every_majority_has(|node| node.not_serving_reason.is_some());
     let problem = Problem::warning(ProblemKind::NodeNotServing, region, sentences.join(" "))
-        .failing_if(none_serves)
-        .effect(match none_serves {
-            true => "No node that responded serves requests.",
-            false => "Requests to such a node fail. The other nodes serve requests.",
+        .failing_if(none_serves || no_majority_serves)
+        .effect(match (none_serves, no_majority_serves) {
+            (true, _) => "No node that responded serves requests.",
+            (false, true) => {
+                "Requests to such a node fail. No majority serves, so changes may fail on every node."
+            }
+            (false, false) => "Requests to such a node fail. The other nodes serve requests.",
         })
         .advice("This is normal for a few seconds after a start. If it lasts, read the node's log.");
     Some(problem.show_nodes(topology, region))
