@@ -81,6 +81,20 @@ groups:
         annotations:
           summary: "Node {{ $labels.instance }} is {{ $value }} log entries behind its region."
           runbook: "Check the node's disk and CPU. Do not stop or remove another node until it has caught up."
+      - alert: KmsMembersUnreachable
+        expr: kms_raft_unreachable_members > 0 unless on (region) up{job="concord-kms"} == 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "Node {{ $labels.instance }} cannot call {{ $value }} of the other nodes of {{ $labels.region }}."
+          runbook: "Check the network and the firewall between the raft addresses, in both directions. The node's log names the peers."
+      - alert: KmsDiskSlow
+        expr: avg_over_time(kms_disk_latency_seconds[2m]) > 0.5
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "The data disk or the audit disk of {{ $labels.instance }} is slow or hangs."
+          runbook: "Check the disk and the kernel's log. If the disk is failing, replace the node: docs/runbooks/lost-node.md."
       - alert: KmsRotationWaiting
         expr: max by (region) (kms_rotation_waiting) == 1
         for: 1h

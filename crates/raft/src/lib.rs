@@ -37,8 +37,8 @@ pub use kms_encoding::{
 pub use kms_storage::StoreId;
 pub use network::{CallingNode, Dial, DialError, Exclusion, RaftService};
 pub use node::{
-    Applied, Clock, Leadership, MemberLevel, MemberStatus, NewNode, Node, NodeOptions, NodeStatus, Role,
-    Started,
+    Applied, Clock, Leadership, MemberLevel, MemberStatus, NewNode, Node, NodeOptions, NodeStatus,
+    ReadHealth, Role, Started,
 };
 pub use restore::{first_free_node_id, member_ids, state_hash, surviving_state, write_restored_state};
 pub use settings::RaftSettings;

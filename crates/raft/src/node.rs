@@ -1,6 +1,7 @@
 //! [`Node`], the handle to one member of a region's Raft group, with its log and state.
 
 mod address_check;
+mod availability;
 mod backup;
 mod boot_count;
 mod bootstrap;
@@ -8,10 +9,12 @@ mod change;
 mod clocks;
 mod confirm;
 mod endpoints;
+mod fitness;
 mod introduction;
 mod joining;
 mod leadership;
 pub(crate) mod levels;
+mod links;
 mod membership;
 mod observe;
 mod propose;
@@ -31,17 +34,18 @@ use futures_util::future::BoxFuture;
 use kms_domain::Proposal;
 use kms_domain::vocabulary::Timestamp;
 use kms_proto::internal::raft::v1::raft_internal_server::RaftInternalServer;
-use kms_storage::{DataFolder, ImageProgress, LogStore, SnapshotStore, StoreId};
+use kms_storage::{DataFolder, DiskMonitor, ImageProgress, LogStore, SnapshotStore, StoreId};
 use tokio::sync::{Semaphore, watch};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
+pub use availability::ReadHealth;
 pub use levels::MemberLevel;
 pub use membership::NewNode;
 pub use observe::Leadership;
 pub(crate) use observe::Observed;
 pub use propose::Applied;
-pub(crate) use quorum::{QuorumContact, is_quorum};
+pub(crate) use quorum::is_quorum;
 pub(crate) use read::ReadIndexError;
 pub use start::{NodeOptions, Started};
 pub use status::{MemberStatus, NodeStatus, Role};
@@ -108,8 +112,10 @@ pub(crate) struct Core {
     /// The URL at which other regions reach this node.
     pub(crate) advertise: String,
     started_at: Instant,
-    /// When this node last had evidence of a quorum.
-    pub(crate) quorum_contact: QuorumContact,
+    read_monitor: availability::ReadMonitor,
+    links: std::sync::Mutex<links::Links>,
+    /// The disks that this node needs in order to serve.
+    disks: Vec<Arc<DiskMonitor>>,
 }
 
 impl Core {
@@ -254,19 +260,6 @@ impl Node {
             Ok(Some(reason)) => reason,
             _ => "the node was shut down".to_owned(),
         }
-    }
-
-    /// Waits until this node has applied everything that was committed when it started, so that its views are
-    /// not older than those it served before the restart.
-    ///
-    /// # Errors
-    /// [`ReadError::Unavailable`] if that is not confirmed by `deadline`.
-    pub async fn wait_for_recovery(&self, deadline: Instant) -> Result<(), ReadError> {
-        let timeout = deadline.saturating_duration_since(Instant::now());
-        let recovered = self.inner.core.raft.wait_for_recovery(Some(timeout)).await;
-        recovered
-            .map(|_| ())
-            .map_err(|error| ReadError::Unavailable(error.to_string()))
     }
 
     /// Stops the node. A leader first transfers leadership. On return, every acknowledged write is on disk.

@@ -13,6 +13,9 @@ pub(crate) const MESSAGE_BYTES_MAX: usize = kms_encoding::ROW_BYTES_MAX + (2 << 
 /// Snapshot bytes per message.
 pub(crate) const SNAPSHOT_CHUNK_BYTES: usize = 1 << 20;
 
+/// How often a node probes each other member, and how often an idle node makes a read.
+pub(crate) const PROBE_INTERVAL: Duration = Duration::from_millis(500);
+
 /// Settings of one region's Raft group. All nodes of a region should use the same values.
 #[derive(Debug, Clone)]
 pub struct RaftSettings {
@@ -112,6 +115,18 @@ impl RaftSettings {
     /// The leader's lease: how long it remains valid without a response from a quorum.
     pub(crate) fn lease(&self) -> Duration {
         Duration::from_millis(self.election_ms_max)
+    }
+
+    /// The time without a successful read after which a node turns callers away. It covers an election and
+    /// its repetition after a split vote, and is three seconds by default.
+    pub(crate) fn outage_limit(&self) -> Duration {
+        (5 * self.lease()).max(Duration::from_secs(3))
+    }
+
+    /// The timeout of a probe, and the time for which a leader stays although another voter is fitter. A disk
+    /// is slow if a write takes half as long. It is one second by default.
+    pub(crate) fn fault_limit(&self) -> Duration {
+        self.outage_limit() / 3
     }
 }
 

@@ -45,12 +45,17 @@ use crate::tls::NodeDialler;
 use checkpoints::Heads;
 use kms_domain::feature_level::AUDIT_JOURNAL_LEVEL;
 use kms_raft::Node;
-use kms_storage::{DataFolder, DiskSpace, ReservedSpace};
-use kms_trail::{FormerTrails, Trail, TrailStatus};
+use kms_storage::{DataFolder, DiskMonitor, DiskSpace, ReservedSpace};
+use kms_trail::{Entry, FormerTrails, Trail, TrailStatus, WriteError};
 use peers::Peers;
 use serde_json::value::RawValue;
 use std::borrow::Cow;
+use std::pin::pin;
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+/// How often a call that waits for its record checks whether the disk hangs.
+const HANG_CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
 /// This node's audit trail, and everything needed to build, sign and search its records.
 pub(crate) struct Audit {
@@ -62,6 +67,7 @@ pub(crate) struct Audit {
     /// Held while signing, so that checkpoints are written in order.
     signing: tokio::sync::Mutex<()>,
     reserve: Arc<ReservedSpace>,
+    monitor: Arc<DiskMonitor>,
     node: Node,
     disk: Arc<DataFolder>,
     clock: Clock,
@@ -93,6 +99,7 @@ impl Audit {
             signing: tokio::sync::Mutex::default(),
             trail: files.trail,
             reserve: files.reserve,
+            monitor: files.monitor,
             node,
             disk,
             clock,
@@ -118,7 +125,23 @@ impl Audit {
 
     /// Returns the trail's size, head and current problem.
     pub(crate) fn status(&self) -> TrailStatus {
-        self.trail.status()
+        let mut status = self.trail.status();
+        status.problem = status.problem.or_else(|| self.monitor.problem());
+        status
+    }
+
+    /// Writes the records of a call, and waits until they are durable or the disk hangs. In the latter case
+    /// they stay queued, and are written when the disk recovers.
+    async fn write(&self, entries: impl IntoIterator<Item = Entry>) -> Result<(), WriteError> {
+        let mut writing = pin!(self.trail.write_all(entries));
+        loop {
+            if let Ok(written) = tokio::time::timeout(HANG_CHECK_INTERVAL, &mut writing).await {
+                return written;
+            }
+            if let Some(problem) = self.monitor.problem() {
+                return Err(WriteError::Hung(problem));
+            }
+        }
     }
 
     /// Returns the free and reserved space on the trail's disk.

@@ -82,6 +82,13 @@ pub enum OperationError {
 }
 
 impl OperationError {
+    /// Returns the error with which a node turns callers away while it cannot serve.
+    pub(crate) fn outage(reason: &str) -> Self {
+        Self::Unavailable(format!(
+            "this node has been unable to serve for several seconds, so try another node: {reason}"
+        ))
+    }
+
     /// The name of the corresponding AWS exception.
     pub const fn exception(&self) -> &'static str {
         match self {

@@ -5,7 +5,6 @@ pub mod authorization;
 pub(crate) mod batch;
 pub mod cache;
 pub mod call;
-mod catch_up;
 pub mod change;
 mod conditions;
 mod confirmation;
@@ -19,6 +18,7 @@ pub(crate) mod operation_metrics;
 pub(crate) mod page;
 pub(crate) mod policies;
 mod rates;
+mod ready;
 pub(crate) mod sessions;
 pub mod spare_pairs;
 pub(crate) mod unflushed_uses;
@@ -234,7 +234,7 @@ impl Service {
 
     /// Reads a linearizable view, once this node has caught up with peer regions.
     pub(crate) async fn read_view(&self, deadline: Instant) -> Result<TimedView, OperationError> {
-        self.await_catch_up(deadline).await?;
+        self.await_ready(deadline).await?;
         let view = self.node.read(deadline).await?;
         #[cfg(feature = "faults")]
         let view = crate::faults::read(view);
@@ -287,7 +287,7 @@ impl Service {
         decide: impl Fn(&T) -> Result<AuthorizedChange, OperationError>,
     ) -> Result<AppliedChange<T>, OperationError> {
         self.rates.count(call)?;
-        self.await_catch_up(call.deadline).await?;
+        self.await_ready(call.deadline).await?;
         let change = ChangeRequest {
             call,
             request,
@@ -313,7 +313,7 @@ impl Service {
         decide: impl Fn(&T) -> Result<AuthorizedChange, OperationError>,
     ) -> Result<AppliedChange<T>, OperationError> {
         self.rates.count(call)?;
-        self.await_catch_up(call.deadline).await?;
+        self.await_ready(call.deadline).await?;
         let parameters = v1::IamRequest {
             action: String::new(),
             parameters: parameters.clone(),

@@ -95,6 +95,9 @@ pub enum WriteError {
     /// The write or sync failed.
     #[error("the audit trail cannot be written: {0}")]
     Disk(String),
+    /// The caller stopped waiting for a disk that hangs. The record is still queued.
+    #[error("the audit trail cannot be written: {0}")]
+    Hung(String),
     /// Too many records are waiting.
     #[error("too many records are waiting to be written to the audit trail")]
     Overloaded,

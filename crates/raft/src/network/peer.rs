@@ -186,7 +186,7 @@ impl Peer {
     }
 
     /// The store and address that this client calls.
-    pub(super) fn member(&self) -> &Member {
+    pub(crate) fn member(&self) -> &Member {
         &self.member
     }
 

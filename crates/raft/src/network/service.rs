@@ -190,9 +190,6 @@ impl RaftInternal for RaftService {
             .append_entries_that_fit(rpc)
             .await
             .map_err(stopped)?;
-        if !matches!(answer, AppendEntriesResponse::HigherVote(_)) {
-            self.node.core.quorum_contact.now();
-        }
         let outcome = Some(append_outcome(answer));
         Ok(Response::new(pb::AppendEntriesResponse {
             header: self.header(),
@@ -430,6 +427,7 @@ impl RaftInternal for RaftService {
         Ok(Response::new(pb::ReadClockResponse {
             header: self.header(),
             unix_ms,
+            links: Some(self.node.core.link_report()),
         }))
     }
 

@@ -15,7 +15,6 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::Core;
-use super::quorum::QUORUM_LOSS_LEASES;
 use crate::network::CallError;
 use crate::type_config::NodeId;
 
@@ -42,10 +41,6 @@ async fn run(core: &Core, disk: &DataFolder) {
         let raise_at = Instant::now() + interval;
         let mut accepted_by = BTreeSet::new();
         while accepted_by.is_empty() || Instant::now() < raise_at {
-            // Without a quorum, announce to every member again: a rejection may explain the silence.
-            if core.quorum_contact.silence() > core.settings.lease() * QUORUM_LOSS_LEASES {
-                accepted_by.clear();
-            }
             announce(core, &mut accepted_by).await;
             if core.observed.stopped.borrow().is_some() {
                 return;

@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use openraft::async_runtime::watch::WatchReceiver;
 use tokio::time::Instant;
 
 use super::Node;
@@ -17,16 +16,11 @@ const LEASES_TO_BE_CONFIRMED: u32 = 3;
 const PAUSE: Duration = Duration::from_millis(20);
 
 impl Node {
-    /// Returns the best next leader: the responding voter with the longest log. `None` if this node is not
-    /// the leader or no other voter responds.
+    /// Returns the best next leader among the responding voters. `None` if this node is not the leader or no
+    /// other voter responds.
     pub fn successor(&self) -> Option<NodeId> {
-        let metrics = self.inner.core.raft.metrics().borrow_watched().clone();
-        let (voters, alive) = (self.voters(), self.alive());
-        let matched = metrics.replication.unwrap_or_default().into_iter();
-        let others =
-            matched.filter(|(id, _)| *id != self.node_id() && voters.contains(id) && alive.contains(id));
-        let best = others.max_by_key(|(_, matched)| matched.as_ref().map(|id| id.index));
-        best.map(|(id, _)| id)
+        let alive = self.alive();
+        self.inner.core.best_successor(|id, _| alive.contains(&id))
     }
 
     /// Transfers leadership to voter `to`, and waits until it is the leader.

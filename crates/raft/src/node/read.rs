@@ -66,6 +66,13 @@ impl Core {
     /// Returns a view with every write that any node acknowledged before this call.
     pub(super) async fn read(&self, deadline: Instant) -> Result<Arc<View>, ReadError> {
         let index = self.read_index(deadline).await?;
+        let view = self.view_at(index, deadline).await?;
+        self.read_monitor.record_success();
+        Ok(view)
+    }
+
+    /// Waits until this node has applied the entry at `index`.
+    async fn view_at(&self, index: u64, deadline: Instant) -> Result<Arc<View>, ReadError> {
         let view = Arc::clone(&self.views.borrow());
         if view.applied_index() >= Some(index) {
             return Ok(view);

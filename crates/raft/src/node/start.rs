@@ -4,17 +4,20 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
 use futures_util::future::BoxFuture;
-use kms_storage::{DataFolder, ImageOptions, SnapshotOptions, SnapshotStore};
+use kms_storage::{DataFolder, DiskMonitor, ImageOptions, SnapshotOptions, SnapshotStore};
 use tokio::sync::{Semaphore, mpsc};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
+use super::availability::{ReadMonitor, probe_reads};
 use super::confirm::Confirmations;
+use super::fitness::{probe_members, resign_when_unfit};
+use super::links::Links;
 use super::observe::observe;
 use super::propose::ProposalBatcher;
 use super::read_queue::ReadQueue;
 use super::root_key::RootKeyIds;
-use super::{Clock, Core, Inner, Node, QuorumContact, boot_count, change, introduction, levels, read};
+use super::{Clock, Core, Inner, Node, boot_count, change, introduction, levels, read};
 use crate::error::StartError;
 use crate::log_store::RaftLog;
 use crate::network::{
@@ -31,6 +34,8 @@ use crate::state_machine::{
 pub struct NodeOptions {
     /// The open data folder of this node.
     pub disk: Arc<DataFolder>,
+    /// The other disks that the node needs in order to serve, such as that of its audit trail.
+    pub other_disks: Vec<Arc<DiskMonitor>>,
     /// Creates connections to peers.
     pub dial: Arc<dyn Dial>,
     /// Timeouts and limits.
@@ -63,7 +68,7 @@ pub struct Started {
 
 impl Node {
     /// Starts the node from its data folder. A new node belongs to no group until it is bootstrapped or
-    /// added. Call [`Node::wait_for_recovery`] before serving requests.
+    /// added.
     ///
     /// # Errors
     /// [`StartError`] if the settings contradict each other, the data folder cannot be used, or this version
@@ -77,6 +82,7 @@ impl Node {
     async fn start_from_disk(options: NodeOptions) -> Result<Started, StartError> {
         let NodeOptions {
             disk,
+            other_disks: mut disks,
             dial,
             settings,
             snapshots,
@@ -116,6 +122,8 @@ impl Node {
         let views = machine.views();
         let snapshot_request = machine.snapshot_request();
 
+        let data_disk = DiskMonitor::start(disk.path(), Arc::clone(disk.log().commit_timer()))?;
+        disks.insert(0, Arc::new(data_disk));
         let local = Arc::new(LocalNode::new(Arc::clone(&disk)));
         let peers = Arc::new(Peers::new(dial, Arc::clone(&local), settings.clone()));
         let expected = ExpectedEntries::default();
@@ -151,12 +159,20 @@ impl Node {
             feature_level,
             advertise,
             started_at: Instant::now(),
-            quorum_contact: QuorumContact::default(),
+            read_monitor: ReadMonitor::new(),
+            links: std::sync::Mutex::new(Links::new(identity.node_id)),
+            disks,
         });
         read::start_read_loop(&core, cancel.clone());
         boot_count::start(&core, Arc::clone(&disk), cancel.clone());
         introduction::start(&core, cancel.clone());
         change::start_joint_change_monitor(&core, cancel.clone());
+        let monitors = futures_util::future::join3(
+            probe_reads(Arc::clone(&core)),
+            probe_members(Arc::clone(&core)),
+            resign_when_unfit(Arc::clone(&core)),
+        );
+        tokio::spawn(cancel.clone().run_until_cancelled_owned(monitors));
         let admission = Admission::new(local, observed.membership, verifier);
         let inbox = SnapshotInbox::new(snapshots.clone());
         let inner = Arc::new(Inner {

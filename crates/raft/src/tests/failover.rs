@@ -5,9 +5,6 @@ use super::region::TestRegion;
 use super::timing::{SEVERAL_ELECTIONS, long_deadline, short_timeouts, until};
 use crate::{Node, RaftSettings};
 
-/// The leases of silence after which a node reports the loss of quorum.
-const QUORUM_LOSS_LEASES: u32 = 4;
-
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn leader_crash_loses_nothing_and_writes_resume() {
     let mut region = TestRegion::before_failover(3).await;
@@ -76,10 +73,27 @@ async fn leader_and_follower_detect_loss_and_return_of_quorum() {
     };
     region.kill(3).await;
     // Evidence from the time of three nodes expires during this sleep.
-    tokio::time::sleep(nodes[0].lease() * QUORUM_LOSS_LEASES).await;
+    tokio::time::sleep(region.settings.outage_limit()).await;
     until("two nodes are a quorum", || both_report(true)).await;
     region.cut_off(2);
     until("the loss of quorum is detected", || both_report(false)).await;
+    assert!(nodes.iter().all(|node| node.outage().is_some()));
     region.heal();
     until("the quorum is back", || both_report(true)).await;
+}
+
+/// The followers receive every heartbeat and start no election, so only a transfer can restore service.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn leader_that_no_follower_can_call_transfers_leadership() {
+    let region = TestRegion::with_expiring_lease(3).await;
+    let followers = [region.node(2), region.node(3)];
+    region.cut_from_to(2, 1);
+    region.cut_from_to(3, 1);
+    until("a follower leads", || {
+        followers.iter().find(|node| node.is_leader())
+    })
+    .await;
+    for follower in &followers {
+        follower.read(long_deadline()).await.unwrap();
+    }
 }

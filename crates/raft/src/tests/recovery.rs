@@ -26,11 +26,6 @@ async fn region_keeps_its_state_when_all_nodes_crash() {
         region.start(node_id).await;
     }
     for node_id in 1..=3 {
-        region
-            .node(node_id)
-            .wait_for_recovery(long_deadline())
-            .await
-            .unwrap();
         let view = region.node(node_id).read(long_deadline()).await.unwrap();
         assert_eq!(view.state.key_count(), 30);
         assert_eq!(view.hash, hash);

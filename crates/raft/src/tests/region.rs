@@ -331,6 +331,7 @@ impl TestRegion {
         self.addresses.insert(node_id, listener.local_addr().unwrap());
         let options = NodeOptions {
             disk: open_disk(&self.path(node_id), node_id).await,
+            other_disks: Vec::new(),
             dial: Arc::new(PlainDial(node_id)),
             settings: self.settings.clone(),
             snapshots: SnapshotOptions {

@@ -10,6 +10,10 @@ use kms_domain::vocabulary::Timestamp;
 use kms_proto::admin::v1;
 use kms_storage::{DATA_FORMAT_VERSION, DataFolder};
 use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+/// The longest wait for the sizes of files, after which they are reported as zero.
+const SIZES_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl AdminCall {
     /// Returns the node's status from its memory and the sizes of its files. This works without quorum.
@@ -75,8 +79,10 @@ impl AdminCall {
 async fn sizes(disk: &DataFolder, snapshot_bytes: u64) -> v1::StorageSizes {
     let log = disk.path().join("log.redb");
     let image = disk.image_folder();
-    let measured = tokio::task::spawn_blocking(move || (file_bytes(&log), folder_bytes(image))).await;
-    let (log_bytes, image_bytes) = measured.unwrap_or_default();
+    let measured = tokio::task::spawn_blocking(move || (file_bytes(&log), folder_bytes(image)));
+    // The status is needed most when the disk hangs.
+    let measured = tokio::time::timeout(SIZES_TIMEOUT, measured).await;
+    let (log_bytes, image_bytes) = measured.ok().and_then(Result::ok).unwrap_or_default();
     v1::StorageSizes {
         log_bytes,
         image_bytes,

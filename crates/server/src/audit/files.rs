@@ -5,7 +5,7 @@ use crate::clock::Clock;
 use crate::config::Config;
 use crate::node::NodeError;
 use kms_raft::EventRecorder;
-use kms_storage::{DataFolder, DiskCalls, ReservedSpace};
+use kms_storage::{DataFolder, DiskCalls, DiskMonitor, ReservedSpace, WriteTimer};
 use kms_trail::archive::StoredArchive;
 use kms_trail::{Digest, Disk, FormerTrails, Options, Trail};
 use std::fs::File;
@@ -31,6 +31,7 @@ pub(crate) struct TrailFiles {
     pub(super) archive: Option<StoredArchive>,
     pub(super) former: FormerTrails,
     pub(super) reserve: Arc<ReservedSpace>,
+    pub(crate) monitor: Arc<DiskMonitor>,
     pub(super) keep_ms: u64,
 }
 
@@ -53,6 +54,8 @@ impl TrailFiles {
         let reserve_bytes = (config.audit.reserve_mib << 20).min(bytes_max / SEGMENTS_MIN);
         let reserve = ReservedSpace::open(&folder, reserve_bytes, calls(&folder), DISK_FULL_MESSAGE)?;
         let reserve = Arc::new(reserve);
+        let timer = Arc::<WriteTimer>::default();
+        let monitor = Arc::new(DiskMonitor::start(&folder, Arc::clone(&timer))?);
         let former = FormerTrails::open(&folder);
         let former =
             former.map_err(|error| unusable(&format!("cannot read {}: {error}", folder.display())))?;
@@ -72,7 +75,10 @@ impl TrailFiles {
                 .map(|(sequence, digest)| (sequence, Digest(digest))),
             clock: Arc::new(move || local.now().0),
             agreed_time: Arc::new(move || Some(agreed.region()?.0)),
-            disk: Arc::new(TrailDisk(Arc::clone(&reserve))),
+            disk: Arc::new(TrailDisk {
+                reserve: Arc::clone(&reserve),
+                timer,
+            }),
             lower_priority: lower_thread_priority,
             runtime: tokio::runtime::Handle::current(),
         };
@@ -80,6 +86,7 @@ impl TrailFiles {
             archive,
             former,
             reserve,
+            monitor,
             keep_ms: options.keep_ms,
             trail: Arc::new(Trail::open(options).map_err(|error| unusable(&error))?),
         })
@@ -97,15 +104,18 @@ impl TrailFiles {
 
 /// Writes the trail's files, using the reserved space when the disk is full.
 #[derive(Debug)]
-struct TrailDisk(Arc<ReservedSpace>);
+struct TrailDisk {
+    reserve: Arc<ReservedSpace>,
+    timer: Arc<WriteTimer>,
+}
 
 impl Disk for TrailDisk {
     fn write(&self, file: &File, bytes: &[u8], offset: u64) -> io::Result<()> {
-        self.0.write(file, bytes, offset)
+        self.timer.time(|| self.reserve.write(file, bytes, offset))
     }
 
     fn sync(&self, file: &File) -> io::Result<()> {
-        self.0.sync(file)
+        self.timer.time(|| self.reserve.sync(file))
     }
 }
 

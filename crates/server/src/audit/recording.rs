@@ -63,7 +63,7 @@ impl Audit {
     /// call that is not audited.
     ///
     /// # Errors
-    /// Fails if the intent cannot be written.
+    /// Fails if the intent cannot be written, or if the trail's disk hangs.
     pub(crate) async fn begin<'a, A: Copy + Into<Action>>(
         &'a self,
         call: &'a Call<A>,
@@ -73,6 +73,9 @@ impl Audit {
         let id = call.request_id.as_ref().map(RequestId::as_str);
         if action == UNRECORDED || id.is_some_and(|id| Some(id) == self.unrecorded.as_deref()) {
             return Ok(None);
+        }
+        if let Some(problem) = self.monitor.problem() {
+            return Err(OperationError::outage(&problem));
         }
         let mut recording = Recording {
             audit: self,
@@ -99,9 +102,13 @@ impl Audit {
             // Set this before the await: if the call is cancelled there, the intent is still written and
             // needs an outcome.
             recording.awaits_outcome = true;
-            if let Err(error) = self.trail.write(entry).await {
+            if let Err(cause) = self.write([entry]).await {
                 recording.awaits_outcome = false;
-                return Err(OperationError::Unavailable(error.to_string()));
+                let error = OperationError::Unavailable(cause.to_string());
+                if matches!(cause, WriteError::Hung(_)) {
+                    recording.queue_failure(describe(action, &error));
+                }
+                return Err(error);
             }
         }
         Ok(Some(recording))
@@ -135,10 +142,10 @@ impl<'a, A: Copy + Into<Action>> Recording<'a, A> {
             };
             outcome_entry(event, record)
         };
-        let trail = &self.audit.trail;
+        let audit = self.audit;
         async move {
-            trail
-                .write(entry)
+            audit
+                .write([entry])
                 .await
                 .map_err(|error| unwritten(error, has_changed))
         }
@@ -160,13 +167,15 @@ impl<'a, A: Copy + Into<Action>> Recording<'a, A> {
     pub(crate) fn end_items(
         mut self,
     ) -> impl Future<Output = Result<(), OperationError>> + Send + use<'a, A> {
-        let (trail, items) = (&self.audit.trail, std::mem::take(&mut self.items));
-        async move {
-            trail
-                .write_all(items)
-                .await
-                .map_err(|error| unwritten(error, false))
-        }
+        let (audit, items) = (self.audit, std::mem::take(&mut self.items));
+        async move { audit.write(items).await.map_err(|error| unwritten(error, false)) }
+    }
+
+    /// Closes the call's intent with an error code and message, without waiting for the disk.
+    fn queue_failure(&self, error: (String, String)) {
+        let event = self.event(&self.audit.node.view().state, &self.call.rulings(), Some(error));
+        let entry = outcome_entry(event, Record::Outcome(self.event_id.clone()));
+        self.audit.trail.write_detached(entry);
     }
 
     /// Resolves the key named by the first of `members` that is present in the request parameters.
@@ -268,10 +277,7 @@ impl<A: Copy + Into<Action>> Drop for Recording<'_, A> {
     fn drop(&mut self) {
         if self.awaits_outcome {
             let message = "The caller left before the call had an outcome.";
-            let error = Some((INTERRUPTED.to_owned(), message.to_owned()));
-            let event = self.event(&self.audit.node.view().state, &self.call.rulings(), error);
-            let entry = outcome_entry(event, Record::Outcome(self.event_id.clone()));
-            self.audit.trail.write_detached(entry);
+            self.queue_failure((INTERRUPTED.to_owned(), message.to_owned()));
         }
     }
 }

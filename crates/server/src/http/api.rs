@@ -185,7 +185,7 @@ impl AwsApi {
             .as_ref()
             .map_or(&self.authenticator, OtherScope::authenticator);
         let deadline = Instant::now() + CALL_DURATION_MAX;
-        self.service.await_catch_up(deadline).await?;
+        self.service.await_ready(deadline).await?;
         // Look up the key before reading the body, so that a client without a valid access key id cannot use
         // the memory for authenticated bodies.
         let mut key = match authenticator.find_key(&auth, deadline).await {

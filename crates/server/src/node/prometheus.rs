@@ -57,6 +57,7 @@ kms_destroyed_before_timestamp_seconds Unix time before which deleted key materi
 kms_disk_changes_refused 1 if the data disk is full and the node accepts only revocations, else 0.
 kms_disk_free_bytes Free space on the disk of the data folder.
 kms_disk_kept_aside_bytes Space that is reserved for the Raft log on the data disk. It counts as used.
+kms_disk_latency_seconds The current duration of a synced write on the data disk or the audit disk, whichever is slower.
 kms_hsm_call_duration_seconds Time that an HSM took for an operation, including failed ones.
 kms_hsm_calls_total Operations sent to an HSM, by outcome.
 kms_hsm_keys_near_limit HSM keys that have used half of their 2^32 encryptions, and still encrypt on this node.
@@ -84,11 +85,12 @@ kms_raft_applied_index Index of the last log entry that the node has applied.
 kms_raft_committed_index Index of the last log entry that the node knows to be committed.
 kms_raft_last_log_index Index of the last entry in the node's log.
 kms_raft_leader_id Node id of the region's leader; 0 if the node knows of none.
-kms_raft_leads 1 if the node is its region's leader, else 0.
+kms_raft_leads 1 if the node is its region's leader and a majority confirms that, else 0.
 kms_raft_members Members of the region, including learners.
 kms_raft_purged_index Index of the last entry that was purged from the node's log.
 kms_raft_snapshot_index Index of the last log entry in the node's newest snapshot.
 kms_raft_term The node's current Raft term.
+kms_raft_unreachable_members Members of the region that did not respond to this node's latest probe.
 kms_region_fenced 1 if the region was restored or rolled back and may not use its keys yet, else 0.
 kms_replicas_excluded Lagging replicas that an operator has excluded, so that rotations do not wait for them.
 kms_replication_bytes_total Bytes sent to a peer region.
@@ -243,7 +245,8 @@ fn read_gauges(node: &MetricSources) {
     let serving = node.readiness.status() == ReadinessStatus::Serving;
     gauge!("kms_serving").set(flag(serving));
     gauge!("kms_raft_term").set(number(status.term));
-    gauge!("kms_raft_leads").set(flag(status.role == Role::Leader));
+    gauge!("kms_raft_leads").set(flag(status.role == Role::Leader && node.raft.has_quorum()));
+    gauge!("kms_raft_unreachable_members").set(number(node.raft.unreachable_members().len() as u64));
     gauge!("kms_raft_leader_id").set(number(status.leader.unwrap_or(0)));
     gauge!("kms_raft_last_log_index").set(number(status.last_log_index.unwrap_or(0)));
     gauge!("kms_raft_committed_index").set(number(status.committed_index.unwrap_or(0)));
@@ -299,6 +302,7 @@ fn read_gauges(node: &MetricSources) {
     }
     gauge!("kms_audit_oldest_timestamp_seconds").set(number(trail.oldest_ms.unwrap_or(0)) / 1_000.0);
     let disk = node.disk.space();
+    gauge!("kms_disk_latency_seconds").set(node.raft.disk_latency().as_secs_f64());
     gauge!("kms_disk_changes_refused").set(flag(disk.refuses_changes));
     gauge!("kms_disk_kept_aside_bytes").set(number(disk.kept_aside_bytes));
     if let Some(free_bytes) = disk.free_bytes {

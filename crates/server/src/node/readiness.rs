@@ -1,25 +1,21 @@
 //! Tracks whether the node is ready to serve requests.
 //!
-//! A node is ready when it is in contact with a quorum, has replayed its log, has caught up with peer
-//! regions, has the region's root key, can write its audit trail, and is not shutting down.
+//! A node is ready when a call would succeed: its linearizable reads succeed, its disks complete writes, it has
+//! caught up with peer regions, it has the region's root key, and it is not shutting down.
 
 use kms_domain::State;
-use kms_raft::{Leadership, Node};
+use kms_raft::{Node, ReadHealth};
 use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio::sync::watch;
-use tokio::time::Instant;
 
 use crate::audit::Audit;
 use crate::keyring::Keyring;
 
-/// The timeout for one attempt to wait for log recovery.
-const RECOVERY_TIMEOUT: Duration = Duration::from_secs(10);
-
-/// The delay between two such attempts.
-const RECOVERY_RETRY_DELAY: Duration = Duration::from_millis(200);
+/// How often the conditions that signal no change, such as a hung disk, are checked.
+const CHECK_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Whether the node is serving requests.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -97,15 +93,13 @@ pub(super) async fn follow(
     audit: Arc<Audit>,
     readiness: Readiness,
 ) {
-    let mut leadership = node.watch_leadership();
+    let mut reads = node.watch_read_health();
     let mut views = node.watch_views();
-    let mut recovering = pin!(recover(&node));
-    let mut recovered = false;
     let mut catching_up = pin!(replication.catch_up());
     let mut caught_up = false;
     let mut root_key_verified = false;
     loop {
-        let current = *leadership.borrow_and_update();
+        let reads_succeed = *reads.borrow_and_update() == ReadHealth::Working;
         let view = Arc::clone(&views.borrow_and_update());
         let root_key_check = match root_key_verified {
             true => Ok(()),
@@ -115,28 +109,22 @@ pub(super) async fn follow(
         };
         root_key_verified = root_key_check.is_ok();
         let conditions = Conditions {
-            leadership: current,
-            quorum: node.has_quorum(),
+            reads_succeed,
+            outage: node.outage(),
             exclusion: node.exclusion().map(|why| why.to_string()),
-            recovered,
             caught_up,
             audit_problem: audit.problem(),
         };
         readiness.set(evaluate(conditions, &view.state, root_key_check));
         // After the root key is verified, new views cannot change the result.
         let changed = tokio::select! {
-            () = &mut recovering, if !recovered => {
-                recovered = true;
-                Ok(())
-            }
             () = &mut catching_up, if !caught_up => {
                 caught_up = true;
                 Ok(())
             }
-            changed = leadership.changed() => changed,
-            changed = views.changed(), if !root_key_verified && recovered => changed,
-            // No event signals a lost quorum, so check again once per lease period.
-            () = tokio::time::sleep(node.lease()) => Ok(()),
+            changed = reads.changed() => changed,
+            changed = views.changed(), if !root_key_verified && reads_succeed => changed,
+            () = tokio::time::sleep(CHECK_INTERVAL) => Ok(()),
         };
         if changed.is_err() {
             return;
@@ -144,25 +132,14 @@ pub(super) async fn follow(
     }
 }
 
-async fn recover(node: &Node) {
-    while node
-        .wait_for_recovery(Instant::now() + RECOVERY_TIMEOUT)
-        .await
-        .is_err()
-    {
-        tokio::time::sleep(RECOVERY_RETRY_DELAY).await;
-    }
-}
-
 /// The inputs to the readiness decision, apart from the state and the root key.
 struct Conditions {
-    leadership: Leadership,
-    /// Whether this node is in contact with a quorum, directly or through the leader.
-    quorum: bool,
+    /// Whether a linearizable read has succeeded recently. The first one also proves that the log is replayed.
+    reads_succeed: bool,
+    /// The reason why the node turns callers away, if it does.
+    outage: Option<String>,
     /// The reason that another member gave for not accepting this node, if any.
     exclusion: Option<String>,
-    /// Whether the node has applied the entries that were committed before it started.
-    recovered: bool,
     /// Whether the node has finished waiting for pending changes from peer regions.
     caught_up: bool,
     /// The reason why the audit trail cannot be written, if any.
@@ -173,7 +150,7 @@ struct Conditions {
 /// this node's root key.
 fn evaluate(conditions: Conditions, state: &State, root_key_check: Result<(), String>) -> ReadinessStatus {
     // Report an exclusion first: it is the cause of every other unmet condition.
-    if !conditions.quorum
+    if !conditions.reads_succeed
         && let Some(why) = conditions.exclusion
     {
         return ReadinessStatus::NotServing(why);
@@ -188,37 +165,24 @@ fn evaluate(conditions: Conditions, state: &State, root_key_check: Result<(), St
             "this node's root key cannot decrypt the region's wrapping key: {reason}"
         ));
     }
-    if let Some(reason) = conditions.audit_problem {
+    if let Some(reason) = conditions.audit_problem.or(conditions.outage) {
         return ReadinessStatus::NotServing(reason);
     }
-    match conditions.leadership.leader {
-        None => not_serving("no leader is known"),
-        Some(_) if conditions.quorum && conditions.recovered => match conditions.caught_up {
-            true => ReadinessStatus::Serving,
-            false => not_serving(
-                "this node has just started and is waiting up to 5 s for changes from peer regions",
-            ),
-        },
-        Some(_) if conditions.quorum => {
-            not_serving("this node is still replaying the log entries committed before it started")
-        }
-        Some(_) if conditions.leadership.leads => {
-            not_serving("no quorum: this node cannot reach a majority of the region's voters")
-        }
-        Some(leader) => ReadinessStatus::NotServing(format!("no contact with the leader, node {leader}")),
+    if !conditions.reads_succeed {
+        return not_serving("this node has just started, and is waiting for a leader or replaying its log");
     }
+    if !conditions.caught_up {
+        return not_serving(
+            "this node has just started and is waiting up to 5 s for changes from peer regions",
+        );
+    }
+    ReadinessStatus::Serving
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::testing::bootstrapped_state;
-
-    const FOLLOWER: Leadership = Leadership {
-        term: 1,
-        leader: Some(2),
-        leads: false,
-    };
 
     fn reason(status: ReadinessStatus) -> String {
         match status {
@@ -227,21 +191,20 @@ mod tests {
         }
     }
 
-    fn conditions(leadership: Leadership, quorum: bool) -> Conditions {
+    fn conditions(reads_succeed: bool) -> Conditions {
         Conditions {
-            leadership,
-            quorum,
+            reads_succeed,
+            outage: None,
             exclusion: None,
-            recovered: true,
             caught_up: true,
             audit_problem: None,
         }
     }
 
     #[test]
-    fn node_serves_with_region_root_key_and_leader() {
+    fn node_serves_with_region_root_key_and_reads() {
         assert_eq!(
-            evaluate(conditions(FOLLOWER, true), &bootstrapped_state(), Ok(())),
+            evaluate(conditions(true), &bootstrapped_state(), Ok(())),
             ReadinessStatus::Serving
         );
     }
@@ -249,42 +212,19 @@ mod tests {
     #[test]
     fn reason_names_the_unmet_condition() {
         let founded = bootstrapped_state();
-        let no_region = evaluate(conditions(FOLLOWER, true), &State::default(), Ok(()));
+        let no_region = evaluate(conditions(true), &State::default(), Ok(()));
         assert!(reason(no_region).contains("bootstrapped"));
-        let other_root_key = evaluate(
-            conditions(FOLLOWER, true),
-            &founded,
-            Err("it does not open".to_owned()),
-        );
+        let other_root_key = evaluate(conditions(true), &founded, Err("it does not open".to_owned()));
         assert!(reason(other_root_key).contains("root key"));
-        let no_leader = evaluate(
-            conditions(
-                Leadership {
-                    leader: None,
-                    ..FOLLOWER
-                },
-                true,
-            ),
-            &founded,
-            Ok(()),
-        );
-        assert!(reason(no_leader).contains("leader"));
-        let silent_leader = evaluate(conditions(FOLLOWER, false), &founded, Ok(()));
-        assert!(reason(silent_leader).contains("node 2"));
-        let leads = Leadership {
-            leads: true,
-            ..FOLLOWER
+        assert!(reason(evaluate(conditions(false), &founded, Ok(()))).contains("replaying"));
+        let hung_disk = Conditions {
+            outage: Some("the disk hangs".to_owned()),
+            ..conditions(true)
         };
-        let silent_followers = evaluate(conditions(leads, false), &founded, Ok(()));
-        assert!(reason(silent_followers).contains("majority"));
-        let recovering = Conditions {
-            recovered: false,
-            ..conditions(FOLLOWER, true)
-        };
-        assert!(reason(evaluate(recovering, &founded, Ok(()))).contains("still replaying"));
+        assert_eq!(reason(evaluate(hung_disk, &founded, Ok(()))), "the disk hangs");
         let audit_problem = Conditions {
             audit_problem: Some("no space left".to_owned()),
-            ..conditions(FOLLOWER, true)
+            ..conditions(true)
         };
         assert_eq!(reason(evaluate(audit_problem, &founded, Ok(()))), "no space left");
     }
@@ -294,14 +234,14 @@ mod tests {
         for state in [State::default(), bootstrapped_state()] {
             let excluded = Conditions {
                 exclusion: Some("it was removed".to_owned()),
-                ..conditions(FOLLOWER, false)
+                ..conditions(false)
             };
             assert_eq!(reason(evaluate(excluded, &state, Ok(()))), "it was removed");
         }
         // One member's rejection does not stop a node that is in contact with its leader.
         let connected = Conditions {
             exclusion: Some("it was removed".to_owned()),
-            ..conditions(FOLLOWER, true)
+            ..conditions(true)
         };
         assert_eq!(
             evaluate(connected, &bootstrapped_state(), Ok(())),

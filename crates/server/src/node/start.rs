@@ -18,7 +18,7 @@ use crate::tls::{NodeDialler, RegionDialler, ReloadingTls, TlsFiles};
 use crate::web_identity::Fetcher;
 use kms_crypto::wrap::RootKeyId;
 use kms_domain::model::rows::PeerRegion;
-use kms_raft::{Dial, DialError, EmittedEffect, EventRecorder, Node, NodeOptions, RaftSettings, Started};
+use kms_raft::{Dial, DialError, EmittedEffect, Node, NodeOptions, RaftSettings, Started};
 use kms_replication::DialRegion;
 use kms_storage::{DataFolder, FolderOwner, ImageOptions, LogOptions, SnapshotOptions, StorageError};
 use std::path::Path;
@@ -56,9 +56,8 @@ pub(super) async fn start(
     } = unsealed;
     let clock = Clock::new(&config.data_dir);
     let trail = open_trail(&config, &disk, &clock).await?;
-    let recorder = trail.event_recorder(&config, &disk);
     let Started { node, effects } =
-        start_raft(&config, &tls, &disk, keyring.root().id(), &clock, recorder).await?;
+        start_raft(&config, &tls, &disk, keyring.root().id(), &clock, &trail).await?;
     let dialler = NodeDialler::new(Arc::clone(&tls.raft), &config.cluster, config.region.clone());
     let audit = Arc::new(Audit::new(
         &config,
@@ -212,19 +211,20 @@ async fn start_raft(
     disk: &Arc<DataFolder>,
     root_key: RootKeyId,
     clock: &Clock,
-    recorder: Arc<dyn EventRecorder>,
+    trail: &TrailFiles,
 ) -> Result<Started, NodeError> {
     let dialler = NodeDialler::new(Arc::clone(&tls.raft), &config.cluster, config.region.clone());
     let clock = clock.clone();
     let options = NodeOptions {
         disk: Arc::clone(disk),
+        other_disks: vec![Arc::clone(&trail.monitor)],
         dial: Arc::new(dialler),
         settings: raft_settings(config),
         snapshots: SnapshotOptions::default(),
         image: ImageOptions::default(),
         root_key_id: root_key.0,
         clock: Arc::new(move || clock.own()),
-        recorder,
+        recorder: trail.event_recorder(config, disk),
         feature_level: feature_level::known(&config.data_dir),
         advertise: config.replication.advertise.clone(),
     };

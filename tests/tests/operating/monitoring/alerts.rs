@@ -74,6 +74,8 @@ const SYNTHETIC: &[(&str, &str)] = &[
     ("KmsBackupOld", "kms_backup_age_seconds 200000\n"),
     ("KmsRegionFenced", "kms_region_fenced 1\n"),
     ("KmsDiskFills", "kms_disk_free_bytes 1000000\n"),
+    ("KmsDiskSlow", "kms_disk_latency_seconds 2\n"),
+    ("KmsMembersUnreachable", "kms_raft_unreachable_members 1\n"),
     ("KmsDiskFull", "kms_disk_changes_refused 1\n"),
     ("KmsLogLinesLost", "kms_log_lines_lost_total COUNT\n"),
     ("KmsAuditDiskFills", "kms_audit_free_bytes 1000000\n"),

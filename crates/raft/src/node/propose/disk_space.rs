@@ -14,7 +14,6 @@ use bytes::Bytes;
 use kms_proto::internal::raft::v1 as pb;
 use kms_proto::protocol_text::disk_full;
 use kms_storage::Writable;
-use openraft::async_runtime::watch::WatchReceiver;
 use openraft::errors::RaftError;
 use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse};
 
@@ -90,14 +89,14 @@ impl Core {
         proposal.is_ok_and(|proposal| revocations::may_use_reserve(&view.state, &proposal.command))
     }
 
-    /// Transfers leadership to the node with the longest log among those that can write at least `wanted`.
+    /// Transfers leadership to a voter that can write at least `wanted`. A voter that is less fit to lead would
+    /// only transfer it back.
     fn start_leadership_transfer(&self, disks: &Disks, wanted: Writable) {
-        let metrics = self.raft.metrics();
-        let replication = metrics.borrow_watched().replication.clone();
-        let others = replication.into_iter().flatten();
-        let others =
-            others.filter(|(id, _)| *id != self.local.node_id() && writable_on(disks.get(id)) >= wanted);
-        let Some((to, _)) = others.max_by_key(|(_, matched)| matched.as_ref().map(|id| id.index)) else {
+        let own = self.link_report().fitness();
+        let successor = self.best_successor(|id, fitness| {
+            writable_on(disks.get(&id)) >= wanted && fitness.is_none_or(|fitness| fitness >= own)
+        });
+        let Some(to) = successor else {
             return;
         };
         if !self.peers.disks.begin_transfer_attempt() {

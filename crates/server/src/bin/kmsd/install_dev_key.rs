@@ -142,6 +142,7 @@ fn node_options(config: &Config, keyring: &Keyring, clock: Clock) -> anyhow::Res
             keyring,
             LogOptions::default(),
         )?),
+        other_disks: Vec::new(),
         dial: Arc::new(NoPeers),
         settings: RaftSettings::default(),
         snapshots: SnapshotOptions::default(),

@@ -53,7 +53,7 @@ impl AwsApi {
         let assume = async {
             let deadline = Instant::now() + CALL_DURATION_MAX;
             // The provider's client ids and keys may have changed while this region was down.
-            self.service.await_catch_up(deadline).await?;
+            self.service.await_ready(deadline).await?;
             let identity = self
                 .service
                 .web_identities

@@ -1,4 +1,5 @@
-//! Delays calls while a node that has just started catches up with its peer regions.
+//! Handles calls that arrive while the node is not ready: it turns them away during an outage, and delays them
+//! while it catches up with its peer regions after a start.
 
 use super::Service;
 use crate::errors::OperationError;
@@ -11,7 +12,13 @@ const MARGIN: Duration = Duration::from_millis(100);
 impl Service {
     /// Waits until the region has received the changes that reachable peers had pending when this node
     /// started. Call this before reading the state, which may lack revocations until then.
-    pub(crate) async fn await_catch_up(&self, deadline: Instant) -> Result<(), OperationError> {
+    ///
+    /// # Errors
+    /// Fails at once if the node has been unable to serve for longer than an election takes.
+    pub(crate) async fn await_ready(&self, deadline: Instant) -> Result<(), OperationError> {
+        if let Some(reason) = self.node.outage() {
+            return Err(OperationError::outage(&reason));
+        }
         if self.replication.has_caught_up() {
             return Ok(());
         }
