@@ -1,7 +1,11 @@
-//! A file system on a loop device, for simulating power cuts and full disks. Needs root.
+//! A file system on a loop device, for simulating power cuts, full disks and stalled disks. Needs root.
 //!
 //! A simulated power cut loses everything that had not reached the device, just as a real one loses the page
 //! cache.
+
+mod freezing;
+
+pub use freezing::{Stall, Stalled};
 
 use anyhow::Context;
 use std::fs::File;
@@ -23,7 +27,7 @@ pub struct BlockDevice {
     mounted: bool,
 }
 
-fn run(program: &str, arguments: &[&std::ffi::OsStr]) -> anyhow::Result<()> {
+pub(crate) fn run(program: &str, arguments: &[&std::ffi::OsStr]) -> anyhow::Result<()> {
     let output = Command::new(program)
         .args(arguments)
         .output()

@@ -108,7 +108,7 @@ impl Writers {
     }
 }
 
-fn clients_of(cluster: &Cluster, region: &str) -> anyhow::Result<Vec<Kms>> {
+pub(crate) fn clients_of(cluster: &Cluster, region: &str) -> anyhow::Result<Vec<Kms>> {
     cluster
         .nodes_of(region)
         .iter()
@@ -225,6 +225,35 @@ pub async fn verify(cluster: &Cluster, node: &NodeName, ledgers: &[Ledger]) -> a
         }
     }
     Ok(())
+}
+
+/// Calls Encrypt and discards the ciphertext.
+///
+/// # Errors
+/// Returns the node's error.
+pub async fn encrypt(mut kms: Kms, key_id: String, deadline: Duration) -> Result<(), tonic::Status> {
+    let request = EncryptRequest {
+        key_id,
+        plaintext: b"x".to_vec(),
+        ..Default::default()
+    };
+    kms.encrypt(within(request, deadline)).await.map(drop)
+}
+
+/// Gives a key a random description.
+///
+/// # Errors
+/// Returns the node's error.
+pub async fn update_description(
+    mut kms: Kms,
+    key_id: String,
+    deadline: Duration,
+) -> Result<(), tonic::Status> {
+    let description = rand::random::<u32>().to_string();
+    let request = UpdateKeyDescriptionRequest { key_id, description };
+    kms.update_key_description(within(request, deadline))
+        .await
+        .map(drop)
 }
 
 /// Decrypts a ciphertext.

@@ -2,9 +2,11 @@
 //! a new id joins.
 
 use crate::cluster::{Cluster, Endpoint};
+use crate::health::{enable_probes, has_probes};
 use crate::names::NodeName;
+use crate::packet_filter::start_node;
 use crate::wait::until;
-use kms_proto::admin::v1::TriggerSnapshotRequest;
+use kms_proto::admin::v1::{TransferLeaderRequest, TriggerSnapshotRequest};
 use std::time::Duration;
 
 const SETTLED_WITHIN: Duration = Duration::from_secs(60);
@@ -31,13 +33,35 @@ pub async fn leader_other_than(cluster: &Cluster, node: &NodeName) -> anyhow::Re
     .await
 }
 
+/// Transfers leadership until `node` leads its region, and returns it.
+///
+/// # Errors
+/// Fails on timeout.
+pub async fn make_leader(cluster: &Cluster, node: &NodeName) -> anyhow::Result<NodeName> {
+    until(&format!("{node} to lead"), SETTLED_WITHIN, || async {
+        let leader = cluster.leader(&node.region).await?;
+        if leader != *node {
+            let request = TransferLeaderRequest {
+                target_node_id: Some(node.id),
+            };
+            cluster.admin(&leader)?.transfer_leader(request).await?;
+            anyhow::bail!("{leader} is still the leader");
+        }
+        Ok(leader)
+    })
+    .await
+}
+
 /// Creates and starts a node with a new id, without adding it to the Raft group.
 ///
 /// # Errors
 /// Fails if the node does not serve the admin API in time.
 pub async fn start_new_node(cluster: &mut Cluster, region: &str) -> anyhow::Result<NodeName> {
     let newcomer = cluster.plan_node(region)?;
-    cluster.start(&newcomer)?;
+    if cluster.nodes().iter().any(|node| has_probes(cluster, node)) {
+        enable_probes(cluster)?;
+    }
+    start_node(cluster, &newcomer)?;
     until(
         &format!("{newcomer} to serve the admin API"),
         SETTLED_WITHIN,

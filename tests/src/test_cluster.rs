@@ -25,7 +25,7 @@ static NODES: Semaphore = Semaphore::const_new(NODES_AT_ONCE as usize);
 
 /// Waits until a cluster with `nodes` nodes may run. In the long tier every cluster runs alone, because those
 /// tests report measurements.
-async fn acquire_turn(nodes: u64) -> anyhow::Result<SemaphorePermit<'static>> {
+pub(crate) async fn acquire_turn(nodes: u64) -> anyhow::Result<SemaphorePermit<'static>> {
     let nodes = if long() {
         NODES_AT_ONCE
     } else {
