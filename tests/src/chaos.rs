@@ -5,6 +5,7 @@
 //! - `traffic` sends requests and records their outcomes in the `history`.
 //! - `faults` injects the faults that the `plan` lists.
 //! - `watch` records which region claims each key's primary role.
+//! - `sampler` records the health checks, and whether each node serves.
 //! - `settle` restarts everything, waits for convergence and reads the end state.
 //! - `validate` (the oracle) checks the history against the end state, without access to the cluster.
 //! - `report` prints the verdict.
@@ -19,6 +20,7 @@ pub mod plan;
 pub mod report;
 pub mod roster;
 pub mod run;
+pub mod sampler;
 pub mod settle;
 pub mod traffic;
 pub mod validate;

@@ -3,13 +3,14 @@
 
 use anyhow::Context;
 use clap::Parser;
-use kms_tests::block_device;
 use kms_tests::chaos::plan::{FaultKind, Plan};
 use kms_tests::chaos::report::Verdict;
 use kms_tests::chaos::run::run;
+use kms_tests::health::enable_probes;
 use kms_tests::process::wait_for_stop_signal;
 use kms_tests::summary::skipped;
 use kms_tests::test_cluster::{THREE_REGIONS, TestCluster};
+use kms_tests::{block_device, namespace, packet_filter};
 use std::io::Write;
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -46,6 +47,9 @@ struct Arguments {
 
 fn main() -> anyhow::Result<ExitCode> {
     let arguments = Arguments::parse();
+    if let Some(code) = namespace::rerun_program()? {
+        return Ok(code);
+    }
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(3)
         .enable_all()
@@ -75,6 +79,11 @@ async fn chaos(arguments: &Arguments) -> anyhow::Result<ExitCode> {
         "seed {seed}; nine nodes in three regions, in {}",
         folder.display()
     )?;
+    if namespace::is_inside() {
+        packet_filter::install()?;
+    }
+    enable_probes(&cluster)?;
+    packet_filter::start_all_nodes(&cluster)?;
     cluster
         .bring_up()
         .await
@@ -93,6 +102,14 @@ async fn chaos(arguments: &Arguments) -> anyhow::Result<ExitCode> {
     if !block_device::available() {
         skipped("chaos on full disks", "they need root and loop devices");
         plan.steps.retain(|step| step.fault.kind != FaultKind::FillDisk);
+    }
+    if !namespace::is_inside() {
+        skipped(
+            "chaos with dropped packets and frozen disks",
+            namespace::REQUIREMENTS,
+        );
+        plan.steps
+            .retain(|step| !matches!(step.fault.kind, FaultKind::DropPackets | FaultKind::FreezeDisk));
     }
     let report = run(&mut cluster, plan, began, &mut out)
         .await

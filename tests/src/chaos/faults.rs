@@ -1,6 +1,7 @@
 //! Injects the planned faults and measures how long the cluster takes to recover.
 
 mod between;
+mod half_working;
 mod machines;
 mod upkeep;
 
@@ -10,6 +11,7 @@ use crate::cluster::Cluster;
 use crate::fault_proxy::FaultProxy;
 use crate::ledger::{wait_until_working, within};
 use crate::names::NodeName;
+use crate::packet_filter::{start_all_nodes, start_node};
 use crate::region_links::RegionLinks;
 use crate::replacement::wipe_and_replace;
 use crate::wait::until;
@@ -116,6 +118,8 @@ impl<'a> FaultInjector<'a> {
             FaultKind::WipeAndReplace => return self.wipe(step, any).await,
             FaultKind::StopRegion => return self.stop_region(step, region).await,
             FaultKind::KillAll => return self.kill_all(step).await,
+            FaultKind::DropPackets => return self.drop_packets(step, &leader).await,
+            FaultKind::FreezeDisk => return self.freeze_disk(step, any).await,
             FaultKind::CutLinks => self.impair_links(step, FaultProxy::cut).await?,
             FaultKind::CutLinksOneWay => {
                 let way = self.some_way();
@@ -178,7 +182,7 @@ impl<'a> FaultInjector<'a> {
             }
         };
         tokio::time::sleep(step.held).await;
-        self.cluster.start(victim)?;
+        start_node(self.cluster, victim)?;
         problems.extend(self.ready(std::slice::from_ref(&victim.region)).await);
         let took = working.map_or_else(|_| "never".to_owned(), |took| format!("{} ms", took.as_millis()));
         Ok(done(
@@ -240,7 +244,7 @@ impl<'a> FaultInjector<'a> {
         tokio::time::sleep(step.held + REGION_HELD_AT_LEAST).await;
         let began = Instant::now();
         for node in &nodes {
-            self.cluster.start(node)?;
+            start_node(self.cluster, node)?;
         }
         problems.extend(self.ready(&[region.to_owned()]).await);
         let took = began.elapsed().as_millis();
@@ -257,7 +261,7 @@ impl<'a> FaultInjector<'a> {
         tokio::task::block_in_place(|| self.cluster.kill_all(&nodes))?;
         tokio::time::sleep(step.held).await;
         let began = Instant::now();
-        self.cluster.start_all()?;
+        start_all_nodes(self.cluster)?;
         let problems = self.ready(self.cluster.regions()).await;
         let took = began.elapsed().as_millis();
         Ok(done(

@@ -62,6 +62,10 @@ pub enum FaultKind {
     PromoteNeedlessly,
     /// Partition a region and fail over from it while it keeps serving its own callers.
     PromoteCutOff,
+    /// Silently drop packets between some nodes of a region, in one direction or both. Needs root.
+    DropPackets,
+    /// Freeze the file system of a leader or a follower, so that its writes hang. Needs root.
+    FreezeDisk,
 }
 
 impl FaultKind {
@@ -94,6 +98,8 @@ impl fmt::Display for FaultKind {
             Self::Churn => "members changed",
             Self::PromoteNeedlessly => "healthy region failed over",
             Self::PromoteCutOff => "partition and failover",
+            Self::DropPackets => "packets dropped",
+            Self::FreezeDisk => "disk frozen",
         })
     }
 }
@@ -145,11 +151,10 @@ impl Plan {
     /// Builds a plan that injects every kind of fault in about a minute.
     pub fn short(seed: u64, regions: &[String]) -> Self {
         let count = |kind| match kind {
-            FaultKind::KillLeader => 3,
-            FaultKind::PromoteCutOff => 2,
+            FaultKind::KillLeader | FaultKind::PromoteCutOff => 2,
             _ => 1,
         };
-        Self::new(seed, regions, count, 1, 300..1_500)
+        Self::new(seed, regions, count, 1, 100..400, 300..1_200)
     }
 
     /// Builds a plan with about half an hour of faults.
@@ -161,7 +166,7 @@ impl Plan {
             FaultKind::PromoteCutOff => 50,
             _ => 20,
         };
-        Self::new(seed, regions, count, 5, 300..3_000)
+        Self::new(seed, regions, count, 5, 200..1_200, 300..3_000)
     }
 
     /// Returns how many faults of this kind are planned.
@@ -174,6 +179,7 @@ impl Plan {
         regions: &[String],
         count: fn(FaultKind) -> usize,
         scale: u64,
+        quiet_ms: Range<u64>,
         held_ms: Range<u64>,
     ) -> Self {
         let mut random = SmallRng::seed_from_u64(seed);
@@ -196,7 +202,7 @@ impl Plan {
         let steps = faults
             .into_iter()
             .map(|fault| Step {
-                quiet: between(200..1_200),
+                quiet: between(quiet_ms.clone()),
                 held: between(held_ms.clone()),
                 fault,
             })

@@ -4,6 +4,7 @@ use crate::chaos::faults::FaultResult;
 use crate::chaos::history::{Event, Finding, Kind, Outcome};
 use crate::chaos::plan::{FaultKind, Plan};
 use crate::chaos::validate::disabled_keys::DisabledUses;
+use crate::chaos::validate::readiness::HealthCounts;
 use std::collections::BTreeMap;
 use std::fmt::Write;
 use std::time::Duration;
@@ -48,6 +49,8 @@ pub struct Checks {
     pub claims: u64,
     /// DescribeReplication responses received during the run.
     pub watched: u64,
+    /// Health checks that were compared with the nodes' responses.
+    pub health: HealthCounts,
 }
 
 /// A finished run.
@@ -141,6 +144,10 @@ impl Report {
                 self.checks.audited_items, self.plan.least_audited_items
             ));
         }
+        let (sampled, least) = (self.checks.health.samples, self.plan.steps.len());
+        if sampled < least {
+            missing.push(format!("/readyz: {sampled} responses, {least} needed"));
+        }
         let watched = u64::try_from(self.plan.steps.len()).unwrap_or(u64::MAX);
         if self.checks.watched < watched {
             missing.push(format!(
@@ -226,7 +233,15 @@ impl Report {
             audited_items,
             claims,
             watched,
+            health,
         } = self.checks;
+        writeln!(
+            text,
+            "checked: {} responses of /readyz, wrong for at most {} ms; {} runs of kmsctl status during outages",
+            health.samples,
+            health.longest.as_millis(),
+            health.status_runs
+        )?;
         writeln!(
             text,
             "checked: {ciphertexts} ciphertexts decrypted at the end, {changes} acknowledged changes, \

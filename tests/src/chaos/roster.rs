@@ -4,12 +4,13 @@
 use crate::chaos::history::Name;
 use crate::client::{Admin, Kms};
 use crate::cluster::Cluster;
+use crate::health::Probe;
 use crate::names::NodeName;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use tokio::sync::watch;
 
-/// The gRPC clients for one node.
+/// The clients for one node.
 #[derive(Debug, Clone)]
 pub struct Node {
     /// The node's name.
@@ -18,6 +19,8 @@ pub struct Node {
     pub kms: Kms,
     /// Admin API.
     pub admin: Admin,
+    /// `/readyz`.
+    pub probe: Probe,
 }
 
 type Lists = Arc<BTreeMap<Name, Vec<Node>>>;
@@ -76,6 +79,7 @@ fn lists(cluster: &Cluster) -> anyhow::Result<Lists> {
                 Ok(Node {
                     kms: cluster.kms(&name)?,
                     admin: cluster.admin(&name)?,
+                    probe: Probe::of(cluster, &name),
                     name,
                 })
             })

@@ -5,10 +5,11 @@ use crate::chaos::history::{Finding, History};
 use crate::chaos::plan::{FaultKind, Plan};
 use crate::chaos::report::{Checks, Report, missing_calls};
 use crate::chaos::roster::{Roster, roster};
+use crate::chaos::sampler::Sampler;
 use crate::chaos::settle::{decrypt_all, enable_all, heal, observe, read_trails};
 use crate::chaos::traffic::callers::Load;
 use crate::chaos::traffic::keys::Keys;
-use crate::chaos::validate::{audit_counts, convergence, disabled_keys, lost_changes, primaries};
+use crate::chaos::validate::{audit_counts, convergence, disabled_keys, lost_changes, primaries, readiness};
 use crate::chaos::watch::Watch;
 use crate::cluster::Cluster;
 use std::io::Write;
@@ -39,6 +40,7 @@ pub async fn run(
     let mut injector = FaultInjector::new(cluster, publisher, &plan).await?;
     let load = Load::start(&plan, &history, &keys, &roster);
     let watch = Watch::start(plan.seed, &history, &keys, &roster);
+    let sampler = Sampler::start(injector.cluster(), &history, &roster);
     let (mut done, mut not_done) = (Vec::new(), Vec::new());
     for (number, step) in (1..).zip(&plan.steps) {
         let is_declared_lost = matches!(
@@ -48,7 +50,7 @@ pub async fn run(
         if is_declared_lost {
             history.left_behind(&step.fault.region, Duration::MAX);
         }
-        let injected = injector.inject(step).await;
+        let injected = Box::pin(injector.inject(step)).await;
         if is_declared_lost {
             history.left_behind(&step.fault.region, CAUGHT_UP_WITHIN);
         }
@@ -80,17 +82,22 @@ pub async fn run(
     tokio::time::sleep(plan.quiet_at_the_end).await;
     wait_for_enough_calls(&plan, &history).await;
     load.stop().await?;
+    let (untruthful, health) = readiness::check(&sampler.stop().await?);
     writeln!(
         out,
         "{:>6.1} s  load stopped; waiting for the cluster to converge",
         began.elapsed().as_secs_f64()
     )?;
-    let mut checks = Checks::default();
+    let mut checks = Checks {
+        health,
+        ..Checks::default()
+    };
     let found = check_end_state(injector.cluster(), &roster, &history, &mut checks).await;
     checks.watched = watch.stop().await;
     checks.claims = u64::try_from(history.all_claims().len()).unwrap_or(u64::MAX);
     let mut findings = history.findings();
     findings.extend(found);
+    findings.extend(untruthful);
     findings.extend(primaries::contradictions(&history.all_claims()));
     Ok(Report {
         plan,

@@ -8,6 +8,7 @@ pub mod disabled_keys;
 pub mod lost_changes;
 pub mod observed;
 pub mod primaries;
+pub mod readiness;
 
 #[cfg(test)]
 mod fabricated;

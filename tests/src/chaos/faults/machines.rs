@@ -5,6 +5,7 @@ use crate::bench::scale::folder_bytes;
 use crate::block_device::{BlockDevice, Filler};
 use crate::chaos::plan::{Step, one_of};
 use crate::names::NodeName;
+use crate::packet_filter::start_node;
 use crate::programs;
 use crate::wait::until;
 use anyhow::Context;
@@ -67,27 +68,15 @@ impl FaultInjector<'_> {
         .await;
         fs::remove_file(fault)?;
         ended?;
-        self.cluster.start(victim)?;
+        start_node(self.cluster, victim)?;
         Ok(format!("{victim} exited"))
     }
 
-    /// Moves a node to a file system of its own, fills that for a while, and moves it back.
+    /// Fills a node's disk for a while.
     pub(super) async fn fill_disk(&self, step: &Step, victim: &NodeName) -> anyhow::Result<String> {
         let files = self.cluster.node(victim);
-        let (data, staging, image) = (
-            files.data(),
-            files.folder.join("aside"),
-            files.folder.join("disk.ext4"),
-        );
-        block_in_place(|| self.cluster.stop(victim))?;
-        let size_mib = (folder_bytes(&data)? >> 20) * 5 / 4 + SPARE_MIB;
-        fs::rename(&data, &staging)?;
-        let device = BlockDevice::with_size(size_mib, image.clone(), data.clone())?;
-        copy(&staging, &data).await?;
-        fs::remove_dir_all(&staging)?;
-        let filled = async {
-            self.cluster.start(victim)?;
-            self.cluster.region_ready(&victim.region).await?;
+        let data = files.data();
+        let fill = async |_: &BlockDevice| {
             let before = self.log_length(victim)?;
             let filler = Filler::start(&data)?;
             until("the disk to be full", WORKING_WITHIN, || async {
@@ -111,14 +100,40 @@ impl FaultInjector<'_> {
             self.cluster.region_ready(&victim.region).await?;
             Ok(format!("{victim} kept running"))
         };
-        let filled = filled.await;
+        Box::pin(self.on_own_disk(victim, fill)).await
+    }
+
+    /// Moves a node to a file system of its own, runs `fault`, and moves the node back.
+    pub(super) async fn on_own_disk<T>(
+        &self,
+        victim: &NodeName,
+        fault: impl AsyncFnOnce(&BlockDevice) -> anyhow::Result<T>,
+    ) -> anyhow::Result<T> {
+        let files = self.cluster.node(victim);
+        let (data, staging, image) = (
+            files.data(),
+            files.folder.join("aside"),
+            files.folder.join("disk.ext4"),
+        );
+        block_in_place(|| self.cluster.stop(victim))?;
+        let size_mib = (folder_bytes(&data)? >> 20) * 5 / 4 + SPARE_MIB;
+        fs::rename(&data, &staging)?;
+        let device = BlockDevice::with_size(size_mib, image.clone(), data.clone())?;
+        copy(&staging, &data).await?;
+        fs::remove_dir_all(&staging)?;
+        let outcome = async {
+            start_node(self.cluster, victim)?;
+            self.cluster.region_ready(&victim.region).await?;
+            fault(&device).await
+        };
+        let outcome = outcome.await;
         block_in_place(|| self.cluster.stop(victim))?;
         copy(&data, &staging).await?;
         drop(device);
         fs::rename(staging, data)?;
         fs::remove_file(image)?;
-        self.cluster.start(victim)?;
-        filled
+        start_node(self.cluster, victim)?;
+        outcome
     }
 
     /// Flips one bit in a data file. The node must either serve as before, or log the file's name and exit.
@@ -144,7 +159,7 @@ impl FaultInjector<'_> {
         corrupted[at] ^= 1 << self.random.random_range(0..8);
         fs::write(path, corrupted)?;
         let before = self.log_length(victim)?;
-        let serves = self.cluster.start(victim).is_ok()
+        let serves = start_node(self.cluster, victim).is_ok()
             && until("the node to serve or exit", WORKING_WITHIN, || async {
                 match files.running() {
                     Some(_) => self.cluster.answers(victim).await.map(|()| true),
@@ -156,7 +171,7 @@ impl FaultInjector<'_> {
             let log = self.log_since(victim, before)?;
             anyhow::ensure!(log.contains(word) && !log.contains("panicked"), "{log}");
             fs::write(path, whole)?;
-            self.cluster.start(victim)?;
+            start_node(self.cluster, victim)?;
         }
         let outcome = if serves {
             "the node serves"

@@ -2,6 +2,7 @@
 
 use super::FaultInjector;
 use crate::chaos::plan::Step;
+use crate::packet_filter::start_node_with;
 use crate::replacement::{add_node, remove_node, start_new_node};
 use anyhow::Context;
 use std::fs;
@@ -26,7 +27,7 @@ impl FaultInjector<'_> {
                 program = self.other_program.as_ref().unwrap_or(program);
                 forward += 1;
             }
-            files.start(program, &[])?;
+            start_node_with(self.cluster, &node, program)?;
             self.cluster.region_ready(region).await?;
         }
         Ok(format!("nodes upgraded: {forward}; any others were rolled back"))
