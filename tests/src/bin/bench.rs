@@ -10,8 +10,11 @@ use kms_tests::bench::scale::memory;
 use kms_tests::bench::timing;
 use kms_tests::bench::usage::MachineTime;
 use kms_tests::bench::vault::chart::Results;
-use kms_tests::bench::{audit, decisions, drain, hsm, http, profile, recovery, rotation, vault};
+use kms_tests::bench::{
+    audit, decisions, drain, hsm, http, partitions, profile, recovery, rotation, steady, vault,
+};
 use kms_tests::cluster::Cluster;
+use kms_tests::namespace;
 use kms_tests::process::wait_for_stop_signal;
 use kms_tests::replacement::wait_for_leader;
 use kms_tests::summary::skipped;
@@ -99,6 +102,17 @@ enum Part {
     /// Check the time limits for recovering from a killed leader, a lost quorum, a broken seal, a full disk and a
     /// lost region. The full disk needs root.
     Recovery,
+    /// Check the time limits with dropped packets and stalled disks (about ten minutes). Needs root.
+    ///
+    /// Wherever a majority is fully connected, all nodes of one such majority must serve within five seconds,
+    /// and then keep serving for `--seconds`.
+    Partitions(partitions::Options),
+    /// Check that a saturating load causes no election, no loss of readiness and no late revocation.
+    Steady {
+        /// Duration of the load.
+        #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u64).range(1..=1_440))]
+        minutes: u64,
+    },
     /// Test whether the time to reject a ciphertext or MAC reveals which check failed (Welch's t-test).
     Timing {
         /// Number of samples for each kind of corruption. RSA uses a twentieth of this.
@@ -158,6 +172,23 @@ impl Arguments {
 fn main() -> anyhow::Result<ExitCode> {
     let arguments = Arguments::parse();
     let settings = arguments.settings()?;
+    if let Some(Part::Partitions(_)) = arguments.part
+        && !namespace::is_inside()
+    {
+        if let Some(code) = namespace::rerun_program()? {
+            return Ok(code);
+        }
+        anyhow::ensure!(
+            settings.smoke,
+            "cannot inject these faults: {}",
+            namespace::REQUIREMENTS
+        );
+        skipped(
+            "bench with dropped packets and frozen disks",
+            namespace::REQUIREMENTS,
+        );
+        return Ok(ExitCode::SUCCESS);
+    }
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
     match arguments.part {
         Some(Part::Timing { rounds }) => {
@@ -214,9 +245,20 @@ async fn bench(arguments: &Arguments, settings: &Settings) -> anyhow::Result<Exi
         Box::pin(profile::run(options, settings, &mut out)).await?;
         return Ok(ExitCode::SUCCESS);
     }
-    if let Some(Part::Recovery) = arguments.part {
-        let began = MachineTime::now()?;
-        let figures = Box::pin(recovery::measure(settings)).await?;
+    let began = MachineTime::now()?;
+    // These parts start their own clusters.
+    let figures = match &arguments.part {
+        Some(Part::Recovery) => Some(Box::pin(recovery::measure(settings)).await?),
+        Some(Part::Partitions(options)) => {
+            Some(Box::pin(partitions::measure(options, settings, &mut out)).await?)
+        }
+        Some(Part::Steady { minutes }) => {
+            let seconds = if settings.smoke { 3 } else { minutes * 60 };
+            Some(Box::pin(steady::measure(Duration::from_secs(seconds))).await?)
+        }
+        _ => None,
+    };
+    if let Some(figures) = figures {
         return publish(report(settings, figures)?, began, &arguments.json);
     }
     let is_vault = matches!(arguments.part, Some(Part::Vault));
