@@ -89,18 +89,19 @@ async fn wait_until_failing_fast(region: &FaultyRegion, node: &NodeName) -> anyh
 }
 
 /// Lets each run of `kmsctl status` finish, unlike `until`, so that a failure always shows its report.
-async fn wait_for_exit_status(region: &FaultyRegion, code: i32) -> anyhow::Result<()> {
+async fn wait_for_status(region: &FaultyRegion, code: i32, text: &str) -> anyhow::Result<()> {
     let began = Instant::now();
     loop {
         let output = kmsctl_status(&region.cluster).await?;
-        if output.status.code() == Some(code) {
+        let report = String::from_utf8_lossy(&output.stdout);
+        let unwrapped = report.split_whitespace().collect::<Vec<_>>().join(" ");
+        if output.status.code() == Some(code) && unwrapped.contains(text) {
             return Ok(());
         }
         anyhow::ensure!(
             began.elapsed() < LIMITS.total,
-            "kmsctl status should exit with {code}, but has {}\n{}",
-            output.status,
-            String::from_utf8_lossy(&output.stdout)
+            "kmsctl status should exit with {code} and print {text:?}, but has {}\n{report}",
+            output.status
         );
     }
 }
@@ -120,11 +121,17 @@ async fn survives_stall(
         leader_other_than(&region.cluster, &victim).await?;
         if stall == Stall::Frozen {
             wait_until_failing_fast(region, &victim).await?;
-            wait_for_exit_status(region, FAILING).await?;
+            // One lost node is a warning, but an audit trail that cannot be written is always failing.
+            let code = if disks.iter().any(|disk| matches!(disk, Disk::Audit)) {
+                FAILING
+            } else {
+                0
+            };
+            wait_for_status(region, code, "does not complete writes").await?;
         }
         drop(stalled);
         region.wait_until_all_serve().await?;
-        wait_for_exit_status(region, 0).await
+        wait_for_status(region, 0, REGION).await
     };
     Box::pin(checks)
         .await
@@ -182,12 +189,17 @@ async fn leader_that_reaches_one_of_four_followers_is_replaced() -> anyhow::Resu
 /// The follower in the minority can still hear from the former leader.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn minority_with_the_leader_is_unready_and_fails_fast() -> anyhow::Result<()> {
+    const SPLIT: &str = "ac,ca,ad,da,ae,ea,bc,cb,bd,db,be,eb";
     isolated(5, async || {
         let region = FaultyRegion::start("minority", 5).await?;
         let trial = region.prepare(None).await?;
-        partition(&region, &trial, "ac,ca,ad,da,ae,ea,bc,cb,bd,db,be,eb").await?;
+        partition(&region, &trial, SPLIT).await?;
         wait_until_failing_fast(&region, &trial.nodes[1]).await?;
         wait_until_failing_fast(&region, &trial.nodes[0]).await?;
+        // Without the links of one more node, no majority is left, although node b still receives heartbeats.
+        let no_majority = Pattern::parse(5, &format!("{SPLIT},ce,ec,de,ed"))?;
+        packet_filter::apply(&region.cluster, &trial.nodes, &no_majority)?;
+        wait_for_status(&region, FAILING, "has no quorum").await?;
         // As on a real network, nothing resets the stalled connections.
         packet_filter::heal()?;
         region.wait_until_all_serve().await?;
