@@ -13,7 +13,7 @@ const REGIONS: [&str; 2] = ["us-east-1", "eu-west-1"];
 
 /// The programs in `tests/interop`, with the client that each one tests. A program prints one line for each
 /// check that passes.
-const PROGRAMS: [(Runtime, &str, &str); 10] = [
+const PROGRAMS: [(Runtime, &str, &str); 9] = [
     (Runtime::Python, "boto3_calls.py", "boto3"),
     (
         Runtime::Python,
@@ -31,7 +31,6 @@ const PROGRAMS: [(Runtime, &str, &str); 10] = [
         "boto3 within a permissions boundary",
     ),
     (Runtime::Python, "model_calls.py", "boto3 by the service model"),
-    (Runtime::Python, "aws_cli_calls.py", "AWS CLI"),
     (
         Runtime::Python,
         "encryption_sdk_calls.py",
@@ -56,19 +55,40 @@ async fn unmodified_aws_clients_work_against_two_regions() -> anyhow::Result<()>
     cluster.create_aws_profiles().await?;
     let place = Workplace::new(&cluster)?;
     for (runtime, program, client) in PROGRAMS {
-        let label = format!("AWS clients, {client}");
-        match place.program(runtime, program) {
-            None => skipped(&label, runtime.absent()),
-            Some(mut command) => {
-                let finished = place.run(program, command.args(REGIONS)).await?;
-                anyhow::ensure!(finished.errors.is_empty(), "{program} warns: {}", finished.errors);
-                let (checks, seconds) = (finished.output.lines().count(), finished.took.as_secs_f32());
-                anyhow::ensure!(checks > 0, "{program} ran no check");
-                figure(&label, &format!("{checks} checks passed in {seconds:.1} s"));
-            }
-        }
+        run_program(&place, runtime, program, client).await?;
     }
+    cluster.passed();
+    Ok(())
+}
+
+/// Each call starts the AWS CLI again, which takes most of the time.
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier"]
+async fn aws_cli_and_the_examples_of_the_guides_work() -> anyhow::Result<()> {
+    let cluster = TestCluster::start("aws_cli", &REGIONS, 1).await?;
+    cluster.create_aws_profiles().await?;
+    let place = Workplace::new(&cluster)?;
+    run_program(&place, Runtime::Python, "aws_cli_calls.py", "AWS CLI").await?;
     examples::run(&place).await?;
     cluster.passed();
+    Ok(())
+}
+
+async fn run_program(
+    place: &Workplace<'_>,
+    runtime: Runtime,
+    program: &str,
+    client: &str,
+) -> anyhow::Result<()> {
+    let label = format!("AWS clients, {client}");
+    let Some(mut command) = place.program(runtime, program) else {
+        skipped(&label, runtime.absent());
+        return Ok(());
+    };
+    let finished = place.run(program, command.args(REGIONS)).await?;
+    anyhow::ensure!(finished.errors.is_empty(), "{program} warns: {}", finished.errors);
+    let (checks, seconds) = (finished.output.lines().count(), finished.took.as_secs_f32());
+    anyhow::ensure!(checks > 0, "{program} ran no check");
+    figure(&label, &format!("{checks} checks passed in {seconds:.1} s"));
     Ok(())
 }

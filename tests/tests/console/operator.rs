@@ -255,6 +255,7 @@ async fn server_refuses_foreign_unsigned_and_unconfirmed_requests() -> anyhow::R
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn pages_are_accessible_and_changes_need_the_terminal() -> anyhow::Result<()> {
     let Some(browser) = find_browser("the operator console's pages")? else {
         return Ok(());

@@ -188,7 +188,7 @@ impl Callers {
 async fn keys_fail_over_and_the_lost_region_follows_on_return() -> anyhow::Result<()> {
     let cluster = TestCluster::start("disaster", &THREE_REGIONS, 3).await?;
     cluster.kmsctl(&["--context", LOST, "council", "form"])?;
-    let keys = keys_everywhere(&cluster, rounds(200, 1_000)).await?;
+    let keys = keys_everywhere(&cluster, rounds(48, 1_000)).await?;
     let alone = create_key(&mut any_kms(&cluster, LOST)?, true).await?;
     replicate(&cluster, LOST, SUCCESSOR, &alone).await?;
     let elsewhere = create_key(&mut any_kms(&cluster, THIRD)?, true).await?;

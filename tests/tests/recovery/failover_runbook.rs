@@ -46,6 +46,7 @@ async fn bootstrap_empty_region(cluster: &Cluster) -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn runbooks_fail_over_fail_back_abandon_and_recreate() -> anyhow::Result<()> {
     let cluster = TestCluster::start("page", &THREE_REGIONS, 1).await?;
     cluster.kmsctl(&["--context", LOST, "council", "form"])?;

@@ -10,7 +10,7 @@ use kms_tests::cluster::{Cluster, Endpoint};
 use kms_tests::ledger::within;
 use kms_tests::names::NodeName;
 use kms_tests::summary::figure;
-use kms_tests::test_cluster::TestCluster;
+use kms_tests::test_cluster::{TestCluster, rounds};
 use std::collections::BTreeSet;
 use tonic::client::Grpc;
 use tonic::codegen::http::uri::PathAndQuery;
@@ -24,7 +24,8 @@ const OTHER: &str = "eu-west-1";
 const GROWTH_KIB_MAX: u64 = 64 * 1_024;
 /// Size of an ordinary test message. All repetitions together exceed 300 MiB per listener.
 const USUAL_BYTES: usize = 64 << 10;
-const REPETITIONS: usize = 5_000;
+/// Enough for a leak of one kind of message to exceed [`GROWTH_KIB_MAX`].
+const REPETITIONS: usize = 1_200;
 const SIZES: [usize; 3] = [8 << 20, 64 << 20, 256 << 20];
 
 /// Returns a listener's service name, one of its methods, and a certificate that may call it.
@@ -132,7 +133,7 @@ async fn malformed_messages_are_refused_without_memory_growth() -> anyhow::Resul
         let unknown = refused(&open, service, method, &Malformed::UnknownMethod).await?;
         assert_eq!(unknown.code(), Code::Unimplemented, "{service}: {unknown:?}");
         let mut undecodable = BTreeSet::new();
-        for _ in 0..REPETITIONS {
+        for _ in 0..rounds(REPETITIONS, 5_000) {
             refused(&open, service, method, &Malformed::UnknownMethod).await?;
             let status = refused(&open, service, method, &Malformed::Undecodable).await?;
             undecodable.insert(format!("{:?}: {}", status.code(), status.message()));

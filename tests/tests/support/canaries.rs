@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 
 /// Length of the prefix by which canaries are indexed. No canary may be shorter.
 const HEAD_BYTES: usize = 8;
+/// The unit in which zeros are skipped.
+const BLOCK_BYTES: usize = 4_096;
 /// Each half of a key is also a canary, to detect a partial leak.
 const HALF_BYTES: usize = 16;
 
@@ -57,7 +59,17 @@ impl Canaries {
 
     /// Describes the first canary in `bytes`, ignoring those of `except_kind`.
     pub(crate) fn found_in(&self, bytes: &[u8], except_kind: Option<&str>) -> Option<String> {
-        for (at, head) in bytes.windows(HEAD_BYTES).enumerate() {
+        // A node's reserved space is over 100 MiB of zeros, which would take most of the time.
+        let may_skip_zeros = !self.by_head.contains_key(&[0; HEAD_BYTES]);
+        let blocks = (0..bytes.len()).step_by(BLOCK_BYTES);
+        blocks
+            .filter(|start| !(may_skip_zeros && bytes[*start..].starts_with(&[0; BLOCK_BYTES + HEAD_BYTES])))
+            .find_map(|start| self.found_in_block(bytes, start, except_kind))
+    }
+
+    /// Describes the first canary that begins in the block at `start`. It may end after that block.
+    fn found_in_block(&self, bytes: &[u8], start: usize, except_kind: Option<&str>) -> Option<String> {
+        for (at, head) in (start..start + BLOCK_BYTES).zip(bytes[start..].windows(HEAD_BYTES)) {
             let hinted = self
                 .first_two
                 .get(usize::from(head[0]) << 8 | usize::from(head[1]));
@@ -150,6 +162,19 @@ fn every_encoding_of_a_secret_is_found_at_any_offset() {
         );
     }
     assert_eq!(canaries.found_in(&key, Some("a key")), None);
+}
+
+#[test]
+fn secret_among_zeros_is_found_across_a_block_boundary() {
+    let (mut canaries, secret) = (Canaries::default(), b"\0\0\0canary-plaintext");
+    canaries.add("a plaintext", secret);
+    for at in 2 * BLOCK_BYTES - secret.len()..2 * BLOCK_BYTES + HEAD_BYTES {
+        let bytes = [&vec![0; at][..], secret, &[0; 2 * BLOCK_BYTES]].concat();
+        assert_eq!(
+            canaries.found_in(&bytes, None),
+            Some(format!("a plaintext, raw, at {at}"))
+        );
+    }
 }
 
 #[test]

@@ -212,15 +212,7 @@ fn no_secret_is_visible(region: &HsmRegion, canaries: &Canaries, errors: &str) -
 /// Searches the logs, audit trails, configurations and data below `path`.
 fn search(path: &Path, canaries: &Canaries) -> anyhow::Result<Option<String>> {
     if !path.is_dir() {
-        let bytes = fs::read(path)?;
-        // Reserved space is many megabytes of zeros, which are slow to search.
-        let mut blocks = (0..bytes.len())
-            .step_by(4_096)
-            .map(|at| &bytes[at..bytes.len().min(at + 4_608)]);
-        let found = blocks.find_map(|block| match block == &[0; 4_608][..block.len()] {
-            true => None,
-            false => canaries.found_in(block, None),
-        });
+        let found = canaries.found_in(&fs::read(path)?, None);
         return Ok(found.map(|found| format!("{}: {found}", path.display())));
     }
     for entry in fs::read_dir(path)? {

@@ -16,6 +16,7 @@ const HOUR_MS: i64 = 3_600_000;
 const SAME_TIME: Duration = Duration::from_secs(60);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn skewed_node_is_reported_and_uses_region_time() -> anyhow::Result<()> {
     let cluster = TestCluster::start("region-time", &[REGION], 3).await?;
     let nodes = cluster.nodes_of(REGION);

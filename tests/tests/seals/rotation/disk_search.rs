@@ -57,8 +57,8 @@ impl Disks {
             "found {} storage keys",
             storage_keys.len()
         );
-        for key in &storage_keys {
-            for stretch in self.0.iter().flat_map(|file| stretches(file)) {
+        for stretch in self.0.iter().flat_map(|file| stretches(file)) {
+            for key in &storage_keys {
                 for start in
                     (0..stretch.len().saturating_sub(RECORD_HEAD_BYTES)).filter(|at| stretch[*at] == 1)
                 {
@@ -167,7 +167,7 @@ fn digest_of(file: &[u8]) -> Vec<u8> {
 }
 
 fn find_all<'a>(bytes: &'a [u8], pattern: &'a [u8]) -> impl Iterator<Item = usize> + 'a {
-    (0..bytes.len()).filter(move |at| bytes[*at] == pattern[0] && bytes[*at..].starts_with(pattern))
+    memchr::memchr_iter(pattern[0], bytes).filter(move |at| bytes[*at..].starts_with(pattern))
 }
 
 /// Splits a file at each run of eight zeros, which no ciphertext contains.
