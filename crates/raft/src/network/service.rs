@@ -97,7 +97,7 @@ impl Inner {
         let read_index = match &request.vote {
             Some(vote) => {
                 let vote = vote_from_pb(Some(vote)).map_err(malformed)?;
-                self.core.index_confirmed_by(caller.node_id, vote).await
+                self.core.confirm_for_follower(caller.node_id, vote).await
             }
             None => None,
         };

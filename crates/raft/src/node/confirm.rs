@@ -10,6 +10,8 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use openraft::Instant as _;
+use openraft::async_runtime::watch::WatchReceiver;
 use tokio::time::Instant;
 
 use super::Core;
@@ -71,6 +73,17 @@ impl Core {
                 None
             }
         }
+    }
+
+    /// Confirms a follower's read with the vote in its request, while a majority responds to this leader's
+    /// heartbeats. Safety does not need that condition. Without it, the followers of a leader that can call
+    /// none of them would stay ready, although no change, not even a revocation, could commit.
+    pub(crate) async fn confirm_for_follower(&self, follower: NodeId, vote: Vote) -> Option<u64> {
+        let acknowledged = self.raft.metrics().borrow_watched().last_quorum_acked?;
+        if acknowledged.elapsed() >= self.settings.lease() {
+            return None;
+        }
+        self.index_confirmed_by(follower, vote).await
     }
 
     /// Returns the read index if this node is the leader and forms a quorum with `voter`. `vote` is the

@@ -207,7 +207,7 @@ impl Core {
         deadline: Instant,
     ) -> Result<u64, ReadIndexError> {
         if let Some(vote) = vote
-            && let Some(index) = self.index_confirmed_by(follower, vote).await
+            && let Some(index) = self.confirm_for_follower(follower, vote).await
         {
             return Ok(index);
         }

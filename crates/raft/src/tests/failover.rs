@@ -97,3 +97,14 @@ async fn leader_that_no_follower_can_call_transfers_leadership() {
         follower.read(long_deadline()).await.unwrap();
     }
 }
+
+/// The followers can still call the leader with their votes, but no change could commit.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn followers_of_a_leader_that_can_call_nobody_report_an_outage() {
+    let region = TestRegion::of_with(3, RaftSettings::default()).await;
+    region.cut_from_to(1, 2);
+    region.cut_from_to(1, 3);
+    for node in (1..=3).map(|id| region.node(id)) {
+        until("the node reports an outage", || node.outage()).await;
+    }
+}
