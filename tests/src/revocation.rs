@@ -49,7 +49,7 @@ impl Revocation {
         attempts.join_next().await;
     }
 
-    /// Sends Encrypt to all nodes at once, and returns how many succeed.
+    /// Sends Encrypt to all nodes concurrently, and returns how many succeed.
     pub async fn count_uses(&self, call_within: Duration) -> usize {
         let call = |kms: &Kms| encrypt(kms.clone(), self.key_id.clone(), call_within);
         let calls: JoinSet<_> = self.clients.iter().map(call).collect();

@@ -11,7 +11,7 @@ use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
 /// Freezes the file system of its working folder, and thaws it for a moment every `$1` seconds. It thaws it
-/// for good when its standard input is closed, which also happens if the test is killed. Working in the
+/// finally when its standard input is closed, which also happens if the test is killed. Working in the
 /// folder prevents an unmount, after which the same path would name the file system below.
 const FREEZER: &str = r#"
     trap '' HUP INT PIPE TERM

@@ -27,7 +27,7 @@ pub struct Limits {
     pub total: Duration,
 }
 
-/// What the nodes did during one fault.
+/// The behavior of the nodes during one fault.
 #[derive(Debug, Clone, Copy)]
 pub struct Observation {
     /// The time until all nodes of one majority served and kept serving. `None` if they never did.

@@ -173,7 +173,7 @@ async fn region_serves_with_either_disk_of_any_node_frozen() -> anyhow::Result<(
     .await
 }
 
-/// One node is down, so an election needs the vote of the follower that still hears from the leader.
+/// One node is down, so an election needs the vote of the follower that still receives heartbeats.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn leader_that_reaches_one_of_four_followers_is_replaced() -> anyhow::Result<()> {
     isolated(5, async || {
@@ -186,7 +186,7 @@ async fn leader_that_reaches_one_of_four_followers_is_replaced() -> anyhow::Resu
     .await
 }
 
-/// The follower in the minority can still hear from the former leader.
+/// The follower in the minority still receives heartbeats from the former leader.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn minority_with_the_leader_is_unready_and_fails_fast() -> anyhow::Result<()> {
     const SPLIT: &str = "ac,ca,ad,da,ae,ea,bc,cb,bd,db,be,eb";

@@ -1,7 +1,7 @@
 //! Probes the other members, and moves the leadership to a voter that is fitter to lead.
 //!
 //! Raft replaces only a leader that falls silent. A leader with a hung disk or one-way links keeps sending
-//! heartbeats, so it has to resign by itself. `docs/internals/availability.md` explains why that suffices.
+//! heartbeats, so it has to resign. `docs/internals/availability.md` explains why that suffices.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, MutexGuard, PoisonError};

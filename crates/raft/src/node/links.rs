@@ -1,4 +1,4 @@
-//! What a node knows about the links between the members, and its fitness to lead that follows from them.
+//! A node's view of the links between the members, and its fitness to lead that follows from them.
 //!
 //! Two nodes are *connected* if each can call the other. A follower serves only while it is connected to its
 //! leader, because the leader calls it with entries, and it calls the leader with reads and proposals.

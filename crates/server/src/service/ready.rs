@@ -14,7 +14,7 @@ impl Service {
     /// started. Call this before reading the state, which may lack revocations until then.
     ///
     /// # Errors
-    /// Fails at once if the node has been unable to serve for longer than an election takes.
+    /// Fails immediately if the node has been unable to serve for longer than an election takes.
     pub(crate) async fn await_ready(&self, deadline: Instant) -> Result<(), OperationError> {
         if let Some(reason) = self.node.outage() {
             return Err(OperationError::outage(&reason));

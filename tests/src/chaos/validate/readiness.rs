@@ -1,4 +1,4 @@
-//! Guarantee: health checks tell the truth. A node's readiness never disagrees with its responses for more
+//! Guarantee: health checks are accurate. A node's readiness never disagrees with its responses for more
 //! than four seconds, and `kmsctl status` fails once a region has served nothing for that long.
 //!
 //! Only an unbroken series of samples counts as evidence, because anything may have happened during a gap.
@@ -49,7 +49,7 @@ pub struct StatusRun {
     pub succeeded: bool,
 }
 
-/// What the health checks reported during a run.
+/// The results of the health checks during a run.
 #[derive(Debug, Default)]
 pub struct HealthRecord {
     /// The samples of all nodes, in any order.
