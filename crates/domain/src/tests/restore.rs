@@ -3,7 +3,7 @@
 use super::replicating::{pair, peer};
 use super::test_region::{START, TestRegion, make_multi_region};
 use crate::feature_level::REFORM_COUNCIL_LEVEL;
-use crate::model::command::{LiftFence, PledgeBallot, ScheduleKeyDeletion, VoteForMotion};
+use crate::model::command::{EnableKeyRotation, LiftFence, PledgeBallot, ScheduleKeyDeletion, VoteForMotion};
 use crate::model::council::{BallotId, CouncilAnswer, CouncilMember, Motion};
 use crate::model::key::KeyName;
 use crate::model::rows::HpkeKeyRow;
@@ -63,6 +63,34 @@ fn fence_suspends_deletion_and_restarts_the_waiting_period() {
     region.after_days(6);
     region.run(Command::CancelKeyDeletion(key)).expect("cancelled");
     assert_eq!(region.key(key).state(), KeyState::Disabled);
+}
+
+#[test]
+fn fenced_region_proposes_no_work_that_the_fence_suspends() {
+    let mut region = TestRegion::new();
+    let (deleted, rotated) = (region.create(1), region.create(2));
+    let deletion = ScheduleKeyDeletion {
+        key: deleted,
+        pending_window_days: 7,
+    };
+    region
+        .run(Command::ScheduleKeyDeletion(deletion))
+        .expect("scheduled");
+    let rotation = EnableKeyRotation {
+        key: rotated,
+        period_days: 90,
+    };
+    region.run(Command::EnableKeyRotation(rotation)).expect("enabled");
+    restore(&mut region);
+    region.after_days(100);
+    assert!(!region.state.wants_pulse(region.now));
+    assert_eq!(region.state.keys_to_rotate().count(), 0);
+
+    region
+        .run(Command::LiftFence(LiftFence { alone: true }))
+        .expect("lifted");
+    assert!(region.state.wants_pulse(region.now));
+    assert!(region.state.keys_to_rotate().eq([rotated]));
 }
 
 #[test]

@@ -4,7 +4,6 @@ use super::{Leader, propose};
 use crate::errors::OperationError;
 use kms_domain::model::command::{NewMaterial, RotateKey};
 use kms_domain::model::key::KeyName;
-use kms_domain::state::Deadline;
 use kms_domain::{Command, Guard, State};
 
 /// The most keys rotated in one poll. The rest wait for the next poll.
@@ -14,7 +13,8 @@ const KEYS_PER_POLL_MAX: usize = 100;
 /// this.
 pub(super) async fn rotate_due(leader: &Leader) {
     let view = leader.raft.view();
-    for key in due(&view.state) {
+    let due: Vec<KeyName> = view.state.keys_to_rotate().take(KEYS_PER_POLL_MAX).collect();
+    for key in due {
         match decide(leader, &view.state, key) {
             Ok((guard, command)) => propose(leader, guard, command).await,
             Err(error) => {
@@ -22,23 +22,6 @@ pub(super) async fn rotate_due(leader: &Leader) {
             }
         }
     }
-}
-
-fn due(state: &State) -> Vec<KeyName> {
-    let Some(region) = state.region() else {
-        return Vec::new();
-    };
-    state
-        .due(region.log_time)
-        .filter_map(|deadline| match deadline {
-            Deadline::Rotation(key) => Some(*key),
-            Deadline::Deletion(_)
-            | Deadline::HandoverWait(_)
-            | Deadline::MaterialExpiry(..)
-            | Deadline::ImportParametersExpiry(..) => None,
-        })
-        .take(KEYS_PER_POLL_MAX)
-        .collect()
 }
 
 fn decide(leader: &Leader, state: &State, name: KeyName) -> Result<(Guard, Command), OperationError> {

@@ -263,11 +263,12 @@ impl State {
             return false;
         }
         let log_time = self.log_time();
-        self.deletions_to_start().next().is_some()
+        let has_deletions = self.deletions_to_start().next().is_some()
+            || due_deletions(self, log_time).next().is_some()
+            || expired_materials(self, log_time).next().is_some();
+        (has_deletions && self.check_fence().is_ok())
             || now.since_ms(log_time) >= LOG_TIME_LAG_MS_MAX
             || self.deadline_between(log_time, now)
-            || due_deletions(self, log_time).next().is_some()
-            || expired_materials(self, log_time).next().is_some()
             || expired_import_parameters(self, log_time).next().is_some()
             || expired_answers(self, log_time).next().is_some()
     }

@@ -3,17 +3,15 @@
 use super::start::begin;
 use crate::commands::Outcome;
 use crate::model::command::RotateKey;
-use crate::model::key::{Key, RotationKind};
+use crate::model::key::{Key, KeyName, RotationKind};
 use crate::rules::rotation::{check_active_primary, check_new_material, check_not_imported};
-use crate::{Changes, Operation, Proposal, Reply, State, UsableKey};
+use crate::state::Deadline;
+use crate::{Changes, KmsError, Operation, Proposal, Reply, State, UsableKey};
 
 /// Rotates the key if its rotation is due. If two successive leaders both propose material, the second
 /// command has no effect.
 pub(crate) fn handle(state: &State, proposal: &Proposal, command: &RotateKey) -> Outcome {
-    // Automatic rotation is allowed in the same key states as on-demand rotation.
-    let usable = UsableKey::check(state, &command.key, Operation::RotateKeyOnDemand)?;
-    check_active_primary(state, usable.key(), usable.arn())?;
-    check_not_imported(usable.key())?;
+    let usable = rotatable_key(state, &command.key)?;
     let key = usable.key();
     if !is_due(state, key) {
         return Ok((Reply::Done, Changes::none()));
@@ -29,6 +27,25 @@ pub(crate) fn handle(state: &State, proposal: &Proposal, command: &RotateKey) ->
         &command.material,
         RotationKind::Automatic,
     ))
+}
+
+impl State {
+    /// The keys whose rotation is due and would be accepted. An orphan, or a key in a fenced region, stays due
+    /// but cannot be rotated.
+    pub fn keys_to_rotate(&self) -> impl Iterator<Item = KeyName> {
+        self.due(self.log_time()).filter_map(|deadline| match deadline {
+            Deadline::Rotation(key) if rotatable_key(self, key).is_ok() => Some(*key),
+            _ => None,
+        })
+    }
+}
+
+fn rotatable_key<'a>(state: &'a State, name: &KeyName) -> Result<UsableKey<'a>, KmsError> {
+    // Automatic rotation is allowed in the same key states as on-demand rotation.
+    let usable = UsableKey::check(state, name, Operation::RotateKeyOnDemand)?;
+    check_active_primary(state, usable.key(), usable.arn())?;
+    check_not_imported(usable.key())?;
+    Ok(usable)
 }
 
 fn is_due(state: &State, key: &Key) -> bool {
