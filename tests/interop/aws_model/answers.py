@@ -2,9 +2,11 @@
 
 import datetime
 import hmac
+import itertools
 import json
 import os
 
+from aws_model.calls import CALLS
 from aws_model.world import ACCOUNT, UNKNOWN_KEY, refused
 from cryptography.hazmat.primitives.asymmetric import rsa
 from cryptography.hazmat.primitives.serialization import (
@@ -33,6 +35,9 @@ def key_ids_of_bad_form_are_invalid_and_unknown_ones_do_not_exist(world):
     for bad in ("fake-key-id", "mrk-fake-key-id", "134f2428cec14b25a1ae9048164dba47"):
         _is(refused(NOT_FOUND, describe, KeyId=bad), f"Invalid keyId '{bad}'")
         _is(refused(NOT_FOUND, world.kms.encrypt, KeyId=bad, Plaintext=b"x"), f"Invalid keyId '{bad}'")
+        _is(refused(NOT_FOUND, describe, KeyId=world.arn(bad)), f"Invalid keyId '{bad}'")
+        refused(NOT_FOUND, world.kms.retire_grant, KeyId=world.arn(bad), GrantId="0" * 64)
+    refused(NOT_FOUND, describe, KeyId=f"arn:aws:kms:{world.here}:{ACCOUNT}:alias/two words")
     for unknown in (UNKNOWN_KEY, "mrk-d3b95762d3b95762d3b95762d3b95762"):
         absent = f"Key '{world.arn(unknown)}' does not exist"
         _is(refused(NOT_FOUND, describe, KeyId=unknown), absent)
@@ -521,7 +526,15 @@ def a_replica_without_tags_says_nothing_of_tags(world):
     assert "ReplicaTags" not in answer, answer
 
 
+def a_grant_has_one_constraint_even_if_the_other_is_empty(world):
+    grant = CALLS["CreateGrant"].minimal(world, world.make("symmetric"))
+    for equals, subset in itertools.product([{}, {"a": "b"}], repeat=2):
+        both = {"EncryptionContextEquals": equals, "EncryptionContextSubset": subset}
+        refused(VALIDATION, world.kms.create_grant, Constraints=both, **grant)
+
+
 ANSWERS = [
+    a_grant_has_one_constraint_even_if_the_other_is_empty,
     a_key_has_the_default_policy_until_it_is_given_one,
     a_policy_that_shuts_its_writer_out_is_refused,
     a_key_that_cannot_rotate_or_awaits_its_deletion_does_not,

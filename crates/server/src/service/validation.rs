@@ -8,7 +8,7 @@ use crate::errors::OperationError;
 use kms_authz::key_policy::POLICY_NAME;
 use kms_domain::KmsError;
 use kms_domain::limits::{TAG_KEY_CHARS_MAX, TAG_VALUE_CHARS_MAX};
-use kms_domain::vocabulary::{AliasName, EncryptionContext, KeyReference, Malformed, RegionName};
+use kms_domain::vocabulary::{AccountId, AliasName, EncryptionContext, KeyReference, Malformed, RegionName};
 use kms_proto::kms::v1;
 use std::collections::BTreeMap;
 use std::str::FromStr;
@@ -94,19 +94,31 @@ pub enum KeyForms {
 /// Parses a `KeyId` parameter.
 pub fn key_reference(member: &str, text: &str, forms: KeyForms) -> Result<KeyReference, OperationError> {
     text_within(member, text, 1, KEY_ID_CHARS_MAX)?;
-    let echo = || text.chars().take(ECHO_CHARS_MAX).collect::<String>();
-    let reference: KeyReference = text.parse().map_err(|_| {
-        if text.starts_with("arn:") {
-            KmsError::InvalidArn(echo())
-        } else {
-            KmsError::InvalidKeyId(echo())
-        }
-    })?;
+    let reference: KeyReference = text.parse().map_err(|_| malformed_key_reference(text))?;
     let is_alias = matches!(reference, KeyReference::Alias(_) | KeyReference::AliasArn(_));
     if is_alias && forms == KeyForms::IdOrArn {
         return Err(OperationError::AliasAsKey);
     }
     Ok(reference)
+}
+
+/// As in AWS, a KMS ARN is well-formed whatever follows `key/` or `alias/`. A wrong name there is not found.
+pub(crate) fn malformed_key_reference(text: &str) -> KmsError {
+    let echo = |text: &str| text.chars().take(ECHO_CHARS_MAX).collect();
+    let is_scope = |region: &str, account: &str| {
+        region.parse::<RegionName>().is_ok() && account.parse::<AccountId>().is_ok()
+    };
+    match text.splitn(6, ':').collect::<Vec<_>>()[..] {
+        ["arn", "aws", "kms", region, account, resource] if is_scope(region, account) => {
+            match resource.split_once('/') {
+                Some(("key", id)) => KmsError::InvalidKeyId(echo(id)),
+                Some(("alias", _)) => KmsError::InvalidKeyId(echo(resource)),
+                _ => KmsError::InvalidArn(echo(text)),
+            }
+        }
+        ["arn", _, ..] => KmsError::InvalidArn(echo(text)),
+        _ => KmsError::InvalidKeyId(echo(text)),
+    }
 }
 
 /// Parses the name of an alias to create, update or delete.
@@ -267,7 +279,7 @@ mod tests {
 
     #[test]
     fn invalid_key_identifiers_get_aws_error_messages() {
-        let arn = "arn:aws:kms:us-east-1:000000000001:key/not-a-key";
+        let arn = "arn:aws:kms:us-east-1:000000000001:grant/not-a-key";
         assert_eq!(
             message(key_reference("keyId", arn, KeyForms::Any)),
             format!("InvalidArnException: Invalid arn {arn}")

@@ -3,6 +3,7 @@
 use super::format::parse_token;
 use super::list_grants::grant_id;
 use crate::errors::OperationError;
+use crate::service::validation::malformed_key_reference;
 use crate::service::validation::stop_if_dry_run;
 use crate::service::{Call, Service};
 use kms_domain::model::command::EndGrant;
@@ -43,6 +44,7 @@ impl Service {
                     let (account, key_id) = (arn.account, arn.key_id);
                     Ok((KeyName { account, key_id }, grant_id(id)?))
                 }
+                Err(_) if key.starts_with("arn:") => Err(malformed_key_reference(key).into()),
                 _ => Err(KmsError::InvalidArn(key.chars().take(256).collect()).into()),
             },
             _ => Err(KmsError::Validation(

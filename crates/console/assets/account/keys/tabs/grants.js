@@ -122,10 +122,12 @@ function createGrant(key) {
   );
   const validate = () => {
     if (operations.values().length === 0) throw new Error("Choose at least one operation.");
+    if (match.value === "EncryptionContextEquals" && !toContext(context.pairs())) {
+      throw new Error("Add at least one pair. A grant without pairs allows every encryption context.");
+    }
   };
   const calls = () => {
     const pairs = toContext(context.pairs());
-    if (!pairs && match.value === "EncryptionContextEquals") return [create({ [match.value]: {} })];
     return [create(pairs && { [match.value]: pairs })];
   };
   /** @param {GrantListEntry["Constraints"]} Constraints */
