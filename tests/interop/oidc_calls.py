@@ -79,6 +79,16 @@ def a_session_tag_condition_restricts_callers():
     provider.rejects("AccessDenied", provider.token())
 
 
+def a_token_can_prescribe_the_session_name():
+    provider, claim = Provider(), "https://aws.amazon.com/role_session_name"
+    unnamed = {"RoleArn": provider.role, "WebIdentityToken": provider.token(**{claim: "Job"})}
+    assert STS.assume_role_with_web_identity(**unnamed)["AssumedRoleUser"]["Arn"].endswith("/Job")
+    provider.assume(provider.token(**{claim: "job"}))
+    provider.rejects("ValidationError", provider.token(**{claim: "Job"}))
+    provider.rejects(INVALID, provider.token(**{claim: "two words"}))
+    refused("ValidationError", STS.assume_role_with_web_identity, RoleArn=provider.role, WebIdentityToken=provider.token())
+
+
 def a_deny_applies_to_boolean_and_numeric_claims():
     provider = Provider()
     for operator, value, denied, allowed in [
@@ -200,6 +210,7 @@ def the_first_call_after_an_idle_period_refreshes_the_keys():
 run_all([
     trust_policies_that_admit_strangers_are_rejected,
     a_session_tag_condition_restricts_callers,
+    a_token_can_prescribe_the_session_name,
     a_deny_applies_to_boolean_and_numeric_claims,
     claim_names_are_case_sensitive,
     white_space_around_a_token_is_ignored,

@@ -16,6 +16,8 @@ pub struct WebIdentity {
     pub subject: String,
     /// The token's `aud` claim: the client that the token was issued for.
     pub audience: String,
+    /// The name that the token prescribes for the session.
+    pub session_name: Option<String>,
     /// The session tags that the token supplies.
     pub tags: BTreeMap<String, String>,
     /// The token's claims, by lower-case condition key such as `ADDRESS:sub`.

@@ -44,6 +44,7 @@ fn caller(subject: &str) -> Caller {
         provider_id: IamId::from_random(IamKind::Provider, [1; 17]),
         subject: subject.to_owned(),
         audience: "sts.amazonaws.com".to_owned(),
+        session_name: None,
         tags: BTreeMap::new(),
         claims: BTreeMap::from([("issuer.example/id:sub".to_owned(), claim)]),
     }))

@@ -184,6 +184,7 @@ impl Account<'_> {
                 provider_id: id(IamKind::Provider),
                 subject: "s".to_owned(),
                 audience: "a".to_owned(),
+                session_name: None,
                 tags: BTreeMap::new(),
                 claims: BTreeMap::new(),
             })),

@@ -24,7 +24,7 @@ use kms_domain::vocabulary::tags::Tags;
 use kms_domain::vocabulary::{AccessKeyId, IamId, IamKind, Timestamp};
 use kms_domain::{KmsError, State};
 use kms_policy::{Kind, counted_length};
-use parameters::{SESSION_NAME_CHARS, SOURCE_IDENTITY_CHARS, check_name, minimum_token_size};
+use parameters::{SOURCE_IDENTITY_CHARS, check_name, minimum_token_size, session_name};
 
 /// The most characters in a session policy.
 const POLICY_CHARS_MAX: usize = 2_048;
@@ -97,8 +97,7 @@ async fn assume_role(
     form: &Form,
     mut tags: Tags,
 ) -> Result<ResponseValue, OperationError> {
-    let (arn, name) = (role_arn(form)?, form.required("RoleSessionName")?);
-    check_name("roleSessionName", name, SESSION_NAME_CHARS)?;
+    let (arn, name) = (role_arn(form)?, session_name(form, &call.context.caller)?);
     let token_chars_min = minimum_token_size(form)?;
     let chained = match &call.context.caller {
         Caller::Session(session) if session.of.kind() == IamKind::Role => Some(&**session),

@@ -1,4 +1,4 @@
-//! Converts a verified token's claims into condition keys and session tags.
+//! Converts a verified token's claims into condition keys, a session name and session tags.
 
 use super::TokenError;
 use kms_authz::Parameter;
@@ -9,6 +9,8 @@ use std::collections::BTreeMap;
 /// The claim that holds session tags, and the prefix for providers that use one claim per tag.
 pub(super) const TAGS: &str = "https://aws.amazon.com/tags";
 pub(super) const ONE_TAG: &str = "https://aws.amazon.com/tags/principal_tags/";
+
+const SESSION_NAME: &str = "https://aws.amazon.com/role_session_name";
 
 /// Claims that AWS defines condition keys for. A claim such as `SUB` never stands in for one of them.
 const RESERVED: [&str; 6] = ["amr", "aud", "azp", "iss", "oaud", "sub"];
@@ -61,6 +63,17 @@ fn parameter(value: &Value) -> Option<Parameter> {
     match value {
         Value::Array(values) => Some(Parameter::Many(values.iter().filter_map(scalar).collect())),
         _ => scalar(value).map(|text| Parameter::One(text.into())),
+    }
+}
+
+/// The name that a token prescribes for its session.
+pub(super) fn session_name(claims: &Map<String, Value>) -> Result<Option<String>, TokenError> {
+    match claims.get(SESSION_NAME) {
+        None | Some(Value::Null) => Ok(None),
+        Some(Value::String(name)) => Ok(Some(name.clone())),
+        Some(_) => Err(TokenError::invalid(
+            "The token's role_session_name claim must be a string",
+        )),
     }
 }
 

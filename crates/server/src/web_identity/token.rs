@@ -1,7 +1,7 @@
 //! Validates the claims of a JSON Web Token (RFC 7519), and derives the caller's identity from them.
 
 use super::TokenError;
-use super::claims::{condition_keys, session_tags};
+use super::claims::{condition_keys, session_name, session_tags};
 use kms_authz::{Parameter, WebIdentity};
 use kms_domain::model::iam::IamResource;
 use kms_domain::vocabulary::Timestamp;
@@ -74,6 +74,7 @@ pub(super) fn identity(
         provider_id: provider.id,
         subject: subject.to_owned(),
         audience: client_id,
+        session_name: session_name(claims)?,
         tags: session_tags(claims)?,
         claims: known,
     })

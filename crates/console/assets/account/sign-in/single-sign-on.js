@@ -116,9 +116,12 @@ export async function finishSingleSignOn() {
   // The node verifies the token's signature, issuer and audience. Only this tab can check the nonce.
   const claims = claimsOf(token);
   if (claims.nonce !== attempt.nonce) throw failure("The provider's token belongs to another sign-in.");
+  const prescribed = claims["https://aws.amazon.com/role_session_name"];
   const input = {
     RoleArn: attempt.roleArn,
-    RoleSessionName: sessionName(String(claims.email ?? claims.preferred_username ?? claims.sub)),
+    RoleSessionName: sessionName(
+      String(prescribed ?? claims.email ?? claims.preferred_username ?? claims.sub),
+    ),
     WebIdentityToken: token,
     DurationSeconds: SESSION_SECONDS,
   };

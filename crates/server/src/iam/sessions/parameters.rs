@@ -3,10 +3,12 @@
 use crate::errors::OperationError;
 use crate::iam::Form;
 use crate::service::validation::{ECHO_CHARS_MAX, constraint, text_within};
+use crate::web_identity::TokenError;
+use kms_authz::Caller;
 use kms_domain::KmsError;
 
 const ROLE_ARN_CHARS: (usize, usize) = (20, 2_048);
-pub(super) const SESSION_NAME_CHARS: (usize, usize) = (2, 64);
+const SESSION_NAME_CHARS: (usize, usize) = (2, 64);
 pub(super) const SOURCE_IDENTITY_CHARS: (usize, usize) = (2, 256);
 
 const MINIMUM_TOKEN_SIZE: &str = "MinimumSessionTokenSize";
@@ -89,6 +91,27 @@ pub(crate) fn role_arn(form: &Form) -> Result<&str, OperationError> {
         }
         _ => Err(KmsError::Validation(format!("{} is invalid", echo(arn))).into()),
     }
+}
+
+/// Reads `RoleSessionName`. If the caller's token names the session, the parameter may only repeat that name.
+pub(super) fn session_name<'a>(form: &'a Form, caller: &'a Caller) -> Result<&'a str, OperationError> {
+    let check = |name| check_name("roleSessionName", name, SESSION_NAME_CHARS);
+    if let Caller::WebIdentity(identity) = caller
+        && let Some(name) = identity.session_name.as_deref()
+    {
+        if check(name).is_err() {
+            let text = "The token's role_session_name claim is not a valid session name";
+            return Err(TokenError::Invalid(text.into()).into());
+        }
+        if form.get("RoleSessionName").is_some_and(|given| given != name) {
+            let text = "RoleSessionName must match the token's role_session_name claim.";
+            return Err(KmsError::Validation(text.into()).into());
+        }
+        return Ok(name);
+    }
+    let name = form.required("RoleSessionName")?;
+    check(name)?;
+    Ok(name)
 }
 
 /// Checks a session name or a source identity.

@@ -58,6 +58,7 @@ mod tests {
             provider_id: IamId::from_random(IamKind::Provider, [1; 17]),
             subject: "job".to_owned(),
             audience: "sts.amazonaws.com".to_owned(),
+            session_name: None,
             tags,
             claims: Default::default(),
         }));
