@@ -112,7 +112,7 @@ def sign(private, algorithm, message, salt_bytes=None):
         signature = key.sign(message, rsa_padding(algorithm, salt_bytes), hash_of(algorithm))
     elif algorithm.startswith("ECDSA_"):
         signature = key.sign(message, ec.ECDSA(hash_of(algorithm)))
-    elif algorithm == "ED25519_SHA_512":
+    elif algorithm in ("ED25519_SHA_512", "ML_DSA_SHAKE_256"):
         signature = key.sign(message)
     elif algorithm == "ED25519_PH_SHA_512":
         secret = key.private_bytes_raw() + key.public_key().public_bytes_raw()
@@ -139,9 +139,8 @@ def verify(public, algorithm, message, signature):
 
 
 def prehashed(message):
-    """The digest is the message of Ed25519ph, as AWS KMS documents: it is hashed twice."""
     state = sodium.crypto_sign_ed25519ph_state()
-    sodium.crypto_sign_ed25519ph_update(state, hashlib.sha512(message).digest())
+    sodium.crypto_sign_ed25519ph_update(state, message)
     return state
 
 

@@ -72,7 +72,7 @@ pub(crate) const PLAINTEXT: Input =
 /// The message of Sign and Verify.
 pub(crate) const SIGNED_MESSAGE: Input = Input::plain(
     "a message",
-    "sign and verify its digest with --message-type DIGEST (EXTERNAL_MU for ML-DSA)",
+    "sign and verify its digest with --message-type DIGEST (PRE_HASH for Ed25519, EXTERNAL_MU for ML-DSA)",
 );
 /// The message of GenerateMac and VerifyMac.
 pub(crate) const AUTHENTICATED_MESSAGE: Input =

@@ -2,6 +2,7 @@
 
 use crate::ecc::EccMaterial;
 use crate::error::CryptoError;
+use crate::ml_dsa::MlDsaMaterial;
 use crate::{CryptoRng, SecretBytes, rsa};
 use kms_domain::vocabulary::{DataKeyPairSpec, KeySpec};
 use ml_kem::array::sizes::U64;
@@ -18,13 +19,14 @@ pub struct DataKeyPair {
     /// - Edwards25519: RFC 8410, version 1.
     /// - ML-KEM: only the 64-byte seed (RFC 9935), which OpenSSL 3.5 and AWS-LC can read. The expanded key is
     ///   omitted, because it can be derived and the two forms could disagree.
+    /// - ML-DSA: only the 32-byte seed (RFC 9881), for the same reason.
     pub private_key_der: SecretBytes,
     /// The public key as a DER-encoded SubjectPublicKeyInfo (RFC 5280).
     pub public_key_der: Vec<u8>,
 }
 
-/// Generates a data key pair. RSA takes between 50 ms and several seconds of CPU time. Ed25519 and ML-KEM
-/// seeds come from `rng`, and other keys from AWS-LC's own generator.
+/// Generates a data key pair. RSA takes between 50 ms and several seconds of CPU time. Ed25519, ML-DSA and
+/// ML-KEM seeds come from `rng`, and other keys from AWS-LC's own generator.
 ///
 /// # Errors
 /// [`CryptoError::Library`].
@@ -41,6 +43,9 @@ pub fn generate(spec: DataKeyPairSpec, rng: &mut dyn CryptoRng) -> Result<DataKe
         DataKeyPairSpec::MlKem512 => generate_ml_kem::<MlKem512>(rng),
         DataKeyPairSpec::MlKem768 => generate_ml_kem::<MlKem768>(rng),
         DataKeyPairSpec::MlKem1024 => generate_ml_kem::<MlKem1024>(rng),
+        DataKeyPairSpec::MlDsa44 => generate_ml_dsa(KeySpec::MlDsa44, rng),
+        DataKeyPairSpec::MlDsa65 => generate_ml_dsa(KeySpec::MlDsa65, rng),
+        DataKeyPairSpec::MlDsa87 => generate_ml_dsa(KeySpec::MlDsa87, rng),
     }
 }
 
@@ -56,6 +61,14 @@ fn generate_ecc(spec: KeySpec, rng: &mut dyn CryptoRng) -> Result<DataKeyPair, C
     let material = EccMaterial::generate(spec, rng)?;
     Ok(DataKeyPair {
         private_key_der: SecretBytes::copy_of(material.bytes()),
+        public_key_der: material.public_key_der().to_vec(),
+    })
+}
+
+fn generate_ml_dsa(spec: KeySpec, rng: &mut dyn CryptoRng) -> Result<DataKeyPair, CryptoError> {
+    let material = MlDsaMaterial::generate(spec, rng)?;
+    Ok(DataKeyPair {
+        private_key_der: material.to_pkcs8()?,
         public_key_der: material.public_key_der().to_vec(),
     })
 }

@@ -138,7 +138,7 @@ impl EccMaterial {
     ) -> Result<Vec<u8>, CryptoError> {
         match &self.key {
             EccKey::Weierstrass(key) => key.sign(algorithm, message_type, message),
-            EccKey::Edwards25519(key) => key.sign(algorithm, message),
+            EccKey::Edwards25519(key) => key.sign(algorithm, message_type, message),
         }
     }
 
@@ -152,7 +152,10 @@ impl EccMaterial {
     ) -> Result<(), CryptoError> {
         match &self.key {
             EccKey::Weierstrass(key) => key.verifying_key().verify(message_type, message, signature),
-            EccKey::Edwards25519(key) => key.verifying_key().verify(algorithm, message, signature),
+            EccKey::Edwards25519(key) => {
+                key.verifying_key()
+                    .verify(algorithm, message_type, message, signature)
+            }
         }
     }
 

@@ -4,9 +4,9 @@
 //! does that, from the same seed. Both use hedged signing and an empty context, so their signatures are
 //! interchangeable.
 
-use crate::CryptoRng;
 use crate::error::CryptoError;
 use crate::secret::SecretKey256;
+use crate::{CryptoRng, SecretBytes};
 use aws_lc_rs::encoding::{AsDer, PublicKeyX509Der};
 use aws_lc_rs::signature::{
     KeyPair, ML_DSA_44, ML_DSA_44_SIGNING, ML_DSA_65, ML_DSA_65_SIGNING, ML_DSA_87, ML_DSA_87_SIGNING,
@@ -71,6 +71,15 @@ impl MlDsaMaterial {
         &self.public_key_der
     }
 
+    /// Encodes the seed as PKCS#8 (RFC 9881).
+    pub(crate) fn to_pkcs8(&self) -> Result<SecretBytes, CryptoError> {
+        let der = self
+            .signing
+            .to_pkcs8v1()
+            .map_err(|_| CryptoError::Library("cannot encode a private key"))?;
+        Ok(SecretBytes::copy_of(der.as_ref()))
+    }
+
     /// Signs a message or its representative mu. The `signing` module has already validated the length.
     pub(crate) fn sign(
         &self,
@@ -87,7 +96,7 @@ impl MlDsaMaterial {
                 Ok(signature)
             }
             (MessageType::ExternalMu, Ok(mu)) => self.signing_mu()?.sign_mu(mu, rng).ok_or(failed),
-            (MessageType::ExternalMu, Err(_)) | (MessageType::Digest, _) => {
+            (MessageType::ExternalMu, Err(_)) | (MessageType::Digest | MessageType::PreHash, _) => {
                 Err(CryptoError::WrongSpec(self.spec))
             }
         }
@@ -148,7 +157,7 @@ impl MlDsaVerifyingKey {
         let verified = match (message_type, message.try_into()) {
             (MessageType::Raw, _) => self.whole.verify_sig(message, signature).is_ok(),
             (MessageType::ExternalMu, Ok(mu)) => self.verifying_mu()?.verify_mu(mu, signature),
-            (MessageType::ExternalMu, Err(_)) | (MessageType::Digest, _) => {
+            (MessageType::ExternalMu, Err(_)) | (MessageType::Digest | MessageType::PreHash, _) => {
                 return Err(CryptoError::WrongSpec(self.spec));
             }
         };

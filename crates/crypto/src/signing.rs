@@ -68,8 +68,10 @@ fn check(
     }
     match message_type {
         MessageType::Raw => Ok(()),
-        MessageType::Digest if algorithm.digest_bytes() == Some(message.len()) => Ok(()),
-        MessageType::Digest => Err(CryptoError::DigestLength(algorithm)),
+        MessageType::Digest | MessageType::PreHash if algorithm.digest_bytes() == Some(message.len()) => {
+            Ok(())
+        }
+        MessageType::Digest | MessageType::PreHash => Err(CryptoError::DigestLength(algorithm)),
         MessageType::ExternalMu if message.len() == MU_BYTES => Ok(()),
         MessageType::ExternalMu => Err(CryptoError::MuLength(algorithm)),
     }

@@ -51,6 +51,9 @@ pub(crate) const DATA_KEY_PAIRS: &[&str] = &[
     "ML_KEM_512",
     "ML_KEM_768",
     "ML_KEM_1024",
+    "ML_DSA_44",
+    "ML_DSA_65",
+    "ML_DSA_87",
 ];
 
 /// An algorithm and the key specs that support it.
@@ -111,7 +114,7 @@ pub(crate) struct SigningAlgorithm {
     pub(crate) digest_bytes: Option<usize>,
 }
 
-pub(crate) const MESSAGE_TYPES: &[&str] = &["RAW", "DIGEST", "EXTERNAL_MU"];
+pub(crate) const MESSAGE_TYPES: &[&str] = &["RAW", "DIGEST", "EXTERNAL_MU", "PRE_HASH"];
 const RAW_OR_DIGEST: &[&str] = &["RAW", "DIGEST"];
 
 const fn of_rsa(name: &'static str, digest_bytes: usize) -> SigningAlgorithm {
@@ -151,7 +154,7 @@ pub(crate) const SIGNING: &[SigningAlgorithm] = &[
     SigningAlgorithm {
         name: "ED25519_PH_SHA_512",
         specs: &["ECC_NIST_EDWARDS25519"],
-        message_types: &["DIGEST"],
+        message_types: &["RAW", "DIGEST", "PRE_HASH"],
         digest_bytes: Some(64),
     },
     SigningAlgorithm {

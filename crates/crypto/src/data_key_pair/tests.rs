@@ -20,6 +20,12 @@ const ML_KEM: [(DataKeyPairSpec, KeySpec); 3] = [
     (DataKeyPairSpec::MlKem1024, KeySpec::MlKem1024),
 ];
 
+const ML_DSA: [(DataKeyPairSpec, KeySpec); 3] = [
+    (DataKeyPairSpec::MlDsa44, KeySpec::MlDsa44),
+    (DataKeyPairSpec::MlDsa65, KeySpec::MlDsa65),
+    (DataKeyPairSpec::MlDsa87, KeySpec::MlDsa87),
+];
+
 #[test]
 fn ecc_pair_is_importable_and_matches_its_public_key() {
     for (spec, key_spec) in ECC {
@@ -32,7 +38,7 @@ fn ecc_pair_is_importable_and_matches_its_public_key() {
 #[test]
 fn pairs_differ_from_one_call_to_the_next() {
     let rng = &mut test_rng();
-    for (spec, _) in ECC.into_iter().chain(ML_KEM) {
+    for (spec, _) in ECC.into_iter().chain(ML_KEM).chain(ML_DSA) {
         let (first, second) = (
             generate(spec, rng).expect("a pair"),
             generate(spec, rng).expect("a pair"),
@@ -57,5 +63,18 @@ fn ml_kem_private_key_is_the_seed_of_its_public_key() {
         let generated = encapsulate(&material).expect("encapsulates");
         let decapsulated = decapsulate(&material, &generated.ciphertext).expect("decapsulates");
         assert!(decapsulated.ct_eq(&generated.shared_secret));
+    }
+}
+
+/// RFC 9881: PKCS#8 of version 1 around `[0] IMPLICIT OCTET STRING` of the 32-byte seed.
+#[test]
+fn ml_dsa_private_key_is_the_seed_of_its_public_key() {
+    for (number, (spec, key_spec)) in (17..).zip(ML_DSA) {
+        let pair = generate(spec, &mut test_rng()).expect("generates");
+        let header = format!("3034020100300b06096086480165030403{number:02x}04228020");
+        let (start, seed) = pair.private_key_der.expose().split_at(22);
+        assert_eq!(to_hex(start), header);
+        let material = KeyMaterial::from_slice(key_spec, seed).expect("a pair");
+        assert_eq!(material.public_key_der(), Some(pair.public_key_der.as_slice()));
     }
 }

@@ -1,7 +1,7 @@
 //! Ed25519 and Ed25519ph (RFC 8032).
 //!
 //! AWS-LC handles Ed25519. Its Rust API lacks Ed25519ph, so `ed25519-dalek` handles that, with the same seed
-//! and an empty context. As in AWS KMS, the caller's digest is the message of Ed25519ph.
+//! and an empty context.
 
 use super::encoding::{self, ED25519_SEED_BYTES};
 use crate::SecretBytes;
@@ -9,10 +9,11 @@ use crate::error::CryptoError;
 use crate::secret::SecretKey256;
 use aws_lc_rs::encoding::{AsDer, PublicKeyX509Der};
 use aws_lc_rs::signature::{ED25519, Ed25519KeyPair, KeyPair, ParsedPublicKey};
-use digest::Digest;
+use digest::consts::U64;
+use digest::{Digest, FixedOutput, HashMarker, Output, OutputSizeUser, Update};
 use ed25519_dalek::hazmat::{ExpandedSecretKey, raw_sign_prehashed};
 use ed25519_dalek::{Sha512, Signature, VerifyingKey};
-use kms_domain::vocabulary::{KeySpec, SigningAlgorithm};
+use kms_domain::vocabulary::{KeySpec, MessageType, SigningAlgorithm};
 
 /// A private key, and the public key that was computed from it.
 pub(super) struct Ed25519Key {
@@ -56,7 +57,12 @@ impl Ed25519Key {
             .map_err(|_| CryptoError::Library("cannot encode a public key"))
     }
 
-    pub(super) fn sign(&self, algorithm: SigningAlgorithm, message: &[u8]) -> Result<Vec<u8>, CryptoError> {
+    pub(super) fn sign(
+        &self,
+        algorithm: SigningAlgorithm,
+        message_type: MessageType,
+        message: &[u8],
+    ) -> Result<Vec<u8>, CryptoError> {
         let failed = CryptoError::Library("Ed25519 signing failed");
         match algorithm {
             SigningAlgorithm::Ed25519Sha512 => {
@@ -68,9 +74,9 @@ impl Ed25519Key {
                 // different verifying keys would reveal the private key.
                 let expanded = ExpandedSecretKey::from(self.seed.expose());
                 let verifying_key = &self.verifying.prehashed;
-                let signature =
-                    raw_sign_prehashed::<Sha512, _>(&expanded, hashed(message), verifying_key, None)
-                        .map_err(|_| failed)?;
+                let prehash = Prehash::of(message_type, message)?;
+                let signature = raw_sign_prehashed::<Sha512, _>(&expanded, prehash, verifying_key, None)
+                    .map_err(|_| failed)?;
                 Ok(signature.to_bytes().to_vec())
             }
             _ => Err(CryptoError::WrongSpec(KeySpec::EccNistEdwards25519)),
@@ -95,16 +101,19 @@ impl Ed25519VerifyingKey {
         Ok(Self { whole, prehashed })
     }
 
-    /// Verifies a signature. For Ed25519ph, `message` is the caller's digest.
+    /// Verifies a signature.
     pub(crate) fn verify(
         &self,
         algorithm: SigningAlgorithm,
+        message_type: MessageType,
         message: &[u8],
         signature: &[u8],
     ) -> Result<(), CryptoError> {
         let verified = match algorithm {
             SigningAlgorithm::Ed25519Sha512 => self.whole.verify_sig(message, signature).is_ok(),
-            SigningAlgorithm::Ed25519PhSha512 => self.verify_prehashed(message, signature),
+            SigningAlgorithm::Ed25519PhSha512 => {
+                self.verify_prehashed(Prehash::of(message_type, message)?, signature)
+            }
             _ => return Err(CryptoError::WrongSpec(KeySpec::EccNistEdwards25519)),
         };
         if verified {
@@ -115,17 +124,45 @@ impl Ed25519VerifyingKey {
     }
 
     /// Verifies strictly, which rejects a small-order R. An honest signer never produces one.
-    fn verify_prehashed(&self, message: &[u8], signature: &[u8]) -> bool {
+    fn verify_prehashed(&self, prehash: Prehash, signature: &[u8]) -> bool {
         Signature::from_slice(signature).is_ok_and(|signature| {
             self.prehashed
-                .verify_prehashed_strict(hashed(message), None, &signature)
+                .verify_prehashed_strict(prehash, None, &signature)
                 .is_ok()
         })
     }
 }
 
-/// Computes the prehash of Ed25519ph. As in AWS KMS, `message` is already a digest, so the original data is
-/// hashed twice: once by the caller and once here.
-fn hashed(message: &[u8]) -> Sha512 {
-    Sha512::new().chain_update(message)
+/// The SHA-512 digest that Ed25519ph signs. `ed25519-dalek` takes a hash function's state instead of its
+/// output, so this type acts as a state that finalizes to the digest.
+#[derive(Default)]
+struct Prehash(Output<Sha512>);
+
+impl Prehash {
+    /// As in AWS KMS, a DIGEST message is hashed like a RAW one, so its original data is hashed twice.
+    fn of(message_type: MessageType, message: &[u8]) -> Result<Self, CryptoError> {
+        if message_type != MessageType::PreHash {
+            return Ok(Self(Sha512::digest(message)));
+        }
+        Output::<Sha512>::try_from(message)
+            .map(Self)
+            .map_err(|_| CryptoError::DigestLength(SigningAlgorithm::Ed25519PhSha512))
+    }
+}
+
+impl HashMarker for Prehash {}
+
+impl OutputSizeUser for Prehash {
+    type OutputSize = U64;
+}
+
+impl Update for Prehash {
+    /// The library only finalizes the state. The test with the vector of RFC 8032 would reveal a change.
+    fn update(&mut self, _: &[u8]) {}
+}
+
+impl FixedOutput for Prehash {
+    fn finalize_into(self, output: &mut Output<Self>) {
+        *output = self.0;
+    }
 }

@@ -92,7 +92,9 @@ impl WeierstrassKey {
                     .map_err(|_| CryptoError::DigestLength(algorithm))?;
                 self.signing.sign_digest(&digest)
             }
-            MessageType::ExternalMu => return Err(CryptoError::WrongSpec(self.curve.spec)),
+            MessageType::ExternalMu | MessageType::PreHash => {
+                return Err(CryptoError::WrongSpec(self.curve.spec));
+            }
         };
         signature
             .map(|signature| signature.as_ref().to_vec())
@@ -173,7 +175,9 @@ impl EcdsaVerifyingKey {
             MessageType::Raw => self.key.verify_sig(message, signature),
             MessageType::Digest => Digest::import_less_safe(message, self.curve.digest)
                 .and_then(|digest| self.key.verify_digest_sig(&digest, signature)),
-            MessageType::ExternalMu => return Err(CryptoError::WrongSpec(self.curve.spec)),
+            MessageType::ExternalMu | MessageType::PreHash => {
+                return Err(CryptoError::WrongSpec(self.curve.spec));
+            }
         };
         verified.map_err(|_| CryptoError::InvalidSignature)
     }

@@ -62,7 +62,7 @@ impl Scheme {
             MessageType::Raw => Ok(digest::digest(self.digest, message)),
             MessageType::Digest => Digest::import_less_safe(message, self.digest)
                 .map_err(|_| CryptoError::DigestLength(self.algorithm)),
-            MessageType::ExternalMu => Err(CryptoError::WrongSpec(spec)),
+            MessageType::ExternalMu | MessageType::PreHash => Err(CryptoError::WrongSpec(spec)),
         }
     }
 }

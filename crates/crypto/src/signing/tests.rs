@@ -21,7 +21,12 @@ const SPECS: [KeySpec; 8] = [
     KeySpec::MlDsa87,
 ];
 
-const MESSAGE_TYPES: [MessageType; 3] = [MessageType::Raw, MessageType::Digest, MessageType::ExternalMu];
+const MESSAGE_TYPES: [MessageType; 4] = [
+    MessageType::Raw,
+    MessageType::Digest,
+    MessageType::ExternalMu,
+    MessageType::PreHash,
+];
 
 fn material(spec: KeySpec) -> KeyMaterial {
     KeyMaterial::generate(spec, &mut test_rng()).expect("generates")
@@ -33,7 +38,9 @@ fn message(material: &KeyMaterial, algorithm: SigningAlgorithm, message_type: Me
         (MessageType::Raw, _) => MESSAGE.to_vec(),
         (MessageType::Digest, Some(32)) => digest::digest(&digest::SHA256, MESSAGE).as_ref().to_vec(),
         (MessageType::Digest, Some(48)) => digest::digest(&digest::SHA384, MESSAGE).as_ref().to_vec(),
-        (MessageType::Digest, _) => digest::digest(&digest::SHA512, MESSAGE).as_ref().to_vec(),
+        (MessageType::Digest | MessageType::PreHash, _) => {
+            digest::digest(&digest::SHA512, MESSAGE).as_ref().to_vec()
+        }
         (MessageType::ExternalMu, _) => {
             let header_bytes = 22;
             let der = material.public_key_der().expect("a public key");
@@ -72,10 +79,10 @@ fn signature_verifies_only_under_its_own_key() {
             );
         }
     }
-    assert_eq!(ways, 4 * 2 + 2 + 3 * 2);
+    assert_eq!(ways, 4 * 2 + 4 + 3 * 2);
 }
 
-/// Ed25519 is the exception: its digest form uses Ed25519ph, which is deliberately a different scheme.
+/// The DIGEST form of Ed25519ph is the exception, because it is hashed twice.
 #[test]
 fn signature_verifies_for_every_form_of_its_message() {
     for spec in SPECS {
@@ -87,7 +94,10 @@ fn signature_verifies_for_every_form_of_its_message() {
             for (other, verified) in &ways {
                 let bytes = message(&material, *other, *verified);
                 let result = verify(&material, *other, *verified, &bytes, &signature);
-                let expected = if algorithm == other {
+                let is_hashed_twice = |form: &MessageType| {
+                    *algorithm == SigningAlgorithm::Ed25519PhSha512 && *form == MessageType::Digest
+                };
+                let expected = if algorithm == other && is_hashed_twice(signed) == is_hashed_twice(verified) {
                     Ok(())
                 } else {
                     Err(CryptoError::InvalidSignature)
@@ -178,7 +188,9 @@ fn wrong_digest_or_mu_length_error_names_the_algorithm() {
         for (algorithm, message_type) in ways_to_sign(spec) {
             let (right, refused) = match message_type {
                 MessageType::Raw => continue,
-                MessageType::Digest => (algorithm.digest_bytes(), CryptoError::DigestLength(algorithm)),
+                MessageType::Digest | MessageType::PreHash => {
+                    (algorithm.digest_bytes(), CryptoError::DigestLength(algorithm))
+                }
                 MessageType::ExternalMu => (Some(64), CryptoError::MuLength(algorithm)),
             };
             for length in (0..130).filter(|length| Some(*length) != right) {
@@ -196,26 +208,26 @@ fn wrong_digest_or_mu_length_error_names_the_algorithm() {
     );
 }
 
-/// As in AWS KMS, the digest is the message of Ed25519ph. The expected signature was produced by PyNaCl 1.6
-/// (libsodium) with the seed of RFC 8032, section 7.3, and SHA-512("abc") as the message.
+/// RAW and PRE_HASH give the signature of RFC 8032, section 7.3. The signature for DIGEST was produced by
+/// PyNaCl 1.6 (libsodium) with the same seed, and SHA-512("abc") as the message.
 #[test]
-fn ed25519ph_signs_the_digest_as_its_message() {
+fn ed25519ph_matches_the_vectors_for_every_message_type() {
     let seed = from_hex("833fe62409237b9d62ec77587520911e9a759cec1d19755b7da901b96dca3d42");
     let pkcs8 = [from_hex("302e020100300506032b657004220420"), seed].concat();
     let spec = KeySpec::EccNistEdwards25519;
     let material = KeyMaterial::import(spec, &SecretBytes::new(pkcs8.into())).expect("imports");
     let algorithm = SigningAlgorithm::Ed25519PhSha512;
     let digest = digest::digest(&digest::SHA512, b"abc");
-    let signature = sign(
-        &material,
-        algorithm,
-        MessageType::Digest,
-        digest.as_ref(),
-        &mut test_rng(),
-    );
-    let expected = from_hex(
-        "914dc6538ac512db8ffbdfbbf9c2fd2c1e5c915ff5d708751ad2d3a1425f0c9b\
-         fa3f1da6d93e5c7fc5b106b536f7263a3db68e4a285f30e4bd7e8b9f93d42f0e",
-    );
-    assert_eq!(signature, Ok(expected));
+    let standard = "98a70222f0b8121aa9d30f813d683f809e462b469c7ff87639499bb94e6dae41\
+                    31f85042463c2a355a2003d062adf5aaa10b8c61e636062aaad11c2a26083406";
+    let hashed_twice = "914dc6538ac512db8ffbdfbbf9c2fd2c1e5c915ff5d708751ad2d3a1425f0c9b\
+                        fa3f1da6d93e5c7fc5b106b536f7263a3db68e4a285f30e4bd7e8b9f93d42f0e";
+    for (message_type, message, expected) in [
+        (MessageType::Raw, b"abc".as_slice(), standard),
+        (MessageType::PreHash, digest.as_ref(), standard),
+        (MessageType::Digest, digest.as_ref(), hashed_twice),
+    ] {
+        let signature = sign(&material, algorithm, message_type, message, &mut test_rng());
+        assert_eq!(signature, Ok(from_hex(expected)), "{message_type}");
+    }
 }

@@ -43,8 +43,7 @@ names!(
         MlDsaShake256 = "ML_DSA_SHAKE_256",
         /// Ed25519 (RFC 8032), of the whole message.
         Ed25519Sha512 = "ED25519_SHA_512",
-        /// Ed25519ph (RFC 8032) with an empty context. The message is a SHA-512 digest, which is hashed
-        /// again, as in AWS KMS.
+        /// Ed25519ph (RFC 8032) with an empty context. As in AWS KMS, a DIGEST message is hashed again.
         Ed25519PhSha512 = "ED25519_PH_SHA_512",
     }
     "not a signing algorithm"
@@ -59,6 +58,8 @@ names!(
         Digest = "DIGEST",
         /// The 64-byte message representative mu of ML-DSA (FIPS 204, Algorithm 7, line 6).
         ExternalMu = "EXTERNAL_MU",
+        /// The SHA-512 digest of a message for Ed25519ph, which is not hashed again.
+        PreHash = "PRE_HASH",
     }
     "not a message type"
 );
@@ -121,6 +122,12 @@ names!(
         MlKem768 = "ML_KEM_768",
         /// ML-KEM-1024 (FIPS 203).
         MlKem1024 = "ML_KEM_1024",
+        /// ML-DSA-44 (FIPS 204).
+        MlDsa44 = "ML_DSA_44",
+        /// ML-DSA-65 (FIPS 204).
+        MlDsa65 = "ML_DSA_65",
+        /// ML-DSA-87 (FIPS 204).
+        MlDsa87 = "ML_DSA_87",
     }
     "not a data key pair spec"
 );
@@ -249,7 +256,7 @@ impl KeySpec {
 }
 
 impl SigningAlgorithm {
-    /// The required length of a DIGEST message, in bytes. `None` if the algorithm does not accept digests.
+    /// The required length of a digest, in bytes. `None` if the algorithm does not accept digests.
     pub const fn digest_bytes(self) -> Option<usize> {
         match self {
             Self::RsassaPssSha256 | Self::RsassaPkcs1V15Sha256 | Self::EcdsaSha256 => Some(32),
@@ -266,7 +273,10 @@ impl SigningAlgorithm {
     pub const fn takes(self, message_type: MessageType) -> bool {
         match self {
             Self::Ed25519Sha512 => matches!(message_type, MessageType::Raw),
-            Self::Ed25519PhSha512 => matches!(message_type, MessageType::Digest),
+            Self::Ed25519PhSha512 => matches!(
+                message_type,
+                MessageType::Raw | MessageType::Digest | MessageType::PreHash
+            ),
             Self::MlDsaShake256 => matches!(message_type, MessageType::Raw | MessageType::ExternalMu),
             _ => matches!(message_type, MessageType::Raw | MessageType::Digest),
         }

@@ -44,6 +44,11 @@ async fn are_accepted_of(
             let what = || format!("{spec}, {}, {message_type}", algorithm.name);
             let message = random_bytes(MESSAGE_BYTES);
             let presented = present(&mut sides.there, key, algorithm, message_type, &message).await?;
+            // Ed25519ph takes a DIGEST as its message, and hashes it again.
+            let message = match (algorithm.name, *message_type) {
+                ("ED25519_PH_SHA_512", "DIGEST") => presented.bytes.clone(),
+                _ => message,
+            };
             check_cluster_signature(sides, key, algorithm, &message, &presented)
                 .await
                 .with_context(what)?;
@@ -69,7 +74,7 @@ async fn present(
 ) -> anyhow::Result<Presented> {
     let bytes = match message_type {
         "RAW" => message.to_vec(),
-        "DIGEST" => digest(algorithm.name, message),
+        "DIGEST" | "PRE_HASH" => digest(algorithm.name, message),
         _ => there.mu(&key.public, message).await?,
     };
     Ok(Presented { message_type, bytes })

@@ -33,7 +33,7 @@ pub(super) async fn check_signing_algorithms(keys: &Keys) -> anyhow::Result<()> 
         let (spec, id) = (subject.spec(), subject.id());
         for algorithm in SIGNING {
             let name = algorithm.name;
-            let message = presented(name);
+            let message = presented();
             let signed = sign(&mut kms, id, name, &message).await;
             if algorithm.specs.contains(&spec) {
                 let response = verify(&mut kms, id, name, &message, &signed?).await?;

@@ -122,14 +122,8 @@ pub(crate) struct Subject {
 
 pub(super) const MESSAGE: &[u8] = b"attack at dawn";
 
-/// Returns a message for a signing algorithm: a digest if the algorithm requires one, and otherwise RAW.
-pub(super) fn presented(algorithm: &str) -> Presented {
-    if algorithm == "ED25519_PH_SHA_512" {
-        return Presented {
-            message_type: "DIGEST",
-            bytes: vec![7; 64],
-        };
-    }
+/// Returns a message that every signing algorithm accepts.
+pub(super) fn presented() -> Presented {
     Presented {
         message_type: "RAW",
         bytes: MESSAGE.to_vec(),
@@ -148,7 +142,7 @@ impl Subject {
             }
             SIGN => {
                 let algorithm = subject.signing_algorithm();
-                subject.signature = sign(kms, &id, algorithm, &presented(algorithm)).await?;
+                subject.signature = sign(kms, &id, algorithm, &presented()).await?;
             }
             MAC => subject.mac = mac(kms, &id, subject.mac_algorithm(), MESSAGE).await?,
             AGREE => subject.public_key = public_key(kms, &id).await?,
@@ -310,7 +304,7 @@ async fn encrypted_data_key_pair(
 }
 
 async fn sign_message(kms: &mut Kms, subject: &Subject, dry_run: Option<bool>) -> Result<(), Status> {
-    let message = presented(subject.signing_algorithm());
+    let message = presented();
     let request = SignRequest {
         key_id: subject.key.arn.clone(),
         message: message.bytes,
@@ -323,7 +317,7 @@ async fn sign_message(kms: &mut Kms, subject: &Subject, dry_run: Option<bool>) -
 }
 
 async fn verify_message(kms: &mut Kms, subject: &Subject, dry_run: Option<bool>) -> Result<(), Status> {
-    let message = presented(subject.signing_algorithm());
+    let message = presented();
     let request = VerifyRequest {
         key_id: subject.key.arn.clone(),
         message: message.bytes,

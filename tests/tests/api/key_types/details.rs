@@ -151,7 +151,7 @@ pub(super) async fn check_verification(keys: &Keys) -> anyhow::Result<()> {
         let (spec, id) = (subject.spec(), subject.id());
         for algorithm in signing_algorithms(spec) {
             let name = algorithm.name;
-            let message = presented(name);
+            let message = presented();
             let signature = sign(&mut kms, id, name, &message).await?;
             let response = verify(&mut kms, id, name, &message, &signature).await?;
             assert!(response.signature_valid, "{spec}, {name}");
@@ -184,7 +184,7 @@ async fn verify_fails_with_another_key_or_algorithm() -> anyhow::Result<()> {
     let mut kms = keys.kms()?;
     let rsa = keys.with_spec("RSA_2048", SIGN)?;
     let other = create(&mut kms, key_of("RSA_2048", SIGN)).await?.key_id;
-    let message = presented("RSASSA_PSS_SHA_256");
+    let message = presented();
     let signature = sign(&mut kms, rsa.id(), "RSASSA_PSS_SHA_256", &message).await?;
     let response = verify(&mut kms, &other, "RSASSA_PSS_SHA_256", &message, &signature).await;
     assert_eq!(refusal(response), invalid_signature());

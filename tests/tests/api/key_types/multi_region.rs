@@ -51,7 +51,7 @@ async fn accepts(mut from: Kms, mut to: Kms, subject: &Subject) -> anyhow::Resul
         }
         SIGN => {
             for algorithm in signing_algorithms(subject.spec()) {
-                let message = presented(algorithm.name);
+                let message = presented();
                 let signature = sign(&mut from, id, algorithm.name, &message).await?;
                 verify(&mut to, id, algorithm.name, &message, &signature).await?;
             }

@@ -30,7 +30,8 @@ pub(crate) struct DataKeyPair {
     /// Symmetric key that encrypts the private key: key ID, key ARN, alias name or alias ARN
     key: String,
     /// Type of the key pair: RSA_2048, RSA_3072, RSA_4096, ECC_NIST_P256, ECC_NIST_P384, ECC_NIST_P521,
-    /// ECC_SECG_P256K1, ECC_NIST_EDWARDS25519, ML_KEM_512, ML_KEM_768 or ML_KEM_1024
+    /// ECC_SECG_P256K1, ECC_NIST_EDWARDS25519, ML_KEM_512, ML_KEM_768, ML_KEM_1024, ML_DSA_44, ML_DSA_65 or
+    /// ML_DSA_87
     #[arg(long)]
     spec: String,
     /// Write the plaintext private key (PKCS #8) to this file (mode 0600); - is standard output

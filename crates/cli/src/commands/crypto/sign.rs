@@ -29,8 +29,8 @@ pub(crate) struct Sign {
     /// or _512), ED25519_SHA_512, ED25519_PH_SHA_512 or ML_DSA_SHAKE_256
     #[arg(long)]
     algorithm: String,
-    /// Type of the input: RAW (the message), DIGEST (its hash) or EXTERNAL_MU (its ML-DSA message
-    /// representative) [default: RAW]
+    /// Type of the input: RAW (the message), DIGEST (its hash), PRE_HASH (its SHA-512 hash, for
+    /// ED25519_PH_SHA_512) or EXTERNAL_MU (its ML-DSA message representative) [default: RAW]
     #[arg(long, value_name = "TYPE")]
     message_type: Option<String>,
     /// File with the message or digest, 1 to 4,096 bytes; - is standard input

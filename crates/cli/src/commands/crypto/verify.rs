@@ -26,7 +26,7 @@ pub(crate) struct Verify {
     /// Algorithm that was used to sign; see `kmsctl sign --help`
     #[arg(long)]
     algorithm: String,
-    /// Type of the input: RAW, DIGEST or EXTERNAL_MU; see `kmsctl sign --help` [default: RAW]
+    /// Type of the input: RAW, DIGEST, PRE_HASH or EXTERNAL_MU; see `kmsctl sign --help` [default: RAW]
     #[arg(long, value_name = "TYPE")]
     message_type: Option<String>,
     /// File with the message or digest, 1 to 4,096 bytes; - is standard input

@@ -58,19 +58,14 @@ impl<'a> SigningRequest<'a> {
                 "MessageType {message_type} is not supported for algorithm {algorithm}."
             )));
         }
-        let length = match message_type {
-            MessageType::Raw => None,
-            MessageType::Digest => algorithm.digest_bytes(),
-            MessageType::ExternalMu => Some(kms_crypto::ml_dsa::MU_BYTES),
+        let (length, name) = match message_type {
+            MessageType::Raw => return Ok(()),
+            MessageType::Digest | MessageType::PreHash => (algorithm.digest_bytes(), "Digest"),
+            MessageType::ExternalMu => (Some(kms_crypto::ml_dsa::MU_BYTES), "Message representative"),
         };
-        if length.is_some_and(|bytes| self.message.len() != bytes) {
+        if length != Some(self.message.len()) {
             return Err(KmsError::Validation(format!(
-                "{} is invalid length for algorithm {algorithm}.",
-                if message_type == MessageType::Digest {
-                    "Digest"
-                } else {
-                    "Message representative"
-                },
+                "{name} is invalid length for algorithm {algorithm}."
             )));
         }
         Ok(())

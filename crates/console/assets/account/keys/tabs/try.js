@@ -253,7 +253,9 @@ function setText({ area }, text) {
 function signingFields({ KeyId, kind, metadata }) {
   const message = dataField("Message");
   const algorithm = algorithmField(metadata?.SigningAlgorithms);
-  const type = select(["RAW", kind.KeySpec.startsWith("ML_DSA") ? "EXTERNAL_MU" : "DIGEST"], {});
+  const types = ["RAW", kind.KeySpec.startsWith("ML_DSA") ? "EXTERNAL_MU" : "DIGEST"];
+  if (kind.KeySpec === "ECC_NIST_EDWARDS25519") types.push("PRE_HASH");
+  const type = select(types, {});
   return {
     element: [
       message.element,
