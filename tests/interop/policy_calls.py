@@ -189,6 +189,18 @@ def grant_to_a_session_applies_to_that_session_only():
 
 
 @case
+def encapsulation_can_be_granted_to_another_account():
+    other, grantee = OTHER.client("kms", config=CLIENT), OTHER.client("sts", config=CLIENT).get_caller_identity()["Arn"]
+    key = kms.create_key(KeySpec="ML_KEM_512", KeyUsage="ENCAPSULATE_DECAPSULATE")["KeyMetadata"]["Arn"]
+    request = {"KeyId": key, "EncapsulationAlgorithm": "ML_KEM"}
+    refused(DENIED, other.encapsulate, **request)
+    kms.create_grant(KeyId=key, GranteePrincipal=grantee, Operations=["Encapsulate", "Decapsulate"])
+    sent = other.encapsulate(**request)
+    received = other.decapsulate(SharedSecretCiphertextBlob=sent["SharedSecretCiphertextBlob"], **request)
+    assert received["SharedSecret"] == sent["SharedSecret"]
+
+
+@case
 def keys_of_grant_constraints_ignore_case():
     user = client(new_user("clerk"))
     grant = {"GranteePrincipal": f"arn:aws:iam::{ACCOUNT}:user/clerk", "Operations": ["Encrypt", "CreateGrant"]}

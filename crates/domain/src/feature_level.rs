@@ -178,3 +178,8 @@ pub const PUBLISHED_ENDPOINTS_LEVEL: u32 = 11;
 
 /// The newest lines of a node's audit trail may be durable only in its journal.
 pub const AUDIT_JOURNAL_LEVEL: u32 = 11;
+
+// Level 12
+
+/// A grant can allow Encapsulate and Decapsulate. Older nodes could not decode such a grant.
+pub const ENCAPSULATION_GRANTS_LEVEL: u32 = 12;

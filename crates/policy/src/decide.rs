@@ -263,11 +263,13 @@ impl Evaluation<'_, '_> {
 
 /// The AWS KMS operations that work on keys of other accounts, in lower case
 /// (<https://docs.aws.amazon.com/kms/latest/developerguide/key-policy-modifying-external-accounts.html>).
-const KMS_ACROSS_ACCOUNTS: [&str; 20] = [
+const KMS_ACROSS_ACCOUNTS: [&str; 22] = [
     "creategrant",
+    "decapsulate",
     "decrypt",
     "derivesharedsecret",
     "describekey",
+    "encapsulate",
     "encrypt",
     "generatedatakey",
     "generatedatakeypair",

@@ -18,7 +18,7 @@ use patterns::{matches_action, matches_resource};
 /// The operations that work on keys of other accounts.
 const ACROSS_ACCOUNTS: &str = "DescribeKey GetPublicKey GetKeyRotationStatus CreateGrant ListGrants RetireGrant RevokeGrant
     Encrypt Decrypt ReEncryptFrom ReEncryptTo GenerateDataKey GenerateDataKeyWithoutPlaintext GenerateDataKeyPair
-    GenerateDataKeyPairWithoutPlaintext Sign Verify GenerateMac VerifyMac DeriveSharedSecret";
+    GenerateDataKeyPairWithoutPlaintext Sign Verify GenerateMac VerifyMac DeriveSharedSecret Encapsulate Decapsulate";
 
 /// How a resource policy names a caller. Later variants need fewer additional permissions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

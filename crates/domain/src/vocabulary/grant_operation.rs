@@ -42,6 +42,10 @@ names! {
         VerifyMac = "VerifyMac",
         /// Allows the grantee to call DeriveSharedSecret.
         DeriveSharedSecret = "DeriveSharedSecret",
+        /// Allows the grantee to call Encapsulate.
+        Encapsulate = "Encapsulate",
+        /// Allows the grantee to call Decapsulate.
+        Decapsulate = "Decapsulate",
     }
     "is not an operation that a grant can allow"
 }

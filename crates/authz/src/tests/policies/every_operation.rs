@@ -72,8 +72,6 @@ const TABLE: &[(On, &[Operation])] = {
                 O::GetKeyPolicy,
                 O::PutKeyPolicy,
                 O::ListKeyPolicies,
-                O::Encapsulate,
-                O::Decapsulate,
             ],
         ),
         (
@@ -101,6 +99,8 @@ const TABLE: &[(On, &[Operation])] = {
                 O::GenerateMac,
                 O::VerifyMac,
                 O::DeriveSharedSecret,
+                O::Encapsulate,
+                O::Decapsulate,
                 O::GetPublicKey,
             ],
         ),

@@ -8,7 +8,7 @@ use crate::service::validation::{
 use crate::service::{Call, Service};
 use kms_authz::Parameter;
 use kms_authz::key_policy::{find_principal, stored_session_arn};
-use kms_domain::feature_level::SESSION_GRANTS_LEVEL;
+use kms_domain::feature_level::{ENCAPSULATION_GRANTS_LEVEL, SESSION_GRANTS_LEVEL};
 use kms_domain::limits::{GRANT_CONSTRAINT_PAIRS_MAX, GRANT_NAME_CHARS_MAX};
 use kms_domain::model::grant::{Grant, GrantConstraint, GrantPrincipal};
 use kms_domain::vocabulary::{GrantId, GrantOperation, KeySpec, KeyUsage};
@@ -86,6 +86,7 @@ impl Service {
                 |key| {
                     key.check_state()?;
                     check_operations(&operations, key.row().spec, key.row().usage)?;
+                    check_level(key.state(), &operations)?;
                     stop_if_dry_run(request.dry_run)?;
                     let grant = grant_on(key.state(), key.name())?;
                     Ok(key.to_change(Command::CreateGrant(Box::new(grant))))
@@ -197,11 +198,43 @@ fn check_operations(
         O::Sign | O::Verify => usage == KeyUsage::SignVerify,
         O::GenerateMac | O::VerifyMac => usage == KeyUsage::GenerateVerifyMac,
         O::DeriveSharedSecret => usage == KeyUsage::KeyAgreement,
+        O::Encapsulate | O::Decapsulate => usage == KeyUsage::EncapsulateDecapsulate,
     };
     match operations.iter().find(|operation| !can(operation)) {
         None => Ok(()),
         Some(operation) => Err(KmsError::Validation(format!(
             "The operation {operation} is not supported by keys of spec {spec} and usage {usage}."
         ))),
+    }
+}
+
+/// Checks that every node of the region knows the operations of the grant.
+fn check_level(state: &State, operations: &BTreeSet<GrantOperation>) -> Result<(), KmsError> {
+    let is_new = |operation| {
+        matches!(
+            operation,
+            GrantOperation::Encapsulate | GrantOperation::Decapsulate
+        )
+    };
+    if operations.iter().copied().any(is_new) && !state.has_level(ENCAPSULATION_GRANTS_LEVEL) {
+        return Err(KmsError::UnsupportedOperation(format!(
+            "Grants for Encapsulate and Decapsulate need feature level {ENCAPSULATION_GRANTS_LEVEL}. Finish \
+             upgrading the region, or use the key policy instead."
+        )));
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn encapsulation_cannot_be_granted_while_older_nodes_may_run() {
+        let state = crate::testing::bootstrapped_state();
+        assert!(check_level(&state, &[GrantOperation::GetPublicKey].into()).is_ok());
+        for operation in [GrantOperation::Encapsulate, GrantOperation::Decapsulate] {
+            assert!(check_level(&state, &[operation].into()).is_err(), "{operation}");
+        }
     }
 }

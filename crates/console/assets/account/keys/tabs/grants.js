@@ -18,7 +18,7 @@ import { principalInput, principalSuggestions } from "../principals.js";
 function constraintView({ Constraints }) {
   const exact = Constraints?.EncryptionContextEquals;
   const pairs = Object.entries(exact ?? Constraints?.EncryptionContextSubset ?? {});
-  if (pairs.length === 0) return none(exact ? "Must be empty" : "Any");
+  if (pairs.length === 0) return none("Any");
   return [exact ? "Exactly" : "Includes", chips(pairs.map((pair) => pair.join(" = ")))];
 }
 
@@ -105,8 +105,7 @@ function createGrant(key) {
   const grantee = principalInput(suggestions, { required: true });
   const retiring = principalInput(suggestions);
   const name = input({ maxlength: 256 });
-  const grantable = useActions(key.kind).filter((action) => !action.endsWith("capsulate"));
-  const operations = checkboxGroup("Operations", [...grantable, "CreateGrant", "RetireGrant"]);
+  const operations = checkboxGroup("Operations", [...useActions(key.kind), "CreateGrant", "RetireGrant"]);
   const context = pairsEditor({
     legend: "Required encryption context",
     keyLabel: "Key",
