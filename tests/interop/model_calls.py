@@ -13,7 +13,7 @@ import warnings
 
 warnings.simplefilter("error")
 
-from aws_model import answers, calls, complete, errors
+from aws_model import answers, calls, complete, enums, errors
 from aws_model.report import Report
 from aws_model.walk import BEYOND_THE_MODEL, Record
 from aws_model.world import World
@@ -31,7 +31,7 @@ def main(here, there):
             if errors.is_provokable(operation, shape.name):
                 promise = f"{operation} refuses with {shape.name}"
                 report.keep(promise, errors.provoke, world, operation, shape.name)
-    for answer in answers.ANSWERS:
+    for answer in answers.ANSWERS + enums.CHECKS:
         report.keep(answer.__name__, answer, world)
     for proof in complete.PROOFS:
         report.keep(proof.__name__, proof, model, record)
