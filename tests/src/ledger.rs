@@ -8,6 +8,7 @@ pub use crate::client::within;
 use crate::client::{Kms, exception};
 use crate::cluster::Cluster;
 use crate::names::NodeName;
+use crate::test_cluster::long;
 use crate::wait::{until, until_true};
 use anyhow::Context;
 use kms_proto::kms::v1::{
@@ -24,6 +25,7 @@ pub const CALL_WITHIN: Duration = Duration::from_secs(20);
 
 const PROGRESS_WITHIN: Duration = Duration::from_secs(60);
 const PAUSE_AFTER_FAILURE: Duration = Duration::from_millis(20);
+const PACED_PAUSE: Duration = Duration::from_millis(200);
 
 /// The ledger of one writer: everything that the cluster acknowledged to it.
 #[derive(Debug, Clone, Default)]
@@ -51,6 +53,7 @@ pub struct Writers {
 #[derive(Debug, Default)]
 struct Progress {
     stop: AtomicBool,
+    is_paced: AtomicBool,
     rounds: AtomicU64,
 }
 
@@ -78,6 +81,14 @@ impl Writers {
             tasks.spawn(write(clients, ledger, Arc::clone(&progress)));
         }
         Ok(Self { progress, tasks })
+    }
+
+    /// Makes the writers pause between rounds, except in the long tier. This suits a long procedure that needs
+    /// writes throughout, but none in flight at a particular moment.
+    #[must_use]
+    pub fn paced(self) -> Self {
+        self.progress.is_paced.store(!long(), Ordering::Relaxed);
+        self
     }
 
     /// Waits until the writers together have completed `count` more rounds. A round is an acknowledged
@@ -141,6 +152,9 @@ async fn write(mut clients: Vec<Kms>, mut ledger: Ledger, progress: Arc<Progress
             tokio::time::sleep(PAUSE_AFTER_FAILURE).await;
         } else {
             progress.rounds.fetch_add(1, Ordering::Relaxed);
+            if progress.is_paced.load(Ordering::Relaxed) {
+                tokio::time::sleep(PACED_PAUSE).await;
+            }
         }
     }
     Ok(ledger)

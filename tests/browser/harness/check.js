@@ -37,12 +37,16 @@ async function screenshot(page, name) {
   await page.screenshot({ path: join(folder, `${name}.png`), fullPage, caret: "initial" });
 }
 
-/** Fails if axe finds a violation in either theme, or if a narrow window must scroll sideways. */
+/**
+ * Fails if axe finds a violation. In the long tier, and with screenshots, it also checks the dark theme, and
+ * that a narrow window need not scroll sideways.
+ */
 export async function check(page, name) {
   await settled(page);
   if (!(await page.evaluate(() => "axe" in window))) await page.evaluate(AXE);
   await screenshot(page, name);
   await assertAccessible(page, name, {});
+  if (process.env.CONCORD_LONG !== "yes" && !process.env.CONCORD_SCREENSHOTS) return;
 
   await page.emulateMedia({ colorScheme: "dark" });
   await screenshot(page, `${name}-dark`);

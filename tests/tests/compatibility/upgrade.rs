@@ -97,7 +97,7 @@ async fn upgrade_from(release: &str, level: u32) -> anyhow::Result<()> {
     replicate(&cluster, EAST, WEST, &shared).await?;
     let access = Access::create(&cluster, level).await?;
 
-    let writers = Writers::start(&cluster, EAST, 3).await?;
+    let writers = Writers::start(&cluster, EAST, 3).await?.paced();
     let nodes = cluster.nodes_of(EAST);
     let [first, second, third] = &nodes[..] else {
         anyhow::bail!("not three nodes: {nodes:?}");

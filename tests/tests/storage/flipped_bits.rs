@@ -113,7 +113,7 @@ async fn flipped_bit_is_reported_or_harmless() -> anyhow::Result<()> {
             .filter(|(path, _)| path.display().to_string().starts_with(&whole))
             .collect();
         anyhow::ensure!(!of_kind.is_empty(), "there is no {kind}");
-        for _ in 0..rounds(3, 200) {
+        for _ in 0..rounds(1, 200) {
             for (path, bytes) in &kept {
                 fs::write(path, bytes)?;
             }
