@@ -15,6 +15,7 @@ use object_store::list::{PaginatedListOptions, PaginatedListStore};
 use object_store::multipart::{MultipartStore, PartId};
 use object_store::path::Path;
 use object_store::{GetOptions, ListResult, ObjectStore, ObjectStoreExt, PutMode};
+use std::collections::BTreeMap;
 use std::ops::{ControlFlow, Range};
 use std::sync::Arc;
 use transport::BodyBytesMax;
@@ -136,14 +137,16 @@ impl Bucket {
     }
 
     pub(crate) async fn list(&self, folder: &str, after: &str, limit: usize) -> Result<Vec<Entry>> {
-        let mut entries = Vec::new();
+        // An object that the server repeats must not count towards the limit again.
+        let mut entries = BTreeMap::new();
         let collect = |start: &str, page: ListResult| {
             entries.extend(page.objects.iter().filter_map(|object| {
-                Some(Entry {
+                let entry = Entry {
                     name: child(start, &object.location).filter(|name| name.as_str() > after)?,
                     bytes: object.size,
                     modified: object.last_modified.into(),
-                })
+                };
+                Some((entry.name.clone(), entry))
             }));
             match entries.len() < limit {
                 true => ControlFlow::Continue(()),
@@ -151,9 +154,7 @@ impl Bucket {
             }
         };
         self.read_pages(folder, after, limit, collect).await?;
-        entries.sort_by(|first, second| first.name.cmp(&second.name));
-        entries.truncate(limit);
-        Ok(entries)
+        Ok(entries.into_values().take(limit).collect())
     }
 
     pub(crate) async fn folders(&self, folder: &str) -> Result<Vec<String>> {
@@ -187,11 +188,14 @@ impl Bucket {
                 offset: (!after.is_empty() && page_token.is_none()).then(|| format!("{start}{after}")),
                 delimiter: Some("/".into()),
                 max_keys: Some(keys_wanted.clamp(1, PAGE_KEYS_MAX)),
-                page_token,
+                page_token: page_token.clone(),
                 ..PaginatedListOptions::default()
             };
             let prefix = Some(start.as_str()).filter(|start| !start.is_empty());
             let page = client.list_paginated(prefix, options).await.map_err(cause)?;
+            if page_token.is_some() && page.page_token == page_token {
+                return Err(Error::incomplete_listing("repeated a continuation token"));
+            }
             page_token = page.page_token.filter(|token| !token.is_empty());
             if collect(&start, page.result).is_break() || page_token.is_none() {
                 return Ok(());

@@ -83,6 +83,13 @@ impl Error {
         Self::new(ErrorKind::Other, message)
     }
 
+    pub(crate) fn incomplete_listing(reason: &str) -> Self {
+        let message = format!(
+            "the listing is incomplete, because the server {reason}; the server must support ListObjectsV2"
+        );
+        Self::new(ErrorKind::Other, message)
+    }
+
     pub(crate) fn already_exists() -> Self {
         Self::new(ErrorKind::AlreadyExists, "another object has this name")
     }
@@ -144,7 +151,7 @@ fn classify(status: u16, code: &str) -> (ErrorKind, &'static str) {
 }
 
 /// Returns the text of the first XML element called `name`, or nothing.
-fn element<'a>(body: &'a str, name: &str) -> &'a str {
+pub(crate) fn element<'a>(body: &'a str, name: &str) -> &'a str {
     let rest = body.split_once(&format!("<{name}>")).unwrap_or_default().1;
     rest.split_once('<').unwrap_or_default().0.trim()
 }

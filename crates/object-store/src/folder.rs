@@ -5,7 +5,7 @@ use crate::location::is_segment;
 use crate::store::Mode;
 use crate::{Entry, Error, ErrorKind, Result, Settings};
 use bytes::Bytes;
-use std::fs::{self, File};
+use std::fs::{self, File, Metadata};
 use std::io::{self, Read, Seek, SeekFrom, Write};
 use std::ops::Range;
 use std::path::{Path, PathBuf};
@@ -134,15 +134,12 @@ impl Folder {
                 if entries.len() == limit {
                     break;
                 }
-                match fs::metadata(folder.join(&name)) {
-                    Ok(metadata) if metadata.is_file() => entries.push(Entry {
+                if let Some(metadata) = metadata(&folder.join(&name))?.filter(Metadata::is_file) {
+                    entries.push(Entry {
                         name,
                         bytes: metadata.len(),
                         modified: metadata.modified()?,
-                    }),
-                    // Another node may have deleted the file meanwhile.
-                    Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error.into()),
-                    _ => {}
+                    });
                 }
             }
             Ok(entries)
@@ -152,8 +149,12 @@ impl Folder {
 
     pub(crate) async fn folders(&self, folder: &str) -> Result<Vec<String>> {
         let list = |folder: &Path| {
-            let mut names = names_in(folder)?;
-            names.retain(|name| folder.join(name).is_dir());
+            let mut names = Vec::new();
+            for name in names_in(folder)? {
+                if metadata(&folder.join(&name))?.is_some_and(|metadata| metadata.is_dir()) {
+                    names.push(name);
+                }
+            }
             Ok(names)
         };
         self.run(folder, list).await
@@ -182,6 +183,14 @@ fn names_in(folder: &Path) -> io::Result<Vec<String>> {
     }
     names.sort_unstable();
     Ok(names)
+}
+
+/// Returns the metadata of a listed path, or `None` if another node has deleted it meanwhile.
+fn metadata(path: &Path) -> io::Result<Option<Metadata>> {
+    match fs::metadata(path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        result => result.map(Some),
+    }
 }
 
 /// Creates a folder and its missing parents durably.

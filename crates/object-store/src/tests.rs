@@ -200,3 +200,13 @@ async fn hung_file_system_occupies_few_threads() {
     }
     assert!(started.load(Ordering::Relaxed) <= THREADS_MAX);
 }
+
+/// A link to itself stands in for an IO error of a network mount.
+#[tokio::test]
+async fn unreadable_entry_fails_the_listing() {
+    let folder = tempfile::tempdir().unwrap();
+    std::os::unix::fs::symlink("loop", folder.path().join("loop")).unwrap();
+    let store = folder_store(folder.path());
+    assert!(store.list("", None, 9).await.is_err());
+    assert!(store.folders("").await.is_err());
+}

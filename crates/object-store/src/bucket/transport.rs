@@ -3,7 +3,7 @@
 //! The library's own transport obeys proxy variables, follows redirects and reads responses of any size. This
 //! one does none of that. It reports every failure, including an error response, as this crate's [`Error`].
 
-use crate::error::{causes, printable};
+use crate::error::{causes, element, printable};
 use crate::{Error, ErrorKind, Result};
 use http::header::{HeaderValue, USER_AGENT};
 use http_body_util::{BodyExt, LengthLimitError, Limited};
@@ -96,12 +96,24 @@ impl Transport {
             Err(error) if error.is::<LengthLimitError>() => return Err(Error::too_large(bytes_max)),
             Err(error) => return Err(broken(&server, &*error)),
         };
-        // The library reads any XML or HTML document as an empty listing.
-        if is_listing && !String::from_utf8_lossy(&body).contains("ListBucketResult") {
-            return Err(Error::malformed("it is not a listing"));
+        if is_listing {
+            check_listing(&String::from_utf8_lossy(&body))?;
         }
         Ok(HttpResponse::from_parts(head, body.into()))
     }
+}
+
+/// Rejects the responses that the library would mistake for the last page of a listing. It accepts any XML or
+/// HTML document, and ignores `IsTruncated`.
+fn check_listing(body: &str) -> Result<()> {
+    if !body.contains("ListBucketResult") {
+        return Err(Error::malformed("it is not a listing"));
+    }
+    let is_truncated = element(body, "IsTruncated").eq_ignore_ascii_case("true");
+    if is_truncated && element(body, "NextContinuationToken").is_empty() {
+        return Err(Error::incomplete_listing("sent no continuation token"));
+    }
+    Ok(())
 }
 
 fn server_of(request: &HttpRequest) -> String {

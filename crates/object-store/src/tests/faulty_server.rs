@@ -159,3 +159,58 @@ async fn unusable_credentials_send_no_request() {
     }
     assert!(server.requests().is_empty());
 }
+
+/// Returns a page of a listing that has one object, followed by the elements in `end`.
+fn page(name: &str, end: &str) -> String {
+    let body = format!(
+        "<ListBucketResult><Contents><Key>prefix/{name}</Key><Size>1</Size>\
+         <LastModified>2027-01-31T06:00:00Z</LastModified></Contents>{end}</ListBucketResult>"
+    );
+    response(200, &body)
+}
+
+fn truncated(token: &str) -> String {
+    format!("<IsTruncated>true</IsTruncated><NextContinuationToken>{token}</NextContinuationToken>")
+}
+
+#[tokio::test]
+async fn truncated_listing_without_a_token_fails() {
+    for end in [
+        "<IsTruncated>true</IsTruncated><NextMarker>a</NextMarker>",
+        &truncated(""),
+    ] {
+        let server = Server::start(60, vec![page("a", end); 2]).await;
+        for error in [
+            server.store.list("", None, 9).await.unwrap_err(),
+            server.store.folders("").await.unwrap_err(),
+        ] {
+            assert!(error.to_string().contains("no continuation token"), "{error}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn listing_that_does_not_advance_fails() {
+    let server = Server::start(60, vec![page("a", &truncated("1")); 2]).await;
+    let error = server.store.list("", None, 2).await.unwrap_err();
+    assert!(error.to_string().contains("repeated a continuation"), "{error}");
+}
+
+#[tokio::test]
+async fn listing_whose_document_is_cut_off_fails() {
+    let server = Server::start(60, vec![response(200, "<ListBucketResult><Name>bucket</Name>")]).await;
+    assert!(server.store.list("", None, 9).await.is_err());
+}
+
+#[tokio::test]
+async fn overlapping_pages_list_each_object_once() {
+    let pages = vec![
+        page("a", &truncated("1")),
+        page("a", &truncated("2")),
+        page("b", ""),
+    ];
+    let server = Server::start(60, pages).await;
+    let entries = server.store.list("", None, 2).await.unwrap();
+    let names: Vec<&str> = entries.iter().map(|entry| entry.name.as_str()).collect();
+    assert_eq!(names, ["a", "b"]);
+}
