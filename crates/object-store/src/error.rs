@@ -49,7 +49,7 @@ impl Error {
     /// body can repeat the request's session token.
     pub fn from_response(status: u16, body: &str) -> Self {
         let code = element(body, "Code");
-        let (kind, advice) = classify(status, code);
+        let (kind, advice) = classify(status, code, body);
         let reason = match (code, element(body, "Message").trim_end_matches('.')) {
             ("", _) => format!("HTTP status {status}"),
             (code, "") => printable(code),
@@ -127,7 +127,7 @@ impl From<io::Error> for Error {
 }
 
 /// Returns the kind of an error response, and what an operator should check.
-fn classify(status: u16, code: &str) -> (ErrorKind, &'static str) {
+fn classify(status: u16, code: &str, body: &str) -> (ErrorKind, &'static str) {
     match (status, code) {
         (_, "NoSuchKey") => (ErrorKind::NotFound, ""),
         (_, "NoSuchBucket") => (ErrorKind::Other, "create the bucket, or correct its name"),
@@ -144,6 +144,9 @@ fn classify(status: u16, code: &str) -> (ErrorKind, &'static str) {
         (412, _) => (ErrorKind::AlreadyExists, ""),
         (_, "RequestTimeout" | "ConditionalRequestConflict") | (408 | 429 | 500 | 502..=504, _) => {
             (ErrorKind::Unreachable, "")
+        }
+        (400 | 501, _) if body.to_ascii_lowercase().contains("x-amz-checksum") => {
+            (ErrorKind::Other, "check object_store.send_checksums")
         }
         (_, "") => (ErrorKind::Other, CHECK_ENDPOINT),
         _ => (ErrorKind::Other, ""),

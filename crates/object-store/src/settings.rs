@@ -26,12 +26,20 @@ pub struct Settings {
     /// Allows an `http://` endpoint that is not on loopback.
     #[serde(default)]
     pub plain_beyond_loopback: bool,
+    /// Whether uploads carry `x-amz-checksum-sha256`. Buckets with Object Lock require a checksum, but some
+    /// servers reject the header. A request's signature covers its body in either case.
+    #[serde(default = "Settings::send_checksums")]
+    pub send_checksums: bool,
     /// The time limit of one request, in seconds.
     #[serde(default = "Settings::timeout_s")]
     pub timeout_s: u64,
 }
 
 impl Settings {
+    const fn send_checksums() -> bool {
+        true
+    }
+
     pub(crate) const fn timeout_s() -> u64 {
         30
     }

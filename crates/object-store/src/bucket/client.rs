@@ -64,7 +64,7 @@ impl Clients {
             max_retries: 0,
             ..RetryConfig::default()
         };
-        let builder = AmazonS3Builder::new()
+        let mut builder = AmazonS3Builder::new()
             // With credentials of its own, the library never looks for others.
             .with_credentials(Arc::new(StaticCredentialProvider::new(credential)))
             .with_region(&settings.region)
@@ -72,11 +72,12 @@ impl Clients {
             // This makes the library use the endpoint as it is, whether the bucket is in its host or path.
             .with_virtual_hosted_style_request(true)
             .with_endpoint(settings.bucket_url(&self.bucket)?)
-            // Buckets with Object Lock reject uploads that have no checksum.
-            .with_checksum_algorithm(Checksum::SHA256)
             .with_disable_bulk_delete(true)
             .with_retry(no_retries)
             .with_http_connector(Transport::new(files.tls(settings)?, settings.timeout()));
+        if settings.send_checksums {
+            builder = builder.with_checksum_algorithm(Checksum::SHA256);
+        }
         builder.build().map_err(Error::invalid)
     }
 }

@@ -1,6 +1,7 @@
 //! Responses that a healthy S3 server does not produce on demand.
 
 use super::settings;
+use crate::upload::BUCKET_PART_BYTES;
 use crate::{ErrorKind, Store};
 use std::io::Write;
 use std::sync::{Arc, Mutex};
@@ -19,12 +20,16 @@ struct Server {
 
 impl Server {
     async fn start(timeout_s: u64, responses: Vec<String>) -> Self {
+        Self::start_with(&format!("timeout_s = {timeout_s}"), responses).await
+    }
+
+    async fn start_with(setting: &str, responses: Vec<String>) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         let mut credentials = NamedTempFile::new().unwrap();
         let keys = "aws_access_key_id = ID\naws_secret_access_key = SECRET";
         writeln!(credentials, "{keys}\naws_session_token = {TOKEN}").unwrap();
-        let mut settings = settings(&format!("endpoint = 'http://{address}'\ntimeout_s = {timeout_s}"));
+        let mut settings = settings(&format!("endpoint = 'http://{address}'\n{setting}"));
         credentials.path().clone_into(&mut settings.credentials_file);
 
         let requests = Arc::new(Mutex::new(Vec::new()));
@@ -213,4 +218,50 @@ async fn overlapping_pages_list_each_object_once() {
     let entries = server.store.list("", None, 2).await.unwrap();
     let names: Vec<&str> = entries.iter().map(|entry| entry.name.as_str()).collect();
     assert_eq!(names, ["a", "b"]);
+}
+
+#[tokio::test]
+async fn rejected_checksum_names_the_setting_that_omits_it() {
+    let rejection = error(400, "InvalidArgument", "Unsupported header x-amz-checksum-sha256");
+    let server = Server::start(60, vec![rejection]).await;
+    let error = server.store.create("a", "new".into()).await.unwrap_err();
+    assert!(server.requests()[0].contains("x-amz-checksum-sha256: "));
+    assert!(
+        error.to_string().ends_with("object_store.send_checksums"),
+        "{error}"
+    );
+
+    let responses = [vec![response(200, "")], until_completion(), vec![completed()]].concat();
+    let server = Server::start_with("send_checksums = false", responses).await;
+    server.store.create("a", "new".into()).await.unwrap();
+    upload_two_parts(&server).await.unwrap();
+    let requests = server.requests().concat();
+    assert!(
+        !requests.contains("x-amz-checksum") && !requests.contains("UNSIGNED-PAYLOAD"),
+        "{requests}"
+    );
+}
+
+async fn upload_two_parts(server: &Server) -> crate::Result<()> {
+    let mut upload = server.store.upload("large");
+    upload.write(&vec![b'x'; BUCKET_PART_BYTES + 1]).await?;
+    Box::pin(upload.finish()).await
+}
+
+/// Returns the responses to the requests of [`upload_two_parts`] that precede its completion.
+fn until_completion() -> Vec<String> {
+    let started = "<InitiateMultipartUploadResult><UploadId>7</UploadId></InitiateMultipartUploadResult>";
+    vec![
+        error(404, "NoSuchKey", ""),
+        response(200, started),
+        response(200, ""),
+        response(200, ""),
+    ]
+}
+
+fn completed() -> String {
+    response(
+        200,
+        "<CompleteMultipartUploadResult><ETag>1</ETag></CompleteMultipartUploadResult>",
+    )
 }
