@@ -1,9 +1,11 @@
 //! Objects in an S3-compatible bucket. The `object_store` crate builds and signs the requests.
 
 mod client;
+mod multipart;
 mod transport;
 
 pub(crate) use client::check_files;
+pub(crate) use multipart::Multipart;
 
 use crate::error::causes;
 use crate::location::{is_segment, join_key};
@@ -12,7 +14,6 @@ use crate::{Entry, Error, ErrorKind, Result, Settings};
 use bytes::Bytes;
 use client::Clients;
 use object_store::list::{PaginatedListOptions, PaginatedListStore};
-use object_store::multipart::{MultipartStore, PartId};
 use object_store::path::Path;
 use object_store::{GetOptions, ListResult, ObjectStore, ObjectStoreExt, PutMode};
 use std::collections::BTreeMap;
@@ -34,15 +35,6 @@ const NOT_IMPLEMENTED: u16 = 501;
 pub(crate) struct Bucket {
     prefix: String,
     clients: Arc<Clients>,
-}
-
-/// A multipart upload. Dropping it before it is complete aborts it, so that its parts are not kept.
-pub(crate) struct Multipart {
-    bucket: Bucket,
-    path: Path,
-    id: String,
-    parts: Vec<PartId>,
-    is_complete: bool,
 }
 
 impl Bucket {
@@ -76,41 +68,6 @@ impl Bucket {
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
             Err(error) => Err(error),
         }
-    }
-
-    /// Uploads the next part of `name`. The first call starts the upload.
-    pub(crate) async fn append(
-        &self,
-        name: &str,
-        upload: Option<Multipart>,
-        bytes: Bytes,
-    ) -> Result<Multipart> {
-        let client = self.clients.current().await?;
-        let mut upload = match upload {
-            Some(upload) => upload,
-            None => {
-                self.check_absent(name).await?;
-                let path = self.path(name)?;
-                Multipart {
-                    id: client.create_multipart(&path).await.map_err(cause)?,
-                    bucket: self.clone(),
-                    path,
-                    parts: Vec::new(),
-                    is_complete: false,
-                }
-            }
-        };
-        let part = client.put_part(&upload.path, &upload.id, upload.parts.len(), bytes.into());
-        let part = part.await.map_err(cause)?;
-        upload.parts.push(part);
-        Ok(upload)
-    }
-
-    pub(crate) async fn complete(&self, mut upload: Multipart) -> Result<()> {
-        let (client, parts) = (self.clients.current().await?, std::mem::take(&mut upload.parts));
-        let completed = client.complete_multipart(&upload.path, &upload.id, parts).await;
-        upload.is_complete = completed.is_ok();
-        completed.map(drop).map_err(cause)
     }
 
     pub(crate) async fn get(&self, name: &str, bytes_max: u64) -> Result<Bytes> {
@@ -208,21 +165,6 @@ impl Bucket {
     pub(crate) async fn delete(&self, name: &str) -> Result<()> {
         let (client, path) = (self.clients.current().await?, self.path(name)?);
         client.delete(&path).await.map_err(cause)
-    }
-}
-
-impl Drop for Multipart {
-    fn drop(&mut self) {
-        let runtime = tokio::runtime::Handle::try_current();
-        let Some(runtime) = runtime.ok().filter(|_| !self.is_complete) else {
-            return;
-        };
-        let (bucket, path, id) = (self.bucket.clone(), self.path.clone(), self.id.clone());
-        // If this fails too, only a lifecycle rule of the bucket removes the parts.
-        runtime.spawn(async move {
-            let client = bucket.clients.current().await?;
-            client.abort_multipart(&path, &id).await.map_err(cause)
-        });
     }
 }
 

@@ -49,6 +49,7 @@ impl Error {
     /// body can repeat the request's session token.
     pub fn from_response(status: u16, body: &str) -> Self {
         let code = element(body, "Code");
+        let status = usual_status(code).unwrap_or(status);
         let (kind, advice) = classify(status, code, body);
         let reason = match (code, element(body, "Message").trim_end_matches('.')) {
             ("", _) => format!("HTTP status {status}"),
@@ -123,6 +124,18 @@ impl From<io::Error> for Error {
             _ => ErrorKind::Other,
         };
         Self::new(kind, error.to_string())
+    }
+}
+
+/// Returns the usual HTTP status of the error codes that also arrive with another one, such as 200.
+fn usual_status(code: &str) -> Option<u16> {
+    match code {
+        "NoSuchUpload" => Some(404),
+        "PreconditionFailed" => Some(412),
+        "InternalError" => Some(500),
+        "NotImplemented" => Some(501),
+        "ServiceUnavailable" | "SlowDown" => Some(503),
+        _ => None,
     }
 }
 

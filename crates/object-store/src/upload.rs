@@ -61,8 +61,7 @@ impl Upload {
     /// Makes the object durable, and visible under its name.
     ///
     /// # Errors
-    /// Fails with [`ErrorKind::AlreadyExists`] if another object has the name. A bucket checks that for a
-    /// large object only when its first part is sent.
+    /// Fails with [`ErrorKind::AlreadyExists`] if another object has the name.
     pub async fn finish(mut self) -> Result<()> {
         if self.file.is_none() && self.multipart.is_none() && !self.is_broken {
             return self.store.create(&self.name, self.buffer.into()).await;
@@ -70,7 +69,7 @@ impl Upload {
         self.send_part().await?;
         let completed = match (&self.store.backend, self.file, self.multipart) {
             (Backend::Folder(folder), Some(file), _) => folder.complete(&self.name, file).await,
-            (Backend::Bucket(bucket), _, Some(multipart)) => bucket.complete(multipart).await,
+            (Backend::Bucket(bucket), _, Some(multipart)) => bucket.complete(&self.name, multipart).await,
             _ => Err(broken()),
         };
         completed.map_err(self.store.failed("write", &self.name))

@@ -4,8 +4,9 @@ use super::transport::Transport;
 use crate::blocking::Threads;
 use crate::{Error, Result, Settings};
 use aws_credential_types::Credentials;
+use http::header::{HeaderMap, HeaderValue, IF_NONE_MATCH};
 use object_store::aws::{AmazonS3, AmazonS3Builder, AwsCredential, Checksum};
-use object_store::{RetryConfig, StaticCredentialProvider};
+use object_store::{ClientOptions, RetryConfig, StaticCredentialProvider};
 use rustls::crypto::aws_lc_rs::default_provider;
 use rustls::{ClientConfig, RootCertStore};
 use rustls_pki_types::CertificateDer;
@@ -46,14 +47,26 @@ impl Clients {
             if let Some((_, client)) = newest.as_ref().filter(|(known, _)| *known == files) {
                 return Ok(client.clone());
             }
-            let client = clients.build(&files)?;
+            let client = clients.build(&files, ClientOptions::new())?;
             *newest = Some((files, client.clone()));
             Ok(client)
         };
         self.threads.run(refresh).await
     }
 
-    fn build(&self, files: &Files) -> Result<AmazonS3> {
+    /// Returns a new client whose requests carry `If-None-Match: *`. The library has no other way to complete
+    /// a multipart upload conditionally.
+    pub(super) async fn conditional(self: &Arc<Self>) -> Result<AmazonS3> {
+        let clients = Arc::clone(self);
+        let build = move || {
+            let headers = HeaderMap::from_iter([(IF_NONE_MATCH, HeaderValue::from_static("*"))]);
+            let options = ClientOptions::new().with_default_headers(headers);
+            clients.build(&Files::read(&clients.settings)?, options)
+        };
+        self.threads.run(build).await
+    }
+
+    fn build(&self, files: &Files, options: ClientOptions) -> Result<AmazonS3> {
         let settings = &self.settings;
         let credential = AwsCredential {
             key_id: files.credentials.access_key_id().to_owned(),
@@ -73,6 +86,7 @@ impl Clients {
             .with_virtual_hosted_style_request(true)
             .with_endpoint(settings.bucket_url(&self.bucket)?)
             .with_disable_bulk_delete(true)
+            .with_client_options(options)
             .with_retry(no_retries)
             .with_http_connector(Transport::new(files.tls(settings)?, settings.timeout()));
         if settings.send_checksums {

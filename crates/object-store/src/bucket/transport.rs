@@ -79,16 +79,19 @@ impl Transport {
             .uri()
             .query()
             .is_some_and(|query| query.contains("list-type="));
+        let is_post = request.method() == http::Method::POST;
         let response = self.client.request(request).await;
         let (head, body) = response.map_err(|error| broken(&server, &error))?.into_parts();
-        if !head.status.is_success() {
-            let body = Limited::new(body, ERROR_BYTES_MAX).collect().await;
-            let body = body.map(|body| body.to_bytes()).unwrap_or_default();
-            let mut body = String::from_utf8_lossy(&body).into_owned();
+        let failure = |body: &[u8]| {
+            let mut body = String::from_utf8_lossy(body).into_owned();
             if let Some(token) = token.as_ref().and_then(|token| token.to_str().ok()) {
                 body = body.replace(token, "(session token)");
             }
-            return Err(Error::from_response(head.status.as_u16(), &body));
+            Error::from_response(head.status.as_u16(), &body)
+        };
+        if !head.status.is_success() {
+            let body = Limited::new(body, ERROR_BYTES_MAX).collect().await;
+            return Err(failure(&body.map(|body| body.to_bytes()).unwrap_or_default()));
         }
         let body = Limited::new(body, usize::try_from(bytes_max).unwrap_or(usize::MAX));
         let body = match body.collect().await {
@@ -96,6 +99,10 @@ impl Transport {
             Err(error) if error.is::<LengthLimitError>() => return Err(Error::too_large(bytes_max)),
             Err(error) => return Err(broken(&server, &*error)),
         };
+        // A server sends status 200 before it joins the parts of an upload, which can still fail.
+        if is_post && !element(&String::from_utf8_lossy(&body), "Code").is_empty() {
+            return Err(failure(&body));
+        }
         if is_listing {
             check_listing(&String::from_utf8_lossy(&body))?;
         }

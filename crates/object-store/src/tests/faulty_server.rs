@@ -265,3 +265,64 @@ fn completed() -> String {
         "<CompleteMultipartUploadResult><ETag>1</ETag></CompleteMultipartUploadResult>",
     )
 }
+
+/// Returns the response to a ranged read of an object that is as large as that of [`upload_two_parts`].
+fn range(start: usize, body: &str) -> String {
+    let last = start + body.len() - 1;
+    let header = format!(
+        "\r\ncontent-range: bytes {start}-{last}/{}\r\n",
+        BUCKET_PART_BYTES + 1
+    );
+    response(206, body).replacen("\r\n", &header, 1)
+}
+
+#[tokio::test]
+async fn completion_is_conditional_unless_the_server_refuses_that() {
+    for status in [400, 501] {
+        let rest = vec![
+            error(status, "NotImplemented", ""),
+            error(404, "NoSuchKey", ""),
+            completed(),
+        ];
+        let server = Server::start(60, [until_completion(), rest].concat()).await;
+        let uploaded = upload_two_parts(&server).await;
+        let requests = server.requests().split_off(until_completion().len());
+        assert!(requests[0].contains("if-none-match: *"), "{requests:?}");
+        assert!(requests[1].starts_with("GET ") && !requests[2].contains("if-none-match"));
+        uploaded.unwrap();
+    }
+}
+
+#[tokio::test]
+async fn completion_that_fails_with_status_200_is_retried() {
+    let rest = vec![error(200, "InternalError", ""), completed()];
+    let server = Server::start(60, [until_completion(), rest].concat()).await;
+    upload_two_parts(&server).await.unwrap();
+}
+
+/// The response to the first attempt is lost, and the second attempt finds an object.
+#[tokio::test]
+async fn repeated_completion_accepts_only_its_own_object() {
+    for (rejection, last_part, expected) in [
+        (error(404, "NoSuchUpload", ""), "x", Ok(())),
+        (error(412, "PreconditionFailed", ""), "x", Ok(())),
+        (
+            error(412, "PreconditionFailed", ""),
+            "y",
+            Err(ErrorKind::AlreadyExists),
+        ),
+    ] {
+        let rest = vec![
+            String::new(),
+            rejection,
+            range(0, &"x".repeat(BUCKET_PART_BYTES)),
+            range(BUCKET_PART_BYTES, last_part),
+            error(416, "InvalidRange", ""),
+        ];
+        let server = Server::start(60, [until_completion(), rest].concat()).await;
+        assert_eq!(
+            upload_two_parts(&server).await.map_err(|error| error.kind()),
+            expected
+        );
+    }
+}

@@ -118,6 +118,14 @@ async fn check_large_objects(store: &Store) -> anyhow::Result<()> {
         .write(&contents[..6 * MIB])
         .await?;
     assert_eq!(store.list("large", None, 9).await?.len(), 1);
+
+    // Another writer takes the name while the parts are being sent.
+    let mut slower = store.upload("large/contested");
+    slower.write(&contents[..6 * MIB]).await?;
+    store.create("large/contested", "first".into()).await?;
+    let error = Box::pin(slower.finish()).await.unwrap_err();
+    assert_eq!(error.kind(), ErrorKind::AlreadyExists, "{error}");
+    assert_eq!(store.get("large/contested", 5).await?, "first");
     Ok(())
 }
 
