@@ -87,9 +87,8 @@ impl NodeFiles {
     /// If the node is already running or cannot be started.
     pub fn start_tied(&self, kmsd: &Path) -> anyhow::Result<ChildStdin> {
         // A node whose pipe has just been closed may still be shutting down.
-        if self.wait_gone(ENDED_WITHIN).is_err() {
-            anyhow::bail!("{} is in use by another process", self.folder.display());
-        }
+        self.wait_gone(ENDED_WITHIN)
+            .with_context(|| format!("{} is in use by another process", self.folder.display()))?;
         let log = OpenOptions::new().create(true).append(true).open(self.log())?;
         let mut command = Command::new(kmsd);
         command.stdout(log.try_clone()?).stderr(log);
@@ -158,13 +157,13 @@ impl NodeFiles {
         let Some(pid) = self.last_pid() else { return Ok(()) };
         let raw = i32::try_from(pid)?;
         let id = rustix::process::Pid::from_raw(raw).context("the recorded process id is 0")?;
-        let process = match pidfd_open(id, PidfdFlags::empty()) {
-            Err(rustix::io::Errno::SRCH) => return Ok(()),
-            opened => opened.with_context(|| format!("cannot watch process {pid}"))?,
-        };
+        let opened = pidfd_open(id, PidfdFlags::empty());
+        // The id may have been reused, even by a thread, which cannot be opened. That is likely in a restarted
+        // container, whose ids start at 1 again.
         if !runs_with_config(pid, &self.config()) && !is_exiting(raw) {
             return Ok(());
         }
+        let process = opened.with_context(|| format!("cannot watch process {pid}"))?;
         let within_spec = Timespec::try_from(within)?;
         let ended = retry_on_intr(|| poll(&mut [PollFd::new(&process, PollFlags::IN)], Some(&within_spec)))?;
         anyhow::ensure!(

@@ -37,7 +37,8 @@ impl TemporaryFolder {
         let path = place.join(format!("{PREFIX}{}", std::process::id()));
         crate::files::private_folder(&path)?;
         let lock = File::open(&path)?;
-        lock.lock()?;
+        lock.try_lock()
+            .with_context(|| format!("another container may be using {}; pass --folder", path.display()))?;
         Ok(Self { path, _lock: lock })
     }
 
@@ -54,9 +55,10 @@ fn remove_abandoned(place: &Path) {
         let Some(pid) = name.to_str().and_then(|name| name.strip_prefix(PREFIX)) else {
             continue;
         };
+        // A restarted container gives this process the id of the one that was killed.
+        let is_running = pid != std::process::id().to_string() && Path::new("/proc").join(pid).exists();
         // Check the lock too: another container may share this file system but have its own process ids.
-        let is_used = Path::new("/proc").join(pid).exists()
-            || File::open(entry.path()).is_ok_and(|folder| folder.try_lock().is_err());
+        let is_used = is_running || File::open(entry.path()).is_ok_and(|folder| folder.try_lock().is_err());
         if !is_used {
             drop(std::fs::remove_dir_all(entry.path()));
         }

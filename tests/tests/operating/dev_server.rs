@@ -31,13 +31,16 @@ impl Dev {
         Self::start_with(ports, arguments, Stdio::inherit())
     }
 
-    /// Starts the server and collects its variables until it reports that it is ready.
     fn start_with(ports: &PortBlock, arguments: &[&str], stderr: Stdio) -> anyhow::Result<Self> {
-        let mut child = Command::new(binaries()?.kmsd)
+        Self::start_by(Command::new(binaries()?.kmsd).stderr(stderr), ports, arguments)
+    }
+
+    /// Starts the server and collects its variables until it reports that it is ready.
+    fn start_by(kmsd: &mut Command, ports: &PortBlock, arguments: &[&str]) -> anyhow::Result<Self> {
+        let mut child = kmsd
             .args(["dev", "--port-base", &ports.base().to_string()])
             .args(arguments)
             .stdout(Stdio::piped())
-            .stderr(stderr)
             .spawn()?;
         let lines = BufReader::new(child.stdout.take().context("no standard output")?).lines();
         let mut exports = Vec::new();
@@ -174,10 +177,37 @@ async fn keys_in_a_folder_survive_a_kill() -> anyhow::Result<()> {
     dev.wait_for_exit().await?;
     // A missing certificate is treated like an expired one: all certificates are reissued.
     std::fs::remove_file(folder.join("callers/administrator.pem"))?;
+    // In a restarted container, the recorded ids can belong to any thread or process.
+    let thread = tokio::spawn(async { nix::unistd::gettid() }).await?;
+    for (region, id) in [("us-east-1", thread), ("eu-west-1", Pid::this())] {
+        std::fs::write(folder.join(region).join("node-1/kmsd.pid"), id.to_string())?;
+    }
     let mut dev = Dev::start(&ports, &arguments)?;
     let known = dev.client()?.describe_key().key_id(&key).send().await?;
     assert_eq!(known.key_metadata().map(|m| m.key_id()), Some(key.as_str()));
     dev.signal(Signal::SIGINT)?;
+    dev.wait_for_exit().await?;
+    scratch.passed();
+    Ok(())
+}
+
+/// A restarted container gives the server the process id that it had before.
+#[tokio::test(flavor = "multi_thread")]
+async fn temporary_folder_with_the_same_process_id_is_not_reused() -> anyhow::Result<()> {
+    let ports = PortBlock::take()?;
+    let mut scratch = Scratch::new("dev-same-id")?;
+    let mut shell = Command::new("sh");
+    shell
+        .args([
+            "-c",
+            r#"mkdir -p "$TMPDIR/concord-kms-dev-$$/old" && exec "$0" "$@""#,
+        ])
+        .arg(binaries()?.kmsd)
+        .env("TMPDIR", scratch.path());
+    let mut dev = Dev::start_by(&mut shell, &ports, &[])?;
+    let old = format!("concord-kms-dev-{}/old", dev.child.id());
+    assert!(!scratch.path().join(&old).exists(), "{old} is left");
+    dev.signal(Signal::SIGTERM)?;
     dev.wait_for_exit().await?;
     scratch.passed();
     Ok(())
