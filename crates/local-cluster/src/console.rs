@@ -30,13 +30,7 @@ impl Cluster {
         for node in self.nodes() {
             let own = self.address(&node, Endpoint::Http);
             let url = forwarded.get(&node.region).unwrap_or(&own);
-            let mut others: Vec<String> = [url, &own]
-                .map(|url| url.replace("127.0.0.1", "localhost"))
-                .into();
-            others.push(own.clone());
-            others.dedup();
-            others.retain(|other| other != url);
-            let mut section = format!("[console]\nurl = {url:?}\nother_urls = {others:?}\n");
+            let mut section = format!("[console]\nurl = {url:?}\n");
             if let Some(folder) = folder {
                 section += &format!("folder = {}\n", serde_json::to_string(folder)?);
             }

@@ -91,7 +91,25 @@ async fn dev_serves_a_small_console_only_to_its_own_origin() -> anyhow::Result<(
         ("GET /console", &own, html, 302),
         ("GET /", &own, html, 302),
         ("GET /console/", &foreign, html, 403),
-        ("GET /console/", "127.0.0.1", html, 403),
+        // A container can be published under any port, and has the name of its Compose service.
+        ("GET /console/", "127.0.0.1", html, 200),
+        ("GET /console/", "[::1]:8080", html, 200),
+        ("GET /console/", "kms.localhost", html, 200),
+        ("GET /console/", "kms:4599", "origin: http://kms:4599", 200),
+        (
+            "GET /console/",
+            "localhost:81",
+            "origin: http://localhost:81",
+            200,
+        ),
+        (
+            "GET /console/",
+            "localhost:81",
+            "origin: http://localhost:82",
+            403,
+        ),
+        ("GET /console/", "localhost.example", html, 403),
+        ("GET /console/", "[2001:db8::1]", html, 403),
         ("GET /console/config.json", &foreign, html, 403),
         (
             "GET /console/config.json",

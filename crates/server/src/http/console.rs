@@ -3,12 +3,13 @@
 //! Nothing here reads the node's state or authenticates a caller. The pages are an ordinary client of the API.
 
 use super::connection::{HandledRequest, RequestHandler};
-use crate::config::{Config, Console, Origin};
+use crate::config::{Config, Console, Mode, Origin};
 use bytes::Bytes;
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use futures_util::future::Either;
 use http::header::{ACCEPT, ACCEPT_ENCODING, ALLOW, CONTENT_ENCODING, CONTENT_TYPE, HOST, LOCATION, ORIGIN};
+use http::uri::Authority;
 use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, Response, StatusCode};
 use http_body_util::Full;
 use hyper::body::Incoming;
@@ -18,7 +19,7 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::future::ready;
 use std::io::Write;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::{Mutex, PoisonError};
 
 const PREFIX: &str = "/console/";
@@ -35,7 +36,7 @@ impl<A> WithConsole<A> {
         let console = config.console.as_ref();
         Self {
             api,
-            console: console.map(|console| ConsoleFiles::new(console, config.region.as_str())),
+            console: console.map(|console| ConsoleFiles::new(console, config.region.as_str(), config.mode)),
         }
     }
 }
@@ -72,9 +73,23 @@ fn header<'a, B>(request: &'a Request<B>, name: &HeaderName) -> Option<&'a str> 
     request.headers().get(name)?.to_str().ok()
 }
 
+/// Returns whether a `Host` is a loopback address, a name below `localhost`, or a name without a dot such as
+/// that of a Compose service. A public site has none of these, so they do not allow DNS rebinding.
+fn is_local(host: &str) -> bool {
+    let Ok(authority) = host.to_ascii_lowercase().parse::<Authority>() else {
+        return false;
+    };
+    let name = authority.host();
+    match name.trim_matches(['[', ']']).parse::<IpAddr>() {
+        Ok(address) => address.is_loopback(),
+        Err(_) => !name.contains('.') || name.ends_with(".localhost"),
+    }
+}
+
 struct ConsoleFiles {
     assets: Assets,
     origins: Vec<Origin>,
+    mode: Mode,
     headers: HeaderMap,
     /// The contents of `config.json`.
     settings: Bytes,
@@ -83,7 +98,7 @@ struct ConsoleFiles {
 }
 
 impl ConsoleFiles {
-    fn new(console: &Console, region: &str) -> Self {
+    fn new(console: &Console, region: &str, mode: Mode) -> Self {
         let provider = console.single_sign_on.iter();
         let provider =
             provider.flat_map(|provider| [provider.issuer_origin(), provider.token_origin.clone()]);
@@ -101,6 +116,7 @@ impl ConsoleFiles {
                 None => Assets::embedded(Site::Account),
             },
             origins: [std::slice::from_ref(&console.url), &console.other_urls].concat(),
+            mode,
             headers: headers.collect(),
             settings: settings(console, region).to_string().into(),
             compressed: Mutex::default(),
@@ -125,16 +141,26 @@ impl ConsoleFiles {
     /// Explains why a request for another host, or from another site's page, is refused.
     fn refusal<B>(&self, request: &Request<B>) -> Option<&'static str> {
         // HTTP/2 has the host in the URI.
-        let in_uri = request.uri().authority().map(http::uri::Authority::as_str);
+        let in_uri = request.uri().authority().map(Authority::as_str);
         let host = in_uri.or_else(|| header(request, &HOST));
-        if !self.origins.iter().any(|own| is_own_host(host, own.authority())) {
-            return Some(
-                "The console is not served under this host name and port. Open the address in console.url of \
-                 kmsd.toml, or add this one to console.other_urls.\n",
-            );
+        // A development server cannot know the name and the port under which its container is published.
+        let allows_host = self.mode == Mode::Development && host.is_some_and(is_local);
+        if !allows_host && !self.origins.iter().any(|own| is_own_host(host, own.authority())) {
+            return Some(match self.mode {
+                Mode::Development => {
+                    "The console is not served under this host name. Open it at localhost.\n"
+                }
+                Mode::Production => {
+                    "The console is not served under this host name and port. Open the address in console.url \
+                     of kmsd.toml, or add this one to console.other_urls.\n"
+                }
+            });
         }
-        let origin = request.headers().get(ORIGIN)?;
-        let is_own = self.origins.iter().any(|own| origin == own.as_str());
+        let origin = request.headers().get(ORIGIN)?.to_str().unwrap_or_default();
+        let is_from_host = origin
+            .split_once("://")
+            .is_some_and(|(_, authority)| is_own_host(host, authority));
+        let is_own = (allows_host && is_from_host) || self.origins.iter().any(|own| origin == own.as_str());
         (!is_own).then_some("The console does not accept requests from other sites.\n")
     }
 
@@ -205,4 +231,19 @@ fn gzip(bytes: &[u8]) -> Bytes {
     let mut encoder = GzEncoder::new(Vec::new(), Compression::best());
     let compressed = encoder.write_all(bytes).and_then(|()| encoder.finish());
     compressed.expect("writing to memory cannot fail").into()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{ConsoleFiles, HOST, Mode, Request};
+
+    #[test]
+    fn local_hosts_are_served_only_in_development_mode() {
+        let console = toml::from_str("url = 'http://localhost:4599'").unwrap();
+        for host in ["localhost:8080", "kms:4599"] {
+            let request = Request::builder().header(HOST, host).body(()).unwrap();
+            let refusal = |mode| ConsoleFiles::new(&console, "us-east-1", mode).refusal(&request);
+            assert!(refusal(Mode::Development).is_none() && refusal(Mode::Production).is_some());
+        }
+    }
 }
