@@ -15,7 +15,8 @@ use rustls_pki_types::pem::PemObject;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
-use x509_parser::prelude::{FromDer, GeneralName, X509Certificate};
+use x509_parser::oid_registry::OID_X509_EXT_AUTHORITY_KEY_IDENTIFIER;
+use x509_parser::prelude::{FromDer, GeneralName, ParsedExtension, X509Certificate};
 
 /// The lifetime of the local cluster's certificates.
 pub const VALID_FOR: Duration = Duration::from_secs(90 * 86_400);
@@ -27,6 +28,7 @@ pub const DEVELOPMENT_MARK: &str = "Concord KMS development";
 pub struct Authority {
     certificate: PathBuf,
     issuer: Issuer<'static, KeyPair>,
+    key_identifier: KeyIdMethod,
 }
 
 /// The subject and lifetime of a certificate to issue.
@@ -80,6 +82,29 @@ pub fn expiry(file: &Path) -> Option<SystemTime> {
     Some(not_after(&X509Certificate::from_der(&der).ok()?.1))
 }
 
+/// Returns whether the certificate in `file` identifies its issuer's key, as strict verifiers require.
+pub(crate) fn has_authority_key_identifier(file: &Path) -> bool {
+    let Ok(der) = read_certificate(file) else {
+        return false;
+    };
+    X509Certificate::from_der(&der).is_ok_and(|(_, certificate)| {
+        certificate
+            .iter_extensions()
+            .any(|extension| extension.oid == OID_X509_EXT_AUTHORITY_KEY_IDENTIFIER)
+    })
+}
+
+fn subject_key_identifier(file: &Path) -> Option<Vec<u8>> {
+    let der = read_certificate(file).ok()?;
+    let (_, certificate) = X509Certificate::from_der(&der).ok()?;
+    certificate
+        .iter_extensions()
+        .find_map(|extension| match extension.parsed_extension() {
+            ParsedExtension::SubjectKeyIdentifier(identifier) => Some(identifier.0.to_vec()),
+            _ => None,
+        })
+}
+
 fn read_certificate(file: &Path) -> anyhow::Result<CertificateDer<'static>> {
     Ok(CertificateDer::from_pem_slice(
         kms_text::read_pem(file)?.as_bytes(),
@@ -114,7 +139,11 @@ impl Authority {
         private_folder(folder)?;
         let certificate = folder.join(format!("{name}-ca.pem"));
         let key_file = folder.join(format!("{name}-ca-key.pem"));
-        let params = authority_params(name, mark, valid_for);
+        let mut params = authority_params(name, mark, valid_for);
+        // Verifiers find the CA by this identifier, which another tool may have derived differently.
+        if let Some(identifier) = subject_key_identifier(&certificate) {
+            params.key_identifier_method = KeyIdMethod::PreSpecified(identifier);
+        }
         let key = if key_file.exists() {
             let cannot_read = || format!("cannot read {}", key_file.display());
             let pem = kms_text::read_pem(&key_file).with_context(cannot_read)?;
@@ -136,6 +165,7 @@ impl Authority {
         }
         Ok(Self {
             certificate,
+            key_identifier: params.key_identifier_method.clone(),
             issuer: Issuer::new(params, key),
         })
     }
@@ -179,6 +209,9 @@ impl Authority {
             ExtendedKeyUsagePurpose::ClientAuth,
         ];
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
+        // RFC 5280 asks for both key identifiers. rcgen writes the subject's only with basic constraints.
+        params.use_authority_key_identifier_extension = true;
+        params.is_ca = IsCa::ExplicitNoCa;
         set_validity(&mut params, subject.valid_for);
         let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?;
         let files = CertificateFiles::in_folder(folder, name);
@@ -212,7 +245,7 @@ impl Authority {
             crl_number: SerialNumber::from(1),
             issuing_distribution_point: None,
             revoked_certs: revoked.collect::<anyhow::Result<_>>()?,
-            key_identifier_method: KeyIdMethod::Sha256,
+            key_identifier_method: self.key_identifier.clone(),
         };
         write_public(list, params.signed_by(&self.issuer)?.pem()?.as_bytes())
     }

@@ -11,7 +11,9 @@
 
 mod kubernetes;
 
-use crate::certificates::{Authority, CertificateFiles, Subject, expiry_if_issued_to};
+use crate::certificates::{
+    Authority, CertificateFiles, Subject, expiry_if_issued_to, has_authority_key_identifier,
+};
 use crate::files::{private_folder, write_private, write_public};
 use crate::node_config::node_config;
 use crate::root_key::generate_root_key;
@@ -239,7 +241,10 @@ impl Writer<'_> {
             expiry_if_issued_to(&files.certificate, dns, uri)
                 .is_some_and(|end| end > SystemTime::now() + valid_for / 3)
         };
-        if files.key.exists() && names.iter().all(is_valid_for) {
+        // Only the client listeners face strict verifiers. Other certificates are not replaced early, because
+        // revoking one requires its file.
+        let is_verifiable = name != "client" || has_authority_key_identifier(&files.certificate);
+        if files.key.exists() && is_verifiable && names.iter().all(is_valid_for) {
             return Ok(());
         }
         let (dns, aliases) = names.split_first().context("a certificate needs a name")?;

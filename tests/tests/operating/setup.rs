@@ -1,6 +1,7 @@
 //! `kmsctl setup` and `kmsctl setup apply`: from a topology file to a working installation.
 
 mod apply;
+mod certificates;
 pub(super) mod manual;
 mod seals;
 
