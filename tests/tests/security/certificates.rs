@@ -8,7 +8,7 @@ use kms_tests::test_cluster::TestCluster;
 use kms_tests::wait::until;
 use nix::sys::signal::Signal;
 use std::process::Command;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 const REGION: &str = "us-east-1";
 
@@ -54,7 +54,15 @@ async fn wrong_certificate_or_port_gives_a_specific_error() -> anyhow::Result<()
     let config = config.replace("[client]\n", "[client]\ncrl = \"client-crl.pem\"\n");
     write_private(&files.config(), config.as_bytes())?;
     let (authority, list) = (cluster.authority("client")?, files.folder.join("client-crl.pem"));
-    authority.revoke(&[], &list)?;
+    // Every version of the list has the same size and modification time.
+    let revoke = |certificates: &[&CertificateFiles]| {
+        let draft = list.with_extension("draft");
+        authority.revoke(certificates, &draft)?;
+        std::fs::write(&draft, format!("{:\n<1000}", std::fs::read_to_string(&draft)?))?;
+        std::fs::File::open(&draft)?.set_modified(SystemTime::UNIX_EPOCH)?;
+        anyhow::Ok(std::fs::rename(&draft, &list)?)
+    };
+    revoke(&[])?;
     cluster.bring_up().await?;
     cluster.kmsctl(&["keys", "list"])?;
 
@@ -76,7 +84,7 @@ async fn wrong_certificate_or_port_gives_a_specific_error() -> anyhow::Result<()
     }
     let stolen = reissue(&cluster, &format!("spiffe://test/account/{ACCOUNT}/user/a"))?;
     cluster.kmsctl(&["keys", "list"])?;
-    authority.revoke(&[&stolen], &list)?;
+    revoke(&[&stolen])?;
     files.signal(Signal::SIGHUP)?;
     until("the certificate to be refused", SOON, || async {
         must_fail(&cluster, &[], 4, "the certificate has been revoked")

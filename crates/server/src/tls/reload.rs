@@ -7,13 +7,16 @@ use super::credentials::{Credentials, TlsError, TlsFiles};
 use crate::config::Mode;
 use rustls::{ClientConfig, ServerConfig};
 use rustls_pki_types::{CertificateDer, UnixTime};
+use sha2::{Digest, Sha256};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, SystemTime};
 use tokio::signal::unix::Signal;
 use tokio::sync::watch;
+use zeroize::Zeroizing;
 
-/// The modification time and size of each file, used to detect changes.
-type Stamp = [Option<(SystemTime, u64)>; 4];
+/// The SHA-256 of each file. Its time and size do not reveal every change: a renewed certificate often has
+/// the same size, and some deployment tools give all files a fixed time.
+type Stamp = [Option<[u8; 32]>; 4];
 
 struct Loaded {
     credentials: Credentials,
@@ -149,8 +152,10 @@ fn load_valid(files: &TlsFiles, mode: Mode) -> Result<Loaded, TlsError> {
 fn stamp(files: &TlsFiles) -> Stamp {
     let (ca, crl) = (files.ca.as_ref(), files.crl.as_ref());
     [Some(&files.certificate), Some(&files.key), ca, crl].map(|path| {
-        let metadata = std::fs::metadata(path?).ok()?;
-        Some((metadata.modified().ok()?, metadata.len()))
+        // Reading a pipe would consume its contents, or block.
+        let path = path.filter(|path| path.is_file())?;
+        let contents = Zeroizing::new(std::fs::read(path).ok()?);
+        Some(Sha256::digest(contents.as_slice()).into())
     })
 }
 
