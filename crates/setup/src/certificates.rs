@@ -70,6 +70,7 @@ pub fn expiry_if_issued_to(file: &Path, dns: &str, uri: &str) -> Option<SystemTi
     let is_named = has(&|name| match (name, address) {
         (GeneralName::DNSName(name), None) => *name == dns,
         (GeneralName::IPAddress(bytes), Some(IpAddr::V4(address))) => *bytes == address.octets(),
+        (GeneralName::IPAddress(bytes), Some(IpAddr::V6(address))) => *bytes == address.octets(),
         _ => false,
     });
     let is_identified = has(&|name| matches!(name, GeneralName::URI(actual) if *actual == uri));
@@ -300,7 +301,7 @@ mod tests {
     fn certificate_matches_only_its_own_name_and_uri() {
         let folder = tempfile::tempdir().unwrap();
         let authority = Authority::open_or_create(folder.path(), "one", "Tests").unwrap();
-        for dns in ["kms-1.example.com", "192.0.2.7"] {
+        for dns in ["kms-1.example.com", "192.0.2.7", "2001:db8::7"] {
             let subject = Subject {
                 dns,
                 uri: "spiffe://prod/operator/alice".to_owned(),

@@ -2,13 +2,16 @@
 
 use crate::topology::{Listener, Node, Topology};
 use std::collections::BTreeMap;
+use std::net::Ipv6Addr;
 
 /// Returns the configuration of `node`.
 pub(crate) fn node_config(topology: &Topology, node: &Node) -> anyhow::Result<String> {
     // `kmsd` accepts only loopback addresses in development mode.
-    let any = match topology.mode.as_str() {
-        "development" => "127.0.0.1",
-        _ => "0.0.0.0",
+    let any = match node.host.parse::<Ipv6Addr>() {
+        Ok(_) if topology.is_development() => "[::1]",
+        Ok(_) => "[::]",
+        Err(_) if topology.is_development() => "127.0.0.1",
+        Err(_) => "0.0.0.0",
     };
     let seal = match topology.seal_section(&node.region) {
         Some(section) => toml::to_string(&BTreeMap::from([("seal", section)]))?,

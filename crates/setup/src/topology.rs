@@ -13,6 +13,7 @@ use crate::files::read_toml;
 use anyhow::Context;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
+use std::net::Ipv6Addr;
 use std::path::Path;
 
 /// The base port of a node whose address has no port.
@@ -52,7 +53,7 @@ create_folder = false           # Optional: false fails while the folder is miss
 # provider = "shamir"
 
 [regions.us-east-1]             # One section per region, with NODE_ID = "HOST" or "HOST:PORT"
-1 = "kms-1.example.com"         # HOST is a DNS name or an IPv4 address
+1 = "kms-1.example.com"         # HOST is a DNS name, an IPv4 address or an [IPv6] address
 2 = "kms-2.example.com"         # PORT is a base: the node listens on PORT+1 to PORT+6 [default: 7100]
 3 = "kms-3.example.com:7100"
 "#;
@@ -139,7 +140,7 @@ pub struct Node {
     pub region: String,
     /// The node's id within its region.
     pub id: u64,
-    /// The DNS name or IPv4 address at which clients and other nodes reach it.
+    /// The DNS name or IP address at which clients and other nodes reach it, without brackets.
     pub host: String,
     /// The base port. The listeners use the six ports above it.
     pub port_base: u16,
@@ -167,14 +168,16 @@ pub enum Listener {
 impl Node {
     fn parse(region: &str, id: u64, address: &str) -> anyhow::Result<Self> {
         let (host, port_base) = match address.rsplit_once(':') {
-            None => (address, Some(PORT_BASE)),
-            Some((host, port)) => (host, port.parse().ok().filter(|port| *port <= PORT_BASE_MAX)),
+            Some((host, port)) if !address.ends_with(']') => {
+                (host, port.parse().ok().filter(|port| *port <= PORT_BASE_MAX))
+            }
+            _ => (address, Some(PORT_BASE)),
         };
         let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"-.".contains(&byte);
         anyhow::ensure!(
-            !host.is_empty() && host.bytes().all(is_allowed),
+            parse_ipv6(host).is_some() || (!host.is_empty() && host.bytes().all(is_allowed)),
             "the address {address:?} of node {id} in {region} must be HOST or HOST:PORT, where HOST is a DNS \
-             name or an IPv4 address"
+             name, an IPv4 address, or an IPv6 address in brackets such as [2001:db8::1]"
         );
         let port_base = port_base.with_context(|| {
             format!(
@@ -185,7 +188,7 @@ impl Node {
         Ok(Self {
             region: region.to_owned(),
             id,
-            host: host.to_owned(),
+            host: without_brackets(host),
             port_base,
             pod: None,
         })
@@ -193,13 +196,13 @@ impl Node {
 
     /// Returns the `HOST:PORT` of a listener.
     pub fn address(&self, listener: Listener) -> String {
-        format!("{}:{}", self.host, self.port(listener))
+        host_and_port(&self.host, self.port(listener))
     }
 
     /// Returns the `https://HOST:PORT` at which operators reach a listener.
     pub fn url(&self, listener: Listener) -> String {
         let host = self.forwarded_base().map_or(self.host.as_str(), |_| "localhost");
-        format!("https://{host}:{}", self.operator_port(listener))
+        format!("https://{}", host_and_port(host, self.operator_port(listener)))
     }
 
     /// Returns the port of [`Self::url`].
@@ -215,6 +218,23 @@ impl Node {
     /// Returns the port of a listener.
     pub const fn port(&self, listener: Listener) -> u16 {
         self.port_base.saturating_add(listener as u16)
+    }
+}
+
+/// Parses an IPv6 address in brackets. Without them, its last group could be mistaken for a port.
+fn parse_ipv6(host: &str) -> Option<Ipv6Addr> {
+    host.strip_prefix('[')?.strip_suffix(']')?.parse().ok()
+}
+
+/// Returns a host as certificates name it. An IPv6 address gets its canonical form, for comparisons.
+fn without_brackets(host: &str) -> String {
+    parse_ipv6(host).map_or_else(|| host.to_owned(), |address| address.to_canonical().to_string())
+}
+
+fn host_and_port(host: &str, port: u16) -> String {
+    match host.parse::<Ipv6Addr>() {
+        Ok(address) => format!("[{address}]:{port}"),
+        Err(_) => format!("{host}:{port}"),
     }
 }
 

@@ -163,3 +163,31 @@ async fn region_grows_and_lost_secrets_are_never_regenerated() -> anyhow::Result
     scratch.passed();
     Ok(())
 }
+
+/// Two nodes of one region use Raft over IPv6, and the second region is paired with them over IPv6.
+#[tokio::test(flavor = "multi_thread")]
+async fn regions_with_ipv6_addresses_are_set_up_and_replicate() -> anyhow::Result<()> {
+    if std::net::TcpListener::bind("[::1]:0").is_err() {
+        kms_tests::summary::skipped("setup with IPv6", "the loopback interface has no IPv6 address");
+        return Ok(());
+    }
+    let ports = PortBlock::take()?;
+    let mut scratch = Scratch::new("setup-ipv6")?;
+    let folder = scratch.path();
+    let mut plan = HEADER.to_owned();
+    for (offset, node) in [(10, "eu-west-1.1"), (20, "eu-west-1.2"), (30, "us-east-1.1")] {
+        plan += &format!("regions.{node} = \"[::1]:{}\"\n", ports.base() + offset);
+    }
+    std::fs::write(folder.join("plan.toml"), plan)?;
+    manual::shell(folder, "kmsctl setup plan.toml --out out").await?;
+    let mut nodes = Nodes::default();
+    nodes.start_all(&binaries()?, &folder.join("out"))?;
+    let script = "kmsctl setup apply plan.toml --out out
+        kmsctl --config out/operators/alice/kmsctl.toml --timeout 60s keys create --replica us-east-1
+        kmsctl setup plan.toml --out out";
+    let printed = manual::shell(folder, script).await?;
+    assert!(printed.contains("All files are up to date"), "{printed}");
+    drop(nodes);
+    scratch.passed();
+    Ok(())
+}

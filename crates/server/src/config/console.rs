@@ -98,6 +98,7 @@ impl TryFrom<String> for Origin {
                 "{text:?} must use https, because browsers can sign requests only over HTTPS or on localhost"
             ));
         }
+        let host = ipv6.map_or_else(|| host.to_owned(), |address| format!("[{address}]"));
         Ok(Self(match port == default_port {
             true => format!("{scheme}://{host}"),
             false => format!("{scheme}://{host}:{port}"),
@@ -180,7 +181,7 @@ mod tests {
             ("https://kms.example:7106", "https://kms.example:7106"),
             ("http://localhost:80", "http://localhost"),
             ("http://[::1]:4599", "http://[::1]:4599"),
-            ("https://[2001:db8::1]", "https://[2001:db8::1]"),
+            ("https://[2001:0db8:0::1]", "https://[2001:db8::1]"),
         ] {
             assert_eq!(Origin::try_from(text.to_owned()).unwrap().as_str(), origin);
         }

@@ -1,6 +1,8 @@
 //! Regions that run as a release of the Helm chart, and the names that the chart gives their pods and Services.
 
-use super::{Listener, Node, PORT_BASE, Topology, default_data_dir};
+use super::{
+    Listener, Node, PORT_BASE, Topology, default_data_dir, host_and_port, parse_ipv6, without_brackets,
+};
 use anyhow::{Context, ensure};
 use serde::Deserialize;
 use std::collections::{BTreeMap, BTreeSet};
@@ -27,7 +29,7 @@ pub struct Kubernetes {
     /// The DNS domain of the Kubernetes cluster.
     #[serde(default = "default_cluster_domain")]
     pub cluster_domain: String,
-    /// The DNS name or IPv4 address at which callers outside the cluster reach the client Service.
+    /// The DNS name or IP address at which callers outside the cluster reach the client Service.
     pub client_host: Option<String>,
     /// The local base port at which operators reach pod 0 through `kubectl port-forward`. Without it, they
     /// use the pods' DNS names.
@@ -100,7 +102,11 @@ impl Kubernetes {
             format!("{release}.{}", self.namespace),
             release.to_owned(),
         ];
-        self.client_host.iter().cloned().chain(in_cluster).collect()
+        self.client_host
+            .iter()
+            .map(|host| without_brackets(host))
+            .chain(in_cluster)
+            .collect()
     }
 
     fn validate(&self, nodes: &[Node]) -> anyhow::Result<()> {
@@ -109,16 +115,18 @@ impl Kubernetes {
             "namespace {:?} must be 1 to {LABEL_CHARS_MAX} characters of a-z, 0-9 and hyphen",
             self.namespace
         );
-        for (field, name) in [
-            ("cluster_domain", Some(&self.cluster_domain)),
-            ("client_host", self.client_host.as_ref()),
-        ] {
-            let is_name = |name: &String| name.split('.').all(|label| is_label(label, LABEL_CHARS_MAX));
-            ensure!(
-                name.is_none_or(is_name),
-                "{field} must be a DNS name in lower case, without a scheme or port"
-            );
-        }
+        let is_name = |name: &str| name.split('.').all(|label| is_label(label, LABEL_CHARS_MAX));
+        ensure!(
+            is_name(&self.cluster_domain),
+            "cluster_domain must be a DNS name in lower case, without a scheme or port"
+        );
+        ensure!(
+            self.client_host
+                .as_deref()
+                .is_none_or(|host| is_name(host) || parse_ipv6(host).is_some()),
+            "client_host must be a DNS name in lower case, an IPv4 address or an IPv6 address in brackets, \
+             without a scheme or port"
+        );
         let ports = 1_024..=u16::MAX - FORWARDED_PORTS;
         ensure!(
             self.port_forward.is_none_or(|port| ports.contains(&port)),
@@ -195,11 +203,8 @@ impl Topology {
         let first = nodes.first().with_context(|| format!("{region} has no nodes"))?;
         let service = self.kubernetes.get(region).zip(first.pod.as_ref());
         let host = service.and_then(|(section, pod)| section.client_names(&pod.release).into_iter().next());
-        Ok(format!(
-            "https://{}:{}",
-            host.as_ref().unwrap_or(&first.host),
-            first.port(Listener::Http)
-        ))
+        let address = host_and_port(host.as_ref().unwrap_or(&first.host), first.port(Listener::Http));
+        Ok(format!("https://{address}"))
     }
 }
 

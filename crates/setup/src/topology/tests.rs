@@ -41,6 +41,8 @@ fn invalid_fields_are_rejected_by_name() {
         ("\n1 = ", "\n02 = ", "node 2 in us-east-1 is listed twice"),
         ("kms-1.example.com", "kms-1:x", "must be a number up to 65529"),
         ("kms-1.example.com", "kms-1:65530", "must be a number up to 65529"),
+        ("kms-1.example.com", "2001:db8::1:7100", "in brackets"),
+        ("kms-1.example.com", "[kms-1]", "in brackets"),
         ("kms-1.example.com", "a b", "must be HOST or HOST:PORT"),
         (
             "kms-1.example.com",
@@ -92,6 +94,7 @@ fn overlapping_ports_are_rejected_across_regions() {
         ("a", "a"),
         ("a", "A.:7100"),
         ("a", "a:7105"),
+        ("[2001:db8::1]", "[2001:DB8:0::1]:7100"),
         ("localhost", "127.0.0.1"),
     ] {
         let error = two(first, second).unwrap_err();
@@ -176,4 +179,26 @@ fn invalid_kubernetes_sections_are_rejected_by_name() {
         let error = read(&text.replace(valid, invalid)).unwrap_err();
         assert!(error.contains(message), "{invalid}: {error}");
     }
+}
+
+#[test]
+fn ipv6_addresses_have_brackets_except_in_certificates() {
+    let text = format!("{EXAMPLE}{KUBERNETES_EXAMPLE}")
+        .replace("kms-1.example.com", "[2001:DB8:0::1]")
+        .replace("kms.example.com", "[2001:db8::2]");
+    let topology = read(&text).unwrap();
+    let node = topology.nodes_of("us-east-1").unwrap().remove(0);
+    assert_eq!(node.host, "2001:db8::1");
+    let config = crate::node_config::node_config(&topology, &node).unwrap();
+    for value in ["\"[::]:7101\"", "\"https://[2001:db8::1]:7104\""] {
+        assert!(config.contains(value), "{config}");
+    }
+    assert_eq!(
+        topology.kubernetes["eu-west-1"].client_names("kms")[0],
+        "2001:db8::2"
+    );
+    assert_eq!(
+        topology.http_url_of("eu-west-1").unwrap(),
+        "https://[2001:db8::2]:7106"
+    );
 }

@@ -1,9 +1,9 @@
 //! Rejects topologies that cannot run, and warns about those that are risky.
 
-use super::{Listener, Node, Topology};
+use super::{Listener, Node, Topology, host_and_port};
 use anyhow::Context;
 use kms_seal::SealConfig;
-use std::net::Ipv4Addr;
+use std::net::IpAddr;
 
 /// `kmsd` advertises at most this many replication endpoints per region.
 const NODES_PER_REGION_MAX: usize = 16;
@@ -141,10 +141,12 @@ fn check_distinct(first: &Node, second: &Node) -> anyhow::Result<()> {
     let ports_overlap = first.port_base.abs_diff(second.port_base) < Listener::Http as u16;
     anyhow::ensure!(
         !(is_same_host(first, second) && ports_overlap),
-        "{first} and {second} would both listen on {}:{}. A node uses the six ports above its base port: give \
+        "{first} and {second} would both listen on {}. A node uses the six ports above its base port: give \
          them different hosts, or base ports at least 6 apart, such as HOST:7100 and HOST:7110",
-        second.host,
-        first.port(Listener::Client).max(second.port(Listener::Client))
+        host_and_port(
+            &second.host,
+            first.port(Listener::Client).max(second.port(Listener::Client))
+        )
     );
     Ok(())
 }
@@ -162,5 +164,5 @@ fn is_same_host(first: &Node, second: &Node) -> bool {
 }
 
 fn is_loopback(host: &str) -> bool {
-    host.eq_ignore_ascii_case("localhost") || host.parse().is_ok_and(|ip: Ipv4Addr| ip.is_loopback())
+    host.eq_ignore_ascii_case("localhost") || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
 }
