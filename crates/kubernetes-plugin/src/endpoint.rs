@@ -48,6 +48,14 @@ pub struct Check<'a> {
     pub result: Result<String, String>,
 }
 
+/// The result of a successful health check.
+#[derive(Debug, Clone)]
+pub(crate) struct Probe {
+    pub(crate) key_id: String,
+    /// A ciphertext under that key and material.
+    pub(crate) ciphertext: Vec<u8>,
+}
+
 impl Settings {
     /// Returns the endpoints, after checking the settings and their files. It does not connect.
     ///
@@ -117,8 +125,8 @@ impl Endpoint {
         plaintext.map_err(|error| error.to_string())
     }
 
-    /// Encrypts and decrypts, which proves both permissions. Returns the current `key_id`.
-    pub(crate) async fn probe(&self) -> Result<String, String> {
+    /// Encrypts and decrypts, which proves both permissions.
+    pub(crate) async fn probe(&self) -> Result<Probe, String> {
         let (ciphertext, key_id) = self.encrypt(PROBE).await?;
         if self.decrypt(&ciphertext).await?.as_slice() != PROBE {
             return Err(format!(
@@ -126,7 +134,7 @@ impl Endpoint {
                 self.url
             ));
         }
-        Ok(key_id)
+        Ok(Probe { key_id, ciphertext })
     }
 }
 
@@ -139,7 +147,11 @@ impl fmt::Display for Endpoint {
 /// Tests every endpoint. One that uses another key than the first working endpoint fails, because an alias
 /// can name unrelated keys in two regions.
 pub async fn check(endpoints: &[Endpoint]) -> Vec<Check<'_>> {
-    let mut results = join_all(endpoints.iter().map(Endpoint::probe)).await;
+    let probes = join_all(endpoints.iter().map(Endpoint::probe)).await;
+    let mut results: Vec<_> = probes
+        .into_iter()
+        .map(|result| result.map(|probe| probe.key_id))
+        .collect();
     reject_other_keys(&mut results);
     let checks = endpoints.iter().zip(results);
     checks

@@ -8,6 +8,7 @@
 
 mod endpoint;
 mod failover;
+mod history;
 mod log;
 mod server;
 mod service;

@@ -43,7 +43,7 @@ pub async fn serve(endpoints: Vec<Endpoint>, path: &Path, log: fn(&str)) -> Resu
     log(&format!("listening on {}", path.display()));
 
     let service = Arc::new(Service::new(endpoints, Log::new(log)));
-    tokio::spawn(warn_of_unusable_endpoints(Arc::clone(&service), log));
+    tokio::spawn(check_all_endpoints(Arc::clone(&service), log));
     let connections = stream::poll_fn(move |context| {
         let accepted = listener.poll_accept(context);
         accepted.map(|accepted| Some(accepted.map(|(connection, _)| connection)))
@@ -73,10 +73,11 @@ pub async fn serve(endpoints: Vec<Endpoint>, path: &Path, log: fn(&str)) -> Resu
 }
 
 /// Tests the standby endpoints too, which calls would not reach before an outage.
-async fn warn_of_unusable_endpoints(service: Arc<Service>, log: fn(&str)) {
+async fn check_all_endpoints(service: Arc<Service>, log: fn(&str)) {
     for checked in check(service.endpoints()).await {
-        if let Err(reason) = checked.result {
-            log(&format!("warning: {} is unusable: {reason}", checked.endpoint));
+        match checked.result {
+            Ok(key_id) => service.history().record(&checked.endpoint.region, &key_id),
+            Err(reason) => log(&format!("warning: {} is unusable: {reason}", checked.endpoint)),
         }
     }
 }

@@ -4,8 +4,9 @@ use crate::api::key_management_service_server::KeyManagementService;
 use crate::api::{
     DecryptRequest, DecryptResponse, EncryptRequest, EncryptResponse, StatusRequest, StatusResponse,
 };
-use crate::endpoint::{Endpoint, key_id_of};
+use crate::endpoint::{Endpoint, Probe, key_id_of};
 use crate::failover::{Failover, Served};
+use crate::history::History;
 use crate::log::Log;
 use bytes::Bytes;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -29,8 +30,9 @@ const PLAINTEXT_BYTES_MAX: usize = 512;
 #[derive(Debug)]
 pub(crate) struct Service {
     failover: Failover<Endpoint>,
-    /// The `key_id` and the time of the last successful health check.
-    healthy: Mutex<Option<(String, Instant)>>,
+    /// The result and the time of the last successful health check.
+    healthy: Mutex<Option<(Probe, Instant)>>,
+    history: Mutex<History>,
     log: Log,
 }
 
@@ -63,6 +65,7 @@ impl Service {
         Self {
             failover: Failover::new(endpoints),
             healthy: Mutex::default(),
+            history: Mutex::default(),
             log,
         }
     }
@@ -71,20 +74,48 @@ impl Service {
         self.failover.endpoints()
     }
 
-    fn healthy(&self) -> MutexGuard<'_, Option<(String, Instant)>> {
+    pub(crate) fn history(&self) -> MutexGuard<'_, History> {
+        self.history.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn healthy(&self) -> MutexGuard<'_, Option<(Probe, Instant)>> {
         self.healthy.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Returns the current `key_id`, if an endpoint has recently encrypted and decrypted.
     async fn check_health(&self, limit: Duration) -> Result<String, String> {
         let last = self.healthy().clone();
-        if let Some((key_id, _)) = last.filter(|(_, at)| at.elapsed() < HEALTHY_FOR) {
-            return Ok(key_id);
+        if let Some((probe, _)) = last.as_ref().filter(|(_, at)| at.elapsed() < HEALTHY_FOR) {
+            return Ok(probe.key_id.clone());
         }
-        let key_id = self.logged("Status", self.failover.call(limit, Endpoint::probe).await)?;
-        self.log.change("key_id is", &key_id, &[]);
-        *self.healthy() = Some((key_id.clone(), Instant::now()));
-        Ok(key_id)
+        let last = last.map(|(probe, _)| probe);
+        let result = self
+            .failover
+            .call(limit, |endpoint| self.probe(endpoint, last.as_ref()))
+            .await;
+        let probe = self.logged("Status", result)?;
+        self.log.change("key_id is", &probe.key_id, &[]);
+        *self.healthy() = Some((probe.clone(), Instant::now()));
+        Ok(probe.key_id)
+    }
+
+    /// Checks one endpoint. If its region lags, the last `key_id` stays, so that the API server keeps its seed.
+    /// That is safe only while the region could decrypt the seed.
+    async fn probe(&self, endpoint: &Endpoint, last: Option<&Probe>) -> Result<Probe, String> {
+        let probe = endpoint.probe().await?;
+        self.history().record(&endpoint.region, &probe.key_id);
+        let newer = last.filter(|last| self.history().lags_behind(&endpoint.region, &last.key_id));
+        if let Some(newer) = newer
+            && endpoint.decrypt(&newer.ciphertext).await.is_ok()
+        {
+            let state = format!(
+                "{} still encrypts with the earlier {}",
+                endpoint.region, probe.key_id
+            );
+            self.log.change("warning:", &state, &[]);
+            return Ok(newer.clone());
+        }
+        Ok(probe)
     }
 
     fn logged<T>(
@@ -129,7 +160,7 @@ impl KeyManagementService for Service {
             .await;
         let (ciphertext, key_id) = self.logged("Encrypt", result).map_err(Status::unavailable)?;
         // The API server discards a seed until Status and Encrypt agree on the key.
-        self.healthy().take_if(|(cached, _)| *cached != key_id);
+        self.healthy().take_if(|(cached, _)| cached.key_id != key_id);
         Ok(Response::new(EncryptResponse { ciphertext, key_id }))
     }
 

@@ -3,7 +3,7 @@
 use super::{allow, current_key_id};
 use crate::deployment::guide::REGIONS;
 use crate::support::canaries::Canaries;
-use crate::support::{CALL, SETTLED, any_kms, create_key, encrypt, new_user, replicate};
+use crate::support::{CALL, SETTLED, any_kms, create_key, encrypt, kmsctl_json, new_user, replicate};
 use anyhow::{Context, ensure};
 use kms_kubernetes_plugin::api::key_management_service_client::KeyManagementServiceClient;
 use kms_kubernetes_plugin::api::{DecryptRequest, EncryptRequest, StatusRequest};
@@ -223,6 +223,61 @@ async fn plugin_skips_silent_nodes_and_logs_no_secret() -> anyhow::Result<()> {
     secrets.add_key("seed", &seed);
     secrets.add("secret access key", user.secret_access_key.as_bytes());
     assert_eq!(secrets.found_in(plugin.log()?.as_bytes(), None), None);
+    cluster.passed();
+    Ok(())
+}
+
+/// The alias moves to a new key in the home region only, and then that region fails.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
+async fn key_id_does_not_go_back_at_a_lagging_region() -> anyhow::Result<()> {
+    let [home, other] = REGIONS;
+    let cluster = TestCluster::start("plugin-lag", &REGIONS, 1).await?;
+    cluster.create_aws_profiles().await?;
+    let old = create_key(&mut any_kms(&cluster, home)?, true).await?;
+    let new = create_key(&mut any_kms(&cluster, home)?, true).await?;
+    for key in [&old, &new] {
+        replicate(&cluster, home, other, key).await?;
+    }
+    let old_id = current_key_id(&cluster, home, &old)?;
+    let new_id = current_key_id(&cluster, home, &new)?;
+    let user = new_user(&cluster, home, "kubernetes")?;
+    allow(&cluster, "*", &["kms:Encrypt", "kms:Decrypt"])?;
+    let mut endpoints = Vec::new();
+    for region in REGIONS {
+        kmsctl_json(&cluster, region, &["aliases", "create", "alias/a", &old])?;
+        let url = cluster.http_endpoint(region).context("no node")?;
+        endpoints.push(format!("{region}={url}"));
+    }
+    let plugin = Plugin::new(cluster.folder(), "alias/a", &endpoints);
+    plugin.write_credentials(&user.access_key_id, &user.secret_access_key)?;
+    until("every endpoint to work", SETTLED, || {
+        plugin.exits(&["--check"], 0, "ok")
+    })
+    .await?;
+    let (_process, mut client) = plugin.start().await?;
+    assert_eq!(status(&client).await?.1, old_id);
+
+    kmsctl_json(&cluster, home, &["aliases", "update", "alias/a", &new])?;
+    until("the new key_id", 2 * SETTLED, || async {
+        ensure!(status(&client).await?.1 == new_id);
+        Ok(())
+    })
+    .await?;
+    let logged_bytes = plugin.log()?.len();
+    cluster.kill_all(&cluster.nodes_of(home))?;
+    let reported = until("a health check in the other region", SETTLED, || async {
+        let (_, key_id) = status(&client).await?;
+        ensure!(plugin.log()?[logged_bytes..].contains(&format!("Status uses {other}=")));
+        Ok(key_id)
+    })
+    .await?;
+    assert_eq!(reported, new_id);
+
+    // A starting API server needs a seed, and accepts it only if Status names the same key.
+    let request = within(EncryptRequest { plaintext: vec![1] }, CALL);
+    assert_eq!(client.encrypt(request).await?.into_inner().key_id, old_id);
+    assert_eq!(status(&client).await?.1, old_id);
     cluster.passed();
     Ok(())
 }
