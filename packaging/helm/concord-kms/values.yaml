@@ -44,6 +44,10 @@ holdNodes: false
 # "no-swap" starts only where swap is off. "locked" needs IPC_LOCK, and thus the Pod Security level privileged.
 memory: no-swap
 
+# The user, group and fsGroup of all pods. "assigned" leaves them to the cluster, as OpenShift requires. Choose it
+# before the installation, because a node must own the files on its volume.
+userId: 65532
+
 # "[::]" for pods with IPv6 addresses.
 listenAddress: "0.0.0.0"
 

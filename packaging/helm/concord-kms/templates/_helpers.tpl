@@ -25,9 +25,13 @@ automountServiceAccountToken: false
 enableServiceLinks: false
 securityContext:
   runAsNonRoot: true
-  runAsUser: 65532
-  runAsGroup: 65532
-  fsGroup: 65532
+  {{- /* An upgrade with --reuse-values can lack the value. */}}
+  {{- $user := .Values.userId | default 65532 }}
+  {{- if ne (toString $user) "assigned" }}
+  runAsUser: {{ int64 $user }}
+  runAsGroup: {{ int64 $user }}
+  fsGroup: {{ int64 $user }}
+  {{- end }}
   # Otherwise every start would open the node's files to the group.
   fsGroupChangePolicy: OnRootMismatch
   seccompProfile:
@@ -57,6 +61,8 @@ imagePullPolicy: {{ .Values.image.pullPolicy }}
 {{/* The settings of a Job's container. */}}
 {{- define "concord.jobContainer" -}}
 {{ include "concord.image" . }}
+{{- /* Only user 65532 can enter the image's own working directory. */}}
+workingDir: /
 terminationMessagePolicy: FallbackToLogsOnError
 securityContext:
   readOnlyRootFilesystem: true

@@ -120,6 +120,21 @@ async fn rendered_configurations_are_valid() -> anyhow::Result<()> {
             );
         }
     }
+    for (values, id) in [
+        ("", Some("65532")),
+        ("userId: null", Some("65532")),
+        ("userId: 1000680000", Some("1000680000")),
+        ("userId: assigned", None),
+    ] {
+        let rendered = render(folder, &helm, values, "--set bootstrap.enabled=true").await?;
+        for field in ["runAsUser: ", "runAsGroup: ", "fsGroup: "] {
+            let found = rendered
+                .lines()
+                .filter_map(|line| line.trim().strip_prefix(field));
+            // The nodes and both Jobs have the field.
+            ensure!(found.eq([id; 3].into_iter().flatten()), "{values}: {field}");
+        }
+    }
     let closed = "networkPolicy: {clientsFrom: [], regionsFrom: []}";
     let policy = render(folder, &helm, closed, "--show-only templates/networkpolicy.yaml").await?;
     ensure!(policy.matches("- from:").count() == 1, "{policy}");
@@ -139,6 +154,7 @@ async fn wrong_values_are_refused_by_name() -> anyhow::Result<()> {
     };
     let mut scratch = generate("chart-values").await?;
     for (values, message) in [
+        ("userId: 0", "userId"),
         ("replicas: 5", "replicas"),
         ("nodeIds: [1, 2, 2]", "nodeIds"),
         ("bootstrap: {account: 111122223333}", "account"),
