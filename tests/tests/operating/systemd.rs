@@ -125,3 +125,14 @@ fn systemd_accepts_the_unit_and_rates_it_as_sandboxed() -> anyhow::Result<()> {
     scratch.passed();
     Ok(())
 }
+
+/// The packages depend on nothing that provides other programs, such as `/bin/kill`.
+#[test]
+fn unit_runs_only_kmsd_and_the_shell() -> anyhow::Result<()> {
+    let unit = fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../packaging/kmsd.service"))?;
+    for line in unit.lines().filter(|line| line.starts_with("Exec")) {
+        let program = line.split(['=', ' ']).nth(1);
+        assert!(matches!(program, Some("/usr/bin/kmsd" | "/bin/sh")), "{line}");
+    }
+    Ok(())
+}
