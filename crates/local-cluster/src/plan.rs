@@ -81,11 +81,11 @@ impl Plan {
             existing.port_base.to_string(),
         );
         compare("mode", self.mode.clone(), existing.mode.clone());
-        compare(
-            "snapshot_every_entries",
-            format!("{:?}", self.snapshot_every_entries),
-            format!("{:?}", existing.snapshot_every_entries),
-        );
+        let interval = |plan: &Self| {
+            plan.snapshot_every_entries
+                .map_or("the default".to_owned(), |entries| entries.to_string())
+        };
+        compare("snapshot_every_entries", interval(self), interval(existing));
         anyhow::ensure!(differences.is_empty(), "{}", differences.join("; "));
         Ok(())
     }

@@ -3,13 +3,14 @@
 
 use std::io;
 
+use crate::describe;
 use crate::type_config::NodeId;
 
 /// Why a proposal did not return a reply.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ProposeError {
     /// This node is not the leader, and the caller disallowed forwarding. Nothing was appended.
-    #[error("this node is not the leader (known leader: {leader:?})")]
+    #[error("{}", describe::not_leader(*.leader))]
     NotLeader {
         /// The leader, if this node knows one.
         leader: Option<NodeId>,
@@ -56,7 +57,7 @@ pub enum ReadError {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum MembershipError {
     /// This node is not the leader, and only the leader changes the membership.
-    #[error("this node is not the leader (known leader: {leader:?})")]
+    #[error("{}", describe::not_leader(*.leader))]
     NotLeader {
         /// The leader, if this node knows one.
         leader: Option<NodeId>,

@@ -220,8 +220,9 @@ impl StateMachine {
         let found = snapshot::meta_of(&info)?;
         if found.last_log_id != meta.last_log_id {
             let text = format!(
-                "expected to install a snapshot up to log id {:?}, but it ends at {:?}",
-                meta.last_log_id, found.last_log_id
+                "expected to install a snapshot up to log id {}, but it ends at {}",
+                meta.last_log_id.map_or("none".to_owned(), |id| id.to_string()),
+                found.last_log_id.map_or("none".to_owned(), |id| id.to_string())
             );
             return Err(io::Error::new(io::ErrorKind::InvalidData, text));
         }

@@ -177,7 +177,10 @@ impl Peer {
     }
 
     pub(super) fn timeout_error(&self, timeout: Duration) -> CallError {
-        CallError::NoResponse(self.node_id, format!("timed out after {timeout:?}"))
+        CallError::NoResponse(
+            self.node_id,
+            format!("timed out after {} ms", timeout.as_millis()),
+        )
     }
 
     /// Whether both have the same node id, store and address.

@@ -9,6 +9,7 @@ use futures_util::StreamExt as _;
 use futures_util::stream::BoxStream;
 use kms_proto::internal::raft::v1 as pb;
 use kms_proto::internal::raft::v1::raft_internal_server::{RaftInternal, RaftInternalServer};
+use openraft::errors::RaftError;
 use openraft::raft::{
     AppendEntriesRequest, AppendEntriesResponse, TransferLeaderError, TransferLeaderRequest, VoteRequest,
     VoteResponse,
@@ -18,6 +19,7 @@ use tonic::{Request, Response, Status, Streaming};
 
 use super::admission::{CallerRequirement, identity_of};
 use super::local_node::CallingNode;
+use crate::describe;
 use crate::encoding;
 use crate::error::ProposeError;
 use crate::node::{Inner, ReadIndexError};
@@ -116,8 +118,9 @@ fn malformed(error: impl std::fmt::Display) -> Status {
 }
 
 /// The status for a stopped Raft core. Peers treat this node as unreachable.
-fn stopped(error: impl std::fmt::Display) -> Status {
-    Status::unavailable(error.to_string())
+fn stopped(error: impl Into<RaftError<TypeConfig>>) -> Status {
+    let RaftError::Fatal(error) = error.into();
+    Status::unavailable(describe::fatal(&error))
 }
 
 /// Checks that `vote` is the caller's own committed vote, so that no member can act as another leader.

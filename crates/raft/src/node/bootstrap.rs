@@ -8,6 +8,7 @@ use openraft::errors::{InitializeError, RaftError};
 use tokio::time::Instant;
 
 use super::{Applied, NewNode, Node};
+use crate::describe;
 use crate::error::{BootstrapError, ProposeError};
 use crate::type_config::{Member, NodeId};
 
@@ -43,14 +44,14 @@ impl Node {
         if !raft
             .is_initialized()
             .await
-            .map_err(|error| stopped(error.to_string()))?
+            .map_err(|error| stopped(describe::fatal(&error)))?
         {
             let voters = self.identify_all(members, deadline).await;
             let voters = voters.map_err(BootstrapError::Refused)?;
             match raft.initialize(voters).await {
                 Ok(()) | Err(RaftError::APIError(InitializeError::NotAllowed(_))) => {}
                 Err(RaftError::APIError(error)) => return Err(BootstrapError::Refused(error.to_string())),
-                Err(RaftError::Fatal(error)) => return Err(stopped(error.to_string())),
+                Err(RaftError::Fatal(error)) => return Err(stopped(describe::fatal(&error))),
             }
         }
         Ok(self.propose(first, deadline).await?)

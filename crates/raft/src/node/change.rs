@@ -12,6 +12,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::Core;
+use crate::describe;
 use crate::error::MembershipError;
 use crate::type_config::{Member, Membership, NodeId, Removed, StoredMembership, TypeConfig, removed_from};
 
@@ -117,11 +118,7 @@ impl Core {
             };
             let changing = self.raft.change_membership_if(change, false, [unchanged]);
             let error = match tokio::time::timeout_at(deadline, changing).await {
-                Err(_) => {
-                    return Err(MembershipError::Unknown(
-                        "the membership change was not committed in time".to_owned(),
-                    ));
-                }
+                Err(_) => return Err(unknown_outcome("the membership change was not committed in time")),
                 Ok(Ok(written)) if !is_joint => return Ok(written.log_id.index),
                 Ok(Ok(_)) => continue,
                 Ok(Err(error)) => error,
@@ -148,7 +145,7 @@ impl Core {
             .raft
             .with_raft_state(|state| Arc::clone(state.membership_state.effective()));
         let effective = effective.await;
-        effective.map_err(|error| MembershipError::Fatal(error.to_string()))
+        effective.map_err(|error| MembershipError::Fatal(describe::fatal(&error)))
     }
 }
 
@@ -157,21 +154,28 @@ fn reason_to_retry(
     error: RaftError<TypeConfig, ClientWriteError<TypeConfig>>,
 ) -> Result<String, MembershipError> {
     let error = match error {
-        RaftError::Fatal(error) => return Err(MembershipError::Fatal(error.to_string())),
+        RaftError::Fatal(error) => return Err(MembershipError::Fatal(describe::fatal(&error))),
         RaftError::APIError(error) => error,
     };
+    let reason = describe::write_error(&error);
     Err(match error {
         ClientWriteError::ForwardToLeader(forward) => MembershipError::NotLeader {
             leader: forward.leader_id,
         },
         // At most the joint step of this change was committed, and the next attempt will see that.
-        error @ ClientWriteError::PreconditionFailed(_) => return Ok(error.to_string()),
+        ClientWriteError::PreconditionFailed(_) => return Ok(reason),
         ClientWriteError::ChangeMembershipError(
-            error @ (ChangeMembershipError::InProgress(_) | ChangeMembershipError::UncommittedLeaderLog(_)),
-        ) => return Ok(error.to_string()),
-        ClientWriteError::ChangeMembershipError(error) => MembershipError::Refused(error.to_string()),
-        error @ ClientWriteError::LogEntryDiscarded(_) => MembershipError::Unknown(error.to_string()),
+            ChangeMembershipError::InProgress(_) | ChangeMembershipError::UncommittedLeaderLog(_),
+        ) => return Ok(reason),
+        ClientWriteError::ChangeMembershipError(_) => MembershipError::Refused(reason),
+        ClientWriteError::LogEntryDiscarded(_) => unknown_outcome(&reason),
     })
+}
+
+fn unknown_outcome(reason: &str) -> MembershipError {
+    MembershipError::Unknown(format!(
+        "{reason}; check `kmsctl region status`, and repeat the command if necessary"
+    ))
 }
 
 /// Starts the task that completes a change interrupted by a leader's crash. Until then the membership is
@@ -239,6 +243,7 @@ impl super::Node {
 mod tests {
     use super::*;
     use kms_storage::StoreId;
+    use openraft::errors::ForwardToLeader;
 
     fn member(byte: u8) -> Member {
         Member::new(StoreId([byte; 16]), &format!("host:{byte}"))
@@ -276,5 +281,16 @@ mod tests {
                 assert_eq!(member.removed.keys().copied().collect::<Vec<_>>(), [gone]);
             }
         }
+    }
+
+    #[test]
+    fn interrupted_change_names_the_leader_and_the_next_step() {
+        let discarded = ClientWriteError::LogEntryDiscarded(ForwardToLeader::new(2, member(2)));
+        let error = reason_to_retry(RaftError::APIError(discarded)).unwrap_err();
+        assert_eq!(
+            error.to_string(),
+            "the outcome is unknown: this node lost leadership during the change (node 2 leads); check \
+             `kmsctl region status`, and repeat the command if necessary"
+        );
     }
 }

@@ -6,6 +6,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::Node;
+use crate::describe;
 use crate::error::MembershipError;
 use crate::type_config::NodeId;
 
@@ -39,7 +40,7 @@ impl Node {
         let core = &self.inner.core;
         let moving = async {
             let triggered = core.raft.trigger().transfer_leader(to).await;
-            triggered.map_err(|error| MembershipError::Fatal(error.to_string()))?;
+            triggered.map_err(|error| MembershipError::Fatal(describe::fatal(&error)))?;
             let mut leadership = core.observed.leadership.clone();
             let moved = leadership.wait_for(|seen| seen.leader == Some(to)).await;
             moved

@@ -9,6 +9,7 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use super::RaftHandle;
+use crate::describe;
 use crate::type_config::{NodeId, StoredMembership, TypeConfig};
 
 /// The current leader, as this node knows it. A dead leader is reported until another is elected.
@@ -61,7 +62,7 @@ pub(crate) fn observe(
                 changed
             });
             let superseded_by = superseded.borrow().clone();
-            let fatal = now.running_state.as_ref().err().map(ToString::to_string);
+            let fatal = now.running_state.as_ref().err().map(describe::fatal);
             if let Some(reason) = superseded_by.clone().or(fatal) {
                 leads.store(false, Ordering::Relaxed);
                 leadership.send_if_modified(|known| {

@@ -16,6 +16,7 @@ use tokio::time::Instant;
 pub(super) use batcher::ProposalBatcher;
 
 use super::{Core, Leadership};
+use crate::describe;
 use crate::encoding;
 use crate::error::ProposeError;
 use crate::network::CallError;
@@ -165,11 +166,10 @@ impl Core {
                     None => Err(Attempt::Unknown(format!("entry {log_index} had no reply"))),
                 }
             }
-            Some(Err(ClientWriteError::ForwardToLeader(forward))) => Err(Attempt::NotSent(format!(
-                "this node is not the leader: {:?}",
-                forward.reason
-            ))),
-            Some(Err(error)) => Err(Attempt::Unknown(error.to_string())),
+            Some(Err(error @ ClientWriteError::ForwardToLeader(_))) => {
+                Err(Attempt::NotSent(describe::write_error(&error)))
+            }
+            Some(Err(error)) => Err(Attempt::Unknown(describe::write_error(&error))),
             None => Err(Attempt::Unknown(
                 "the Raft core stopped, possibly after appending the change".to_owned(),
             )),

@@ -17,6 +17,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::Core;
 use super::read_queue::{JoinError, Waiter};
+use crate::describe;
 use crate::error::ReadError;
 use crate::state_machine::View;
 use crate::type_config::{NodeId, Vote};
@@ -151,7 +152,7 @@ impl Core {
         let asking = self.raft.get_read_linearizer(ReadPolicy::ReadIndex);
         match tokio::time::timeout_at(deadline, asking).await {
             Ok(Ok(linearizer)) => Ok(linearizer.read_log_id().index()),
-            Ok(Err(error)) => Err(AttemptError::Retryable(error.to_string())),
+            Ok(Err(error)) => Err(AttemptError::Retryable(describe::read_error(&error))),
             Err(_) => Err(AttemptError::Retryable("no quorum responded in time".to_owned())),
         }
     }

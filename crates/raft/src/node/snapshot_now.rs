@@ -5,6 +5,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::Node;
+use crate::describe;
 use crate::error::MembershipError;
 
 /// Polling interval for conditions that openraft has no notification for.
@@ -48,7 +49,7 @@ impl Node {
             if triggered_at.is_none_or(|at| at.elapsed() > 50 * POLL) {
                 self.inner.snapshot_request.set();
                 let triggered = raft.trigger().snapshot().await;
-                triggered.map_err(|error| MembershipError::Fatal(error.to_string()))?;
+                triggered.map_err(|error| MembershipError::Fatal(describe::fatal(&error)))?;
                 triggered_at = Some(Instant::now());
             }
             tokio::time::sleep(POLL).await;
@@ -64,7 +65,7 @@ impl Node {
             // openraft postpones a purge while it replicates those entries, and does not retry it.
             if triggered_at.is_none_or(|at| at.elapsed() > 10 * POLL) {
                 let triggered = raft.trigger().purge_log(upto).await;
-                triggered.map_err(|error| MembershipError::Fatal(error.to_string()))?;
+                triggered.map_err(|error| MembershipError::Fatal(describe::fatal(&error)))?;
                 triggered_at = Some(Instant::now());
             }
             tokio::time::sleep(POLL).await;

@@ -18,6 +18,7 @@ use super::propose::ProposalBatcher;
 use super::read_queue::ReadQueue;
 use super::root_key::RootKeyIds;
 use super::{Clock, Core, Inner, Node, boot_count, change, introduction, levels, read};
+use crate::describe;
 use crate::error::StartError;
 use crate::log_store::RaftLog;
 use crate::network::{
@@ -130,7 +131,7 @@ impl Node {
         let network = NetworkFactory::new(Arc::clone(&peers), expected.clone());
         let log = RaftLog::new(disk.log().clone(), settings.append_bytes_max);
         let raft = openraft::Raft::new(identity.node_id, config, network, log, machine).await;
-        let raft = raft.map_err(|error| StartError::State(error.to_string()))?;
+        let raft = raft.map_err(|error| StartError::State(describe::fatal(&error)))?;
 
         let cancel = CancellationToken::new();
         let observed = observe(&raft, leads, local.watch_superseded(), cancel.clone());

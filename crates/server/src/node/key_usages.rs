@@ -47,10 +47,10 @@ async fn flush(raft: &Node, clock: &Clock, usage: &KeyUsages, timeout: Duration)
             }),
         );
         match raft.propose(&proposal, Instant::now() + timeout).await {
-            Ok(applied) if applied.reply.is_ok() => usage.mark_flushed(&usages),
-            Ok(refused) => {
-                tracing::warn!(refusal = ?refused.reply, "a batch of key uses was rejected");
-            }
+            Ok(applied) => match applied.reply {
+                Ok(_) => usage.mark_flushed(&usages),
+                Err(refusal) => tracing::warn!(%refusal, "a batch of key uses was rejected"),
+            },
             Err(error) => {
                 tracing::debug!(%error, "cannot record the last use of keys; will retry");
                 return;
