@@ -8,6 +8,7 @@ mod layers;
 mod links;
 mod markdown;
 mod metrics;
+mod named_commands;
 mod operations;
 mod skips;
 mod versions;

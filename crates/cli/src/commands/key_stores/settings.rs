@@ -79,7 +79,7 @@ struct ProxySettings {
     /// URI of the XKS proxy: https:// and a host name
     #[arg(long = "proxy", value_name = "URI")]
     endpoint_uri: Option<String>,
-    /// The proxy's JSON file with its path and credential, as `kmsctl xks credential` writes it
+    /// The proxy's JSON file with its path and credential, as `kmsctl xks add-credential` writes it
     #[arg(long, value_name = "FILE", conflicts_with_all = ["path", "access_key_id", "secret_file"])]
     proxy_config: Option<PathBuf>,
     /// Path of the proxy's API, which ends with /kms/xks/v1
