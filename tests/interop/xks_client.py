@@ -28,7 +28,8 @@ EVERY_OPERATION = frozenset({"metadata", "encrypt", "decrypt", "health"})
 KEY_OPERATIONS = EVERY_OPERATION - {"health"}
 # Each error's HTTP status, and the operations that may return it.
 ERRORS = {
-    "ValidationException": (400, KEY_OPERATIONS),
+    # The specification exempts GetHealthStatus, but AWS's test client does not.
+    "ValidationException": (400, EVERY_OPERATION),
     "InvalidStateException": (400, EVERY_OPERATION),
     "InvalidCiphertextException": (400, {"decrypt"}),
     "InvalidKeyUsageException": (400, {"encrypt", "decrypt"}),

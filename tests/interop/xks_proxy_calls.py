@@ -201,6 +201,7 @@ def authentication(scene):
 def invalid_parameters(scene):
     client, key = scene.first, scene.key
     requests = {
+        "health": {"requestMetadata": xks.request_metadata("KmsHealthCheck")},
         "metadata": xks.metadata_request(),
         "encrypt": xks.encrypt_request(PLAINTEXT, integrity=False),
         "decrypt": xks.decrypt_request(client.encrypt(key, PLAINTEXT)),
@@ -252,6 +253,8 @@ def revocations_apply_at_once(scene):
         scene.round_trip()
 
     scene.kmsctl("xks", "offer", STORE, key, "--only", "encrypt")
+    scene.second.encrypt(key, PLAINTEXT, integrity=False)
+    refused("InvalidKeyUsage", lambda: scene.second.encrypt(key, PLAINTEXT), "integrity value")
     refused("InvalidKeyUsage", lambda: scene.second.decrypt(key, encrypted, AAD))
     scene.kmsctl("xks", "offer", STORE, key, "--only", "decrypt")
     refused("InvalidKeyUsage", lambda: scene.second.encrypt(key, PLAINTEXT))

@@ -140,7 +140,7 @@ impl XksProxy {
             timed_view,
         };
         match route.operation {
-            Operation::GetHealthStatus => self.health(authenticated),
+            Operation::GetHealthStatus => self.health(authenticated, &body.bytes),
             _ => self.key_operation(authenticated, &route, &body.bytes).await,
         }
     }

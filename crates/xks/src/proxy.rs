@@ -14,7 +14,7 @@ use http::{HeaderValue, Response, StatusCode};
 use serde::Serialize;
 use zeroize::Zeroizing;
 
-pub use request::KeyRequest;
+pub use request::{KeyRequest, check_health_request};
 pub use route::{PathPrefix, Route, uri_path};
 pub use signature::PresentedSignature;
 

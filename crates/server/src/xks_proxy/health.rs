@@ -1,5 +1,4 @@
-//! GetHealthStatus. Like other health calls, it is not audited. Its body is ignored, because the specification
-//! allows it no ValidationException.
+//! GetHealthStatus. Like other health calls, it is not audited.
 
 use super::{Authenticated, XksProxy};
 use crate::operations::caller_identity::GetCallerIdentity;
@@ -9,7 +8,7 @@ use bytes::Bytes;
 use http::Response;
 use kms_xks::ErrorName;
 use kms_xks::messages::{HealthResponse, HealthStatus, KeyManager};
-use kms_xks::proxy::{Rejection, json_response};
+use kms_xks::proxy::{Rejection, check_health_request, json_response};
 
 const VENDOR: &str = "Concord KMS";
 const MODEL: &str = concat!("Concord KMS ", env!("CARGO_PKG_VERSION"));
@@ -17,7 +16,8 @@ const MODEL: &str = concat!("Concord KMS ", env!("CARGO_PKG_VERSION"));
 impl XksProxy {
     /// Reports the region as one key manager. Authentication has already shown that a quorum responds and that
     /// this node can decrypt with the wrapping key. This checks the other conditions of an operation on a key.
-    pub(super) fn health(&self, request: Authenticated) -> Result<Response<Bytes>, Rejection> {
+    pub(super) fn health(&self, request: Authenticated, body: &[u8]) -> Result<Response<Bytes>, Rejection> {
+        check_health_request(body)?;
         let Authenticated {
             store,
             context,

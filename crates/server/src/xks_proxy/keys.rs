@@ -127,7 +127,7 @@ impl XksProxy {
             let response = match request {
                 KeyRequest::Metadata(_) => json_response(&key_metadata(&key, offer)),
                 KeyRequest::Encrypt(request) => {
-                    json_response(&self.encrypt(&usable(key, offer.encrypt)?, request)?)
+                    json_response(&self.encrypt(&usable(key, offer.encrypt)?, offer, request)?)
                 }
                 KeyRequest::Decrypt(request) => {
                     json_response(&self.decrypt(&usable(key, offer.decrypt)?, request)?)
@@ -142,7 +142,20 @@ impl XksProxy {
         Ok(response)
     }
 
-    fn encrypt(&self, key: &CheckedKey, request: &EncryptRequest) -> Result<EncryptResponse, OperationError> {
+    fn encrypt(
+        &self,
+        key: &CheckedKey,
+        offer: &OfferedKey,
+        request: &EncryptRequest,
+    ) -> Result<EncryptResponse, OperationError> {
+        let wants_integrity = request.ciphertext_data_integrity_value_algorithm.is_some();
+        if wants_integrity && !offer.decrypt {
+            let problem = format!(
+                "{} is not offered for Decrypt, which an integrity value requires",
+                key.arn()
+            );
+            return Err(KmsError::InvalidKeyUsage(problem).into());
+        }
         let (row, material) = self.service.current_material(key)?;
         let (name, material) = (material_name(row), symmetric(&material)?);
         let aad = request
@@ -153,7 +166,7 @@ impl XksProxy {
         let message =
             keyring.with_rng(|rng| xks_proxy::encrypt(material, &name, aad, &request.plaintext, rng))?;
         let mut integrity = None;
-        if request.ciphertext_data_integrity_value_algorithm.is_some() {
+        if wants_integrity {
             // The value vouches that these bytes decrypt. It is computed first, so that the caller detects any
             // damage to them that the test decryption missed.
             integrity = Some(integrity_value(

@@ -1,4 +1,4 @@
-//! Parses and validates the bodies of the three operations on a key.
+//! Parses and validates the bodies of requests.
 
 use serde::de::DeserializeOwned;
 
@@ -81,6 +81,15 @@ impl KeyRequest {
         let aad_bytes = aad.as_ref().map_or(0, |aad: &Binary| aad.len());
         check_length("additionalAuthenticatedData", aad_bytes, AAD_BYTES_MAX)
     }
+}
+
+/// Checks the body of GetHealthStatus. The specification lists no ValidationException for this operation, but
+/// it requires the metadata, and AWS's test client expects that error without it.
+///
+/// # Errors
+/// ValidationException for a malformed or incomplete body.
+pub fn check_health_request(body: &[u8]) -> Result<(), Rejection> {
+    from_json::<MetadataRequest>(body).map(drop)
 }
 
 fn invalid(message: String) -> Rejection {
