@@ -23,7 +23,7 @@ const KEY_LABEL_BYTES_MAX: usize = 64;
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 #[serde(try_from = "Table")]
 pub struct SealConfig {
-    /// The settings of each seal. There is at least one.
+    /// The settings of each seal. Existing shares and passphrases need none, so this can be empty.
     pub entries: BTreeMap<SealName, Settings>,
     /// Whether a running node may issue shares or accept a new passphrase, which disclose the root key.
     pub allow_new_secrets: bool,
@@ -97,6 +97,15 @@ struct FileSettings {
 #[serde(deny_unknown_fields)]
 struct NoSettings {}
 
+impl Default for SealConfig {
+    fn default() -> Self {
+        Self {
+            entries: BTreeMap::new(),
+            allow_new_secrets: true,
+        }
+    }
+}
+
 impl SealConfig {
     /// Resolves relative paths against `folder`.
     pub fn resolve_paths(&mut self, folder: &Path) {
@@ -145,7 +154,7 @@ impl TryFrom<Table> for SealConfig {
                 value => drop(unnamed.insert(key, value)),
             }
         }
-        if !unnamed.is_empty() || entries.is_empty() {
+        if !unnamed.is_empty() {
             let settings = Settings::parse(unnamed).map_err(|error| invalid("seal", error))?;
             let name = SealName::from(settings.provider());
             if entries.insert(name.clone(), settings).is_some() {
@@ -296,9 +305,15 @@ mod tests {
     }
 
     #[test]
+    fn section_without_seals_is_valid() {
+        assert_eq!(parse("").unwrap(), SealConfig::default());
+        assert!(!parse("allow_new_secrets = false").unwrap().allow_new_secrets);
+    }
+
+    #[test]
     fn invalid_settings_are_rejected_by_name() {
         for (text, message) in [
-            (String::new(), "seal: set `provider`"),
+            ("path = 'k'".to_owned(), "seal: set `provider`"),
             ("provider = 'vault'".to_owned(), "unknown provider \"vault\""),
             ("provider = 'file'".to_owned(), "missing field `path`"),
             (

@@ -88,6 +88,7 @@ pub struct Config {
     #[serde(default)]
     pub log: Log,
     /// The seals that protect the root key.
+    #[serde(default)]
     pub seal: kms_seal::SealConfig,
     /// The listener for the gRPC API.
     pub client: Listener,

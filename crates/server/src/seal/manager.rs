@@ -34,7 +34,7 @@ pub(crate) struct SealManager {
     guesses: Guesses,
     /// Held while seals are added or removed, so that two removals cannot each count on the other's seal.
     changing: tokio::sync::Mutex<()>,
-    /// Held while the seals are listed, so that an older list cannot replace a newer one.
+    /// Held while the seals or their settings are read, so that an older result cannot replace a newer one.
     listing: tokio::sync::Mutex<()>,
     changed: watch::Sender<()>,
 }
@@ -48,6 +48,8 @@ struct State {
     seals: Option<Vec<Seal>>,
     /// Why the seal file cannot be read.
     problem: Option<String>,
+    /// Whether the configuration file failed to load, so that the node could not restart.
+    has_invalid_config: bool,
     /// The configured root key files that hold no usable key.
     unusable_files: Vec<Failure>,
     /// The file seals that have been listed and not removed. A missing file is a fault only for these, because
@@ -86,13 +88,18 @@ impl SealManager {
 
     /// Reads `[seal]` from the configuration file again, so that a new HSM or key needs no restart.
     pub(crate) async fn reconfigure(&self) -> Result<(), OperationError> {
+        let _listing = self.listing.lock().await;
         let path = self.config_path.clone();
         // A configuration that arrived through a pipe cannot be read twice.
         let loaded = blocking(move || path.is_file().then(|| Config::load(&path))).await?;
         let loaded = loaded.transpose();
+        self.update(|state| state.has_invalid_config = loaded.is_err());
         let loaded = loaded.map_err(|error| conflict(format!("cannot reload the configuration: {error}")))?;
-        if let Some(config) = loaded {
+        if let Some(config) = loaded
+            && config.seal != self.store.config()
+        {
             self.store.reconfigure(config.seal);
+            self.update(|state| state.attempts.values_mut().for_each(Attempts::make_due));
         }
         Ok(())
     }

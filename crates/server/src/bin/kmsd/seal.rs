@@ -110,6 +110,10 @@ impl Init {
     /// Returns the configured seals, with recovery shares if every one of them depends on another machine.
     fn plan(&self, configured: &SealConfig) -> anyhow::Result<Vec<(SealName, Settings)>> {
         let mut planned: Vec<_> = configured.entries.clone().into_iter().collect();
+        ensure!(
+            !planned.is_empty(),
+            "the configuration describes no seal: add a [seal.NAME] table with a provider"
+        );
         let needs_recovery = !planned
             .iter()
             .any(|(_, settings)| settings.provider().needs_no_other_machine());

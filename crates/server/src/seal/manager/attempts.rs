@@ -11,7 +11,7 @@ use tokio::time::{Instant, sleep};
 
 /// How often a sealed node rereads its configuration and its seals.
 const SEALED_INTERVAL: Duration = Duration::from_secs(1);
-/// How often a running node rereads its seals.
+/// How often a running node does so.
 const RUNNING_INTERVAL: Duration = Duration::from_secs(30);
 /// The longest time between two attempts of a sealed node. It leaves time for a slow attempt within the 30
 /// seconds in which a node unseals after its seal has returned.
@@ -33,6 +33,11 @@ pub(super) struct Attempts {
 }
 
 impl Attempts {
+    /// Schedules the next attempt at once, because the last one used other settings.
+    pub(super) fn make_due(&mut self) {
+        self.started_at = None;
+    }
+
     fn is_due(&self, is_sealed: bool, now: Instant) -> bool {
         let delay = match (is_sealed, self.failures) {
             (true, failures) => retry_delay(failures),
@@ -62,7 +67,6 @@ impl SealManager {
             let is_sealed = self.state().is_sealed();
             if !is_sealed {
                 sleep(RUNNING_INTERVAL).await;
-                continue;
             }
             let error = self.reconfigure().await.err();
             if let Some(new) = error.as_ref().filter(|_| error != last_error) {

@@ -27,7 +27,8 @@ impl SealManager {
 }
 
 impl State {
-    /// Why the seal file cannot be read, or a root key file that used to be a seal.
+    /// Why a file that a restart needs cannot be read: the seal file, a root key file that used to be a seal,
+    /// or the configuration.
     fn file_problem(&self) -> Option<String> {
         let is_expected = |failure: &&Failure| {
             failure
@@ -36,7 +37,11 @@ impl State {
                 .is_some_and(|(_, name)| self.expected_files.contains(name))
         };
         let lost = self.unusable_files.iter().find(is_expected);
-        self.problem.clone().or_else(|| lost.map(ToString::to_string))
+        let invalid = "the configuration file is invalid, so kmsd cannot restart: run `kmsd check-config`";
+        self.problem
+            .clone()
+            .or_else(|| lost.map(ToString::to_string))
+            .or_else(|| self.has_invalid_config.then(|| invalid.to_owned()))
     }
 
     fn status_of(&self, seal: &Seal) -> SealStatus {

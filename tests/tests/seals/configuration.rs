@@ -1,0 +1,46 @@
+//! A node restarts with the configuration that the manual leads to, and reports one that it could not load.
+
+use super::support::{
+    REGION, Witness, add_entry, add_shamir, all_sealed, assert_fails, problems, remove, restart_all, seal,
+    unseal,
+};
+use kms_tests::test_cluster::TestCluster;
+use std::fs;
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn node_with_only_shares_needs_no_seal_settings() -> anyhow::Result<()> {
+    let cluster = TestCluster::start("seal-no-settings", &[REGION], 1).await?;
+    let witness = Witness::create(&cluster, REGION).await?;
+    let shares = add_shamir(&cluster, REGION, "paper")?;
+    remove(&cluster, REGION, "file")?;
+    let config = cluster.node(&cluster.nodes()[0]).config();
+    let original = fs::read_to_string(&config)?;
+    let (before, section) = original.split_once("[seal]").unwrap();
+    let after = &section[section.find("\n[").unwrap_or(section.len())..];
+    for header in ["[seal]", ""] {
+        fs::write(&config, [before, header, after].concat())?;
+        restart_all(&cluster, REGION)?;
+        all_sealed(&cluster, REGION).await?;
+        unseal(&cluster, REGION, &shares)?;
+        witness.check(&cluster).await?;
+    }
+    cluster.passed();
+    Ok(())
+}
+
+/// The node rereads its configuration only every 30 seconds.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
+async fn status_reports_a_configuration_that_does_not_load() -> anyhow::Result<()> {
+    let cluster = TestCluster::start("seal-bad-settings", &[REGION], 1).await?;
+    let node = &cluster.nodes()[0];
+    add_entry(&cluster, node, "[seal.unfinished]")?;
+    let found = problems(&cluster, &["seal_failing"]).await?;
+    assert!(found[0].to_string().contains("cannot restart"), "{found:?}");
+    assert_fails(seal(&cluster, REGION, &["test"]), &["seal.unfinished"]);
+    add_entry(&cluster, node, "provider = \"shamir\"")?;
+    seal(&cluster, REGION, &["test"])?;
+    problems(&cluster, &[]).await?;
+    cluster.passed();
+    Ok(())
+}
