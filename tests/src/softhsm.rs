@@ -26,6 +26,36 @@ pub const CLUSTER_ID: &str = "cluster-softhsmtest2";
 const FAULTY_MODULE: &str = "libkms_faulty_pkcs11.so";
 const LOG_VARIABLE: &str = "FAULTY_PKCS11_LOG";
 
+/// A PKCS#11 return code with which HSMs report temporary failures.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[repr(u32)]
+pub enum Code {
+    /// `CKR_GENERAL_ERROR`.
+    GeneralError = 0x05,
+    /// `CKR_FUNCTION_FAILED`, from a throttled AWS CloudHSM.
+    FunctionFailed = 0x06,
+    /// `CKR_DEVICE_ERROR`.
+    DeviceError = 0x30,
+    /// `CKR_DEVICE_MEMORY`.
+    DeviceMemory = 0x31,
+    /// `CKR_OPERATION_ACTIVE`, from a throttled AWS CloudHSM with Client SDK 3.
+    OperationActive = 0x90,
+    /// A code of the vendor's own.
+    Vendor = 0x8000_0001,
+}
+
+impl Code {
+    /// All codes.
+    pub const ALL: [Self; 6] = [
+        Self::FunctionFailed,
+        Self::GeneralError,
+        Self::DeviceError,
+        Self::DeviceMemory,
+        Self::OperationActive,
+        Self::Vendor,
+    ];
+}
+
 /// A way in which a token misbehaves.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fault {
@@ -45,8 +75,12 @@ pub enum Fault {
     LastPinAttempt,
     /// A login is checked and counted, but never returns.
     HangAfterLogin,
-    /// A login with a wrong PIN returns `CKR_GENERAL_ERROR`.
-    VagueRejection,
+    /// A login with a wrong PIN returns this code.
+    VagueRejection(Code),
+    /// The functions whose names start with this text return the code, and have no effect.
+    Failing(&'static str, Code),
+    /// A random 5 % of all calls return the code, and have no effect.
+    Flaky(Code),
     /// The token writes an IV of its own into the caller's buffer.
     IvInPlace,
     /// The token generates a 16-byte IV and appends it after the tag.
@@ -152,7 +186,9 @@ impl SoftHsm {
             Fault::LockedPin => "locked-pin".to_owned(),
             Fault::LastPinAttempt => "last-pin-attempt".to_owned(),
             Fault::HangAfterLogin => "hang-after-login".to_owned(),
-            Fault::VagueRejection => "vague-rejection".to_owned(),
+            Fault::VagueRejection(code) => format!("vague-rejection {}", code as u32),
+            Fault::Failing(prefix, code) => format!("fail {prefix} {} 100", code as u32),
+            Fault::Flaky(code) => format!("fail C_ {} 5", code as u32),
             Fault::IvInPlace => "iv-in-place".to_owned(),
             Fault::IvAppended => "iv-appended".to_owned(),
         });
@@ -183,6 +219,11 @@ impl SoftHsm {
     /// Counts the encryptions of anything but test messages.
     pub fn encryptions(&self) -> usize {
         self.count("encryption")
+    }
+
+    /// Counts the calls that [`Fault::Failing`] and [`Fault::Flaky`] have failed.
+    pub fn injected_failures(&self) -> usize {
+        self.count("injected failure")
     }
 
     fn count(&self, event: &str) -> usize {

@@ -1,5 +1,6 @@
 //! The `kms-hsm` crate, its worker, `kmsd hsm prepare` and the local cluster, against SoftHSM.
 
+mod busy;
 mod faults;
 mod keys;
 mod local_cluster;

@@ -80,7 +80,7 @@ pub async fn check_connection(
     password: &str,
 ) -> Result<(), MemberError> {
     let pin = config.pin_for(password);
-    let (mut is_accepted, mut any_works, mut first_failure) = (false, false, None);
+    let (mut is_accepted, mut any_works, mut failure) = (false, false, None);
     for member in &config.members {
         let result = match Connection::open(member, worker, 1).await {
             Ok(connection) => match connection.login(&pin, false).await {
@@ -100,11 +100,13 @@ pub async fn check_connection(
                 Cause::PinRejected | Cause::PinLocked | Cause::UserNotFound | Cause::IvMismatch => {
                     return Err(error);
                 }
-                _ => first_failure = first_failure.or(Some(error)),
+                // A failure that is worth another attempt takes precedence.
+                cause if cause.is_temporary() => failure = Some(error),
+                _ => failure = failure.or(Some(error)),
             },
         }
     }
-    first_failure.filter(|_| !any_works).map_or(Ok(()), Err)
+    failure.filter(|_| !any_works).map_or(Ok(()), Err)
 }
 
 /// The HSMs of one key store, as one process uses them. Dropping it ends the workers.

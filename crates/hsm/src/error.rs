@@ -72,6 +72,17 @@ pub enum Cause {
     KeyNotFound = 8,
     /// The HSM responded, but refused the operation.
     Refused = 9,
+    /// The HSM cannot perform the operation at the moment. This says nothing about the PIN or the data.
+    Busy = 10,
+    /// A session cannot leave an operation that failed, so the worker must be replaced.
+    SessionStuck = 11,
+}
+
+impl Cause {
+    /// Returns whether the failure is expected to end without a repair.
+    pub const fn is_temporary(self) -> bool {
+        matches!(self, Self::Busy | Self::SessionStuck)
+    }
 }
 
 /// Shortens foreign text, and replaces everything that a terminal or a log could interpret.

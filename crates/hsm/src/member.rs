@@ -20,6 +20,9 @@ const HEALTH_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 const RESTART_DELAY_MIN: Duration = Duration::from_millis(100);
 const RESTART_DELAY_MAX: Duration = Duration::from_secs(5);
 
+/// How many health checks in a row may find the HSM busy. A broken module can return the same codes.
+const BUSY_CHECKS_MAX: u32 = 5;
+
 /// Sessions for health checks, so that a busy HSM is not mistaken for a hung one.
 const RESERVED_SESSIONS: u32 = 2;
 
@@ -150,7 +153,7 @@ impl Member {
     /// Returns the member's worker, or why it is not in service.
     pub(crate) fn serving(&self) -> Result<Arc<Serving>, MemberError> {
         self.worker()?
-            .ok_or_else(|| self.error(Cause::Unreachable, "it is starting or receiving keys"))
+            .ok_or_else(|| self.error(Cause::Busy, "it is starting or receiving keys"))
     }
 
     pub(crate) fn error(&self, cause: Cause, detail: &str) -> MemberError {
@@ -168,7 +171,7 @@ impl Member {
         // The semaphore is never closed. A worker that ends releases its sessions instead.
         let acquired = timeout(SLOW_TIMEOUT, Arc::clone(&serving.sessions).acquire_owned()).await;
         let session = acquired.ok().and_then(Result::ok);
-        session.ok_or_else(|| self.error(Cause::TimedOut, "all its sessions are busy"))
+        session.ok_or_else(|| self.error(Cause::Busy, "all its sessions are busy"))
     }
 
     /// Performs an operation with a key, and loads the key first if the worker has no handle for it.
@@ -220,7 +223,7 @@ impl Member {
             }
             Err(error) => {
                 self.metrics.failed.increment(1);
-                if !matches!(error.cause, Cause::Refused | Cause::KeyNotFound) {
+                if !matches!(error.cause, Cause::Refused | Cause::KeyNotFound | Cause::Busy) {
                     serving.connection.close(error.clone());
                 }
             }
@@ -365,7 +368,9 @@ impl Member {
     async fn detect_hang(&self, connection: &Connection) -> MemberError {
         loop {
             sleep(HEALTH_CHECK_INTERVAL).await;
-            if let Err(error) = connection.call(Operation::CheckHealth(())).await {
+            if let Err(error) = connection.call(Operation::CheckHealth(())).await
+                && error.cause != Cause::Busy
+            {
                 return error;
             }
         }
@@ -374,6 +379,7 @@ impl Member {
     /// Returns when the member must leave service. One timeout only makes it suspect, because the delay may
     /// have been on this machine.
     async fn watch_health(&self, serving: &Serving) -> MemberError {
+        let mut busy_checks = 0;
         loop {
             if !serving.is_suspect() {
                 let _ = timeout(HEALTH_CHECK_INTERVAL, serving.check_now.notified()).await;
@@ -384,12 +390,17 @@ impl Member {
             let was_suspect = serving.is_suspect();
             match self.check_health(&serving.connection).await {
                 Ok(()) => {
+                    busy_checks = 0;
                     self.set_suspect(serving, false);
                     // The previous cluster with this id may have overwritten the gauge while it stopped.
                     self.metrics.up.set(1.0);
                 }
                 Err(error) if error.cause == Cause::TimedOut && !was_suspect => {
                     self.set_suspect(serving, true);
+                }
+                Err(error) if error.cause == Cause::Busy && busy_checks < BUSY_CHECKS_MAX => {
+                    busy_checks += 1;
+                    self.set_suspect(serving, false);
                 }
                 Err(error) => return error,
             }

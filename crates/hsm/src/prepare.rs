@@ -216,7 +216,10 @@ async fn copy(source: &Hsm<'_>, target: &Hsm<'_>) -> Result<(), MemberError> {
         .await?;
     source.become_user().await?;
     match transfer(source, target, OaepHash::Sha256).await {
-        Err(error) if error.cause == Cause::Refused => transfer(source, target, OaepHash::Sha1).await?,
+        // A token that lacks the hash may return the same code as a busy one.
+        Err(error) if matches!(error.cause, Cause::Refused | Cause::Busy) => {
+            transfer(source, target, OaepHash::Sha1).await?
+        }
         result => result?,
     }
     target.commit().await

@@ -3,6 +3,7 @@
 //! The calling thread only reads requests, so it notices the end of its input even while every PKCS#11 call
 //! hangs. Each session has a thread of its own.
 
+mod codes;
 mod device;
 mod gcm;
 mod keys;
@@ -11,6 +12,7 @@ mod transfer;
 
 use crate::protocol::{self, Failure, LENGTH_BYTES, Operation, Request, Response};
 use crate::{Cause, GcmIv, OaepHash, lock};
+use codes::retry;
 use cryptoki::session::Session;
 use device::Device;
 use std::io::{self, Read, Write};
@@ -136,7 +138,7 @@ fn perform(device: &Device, session: &Session, operation: Operation) -> Result<R
         Operation::CheckHealth(()) => device.check_health(session).map(done),
         Operation::Encrypt(request) => device.encrypt(session, &request),
         Operation::Decrypt(request) => device.decrypt(session, &request),
-        Operation::Random(bytes) => Ok(Response::with_data(session.generate_random_vec(bytes)?)),
+        Operation::Random(bytes) => Ok(Response::with_data(retry(|| session.generate_random_vec(bytes))?)),
         Operation::LoadKey(key) => device.load_key(session, &key).map(done),
         Operation::StoreNewKey(key) => device.store_new_key(session, &key).map(Response::from),
         Operation::GenerateWrappedKey(()) => device.generate_wrapped_key(session).map(Response::with_data),

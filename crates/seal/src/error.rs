@@ -116,6 +116,9 @@ pub enum SealError {
     /// The HSM or the KMS failed, or cannot be reached.
     #[error("{0}")]
     Provider(String),
+    /// The HSM failed temporarily.
+    #[error("the token is busy or failed temporarily ({0}); try again")]
+    Busy(String),
     /// A cryptographic operation failed.
     #[error(transparent)]
     Crypto(#[from] CryptoError),

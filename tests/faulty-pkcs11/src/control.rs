@@ -1,6 +1,8 @@
 //! The files through which a test controls and observes the module.
 
+use cryptoki_sys::CK_RV;
 use std::fs::{File, OpenOptions};
+use std::hash::{BuildHasher, RandomState};
 use std::io::Write;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -16,7 +18,7 @@ pub(crate) enum Fault {
     LockedPin,
     LastPinAttempt,
     HangAfterLogin,
-    VagueRejection,
+    VagueRejection(CK_RV),
     IvInPlace,
     IvAppended,
 }
@@ -47,7 +49,7 @@ impl Control {
         let mut words = text.split_whitespace();
         let epoch = words.next()?.parse().ok()?;
         let fault = match words.next()? {
-            "none" => Fault::None,
+            "none" | "fail" => Fault::None,
             "hang" => Fault::Hang,
             "slow" => Fault::Slow(Duration::from_micros(words.next()?.parse().ok()?)),
             "device-error" => Fault::DeviceError,
@@ -55,13 +57,28 @@ impl Control {
             "locked-pin" => Fault::LockedPin,
             "last-pin-attempt" => Fault::LastPinAttempt,
             "hang-after-login" => Fault::HangAfterLogin,
-            "vague-rejection" => Fault::VagueRejection,
+            "vague-rejection" => Fault::VagueRejection(words.next()?.parse().ok()?),
             "iv-in-place" => Fault::IvInPlace,
             "iv-appended" => Fault::IvAppended,
             _ => return None,
         };
         Some(Self { epoch, fault })
     }
+}
+
+/// Returns the code with which this call must fail under the fault `fail PREFIX CODE PERCENT`.
+pub(crate) fn injected_failure(function: &str) -> Option<CK_RV> {
+    let text = std::fs::read_to_string(control_file()?).ok()?;
+    let words: Vec<&str> = text.split_whitespace().collect();
+    let [_, "fail", prefix, code, percent] = words[..] else {
+        return None;
+    };
+    let percent: u64 = percent.parse().expect("the percentage is a number");
+    if !function.starts_with(prefix) || RandomState::new().hash_one(()) % 100 >= percent {
+        return None;
+    }
+    log("injected failure");
+    Some(code.parse().expect("the code is a number"))
 }
 
 /// Appends a line to the log, if the test has requested one.

@@ -4,7 +4,7 @@
 //! |---|---|
 //! | `FAULTY_PKCS11_MODULE` | The module to which calls are forwarded |
 //! | `FAULTY_PKCS11_CONTROL` | A file that is read at every call. It holds an epoch and a fault, such as `3 slow 2000` |
-//! | `FAULTY_PKCS11_LOG` | Optional. A file that gets a line for each login and each encryption of a caller's data |
+//! | `FAULTY_PKCS11_LOG` | Optional. A file that gets a line for each login, injected failure and encryption of a caller's data |
 //!
 //! `kms_tests::softhsm` writes and reads these files. A call that hangs never returns, and lost sessions stay
 //! lost until the module is loaded again, as with the least forgiving real modules.
@@ -13,7 +13,7 @@
 
 mod control;
 
-use control::{Control, Fault, lock_token, log};
+use control::{Control, Fault, injected_failure, lock_token, log};
 use cryptoki_sys as ck;
 use cryptoki_sys::{
     CK_ATTRIBUTE, CK_BYTE, CK_FUNCTION_LIST, CK_MECHANISM, CK_OBJECT_HANDLE, CK_RV, CK_SESSION_HANDLE,
@@ -62,6 +62,21 @@ macro_rules! real {
             // to local values that outlive the call.
             Some(function) => unsafe { function($($argument),*) },
             None => ck::CKR_FUNCTION_NOT_SUPPORTED,
+        }
+    };
+}
+
+/// Returns from `$name` if the test wants this call to fail. PKCS#11 requires a failed `C_Encrypt`
+/// or `C_Decrypt` to end its operation, so these pass their input to have it completed and discarded.
+macro_rules! fail_on_demand {
+    ($name:ident $(($session:ident, $data:ident, $length:ident))?) => {
+        if let Some(code) = injected_failure(stringify!($name)) {
+            $(
+                let mut capacity = $length + 1024;
+                let mut discarded = vec![0; capacity as usize];
+                let _ = real!($name($session, $data, $length, discarded.as_mut_ptr(), &raw mut capacity));
+            )?
+            return code;
         }
     };
 }
@@ -116,6 +131,7 @@ fn stored_operation(call: impl FnOnce(Fault) -> CK_RV) -> CK_RV {
 macro_rules! forward {
     ($($guard:ident $name:ident($($argument:ident: $type:ty),*);)*) => {$(
         unsafe extern "C" fn $name($($argument: $type),*) -> CK_RV {
+            fail_on_demand!($name);
             $guard(|_| real!($name($($argument),*)))
         }
     )*};
@@ -130,7 +146,9 @@ type Buffer = *mut CK_BYTE;
 forward! {
     in_session C_OpenSession(a: CK_SLOT_ID, b: ck::CK_FLAGS, c: *mut c_void, d: ck::CK_NOTIFY, e: *mut Session);
     in_session C_GetAttributeValue(a: Session, b: Object, c: Template, d: CK_ULONG);
-    in_session C_Decrypt(a: Session, b: Buffer, c: CK_ULONG, d: Buffer, e: *mut CK_ULONG);
+    in_session C_Logout(a: Session);
+    in_session C_FindObjects(a: Session, b: *mut Object, c: CK_ULONG, d: *mut CK_ULONG);
+    in_session C_FindObjectsFinal(a: Session);
     operation C_DecryptInit(a: Session, b: Mechanism, c: Object);
     operation C_GenerateRandom(a: Session, b: Buffer, c: CK_ULONG);
     stored_operation C_FindObjectsInit(a: Session, b: Template, c: CK_ULONG);
@@ -148,6 +166,7 @@ forward! {
 }
 
 unsafe extern "C" fn C_Initialize(arguments: *mut c_void) -> CK_RV {
+    fail_on_demand!(C_Initialize);
     on_device(|_| locked(|| real!(C_Initialize(arguments))))
 }
 
@@ -156,6 +175,7 @@ unsafe extern "C" fn C_GetSlotList(
     slots: *mut CK_SLOT_ID,
     count: *mut CK_ULONG,
 ) -> CK_RV {
+    fail_on_demand!(C_GetSlotList);
     on_device(|control| {
         if control.fault != Fault::LostToken {
             return locked(|| real!(C_GetSlotList(present, slots, count)));
@@ -167,6 +187,7 @@ unsafe extern "C" fn C_GetSlotList(
 }
 
 unsafe extern "C" fn C_GetTokenInfo(slot: CK_SLOT_ID, info: *mut ck::CK_TOKEN_INFO) -> CK_RV {
+    fail_on_demand!(C_GetTokenInfo);
     on_device(|control| {
         let result = locked(|| real!(C_GetTokenInfo(slot, info)));
         let flags = match control.fault {
@@ -188,6 +209,7 @@ unsafe extern "C" fn C_Login(
     pin: Buffer,
     length: CK_ULONG,
 ) -> CK_RV {
+    fail_on_demand!(C_Login);
     operation(|fault| {
         let result = match fault {
             Fault::LockedPin => ck::CKR_PIN_LOCKED,
@@ -196,13 +218,14 @@ unsafe extern "C" fn C_Login(
         log(if result == CKR_OK { "login" } else { "failed login" });
         match fault {
             Fault::HangAfterLogin => hang(),
-            Fault::VagueRejection if result == ck::CKR_PIN_INCORRECT => ck::CKR_GENERAL_ERROR,
+            Fault::VagueRejection(code) if result == ck::CKR_PIN_INCORRECT => code,
             _ => result,
         }
     })
 }
 
 unsafe extern "C" fn C_EncryptInit(session: Session, mechanism: Mechanism, key: Object) -> CK_RV {
+    fail_on_demand!(C_EncryptInit);
     operation(|fault| {
         appended_ivs().remove(&session);
         // SAFETY: PKCS#11 requires `mechanism` to be valid.
@@ -237,6 +260,7 @@ unsafe extern "C" fn C_Encrypt(
     output: Buffer,
     output_length: *mut CK_ULONG,
 ) -> CK_RV {
+    fail_on_demand!(C_Encrypt(session, data, data_length));
     in_session(|_| {
         // SAFETY: PKCS#11 requires `output_length` to be valid, and `data` to have `data_length` bytes.
         let (capacity, plaintext) = unsafe {
@@ -267,6 +291,17 @@ unsafe extern "C" fn C_Encrypt(
     })
 }
 
+unsafe extern "C" fn C_Decrypt(
+    session: Session,
+    data: Buffer,
+    data_length: CK_ULONG,
+    output: Buffer,
+    output_length: *mut CK_ULONG,
+) -> CK_RV {
+    fail_on_demand!(C_Decrypt(session, data, data_length));
+    in_session(|_| real!(C_Decrypt(session, data, data_length, output, output_length)))
+}
+
 /// The entry point of every PKCS#11 module.
 ///
 /// # Safety
@@ -280,7 +315,8 @@ pub unsafe extern "C" fn C_GetFunctionList(list: *mut *mut CK_FUNCTION_LIST) -> 
         replacing! {
             C_Initialize C_GetSlotList C_GetTokenInfo C_OpenSession C_Login C_GetAttributeValue C_FindObjectsInit
             C_CreateObject C_CopyObject C_DestroyObject C_EncryptInit C_Encrypt C_DecryptInit C_Decrypt
-            C_GenerateRandom C_GenerateKey C_GenerateKeyPair C_WrapKey C_UnwrapKey
+            C_GenerateRandom C_GenerateKey C_GenerateKeyPair C_WrapKey C_UnwrapKey C_Logout C_FindObjects
+            C_FindObjectsFinal
         }
     });
     // SAFETY: the caller guarantees that `list` is valid, and `FAULTY` lives as long as the module.

@@ -2,7 +2,7 @@
 
 use super::{SETTLED, start, wait_for};
 use kms_hsm::{Cause, Cluster, check_connection};
-use kms_tests::softhsm::{Fault, HsmPair, PIN, worker};
+use kms_tests::softhsm::{Code, Fault, HsmPair, PIN, worker};
 use kms_tests::wait::until_true;
 use std::sync::Arc;
 
@@ -52,15 +52,25 @@ async fn rejected_pin_costs_one_attempt() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn general_error_for_a_wrong_pin_counts_as_a_rejection() {
+async fn vague_error_for_a_wrong_pin_counts_as_a_rejection() {
     let Some(pair) = HsmPair::unprepared() else { return };
-    pair.a.inject(Fault::VagueRejection);
-    let error = check_connection(&pair.config(&[]), &worker(), "wrong-password")
-        .await
-        .unwrap_err();
-    assert_eq!(error.cause, Cause::PinRejected);
-    assert!(error.detail.contains("CKR_GENERAL_ERROR"), "{error:?}");
-    assert_eq!((pair.a.login_attempts(), pair.b.login_attempts()), (1, 0));
+    let codes = [
+        (Code::FunctionFailed, "CKR_FUNCTION_FAILED"),
+        (Code::GeneralError, "CKR_GENERAL_ERROR"),
+        (Code::Vendor, "0x80000001"),
+    ];
+    for (code, name) in codes {
+        pair.a.inject(Fault::VagueRejection(code));
+        let error = check_connection(&pair.config(&[]), &worker(), "wrong-password")
+            .await
+            .unwrap_err();
+        assert_eq!(error.cause, Cause::PinRejected);
+        assert!(error.detail.contains(name), "{error:?}");
+    }
+    assert_eq!(
+        (pair.a.login_attempts(), pair.b.login_attempts()),
+        (codes.len(), 0)
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -33,6 +33,7 @@ impl Cluster {
     ///
     /// # Errors
     /// Returns [`HsmError::TooFewMembers`] after removing what it has stored, as far as the members respond.
+    /// If a member failed only temporarily, the error is [`HsmError::Unavailable`].
     pub async fn create_key(&self, name: &str) -> Result<HsmKey, HsmError> {
         self.create_key_with_progress(name, |_| {}).await
     }
@@ -73,7 +74,11 @@ impl Cluster {
                 .call(Operation::DestroyKey(name.to_owned()), SLOW_TIMEOUT)
                 .await;
         }
-        Err(HsmError::TooFewMembers(join(&creation.failures)))
+        let reasons = join(&creation.failures);
+        if creation.failures.iter().any(|error| error.cause.is_temporary()) {
+            return Err(HsmError::Unavailable(reasons));
+        }
+        Err(HsmError::TooFewMembers(reasons))
     }
 
     /// Waits briefly, so that a key can be created right after the cluster has started.

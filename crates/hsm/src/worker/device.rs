@@ -1,5 +1,6 @@
-//! The token as all sessions of a worker share it: opening it, logging in, and classifying its errors.
+//! The token as all sessions of a worker share it: opening it and logging in.
 
+use super::codes::{cause_of, describe, may_recover, retry};
 use super::gcm::Tested;
 use super::transfer::{Staged, TransferKey};
 use crate::config::SESSIONS_MAX;
@@ -44,10 +45,10 @@ impl Device {
         let module = Pkcs11::new(path).map_err(not_loaded)?;
         // The module must stay loaded until the process ends, because it may have started threads.
         std::mem::forget(module.clone());
-        let initialized = module.initialize(CInitializeArgs::new(CInitializeFlags::OS_LOCKING_OK));
-        initialized.map_err(|error| match is_device_error(&error) {
-            true => Failure::from(error),
-            false => not_loaded(error),
+        let arguments = CInitializeArgs::new(CInitializeFlags::OS_LOCKING_OK);
+        retry(|| module.initialize(arguments)).map_err(|error| match cause_of(&error) {
+            Cause::Refused => not_loaded(error),
+            _ => error.into(),
         })?;
         let (slot, token) = find_token(&module, &request.token_label)?;
         if token.user_pin_locked() {
@@ -58,7 +59,8 @@ impl Device {
             let detail = "one more wrong PIN would lock it; log in once with the vendor's tools";
             return Err(Failure::new(Cause::PinLocked, detail));
         }
-        let sessions = (0..request.sessions.min(2 * SESSIONS_MAX)).map(|_| module.open_rw_session(slot));
+        let sessions =
+            (0..request.sessions.min(2 * SESSIONS_MAX)).map(|_| retry(|| module.open_rw_session(slot)));
         let sessions = sessions.collect::<Result<_, _>>()?;
         let device = Self {
             module,
@@ -76,7 +78,7 @@ impl Device {
     pub(super) fn login(&self, session: &Session, request: &Login) -> Result<(), Failure> {
         let mut role = lock(&self.role);
         if role.take().is_some() {
-            session.logout()?;
+            retry(|| session.logout())?;
             // A logout invalidates the handles of private objects.
             *lock(&self.transfer_key) = None;
         }
@@ -84,44 +86,53 @@ impl Device {
             true => (UserType::So, "the security officer's PIN"),
             false => (UserType::User, "the PIN"),
         };
+        let had_failures = self.has_failed_logins(request.officer)?;
+        // A login is not repeated here, because each attempt may count towards locking the PIN.
         match session.login_with_raw(user, &RawAuthPin::new(Box::new(request.pin.to_vec()))) {
             Ok(()) | Err(Error::Pkcs11(RvError::UserAlreadyLoggedIn, _)) => *role = Some(user),
             Err(Error::Pkcs11(RvError::PinLocked, _)) => return Err(pin_locked()),
             Err(Error::Pkcs11(RvError::UserPinNotInitialized, _)) => {
                 return Err(Failure::new(Cause::UserNotFound, "the token has no user PIN"));
             }
-            Err(error) if self.may_be_wrong_pin(&error, request.officer) => {
+            Err(error) if self.is_wrong_pin(&error, request.officer, had_failures)? => {
                 let detail = format!("{pin_name} was rejected ({})", describe(&error));
                 return Err(Failure::new(Cause::PinRejected, detail));
             }
+            Err(error) if may_recover(&error) => return Err(Failure::new(Cause::Busy, describe(&error))),
             Err(error) => return Err(Failure::new(Cause::Unreachable, describe(&error))),
         }
         Ok(())
     }
 
-    /// Returns whether a failed login may have counted as a wrong PIN, so that repeating it could lock the PIN.
-    fn may_be_wrong_pin(&self, error: &Error, officer: bool) -> bool {
+    /// Returns whether a failed login counted as a wrong PIN. If the code does not say, the token's flags do.
+    fn is_wrong_pin(&self, error: &Error, officer: bool, had_failures: bool) -> Result<bool, Failure> {
         let Error::Pkcs11(code, _) = error else {
-            return false;
+            return Ok(false);
         };
-        match code {
+        Ok(match code {
             RvError::PinIncorrect
             | RvError::PinInvalid
             | RvError::PinLenRange
             | RvError::PinExpired
-            | RvError::ArgumentsBad
-            | RvError::FunctionFailed
-            | RvError::UnknownErrorCode(_)
-            | RvError::VendorDefined(_) => true,
-            // SoftHSM returns this when two processes log in at once, so the token's flags decide.
-            RvError::GeneralError => {
-                (self.module.get_token_info(self.slot)).is_ok_and(|token| match officer {
-                    true => token.so_pin_count_low(),
-                    false => token.user_pin_count_low(),
-                })
+            | RvError::ArgumentsBad => true,
+            // This usually means a busy HSM, so a flag that an earlier login has set proves nothing.
+            RvError::FunctionFailed => !had_failures && self.has_failed_logins(officer)?,
+            // SoftHSM returns the first of these when two processes log in at once.
+            RvError::GeneralError | RvError::UnknownErrorCode(_) | RvError::VendorDefined(_) => {
+                self.has_failed_logins(officer)?
             }
             _ => false,
-        }
+        })
+    }
+
+    /// Returns whether the token has counted a wrong PIN since the last successful login.
+    fn has_failed_logins(&self, officer: bool) -> Result<bool, Failure> {
+        let token = retry(|| self.module.get_token_info(self.slot))?;
+        Ok(if officer {
+            token.so_pin_count_low()
+        } else {
+            token.user_pin_count_low()
+        })
     }
 
     pub(super) fn is_officer(&self) -> bool {
@@ -137,80 +148,31 @@ fn pin_locked() -> Failure {
 }
 
 fn find_token(module: &Pkcs11, label: &str) -> Result<(Slot, TokenInfo), Failure> {
-    // Another token of the same module may be broken, which must not hide this one.
-    let with_info = |slot| Some((slot, module.get_token_info(slot).ok()?));
-    let slots = module.get_slots_with_token()?.into_iter();
-    let (mut matching, others): (Vec<_>, Vec<_>) = slots
-        .filter_map(with_info)
-        .partition(|(_, token)| token.label() == label);
-    let detail = match matching.pop() {
-        Some(found) if matching.is_empty() => return Ok(found),
-        Some(_) => format!("several tokens have the label {label:?}; give each its own"),
-        None => {
-            let labels = others.iter().map(|(_, token)| token.label());
-            let labels: Vec<&str> = labels.filter(|label| !label.is_empty()).collect();
-            format!("no token has the label {label:?}; the module offers {labels:?}")
+    let mut matching = Vec::new();
+    let mut labels = Vec::new();
+    let mut unreadable = None;
+    for slot in retry(|| module.get_slots_with_token())? {
+        match retry(|| module.get_token_info(slot)) {
+            Ok(token) if token.label() == label => matching.push((slot, token)),
+            Ok(token) if token.label().is_empty() => {}
+            Ok(token) => labels.push(token.label().to_owned()),
+            Err(error) if cause_of(&error).is_temporary() => unreadable = Some(error),
+            // Another token of the same module may be broken, which must not hide this one.
+            Err(_) => {}
         }
+    }
+    let detail = match (matching.pop(), unreadable) {
+        (Some(found), _) if matching.is_empty() => return Ok(found),
+        (Some(_), _) => format!("several tokens have the label {label:?}; give each its own"),
+        (None, Some(error)) => return Err(error.into()),
+        (None, None) => format!("no token has the label {label:?}; the module offers {labels:?}"),
     };
     Err(Failure::new(Cause::Unreachable, detail))
 }
 
-/// Returns whether an error certainly concerns the session or the device instead of the request.
-///
-/// `CKR_GENERAL_ERROR` does not qualify, because some tokens return it for a wrong GCM tag.
-pub(super) const fn is_device_error(error: &Error) -> bool {
-    matches!(
-        error,
-        Error::Pkcs11(
-            RvError::DeviceError
-                | RvError::DeviceRemoved
-                | RvError::TokenNotPresent
-                | RvError::TokenNotRecognized
-                | RvError::SlotIdInvalid
-                | RvError::SessionClosed
-                | RvError::SessionCount
-                | RvError::SessionHandleInvalid
-                | RvError::OperationActive
-                | RvError::UserNotLoggedIn
-                | RvError::CryptokiNotInitialized
-                | RvError::FipsSelfTestFailed,
-            _
-        )
-    )
-}
-
-/// Describes an error with the names of the PKCS#11 specification, which vendors' manuals use too.
-pub(super) fn describe(error: &Error) -> String {
-    match error {
-        Error::Pkcs11(RvError::VendorDefined(code) | RvError::UnknownErrorCode(code), function) => {
-            format!("C_{function:?} returned {code:#x}")
-        }
-        Error::Pkcs11(code, function) => {
-            let mut name = "CKR".to_owned();
-            for character in format!("{code:?}").chars() {
-                name.extend(character.is_ascii_uppercase().then_some('_'));
-                name.push(character.to_ascii_uppercase());
-            }
-            format!("C_{function:?} returned {name}")
-        }
-        Error::LibraryLoading(error) => error.to_string(),
-        other => other.to_string(),
-    }
-}
-
-impl From<Error> for Failure {
-    fn from(error: Error) -> Self {
-        let cause = match is_device_error(&error) {
-            true => Cause::Unreachable,
-            false => Cause::Refused,
-        };
-        Self::new(cause, describe(&error))
-    }
-}
-
 /// Reads an object's label. Returns `None` if the object no longer exists.
 pub(super) fn label_of(session: &Session, object: ObjectHandle) -> Result<Option<Vec<u8>>, Failure> {
-    match session.get_attributes(object, &[AttributeType::Label]) {
+    match retry(|| session.get_attributes(object, &[AttributeType::Label])) {
         Ok(attributes) => Ok(attributes.into_iter().find_map(|attribute| match attribute {
             Attribute::Label(label) => Some(label),
             _ => None,
@@ -231,21 +193,4 @@ pub(super) fn random<const BYTES: usize>() -> Result<[u8; BYTES], Failure> {
 /// Returns a new `CKA_ID`. Some HSMs require a different one for every object.
 pub(super) fn new_id() -> Result<Attribute, Failure> {
     Ok(Attribute::Id(random::<16>()?.to_vec()))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use cryptoki::context::Function;
-
-    #[test]
-    fn errors_have_the_names_of_the_specification() {
-        let error = Error::Pkcs11(RvError::SessionHandleInvalid, Function::EncryptInit);
-        assert_eq!(
-            describe(&error),
-            "C_EncryptInit returned CKR_SESSION_HANDLE_INVALID"
-        );
-        let error = Error::Pkcs11(RvError::VendorDefined(0x8000_0001), Function::Login);
-        assert_eq!(describe(&error), "C_Login returned 0x80000001");
-    }
 }

@@ -1,12 +1,14 @@
 //! AES-GCM under the three conventions for IVs, the self-test, and the diagnosis of failed operations.
 
-use super::device::{Device, describe, is_device_error, label_of, random};
+use super::codes::{cause_of, describe, retry};
+use super::device::{Device, label_of, random};
 use super::{keys, out_of_order};
 use crate::protocol::{
     APPENDED_IV_BYTES, Crypt, Failure, IV_BYTES, Outcome, Response, TAG_BYTES, TEST_MESSAGE,
 };
 use crate::{Cause, Ciphertext, GcmIv, lock};
-use cryptoki::error::Error;
+use cryptoki::context::Function;
+use cryptoki::error::{Error, RvError};
 use cryptoki::mechanism::Mechanism;
 use cryptoki::mechanism::aead::GcmParams;
 use cryptoki::object::{Attribute, ObjectHandle};
@@ -24,7 +26,7 @@ impl Device {
     pub(super) fn self_test(&self, session: &Session, iv: GcmIv) -> Result<(), Failure> {
         let mut template = keys::template(false);
         template.extend([keys::value_length(), Attribute::Extractable(false)]);
-        let key = session.generate_key(&Mechanism::AesKeyGen, &template)?;
+        let key = retry(|| session.generate_key(&Mechanism::AesKeyGen, &template))?;
         let test = || {
             round_trip(session, iv, key).map_err(|failure| match failure.cause() {
                 Cause::Refused => iv_mismatch(iv, &failure.detail),
@@ -80,24 +82,27 @@ impl Device {
         }
     }
 
-    /// Decrypts. Tokens report a wrong tag and a broken device with the same code, so a ciphertext counts as
+    /// Decrypts. Some tokens report a wrong tag and a broken device with one code, so a ciphertext counts as
     /// invalid only if it fails both before and after the device and the handle have passed a test.
     pub(super) fn decrypt(&self, session: &Session, request: &Crypt) -> Result<Response, Failure> {
         let Some(key) = lock(&self.handles).get(&request.name).copied() else {
             return Ok(Outcome::KeyNotLoaded.into());
         };
         let attempt = || decrypt(session, key, &request.aad, &request.iv, &request.data);
-        if let Ok(plaintext) = attempt() {
-            return Ok(Response::with_data(plaintext));
+        match attempt() {
+            Ok(plaintext) => return Ok(Response::with_data(plaintext)),
+            Err(error) if cause_of(&error) == Cause::Busy => return Err(error.into()),
+            Err(_) => {}
         }
         if !self.is_usable(session, &request.name, key)? {
             return Ok(Outcome::KeyNotLoaded.into());
         }
         match attempt() {
             Ok(plaintext) => Ok(Response::with_data(plaintext)),
+            Err(error) if concerns_ciphertext(&error) => Ok(Outcome::InvalidCiphertext.into()),
+            Err(error) if cause_of(&error).is_temporary() => Err(Failure::new(Cause::Busy, describe(&error))),
             // The device has just passed a test, so a ciphertext must not take it out of service.
-            Err(error) if is_device_error(&error) => Err(Failure::new(Cause::Refused, describe(&error))),
-            Err(_) => Ok(Outcome::InvalidCiphertext.into()),
+            Err(error) => Err(Failure::new(Cause::Refused, describe(&error))),
         }
     }
 
@@ -109,6 +114,15 @@ impl Device {
             lock(&self.handles).remove(name);
         }
         Ok(is_valid)
+    }
+}
+
+/// Returns whether a ciphertext can have caused the error. `C_DecryptInit` sees only its IV.
+fn concerns_ciphertext(error: &Error) -> bool {
+    match error {
+        Error::Pkcs11(RvError::MechanismParamInvalid | RvError::ArgumentsBad, _) => true,
+        Error::Pkcs11(_, Function::Decrypt) => cause_of(error) == Cause::Refused,
+        _ => false,
     }
 }
 
@@ -137,8 +151,11 @@ fn encrypt(
         GcmIv::InPlace => (vec![0; IV_BYTES], 0),
         GcmIv::Appended => (Vec::new(), APPENDED_IV_BYTES),
     };
-    let mut iv = supplied.clone();
-    let mut body = session.encrypt(&mechanism(&mut iv, aad)?, key, plaintext)?;
+    let Ciphertext { mut iv, mut body } = retry(|| {
+        let mut iv = supplied.clone();
+        let body = session.encrypt(&mechanism(&mut iv, aad)?, key, plaintext)?;
+        Ok(Ciphertext { iv, body })
+    })?;
     let body_bytes = plaintext.len() + TAG_BYTES;
     let expected_bytes = body_bytes + appended_bytes;
     if body.len() != expected_bytes {
@@ -160,7 +177,7 @@ fn decrypt(
     iv: &[u8],
     body: &[u8],
 ) -> Result<Vec<u8>, Error> {
-    session.decrypt(&mechanism(&mut iv.to_vec(), aad)?, key, body)
+    retry(|| session.decrypt(&mechanism(&mut iv.to_vec(), aad)?, key, body))
 }
 
 fn mechanism<'a>(iv: &'a mut [u8], aad: &'a [u8]) -> Result<Mechanism<'a>, Error> {

@@ -4,7 +4,8 @@
 //! key is deleted: a token may reuse the handle of a destroyed object, and a worker that had cached the
 //! handle would then encrypt under the wrong key.
 
-use super::device::{Device, describe, is_device_error, label_of, new_id};
+use super::codes::{cause_of, describe, may_recover, retry};
+use super::device::{Device, label_of, new_id};
 use crate::protocol::{Failure, Key, Outcome};
 use crate::{Cause, LABEL_PREFIX, NAME_BYTES_MAX, lock};
 use cryptoki::error::{Error, RvError};
@@ -42,16 +43,18 @@ pub(super) fn template(stored: bool) -> Vec<Attribute> {
 }
 
 fn find(session: &Session, name: &str) -> Result<Vec<ObjectHandle>, Error> {
-    session.find_objects(&[
-        Attribute::Class(ObjectClass::SECRET_KEY),
-        Attribute::Label(label(name)),
-    ])
+    retry(|| {
+        session.find_objects(&[
+            Attribute::Class(ObjectClass::SECRET_KEY),
+            Attribute::Label(label(name)),
+        ])
+    })
 }
 
 pub(super) fn list(session: &Session) -> Result<Vec<String>, Failure> {
     let mut names = Vec::new();
     for object in
-        session.find_objects(&[Attribute::Class(ObjectClass::SECRET_KEY), Attribute::Token(true)])?
+        retry(|| session.find_objects(&[Attribute::Class(ObjectClass::SECRET_KEY), Attribute::Token(true)]))?
     {
         let label = label_of(session, object)?.unwrap_or_default();
         if let Some(name) = label.strip_prefix(LABEL_PREFIX.as_bytes()) {
@@ -107,19 +110,26 @@ impl Device {
         ]);
         let object = if key.wrapped.is_empty() {
             template.push(value_length());
-            session.generate_key(&Mechanism::AesKeyGen, &template)?
+            // A retry could leave two different keys with one name, so the caller starts again with another.
+            match session.generate_key(&Mechanism::AesKeyGen, &template) {
+                Err(error) if may_recover(&error) => return Err(Failure::new(Cause::Busy, describe(&error))),
+                generated => generated?,
+            }
         } else {
             // Tokens report a foreign transfer key and a full store alike. Unwrapping into the session first
             // separates the two.
             self.test_transfer_key(session, &key.wrapped)?;
             let transfer_key = self.transfer_key(session)?.handle;
-            session.unwrap_key(&Mechanism::AesKeyWrap, transfer_key, &key.wrapped, &template)?
+            retry(|| session.unwrap_key(&Mechanism::AesKeyWrap, transfer_key, &key.wrapped, &template))?
         };
-        self.cache(session, &key.name, object).inspect_err(|_| {
+        self.cache(session, &key.name, object).inspect_err(|failure| {
             // Every later call would otherwise add another unusable object. The first failure is the one to
             // report.
-            if !key.wrapped.is_empty() && self.test_encryption(session).is_ok() {
-                let _ = session.destroy_object(object);
+            if failure.cause() == Cause::Refused
+                && !key.wrapped.is_empty()
+                && self.test_encryption(session).is_ok()
+            {
+                let _ = retry(|| session.destroy_object(object));
             }
         })
     }
@@ -139,9 +149,9 @@ impl Device {
         let mut template = template(false);
         template.extend([value_length(), Attribute::Extractable(true)]);
         template.extend(transfer_key.trusted.then_some(Attribute::WrapWithTrusted(true)));
-        let key = session.generate_key(&Mechanism::AesKeyGen, &template)?;
-        let wrapped = session.wrap_key(&Mechanism::AesKeyWrap, transfer_key.handle, key);
-        session.destroy_object(key)?;
+        let key = retry(|| session.generate_key(&Mechanism::AesKeyGen, &template))?;
+        let wrapped = retry(|| session.wrap_key(&Mechanism::AesKeyWrap, transfer_key.handle, key));
+        retry(|| session.destroy_object(key))?;
         Ok(wrapped?)
     }
 
@@ -149,10 +159,12 @@ impl Device {
         let transfer_key = self.transfer_key(session)?.handle;
         let mut template = template(false);
         template.push(Attribute::Extractable(false));
-        match session.unwrap_key(&Mechanism::AesKeyWrap, transfer_key, wrapped, &template) {
-            Ok(key) => Ok(session.destroy_object(key)?),
-            Err(error) if is_device_error(&error) => Err(error.into()),
+        match retry(|| session.unwrap_key(&Mechanism::AesKeyWrap, transfer_key, wrapped, &template)) {
+            Ok(key) => Ok(retry(|| session.destroy_object(key))?),
+            Err(error) if cause_of(&error) != Cause::Refused => Err(error.into()),
             Err(error) => {
+                // The advice is destructive, so the device must first show that it can create a key.
+                self.generate_wrapped_key(session)?;
                 let detail = format!(
                     "its transfer key is not the one that wraps the cluster's keys ({}); delete its object \
                      concord-transfer-key, and run `kmsd hsm prepare` with an HSM that has the right one",
@@ -167,7 +179,7 @@ impl Device {
         let _changing = lock(&self.changing_keys);
         lock(&self.handles).remove(name);
         for object in find(session, name)? {
-            match session.destroy_object(object) {
+            match retry(|| session.destroy_object(object)) {
                 // Another node was faster.
                 Ok(()) | Err(Error::Pkcs11(RvError::ObjectHandleInvalid, _)) => {}
                 Err(error) => return Err(error.into()),

@@ -1,5 +1,6 @@
 //! RSA key pairs and RSA-OAEP.
 
+use super::codes::retry;
 use super::device::new_id;
 use crate::protocol::{Failure, PublicKey, Response, RsaCiphertext};
 use crate::{Cause, OaepHash};
@@ -32,7 +33,9 @@ pub(super) fn generate_pair(
         Attribute::Sign(false),
     ];
     let (public, private) = ([public, &size].concat(), [private, &protection].concat());
-    Ok(session.generate_key_pair(&Mechanism::RsaPkcsKeyPairGen, &public, &private)?)
+    Ok(retry(|| {
+        session.generate_key_pair(&Mechanism::RsaPkcsKeyPairGen, &public, &private)
+    })?)
 }
 
 pub(super) fn generate(session: &Session, label: &str) -> Result<Response, Failure> {
@@ -57,11 +60,14 @@ pub(super) fn find(session: &Session, label: &str) -> Result<Response, Failure> 
 
 pub(super) fn decrypt(session: &Session, ciphertext: &RsaCiphertext) -> Result<Vec<u8>, Failure> {
     let key = find_one(session, ObjectClass::PRIVATE_KEY, &ciphertext.label)?;
-    Ok(session.decrypt(&oaep(ciphertext.hash()), key, &ciphertext.bytes)?)
+    Ok(retry(|| {
+        session.decrypt(&oaep(ciphertext.hash()), key, &ciphertext.bytes)
+    })?)
 }
 
 pub(super) fn public_key(session: &Session, key: ObjectHandle) -> Result<Response, Failure> {
-    let attributes = session.get_attributes(key, &[AttributeType::Modulus, AttributeType::PublicExponent])?;
+    let attributes =
+        retry(|| session.get_attributes(key, &[AttributeType::Modulus, AttributeType::PublicExponent]))?;
     let [Attribute::Modulus(modulus), Attribute::PublicExponent(exponent)] = &attributes[..] else {
         return Err(Failure::new(
             Cause::Refused,
@@ -83,7 +89,7 @@ fn find_one(session: &Session, class: ObjectClass, label: &str) -> Result<Object
         Attribute::KeyType(KeyType::RSA),
         Attribute::Label(label.into()),
     ];
-    match session.find_objects(&wanted)?[..] {
+    match retry(|| session.find_objects(&wanted))?[..] {
         [key] => Ok(key),
         [] => Err(Failure::new(
             Cause::KeyNotFound,

@@ -3,7 +3,10 @@
 //! Only the security officer can create an object with `CKA_TRUSTED`, and the officer cannot create private
 //! objects. A trusted transfer key therefore starts as a public session object, which no other process can
 //! see. The user then copies it into the token as a private object.
+//!
+//! The calls that store the key are not retried, because a token must never hold two.
 
+use super::codes::retry;
 use super::device::{Device, label_of, new_id};
 use super::{keys, out_of_order, rsa};
 use crate::protocol::{Failure, PublicKey, Response, RsaCiphertext};
@@ -40,7 +43,7 @@ impl Device {
             Attribute::Private(true),
             Attribute::Label(LABEL.to_vec()),
         ];
-        let handle = match session.find_objects(&wanted)?[..] {
+        let handle = match retry(|| session.find_objects(&wanted))?[..] {
             [handle] => handle,
             [] => {
                 let detail = "it has no transfer key; run `kmsd hsm prepare`";
@@ -51,7 +54,7 @@ impl Device {
                 return Err(Failure::new(Cause::Refused, detail));
             }
         };
-        let attributes = session.get_attributes(handle, &[AttributeType::Trusted])?;
+        let attributes = retry(|| session.get_attributes(handle, &[AttributeType::Trusted]))?;
         let trusted = matches!(attributes[..], [Attribute::Trusted(true)]);
         Ok(*lock(&self.transfer_key).insert(TransferKey { handle, trusted }))
     }
@@ -104,14 +107,15 @@ impl Device {
             Attribute::PublicExponent(key.exponent),
         ];
         template.extend(self.is_officer().then_some(Attribute::Trusted(true)));
-        let recipient = session.create_object(&template)?;
+        let recipient = retry(|| session.create_object(&template))?;
         lock(&self.staged).recipient = Some(recipient);
         Ok(())
     }
 
     pub(super) fn export_transfer_key(&self, session: &Session, hash: OaepHash) -> Result<Vec<u8>, Failure> {
         let recipient = lock(&self.staged).recipient.ok_or_else(out_of_order)?;
-        Ok(session.wrap_key(&rsa::oaep(hash), recipient, self.transfer_key(session)?.handle)?)
+        let key = self.transfer_key(session)?.handle;
+        Ok(retry(|| session.wrap_key(&rsa::oaep(hash), recipient, key))?)
     }
 
     pub(super) fn import_transfer_key(
@@ -129,7 +133,7 @@ impl Device {
     pub(super) fn commit_transfer_key(&self, session: &Session) -> Result<(), Failure> {
         let key = lock(&self.staged).uncommitted.take().ok_or_else(out_of_order)?;
         session.copy_object(key, &stored_attributes()?)?;
-        Ok(session.destroy_object(key)?)
+        Ok(retry(|| session.destroy_object(key))?)
     }
 
     /// Returns the attributes of a new transfer key. It cannot decrypt, which would reveal wrapped keys. It

@@ -56,6 +56,7 @@ impl Hsm {
         let label = &self.settings.key_label;
         let public_key = token.rsa_public_key(label, true).await.map_err(failed)?;
         let mut problem = "it returned another plaintext".to_owned();
+        let mut busy = None;
         // Some tokens, such as SoftHSM, support OAEP only with SHA-1, whose collisions do not weaken it.
         for hash in [OaepHash::Sha256, OaepHash::Sha1] {
             let ciphertext = encrypt(&public_key, hash, key).ok_or_else(|| {
@@ -74,12 +75,13 @@ impl Hsm {
                     });
                 }
                 Ok(_) => {}
+                // A token that lacks the hash may return the same code as a busy one.
+                Err(error) if error.cause.is_temporary() => busy = Some(failed(error)),
                 Err(error) => problem = error.detail,
             }
         }
-        Err(SealError::Provider(format!(
-            "the token cannot decrypt with RSA-OAEP and the key {label:?}: {problem}"
-        )))
+        let problem = format!("the token cannot decrypt with RSA-OAEP and the key {label:?}: {problem}");
+        Err(busy.unwrap_or(SealError::Provider(problem)))
     }
 
     /// Decrypts a sealed root key.
@@ -125,7 +127,7 @@ impl Hsm {
     async fn log_in_unless_rejected(&self) -> Result<Token> {
         let turn = tokio::time::timeout(TURN_TIMEOUT, self.logins.lock()).await;
         let mut unwritten =
-            turn.map_err(|_| SealError::Provider("timed out behind an earlier login".to_owned()))?;
+            turn.map_err(|_| SealError::Busy("timed out behind an earlier login".to_owned()))?;
         let pin = read_pin(&self.settings.pin_file)?;
         let rejection = || SealError::PinRejected {
             pin_file: self.settings.pin_file.clone(),
@@ -208,5 +210,9 @@ fn encrypt(public_key: &[u8], hash: OaepHash, plaintext: &[u8]) -> Option<Vec<u8
 }
 
 fn failed(error: MemberError) -> SealError {
-    SealError::Provider(error.detail)
+    if error.cause.is_temporary() {
+        SealError::Busy(error.detail)
+    } else {
+        SealError::Provider(error.detail)
+    }
 }

@@ -104,7 +104,8 @@ impl Seals {
         }
     }
 
-    /// Opens a seal of this node, and records the result. An automatic seal that fails becomes untested.
+    /// Opens a seal of this node, and records the result. An automatic seal that fails becomes untested,
+    /// unless its HSM is only busy.
     ///
     /// # Errors
     /// As [`Seals::open`], or if the seal file cannot be written.
@@ -112,7 +113,7 @@ impl Seals {
         match self.open(seal, secret).await {
             Ok(_) => self.record_test(seal, Some(now_ms())),
             Err(error) => {
-                if seal.provider().is_automatic() {
+                if seal.provider().is_automatic() && !matches!(error, SealError::Busy(_)) {
                     warn_if_unrecorded(self.record_test(seal, None));
                 }
                 Err(error)

@@ -117,11 +117,12 @@ impl AdminCall {
             if !seal.provider().is_automatic() {
                 return Err(name_in_use(seal));
             }
-            return self.seals.test(seal, None).await.map_err(|error| {
-                conflict(format!(
+            return self.seals.test(seal, None).await.map_err(|error| match error {
+                OperationError::Unavailable(_) => error,
+                _ => conflict(format!(
                     "a seal named \"{name}\" already exists, and does not open: {error}. Repair it, or add its \
                      replacement under another name"
-                ))
+                )),
             });
         }
         let (root, is_own_key) = (self.sealed_key()?, |arn: &str| self.is_own_key(arn));
@@ -232,6 +233,11 @@ impl AdminCall {
         let results = join_all(automatic.iter().map(|seal| self.seals.test(seal, None))).await;
         if results.iter().any(Result::is_ok) {
             return Ok(());
+        }
+        for result in results {
+            if let Err(busy @ OperationError::Unavailable(_)) = result {
+                return Err(busy);
+            }
         }
         let failing = automatic
             .iter()

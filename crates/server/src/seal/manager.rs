@@ -253,9 +253,12 @@ impl State {
 
 /// Converts an error of a seal to the error of an operator's call.
 pub(crate) fn refusal(error: SealError) -> OperationError {
-    match error.is_invalid_input() || error.is_wrong_secret() {
-        true => KmsError::Validation(error.to_string()).into(),
-        false => conflict(error.to_string()),
+    match error {
+        SealError::Busy(_) => OperationError::Unavailable(error.to_string()),
+        _ if error.is_invalid_input() || error.is_wrong_secret() => {
+            KmsError::Validation(error.to_string()).into()
+        }
+        _ => conflict(error.to_string()),
     }
 }
 

@@ -16,7 +16,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
-/// How long unreachable HSMs are retried, and how long the leader waits for another node's login.
+/// How long busy or unreachable HSMs are retried, and how long the leader waits for another node's login.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The pause before trying unreachable HSMs, or a proposal, again.
@@ -72,8 +72,7 @@ impl HsmStores {
                 tracing::warn!(store = %store.id, %error, "an HSM rejected the key store's password");
                 self.commit(rejection(store, error.member)).await
             }
-            // A timeout is not retried, because an HSM may delay its rejection of a wrong password.
-            Err(error) if error.cause == Cause::Unreachable && Instant::now() < deadline => false,
+            Err(error) if is_retried(error.cause) && Instant::now() < deadline => false,
             Err(error) => {
                 let detail = format!("node {}: {error}", self.parts.raft.node_id());
                 self.fail(store, error_code(&error), detail).await
@@ -106,6 +105,11 @@ impl HsmStores {
             }
         }
     }
+}
+
+/// A timeout is not retried, because an HSM may delay its rejection of a wrong password.
+fn is_retried(cause: Cause) -> bool {
+    cause == Cause::Unreachable || cause.is_temporary()
 }
 
 fn connect_timeout() -> Duration {
@@ -141,7 +145,9 @@ const fn error_code(error: &MemberError) -> ConnectionErrorCode {
         Cause::PinLocked => ConnectionErrorCode::UserLockedOut,
         Cause::UserNotFound => ConnectionErrorCode::UserNotFound,
         Cause::NotPrepared => ConnectionErrorCode::InsufficientCloudHsmHsms,
-        Cause::Unreachable | Cause::TimedOut => ConnectionErrorCode::NetworkErrors,
+        Cause::Unreachable | Cause::TimedOut | Cause::Busy | Cause::SessionStuck => {
+            ConnectionErrorCode::NetworkErrors
+        }
         _ => ConnectionErrorCode::InternalError,
     }
 }
