@@ -85,6 +85,12 @@ pub enum Fault {
     IvInPlace,
     /// The token generates a 16-byte IV and appends it after the tag.
     IvAppended,
+    /// The token refuses a key pair with `CKA_PRIVATE=false`, as AWS CloudHSM does.
+    OnlyPrivateObjects,
+    /// The token lacks AES-GCM, as a YubiHSM 2 does.
+    NoGcm,
+    /// The token omits the tag from the size of AES-GCM output, as NSS does.
+    ShortOutputSize,
 }
 
 /// One token in a folder of its own. Any number of nodes can share it.
@@ -93,6 +99,8 @@ pub struct SoftHsm {
     name: String,
     folder: Scratch,
     real_module: PathBuf,
+    /// The settings that NSS needs when it is initialized.
+    parameters: Option<String>,
     /// Raising it loses all sessions.
     epoch: AtomicU64,
     pin: Mutex<String>,
@@ -117,6 +125,7 @@ impl SoftHsm {
             name: name.to_owned(),
             folder,
             real_module,
+            parameters: None,
             epoch: AtomicU64::new(0),
             pin: Mutex::default(),
         };
@@ -159,7 +168,33 @@ impl SoftHsm {
             ("FAULTY_PKCS11_CONTROL".to_owned(), self.file("control")),
             (LOG_VARIABLE.to_owned(), self.file("log")),
         ]);
+        if let Some(parameters) = &self.parameters {
+            member
+                .environment
+                .insert("FAULTY_PKCS11_PARAMETERS".to_owned(), parameters.clone());
+        }
         member
+    }
+
+    /// Puts a new NSS database with the same label and PIN behind the faulty module, in place of SoftHSM. The
+    /// methods that run `pkcs11-tool` do not work afterwards. Without NSS, reports a skip.
+    pub fn into_nss(mut self) -> Option<Self> {
+        fs::write(self.file("pin"), PIN).expect("the PIN can be written");
+        let database = format!("sql:{}", self.folder().display());
+        let Ok(output) = Command::new("certutil")
+            .args(["-N", "-d", &database, "-f", &self.file("pin")])
+            .output()
+        else {
+            skipped("HSMs", "the tests with NSS need the package libnss3-tools");
+            return None;
+        };
+        assert!(output.status.success(), "certutil: {output:?}");
+        self.real_module = "libsoftokn3.so".into();
+        self.parameters = Some(format!(
+            "configdir='{database}' dbTokenDescription='{}'",
+            self.name
+        ));
+        Some(self)
     }
 
     /// Returns the configuration that loads SoftHSM itself. Faults and counters do not apply to it.
@@ -191,6 +226,9 @@ impl SoftHsm {
             Fault::Flaky(code) => format!("fail C_ {} 5", code as u32),
             Fault::IvInPlace => "iv-in-place".to_owned(),
             Fault::IvAppended => "iv-appended".to_owned(),
+            Fault::OnlyPrivateObjects => "only-private-objects".to_owned(),
+            Fault::NoGcm => "no-gcm".to_owned(),
+            Fault::ShortOutputSize => "short-output-size".to_owned(),
         });
     }
 
@@ -335,10 +373,14 @@ impl HsmPair {
 
     /// Creates two empty tokens. Without SoftHSM, reports a skip.
     pub fn unprepared() -> Option<Self> {
-        let (a, b) = (SoftHsm::new("hsm-a")?, SoftHsm::new("hsm-b")?);
+        Some(Self::of(SoftHsm::new("hsm-a")?, SoftHsm::new("hsm-b")?))
+    }
+
+    /// Combines two tokens, without preparing them.
+    pub fn of(a: SoftHsm, b: SoftHsm) -> Self {
         let authority = Authority::open_or_create(a.folder(), "hsm", DEVELOPMENT_MARK);
         let trust_anchor = authority.expect("a CA can be created").certificate().to_owned();
-        Some(Self { a, b, trust_anchor })
+        Self { a, b, trust_anchor }
     }
 
     /// Gives both tokens the transfer key. Its logins are not counted.

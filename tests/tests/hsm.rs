@@ -1,4 +1,4 @@
-//! The `kms-hsm` crate, its worker, `kmsd hsm prepare` and the local cluster, against SoftHSM.
+//! The `kms-hsm` crate, its worker, `kmsd hsm prepare` and the local cluster, against SoftHSM and NSS.
 
 mod busy;
 mod faults;
@@ -6,6 +6,7 @@ mod keys;
 mod local_cluster;
 mod logins;
 mod prepare;
+mod vendors;
 mod worker;
 
 use anyhow::ensure;

@@ -21,6 +21,9 @@ pub(crate) enum Fault {
     VagueRejection(CK_RV),
     IvInPlace,
     IvAppended,
+    OnlyPrivateObjects,
+    NoGcm,
+    ShortOutputSize,
 }
 
 /// The contents of the control file.
@@ -60,6 +63,9 @@ impl Control {
             "vague-rejection" => Fault::VagueRejection(words.next()?.parse().ok()?),
             "iv-in-place" => Fault::IvInPlace,
             "iv-appended" => Fault::IvAppended,
+            "only-private-objects" => Fault::OnlyPrivateObjects,
+            "no-gcm" => Fault::NoGcm,
+            "short-output-size" => Fault::ShortOutputSize,
             _ => return None,
         };
         Some(Self { epoch, fault })

@@ -1,9 +1,10 @@
-//! A PKCS#11 module for tests that forwards calls to SoftHSM and fails on demand.
+//! A PKCS#11 module for tests that forwards calls to SoftHSM or NSS and fails on demand.
 //!
 //! | Variable | Value |
 //! |---|---|
 //! | `FAULTY_PKCS11_MODULE` | The module to which calls are forwarded |
 //! | `FAULTY_PKCS11_CONTROL` | A file that is read at every call. It holds an epoch and a fault, such as `3 slow 2000` |
+//! | `FAULTY_PKCS11_PARAMETERS` | Optional. The text for `pReserved` of `C_Initialize`, from which NSS reads its settings |
 //! | `FAULTY_PKCS11_LOG` | Optional. A file that gets a line for each login, injected failure and encryption of a caller's data |
 //!
 //! `kms_tests::softhsm` writes and reads these files. A call that hangs never returns, and lost sessions stay
@@ -20,7 +21,7 @@ use cryptoki_sys::{
     CK_SLOT_ID, CK_ULONG, CKR_OK,
 };
 use std::collections::BTreeMap;
-use std::ffi::c_void;
+use std::ffi::{CString, c_void};
 use std::io::Read;
 use std::sync::{LazyLock, Mutex, MutexGuard, PoisonError};
 
@@ -28,17 +29,19 @@ use std::sync::{LazyLock, Mutex, MutexGuard, PoisonError};
 const SELF_TEST_PREFIX: &[u8] = b"concord self-test";
 const APPENDED_IV_BYTES: usize = 16;
 
+/// The real module. It is never unloaded, so its functions stay valid.
+static LIBRARY: LazyLock<libloading::Library> = LazyLock::new(|| {
+    let path = std::env::var_os("FAULTY_PKCS11_MODULE").expect("FAULTY_PKCS11_MODULE is set");
+    // SAFETY: the test names a PKCS#11 module, which is made to be loaded.
+    unsafe { libloading::Library::new(path) }.expect("the real module loads")
+});
+
 /// The functions of the real module.
 static REAL: LazyLock<CK_FUNCTION_LIST> = LazyLock::new(|| {
-    let path = std::env::var_os("FAULTY_PKCS11_MODULE").expect("FAULTY_PKCS11_MODULE is set");
-    // SAFETY: the test names a PKCS#11 module, whose `C_GetFunctionList` has this signature and returns a
-    // valid list. The library is leaked, so the functions stay valid.
+    // SAFETY: `C_GetFunctionList` has this signature and returns a valid list.
     unsafe {
-        let library = Box::leak(Box::new(
-            libloading::Library::new(path).expect("the real module loads"),
-        ));
         let get =
-            library.get::<unsafe extern "C" fn(*mut *mut CK_FUNCTION_LIST) -> CK_RV>(b"C_GetFunctionList");
+            LIBRARY.get::<unsafe extern "C" fn(*mut *mut CK_FUNCTION_LIST) -> CK_RV>(b"C_GetFunctionList");
         let mut list = std::ptr::null_mut();
         assert_eq!(get.expect("it is a PKCS#11 module")(&raw mut list), CKR_OK);
         *list
@@ -156,9 +159,6 @@ forward! {
     stored_operation C_CopyObject(a: Session, b: Object, c: Template, d: CK_ULONG, e: *mut Object);
     stored_operation C_DestroyObject(a: Session, b: Object);
     stored_operation C_GenerateKey(a: Session, b: Mechanism, c: Template, d: CK_ULONG, e: *mut Object);
-    operation C_GenerateKeyPair(
-        a: Session, b: Mechanism, c: Template, d: CK_ULONG, e: Template, f: CK_ULONG, g: *mut Object, h: *mut Object
-    );
     operation C_WrapKey(a: Session, b: Mechanism, c: Object, d: Object, e: Buffer, f: *mut CK_ULONG);
     stored_operation C_UnwrapKey(
         a: Session, b: Mechanism, c: Object, d: Buffer, e: CK_ULONG, f: Template, g: CK_ULONG, h: *mut Object
@@ -167,7 +167,63 @@ forward! {
 
 unsafe extern "C" fn C_Initialize(arguments: *mut c_void) -> CK_RV {
     fail_on_demand!(C_Initialize);
-    on_device(|_| locked(|| real!(C_Initialize(arguments))))
+    // SAFETY: the worker always passes arguments, and they have this type.
+    let mut arguments = unsafe { *arguments.cast::<ck::CK_C_INITIALIZE_ARGS>() };
+    if let Ok(text) = std::env::var("FAULTY_PKCS11_PARAMETERS") {
+        arguments.pReserved = CString::new(text)
+            .expect("a variable has no NUL")
+            .into_raw()
+            .cast();
+    }
+    // NSS declares one more field after `pReserved`.
+    let mut padded = [arguments, ck::CK_C_INITIALIZE_ARGS::default()];
+    on_device(|_| locked(|| real!(C_Initialize(padded.as_mut_ptr().cast()))))
+}
+
+unsafe extern "C" fn C_GetMechanismInfo(
+    slot: CK_SLOT_ID,
+    mechanism: ck::CK_MECHANISM_TYPE,
+    info: *mut ck::CK_MECHANISM_INFO,
+) -> CK_RV {
+    fail_on_demand!(C_GetMechanismInfo);
+    on_device(|control| match (control.fault, mechanism) {
+        (Fault::NoGcm, ck::CKM_AES_GCM) => ck::CKR_MECHANISM_INVALID,
+        _ => real!(C_GetMechanismInfo(slot, mechanism, info)),
+    })
+}
+
+unsafe extern "C" fn C_GenerateKeyPair(
+    session: Session,
+    mechanism: Mechanism,
+    public: Template,
+    public_count: CK_ULONG,
+    private: Template,
+    private_count: CK_ULONG,
+    public_key: *mut Object,
+    private_key: *mut Object,
+) -> CK_RV {
+    fail_on_demand!(C_GenerateKeyPair);
+    // SAFETY: PKCS#11 requires the template to have this length, and `CKA_PRIVATE` to point to one byte.
+    let is_public = unsafe {
+        std::slice::from_raw_parts(public, public_count as usize)
+            .iter()
+            .any(|attribute| attribute.type_ == ck::CKA_PRIVATE && *attribute.pValue.cast::<u8>() == 0)
+    };
+    operation(|fault| {
+        if fault == Fault::OnlyPrivateObjects && is_public {
+            return ck::CKR_ATTRIBUTE_VALUE_INVALID;
+        }
+        real!(C_GenerateKeyPair(
+            session,
+            mechanism,
+            public,
+            public_count,
+            private,
+            private_count,
+            public_key,
+            private_key
+        ))
+    })
 }
 
 unsafe extern "C" fn C_GetSlotList(
@@ -230,6 +286,9 @@ unsafe extern "C" fn C_EncryptInit(session: Session, mechanism: Mechanism, key: 
         appended_ivs().remove(&session);
         // SAFETY: PKCS#11 requires `mechanism` to be valid.
         let mut copy = unsafe { *mechanism };
+        if copy.mechanism == ck::CKM_AES_GCM && fault == Fault::NoGcm {
+            return ck::CKR_MECHANISM_INVALID;
+        }
         if copy.mechanism != ck::CKM_AES_GCM || !matches!(fault, Fault::IvInPlace | Fault::IvAppended) {
             return real!(C_EncryptInit(session, mechanism, key));
         }
@@ -261,7 +320,12 @@ unsafe extern "C" fn C_Encrypt(
     output_length: *mut CK_ULONG,
 ) -> CK_RV {
     fail_on_demand!(C_Encrypt(session, data, data_length));
-    in_session(|_| {
+    in_session(|fault| {
+        if fault == Fault::ShortOutputSize && output.is_null() {
+            // SAFETY: PKCS#11 requires `output_length` to be valid.
+            unsafe { *output_length = data_length };
+            return CKR_OK;
+        }
         // SAFETY: PKCS#11 requires `output_length` to be valid, and `data` to have `data_length` bytes.
         let (capacity, plaintext) = unsafe {
             (
@@ -316,10 +380,48 @@ pub unsafe extern "C" fn C_GetFunctionList(list: *mut *mut CK_FUNCTION_LIST) -> 
             C_Initialize C_GetSlotList C_GetTokenInfo C_OpenSession C_Login C_GetAttributeValue C_FindObjectsInit
             C_CreateObject C_CopyObject C_DestroyObject C_EncryptInit C_Encrypt C_DecryptInit C_Decrypt
             C_GenerateRandom C_GenerateKey C_GenerateKeyPair C_WrapKey C_UnwrapKey C_Logout C_FindObjects
-            C_FindObjectsFinal
+            C_FindObjectsFinal C_GetMechanismInfo
         }
     });
     // SAFETY: the caller guarantees that `list` is valid, and `FAULTY` lives as long as the module.
     unsafe { *list = std::ptr::from_ref(&*FAULTY).cast_mut() };
+    CKR_OK
+}
+
+/// The entry point of PKCS#11 3.0. The functions of that version are the real ones, without faults.
+/// If it has none, the interface is that of [`C_GetFunctionList`].
+///
+/// # Safety
+/// The arguments must satisfy the specification, and select the default interface.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn C_GetInterface(
+    name: Buffer,
+    version: *mut ck::CK_VERSION,
+    interface: *mut *mut ck::CK_INTERFACE,
+    flags: ck::CK_FLAGS,
+) -> CK_RV {
+    type Get =
+        unsafe extern "C" fn(Buffer, *mut ck::CK_VERSION, *mut *mut ck::CK_INTERFACE, ck::CK_FLAGS) -> CK_RV;
+    // SAFETY: the real function has this signature, and its list has at least version 3.0. Each version
+    // of the list starts with the previous one. The copies are leaked, so they stay valid.
+    unsafe {
+        let mut list = std::ptr::null_mut();
+        C_GetFunctionList(&raw mut list);
+        if let Ok(get) = LIBRARY.get::<Get>(b"C_GetInterface") {
+            assert_eq!(get(name, version, interface, flags), CKR_OK);
+            let real = *(**interface).pFunctionList.cast::<ck::CK_FUNCTION_LIST_3_0>();
+            let extended = Box::into_raw(Box::new(real)).cast::<CK_FUNCTION_LIST>();
+            *extended = CK_FUNCTION_LIST {
+                version: ck::CK_VERSION { major: 3, minor: 0 },
+                ..*list
+            };
+            list = extended;
+        }
+        *interface = Box::into_raw(Box::new(ck::CK_INTERFACE {
+            pInterfaceName: c"PKCS 11".as_ptr().cast_mut().cast(),
+            pFunctionList: list.cast(),
+            flags: 0,
+        }));
+    }
     CKR_OK
 }

@@ -8,6 +8,7 @@ use crate::protocol::{Failure, Login, Open};
 use crate::{Cause, lock};
 use cryptoki::context::{CInitializeArgs, CInitializeFlags, Pkcs11};
 use cryptoki::error::{Error, RvError};
+use cryptoki::mechanism::MechanismType;
 use cryptoki::object::{Attribute, AttributeType, ObjectHandle};
 use cryptoki::session::{Session, UserType};
 use cryptoki::slot::{Slot, TokenInfo};
@@ -133,6 +134,12 @@ impl Device {
         } else {
             token.user_pin_count_low()
         })
+    }
+
+    /// Returns whether the token states that it does not have a mechanism.
+    pub(super) fn lacks(&self, mechanism: MechanismType) -> bool {
+        let info = retry(|| self.module.get_mechanism_info(self.slot, mechanism));
+        matches!(info, Err(Error::Pkcs11(RvError::MechanismInvalid, _)))
     }
 
     pub(super) fn is_officer(&self) -> bool {

@@ -9,14 +9,30 @@ use crate::protocol::{
 use crate::{Cause, Ciphertext, GcmIv, lock};
 use cryptoki::context::Function;
 use cryptoki::error::{Error, RvError};
-use cryptoki::mechanism::Mechanism;
-use cryptoki::mechanism::aead::GcmParams;
+use cryptoki::mechanism::aead::{GcmMessageParams, GcmParams, GeneratorFunction};
+use cryptoki::mechanism::{Mechanism, MechanismType, MessageParam};
 use cryptoki::object::{Attribute, ObjectHandle};
 use cryptoki::session::Session;
 
+/// How a token encrypts.
+#[derive(Clone, Copy)]
+struct Method {
+    iv: GcmIv,
+    interface: Interface,
+}
+
+#[derive(Clone, Copy)]
+enum Interface {
+    /// `C_Encrypt`, into a buffer of the size that the token asks for.
+    SinglePart,
+    /// `C_EncryptMessage` of PKCS#11 3.0, which has a separate buffer for the tag. NSS needs it, because it
+    /// omits the tag from the size that it asks for.
+    Message,
+}
+
 /// Proof that the token treats IVs as configured.
 pub(super) struct Tested {
-    iv: GcmIv,
+    method: Method,
     /// A session key for test encryptions.
     key: ObjectHandle,
 }
@@ -27,8 +43,15 @@ impl Device {
         let mut template = keys::template(false);
         template.extend([keys::value_length(), Attribute::Extractable(false)]);
         let key = retry(|| session.generate_key(&Mechanism::AesKeyGen, &template))?;
+        let method = Method {
+            iv,
+            interface: Interface::detect(session, iv, key)?,
+        };
         let test = || {
-            round_trip(session, iv, key).map_err(|failure| match failure.cause() {
+            round_trip(session, method, key).map_err(|failure| match failure.cause() {
+                Cause::Refused if self.lacks(MechanismType::AES_GCM) => {
+                    Failure::new(Cause::Refused, "it does not support AES-GCM")
+                }
                 Cause::Refused => iv_mismatch(iv, &failure.detail),
                 _ => failure,
             })
@@ -36,7 +59,9 @@ impl Device {
         if test()? == test()? {
             return Err(iv_mismatch(iv, "two encryptions had the same IV"));
         }
-        self.tested.set(Tested { iv, key }).map_err(|_| out_of_order())
+        self.tested
+            .set(Tested { method, key })
+            .map_err(|_| out_of_order())
     }
 
     pub(super) fn check_health(&self, session: &Session) -> Result<(), Failure> {
@@ -61,14 +86,14 @@ impl Device {
     }
 
     pub(super) fn test_key(&self, session: &Session, key: ObjectHandle) -> Result<(), Failure> {
-        round_trip(session, self.tested()?.iv, key).map(drop)
+        round_trip(session, self.tested()?.method, key).map(drop)
     }
 
     pub(super) fn encrypt(&self, session: &Session, request: &Crypt) -> Result<Response, Failure> {
         let Some(key) = lock(&self.handles).get(&request.name).copied() else {
             return Ok(Outcome::KeyNotLoaded.into());
         };
-        match encrypt(session, self.tested()?.iv, key, &request.aad, &request.data) {
+        match encrypt(session, self.tested()?.method, key, &request.aad, &request.data) {
             Ok(Ciphertext { iv, body }) => Ok(Response {
                 iv,
                 data: body.into(),
@@ -127,8 +152,8 @@ fn concerns_ciphertext(error: &Error) -> bool {
 }
 
 /// Encrypts and decrypts the test message, and returns the IV.
-fn round_trip(session: &Session, mode: GcmIv, key: ObjectHandle) -> Result<Vec<u8>, Failure> {
-    let Ciphertext { iv, body } = encrypt(session, mode, key, TEST_MESSAGE, TEST_MESSAGE)?;
+fn round_trip(session: &Session, method: Method, key: ObjectHandle) -> Result<Vec<u8>, Failure> {
+    let Ciphertext { iv, body } = encrypt(session, method, key, TEST_MESSAGE, TEST_MESSAGE)?;
     if decrypt(session, key, TEST_MESSAGE, &iv, &body)? != TEST_MESSAGE {
         return Err(Failure::new(
             Cause::Refused,
@@ -141,21 +166,21 @@ fn round_trip(session: &Session, mode: GcmIv, key: ObjectHandle) -> Result<Vec<u
 /// Encrypts, and checks the token's handling of the IV every time, because an HSM's mode can be changed.
 fn encrypt(
     session: &Session,
-    mode: GcmIv,
+    method: Method,
     key: ObjectHandle,
     aad: &[u8],
     plaintext: &[u8],
 ) -> Result<Ciphertext, Failure> {
-    let (supplied, appended_bytes) = match mode {
-        GcmIv::Caller => (random::<IV_BYTES>()?.to_vec(), 0),
-        GcmIv::InPlace => (vec![0; IV_BYTES], 0),
-        GcmIv::Appended => (Vec::new(), APPENDED_IV_BYTES),
+    let mode = method.iv;
+    let supplied = supplied_iv(mode)?;
+    let Ciphertext { mut iv, mut body } = method
+        .interface
+        .encrypt(session, key, &supplied, aad, plaintext)?;
+    let appended_bytes = if mode == GcmIv::Appended {
+        APPENDED_IV_BYTES
+    } else {
+        0
     };
-    let Ciphertext { mut iv, mut body } = retry(|| {
-        let mut iv = supplied.clone();
-        let body = session.encrypt(&mechanism(&mut iv, aad)?, key, plaintext)?;
-        Ok(Ciphertext { iv, body })
-    })?;
     let body_bytes = plaintext.len() + TAG_BYTES;
     let expected_bytes = body_bytes + appended_bytes;
     if body.len() != expected_bytes {
@@ -168,6 +193,72 @@ fn encrypt(
         _ if iv.iter().all(|byte| *byte == 0) => Err(iv_mismatch(mode, "it did not generate an IV")),
         _ => Ok(Ciphertext { iv, body }),
     }
+}
+
+fn supplied_iv(mode: GcmIv) -> Result<Vec<u8>, Failure> {
+    Ok(match mode {
+        GcmIv::Caller => random::<IV_BYTES>()?.to_vec(),
+        GcmIv::InPlace => vec![0; IV_BYTES],
+        GcmIv::Appended => Vec::new(),
+    })
+}
+
+impl Interface {
+    /// Chooses the interface by a test encryption. The self-test diagnoses any other refusal.
+    fn detect(session: &Session, mode: GcmIv, key: ObjectHandle) -> Result<Self, Failure> {
+        let iv = supplied_iv(mode)?;
+        let test = |interface: Self| interface.encrypt(session, key, &iv, TEST_MESSAGE, TEST_MESSAGE);
+        match test(Self::SinglePart) {
+            Err(Error::Pkcs11(RvError::BufferTooSmall, _)) => {}
+            Err(error) if cause_of(&error) != Cause::Refused => return Err(error.into()),
+            _ => return Ok(Self::SinglePart),
+        }
+        test(Self::Message).map(|_| Self::Message).map_err(|error| {
+            let detail = format!(
+                "its C_Encrypt understates the size of AES-GCM output, and C_EncryptMessage of PKCS#11 3.0 \
+                 does not work instead: {}",
+                describe(&error)
+            );
+            Failure::new(cause_of(&error), detail)
+        })
+    }
+
+    /// Returns the token's output, and the IV buffer as the token left it.
+    fn encrypt(
+        self,
+        session: &Session,
+        key: ObjectHandle,
+        iv: &[u8],
+        aad: &[u8],
+        plaintext: &[u8],
+    ) -> Result<Ciphertext, Error> {
+        retry(|| {
+            let mut iv = iv.to_vec();
+            let body = match self {
+                Self::SinglePart => session.encrypt(&mechanism(&mut iv, aad)?, key, plaintext)?,
+                Self::Message => encrypt_message(session, key, &mut iv, aad, plaintext)?,
+            };
+            Ok(Ciphertext { iv, body })
+        })
+    }
+}
+
+fn encrypt_message(
+    session: &Session,
+    key: ObjectHandle,
+    iv: &mut [u8],
+    aad: &[u8],
+    plaintext: &[u8],
+) -> Result<Vec<u8>, Error> {
+    let mut tag = [0; TAG_BYTES];
+    let parameters = GcmMessageParams::new(iv, 0.into(), GeneratorFunction::NoGenerate, &mut tag)?;
+    session.message_encrypt_init(&Mechanism::AesGcmMessage(parameters), key)?;
+    let body = session.encrypt_message(&MessageParam::AesGcmMessage(parameters), aad, plaintext);
+    // The operation stays active even after a failure.
+    let ended = retry(|| session.message_encrypt_final());
+    let mut body = body?;
+    body.extend(tag);
+    ended.map(|()| body)
 }
 
 fn decrypt(

@@ -15,6 +15,9 @@ use cryptoki::session::Session;
 
 const CACHED_HANDLES_MAX: usize = 100_000;
 
+/// The size of an AES-256 key under the key wrap of RFC 3394.
+const WRAPPED_KEY_BYTES: usize = 40;
+
 pub(super) fn label(name: &str) -> Vec<u8> {
     format!("{LABEL_PREFIX}{name}").into_bytes()
 }
@@ -40,6 +43,15 @@ pub(super) fn template(stored: bool) -> Vec<Attribute> {
         Attribute::Verify(false),
         Attribute::Derive(false),
     ]
+}
+
+/// Removes the unused end of the buffer of `C_WrapKey`. A token may ask for more than it fills, as NSS does,
+/// and cryptoki returns all of it.
+pub(super) fn trim_wrapped(mut buffer: Vec<u8>, expected_bytes: usize) -> Vec<u8> {
+    if buffer.iter().skip(expected_bytes).all(|byte| *byte == 0) {
+        buffer.truncate(expected_bytes);
+    }
+    buffer
 }
 
 fn find(session: &Session, name: &str) -> Result<Vec<ObjectHandle>, Error> {
@@ -152,7 +164,7 @@ impl Device {
         let key = retry(|| session.generate_key(&Mechanism::AesKeyGen, &template))?;
         let wrapped = retry(|| session.wrap_key(&Mechanism::AesKeyWrap, transfer_key.handle, key));
         retry(|| session.destroy_object(key))?;
-        Ok(wrapped?)
+        Ok(trim_wrapped(wrapped?, WRAPPED_KEY_BYTES))
     }
 
     pub(super) fn test_transfer_key(&self, session: &Session, wrapped: &[u8]) -> Result<(), Failure> {

@@ -9,6 +9,9 @@ use cryptoki::mechanism::{Mechanism, MechanismType};
 use cryptoki::object::{Attribute, AttributeType, KeyType, ObjectClass, ObjectHandle};
 use cryptoki::session::Session;
 
+/// The size of generated keys.
+pub(super) const MODULUS_BITS: usize = 3072;
+
 pub(super) fn oaep(hash: OaepHash) -> Mechanism<'static> {
     let (hash, mask) = match hash {
         OaepHash::Sha1 => (MechanismType::SHA1, PkcsMgfType::MGF1_SHA1),
@@ -24,7 +27,7 @@ pub(super) fn generate_pair(
     private: &[Attribute],
 ) -> Result<(ObjectHandle, ObjectHandle), Failure> {
     let size = [
-        Attribute::ModulusBits(3072.into()),
+        Attribute::ModulusBits(MODULUS_BITS.try_into()?),
         Attribute::PublicExponent(vec![1, 0, 1]),
     ];
     let protection = [
@@ -40,7 +43,8 @@ pub(super) fn generate_pair(
 
 pub(super) fn generate(session: &Session, label: &str) -> Result<Response, Failure> {
     let both = [Attribute::Token(true), Attribute::Label(label.into()), new_id()?];
-    let public = [&both[..], &[Attribute::Private(false), Attribute::Encrypt(true)]].concat();
+    // The token chooses `CKA_PRIVATE` of the public key, because AWS CloudHSM accepts only its default.
+    let public = [&both[..], &[Attribute::Encrypt(true)]].concat();
     let private = [&both[..], &[Attribute::Private(true), Attribute::Decrypt(true)]].concat();
     let (public, _) = generate_pair(session, &public, &private)?;
     public_key(session, public)

@@ -115,7 +115,8 @@ impl Device {
     pub(super) fn export_transfer_key(&self, session: &Session, hash: OaepHash) -> Result<Vec<u8>, Failure> {
         let recipient = lock(&self.staged).recipient.ok_or_else(out_of_order)?;
         let key = self.transfer_key(session)?.handle;
-        Ok(retry(|| session.wrap_key(&rsa::oaep(hash), recipient, key))?)
+        let wrapped = retry(|| session.wrap_key(&rsa::oaep(hash), recipient, key))?;
+        Ok(keys::trim_wrapped(wrapped, rsa::MODULUS_BITS / 8))
     }
 
     pub(super) fn import_transfer_key(
