@@ -205,14 +205,16 @@ impl<'a> Hsm<'a> {
 async fn copy(source: &Hsm<'_>, target: &Hsm<'_>) -> Result<(), MemberError> {
     target.become_officer().await?;
     let generate = Operation::GenerateImportKey(());
-    let recipient = target
+    let mut recipient = target
         .connection
         .call_within(generate, RSA_GENERATION_TIMEOUT, None)
         .await?;
     source.become_officer().await?;
     source
         .connection
-        .call(Operation::SetRecipient(recipient.public_key.unwrap_or_default()))
+        .call(Operation::SetRecipient(
+            recipient.public_keys.pop().unwrap_or_default(),
+        ))
         .await?;
     source.become_user().await?;
     match transfer(source, target, OaepHash::Sha256).await {

@@ -80,7 +80,7 @@ pub(crate) enum Operation {
     /// Generates the transfer key. Under the security officer's login it is trusted, and needs a commit.
     #[prost(message, tag = "16")]
     GenerateTransferKey(()),
-    /// Generates a temporary RSA key pair to receive the transfer key, and returns `public_key`.
+    /// Generates a temporary RSA key pair to receive the transfer key, and returns it in `public_keys`.
     #[prost(message, tag = "17")]
     GenerateImportKey(()),
     /// Sets the key under which the transfer key is exported. Under the officer's login it is trusted.
@@ -95,10 +95,10 @@ pub(crate) enum Operation {
     /// Stores the security officer's new transfer key as a private object of the user.
     #[prost(message, tag = "21")]
     CommitTransferKey(()),
-    /// Returns the `public_key` of the RSA key pair with this label.
+    /// Returns the `public_keys` of all RSA key pairs with this label.
     #[prost(string, tag = "22")]
-    FindRsaKey(String),
-    /// Generates an RSA key pair with this label, and returns `public_key`.
+    FindRsaKeys(String),
+    /// Generates an RSA key pair with this label, and returns it in `public_keys`.
     #[prost(string, tag = "23")]
     GenerateRsaKey(String),
     /// Returns the plaintext in `data`.
@@ -184,8 +184,8 @@ pub(crate) struct Response {
     pub(crate) names: Vec<String>,
     #[prost(bool, tag = "7")]
     pub(crate) trusted: bool,
-    #[prost(message, optional, tag = "8")]
-    pub(crate) public_key: Option<PublicKey>,
+    #[prost(message, repeated, tag = "8")]
+    pub(crate) public_keys: Vec<PublicKey>,
 }
 
 /// The result of an operation on an HSM that works.

@@ -35,15 +35,15 @@ impl Token {
         Ok(Self { connection })
     }
 
-    /// Returns the DER SubjectPublicKeyInfo of the RSA key pair with this label. If there is none and
-    /// `generate` is set, generates an RSA-3072 pair whose private key cannot leave the token.
+    /// Returns the DER SubjectPublicKeyInfo of each RSA key pair with this label, sorted. If there is none
+    /// and `generate` is set, generates an RSA-3072 pair whose private key cannot leave the token.
     ///
     /// # Errors
     /// Returns [`Cause::KeyNotFound`] if there is no such pair and `generate` is not set.
-    pub async fn rsa_public_key(&self, label: &str, generate: bool) -> Result<Vec<u8>, MemberError> {
+    pub async fn rsa_public_keys(&self, label: &str, generate: bool) -> Result<Vec<Vec<u8>>, MemberError> {
         let response = match self
             .connection
-            .call(Operation::FindRsaKey(label.to_owned()))
+            .call(Operation::FindRsaKeys(label.to_owned()))
             .await
         {
             Err(error) if error.cause == Cause::KeyNotFound && generate => {
@@ -54,18 +54,20 @@ impl Token {
             }
             found => found?,
         };
-        let invalid = || {
-            self.connection
-                .error(Cause::Refused, "it returned an invalid RSA public key")
-        };
-        response
-            .public_key
-            .as_ref()
-            .and_then(subject_public_key_info)
-            .ok_or_else(invalid)
+        let mut keys: Vec<_> = response
+            .public_keys
+            .iter()
+            .filter_map(subject_public_key_info)
+            .collect();
+        if keys.is_empty() {
+            let detail = format!("the token reveals no valid RSA public key for the label {label:?}");
+            return Err(self.connection.error(Cause::Refused, detail));
+        }
+        keys.sort();
+        Ok(keys)
     }
 
-    /// Decrypts with RSA-OAEP under the private key with this label.
+    /// Decrypts with RSA-OAEP under whichever private key with this label fits.
     ///
     /// # Errors
     /// Returns [`Cause::Refused`] for another key's ciphertext, a damaged one, or a hash that the token

@@ -161,7 +161,7 @@ fn perform(device: &Device, session: &Session, operation: Operation) -> Result<R
         }
         Operation::ImportTransferKey(wrapped) => device.import_transfer_key(session, &wrapped).map(done),
         Operation::CommitTransferKey(()) => device.commit_transfer_key(session).map(done),
-        Operation::FindRsaKey(label) => rsa::find(session, &label),
+        Operation::FindRsaKeys(label) => rsa::find(session, &label),
         Operation::GenerateRsaKey(label) => rsa::generate(session, &label),
         Operation::RsaDecrypt(ciphertext) => rsa::decrypt(session, &ciphertext).map(Response::with_data),
     }

@@ -73,7 +73,7 @@ pub(crate) struct PassphraseCopy {
     pub(crate) ciphertext: Vec<u8>,
 }
 
-/// A root key encrypted with RSA-OAEP. The labels are only for display.
+/// A root key encrypted with RSA-OAEP. The token's label is only for display.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Pkcs11Copy {

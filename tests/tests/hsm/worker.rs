@@ -19,15 +19,15 @@ async fn rsa_key_is_generated_once_and_decrypts() -> anyhow::Result<()> {
     };
     let token = Token::open(&hsm.member(), &worker(), PIN).await?;
     assert_eq!(
-        token.rsa_public_key("root", false).await.unwrap_err().cause,
+        token.rsa_public_keys("root", false).await.unwrap_err().cause,
         Cause::KeyNotFound
     );
-    let der = token.rsa_public_key("root", true).await?;
+    let der = token.rsa_public_keys("root", true).await?;
     token.close().await;
 
     let token = Token::open(&hsm.member(), &worker(), PIN).await?;
-    assert_eq!(token.rsa_public_key("root", true).await?, der);
-    let public = OaepPublicEncryptingKey::new(PublicEncryptingKey::from_der(&der).unwrap()).unwrap();
+    assert_eq!(token.rsa_public_keys("root", true).await?, der);
+    let public = OaepPublicEncryptingKey::new(PublicEncryptingKey::from_der(&der[0]).unwrap()).unwrap();
     let mut ciphertext = [0; 384];
     public
         .encrypt(&OAEP_SHA1_MGF1SHA1, b"secret", &mut ciphertext, None)

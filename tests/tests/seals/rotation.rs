@@ -2,6 +2,7 @@
 
 mod destruction;
 mod disk_search;
+mod hsm;
 mod root_key;
 mod wrapping_key;
 

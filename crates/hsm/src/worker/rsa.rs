@@ -1,4 +1,6 @@
 //! RSA key pairs and RSA-OAEP.
+//!
+//! A label can name several pairs, because PKCS#11 cannot stop two nodes from generating one concurrently.
 
 use super::codes::retry;
 use super::device::new_id;
@@ -50,23 +52,50 @@ pub(super) fn generate(session: &Session, label: &str) -> Result<Response, Failu
     public_key(session, public)
 }
 
-/// Returns the public key of a pair. It is read from the private object where the token allows that, because
-/// a public object can be replaced without the PIN.
+/// Returns the public keys of the pairs with a label. They are read from the private objects where the token
+/// allows that, because a public object can be replaced without the PIN.
 pub(super) fn find(session: &Session, label: &str) -> Result<Response, Failure> {
-    let private = find_one(session, ObjectClass::PRIVATE_KEY, label)?;
-    public_key(session, private).or_else(
-        |failure| match find_one(session, ObjectClass::PUBLIC_KEY, label) {
-            Ok(public) => public_key(session, public),
-            Err(_) => Err(failure),
-        },
-    )
+    let private = find_all(session, ObjectClass::PRIVATE_KEY, label)?;
+    if private.is_empty() {
+        return Err(not_found(label));
+    }
+    let mut public_keys = readable_keys(session, private)?;
+    if public_keys.is_empty() {
+        public_keys = readable_keys(session, find_all(session, ObjectClass::PUBLIC_KEY, label)?)?;
+    }
+    Ok(Response {
+        public_keys,
+        ..Response::default()
+    })
 }
 
+fn readable_keys(session: &Session, objects: Vec<ObjectHandle>) -> Result<Vec<PublicKey>, Failure> {
+    let mut keys = Vec::new();
+    for object in objects {
+        match public_key(session, object) {
+            Ok(response) => keys.extend(response.public_keys),
+            Err(failure) if failure.cause().is_temporary() => return Err(failure),
+            // Tokens differ in the code with which they withhold an attribute.
+            Err(_) => {}
+        }
+    }
+    Ok(keys)
+}
+
+/// Tries each private key with the label. OAEP fails under all but the right one.
 pub(super) fn decrypt(session: &Session, ciphertext: &RsaCiphertext) -> Result<Vec<u8>, Failure> {
-    let key = find_one(session, ObjectClass::PRIVATE_KEY, &ciphertext.label)?;
-    Ok(retry(|| {
-        session.decrypt(&oaep(ciphertext.hash()), key, &ciphertext.bytes)
-    })?)
+    let mut failures = Vec::new();
+    for key in find_all(session, ObjectClass::PRIVATE_KEY, &ciphertext.label)? {
+        match retry(|| session.decrypt(&oaep(ciphertext.hash()), key, &ciphertext.bytes)) {
+            Ok(plaintext) => return Ok(plaintext),
+            Err(error) => failures.push(Failure::from(error)),
+        }
+    }
+    // The ciphertext counts as refused only if every key has refused it.
+    let failure = failures
+        .into_iter()
+        .min_by_key(|failure| failure.cause() == Cause::Refused);
+    Err(failure.unwrap_or_else(|| not_found(&ciphertext.label)))
 }
 
 pub(super) fn public_key(session: &Session, key: ObjectHandle) -> Result<Response, Failure> {
@@ -79,29 +108,23 @@ pub(super) fn public_key(session: &Session, key: ObjectHandle) -> Result<Respons
         ));
     };
     Ok(Response {
-        public_key: Some(PublicKey {
+        public_keys: vec![PublicKey {
             modulus: modulus.clone(),
             exponent: exponent.clone(),
-        }),
+        }],
         ..Response::default()
     })
 }
 
-fn find_one(session: &Session, class: ObjectClass, label: &str) -> Result<ObjectHandle, Failure> {
+fn find_all(session: &Session, class: ObjectClass, label: &str) -> Result<Vec<ObjectHandle>, Failure> {
     let wanted = [
         Attribute::Class(class),
         Attribute::KeyType(KeyType::RSA),
         Attribute::Label(label.into()),
     ];
-    match retry(|| session.find_objects(&wanted))?[..] {
-        [key] => Ok(key),
-        [] => Err(Failure::new(
-            Cause::KeyNotFound,
-            format!("no RSA key has the label {label:?}"),
-        )),
-        _ => Err(Failure::new(
-            Cause::Refused,
-            format!("several RSA keys have the label {label:?}"),
-        )),
-    }
+    Ok(retry(|| session.find_objects(&wanted))?)
+}
+
+fn not_found(label: &str) -> Failure {
+    Failure::new(Cause::KeyNotFound, format!("no RSA key has the label {label:?}"))
 }

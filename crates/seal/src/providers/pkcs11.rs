@@ -54,7 +54,9 @@ impl Hsm {
 
     async fn seal_with(&self, token: &Token, key: &[u8]) -> Result<Pkcs11Copy> {
         let label = &self.settings.key_label;
-        let public_key = token.rsa_public_key(label, true).await.map_err(failed)?;
+        // All nodes choose the first key, so that a rotation leaves any others with this label unused.
+        let public_keys = token.rsa_public_keys(label, true).await.map_err(failed)?;
+        let public_key = public_keys.into_iter().next().unwrap_or_default();
         let mut problem = "it returned another plaintext".to_owned();
         let mut busy = None;
         // Some tokens, such as SoftHSM, support OAEP only with SHA-1, whose collisions do not weaken it.
@@ -84,38 +86,65 @@ impl Hsm {
         Err(busy.unwrap_or(SealError::Provider(problem)))
     }
 
-    /// Decrypts a sealed root key.
+    /// Returns whether [`Self::seal`] would generate a key pair.
+    pub(crate) async fn lacks_key(&self) -> Result<bool> {
+        let token = self.log_in().await?;
+        let found = token.rsa_public_keys(&self.settings.key_label, false).await;
+        token.close().await;
+        match found {
+            Err(error) if error.cause != Cause::KeyNotFound => Err(failed(error)),
+            found => Ok(found.is_err()),
+        }
+    }
+
+    /// Decrypts a sealed root key. Its key pair has the recorded label, even if `key_label` already names the
+    /// pair for the next rotation. It has the configured label if it was renamed in the token.
     pub(crate) async fn open(&self, copy: &Pkcs11Copy) -> Result<Zeroizing<Vec<u8>>> {
         let token = self.log_in().await?;
-        let opened = match token
-            .rsa_decrypt(&self.settings.key_label, copy.hash, &copy.ciphertext)
-            .await
-        {
-            Ok(plaintext) => Ok(plaintext),
-            Err(error) => Err(self.explain(&token, copy, error).await),
-        };
+        let mut opened = self.open_with(&token, copy, &copy.key_label).await;
+        if opened.is_err() && copy.key_label != self.settings.key_label {
+            let renamed = self.open_with(&token, copy, &self.settings.key_label).await;
+            if matches!(renamed, Ok(_) | Err(SealError::Busy(_))) {
+                opened = renamed;
+            }
+        }
         token.close().await;
         opened
     }
 
-    /// Distinguishes a token that has lost the seal's key from one that fails.
-    async fn explain(&self, token: &Token, copy: &Pkcs11Copy, error: MemberError) -> SealError {
-        let Pkcs11Settings {
-            token_label,
-            key_label,
-            ..
-        } = &self.settings;
-        let is_other = |key: Vec<u8>| digest(&SHA256, &key).as_ref() != copy.public_key_sha256;
+    /// Decrypts under one label. The error distinguishes a token that has lost the key from one that fails.
+    async fn open_with(
+        &self,
+        token: &Token,
+        copy: &Pkcs11Copy,
+        key_label: &str,
+    ) -> Result<Zeroizing<Vec<u8>>> {
+        let error = match token.rsa_decrypt(key_label, copy.hash, &copy.ciphertext).await {
+            Ok(plaintext) => return Ok(plaintext),
+            Err(error) => error,
+        };
+        let token_label = &self.settings.token_label;
+        let are_others = |keys: Vec<Vec<u8>>| {
+            keys.iter()
+                .all(|key| digest(&SHA256, key).as_ref() != copy.public_key_sha256)
+        };
         let problem = match error.cause {
             Cause::KeyNotFound => format!("token {token_label:?} has no key {key_label:?}"),
-            Cause::Refused if token.rsa_public_key(key_label, false).await.is_ok_and(is_other) => {
+            Cause::Refused
+                if token
+                    .rsa_public_keys(key_label, false)
+                    .await
+                    .is_ok_and(are_others) =>
+            {
                 format!(
                     "the key {key_label:?} in token {token_label:?} is not the one that the seal was created with"
                 )
             }
-            _ => return failed(error),
+            _ => return Err(failed(error)),
         };
-        SealError::Provider(format!("{problem}; the token may have been reset or replaced"))
+        Err(SealError::Provider(format!(
+            "{problem}; the token may have been reset or replaced"
+        )))
     }
 
     /// Logs in. This runs as a task, so that a rejection is recorded even if the caller stops waiting.

@@ -56,12 +56,21 @@ impl Seals {
             }
         };
         let mut seal = self.new_seal(name.clone(), root, copy)?;
-        // An HSM has already decrypted its copy, to find a hash that it supports.
-        if seal.provider() != Provider::Pkcs11 {
-            self.open(&seal, None).await?;
-        }
+        // This is what a restart does. An HSM gets a new worker, which sees only the keys that it has stored.
+        self.open(&seal, None).await?;
         seal.tested_at_ms = Some(now_ms());
         Ok(seal)
+    }
+
+    /// Returns whether creating the seal `name` would generate a key pair in an HSM.
+    ///
+    /// # Errors
+    /// If the HSM fails.
+    pub async fn would_generate_key(&self, name: &SealName) -> Result<bool> {
+        match self.settings(name) {
+            Some(Settings::Pkcs11(settings)) => Box::pin(self.hsm(name, settings).lacks_key()).await,
+            _ => Ok(false),
+        }
     }
 
     /// Splits the root key into new shares. The seal is not stored, so that the shares can be delivered

@@ -4,7 +4,8 @@
 //!
 //! 1. Every root key that the node has a seal for opens its data folder.
 //! 2. The node erases a key only after a linearizable read has shown that it was replaced or cancelled, and
-//!    only while it has a seal for the key that the region uses.
+//!    only while it has a seal for the key that the region uses. It opens the counterpart of each automatic
+//!    seal just before, as a restart would.
 
 use super::transfer::{self, shared_seals};
 use super::{Hierarchy, POLL_INTERVAL};
@@ -191,14 +192,22 @@ impl Member {
             let new = Arc::clone(&new);
             node.seals.change(move |store| store.store(seal, &new)).await?;
         }
-        let is_replaced = |old: &Seal| {
-            let replaces = |seal: &Seal| seal.root_key == new.id() && seal.name == old.name;
-            seals.iter().any(replaces) || rotation.shared_seals.contains(old.name.as_str())
-        };
-        for old in &seals {
-            if old.root_key.0 == rotation.old_key && !is_replaced(old) {
-                self.replace_seal(old, &new, rotation.committed).await?;
+        for old in seals.iter().filter(|seal| seal.root_key.0 == rotation.old_key) {
+            if rotation.shared_seals.contains(old.name.as_str()) {
+                continue;
             }
+            // Days can pass before the commit, so an earlier test does not count. Nobody can change seals
+            // during a rotation, so a counterpart that no longer opens is created again.
+            let counterpart = seals
+                .iter()
+                .find(|seal| seal.root_key == new.id() && seal.name == old.name);
+            if let Some(seal) = counterpart
+                && node.seals.store().open(seal, None).await.is_ok()
+            {
+                continue;
+            }
+            self.check_turn(old, rotation).await?;
+            self.replace_seal(old, &new, rotation.committed).await?;
         }
         match node
             .seals
@@ -209,6 +218,26 @@ impl Member {
         {
             true => Ok(new),
             false => Err(conflict("it has no seal that could hold the new root key")),
+        }
+    }
+
+    /// Fails if replacing `old` would generate a key pair before the members with lower ids have finished.
+    /// Nodes that share a token would otherwise each generate one, and older releases refuse such duplicates.
+    async fn check_turn(&self, old: &Seal, rotation: &RootRotation) -> Result<(), OperationError> {
+        let node = &self.node;
+        let members = node.raft.member_ids();
+        let Some(earlier) = members
+            .range(..node.raft.node_id())
+            .find(|id| !rotation.is_done(**id))
+        else {
+            return Ok(());
+        };
+        match node.seals.store().would_generate_key(&old.name).await {
+            Ok(false) => Ok(()),
+            Ok(true) => Err(conflict(format!(
+                "{old} needs a new key pair, and node {earlier} goes first in case it shares the token"
+            ))),
+            Err(error) => Err(cannot_seal(old, &error)),
         }
     }
 
@@ -232,7 +261,7 @@ impl Member {
             SealError::ReadOnlyFile { .. } => {
                 conflict(format!("{error}: append the new root key file to it"))
             }
-            error => conflict(format!("{old} cannot seal the new root key: {error}")),
+            error => cannot_seal(old, &error),
         })
     }
 
@@ -346,6 +375,10 @@ fn is_key_of(state: &State, arn: &str) -> bool {
                 .key(&kms_domain::model::key::KeyName { account, key_id })
                 .is_some()
     })
+}
+
+fn cannot_seal(old: &Seal, error: &SealError) -> OperationError {
+    conflict(format!("{old} cannot seal the new root key: {error}"))
 }
 
 fn disk_problem(error: StorageError) -> OperationError {
