@@ -311,15 +311,17 @@ impl Node {
     ) -> Result<R, Attempt> {
         let started = Instant::now();
         let connecting = self.channel.get_or_try_init(|| self.endpoint.connect());
-        let channel = match timeout(share.min(connect_timeout), connecting).await {
+        let limit = share.min(connect_timeout);
+        let channel = match timeout(limit, connecting).await {
             Ok(Ok(channel)) => channel.clone(),
-            Ok(Err(error)) => {
+            Ok(Err(error)) if started.elapsed() < limit => {
                 return Err(Attempt::NotSent {
                     reason: chain(&error),
                     certificate_refused: is_certificate_error(&error),
                 });
             }
-            Err(_) => return Err(Attempt::NotConnected),
+            // If this process was stalled, it sees the node abandon the handshake before its own timer fires.
+            Ok(Err(_)) | Err(_) => return Err(Attempt::NotConnected),
         };
         let left = share.saturating_sub(started.elapsed());
         let mut request = Request::new(message);

@@ -1,12 +1,16 @@
 //! Tests the general guarantees of `kmsctl`: retries, deadlines, exit statuses, confirmations and output.
 
 use std::fs;
+use std::io::Read;
+use std::net::TcpListener;
 use std::os::unix::fs::PermissionsExt;
+use std::time::Duration;
 
 use kms_proto::admin::v1::{
     DismissFromCouncilRequest, GiveBackKeysRequest, PromoteAfterLossRequest, SettleUndoneChangesRequest,
 };
 use kms_proto::kms::v1::{GetKeyLastUsageRequest, PutKeyPolicyRequest};
+use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
 use tonic::Code;
 
@@ -115,6 +119,30 @@ fn hanging_node_is_skipped_within_the_deadline() {
         (code(&output) == 0 && !hanging.calls().is_empty()).then_some(serving)
     });
     assert_eq!(serving.calls().len(), 1);
+}
+
+#[test]
+fn handshake_that_is_abandoned_during_a_stall_is_repeated() {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let mut regions = Regions::new();
+    regions.context(
+        "us-east-1",
+        "client",
+        &[&format!("https://{}", listener.local_addr().unwrap())],
+    );
+    let mut child = regions.start_kmsctl(&["keys", "enable", "key-1", "--timeout", "120"]);
+    let (mut first, _) = listener.accept().unwrap();
+    first.read_exact(&mut [0]).unwrap();
+    kill_process(Pid::from_child(&child), Signal::STOP).unwrap();
+    // The stall must outlast the first timeout for a connection.
+    std::thread::sleep(Duration::from_millis(1_600));
+    drop(first);
+    kill_process(Pid::from_child(&child), Signal::CONT).unwrap();
+
+    listener.set_nonblocking(true).unwrap();
+    until("a second connection", || listener.accept().is_ok());
+    child.kill().unwrap();
+    child.wait().unwrap();
 }
 
 #[test]
