@@ -21,16 +21,17 @@ const TOKENS: [&str; 4] = ["grant_token", "grant_tokens", "marker", "next_marker
 /// Derives `Serialize` on the public API messages for audit records. It uses CloudTrail's field names and
 /// omits bytes, secrets and tokens.
 pub(crate) fn derive_audit_serialize(config: &mut Config, pool: &DescriptorPool) {
-    let public = ["concord.kms.v1", "concord.kms.admin.v1"];
-    for message in pool.all_messages() {
-        if !public.contains(&message.package_name()) || message.is_map_entry() {
-            continue;
-        }
+    for message in pool.all_messages().filter(is_public) {
         config.type_attribute(format!(".{}", message.full_name()), "#[derive(serde::Serialize)]");
         for field in message.fields() {
             config.field_attribute(format!(".{}", field.full_name()), serde_attribute(&field));
         }
     }
+}
+
+/// Whether a message belongs to the KMS API or the admin API.
+fn is_public(message: &MessageDescriptor) -> bool {
+    ["concord.kms.v1", "concord.kms.admin.v1"].contains(&message.package_name()) && !message.is_map_entry()
 }
 
 /// Returns the serde attribute that renames or skips a field in audit records.
@@ -107,6 +108,10 @@ pub(crate) fn macros(pool: &DescriptorPool, secret: &[MessageDescriptor]) -> Str
         "one row per message that contains a secret",
         &rows,
     );
+    let messages = pool.all_messages().filter(is_public);
+    let rows: String = messages.map(|message| secret_fields(&message)).collect();
+    let doc = "one row per message of the public APIs: the fields that are or contain a secret";
+    push_macro(&mut source, "every_secret_field", doc, &rows);
     source
 }
 
@@ -178,12 +183,30 @@ fn shape(message: &MessageDescriptor) -> String {
 
 /// Generates a row such as `kms::EncryptRequest,`.
 fn secret_message(message: &MessageDescriptor) -> String {
+    format!("{},\n", rust_name(message))
+}
+
+/// Generates a row such as `kms::DecryptResponse { plaintext }`.
+fn secret_fields(message: &MessageDescriptor) -> String {
+    let fields = message.fields().filter(contains_secret);
+    let names: Vec<String> = fields.map(|field| field.name().to_owned()).collect();
+    format!("{} {{ {} }}\n", rust_name(message), names.join(" "))
+}
+
+fn contains_secret(field: &FieldDescriptor) -> bool {
+    match field.kind() {
+        Kind::Message(message) => message.fields().any(|field| contains_secret(&field)),
+        _ => is_set(&field.options(), "debug_redact"),
+    }
+}
+
+fn rust_name(message: &MessageDescriptor) -> String {
     let api = if message.package_name() == "concord.kms.v1" {
         "kms"
     } else {
         "admin"
     };
-    format!("{api}::{},\n", message.name())
+    format!("{api}::{}", message.name())
 }
 
 /// Whether a boolean option is true. `name` is a built-in option or the full name of an extension.

@@ -43,6 +43,7 @@ use crate::node::{ListenerTls, Readiness};
 use crate::seal::manager::SealManager;
 use crate::service::Call;
 use crate::service::handler::handle_call;
+use crate::service::secret_fields::{SecretFields, ZeroizingResponse};
 use call::{AdminCall, OperatorCall};
 use http::{HeaderMap, Request, Response};
 use hyper::body::Incoming;
@@ -145,8 +146,8 @@ pub(crate) fn log_outcome(call: &'static str, operator: &Operator, error: Option
 }
 
 /// Builds the response to an admin call. Operators may request responses of any size.
-pub(crate) fn respond(response: impl Message) -> Result<Response<Body>, Status> {
-    grpc::respond(&response, usize::MAX)
+pub(crate) fn respond(response: impl Message + SecretFields) -> Result<Response<Body>, Status> {
+    grpc::respond(&ZeroizingResponse(response), usize::MAX)
 }
 
 impl AdminParts {

@@ -9,7 +9,6 @@ mod metadata;
 mod router;
 mod server;
 
-pub use iam::IamService;
 pub(crate) use kms::KmsService;
 pub(crate) use messages::{respond, respond_with_stream, with_message};
 pub(crate) use metadata::{request_id, user_agent};

@@ -51,4 +51,5 @@ pub(crate) use kms::is_change;
 pub(crate) use listener::HttpServer;
 pub(crate) use query::percent_encoded;
 pub(crate) use refusal::Refusal;
+pub(crate) use secret_buffer::SecretBuffer;
 pub(crate) use sigv4::PresentedRequest;

@@ -1,7 +1,7 @@
 //! `concord.kms.v1.Kms`: dispatches each gRPC call to the operation of the same name.
 
 use super::server::{Handler, PendingResponse, in_own_task};
-use super::{Router, messages, metadata};
+use super::{Router, iam, messages, metadata};
 use crate::errors::status;
 use crate::identity::Peer;
 use crate::service::handler::KmsRequest;
@@ -16,7 +16,7 @@ use std::sync::Arc;
 
 const PATH_PREFIX: &str = "/concord.kms.v1.Kms/";
 
-/// The gRPC KMS service of one node.
+/// The gRPC KMS and IAM services of one node.
 pub(crate) struct KmsService {
     service: Arc<Service>,
     request_bytes_max: usize,
@@ -53,6 +53,19 @@ impl KmsService {
             messages::respond(&response, bytes_max.max(batch::RESPONSE_BYTES_MAX))
         })
     }
+
+    fn run_iam(&self, peer: &Peer<Principal>, request: Request<Incoming>) -> PendingResponse {
+        let service = Arc::clone(&self.service);
+        let peer = peer.clone();
+        messages::with_message(
+            request,
+            self.request_bytes_max,
+            move |headers, request| async move {
+                let response = iam::call(service, peer, headers, request).await;
+                messages::respond(&response.map_err(|error| status(&error))?, usize::MAX)
+            },
+        )
+    }
 }
 
 /// Whether the operation is so short that it should run in the task of its connection. Slow private key
@@ -86,6 +99,7 @@ macro_rules! operations {
                     $(Some(stringify!($batch)) => {
                         (self.run::<v1::$items>(Operation::$item, peer, request), false)
                     })+
+                    None if request.uri().path() == iam::PATH => (self.run_iam(peer, request), false),
                     _ => return self.others.handle(peer, request),
                 };
                 if is_short { response } else { in_own_task(response) }

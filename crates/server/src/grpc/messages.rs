@@ -2,7 +2,9 @@
 //! compile all of it again for each of many operations, and allocate large buffers for every call.
 
 use super::server::PendingResponse;
-use bytes::{BufMut, Bytes, BytesMut};
+use crate::http::SecretBuffer;
+use crate::service::secret_fields::{SecretFields, ZeroizingResponse};
+use bytes::{BufMut, Bytes};
 use futures_util::stream::BoxStream;
 use futures_util::{FutureExt, Stream, StreamExt, stream};
 use http::header::CONTENT_TYPE;
@@ -44,22 +46,22 @@ where
     B: http_body::Body<Data = Bytes, Error: Error + Send + Sync + 'static> + Unpin,
 {
     check_uncompressed(headers)?;
-    let mut received = Bytes::new();
+    let mut first = Bytes::new();
+    let mut joined: Option<SecretBuffer> = None;
     let mut is_complete = false;
     while let Some(frame) = body.frame().await {
         let frame = frame.map_err(|error| Status::from_error(error.into()))?;
         // Frames without data are trailers, which are ignored.
         let data = frame.into_data().unwrap_or_default();
-        if received.is_empty() {
-            received = data;
+        if first.is_empty() {
+            first = data;
         } else if !data.is_empty() {
-            // Only the first conversion copies, because the result then has no other owner.
-            let mut joined = BytesMut::from(received);
-            joined.extend_from_slice(&data);
-            received = joined.freeze();
+            joined.get_or_insert_with(|| start_joining(&first)).append(&data);
         }
-        is_complete = is_whole_message(&received, bytes_max)?;
+        let received = joined.as_ref().map_or(&first[..], SecretBuffer::as_ref);
+        is_complete = is_whole_message(received, bytes_max)?;
     }
+    let mut received = joined.map_or(first, Bytes::from);
     match (is_complete, received.is_empty()) {
         (true, _) => Ok(received.split_off(PREFIX_BYTES)),
         (false, true) => Err(Status::internal("the request has no message")),
@@ -67,20 +69,32 @@ where
     }
 }
 
+/// Copies the first frame of a message into a buffer with space for the rest.
+fn start_joining(first: &[u8]) -> SecretBuffer {
+    let mut buffer = SecretBuffer::with_capacity(PREFIX_BYTES + first.first_chunk().map_or(0, message_bytes));
+    buffer.append(first);
+    buffer
+}
+
+/// Returns the length that a prefix announces.
+pub(super) fn message_bytes(&[_, length @ ..]: &[u8; PREFIX_BYTES]) -> usize {
+    usize::try_from(u32::from_be_bytes(length)).unwrap_or(usize::MAX)
+}
+
 /// Whether `received` is a prefix and its whole message, rather than only their beginning.
 ///
 /// # Errors
 /// If the message is compressed or longer than `bytes_max`, or more bytes follow it.
 fn is_whole_message(received: &[u8], bytes_max: usize) -> Result<bool, Status> {
-    let Some((&[flag, ref length @ ..], message)) = received.split_first_chunk::<PREFIX_BYTES>() else {
+    let Some((prefix, message)) = received.split_first_chunk::<PREFIX_BYTES>() else {
         return Ok(false);
     };
-    if flag != 0 {
+    if prefix[0] != 0 {
         return Err(Status::internal(
             "the message is marked as compressed, which is not supported; turn off compression",
         ));
     }
-    let bytes = usize::try_from(u32::from_be_bytes(*length)).unwrap_or(usize::MAX);
+    let bytes = message_bytes(prefix);
     if bytes > bytes_max {
         return Err(Status::out_of_range(format!(
             "the request is too large: it has {bytes} bytes, but the limit is {bytes_max} bytes"
@@ -108,8 +122,11 @@ fn check_uncompressed(headers: &HeaderMap) -> Result<(), Status> {
 ///
 /// # Errors
 /// If the message is larger than `bytes_max`.
-pub(crate) fn respond(message: &impl Message, bytes_max: usize) -> Result<Response<Body>, Status> {
-    encode(message, bytes_max).map(|data| {
+pub(crate) fn respond(
+    response: &ZeroizingResponse<impl Message + SecretFields>,
+    bytes_max: usize,
+) -> Result<Response<Body>, Status> {
+    encode(&response.0, bytes_max).map(|data| {
         let mut trailers = HeaderMap::new();
         trailers.insert(Status::GRPC_STATUS, HeaderValue::from_static("0"));
         response_of(stream::iter([Ok(data), Ok(Frame::trailers(trailers))]))
@@ -134,10 +151,11 @@ pub(crate) fn respond_with_stream<M: Message + 'static>(
     }))
 }
 
+/// Encodes a message into a buffer that is zeroized once it has been sent.
 fn encode(message: &impl Message, bytes_max: usize) -> Result<Frame<Bytes>, Status> {
     let mut data = prefix(message.encoded_len(), bytes_max)?;
     (message.encode(&mut data)).map_err(|error| Status::internal(error.to_string()))?;
-    Ok(Frame::data(data.into()))
+    Ok(Frame::data(SecretBuffer::from(data).into()))
 }
 
 /// Returns the prefix of a message of `bytes`, with capacity for the message.
@@ -237,7 +255,7 @@ mod tests {
 
     #[tokio::test]
     async fn response_has_its_message_and_status_unless_it_is_too_large() {
-        let message = "abc".to_owned();
+        let message = ZeroizingResponse("abc".to_owned());
         let body = respond(&message, 5).unwrap().into_body();
         let body = BodyExt::collect(body).await.unwrap();
         assert_eq!(body.trailers().unwrap()["grpc-status"], "0");

@@ -6,6 +6,7 @@ use super::refusal::Refusal;
 use super::request::TARGET;
 use crate::errors::OperationError;
 use crate::service::batch::Decoded;
+use crate::service::secret_fields::ZeroizingResponse;
 use crate::service::{Call, Service};
 use bytes::Bytes;
 use http::HeaderMap;
@@ -69,7 +70,8 @@ macro_rules! batches {
             match batch {
                 $(Batch::$single => {
                     let request = readable(decode(body, |request: &mut v1::$request| &mut request.items))?;
-                    Ok(json::write(&service.$method(call, request).await?))
+                    let response = ZeroizingResponse(service.$method(call, request).await?);
+                    Ok(json::write(&response.0))
                 })+
             }
         }

@@ -32,7 +32,7 @@ where
     Q: Shape + KmsRequest<Response: Shape + 'static> + 'static,
 {
     let running = Q::handle(service, call, readable(json::read(body))?);
-    Ok(running.map(|response| Ok(json::write(&response?))).boxed())
+    Ok(running.map(|response| Ok(json::write(&response?.0))).boxed())
 }
 
 macro_rules! operations {

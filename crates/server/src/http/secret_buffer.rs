@@ -9,7 +9,7 @@ use zeroize::Zeroize;
 pub(crate) struct SecretBuffer(Vec<u8>);
 
 impl SecretBuffer {
-    pub(super) fn with_capacity(bytes: usize) -> Self {
+    pub(crate) fn with_capacity(bytes: usize) -> Self {
         Self(Vec::with_capacity(bytes))
     }
 
@@ -18,7 +18,7 @@ impl SecretBuffer {
     }
 
     #[inline]
-    pub(super) fn append(&mut self, bytes: &[u8]) {
+    pub(crate) fn append(&mut self, bytes: &[u8]) {
         self.reserve(bytes.len());
         self.0.extend_from_slice(bytes);
     }
@@ -57,6 +57,12 @@ impl Drop for SecretBuffer {
 impl AsRef<[u8]> for SecretBuffer {
     fn as_ref(&self) -> &[u8] {
         &self.0
+    }
+}
+
+impl From<Vec<u8>> for SecretBuffer {
+    fn from(bytes: Vec<u8>) -> Self {
+        Self(bytes)
     }
 }
 

@@ -5,7 +5,7 @@ use super::{ListenerTls, NodeError, Running, health};
 use crate::admin::{AdminParts, AdminService};
 use crate::audit::{Audit, TrailService};
 use crate::config::HttpListener;
-use crate::grpc::{self, Handler, IamService, KmsService, Router};
+use crate::grpc::{self, Handler, KmsService, Router};
 use crate::hierarchy::{Hierarchy, TransferService};
 use crate::http::{Authenticator, AwsApi, BodyLimits, HttpServer, RegionForwarder, WithConsole};
 use crate::identity::{self, IdentityError, Peer};
@@ -14,7 +14,6 @@ use crate::service::unflushed_uses::UsageService;
 use crate::service::{Service, ServiceParts};
 use crate::tls::{Identify, ReloadingTls, incoming};
 use crate::xks_proxy::XksProxy;
-use kms_proto::kms::v1::iam_server::IamServer;
 use kms_raft::CallingNode;
 use kms_replication::{CallingRegion, ForwardedRequestHandler, ReceiverOptions};
 use std::net::SocketAddr;
@@ -197,9 +196,7 @@ async fn client(
     stop: CancellationToken,
 ) -> Result<JoinHandle<()>, NodeError> {
     let limit = running.config.limits.request_bytes_max;
-    let iam = IamServer::new(IamService::new(Arc::clone(&service))).max_decoding_message_size(limit);
-    let mut routes = Routes::new(iam);
-    routes = with_reflection(routes, kms_proto::kms::FILE_DESCRIPTOR_SET);
+    let mut routes = with_reflection(Routes::default(), kms_proto::kms::FILE_DESCRIPTOR_SET);
     routes = with_health(routes, running, KMS).await;
     let cluster = running.config.cluster.clone();
     let identify: Identify<_> = Arc::new(move |_, chain, address| {

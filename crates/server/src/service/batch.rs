@@ -3,8 +3,10 @@
 
 use super::authorization::Authorizer;
 use super::handler::KmsRequest;
+use super::secret_fields::ZeroizingResponse;
 use super::{Call, Service, TimedView, rates};
 use crate::errors::OperationError;
+use futures_util::TryFutureExt;
 use futures_util::future::BoxFuture;
 use kms_authz::Ruling;
 use kms_proto::kms::v1;
@@ -56,9 +58,9 @@ macro_rules! batches {
                 service: &Service,
                 call: Result<Call, OperationError>,
                 request: Result<Self, OperationError>,
-            ) -> BoxFuture<'_, Result<Self::Response, OperationError>> {
+            ) -> BoxFuture<'_, Result<ZeroizingResponse<Self::Response>, OperationError>> {
                 let decoded = request.map(|request| Decoded { request, unreadable: Vec::new() });
-                Box::pin(service.$method(call, decoded))
+                Box::pin(service.$method(call, decoded).map_ok(ZeroizingResponse))
             }
         })+
     };

@@ -4,6 +4,7 @@
 use super::Service;
 use super::call::{Call, RequestId};
 use super::operation_metrics::OperationMetrics;
+use super::secret_fields::{SecretFields, ZeroizingResponse};
 use crate::audit::{Audit, AuditPayload};
 use crate::errors::OperationError;
 use futures_util::FutureExt;
@@ -19,14 +20,14 @@ use tracing::{Instrument, Span};
 /// The request of a KMS operation. Every protocol runs the operation through this trait.
 pub(crate) trait KmsRequest: Sized {
     /// The operation's response.
-    type Response;
+    type Response: SecretFields;
 
     /// Runs, audits and measures the operation. `request` is an error if it could not be parsed.
     fn handle(
         service: &Service,
         call: Result<Call, OperationError>,
         request: Result<Self, OperationError>,
-    ) -> BoxFuture<'_, Result<Self::Response, OperationError>>;
+    ) -> BoxFuture<'_, Result<ZeroizingResponse<Self::Response>, OperationError>>;
 }
 
 macro_rules! requests {
@@ -38,7 +39,7 @@ macro_rules! requests {
                 service: &Service,
                 call: Result<Call, OperationError>,
                 request: Result<Self, OperationError>,
-            ) -> BoxFuture<'_, Result<Self::Response, OperationError>> {
+            ) -> BoxFuture<'_, Result<ZeroizingResponse<Self::Response>, OperationError>> {
                 static METRICS: LazyLock<OperationMetrics> =
                     LazyLock::new(|| OperationMetrics::of(Operation::$name.as_str()));
                 let call = match &request {
@@ -46,7 +47,7 @@ macro_rules! requests {
                     Err(_) => call,
                 };
                 let execute = move |call: Arc<Call>, request: Self| async move {
-                    service.$method(&call, request).await
+                    service.$method(&call, request).await.map(ZeroizingResponse)
                 };
                 Box::pin(METRICS.count(handle_call(&service.audit, call, request, execute)))
             }

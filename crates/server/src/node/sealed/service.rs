@@ -7,6 +7,7 @@ use crate::errors::{OperationError, status};
 use crate::grpc::{Handler, PendingResponse, Router, with_message};
 use crate::identity::{Operator, Peer};
 use crate::seal::manager::{SealManager, refusal, secret};
+use crate::service::secret_fields::SecretFields;
 use http::Request;
 use hyper::body::Incoming;
 use kms_domain::KmsError;
@@ -81,7 +82,7 @@ impl SealedService {
     ) -> PendingResponse
     where
         Q: Message + Default + 'static,
-        R: Message + Serialize + 'static,
+        R: Message + SecretFields + Serialize + 'static,
         F: Future<Output = Result<R, OperationError>> + Send + 'static,
     {
         let (seals, calls, operator) = (Arc::clone(&self.seals), Arc::clone(&self.calls), operator.clone());
