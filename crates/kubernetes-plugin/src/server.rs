@@ -21,6 +21,9 @@ const MESSAGE_BYTES_MAX: usize = 64 << 10;
 /// The most concurrent calls on one connection. The caller queues the others.
 const CALLS_MAX: u32 = 32;
 
+/// The most calls that may expire while the plugin is paused, before their connection is closed.
+const PENDING_RESETS_MAX: usize = 1_024;
+
 /// How long calls that are in progress may delay the exit.
 const STOP_WITHIN: Duration = Duration::from_secs(5);
 
@@ -53,6 +56,7 @@ pub async fn serve(endpoints: Vec<Endpoint>, path: &Path, log: fn(&str)) -> Resu
     let mut server = Box::pin(
         Server::builder()
             .max_concurrent_streams(CALLS_MAX)
+            .http2_max_pending_accept_reset_streams(Some(PENDING_RESETS_MAX))
             .add_service(service)
             .serve_with_incoming_shutdown(connections, async { stopped.await.unwrap_or_default() }),
     );

@@ -6,6 +6,7 @@ mod iam;
 mod kms;
 mod messages;
 mod metadata;
+mod read_quota;
 mod router;
 mod server;
 

@@ -21,7 +21,7 @@ const POLLS_IN_A_ROW_MAX: usize = 8;
 type Stream = BoxFuture<'static, ()>;
 
 /// Passes the streams that hyper accepts to [`Streams`], which empties the channel after every poll of the
-/// connection. The HTTP/2 stream limits and tokio's budget for one poll therefore bound it.
+/// connection. The connection's read quota therefore bounds it.
 #[derive(Clone)]
 pub(super) struct Executor(mpsc::Sender<Stream>);
 

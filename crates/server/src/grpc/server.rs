@@ -2,6 +2,7 @@
 
 use super::connection_task;
 use super::metadata::timeout_of;
+use super::read_quota::{PENDING_RESETS_MAX, ReadQuota};
 use crate::config::Limits;
 use crate::tls::Connection;
 use futures_util::FutureExt;
@@ -93,14 +94,16 @@ async fn serve_connection<I: Send + Sync + 'static>(
         cancel_after(timeout, handler.handle(&identity, request)).map(Ok::<_, Infallible>)
     });
     let (executor, streams) = connection_task::executor();
+    let quota = ReadQuota::default();
     let connection = http2::Builder::new(executor)
         .timer(TokioTimer::new())
         .auto_date_header(false)
         .max_concurrent_streams(limits.streams_per_connection_max)
+        .max_pending_accept_reset_streams(PENDING_RESETS_MAX)
         .max_header_list_size(limits.header_bytes_max)
         .keep_alive_interval(KEEPALIVE_INTERVAL)
         .keep_alive_timeout(KEEPALIVE_TIMEOUT)
-        .serve_connection(TokioIo::new(stream), service);
+        .serve_connection(TokioIo::new(quota.limit(stream)), service);
     let until_closed = async {
         let mut connection = pin!(connection);
         tokio::select! {
@@ -110,7 +113,7 @@ async fn serve_connection<I: Send + Sync + 'static>(
         connection.as_mut().graceful_shutdown();
         connection.await
     };
-    if let Err(error) = streams.run_with(until_closed).await {
+    if let Err(error) = streams.run_with(Box::pin(quota.renew_for(until_closed))).await {
         tracing::debug!(%error, "a gRPC connection has failed");
     }
 }

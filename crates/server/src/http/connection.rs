@@ -37,8 +37,6 @@ const BUFFER_BYTES_MIN: usize = 8_192;
 /// other limit counts.
 const STREAM_WINDOW_BYTES: u32 = 64 << 10;
 const CONNECTION_WINDOW_BYTES: u32 = 256 << 10;
-/// The most HTTP/2 streams that a client may reset before they are accepted (the rapid reset attack).
-const PENDING_RESETS_MAX: usize = 20;
 /// The most HTTP/2 streams that the server resets because of a client's protocol errors.
 const LOCAL_RESETS_MAX: usize = 256;
 /// The interval between pings on an idle HTTP/2 connection, and the timeout for the reply.
@@ -84,7 +82,9 @@ impl Protocols {
             .max_header_list_size(limits.header_bytes_max)
             .initial_stream_window_size(STREAM_WINDOW_BYTES)
             .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
-            .max_pending_accept_reset_streams(PENDING_RESETS_MAX)
+            // A client may cancel all its streams at once. Anybody can connect here, so more resets count as
+            // the rapid reset attack.
+            .max_pending_accept_reset_streams(usize::try_from(limits.streams_per_connection_max).ok())
             .max_local_error_reset_streams(LOCAL_RESETS_MAX)
             .keep_alive_interval(KEEPALIVE)
             .keep_alive_timeout(KEEPALIVE);
