@@ -33,7 +33,7 @@ pub(crate) use decisions::reasons;
 pub(crate) use files::TrailFiles;
 pub(crate) use payload::{AuditPayload, Unaudited};
 pub(crate) use peers::TrailService;
-pub(crate) use recording::ItemGroup;
+pub(crate) use recording::{ItemGroup, Recording};
 pub(crate) use restore::begin_after_restore;
 pub(crate) use search::Position;
 pub(crate) use unsealing::SealedCalls;

@@ -67,6 +67,9 @@ pub enum OperationError {
     /// might still take effect, and it is safe to retry it with the same request id.
     #[error("{0}")]
     Timeout(String),
+    /// The caller cancelled the call or disconnected. Only the audit trail and the metrics see this error.
+    #[error("The caller left before the call had an outcome.")]
+    Cancelled,
     /// A change was proposed and its outcome is unknown, or it was committed and this node could not read or
     /// audit the result. It is safe to retry it with the same request id.
     #[error("{0}")]
@@ -87,6 +90,11 @@ impl OperationError {
         Self::Unavailable(format!(
             "this node has been unable to serve for several seconds, so try another node: {reason}"
         ))
+    }
+
+    /// Returns the error of a call that has missed its deadline.
+    pub(crate) fn deadline_exceeded() -> Self {
+        Self::Timeout("the request did not complete before its deadline".into())
     }
 
     /// The name of the corresponding AWS exception.
@@ -110,6 +118,7 @@ impl OperationError {
                 "DependencyTimeoutException"
             }
             Self::Throttled(_) => "ThrottlingException",
+            Self::Cancelled => "RequestCancelledException",
         }
     }
 
@@ -135,6 +144,7 @@ impl OperationError {
             Self::Token(_) | Self::SessionExpired => Code::Unauthenticated,
             Self::Unavailable(_) => Code::Unavailable,
             Self::Timeout(_) | Self::Unconfirmed(_) => Code::DeadlineExceeded,
+            Self::Cancelled => Code::Cancelled,
             Self::Unknown(_) => Code::Unknown,
             Self::Throttled(_) => Code::ResourceExhausted,
         }
@@ -162,6 +172,7 @@ impl OperationError {
         match self {
             Self::Kms(KmsError::Internal(_)) => "internal",
             Self::Kms(KmsError::DependencyTimeout(_)) | Self::Timeout(_) | Self::Unconfirmed(_) => "timeout",
+            Self::Kms(error) if matches!(kms_code(error), Code::Unavailable) => "unavailable",
             Self::Kms(_)
             | Self::NoSuchPolicy
             | Self::AliasAsKey
@@ -177,6 +188,7 @@ impl OperationError {
             | Self::UnreadableItem(_)
             | Self::ReservedAlias => "refused",
             Self::Unavailable(_) => "unavailable",
+            Self::Cancelled => "cancelled",
             Self::Unknown(_) => "unknown",
             Self::Throttled(_) => "throttled",
         }

@@ -29,8 +29,7 @@ pub(super) const KMS_SOURCE: &str = "kms.amazonaws.com";
 /// poll it every few seconds, and it reveals nothing about keys.
 const UNRECORDED: Action = Action::Operate("RegionStatus");
 
-/// The audit record of a call in progress. Once an intent is written, an outcome always follows, even if the
-/// call is cancelled.
+/// The audit record of a call in progress. An outcome is always recorded, even if the call is cancelled.
 pub(crate) struct Recording<'a, A: Copy + Into<Action>> {
     audit: &'a Audit,
     call: &'a Call<A>,
@@ -42,8 +41,10 @@ pub(crate) struct Recording<'a, A: Copy + Into<Action>> {
     parameters: Option<Box<RawValue>>,
     /// The key that the alias in a change's parameters pointed to before the change.
     aliased: Option<KeyName>,
-    /// Whether the call is a change that has an intent and no outcome yet.
+    /// Whether the call has no outcome yet.
     awaits_outcome: bool,
+    /// The number of items, if the call is a batch operation.
+    item_count: Option<u64>,
     /// The records of a batch operation's items.
     items: Vec<Entry>,
 }
@@ -86,7 +87,8 @@ impl Audit {
             event_id: event_id(call.context.time.0),
             parameters: request.and_then(|request| with_defaults(action.name(), request.audit_json())),
             aliased: None,
-            awaits_outcome: false,
+            awaits_outcome: true,
+            item_count: None,
             items: Vec::new(),
         };
         if recording.is_change {
@@ -99,9 +101,6 @@ impl Audit {
                 };
                 Entry::new(&event, Record::Intent(recording.event_id.clone()))
             };
-            // Set this before the await: if the call is cancelled there, the intent is still written and
-            // needs an outcome.
-            recording.awaits_outcome = true;
             if let Err(cause) = self.write([entry]).await {
                 recording.awaits_outcome = false;
                 let error = OperationError::Unavailable(cause.to_string());
@@ -122,7 +121,8 @@ impl<'a, A: Copy + Into<Action>> Recording<'a, A> {
         mut self,
         outcome: Result<&dyn AuditPayload, &OperationError>,
     ) -> impl Future<Output = Result<(), OperationError>> + Send + use<'a, A> {
-        let is_change = std::mem::take(&mut self.awaits_outcome);
+        self.awaits_outcome = false;
+        let is_change = self.is_change;
         let has_changed = is_change && outcome.is_ok();
         let entry = {
             let error = outcome.err().map(|error| describe(self.action, error));
@@ -136,11 +136,7 @@ impl<'a, A: Copy + Into<Action>> Recording<'a, A> {
                 self.add_changed_keys(&mut event, response.as_deref());
             }
             event.response_elements = self.audit.shortened(response.as_deref(), AUTHORIZED_BYTES_MAX);
-            let record = match is_change {
-                true => Record::Outcome(self.event_id.clone()),
-                false => Record::Plain,
-            };
-            outcome_entry(event, record)
+            outcome_entry(event, self.outcome_record())
         };
         let audit = self.audit;
         async move {
@@ -149,6 +145,12 @@ impl<'a, A: Copy + Into<Action>> Recording<'a, A> {
                 .await
                 .map_err(|error| unwritten(error, has_changed))
         }
+    }
+
+    /// Marks the call as a batch. If the batch is cancelled, one record stands for all its `items`.
+    pub(crate) fn for_batch(mut self, items: usize) -> Self {
+        self.item_count = Some(items as u64);
+        self
     }
 
     /// Builds the record of some items of a read-only batch operation, as the single operation would.
@@ -167,15 +169,33 @@ impl<'a, A: Copy + Into<Action>> Recording<'a, A> {
     pub(crate) fn end_items(
         mut self,
     ) -> impl Future<Output = Result<(), OperationError>> + Send + use<'a, A> {
+        self.awaits_outcome = false;
         let (audit, items) = (self.audit, std::mem::take(&mut self.items));
         async move { audit.write(items).await.map_err(|error| unwritten(error, false)) }
     }
 
-    /// Closes the call's intent with an error code and message, without waiting for the disk.
+    /// Records an error code and message as the call's outcome, without waiting for the disk.
     fn queue_failure(&self, error: (String, String)) {
-        let event = self.event(&self.audit.node.view().state, &self.call.rulings(), Some(error));
-        let entry = outcome_entry(event, Record::Outcome(self.event_id.clone()));
-        self.audit.trail.write_detached(entry);
+        let view = self.audit.node.view();
+        let mut event = self.event(&view.state, &self.call.rulings(), Some(error));
+        // The call may have ended before its authorization.
+        if event.resources.is_empty() {
+            let named = self.key_named(&["keyId"], &view.state);
+            event
+                .resources
+                .extend(named.map(|key| key_resource(key, &self.audit.region)));
+        }
+        self.audit
+            .trail
+            .write_detached(outcome_entry(event, self.outcome_record()));
+    }
+
+    fn outcome_record(&self) -> Record {
+        if self.is_change {
+            Record::Outcome(self.event_id.clone())
+        } else {
+            Record::Plain
+        }
     }
 
     /// Resolves the key named by the first of `members` that is present in the request parameters.
@@ -238,7 +258,7 @@ impl<'a, A: Copy + Into<Action>> Recording<'a, A> {
         let additional = Additional {
             decided_by,
             log_index: call.log_index().filter(|_| code.is_none() && self.is_change),
-            item_count: None,
+            item_count: self.item_count,
         };
         let mut event = Event {
             user_identity: Some(identity_of(&context.caller, &self.account, state)),
@@ -272,13 +292,16 @@ impl<'a, A: Copy + Into<Action>> Recording<'a, A> {
 }
 
 impl<A: Copy + Into<Action>> Drop for Recording<'_, A> {
-    /// Writes an "interrupted" outcome if the call was cancelled or panicked. The change may still have been
-    /// applied.
+    /// Records the outcome of a call that was cancelled or panicked. A change may still have been applied.
     fn drop(&mut self) {
-        if self.awaits_outcome {
-            let message = "The caller left before the call had an outcome.";
-            self.queue_failure((INTERRUPTED.to_owned(), message.to_owned()));
+        if !self.awaits_outcome {
+            return;
         }
+        self.queue_failure(if self.is_change {
+            (INTERRUPTED.to_owned(), OperationError::Cancelled.to_string())
+        } else {
+            describe(self.action, &self.call.interruption())
+        });
     }
 }
 
@@ -341,7 +364,9 @@ const fn source_of(action: Action) -> &'static str {
 /// Returns the error code that CloudTrail records. For IAM and STS that is the name of their own exception.
 fn code_of(action: Action, error: &OperationError) -> String {
     let code = match action {
-        Action::Iam(_) | Action::Sts(_) | Action::GetCallerIdentity => {
+        Action::Iam(_) | Action::Sts(_) | Action::GetCallerIdentity
+            if *error != OperationError::Cancelled =>
+        {
             http::Refusal::from(error.clone()).to_query_error().code
         }
         _ => error.exception(),

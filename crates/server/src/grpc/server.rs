@@ -4,6 +4,7 @@ use super::connection_task;
 use super::metadata::timeout_of;
 use super::read_quota::{PENDING_RESETS_MAX, ReadQuota};
 use crate::config::Limits;
+use crate::errors::{OperationError, status};
 use crate::tls::Connection;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
@@ -19,8 +20,8 @@ use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
+use tonic::Status;
 use tonic::body::Body;
-use tonic::{Status, TimeoutExpired};
 
 /// The interval between keepalive pings.
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(15);
@@ -119,13 +120,12 @@ async fn serve_connection<I: Send + Sync + 'static>(
 }
 
 /// Cancels a call that has no response after the caller's `grpc-timeout`.
-fn cancel_after(timeout: Option<Duration>, response: PendingResponse) -> PendingResponse {
+async fn cancel_after(timeout: Option<Duration>, response: PendingResponse) -> Response<Body> {
     let Some(timeout) = timeout else {
-        return response;
+        return response.await;
     };
-    // Clients built with tonic report their own timeouts with the same status.
-    let expired = |_| Status::cancelled(TimeoutExpired(()).to_string()).into_http();
-    Box::pin(tokio::time::timeout(timeout, response).map(move |response| response.unwrap_or_else(expired)))
+    let response = tokio::time::timeout(timeout, response).await;
+    response.unwrap_or_else(|_| status(&OperationError::deadline_exceeded()).into_http())
 }
 
 #[cfg(test)]
@@ -146,7 +146,7 @@ mod tests {
             std::future::pending().await
         }));
         let response = cancel_after(Some(Duration::from_millis(1)), endless).await;
-        assert_eq!(code_of(&response), Some(Code::Cancelled));
+        assert_eq!(code_of(&response), Some(Code::DeadlineExceeded));
         assert!(is_released.await.is_err());
     }
 

@@ -1,6 +1,7 @@
 //! The per-call data: caller, action, request id, deadline and authorization decisions.
 
 use super::conditions::{Members, parameters_of};
+use crate::errors::OperationError;
 use kms_authz::{Action, Context, Parameters, Ruling};
 use kms_domain::limits::REQUEST_ID_BYTES_MAX;
 use kms_domain::vocabulary::{AccountId, Principal};
@@ -14,6 +15,9 @@ use tokio::time::Instant;
 /// The maximum duration of a call, even if the caller allows more. Callers are guaranteed a response within 5
 /// s, and the remaining 200 ms are for the network.
 pub const CALL_DURATION_MAX: Duration = Duration::from_millis(4_800);
+
+/// A caller that leaves after waiting this long is taken to have timed out.
+const LONG_WAIT: Duration = Duration::from_secs(1);
 
 /// The HTTP header or gRPC metadata key that carries the caller's request id. Every AWS SDK sends it.
 pub const REQUEST_ID_HEADER: &str = "amz-sdk-invocation-id";
@@ -30,6 +34,8 @@ pub struct Call<A = Operation> {
     /// The request id returned to the caller and written to the audit record, if it differs from
     /// `request_id`.
     pub response_id: Option<String>,
+    /// When the call was created.
+    pub(super) began: Instant,
     /// The time at which the call times out.
     pub deadline: Instant,
     /// The view that authentication read after the call arrived, if any. A read-only operation reuses it to
@@ -128,6 +134,7 @@ impl<A: Copy + Into<Action>> Call<A> {
             context,
             request_id,
             response_id: None,
+            began: Instant::now(),
             deadline,
             timed_view: None,
             read_at: None,
@@ -146,6 +153,14 @@ impl<A: Copy + Into<Action>> Call<A> {
     /// The caller's account.
     pub fn account(&self) -> AccountId {
         self.principal().account()
+    }
+
+    /// Returns the outcome of the call if it is dropped now, without a result.
+    pub(crate) fn interruption(&self) -> OperationError {
+        interruption_after(
+            self.began.elapsed(),
+            self.deadline.saturating_duration_since(self.began),
+        )
     }
 
     /// Discards earlier authorization decisions before the call is evaluated on a newer state.
@@ -174,9 +189,33 @@ impl<A: Copy + Into<Action>> Call<A> {
     }
 }
 
+/// Distinguishes a caller that timed out from one that no longer needs the response. Both just cancel the
+/// call. A gRPC client's timer often expires a little before the node's, and an HTTP client does not send its
+/// timeout at all.
+fn interruption_after(waited: Duration, allowed: Duration) -> OperationError {
+    if waited >= LONG_WAIT.min(allowed / 2) {
+        OperationError::deadline_exceeded()
+    } else {
+        OperationError::Cancelled
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn caller_that_leaves_after_a_long_wait_has_timed_out() {
+        for (waited, allowed, outcome) in [
+            (49, 100, "cancelled"),
+            (50, 100, "timeout"),
+            (999, 4_800, "cancelled"),
+            (1_000, 4_800, "timeout"),
+        ] {
+            let error = interruption_after(Duration::from_millis(waited), Duration::from_millis(allowed));
+            assert_eq!(error.outcome(), outcome, "{waited} of {allowed} ms");
+        }
+    }
 
     #[test]
     fn request_id_is_1_to_128_visible_ascii_characters() {

@@ -1,9 +1,9 @@
 //! The common path of every authenticated call on every API: audit, execution within the deadline, and
-//! response.
+//! metrics.
 
 use super::Service;
 use super::call::{Call, RequestId};
-use super::operation_metrics::OperationMetrics;
+use super::operation_metrics::{Measurement, count_rejection};
 use super::secret_fields::{SecretFields, ZeroizingResponse};
 use crate::audit::{Audit, AuditPayload};
 use crate::errors::OperationError;
@@ -13,7 +13,7 @@ use kms_authz::Action;
 use kms_domain::{KmsError, Operation};
 use kms_proto::kms::v1;
 use std::future::Future;
-use std::sync::{Arc, LazyLock};
+use std::sync::Arc;
 use tokio::task::JoinSet;
 use tracing::{Instrument, Span};
 
@@ -40,8 +40,7 @@ macro_rules! requests {
                 call: Result<Call, OperationError>,
                 request: Result<Self, OperationError>,
             ) -> BoxFuture<'_, Result<ZeroizingResponse<Self::Response>, OperationError>> {
-                static METRICS: LazyLock<OperationMetrics> =
-                    LazyLock::new(|| OperationMetrics::of(Operation::$name.as_str()));
+                let call = call.inspect_err(|error| count_rejection(Operation::$name, error));
                 let call = match &request {
                     Ok(request) => call.map(|call| call.with_request(request)),
                     Err(_) => call,
@@ -49,7 +48,7 @@ macro_rules! requests {
                 let execute = move |call: Arc<Call>, request: Self| async move {
                     service.$method(&call, request).await.map(ZeroizingResponse)
                 };
-                Box::pin(METRICS.count(handle_call(&service.audit, call, request, execute)))
+                Box::pin(handle_call(&service.audit, call, request, execute))
             }
         })+
     };
@@ -58,7 +57,8 @@ macro_rules! requests {
 kms_proto::every_kms_operation!(requests);
 
 /// Runs an authenticated call and writes its outcome to the audit trail. For a change, an intent record is
-/// written first. A request that could not be parsed is audited too.
+/// written first. A request that could not be parsed is audited too. Dropping the future cancels the call,
+/// which is still audited and counted.
 ///
 /// `execute` does not receive the state. It can reach the state only through an authorization check
 /// ([`super::authorization::Authorizer`]).
@@ -78,17 +78,26 @@ where
     let call = call.map(Arc::new);
     async move {
         let call = call?;
-        let recording = audit
-            .begin(&call, request.as_ref().ok().map(|request| request as _))
-            .await?;
-        let result = match request {
+        let measurement = Measurement::of(&call);
+        let parameters = request.as_ref().ok().map(|request| request as _);
+        let recording = match audit.begin(&call, parameters).await {
+            Ok(recording) => recording,
+            Err(unrecorded) => {
+                measurement.finish(Some(&unrecorded));
+                return Err(unrecorded);
+            }
+        };
+        let mut result = match request {
             Err(unreadable) => Err(unreadable),
             Ok(request) => run_within_deadline(&call, execute(Arc::clone(&call), request)).await,
         };
         if let Some(recording) = recording {
             let written = recording.end(result.as_ref().map(|response| response as _));
-            written.await?;
+            if let Err(unrecorded) = written.await {
+                result = Err(unrecorded);
+            }
         }
+        measurement.finish(result.as_ref().err());
         result
     }
 }
@@ -104,7 +113,8 @@ where
 {
     // Operations have large futures, which every enclosing future would otherwise contain and copy.
     let work = Box::pin(work).instrument(span_of(call.action.into(), call.request_id.as_ref()));
-    tokio::time::timeout_at(call.deadline, work).map(|result| result.unwrap_or_else(|_| Err(timed_out())))
+    tokio::time::timeout_at(call.deadline, work)
+        .map(|result| result.unwrap_or_else(|_| Err(OperationError::deadline_exceeded())))
 }
 
 /// Runs a computation in a task of its own. The calls of one gRPC connection can share a task, and would
@@ -122,8 +132,4 @@ pub(super) async fn run_in_parallel<T: Send + 'static>(
 fn span_of(action: Action, request_id: Option<&RequestId>) -> Span {
     let request_id = request_id.map(RequestId::as_str);
     tracing::debug_span!("call", operation = action.name(), request_id)
-}
-
-fn timed_out() -> OperationError {
-    OperationError::Timeout("the request did not complete before its deadline".into())
 }

@@ -1,44 +1,123 @@
-//! Per-operation metrics, shared by the gRPC and HTTP APIs.
+//! Counts and times the calls of all protocols. Operators' calls are left out, because tools poll the admin
+//! API and some of its calls take minutes.
 
+use super::Call;
 use crate::errors::OperationError;
-use futures_util::FutureExt;
-use metrics::{Counter, Histogram};
-use std::future::Future;
-use std::time::Instant;
+use kms_authz::Action;
+use kms_domain::Operation;
+use metrics::{Counter, Histogram, SharedString};
+use std::sync::OnceLock;
 
-/// The metrics of one operation. The handles are looked up once, because every call updates them.
-pub(crate) struct OperationMetrics {
-    operation: &'static str,
+/// Measures one call. If it is dropped unfinished, it counts the call as timed out or cancelled.
+pub(crate) struct Measurement<'a, A: Copy + Into<Action>> {
+    call: &'a Call<A>,
+    /// The name under which the duration of a batch is recorded.
+    batch: Option<&'static str>,
+    /// The number of items that have no outcome yet. A single call is one item.
+    uncounted: usize,
+}
+
+impl<'a, A: Copy + Into<Action>> Measurement<'a, A> {
+    /// Starts measuring a single call.
+    pub(crate) fn of(call: &'a Call<A>) -> Self {
+        Self {
+            call,
+            batch: None,
+            uncounted: 1,
+        }
+    }
+
+    /// Starts measuring the batch operation `name`, whose items count as single calls.
+    pub(crate) fn of_batch(call: &'a Call<A>, name: &'static str, items: usize) -> Self {
+        Self {
+            call,
+            batch: Some(name),
+            uncounted: items,
+        }
+    }
+
+    /// Counts some items of a batch with one outcome.
+    pub(crate) fn count_items(&mut self, error: Option<&OperationError>, items: usize) {
+        self.uncounted = self.uncounted.saturating_sub(items);
+        count(self.call.action.into(), error, items);
+    }
+
+    /// Counts the whole call with one outcome.
+    pub(crate) fn finish(mut self, error: Option<&OperationError>) {
+        self.count_items(error, self.uncounted);
+    }
+}
+
+impl<A: Copy + Into<Action>> Drop for Measurement<'_, A> {
+    fn drop(&mut self) {
+        let action = self.call.action.into();
+        if self.uncounted > 0 {
+            count(action, Some(&self.call.interruption()), self.uncounted);
+        }
+        let seconds = self.call.began.elapsed().as_secs_f64();
+        if let Some(name) = self.batch {
+            histogram(name.into()).record(seconds);
+        } else if let Some(handles) = Handles::of(action) {
+            handles.seconds.record(seconds);
+        } else if let Some(operation) = label(action) {
+            histogram(operation).record(seconds);
+        }
+    }
+}
+
+/// Counts a request that failed before it could become a [`Call`].
+pub(crate) fn count_rejection(action: impl Into<Action>, error: &OperationError) {
+    count(action.into(), Some(error), 1);
+}
+
+fn count(action: Action, error: Option<&OperationError>, items: usize) {
+    if error.is_none()
+        && let Some(handles) = Handles::of(action)
+    {
+        return handles.succeeded.increment(items as u64);
+    }
+    let Some(operation) = label(action) else {
+        return;
+    };
+    let outcome = error.map_or("ok", OperationError::outcome);
+    if let Some(error) = error {
+        tracing::debug!(operation = &*operation, outcome, items, %error, "request failed");
+    }
+    counter(operation, outcome).increment(items as u64);
+}
+
+/// Returns the `operation` label, or `None` if the action is not measured.
+fn label(action: Action) -> Option<SharedString> {
+    match action {
+        Action::Operate(_) => None,
+        Action::Kms(operation) => Some(operation.as_str().into()),
+        _ => Some(action.to_string().into()),
+    }
+}
+
+/// The metrics that every successful KMS call updates. They are looked up only once for each operation.
+struct Handles {
     succeeded: Counter,
     seconds: Histogram,
 }
 
-impl OperationMetrics {
-    pub(crate) fn of(operation: &'static str) -> Self {
-        Self {
-            operation,
-            succeeded: metrics::counter!("kms_operations_total", "operation" => operation, "outcome" => "ok"),
-            seconds: metrics::histogram!("kms_operation_seconds", "operation" => operation),
-        }
-    }
-
-    /// Records the duration and the outcome of an operation that starts now.
-    pub(crate) fn count<R>(
-        &self,
-        operation: impl Future<Output = Result<R, OperationError>>,
-    ) -> impl Future<Output = Result<R, OperationError>> {
-        let began = Instant::now();
-        operation.inspect(move |result| self.record(began, result.as_ref().err()))
-    }
-
-    fn record(&self, began: Instant, error: Option<&OperationError>) {
-        self.seconds.record(began.elapsed().as_secs_f64());
-        let Some(error) = error else {
-            return self.succeeded.increment(1);
+impl Handles {
+    fn of(action: Action) -> Option<&'static Self> {
+        static ALL: [OnceLock<Handles>; Operation::ALL.len()] = [const { OnceLock::new() }; _];
+        let Action::Kms(operation) = action else {
+            return None;
         };
-        let (operation, outcome) = (self.operation, error.outcome());
-        metrics::counter!("kms_operations_total", "operation" => operation, "outcome" => outcome)
-            .increment(1);
-        tracing::debug!(operation, outcome, %error, "request failed");
+        Some(ALL.get(operation as usize)?.get_or_init(|| Self {
+            succeeded: counter(operation.as_str().into(), "ok"),
+            seconds: histogram(operation.as_str().into()),
+        }))
     }
+}
+
+fn counter(operation: SharedString, outcome: &'static str) -> Counter {
+    metrics::counter!("kms_operations_total", "operation" => operation, "outcome" => outcome)
+}
+
+fn histogram(operation: SharedString) -> Histogram {
+    metrics::histogram!("kms_operation_seconds", "operation" => operation)
 }

@@ -12,6 +12,7 @@ use crate::iam::{Form, SessionRequest, WITH_WEB_IDENTITY, begin_session, check_s
 use crate::service::Call;
 use crate::service::call::CALL_DURATION_MAX;
 use crate::service::handler::handle_call;
+use crate::service::operation_metrics::count_rejection;
 use crate::web_identity::UnverifiedToken;
 use bytes::Bytes;
 use http::request::Parts;
@@ -45,20 +46,25 @@ impl AwsApi {
             return Err(Refusal::Unsigned);
         }
         let form = Form::new(parsed.parameters);
-        check_sts_parameters(WITH_WEB_IDENTITY.0, &form)?;
-        let role = role_arn(&form)?.to_owned();
-        let account = account_of(&role)?;
-        let token =
-            UnverifiedToken::parse(form.required("WebIdentityToken")?).map_err(OperationError::from)?;
+        let count = |error: &OperationError| count_rejection(WITH_WEB_IDENTITY, error);
+        let parse = || {
+            check_sts_parameters(WITH_WEB_IDENTITY.0, &form)?;
+            let role = role_arn(&form)?.to_owned();
+            let account = account_of(&role)?;
+            let token = UnverifiedToken::parse(form.required("WebIdentityToken")?)?;
+            Ok((role, account, token))
+        };
+        let (role, account, token) = parse().inspect_err(count)?;
         let assume = async {
             let deadline = Instant::now() + CALL_DURATION_MAX;
             // The provider's client ids and keys may have changed while this region was down.
-            self.service.await_ready(deadline).await?;
+            self.service.await_ready(deadline).await.inspect_err(count)?;
             let identity = self
                 .service
                 .web_identities
                 .verify_token(token, account, &role, deadline)
-                .await?;
+                .await
+                .inspect_err(count)?;
             let caller = Caller::WebIdentity(Arc::new(identity));
             let request = SessionRequest::new(WITH_WEB_IDENTITY.0, form, &caller);
             let context = self

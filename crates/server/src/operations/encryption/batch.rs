@@ -19,10 +19,10 @@ use crate::errors::OperationError;
 use crate::service::authorization::Authorizer;
 use crate::service::batch::{Decoded, ITEMS_MAX};
 use crate::service::handler::run_within_deadline;
+use crate::service::operation_metrics::{Measurement, count_rejection};
 use crate::service::{Call, Members, Service};
 use items::Items;
 use kms_domain::{KmsError, Operation};
-use std::time::Instant;
 
 /// The request of a batch operation.
 pub(super) trait BatchRequest: Send + Sync {
@@ -68,48 +68,31 @@ impl Service {
         call: Result<Call, OperationError>,
         decoded: Result<Decoded<Q>, OperationError>,
     ) -> Result<Results, OperationError> {
-        let began = Instant::now();
-        let (count, finished) = match self.accept_batch(call, decoded).await {
-            Ok((call, Decoded { request, unreadable }, items)) => (
-                items.len(),
-                self.run_items(&call, &request, items, unreadable).await,
-            ),
-            // A batch that is invalid as a whole counts as one call.
-            Err(error) => (1, Err(error)),
-        };
-        metrics::histogram!("kms_operation_seconds", "operation" => name)
-            .record(began.elapsed().as_secs_f64());
-        match finished {
-            Ok(items) => {
-                accounting::count_items(operation, &items);
-                Ok(items.into_results())
-            }
-            Err(error) => {
-                accounting::count_outcome(operation, Some(&error), count);
-                Err(error)
-            }
-        }
-    }
-
-    /// Validates the batch as a whole, and moves its items out of the request. A rejection is audited.
-    async fn accept_batch<Q: BatchRequest + Members>(
-        &self,
-        call: Result<Call, OperationError>,
-        decoded: Result<Decoded<Q>, OperationError>,
-    ) -> Result<(Call, Decoded<Q>, Vec<Item>), OperationError> {
-        let call = call?;
-        let mut decoded = match decoded {
+        let call = call.inspect_err(|error| count_rejection(operation, error))?;
+        let Decoded {
+            mut request,
+            unreadable,
+        } = match decoded {
             Ok(decoded) => decoded,
-            Err(error) => return Err(self.record_rejection(&call, None, error).await),
+            Err(error) => return Err(self.record_rejection(name, &call, None, error).await),
         };
-        let (call, items) = (call.with_request(&decoded.request), decoded.request.take_items());
-        if let Err(error) = check_batch(&decoded.request, items.len()) {
-            let single = decoded.request.single_request(&Subject::default());
+        let call = call.with_request(&request);
+        let items = request.take_items();
+        if let Err(error) = check_batch(&request, items.len()) {
+            let single = request.single_request(&Subject::default());
             // A request with too many items can occupy megabytes, so free them before the audit write.
-            drop((decoded, items));
-            return Err(self.record_rejection(&call, Some(&*single), error.into()).await);
+            drop((request, unreadable, items));
+            return Err(self
+                .record_rejection(name, &call, Some(&*single), error.into())
+                .await);
         }
-        Ok((call, decoded, items))
+        let measurement = Measurement::of_batch(&call, name, items.len());
+        let finished = self.run_items(&call, &request, items, unreadable).await;
+        match &finished {
+            Ok(items) => accounting::count_items(measurement, items),
+            Err(error) => measurement.finish(Some(error)),
+        }
+        finished.map(Items::into_results)
     }
 
     /// Validates, rate-limits, runs and audits the items.
@@ -120,13 +103,16 @@ impl Service {
         items: Vec<Item>,
         unreadable: Vec<(usize, OperationError)>,
     ) -> Result<Items, OperationError> {
+        let shared = request.single_request(&Subject::default());
+        let recording = self.audit.begin(call, Some(&*shared)).await?;
+        let recording = recording.map(|recording| recording.for_batch(items.len()));
         let mut items = Items::new(request, items, unreadable).await;
         items.admit(|valid| self.admit_items(call, valid));
         let finished = run_within_deadline(call, items.run(self, call, request)).await;
         if let Err(error) = &finished {
             items.withhold(error);
         }
-        self.record_items(call, request, &items).await?;
+        self.record_items(call, recording, request, &items).await?;
         finished.map(|()| items)
     }
 }

@@ -3,29 +3,34 @@
 use super::BatchRequest;
 use super::items::{Items, Outcome};
 use super::rounds::TimeSlice;
-use crate::audit::{AuditPayload, ItemGroup};
+use crate::audit::{AuditPayload, ItemGroup, Recording};
 use crate::errors::OperationError;
+use crate::service::operation_metrics::Measurement;
 use crate::service::{Call, Service};
 use kms_domain::Operation;
 use std::collections::BTreeSet;
 
 impl Service {
-    /// Writes one audit record for a batch that is invalid as a whole. Returns the error for the caller.
+    /// Audits and counts a batch that is invalid as a whole as one call. Returns the error for the caller.
     pub(super) async fn record_rejection(
         &self,
+        name: &'static str,
         call: &Call,
         parameters: Option<&(dyn AuditPayload + Send + Sync)>,
         error: OperationError,
     ) -> OperationError {
         let parameters = parameters.map(|parameters| parameters as &(dyn AuditPayload + Sync));
-        match self.audit.begin(call, parameters).await {
+        let measurement = Measurement::of_batch(call, name, 1);
+        let error = match self.audit.begin(call, parameters).await {
             Ok(Some(recording)) => {
                 let written = recording.end(Err(&error));
                 written.await.err().unwrap_or(error)
             }
             Ok(None) => error,
             Err(unrecorded) => unrecorded,
-        }
+        };
+        measurement.finish(Some(&error));
+        error
     }
 
     /// Records the last use of the keys, and writes one audit record for each outcome of each group. The
@@ -33,11 +38,12 @@ impl Service {
     pub(super) async fn record_items(
         &self,
         call: &Call,
+        recording: Option<Recording<'_, Operation>>,
         request: &dyn BatchRequest,
         items: &Items,
     ) -> Result<(), OperationError> {
         self.record_key_uses(call, items);
-        let Some(mut recording) = self.audit.begin(call, None).await? else {
+        let Some(mut recording) = recording else {
             return Ok(());
         };
         let mut slice = TimeSlice::start();
@@ -67,22 +73,12 @@ impl Service {
     }
 }
 
-/// Adds the items of a batch to the metrics of `operation`.
-pub(super) fn count_items(operation: Operation, items: &Items) {
+/// Adds the items of a batch to the metrics.
+pub(super) fn count_items(mut measurement: Measurement<'_, Operation>, items: &Items) {
     for (error, items) in tally(items.outcomes.iter(), |one, other| {
         one.outcome() == other.outcome()
     }) {
-        count_outcome(operation, error, items);
-    }
-}
-
-/// Adds `items` with one outcome to the metrics of `operation`.
-pub(super) fn count_outcome(operation: Operation, error: Option<&OperationError>, items: usize) {
-    let (operation, outcome) = (operation.as_str(), error.map_or("ok", OperationError::outcome));
-    metrics::counter!("kms_operations_total", "operation" => operation, "outcome" => outcome)
-        .increment(items as u64);
-    if let Some(error) = error {
-        tracing::debug!(operation, outcome, items, %error, "items of a batch failed");
+        measurement.count_items(error, items);
     }
 }
 
