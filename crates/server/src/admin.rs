@@ -35,7 +35,7 @@ use crate::audit::{Audit, AuditPayload, Unaudited};
 use crate::clock::Clock;
 use crate::config::Config;
 use crate::errors::{OperationError, status};
-use crate::grpc::{self, Handler, PendingResponse, Router};
+use crate::grpc::{self, Handler, PendingResponse, RequestBody, Router};
 use crate::identity::{Operator, Peer};
 use crate::key_stores::KeyStores;
 use crate::keyring::Keyring;
@@ -46,7 +46,6 @@ use crate::service::handler::handle_call;
 use crate::service::secret_fields::{SecretFields, ZeroizingResponse};
 use call::{AdminCall, OperatorCall};
 use http::{HeaderMap, Request, Response};
-use hyper::body::Incoming;
 use kms_authz::{Caller, Context};
 use kms_domain::KmsError;
 use kms_domain::vocabulary::AccountId;
@@ -109,7 +108,7 @@ impl AdminService {
     fn run<Q, R, F>(
         &self,
         name: &'static str,
-        (operator, request): (&Peer<Operator>, Request<Incoming>),
+        (operator, request): (&Peer<Operator>, Request<RequestBody>),
         handler: impl FnOnce(AdminCall, Q) -> F + Send + 'static,
         respond: fn(R) -> Result<Response<Body>, Status>,
     ) -> PendingResponse
@@ -119,7 +118,6 @@ impl AdminService {
         F: Future<Output = Result<R, OperationError>> + Send + 'static,
     {
         let (parts, operator) = (Arc::clone(&self.parts), operator.clone());
-        let bytes_max = parts.config.limits.request_bytes_max;
         let run = move |headers: HeaderMap, request: Q| async move {
             let call = parts.call(name, &operator, &headers);
             let audit = Arc::clone(&parts.audit);
@@ -131,7 +129,7 @@ impl AdminService {
             log_outcome(name, &operator.identity, result.as_ref().err());
             respond(result.map_err(|error| status(&error))?)
         };
-        grpc::in_own_task(grpc::with_message(request, bytes_max, run))
+        grpc::in_own_task(grpc::with_message(request, run))
     }
 }
 
@@ -192,7 +190,7 @@ macro_rules! calls {
         }
 
         impl Handler<Peer<Operator>> for AdminService {
-            fn handle(&self, operator: &Peer<Operator>, request: Request<Incoming>) -> PendingResponse {
+            fn handle(&self, operator: &Peer<Operator>, request: Request<RequestBody>) -> PendingResponse {
                 match request.uri().path().strip_prefix(PATH_PREFIX) {
                     $(Some(stringify!($name)) => {
                         let handler = |node: AdminCall, request: v1::$request| async move {

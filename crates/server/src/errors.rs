@@ -333,12 +333,23 @@ const fn fault_message(fault: Fault) -> &'static str {
 
 /// Converts an error to a gRPC status. The AWS exception name is the `reason` of its `ErrorInfo`.
 pub fn status(error: &OperationError) -> Status {
+    status_with(error, error.code(), error.to_string())
+}
+
+/// Returns the status for a request message above the size limit. gRPC prescribes the code, and the exception
+/// distinguishes it from throttling, which is worth a retry.
+pub(crate) fn oversized_request(bytes: usize, bytes_max: usize) -> Status {
+    let text = format!("the request is too large: it has {bytes} bytes, but the limit is {bytes_max} bytes");
+    status_with(&invalid(&text), Code::ResourceExhausted, text)
+}
+
+fn status_with(error: &OperationError, code: Code, message: String) -> Status {
     let mut metadata = HashMap::new();
     if let OperationError::Unconfirmed(_) = error {
         metadata.insert(CAUSE_KEY.to_owned(), CAUSE_UNCONFIRMED_CHANGE.to_owned());
     }
     let details = ErrorDetails::with_error_info(error.exception(), ERROR_DOMAIN, metadata);
-    Status::with_error_details(error.code(), error.to_string(), details)
+    Status::with_error_details(code, message, details)
 }
 
 #[cfg(test)]

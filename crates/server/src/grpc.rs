@@ -1,6 +1,7 @@
 //! The gRPC server of every listener, and the public gRPC API. The API translates messages, identities and
 //! errors, and contains no business rules.
 
+mod body;
 mod connection_task;
 mod iam;
 mod kms;
@@ -9,7 +10,9 @@ mod metadata;
 mod read_quota;
 mod router;
 mod server;
+mod streams;
 
+pub(crate) use body::{MessageLimits, RequestBody};
 pub(crate) use kms::KmsService;
 pub(crate) use messages::{respond, respond_with_stream, with_message};
 pub(crate) use metadata::{request_id, user_agent};

@@ -44,6 +44,7 @@ mod sts;
 pub(crate) use api::AwsApi;
 pub(crate) use authenticate::Authenticator;
 pub(crate) use body::BodyLimits;
+pub(crate) use body_memory::{BodyMemory, Reservation};
 pub(crate) use connection::{HandledRequest, RequestHandler};
 pub(crate) use console::WithConsole;
 pub(crate) use forwarding::RegionForwarder;

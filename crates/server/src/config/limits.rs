@@ -62,7 +62,7 @@ pub struct Limits {
     pub header_bytes_max: u32,
     /// The timeout for the first request headers on a new connection to the HTTP listener, in milliseconds.
     pub http_header_ms_max: u64,
-    /// The timeout for a request body on the HTTP listener, in milliseconds.
+    /// The timeout for a request body on the client, HTTP or admin listener, in milliseconds.
     pub http_body_ms_max: u64,
     /// How long a connection to the HTTP listener may be idle after a response, in milliseconds.
     pub http_idle_ms_max: u64,

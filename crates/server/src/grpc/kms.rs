@@ -1,5 +1,6 @@
 //! `concord.kms.v1.Kms`: dispatches each gRPC call to the operation of the same name.
 
+use super::body::RequestBody;
 use super::server::{Handler, PendingResponse, in_own_task};
 use super::{Router, iam, messages, metadata};
 use crate::errors::status;
@@ -7,7 +8,6 @@ use crate::identity::Peer;
 use crate::service::handler::KmsRequest;
 use crate::service::{Service, batch};
 use http::Request;
-use hyper::body::Incoming;
 use kms_domain::Operation;
 use kms_domain::vocabulary::Principal;
 use kms_proto::kms::v1;
@@ -19,18 +19,13 @@ const PATH_PREFIX: &str = "/concord.kms.v1.Kms/";
 /// The gRPC KMS and IAM services of one node.
 pub(crate) struct KmsService {
     service: Arc<Service>,
-    request_bytes_max: usize,
     others: Router,
 }
 
 impl KmsService {
     /// Creates the gRPC service on top of the node's operations. `others` receives all other calls.
-    pub(crate) fn new(service: Arc<Service>, request_bytes_max: usize, others: Router) -> Self {
-        Self {
-            service,
-            request_bytes_max,
-            others,
-        }
+    pub(crate) fn new(service: Arc<Service>, others: Router) -> Self {
+        Self { service, others }
     }
 
     /// Reads a request of type `Q`, runs it and encodes its response.
@@ -38,33 +33,30 @@ impl KmsService {
         &self,
         operation: Operation,
         peer: &Peer<Principal>,
-        request: Request<Incoming>,
+        request: Request<RequestBody>,
     ) -> PendingResponse
     where
         Q: KmsRequest + Message + Default + 'static,
         Q::Response: Message,
     {
-        let (service, peer, bytes_max) = (Arc::clone(&self.service), peer.clone(), self.request_bytes_max);
-        messages::with_message(request, bytes_max, move |headers, request: Q| async move {
+        let service = Arc::clone(&self.service);
+        let peer = peer.clone();
+        messages::with_message(request, move |headers, request: Q| async move {
             let call = metadata::call(&service, operation, peer, &headers);
             drop(headers);
             let response = Q::handle(&service, call, Ok(request)).await;
             let response = response.map_err(|error| status(&error))?;
-            messages::respond(&response, bytes_max.max(batch::RESPONSE_BYTES_MAX))
+            messages::respond(&response, batch::RESPONSE_BYTES_MAX)
         })
     }
 
-    fn run_iam(&self, peer: &Peer<Principal>, request: Request<Incoming>) -> PendingResponse {
+    fn run_iam(&self, peer: &Peer<Principal>, request: Request<RequestBody>) -> PendingResponse {
         let service = Arc::clone(&self.service);
         let peer = peer.clone();
-        messages::with_message(
-            request,
-            self.request_bytes_max,
-            move |headers, request| async move {
-                let response = iam::call(service, peer, headers, request).await;
-                messages::respond(&response.map_err(|error| status(&error))?, usize::MAX)
-            },
-        )
+        messages::with_message(request, move |headers, request| async move {
+            let response = iam::call(service, peer, headers, request).await;
+            messages::respond(&response.map_err(|error| status(&error))?, usize::MAX)
+        })
     }
 }
 
@@ -90,7 +82,7 @@ macro_rules! operations {
         batch { $($batch_method:ident $batch:ident $item:ident $items:ident -> $results:ident;)+ }
     ) => {
         impl Handler<Peer<Principal>> for KmsService {
-            fn handle(&self, peer: &Peer<Principal>, request: Request<Incoming>) -> PendingResponse {
+            fn handle(&self, peer: &Peer<Principal>, request: Request<RequestBody>) -> PendingResponse {
                 let (response, is_short) = match request.uri().path().strip_prefix(PATH_PREFIX) {
                     $(Some(stringify!($name)) => {
                         let operation = Operation::$name;

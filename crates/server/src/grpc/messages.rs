@@ -1,6 +1,7 @@
 //! Reads the request of a call and builds its response. The servers that tonic generates do the same, but
 //! compile all of it again for each of many operations, and allocate large buffers for every call.
 
+use super::body::RequestBody;
 use super::server::PendingResponse;
 use crate::http::SecretBuffer;
 use crate::service::secret_fields::{SecretFields, ZeroizingResponse};
@@ -11,20 +12,17 @@ use http::header::CONTENT_TYPE;
 use http::{HeaderMap, HeaderValue, Request, Response};
 use http_body::Frame;
 use http_body_util::{BodyExt, StreamBody};
-use hyper::body::Incoming;
 use prost::Message;
-use std::error::Error;
 use tonic::Status;
 use tonic::body::Body;
 use tonic::metadata::{GRPC_CONTENT_TYPE, MetadataValue};
 
 /// Each message is preceded by a compression flag and its length.
-const PREFIX_BYTES: usize = 5;
+pub(super) const PREFIX_BYTES: usize = 5;
 
-/// Decodes the only message of `request`, which may have up to `bytes_max`, and passes it to `run`.
+/// Decodes the only message of `request`, and passes it to `run`.
 pub(crate) fn with_message<Q, F>(
-    request: Request<Incoming>,
-    bytes_max: usize,
+    request: Request<RequestBody>,
     run: impl FnOnce(HeaderMap, Q) -> F + Send + 'static,
 ) -> PendingResponse
 where
@@ -33,7 +31,7 @@ where
 {
     let (http::request::Parts { headers, .. }, body) = request.into_parts();
     let response = async move {
-        let message = read_message(&headers, body, bytes_max).await?;
+        let message = read_message(&headers, body).await?;
         let message = Q::decode(message).map_err(|error| Status::internal(error.to_string()))?;
         run(headers, message).await
     };
@@ -41,25 +39,24 @@ where
 }
 
 /// Reads a body that must consist of one message. A message that arrives in one frame is not copied.
-async fn read_message<B>(headers: &HeaderMap, mut body: B, bytes_max: usize) -> Result<Bytes, Status>
+async fn read_message<B>(headers: &HeaderMap, mut body: B) -> Result<Bytes, Status>
 where
-    B: http_body::Body<Data = Bytes, Error: Error + Send + Sync + 'static> + Unpin,
+    B: http_body::Body<Data = Bytes, Error = Status> + Unpin,
 {
     check_uncompressed(headers)?;
     let mut first = Bytes::new();
     let mut joined: Option<SecretBuffer> = None;
     let mut is_complete = false;
     while let Some(frame) = body.frame().await {
-        let frame = frame.map_err(|error| Status::from_error(error.into()))?;
         // Frames without data are trailers, which are ignored.
-        let data = frame.into_data().unwrap_or_default();
+        let data = frame?.into_data().unwrap_or_default();
         if first.is_empty() {
             first = data;
         } else if !data.is_empty() {
             joined.get_or_insert_with(|| start_joining(&first)).append(&data);
         }
         let received = joined.as_ref().map_or(&first[..], SecretBuffer::as_ref);
-        is_complete = is_whole_message(received, bytes_max)?;
+        is_complete = is_whole_message(received)?;
     }
     let mut received = joined.map_or(first, Bytes::from);
     match (is_complete, received.is_empty()) {
@@ -84,8 +81,8 @@ pub(super) fn message_bytes(&[_, length @ ..]: &[u8; PREFIX_BYTES]) -> usize {
 /// Whether `received` is a prefix and its whole message, rather than only their beginning.
 ///
 /// # Errors
-/// If the message is compressed or longer than `bytes_max`, or more bytes follow it.
-fn is_whole_message(received: &[u8], bytes_max: usize) -> Result<bool, Status> {
+/// If the message is compressed, or more bytes follow it.
+fn is_whole_message(received: &[u8]) -> Result<bool, Status> {
     let Some((prefix, message)) = received.split_first_chunk::<PREFIX_BYTES>() else {
         return Ok(false);
     };
@@ -95,11 +92,6 @@ fn is_whole_message(received: &[u8], bytes_max: usize) -> Result<bool, Status> {
         ));
     }
     let bytes = message_bytes(prefix);
-    if bytes > bytes_max {
-        return Err(Status::out_of_range(format!(
-            "the request is too large: it has {bytes} bytes, but the limit is {bytes_max} bytes"
-        )));
-    }
     if message.len() > bytes {
         return Err(Status::internal("the request has more than one message"));
     }
@@ -162,7 +154,7 @@ fn encode(message: &impl Message, bytes_max: usize) -> Result<Frame<Bytes>, Stat
 fn prefix(bytes: usize, bytes_max: usize) -> Result<Vec<u8>, Status> {
     let length = u32::try_from(bytes).ok().filter(|_| bytes <= bytes_max);
     let length = length.ok_or_else(|| {
-        Status::out_of_range(format!(
+        Status::resource_exhausted(format!(
             "the response has {bytes} bytes, but the limit is {bytes_max} bytes"
         ))
     })?;
@@ -182,22 +174,24 @@ fn response_of(frames: impl Stream<Item = Result<Frame<Bytes>, Status>> + Send +
 mod tests {
     use super::*;
     use http_body_util::Full;
-    use std::convert::Infallible;
     use tonic::Code;
 
     async fn read(headers: &HeaderMap, body: &'static [u8]) -> Result<Bytes, Status> {
-        read_message(headers, Full::new(Bytes::from_static(body)), 3).await
+        read_message(
+            headers,
+            Full::new(Bytes::from_static(body)).map_err(|never| match never {}),
+        )
+        .await
     }
 
     #[tokio::test]
-    async fn request_must_be_one_message_within_the_limit() {
+    async fn request_must_be_exactly_one_message() {
         let code = async |body| {
             let read = read(&HeaderMap::new(), body).await;
             read.map_err(|status| status.code())
         };
         assert_eq!(code(b"\0\0\0\0\x03abc").await.unwrap(), "abc");
         assert_eq!(code(b"\0\0\0\0\0").await.unwrap(), "");
-        assert_eq!(code(b"\0\0\0\0\x04abcd").await, Err(Code::OutOfRange));
         let malformed: [&[u8]; 5] = [
             b"",
             b"\0\0\0",
@@ -226,20 +220,11 @@ mod tests {
                 let data = body.chunks(frame_bytes).flat_map(|chunk| [chunk, &[]]);
                 let frames = data.map(|chunk| Frame::data(Bytes::from_static(chunk)));
                 let frames = frames.chain([Frame::trailers(HeaderMap::new())]);
-                let frames = StreamBody::new(stream::iter(frames.map(Ok::<_, Infallible>)));
-                let split = read_message(&headers, frames, 3).await;
+                let frames = StreamBody::new(stream::iter(frames.map(Ok)));
+                let split = read_message(&headers, frames).await;
                 assert_eq!(split.map_err(|status| status.code()), whole, "{body:?}");
             }
         }
-    }
-
-    #[tokio::test]
-    async fn oversized_request_is_rejected_before_its_message_arrives() {
-        let prefix = Ok::<_, Infallible>(Frame::data(Bytes::from_static(b"\0\xff\xff\xff\xff")));
-        let endless = StreamBody::new(stream::iter([prefix]).chain(stream::pending()));
-        let status = read_message(&HeaderMap::new(), endless, 3).await.unwrap_err();
-        assert_eq!(status.code(), Code::OutOfRange);
-        assert!(status.message().contains("the limit is 3 bytes"), "{status}");
     }
 
     #[tokio::test]
@@ -260,7 +245,7 @@ mod tests {
         let body = BodyExt::collect(body).await.unwrap();
         assert_eq!(body.trailers().unwrap()["grpc-status"], "0");
         assert_eq!(body.to_bytes(), b"\0\0\0\0\x05\x0a\x03abc".as_slice());
-        assert_eq!(respond(&message, 4).unwrap_err().code(), Code::OutOfRange);
+        assert_eq!(respond(&message, 4).unwrap_err().code(), Code::ResourceExhausted);
     }
 
     #[tokio::test]

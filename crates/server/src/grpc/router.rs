@@ -1,9 +1,9 @@
 //! Passes calls to the services that tonic generates.
 
+use super::body::RequestBody;
 use super::server::{Handler, PendingResponse, in_own_task};
 use futures_util::FutureExt;
 use http::Request;
-use hyper::body::Incoming;
 use tonic::service::Routes;
 use tower::Service;
 
@@ -29,7 +29,7 @@ impl Router {
 }
 
 impl<I: Clone + Send + Sync + 'static> Handler<I> for Router {
-    fn handle(&self, peer: &I, mut request: Request<Incoming>) -> PendingResponse {
+    fn handle(&self, peer: &I, mut request: Request<RequestBody>) -> PendingResponse {
         let is_short = self.short_calls.contains(&request.uri().path());
         request.extensions_mut().insert(peer.clone());
         // Routes are always ready.

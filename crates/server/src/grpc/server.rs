@@ -1,8 +1,9 @@
 //! Serves gRPC on the authenticated connections of a listener: HTTP/2 settings, timeouts and shutdown.
 
-use super::connection_task;
+use super::body::{MessageLimits, RequestBody};
 use super::metadata::timeout_of;
 use super::read_quota::{PENDING_RESETS_MAX, ReadQuota};
+use super::{connection_task, streams};
 use crate::config::Limits;
 use crate::errors::{OperationError, status};
 use crate::tls::Connection;
@@ -38,7 +39,7 @@ pub(crate) type PendingResponse = BoxFuture<'static, Response<Body>>;
 pub(crate) trait Handler<I>: Send + Sync + 'static {
     /// Starts a call. The future runs in the task of its connection, so it must move work that blocks or
     /// takes long to [`in_own_task`].
-    fn handle(&self, peer: &I, request: Request<Incoming>) -> PendingResponse;
+    fn handle(&self, peer: &I, request: Request<RequestBody>) -> PendingResponse;
 }
 
 /// Runs a call in a task of its own, so that it can run in parallel with the other calls of its connection.
@@ -60,6 +61,7 @@ pub(crate) fn serve<I: Send + Sync + 'static>(
     mut connections: mpsc::Receiver<Connection<I>>,
     handler: Arc<dyn Handler<I>>,
     limits: &Limits,
+    messages: MessageLimits,
     stop: CancellationToken,
 ) -> BoxFuture<'static, ()> {
     let limits = Arc::new(limits.clone());
@@ -72,7 +74,13 @@ pub(crate) fn serve<I: Send + Sync + 'static>(
                 () = stop.cancelled() => break,
             };
             let (handler, limits) = (Arc::clone(&handler), Arc::clone(&limits));
-            open.spawn(serve_connection(connection, handler, limits, stop.child_token()));
+            open.spawn(serve_connection(
+                connection,
+                handler,
+                limits,
+                messages.clone(),
+                stop.child_token(),
+            ));
         }
         drop(connections);
         while open.join_next().await.is_some() {}
@@ -83,6 +91,7 @@ async fn serve_connection<I: Send + Sync + 'static>(
     connection: Connection<I>,
     handler: Arc<dyn Handler<I>>,
     limits: Arc<Limits>,
+    messages: MessageLimits,
     stop: CancellationToken,
 ) {
     let Connection {
@@ -90,8 +99,12 @@ async fn serve_connection<I: Send + Sync + 'static>(
         identity,
         permit: _permit,
     } = connection;
+    // Each connection has its own copy, so that threads do not contend for one reference count.
+    let messages = Arc::new(messages);
     let service = service_fn(move |request: Request<Incoming>| {
         let timeout = timeout_of(request.headers());
+        let is_stream = streams::has_request_stream(request.uri().path());
+        let request = request.map(|body| RequestBody::new(body, Arc::clone(&messages), is_stream));
         cancel_after(timeout, handler.handle(&identity, request)).map(Ok::<_, Infallible>)
     });
     let (executor, streams) = connection_task::executor();

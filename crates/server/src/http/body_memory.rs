@@ -1,14 +1,14 @@
 //! Limits the total memory of request bodies.
 //!
-//! A sender is not authenticated until its body is complete, so an incomplete body must never block another
-//! request. When memory is full, the oldest incomplete body is evicted.
+//! An HTTP sender is not authenticated until its body is complete, so an incomplete body must never block
+//! another request. When memory is full, the oldest incomplete body is evicted.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio_util::sync::CancellationToken;
 
 /// A memory pool of `bytes_max` bytes for request bodies.
-pub(super) struct BodyMemory {
+pub(crate) struct BodyMemory {
     bytes_max: usize,
     usage: Mutex<Usage>,
 }
@@ -26,7 +26,7 @@ struct Arriving {
 }
 
 /// The memory reserved for one body. Dropping it frees the memory.
-pub(super) struct Reservation {
+pub(crate) struct Reservation {
     bytes: usize,
     /// The body's key in [`Usage::arriving`], unless the body is protected from eviction.
     arrival: Option<u64>,
@@ -34,7 +34,7 @@ pub(super) struct Reservation {
 }
 
 impl BodyMemory {
-    pub(super) fn new(bytes_max: usize) -> Arc<Self> {
+    pub(crate) fn new(bytes_max: usize) -> Arc<Self> {
         Arc::new(Self {
             bytes_max,
             usage: Mutex::default(),
@@ -43,7 +43,7 @@ impl BodyMemory {
 
     /// Reserves `bytes` for a new body, evicting incomplete bodies if needed. Returns `None` if complete
     /// bodies leave too little memory.
-    pub(super) fn reserve(self: &Arc<Self>, bytes: usize) -> Option<Reservation> {
+    pub(crate) fn reserve(self: &Arc<Self>, bytes: usize) -> Option<Reservation> {
         let mut usage = self.usage();
         while usage.bytes.saturating_add(bytes) > self.bytes_max {
             let (_, oldest) = usage.arriving.pop_first()?;
@@ -66,7 +66,7 @@ impl BodyMemory {
 impl Reservation {
     /// Lets newer bodies evict this one. Call it before waiting for the rest of the body. The returned token
     /// is cancelled on eviction.
-    pub(super) fn allow_eviction(&mut self) -> CancellationToken {
+    pub(crate) fn allow_eviction(&mut self) -> CancellationToken {
         let evicted = CancellationToken::new();
         let arriving = Arriving {
             bytes: self.bytes,

@@ -5,7 +5,7 @@ use super::{ListenerTls, NodeError, Running, health};
 use crate::admin::{AdminParts, AdminService};
 use crate::audit::{Audit, TrailService};
 use crate::config::HttpListener;
-use crate::grpc::{self, Handler, KmsService, Router};
+use crate::grpc::{self, Handler, KmsService, MessageLimits, Router};
 use crate::hierarchy::{Hierarchy, TransferService};
 use crate::http::{Authenticator, AwsApi, BodyLimits, HttpServer, RegionForwarder, WithConsole};
 use crate::identity::{self, IdentityError, Peer};
@@ -195,7 +195,6 @@ async fn client(
     service: Arc<Service>,
     stop: CancellationToken,
 ) -> Result<JoinHandle<()>, NodeError> {
-    let limit = running.config.limits.request_bytes_max;
     let mut routes = with_reflection(Routes::default(), kms_proto::kms::FILE_DESCRIPTOR_SET);
     routes = with_health(routes, running, KMS).await;
     let cluster = running.config.cluster.clone();
@@ -203,13 +202,16 @@ async fn client(
         let identity = identity::caller(&cluster, chain)?;
         Ok(Peer { identity, address })
     });
-    let address = running.config.client.listen;
+    let listener = GrpcListener {
+        name: "client",
+        address: running.config.client.listen,
+        tls: &running.tls.client,
+        messages: MessageLimits::public(&running.config.limits),
+    };
     serve(
-        "client",
-        address,
-        &running.tls.client,
+        listener,
         identify,
-        KmsService::new(service, limit, Router::new(routes)),
+        KmsService::new(service, Router::new(routes)),
         running,
         stop,
     )
@@ -240,11 +242,14 @@ async fn admin(running: &Running, stop: CancellationToken) -> Result<JoinHandle<
         let identity = identity::operator(&cluster, chain)?;
         Ok(Peer { identity, address })
     });
-    let address = running.config.admin.listen;
+    let listener = GrpcListener {
+        name: "admin",
+        address: running.config.admin.listen,
+        tls: &running.tls.admin,
+        messages: MessageLimits::public(&running.config.limits),
+    };
     serve(
-        "admin",
-        address,
-        &running.tls.admin,
+        listener,
         identify,
         AdminService::new(parts, Router::new(routes)),
         running,
@@ -275,11 +280,14 @@ async fn raft(running: &Running, stop: CancellationToken) -> Result<JoinHandle<(
         let region = region.to_string();
         Ok(CallingNode { region, node_id })
     });
-    let address = running.config.raft.listen;
+    let listener = GrpcListener {
+        name: "raft",
+        address: running.config.raft.listen,
+        tls: &running.tls.raft,
+        messages: MessageLimits::internal(),
+    };
     serve(
-        "raft",
-        address,
-        &running.tls.raft,
+        listener,
         identify,
         Router::new(routes).with_short_calls(SHORT_RAFT_CALLS),
         running,
@@ -323,18 +331,13 @@ async fn replication(
             issuing_ca_spki_sha256,
         })
     });
-    let address = running.config.replication.listen;
-    let tls = &running.tls.replication;
-    serve(
-        "replication",
-        address,
-        tls,
-        identify,
-        Router::new(routes),
-        running,
-        stop,
-    )
-    .await
+    let listener = GrpcListener {
+        name: "replication",
+        address: running.config.replication.listen,
+        tls: &running.tls.replication,
+        messages: MessageLimits::internal(),
+    };
+    serve(listener, identify, Router::new(routes), running, stop).await
 }
 
 /// Adds versions v1 and v1alpha of the gRPC reflection service.
@@ -359,10 +362,16 @@ async fn with_health(routes: Routes, running: &Running, service: &'static str) -
     routes.add_service(health)
 }
 
-async fn serve<I>(
+/// The settings in which the gRPC listeners differ.
+struct GrpcListener<'a> {
     name: &'static str,
     address: SocketAddr,
-    tls: &Arc<ReloadingTls>,
+    tls: &'a Arc<ReloadingTls>,
+    messages: MessageLimits,
+}
+
+async fn serve<I>(
+    listener: GrpcListener<'_>,
     identify: Identify<I>,
     handler: impl Handler<I>,
     running: &Running,
@@ -371,9 +380,10 @@ async fn serve<I>(
 where
     I: Clone + Send + Sync + 'static,
 {
-    let listener = bind(name, address).await?;
-    let connections = incoming(name, listener, Arc::clone(tls), identify, &running.config.limits);
-    let serving = grpc::serve(connections, Arc::new(handler), &running.config.limits, stop);
+    let limits = &running.config.limits;
+    let socket = bind(listener.name, listener.address).await?;
+    let connections = incoming(listener.name, socket, Arc::clone(listener.tls), identify, limits);
+    let serving = grpc::serve(connections, Arc::new(handler), limits, listener.messages, stop);
     Ok(tokio::spawn(serving))
 }
 

@@ -59,6 +59,7 @@ async fn serve_with_handshake_timeout(tls: Arc<ReloadingTls>, handshake_ms_max: 
         connections,
         router,
         &limits,
+        grpc::MessageLimits::public(&limits),
         CancellationToken::new(),
     ));
     address

@@ -65,7 +65,14 @@ impl SealedListeners {
             identify,
             &config.limits,
         );
-        tasks.spawn(grpc::serve(connections, admin, &config.limits, stop.clone()));
+        let messages = grpc::MessageLimits::public(&config.limits);
+        tasks.spawn(grpc::serve(
+            connections,
+            admin,
+            &config.limits,
+            messages,
+            stop.clone(),
+        ));
 
         metrics::gauge!("kms_serving").set(0.0);
         let recorder = recorder.clone();

@@ -4,12 +4,11 @@ use crate::admin::{PATH_PREFIX, log_outcome, respond};
 use crate::audit::SealedCalls;
 use crate::config::Config;
 use crate::errors::{OperationError, status};
-use crate::grpc::{Handler, PendingResponse, Router, with_message};
+use crate::grpc::{Handler, PendingResponse, RequestBody, Router, with_message};
 use crate::identity::{Operator, Peer};
 use crate::seal::manager::{SealManager, refusal, secret};
 use crate::service::secret_fields::SecretFields;
 use http::Request;
-use hyper::body::Incoming;
 use kms_domain::KmsError;
 use kms_proto::admin::v1;
 use prost::Message;
@@ -26,7 +25,6 @@ pub(super) struct SealedService {
     started_at: Instant,
     seals: Arc<SealManager>,
     calls: Arc<SealedCalls>,
-    request_bytes_max: usize,
     /// Receives the calls of other services.
     others: Router,
 }
@@ -52,7 +50,6 @@ impl SealedService {
             started_at: Instant::now(),
             seals,
             calls,
-            request_bytes_max: config.limits.request_bytes_max,
             others,
         }
     }
@@ -77,7 +74,7 @@ impl SealedService {
     fn run<Q, R, F>(
         &self,
         name: &'static str,
-        (operator, request): (&Peer<Operator>, Request<Incoming>),
+        (operator, request): (&Peer<Operator>, Request<RequestBody>),
         handler: fn(Arc<SealManager>, Q) -> F,
     ) -> PendingResponse
     where
@@ -86,7 +83,7 @@ impl SealedService {
         F: Future<Output = Result<R, OperationError>> + Send + 'static,
     {
         let (seals, calls, operator) = (Arc::clone(&self.seals), Arc::clone(&self.calls), operator.clone());
-        with_message(request, self.request_bytes_max, move |_, request| async move {
+        with_message(request, move |_, request| async move {
             let task = tokio::spawn(async move {
                 let result = handler(seals, request).await;
                 log_outcome(name, &operator.identity, result.as_ref().err());
@@ -103,7 +100,7 @@ impl SealedService {
 }
 
 impl Handler<Peer<Operator>> for SealedService {
-    fn handle(&self, operator: &Peer<Operator>, request: Request<Incoming>) -> PendingResponse {
+    fn handle(&self, operator: &Peer<Operator>, request: Request<RequestBody>) -> PendingResponse {
         let response = match request.uri().path().strip_prefix(PATH_PREFIX) {
             Some("Unseal") => return self.run("Unseal", (operator, request), unseal),
             Some("ExportSeals") => return self.run("ExportSeals", (operator, request), export_seals),
@@ -112,7 +109,7 @@ impl Handler<Peer<Operator>> for SealedService {
             Some(_) => Err(self.sealed_error()),
             None => return self.others.handle(operator, request),
         };
-        with_message(request, self.request_bytes_max, move |_, ()| ready(response))
+        with_message(request, move |_, ()| ready(response))
     }
 }
 
