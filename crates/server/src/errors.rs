@@ -14,6 +14,9 @@ use tonic_types::{ErrorDetails, StatusExt};
 /// `google.rpc.ErrorInfo.domain` of every error of this service.
 pub const ERROR_DOMAIN: &str = "kms.concord";
 
+/// gRPC clients may reject trailers above 8 KiB. These have the message twice, percent-encoded and in base64.
+const STATUS_MESSAGE_BYTES_MAX: usize = 1_700;
+
 /// The reason that an operation failed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum OperationError {
@@ -334,6 +337,18 @@ const fn fault_message(fault: Fault) -> &'static str {
 /// Converts an error to a gRPC status. The AWS exception name is the `reason` of its `ErrorInfo`.
 pub fn status(error: &OperationError) -> Status {
     status_with(error, error.code(), error.to_string())
+}
+
+/// Like [`status`], but shortens the message so that every gRPC library accepts it. A message can quote the
+/// caller's input, and its end usually states the violated rule.
+pub(crate) fn short_status(error: &OperationError) -> Status {
+    let mut message = error.to_string();
+    if message.len() > STATUS_MESSAGE_BYTES_MAX {
+        let start = message.floor_char_boundary(STATUS_MESSAGE_BYTES_MAX / 2);
+        let end = message.ceil_char_boundary(message.len() - STATUS_MESSAGE_BYTES_MAX / 2);
+        message.replace_range(start..end, "...");
+    }
+    status_with(error, error.code(), message)
 }
 
 /// Returns the status for a request message above the size limit. gRPC prescribes the code, and the exception

@@ -7,6 +7,7 @@ mod iam;
 mod kms;
 mod messages;
 mod metadata;
+mod protocol;
 mod read_quota;
 mod router;
 mod server;

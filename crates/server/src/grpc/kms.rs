@@ -3,7 +3,7 @@
 use super::body::RequestBody;
 use super::server::{Handler, PendingResponse, in_own_task};
 use super::{Router, iam, messages, metadata};
-use crate::errors::status;
+use crate::errors::short_status;
 use crate::identity::Peer;
 use crate::service::handler::KmsRequest;
 use crate::service::{Service, batch};
@@ -45,7 +45,7 @@ impl KmsService {
             let call = metadata::call(&service, operation, peer, &headers);
             drop(headers);
             let response = Q::handle(&service, call, Ok(request)).await;
-            let response = response.map_err(|error| status(&error))?;
+            let response = response.map_err(|error| short_status(&error))?;
             messages::respond(&response, batch::RESPONSE_BYTES_MAX)
         })
     }
@@ -55,7 +55,7 @@ impl KmsService {
         let peer = peer.clone();
         messages::with_message(request, move |headers, request| async move {
             let response = iam::call(service, peer, headers, request).await;
-            messages::respond(&response.map_err(|error| status(&error))?, usize::MAX)
+            messages::respond(&response.map_err(|error| short_status(&error))?, usize::MAX)
         })
     }
 }

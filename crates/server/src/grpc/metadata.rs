@@ -11,7 +11,7 @@ use kms_domain::vocabulary::Principal;
 use std::time::Duration;
 
 static REQUEST_ID: HeaderName = HeaderName::from_static(REQUEST_ID_HEADER);
-static TIMEOUT: HeaderName = HeaderName::from_static("grpc-timeout");
+pub(super) static TIMEOUT: HeaderName = HeaderName::from_static("grpc-timeout");
 
 /// Builds a call from the request's caller, address, request id and timeout.
 pub(super) fn call<A: Copy + Into<Action>>(
@@ -39,7 +39,7 @@ pub(crate) fn user_agent(headers: &HeaderMap) -> Option<&str> {
 }
 
 /// Returns the caller's `grpc-timeout`, if it sent a valid one.
-pub(super) fn timeout_of(headers: &HeaderMap) -> Option<Duration> {
+fn timeout_of(headers: &HeaderMap) -> Option<Duration> {
     timeout(headers.get(&TIMEOUT)?.to_str().ok()?)
 }
 

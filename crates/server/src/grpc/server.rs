@@ -1,9 +1,8 @@
 //! Serves gRPC on the authenticated connections of a listener: HTTP/2 settings, timeouts and shutdown.
 
 use super::body::{MessageLimits, RequestBody};
-use super::metadata::timeout_of;
 use super::read_quota::{PENDING_RESETS_MAX, ReadQuota};
-use super::{connection_task, streams};
+use super::{connection_task, protocol, streams};
 use crate::config::Limits;
 use crate::errors::{OperationError, status};
 use crate::tls::Connection;
@@ -15,6 +14,7 @@ use hyper::server::conn::http2;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use std::convert::Infallible;
+use std::future::ready;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -102,10 +102,15 @@ async fn serve_connection<I: Send + Sync + 'static>(
     // Each connection has its own copy, so that threads do not contend for one reference count.
     let messages = Arc::new(messages);
     let service = service_fn(move |request: Request<Incoming>| {
-        let timeout = timeout_of(request.headers());
+        let timeout = match protocol::check(&request) {
+            Ok(timeout) => timeout,
+            Err(violation) => return ready(Ok(violation.response())).left_future(),
+        };
         let is_stream = streams::has_request_stream(request.uri().path());
         let request = request.map(|body| RequestBody::new(body, Arc::clone(&messages), is_stream));
-        cancel_after(timeout, handler.handle(&identity, request)).map(Ok::<_, Infallible>)
+        cancel_after(timeout, handler.handle(&identity, request))
+            .map(Ok::<_, Infallible>)
+            .right_future()
     });
     let (executor, streams) = connection_task::executor();
     let quota = ReadQuota::default();
