@@ -101,14 +101,20 @@ async fn serve_connection<I: Send + Sync + 'static>(
     } = connection;
     // Each connection has its own copy, so that threads do not contend for one reference count.
     let messages = Arc::new(messages);
+    let stop_streams = stop.clone();
     let service = service_fn(move |request: Request<Incoming>| {
         let timeout = match protocol::check(&request) {
             Ok(timeout) => timeout,
             Err(violation) => return ready(Ok(violation.response())).left_future(),
         };
         let is_stream = streams::has_request_stream(request.uri().path());
+        let is_endless = streams::is_endless(request.uri().path());
         let request = request.map(|body| RequestBody::new(body, Arc::clone(&messages), is_stream));
-        cancel_after(timeout, handler.handle(&identity, request))
+        let mut response = handler.handle(&identity, request);
+        if is_endless {
+            response = streams::end_on_stop(response, timeout, stop_streams.clone());
+        }
+        cancel_after(timeout, response)
             .map(Ok::<_, Infallible>)
             .right_future()
     });

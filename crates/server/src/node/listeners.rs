@@ -1,7 +1,8 @@
 //! Opens the node's listeners, and defines the services that each one offers and the clients that it admits.
 
+use super::health::HealthService;
 use super::start::replication_limits;
-use super::{ListenerTls, NodeError, Running, health};
+use super::{ListenerTls, NodeError, Readiness, Running};
 use crate::admin::{AdminParts, AdminService};
 use crate::audit::{Audit, TrailService};
 use crate::config::HttpListener;
@@ -22,6 +23,7 @@ use tokio::net::TcpListener;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 use tonic::service::Routes;
+use tonic_health::pb::health_server::HealthServer;
 
 /// The service names that the health service reports.
 const KMS: &str = "concord.kms.v1.Kms";
@@ -195,8 +197,7 @@ async fn client(
     service: Arc<Service>,
     stop: CancellationToken,
 ) -> Result<JoinHandle<()>, NodeError> {
-    let mut routes = with_reflection(Routes::default(), kms_proto::kms::FILE_DESCRIPTOR_SET);
-    routes = with_health(routes, running, KMS).await;
+    let routes = standard_routes(KMS, kms_proto::kms::FILE_DESCRIPTOR_SET, &running.readiness);
     let cluster = running.config.cluster.clone();
     let identify: Identify<_> = Arc::new(move |_, chain, address| {
         let identity = identity::caller(&cluster, chain)?;
@@ -235,8 +236,7 @@ async fn admin(running: &Running, stop: CancellationToken) -> Result<JoinHandle<
         tls: running.tls.clone(),
         started_at: running.started_at,
     };
-    let mut routes = with_reflection(Routes::default(), kms_proto::admin::FILE_DESCRIPTOR_SET);
-    routes = with_health(routes, running, ADMIN).await;
+    let routes = standard_routes(ADMIN, kms_proto::admin::FILE_DESCRIPTOR_SET, &running.readiness);
     let cluster = running.config.cluster.clone();
     let identify: Identify<_> = Arc::new(move |_, chain, address| {
         let identity = identity::operator(&cluster, chain)?;
@@ -261,11 +261,11 @@ async fn admin(running: &Running, stop: CancellationToken) -> Result<JoinHandle<
 async fn raft(running: &Running, stop: CancellationToken) -> Result<JoinHandle<()>, NodeError> {
     let trails = TrailService::server(Arc::clone(&running.audit));
     let usage = UsageService::server(running.raft.clone(), Arc::clone(&running.usage));
-    let mut routes = Routes::new(running.raft.service())
+    let routes = standard_routes(RAFT, &[], &running.readiness)
+        .add_service(running.raft.service())
         .add_service(trails)
         .add_service(TransferService::server(Hierarchy::new(running)))
         .add_service(usage);
-    routes = with_health(routes, running, RAFT).await;
     let (cluster, own_region) = (running.config.cluster.clone(), running.config.region.clone());
     // Only the region is checked here. Each call checks the node id against the membership, because a removed
     // node keeps its certificate.
@@ -311,8 +311,7 @@ async fn replication(
         driver: Some(running.replication.clone()),
         witness: Some(Arc::<Audit>::clone(&running.audit)),
     });
-    let mut routes = Routes::new(receiver);
-    routes = with_health(routes, running, REPLICATION).await;
+    let routes = standard_routes(REPLICATION, &[], &running.readiness).add_service(receiver);
     let (cluster, own_region) = (running.config.cluster.clone(), running.config.region.clone());
     // Each call checks against the state that the region is paired, and that its pinned CA issued the
     // certificate.
@@ -340,10 +339,21 @@ async fn replication(
     serve(listener, identify, Router::new(routes), running, stop).await
 }
 
-/// Adds versions v1 and v1alpha of the gRPC reflection service.
-fn with_reflection(routes: Routes, descriptors: &'static [u8]) -> Routes {
-    let builder =
-        || tonic_reflection::server::Builder::configure().register_encoded_file_descriptor_set(descriptors);
+/// Returns the services of every gRPC listener: health, and versions v1 and v1alpha of reflection. Reflection
+/// describes the health service, the details of errors, and the public API in `descriptors`, if there is one.
+pub(super) fn standard_routes(
+    service: &'static str,
+    descriptors: &'static [u8],
+    readiness: &Readiness,
+) -> Routes {
+    let readiness = readiness.clone();
+    let routes = Routes::new(HealthServer::new(HealthService { service, readiness }));
+    let builder = || {
+        tonic_reflection::server::Builder::configure()
+            .register_encoded_file_descriptor_set(descriptors)
+            .register_encoded_file_descriptor_set(tonic_health::pb::FILE_DESCRIPTOR_SET)
+            .register_encoded_file_descriptor_set(tonic_types::pb::FILE_DESCRIPTOR_SET)
+    };
     let built = builder()
         .build_v1()
         .and_then(|v1| Ok((v1, builder().build_v1alpha()?)));
@@ -354,12 +364,6 @@ fn with_reflection(routes: Routes, descriptors: &'static [u8]) -> Routes {
             routes
         }
     }
-}
-
-async fn with_health(routes: Routes, running: &Running, service: &'static str) -> Routes {
-    let (reporter, health) = tonic_health::server::health_reporter();
-    tokio::spawn(health::report(reporter, vec![service], running.readiness.clone()));
-    routes.add_service(health)
 }
 
 /// The settings in which the gRPC listeners differ.

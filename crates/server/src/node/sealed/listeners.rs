@@ -4,12 +4,13 @@ use super::service::SealedService;
 use crate::config::Config;
 use crate::grpc;
 use crate::identity::{self, Peer};
-use crate::node::listeners::bind;
-use crate::node::{ListenerTls, NodeError, plain_http};
+use crate::node::listeners::{bind, standard_routes};
+use crate::node::{ListenerTls, NodeError, Readiness, plain_http};
 use crate::tls::{Identify, incoming};
 use axum::Router;
 use axum::http::header::CONTENT_TYPE;
 use axum::routing::get;
+use kms_proto::admin::FILE_DESCRIPTOR_SET;
 use kms_proto::admin::v1::admin_server::SERVICE_NAME;
 use metrics_exporter_prometheus::PrometheusHandle;
 use std::net::SocketAddr;
@@ -19,12 +20,7 @@ use tokio::net::TcpListener;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
-use tonic::service::Routes;
-use tonic_health::ServingStatus;
-use tonic_health::server::HealthReporter;
 
-/// The names for which the health service responds. The empty one stands for the whole listener.
-const HEALTH_NAMES: [&str; 2] = ["", SERVICE_NAME];
 /// How long the calls in flight may delay the start of the unsealed node. One of them has unsealed it.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
 /// The longest wait for an address to become free, and the pause between checks.
@@ -35,7 +31,6 @@ const RELEASE_POLL_INTERVAL: Duration = Duration::from_millis(10);
 pub(super) struct SealedListeners {
     tasks: JoinSet<()>,
     stop: CancellationToken,
-    health: HealthReporter,
     addresses: [SocketAddr; 2],
 }
 
@@ -47,11 +42,9 @@ impl SealedListeners {
         service: impl FnOnce(grpc::Router) -> SealedService,
     ) -> Result<Self, NodeError> {
         let (mut tasks, stop) = (JoinSet::new(), CancellationToken::new());
-        let (health, health_service) = tonic_health::server::health_reporter();
-        for name in HEALTH_NAMES {
-            health.set_service_status(name, ServingStatus::NotServing).await;
-        }
-        let admin = Arc::new(service(grpc::Router::new(Routes::new(health_service))));
+        // The default readiness is "not serving".
+        let routes = standard_routes(SERVICE_NAME, FILE_DESCRIPTOR_SET, &Readiness::default());
+        let admin = Arc::new(service(grpc::Router::new(routes)));
         let cluster = config.cluster.clone();
         let identify: Identify<_> = Arc::new(move |_, chain, address| {
             let identity = identity::operator(&cluster, chain)?;
@@ -84,7 +77,6 @@ impl SealedListeners {
         Ok(Self {
             tasks,
             stop,
-            health,
             addresses: [config.admin.listen, config.metrics.listen],
         })
     }
@@ -93,10 +85,6 @@ impl SealedListeners {
     /// addresses are free.
     pub(super) async fn close(mut self) {
         self.stop.cancel();
-        // This ends the streams of clients that watch the node's health.
-        for name in HEALTH_NAMES {
-            self.health.clear_service_status(name).await;
-        }
         let draining = async { while self.tasks.join_next().await.is_some() {} };
         if timeout(DRAIN_TIMEOUT, draining).await.is_err() {
             self.tasks.shutdown().await;
