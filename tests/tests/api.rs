@@ -2,10 +2,12 @@
 
 pub(crate) mod batches;
 mod forwarding;
+pub(crate) mod grpc;
 mod importing;
 mod interoperability;
 pub(crate) mod key_types;
 pub(crate) mod limits;
+pub(crate) mod metrics;
 mod quotas;
 
 use crate::support::{any_kms, log_lines};

@@ -4,6 +4,7 @@ mod batches;
 mod busy;
 mod connecting;
 mod copies;
+mod deadlines;
 mod faults;
 mod operations;
 mod passwords;

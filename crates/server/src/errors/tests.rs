@@ -278,3 +278,9 @@ fn invalid_ciphertext_signature_or_mac_has_no_message() {
         assert_eq!((status(&error).message(), error.message()), ("", None));
     }
 }
+
+#[test]
+fn unavailable_key_does_not_count_as_the_callers_error() {
+    let error = KmsError::KeyStore(KeyStoreException::KeyUnavailable, String::new());
+    assert_eq!(OperationError::from(error).outcome(), "unavailable");
+}
