@@ -41,9 +41,9 @@ use crate::key_stores::KeyStores;
 use crate::keyring::Keyring;
 use crate::node::{ListenerTls, Readiness};
 use crate::seal::manager::SealManager;
-use crate::service::Call;
 use crate::service::handler::handle_call;
 use crate::service::secret_fields::{SecretFields, ZeroizingResponse};
+use crate::service::{Call, RequestId};
 use call::{AdminCall, OperatorCall};
 use http::{HeaderMap, Request, Response};
 use kms_authz::{Caller, Context};
@@ -118,14 +118,15 @@ impl AdminService {
         F: Future<Output = Result<R, OperationError>> + Send + 'static,
     {
         let (parts, operator) = (Arc::clone(&self.parts), operator.clone());
-        let run = move |headers: HeaderMap, request: Q| async move {
-            let call = parts.call(name, &operator, &headers);
+        let run = move |headers: HeaderMap, mut request: Result<Q, OperationError>| async move {
+            let request_id = grpc::request_id(&headers, &mut request);
+            let call = parts.call(name, &operator, request_id, &headers);
             let audit = Arc::clone(&parts.audit);
             let execute = move |call, request| async move {
                 let node = AdminCall::begin(parts, call)?;
                 handler(node, request).await
             };
-            let result = handle_call(&audit, call, Ok(request), execute).await;
+            let result = handle_call(&audit, call, request, execute).await;
             log_outcome(name, &operator.identity, result.as_ref().err());
             respond(result.map_err(|error| status(&error))?)
         };
@@ -153,6 +154,7 @@ impl AdminParts {
         &self,
         name: &'static str,
         operator: &Peer<Operator>,
+        request_id: Option<RequestId>,
         headers: &HeaderMap,
     ) -> Result<Call<OperatorCall>, OperationError> {
         // Operators belong to no account, so their ARN uses the reserved account 000000000000.
@@ -173,7 +175,6 @@ impl AdminParts {
             user_agent: grpc::user_agent(headers).map(Into::into),
             services: Default::default(),
         };
-        let request_id = grpc::request_id(headers)?;
         let deadline = Instant::now() + CALL_DURATION_MAX;
         Ok(Call::new(OperatorCall(name), context, request_id, deadline))
     }

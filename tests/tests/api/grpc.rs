@@ -3,6 +3,7 @@
 pub(crate) mod wire;
 
 use super::{OTHER_REGION, REGION, pass_unless_panicked};
+use crate::audit::export;
 use crate::support::SETTLED;
 use anyhow::ensure;
 use http::Request;
@@ -50,6 +51,35 @@ async fn only_post_with_protobuf_and_a_valid_timeout_is_served() -> anyhow::Resu
             statuses.push(outcome.http.as_u16());
         }
         assert_eq!(statuses, expected, "{method}");
+    }
+    pass_unless_panicked(cluster)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn undecodable_messages_and_invalid_request_ids_are_audited() -> anyhow::Result<()> {
+    let cluster = TestCluster::start("grpc-audit", &[REGION], 1).await?;
+    for (endpoint, service, name) in [
+        (Endpoint::Client, "concord.kms.v1.Kms", "Encrypt"),
+        (
+            Endpoint::Admin,
+            "concord.kms.admin.v1.Admin",
+            "DescribeReplication",
+        ),
+    ] {
+        let wire = Wire::open(&cluster, &NodeName::new(REGION, 1), endpoint).await?;
+        let head = || post(&format!("{service}/{name}"));
+        assert_eq!(wire.call(head(), &u64::MAX).await?.grpc.code(), Code::Internal);
+        let invalid_id = head().header("amz-sdk-invocation-id", "two words");
+        assert_eq!(
+            wire.call(invalid_id, &()).await?.grpc.code(),
+            Code::InvalidArgument
+        );
+        let errors: Vec<_> = export(&cluster, name, &[])?
+            .into_iter()
+            .filter(|event| event.event_name == name)
+            .filter_map(|event| event.error_code)
+            .collect();
+        assert_eq!(errors, ["SerializationException", "ValidationException"]);
     }
     pass_unless_panicked(cluster)
 }

@@ -22,19 +22,21 @@ pub(super) async fn call(
     service: Arc<Service>,
     peer: Peer<Principal>,
     headers: HeaderMap,
-    request: v1::IamRequest,
+    request: Result<v1::IamRequest, OperationError>,
 ) -> Result<ZeroizingResponse<v1::IamResponse>, OperationError> {
+    let request = request?;
     let operation = IamOperation::named(&request.action).ok_or_else(|| {
         let name: String = request.action.chars().take(64).collect();
         KmsError::UnsupportedOperation(format!(
             "{name:?} is not an IAM operation that this service supports."
         ))
     })?;
-    let call = metadata::call(&service, operation, peer, &headers);
     let form = Form::new(request.parameters);
-    let form = form.check_names().map(|()| form);
+    let mut form = form.check_names().map(|()| form);
+    let request_id = metadata::request_id(&headers, &mut form);
+    let call = metadata::call(&service, operation, peer, request_id, &headers);
     let execute = |call, form| Iam::execute(Arc::clone(&service), call, form);
-    let output = handle_call(&service.audit, call, form, execute).await?;
+    let output = handle_call(&service.audit, Ok(call), form, execute).await?;
     let json = output.to_json().to_string();
     Ok(ZeroizingResponse(v1::IamResponse { json }))
 }

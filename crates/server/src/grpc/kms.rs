@@ -41,10 +41,11 @@ impl KmsService {
     {
         let service = Arc::clone(&self.service);
         let peer = peer.clone();
-        messages::with_message(request, move |headers, request: Q| async move {
-            let call = metadata::call(&service, operation, peer, &headers);
+        messages::with_message(request, move |headers, mut request| async move {
+            let request_id = metadata::request_id(&headers, &mut request);
+            let call = metadata::call(&service, operation, peer, request_id, &headers);
             drop(headers);
-            let response = Q::handle(&service, call, Ok(request)).await;
+            let response = Q::handle(&service, Ok(call), request).await;
             let response = response.map_err(|error| short_status(&error))?;
             messages::respond(&response, batch::RESPONSE_BYTES_MAX)
         })

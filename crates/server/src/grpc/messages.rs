@@ -3,6 +3,7 @@
 
 use super::body::RequestBody;
 use super::server::PendingResponse;
+use crate::errors::OperationError;
 use crate::http::SecretBuffer;
 use crate::service::secret_fields::{SecretFields, ZeroizingResponse};
 use bytes::{BufMut, Bytes};
@@ -20,10 +21,11 @@ use tonic::metadata::{GRPC_CONTENT_TYPE, MetadataValue};
 /// Each message is preceded by a compression flag and its length.
 pub(super) const PREFIX_BYTES: usize = 5;
 
-/// Decodes the only message of `request`, and passes it to `run`.
+/// Decodes the only message of `request`, and passes it to `run`. If the message cannot be decoded, `run`
+/// receives the error so that it can audit the call, and the status is INTERNAL, as gRPC prescribes.
 pub(crate) fn with_message<Q, F>(
     request: Request<RequestBody>,
-    run: impl FnOnce(HeaderMap, Q) -> F + Send + 'static,
+    run: impl FnOnce(HeaderMap, Result<Q, OperationError>) -> F + Send + 'static,
 ) -> PendingResponse
 where
     Q: Message + Default + 'static,
@@ -32,8 +34,12 @@ where
     let (http::request::Parts { headers, .. }, body) = request.into_parts();
     let response = async move {
         let message = read_message(&headers, body).await?;
-        let message = Q::decode(message).map_err(|error| Status::internal(error.to_string()))?;
-        run(headers, message).await
+        let message = Q::decode(message).map_err(|error| OperationError::UnreadableItem(error.to_string()));
+        let is_decoded = message.is_ok();
+        match run(headers, message).await {
+            Err(status) if !is_decoded => Err(Status::internal(status.message())),
+            response => response,
+        }
     };
     Box::pin(response.map(|response| response.unwrap_or_else(Status::into_http)))
 }

@@ -18,19 +18,26 @@ pub(super) fn call<A: Copy + Into<Action>>(
     service: &Service,
     action: A,
     peer: Peer<Principal>,
+    request_id: Option<RequestId>,
     headers: &HeaderMap,
-) -> Result<Call<A>, OperationError> {
-    let request_id = request_id(headers)?;
+) -> Call<A> {
     let caller = Caller::Administrator(peer.identity);
     let context = service.context(caller, (peer.address, true), user_agent(headers));
     let deadline = deadline(timeout_of(headers));
-    Ok(Call::new(action, context, request_id, deadline))
+    Call::new(action, context, request_id, deadline)
 }
 
-/// Returns the request id that the caller sent, if any.
-pub(crate) fn request_id(headers: &HeaderMap) -> Result<Option<RequestId>, OperationError> {
-    let value = headers.get(&REQUEST_ID);
-    Ok(RequestId::from_header(value.map(|value| value.as_bytes()))?)
+/// Returns the request id that the caller sent, if any. An invalid id turns `request` into an error, so that
+/// the call is rejected and audited.
+pub(crate) fn request_id<Q>(
+    headers: &HeaderMap,
+    request: &mut Result<Q, OperationError>,
+) -> Option<RequestId> {
+    let value = headers.get(&REQUEST_ID).map(|value| value.as_bytes());
+    RequestId::from_header(value).unwrap_or_else(|invalid| {
+        *request = Err(invalid.into());
+        None
+    })
 }
 
 /// Returns the caller's user agent, if it sent one in ASCII.

@@ -85,7 +85,7 @@ impl SealedService {
         let (seals, calls, operator) = (Arc::clone(&self.seals), Arc::clone(&self.calls), operator.clone());
         with_message(request, move |_, request| async move {
             let task = tokio::spawn(async move {
-                let result = handler(seals, request).await;
+                let result = async move { handler(seals, request?).await }.await;
                 log_outcome(name, &operator.identity, result.as_ref().err());
                 let response = result.as_ref().map(|response| serde_json::json!(response));
                 calls.add(name, operator, response.map_err(Clone::clone));
@@ -109,7 +109,9 @@ impl Handler<Peer<Operator>> for SealedService {
             Some(_) => Err(self.sealed_error()),
             None => return self.others.handle(operator, request),
         };
-        with_message(request, move |_, ()| ready(response))
+        with_message(request, move |_, request| {
+            ready(request.map_err(|error| status(&error)).and_then(|()| response))
+        })
     }
 }
 
