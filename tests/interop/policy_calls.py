@@ -302,6 +302,22 @@ def check_reports_what_cannot_match_in_a_file():
 
 
 @case
+def check_reports_variables_that_stay_literal():
+    own_user = "arn:aws:iam::*:user/${aws:username}"
+    own_context = {"StringEquals": {"kms:EncryptionContext:user": ["shared", "${aws:username}"]}}
+    for statement in (
+        deny("iam:*", own_user),
+        {"Effect": "Allow", "Action": "iam:*", "NotResource": own_user},
+        deny("kms:Decrypt", Principal="*", Condition=own_context),
+    ):
+        assert check_file(policy(statement)) == []
+        for version in ({}, {"Version": "2008-10-17"}):
+            findings = check_file(json.dumps({**version, "Statement": [statement]}))
+            assert [(one["Problem"], "2012-10-17" in one["Message"]) for one in findings] == [("Version", True)], findings
+    assert check_file(json.dumps({"Statement": allow("*")})) == []
+
+
+@case
 def check_reports_every_kind_of_stored_policy():
     before = check()
     statement = deny("kms:Decrypt", Sid="Org", Condition={"StringEquals": {"aws:PrincipalOrgID": "o-1"}})

@@ -5,6 +5,7 @@ mod resources;
 use crate::arn::{self, ArnPattern, may_equal};
 use crate::budget::Context;
 use crate::condition::{Condition, Truth};
+use crate::document::VERSION_WITH_VARIABLES;
 use crate::json::Json;
 use crate::malformed::quoted;
 use crate::statement::{Effect, Statement};
@@ -62,6 +63,8 @@ pub enum Problem {
     Principal,
     /// A condition is always true or always false, or a variable has no value.
     Condition,
+    /// A variable is literal text, because the document's version has no variables.
+    Version,
 }
 
 /// One problem in a policy.
@@ -86,6 +89,7 @@ impl Problem {
             Self::Resource => "Resource",
             Self::Principal => "Principal",
             Self::Condition => "Condition",
+            Self::Version => "Version",
         }
     }
 }
@@ -119,6 +123,9 @@ pub fn check(text: &str, kind: Kind, key_arn: Option<&str>, environment: &dyn En
             environment,
             found: Vec::new(),
         };
+        if document.version() != VERSION_WITH_VARIABLES {
+            checker.check_literal_variables();
+        }
         checker.run();
         checker.found.into_iter().map(move |(problem, message)| Finding {
             statement: Some(index),
@@ -160,6 +167,20 @@ impl<'a> Checker<'a> {
 
     fn report(&mut self, problem: Problem, message: String) {
         self.found.push((problem, message));
+    }
+
+    /// Reports the first resource or condition value that looks as if it had a variable.
+    fn check_literal_variables(&mut self) {
+        let json = self.json;
+        let resources = json.texts("Resource").chain(json.texts("NotResource"));
+        let mut texts = resources.chain(self.condition_values().map(|(_, value)| value));
+        if let Some(text) = texts.find(|text| text.contains("${")) {
+            let message = format!(
+                "{} is compared as literal text: variables need \"Version\": \"{VERSION_WITH_VARIABLES}\"",
+                quoted(text)
+            );
+            self.report(Problem::Version, message);
+        }
     }
 
     /// Reports actions that do not exist, and returns those that the statement covers.
@@ -261,19 +282,23 @@ impl<'a> Checker<'a> {
         }
     }
 
+    /// Each condition key with each of its values, as written.
+    fn condition_values(&self) -> impl Iterator<Item = (&'a str, &'a str)> + use<'a> {
+        let operators = self.json.member("Condition").iter().flat_map(members);
+        operators.flat_map(|(_, keys)| {
+            members(keys).flat_map(move |(key, _)| keys.texts(key).map(move |value| (key.as_str(), value)))
+        })
+    }
+
     /// The values of conditions on keys that hold an ARN.
     fn condition_arns(&self) -> Vec<&'a str> {
-        let operators = self.json.member("Condition").iter().flat_map(members);
-        let values = operators.flat_map(|(_, keys)| {
-            let of_arns = members(keys).filter(|(key, _)| {
-                let key = key.to_ascii_lowercase();
-                ["arn", "principal", "boundary"]
-                    .iter()
-                    .any(|end| key.ends_with(end))
-            });
-            of_arns.flat_map(move |(key, _)| keys.texts(key))
+        let of_arns = self.condition_values().filter(|(key, _)| {
+            let key = key.to_ascii_lowercase();
+            ["arn", "principal", "boundary"]
+                .iter()
+                .any(|end| key.ends_with(end))
         });
-        values.collect()
+        of_arns.map(|(_, value)| value).collect()
     }
 
     /// Describes a condition that has the same result for every request.

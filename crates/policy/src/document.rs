@@ -10,7 +10,7 @@ use crate::statement::{Effect, Statement};
 use crate::template::Variables;
 use crate::{Caller, CallerKind, Malformed, PrincipalName, SessionArn, arn};
 
-const VERSION_WITH_VARIABLES: &str = "2012-10-17";
+pub(crate) const VERSION_WITH_VARIABLES: &str = "2012-10-17";
 const VERSION_WITHOUT: &str = "2008-10-17";
 
 /// The type of a policy, which determines the elements that it may contain.
