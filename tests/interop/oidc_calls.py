@@ -10,6 +10,7 @@ import sys
 import time
 
 import acting
+import authorization_reference
 from aws_calls import REFUSAL, policy, refused
 from botocore.awsrequest import AWSRequest
 from botocore.httpsession import URLLib3Session
@@ -87,6 +88,21 @@ def a_token_can_prescribe_the_session_name():
     provider.rejects("ValidationError", provider.token(**{claim: "Job"}))
     provider.rejects(INVALID, provider.token(**{claim: "two words"}))
     refused("ValidationError", STS.assume_role_with_web_identity, RoleArn=provider.role, WebIdentityToken=provider.token())
+
+
+def a_deny_sees_every_condition_key_in_the_aws_reference():
+    provider = Provider()
+    values = {"aws:RequestTag/": "shop", "aws:TagKeys": "team", "sts:RoleSessionName": "job"}
+    values |= {"aws:ResourceTag/": "stored", "iam:ResourceTag/": "stored"}
+    unsupported = {"sts:RoleAuthorizedByIdp", "sts:SourceIdentity", "sts:TransitiveTagKeys"}
+    token = provider.token(**{"https://aws.amazon.com/tags/principal_tags/team": "shop"})
+    allowed = provider.statement("StringEquals", "sub", "job", Action=[ASSUME, "sts:TagSession"])
+    provider.trust(allowed)
+    provider.assume(token)
+    for key in set(authorization_reference.read()[ASSUME]) - unsupported:
+        provider.trust(allowed, provider.statement("ForAnyValue:StringEquals", key.replace("/", "/team"), values[key], Effect="Deny"))
+        IAM.tag_role(RoleName=provider.role.rpartition("/")[2], Tags=[{"Key": "team", "Value": "stored"}])
+        provider.rejects("AccessDenied", token)
 
 
 def a_deny_applies_to_boolean_and_numeric_claims():
@@ -211,6 +227,7 @@ run_all([
     trust_policies_that_admit_strangers_are_rejected,
     a_session_tag_condition_restricts_callers,
     a_token_can_prescribe_the_session_name,
+    a_deny_sees_every_condition_key_in_the_aws_reference,
     a_deny_applies_to_boolean_and_numeric_claims,
     claim_names_are_case_sensitive,
     white_space_around_a_token_is_ignored,

@@ -14,6 +14,7 @@ import acting
 import boto3
 import botocore.auth
 import botocore.awsrequest
+import condition_keys
 from aws_calls import CLIENT, allow, policy, refused
 
 REGION, ENDPOINT, KMSCTL, KMSCTL_CONFIG = sys.argv[1:]
@@ -265,6 +266,7 @@ def check_reports_what_cannot_match_in_a_file():
         (unless("StringNotEquals", "aws:PrincipalOrgID", "o-1"), "Condition", "always true"),
         (unless("StringEquals", "kms:EncryptionContxt:a", "b"), "Condition", "not a known condition key"),
         (unless("NumericLessThan", "kms:TrailingDaysWithoutKeyUsage", 9), "Condition", "statement's actions"),
+        (unless("StringEquals", "sts:SourceIdentity", "a", "sts:*WebIdentity"), "Condition", "statement's actions"),
         (unless("Bool", "aws:MultiFactorAuthPresent", "true"), "Condition", "never matches"),
         (unless("StringLike", "kms:ViaService", "sqs.*.amazonaws.com"), "Condition", "never matches"),
         (unless("ArnLike", "aws:PrincipalArn", "arn:asw:iam::*:role/a"), "Condition", "partition"),
@@ -345,6 +347,13 @@ def check_reports_every_kind_of_stored_policy():
         (hidden, "key policy", None, None, "NotChecked"),
     }, found
     assert all(one["Problem"] == "NotChecked" for one in before), before
+
+
+@case
+def deny_sees_every_condition_key_in_the_aws_reference():
+    user = new_user("denied")
+    clients = {name: client(user, name) for name in ("kms", "iam", "sts")}
+    condition_keys.Scene(kms, iam, f"arn:aws:iam::{ACCOUNT}:user/denied", clients, via_service(user)).check_every_action()
 
 
 def failure_of(function):

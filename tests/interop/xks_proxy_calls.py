@@ -283,6 +283,12 @@ def key_policy_reads_request_metadata(scene):
     refused("AccessDenied", lambda: scene.second.decrypt(key, encrypted, kmsKeyArn=stranger), "explicit deny")
     assert scene.second.decrypt(key, encrypted) == PLAINTEXT
 
+    document = json.loads(scene.settings["policy"])
+    document["Statement"][-1]["Condition"] = {"StringEquals": {"kms:EncryptionAlgorithm": "SYMMETRIC_DEFAULT"}}
+    policy.write_text(json.dumps(document))
+    scene.kmsctl("policy", "put", key, policy)
+    refused("AccessDenied", lambda: scene.second.decrypt(key, encrypted), "explicit deny")
+
 
 def rotations_keep_old_ciphertexts(scene):
     old, before = scene.configuration, scene.round_trip()

@@ -87,14 +87,11 @@ const SCOPED: &[(&[&str], &[&str])] = &[
         &["kms:DisableKey", "kms:ScheduleKeyDeletion"],
     ),
     (&["iam:ResourceTag/"], &["iam:*", "sts:*"]),
+    (&["sts:RoleSessionName"], &["sts:*"]),
+    // A web identity cannot set these.
     (
-        &[
-            "sts:ExternalId",
-            "sts:RoleSessionName",
-            "sts:SourceIdentity",
-            "sts:TransitiveTagKeys",
-        ],
-        &["sts:*"],
+        &["sts:ExternalId", "sts:SourceIdentity", "sts:TransitiveTagKeys"],
+        &["sts:AssumeRole", "sts:SetSourceIdentity", "sts:TagSession"],
     ),
 ];
 
@@ -221,6 +218,37 @@ pub(crate) fn why_never_present(key: &str) -> Option<&'static str> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    /// `tests/interop/condition_keys.py` checks the same pairs with real requests.
+    #[test]
+    fn every_key_in_the_aws_reference_is_present_or_explained() {
+        let reference = include_str!("../../../tests/interop/authorization_reference.txt");
+        let mut absent = Vec::new();
+        for line in reference.lines().filter(|line| !line.starts_with('#')) {
+            let mut words = line.split(' ');
+            let action = words.next().unwrap();
+            for key in words {
+                if !is_present_for(&key.to_lowercase(), action) && why_never_present(key).is_none() {
+                    absent.push((action, key));
+                }
+            }
+        }
+        let documented = ["sts:SourceIdentity", "sts:TransitiveTagKeys"];
+        assert_eq!(
+            absent,
+            documented.map(|key| ("sts:AssumeRoleWithWebIdentity", key))
+        );
+        for operation in Operation::ALL
+            .iter()
+            .filter(|operation| **operation != Operation::ReEncrypt)
+        {
+            let action = format!("kms:{operation}");
+            assert!(
+                reference.split_whitespace().any(|word| word == action),
+                "{action}"
+            );
+        }
+    }
 
     #[test]
     fn manual_lists_every_condition_key() {

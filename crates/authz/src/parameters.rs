@@ -42,6 +42,16 @@ impl Parameters {
         self.values.push((key.into(), value));
     }
 
+    /// Adds the values that apply when a request for `operation` omits its parameters. Values that were added
+    /// earlier take precedence.
+    pub fn add_defaults_of(&mut self, operation: Operation) {
+        for (key, _, default) in condition_parameters(operation) {
+            if let Some(default) = *default {
+                self.add(*key, Parameter::One(default.into()));
+            }
+        }
+    }
+
     /// Adds the parameters of the CreateKey request that would create a replica of `key`.
     pub fn add_replica_of(&mut self, key: &Key) {
         for (name, value) in [
@@ -155,6 +165,9 @@ pub const fn condition_parameters(operation: Operation) -> &'static [ConditionPa
         Operation::Sign | Operation::Verify => SIGNING,
         Operation::GenerateMac | Operation::VerifyMac => MAC,
         Operation::DeriveSharedSecret => &[("kms:keyagreementalgorithm", "key_agreement_algorithm", None)],
+        Operation::Encapsulate | Operation::Decapsulate => {
+            &[("kms:encapsulationalgorithm", "encapsulation_algorithm", None)]
+        }
         Operation::CreateKey => &[
             ("kms:keyspec", "customer_master_key_spec", None),
             ("kms:keyspec", "key_spec", Some("SYMMETRIC_DEFAULT")),

@@ -179,11 +179,7 @@ fn has_context(action: Action) -> bool {
 /// Adds the default values of an action's condition keys. Values from the request take precedence.
 fn with_defaults(given: &Parameters, action: Action) -> Parameters {
     let mut parameters = given.clone();
-    for (key, _, default) in condition_parameters(operation_of(action)) {
-        if let Some(default) = *default {
-            parameters.add(*key, Parameter::One(default.into()));
-        }
-    }
+    parameters.add_defaults_of(operation_of(action));
     parameters
 }
 

@@ -82,6 +82,7 @@ impl XksProxy {
         // credential or the offer may be gone.
         let mut call = Call::new(action, context, request_id, timed_view.read_at + DECISION_AGE_MAX);
         call.timed_view = Some(timed_view);
+        call.parameters.add_defaults_of(action);
         let request = match request {
             Ok(request) => Ok(KeyCall {
                 operation: route.operation,
