@@ -5,6 +5,7 @@ pub(crate) mod home_region_loss;
 pub(crate) mod iam_limits;
 pub(crate) mod iam_tools;
 pub(crate) mod lockout;
+pub(crate) mod new_users;
 pub(crate) mod policies;
 pub(crate) mod services;
 pub(crate) mod simulation;

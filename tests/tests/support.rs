@@ -8,6 +8,7 @@ pub(crate) mod imports;
 pub(crate) mod raft_client;
 pub(crate) mod rate_clock;
 pub(crate) mod service_model;
+pub(crate) mod terminal;
 pub(crate) mod xks_proxy;
 
 use anyhow::Context;

@@ -148,7 +148,11 @@ impl Cluster {
         node: &NodeName,
         principal: String,
     ) -> anyhow::Result<AwsCredentials> {
-        let request = within(CreateAccessKeyRequest { principal }, CALL_WITHIN);
+        let message = CreateAccessKeyRequest {
+            principal,
+            existing_user: None,
+        };
+        let request = within(message, CALL_WITHIN);
         let created = self.admin(node)?.create_access_key(request).await?.into_inner();
         let access_key = created
             .access_key

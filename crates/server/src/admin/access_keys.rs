@@ -6,29 +6,39 @@ use crate::errors::OperationError;
 use crate::service::change::AuthorizedChange;
 use crate::service::new_access_key::NewAccessKey;
 use kms_authz::Authorized;
-use kms_domain::Command;
 use kms_domain::model::command::{CreateAccessKey, SetAccessKeyStatus};
-use kms_domain::vocabulary::{AccessKeyId, AccountId, Principal};
+use kms_domain::vocabulary::{AccessKeyId, AccountId, IamId, IamKind, Principal};
+use kms_domain::{Command, KmsError, State};
 use kms_proto::admin::v1;
 use prost::Message;
 
 impl AdminCall {
     /// Creates an access key for the named user. A user that does not exist yet is created as an
-    /// administrator of the account.
+    /// administrator of the account, unless the request names an `existing_user`.
     pub(super) async fn create_access_key(
         &self,
         request: v1::CreateAccessKeyRequest,
     ) -> Result<v1::CreateAccessKeyResponse, OperationError> {
-        let principal: Principal = parse_field("principal", &request.principal)?;
+        let principal: Principal = match &request.existing_user {
+            None => parse_field("principal", &request.principal)?,
+            Some(user) if request.principal.is_empty() => parse_field("existing_user", user)?,
+            Some(_) => {
+                return Err(KmsError::Validation("set only one of principal and existing_user".into()).into());
+            }
+        };
         let new_key = NewAccessKey::new(&self.keyring);
         let decide = |allowed: &Authorized| {
+            let user = match request.existing_user {
+                Some(_) => Some(find_user(allowed.state(), &principal)?),
+                None => None,
+            };
             let secret = new_key.secret_for(&self.keyring, allowed.state(), principal.account())?;
             let wrapping_key = secret.wrapping_key;
             let command = CreateAccessKey {
                 id: new_key.id,
                 principal: principal.clone(),
                 secret,
-                user: None,
+                user,
             };
             let decided = AuthorizedChange::new(allowed, Command::CreateAccessKey(Box::new(command)));
             Ok(decided.wrapped_under(wrapping_key))
@@ -36,10 +46,25 @@ impl AdminCall {
         let changed = self.change(&request, decide).await?;
         let id = new_key.id;
         let secret = new_key.into_secret(&changed.reply)?;
+        let user = changed.state().access_key(&id).and_then(|row| row.user);
         Ok(v1::CreateAccessKeyResponse {
             access_key: Some(describe_access_key(changed.state(), id)?),
             secret_access_key: secret,
+            // The id of a generated user is derived from that of its first access key.
+            created_administrator: user.map(|user| user == IamId::of_access_key(&id)),
         })
+    }
+}
+
+/// Finds the user with exactly the principal's name, as the command does before it generates one.
+fn find_user(state: &State, principal: &Principal) -> Result<IamId, KmsError> {
+    let account = principal.account();
+    let name = principal.arn().rsplit('/').next().unwrap_or_default();
+    match state.iam_named(account, IamKind::User, name) {
+        Some(user) if user.name == name => Ok(user.id),
+        _ => Err(KmsError::NotFound(format!(
+            "account {account} has no user named {name}"
+        ))),
     }
 }
 

@@ -2,9 +2,9 @@
 
 use super::*;
 use crate::support::kmsctl_json;
+use crate::support::terminal::on_terminal;
 use kms_tests::summary::skipped;
-use std::io::Write;
-use std::process::{Command, Stdio};
+use std::process::Command;
 
 /// Asserts that a promotion and its dry run are both refused with `reason`.
 fn both_are_refused(cluster: &Cluster, arguments: &[&str], reason: &str) {
@@ -135,25 +135,6 @@ async fn give_back_fails_and_names_a_key_that_stays() -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Runs `kmsctl` on a pseudo-terminal, types `response`, and returns the exit code and the screen.
-fn on_terminal(cluster: &Cluster, arguments: &str, response: &str) -> anyhow::Result<(Option<i32>, String)> {
-    let mut child = Command::new("script")
-        .args(["--quiet", "--return", "--command"])
-        .arg(format!(
-            r#""$KMSCTL" --config "$CONFIG" --context {SUCCESSOR} {arguments}"#
-        ))
-        .arg("/dev/null")
-        .env("SHELL", "/bin/sh")
-        .env("KMSCTL", &cluster.binaries().kmsctl)
-        .env("CONFIG", cluster.kmsctl_config())
-        .stdin(Stdio::piped())
-        .stdout(Stdio::piped())
-        .spawn()?;
-    writeln!(child.stdin.take().context("a pipe")?, "{response}")?;
-    let output = child.wait_with_output()?;
-    Ok((output.status.code(), String::from_utf8(output.stdout)?))
-}
-
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "long tier"]
 async fn dismiss_asks_on_a_terminal_and_not_in_a_script() -> anyhow::Result<()> {
@@ -182,20 +163,20 @@ async fn dismiss_asks_on_a_terminal_and_not_in_a_script() -> anyhow::Result<()> 
     })
     .await?;
     let dismiss = format!("council dismiss {THIRD}");
-    let (code, screen) = on_terminal(&cluster, &dismiss, "no")?;
+    let (code, screen) = on_terminal(&cluster, SUCCESSOR, &dismiss, "no")?;
     assert!(
         code == Some(2) && screen.contains("ap-southeast-1 is running"),
         "{code:?} {screen}"
     );
     assert!(is_member()?);
-    let (code, screen) = on_terminal(&cluster, "disaster discard --all", "no")?;
+    let (code, screen) = on_terminal(&cluster, SUCCESSOR, "disaster discard --all", "no")?;
     assert!(
         code == Some(2) && screen.contains("cancelled at the prompt"),
         "{code:?} {screen}"
     );
 
     for (arguments, response) in [(dismiss.clone(), "yes"), (format!("{dismiss} --yes"), "no")] {
-        let (code, screen) = on_terminal(&cluster, &arguments, response)?;
+        let (code, screen) = on_terminal(&cluster, SUCCESSOR, &arguments, response)?;
         assert!(code == Some(0) && !is_member()?, "{code:?} {screen}");
         until("the region to be admitted again", SETTLED, || async {
             cluster.kmsctl(&["--context", SUCCESSOR, "council", "admit", THIRD])

@@ -10,11 +10,12 @@ use kms_proto::admin::v1::{
     ListAccessKeysRequest, SetAccessKeyStatusRequest,
 };
 use serde_json::{Value, json};
+use tonic::Code;
 use zeroize::Zeroizing;
 
 use super::accounts::with_regions;
 use crate::aws_profiles::{Kind, ProfileName, ProfilesFile};
-use crate::confirm::confirm;
+use crate::confirm::{confirm, is_interactive};
 use crate::connection::Repeat;
 use crate::failure::Failure;
 use crate::output::{Column, Format};
@@ -58,10 +59,11 @@ pub(crate) enum AccessKeysCommand {
 /// Arguments of `kmsctl access-keys create`.
 #[derive(Args, Debug)]
 #[command(after_help = "\
-Run this in the account's home region.
+Run this in the account's home region. A user that does not exist is created as an administrator of the
+account. On a terminal, the command asks first.
 
 Examples:
-  kmsctl access-keys create 111122223333 app --secret-out app.secret
+  kmsctl access-keys create 111122223333 app --existing-user --secret-out app.secret
   kmsctl access-keys create 111122223333 app --credentials-out ~/.aws/credentials --profile concord")]
 pub(crate) struct Create {
     /// 12-digit ID of an account that was created with `kmsctl accounts create`
@@ -77,6 +79,12 @@ pub(crate) struct Create {
     /// Name of the profile to add to the credentials file [default: default]
     #[arg(long, value_name = "NAME", conflicts_with = "secret_out")]
     profile: Option<ProfileName>,
+    /// Fail if the user does not exist, instead of creating an administrator
+    #[arg(long)]
+    existing_user: bool,
+    /// Do not ask for confirmation before creating an administrator
+    #[arg(long, short)]
+    yes: bool,
 }
 
 const COLUMNS: &[Column] = &[
@@ -114,26 +122,78 @@ impl Create {
     /// Checks the destination before creating the access key, because its secret cannot be retrieved again.
     async fn run(&self, session: &Session) -> Result<(), Failure> {
         let credentials = self.credentials_file()?;
-        let request = CreateAccessKeyRequest {
-            principal: format!("arn:aws:iam::{}:user/{}", self.account_id, self.user),
-        };
-        let send = async |channel, request| AdminClient::new(channel).create_access_key(request).await;
-        let mut response = session.admin(TIMEOUT)?.call(Repeat::Safe, request, send).await?;
+        let mut response = self.create(session).await?;
         let secret = Zeroizing::new(std::mem::take(&mut response.secret_access_key));
-        let access_key = response.access_key.ok_or(Failure::Incomplete("AccessKey"))?;
+        let access_key = response
+            .access_key
+            .as_ref()
+            .ok_or(Failure::Incomplete("AccessKey"))?;
+        let Self { user, account_id, .. } = self;
+        match response.created_administrator {
+            Some(false) => {}
+            Some(true) => output::print_stderr(&format!(
+                "created the user {user} as an administrator of account {account_id}"
+            )),
+            None => output::print_stderr(&format!(
+                "if the user {user} did not exist, it is now an administrator of account {account_id}"
+            )),
+        }
+        let mut value = message::of(&response);
+        let destination = self.secret_out.as_deref().unwrap_or(Path::new("-"));
         if let Some(file) = credentials {
             file.add(&[
                 ("aws_access_key_id", &access_key.access_key_id),
                 ("aws_secret_access_key", &secret),
             ])?;
-            return show(session, &access_key);
+        } else if payload::is_standard(destination) {
+            return show_with_secret(session, access_key, value, &secret);
+        } else {
+            payload::write(Some(destination), secret.as_bytes())?;
         }
-        let destination = self.secret_out.as_deref().unwrap_or(Path::new("-"));
-        if payload::is_standard(destination) {
-            return show_with_secret(session, access_key, &secret);
+        if let Some(members) = value.as_object_mut() {
+            members.remove("SecretAccessKey");
         }
-        payload::write(Some(destination), secret.as_bytes())?;
-        show(session, &access_key)
+        output::print(session.format(), &value, || {
+            output::record(&value["AccessKey"], LINES)
+        })
+    }
+
+    /// Creates the access key. On a terminal, a first request that cannot create a user shows whether to ask.
+    async fn create(&self, session: &Session) -> Result<CreateAccessKeyResponse, Failure> {
+        let connection = session.admin(TIMEOUT)?;
+        let send = async |channel, request| AdminClient::new(channel).create_access_key(request).await;
+        let principal = format!("arn:aws:iam::{}:user/{}", self.account_id, self.user);
+        if self.existing_user || is_interactive(self.yes) {
+            let request = CreateAccessKeyRequest {
+                principal: String::new(),
+                existing_user: Some(principal.clone()),
+            };
+            let failure = match connection.call(Repeat::Safe, request, send).await {
+                Ok(response) => return Ok(response),
+                Err(
+                    failure @ Failure::Service {
+                        code: Code::NotFound, ..
+                    },
+                ) => failure,
+                // An older node sees only the empty principal.
+                Err(Failure::Service { message, .. }) if message.starts_with("principal: ") => {
+                    Failure::Usage(
+                        "the node must be upgraded before it can check that the user exists".to_owned(),
+                    )
+                }
+                Err(failure) => return Err(failure),
+            };
+            if self.existing_user {
+                return Err(failure);
+            }
+            let warning = "A user that does not exist will be created as an administrator of the account.";
+            confirm(&format!("{failure}\n{warning}"), false)?;
+        }
+        let request = CreateAccessKeyRequest {
+            principal,
+            existing_user: None,
+        };
+        connection.call(Repeat::Safe, request, send).await
     }
 
     fn credentials_file(&self) -> Result<Option<ProfilesFile>, Failure> {
@@ -150,18 +210,20 @@ impl Create {
 
 /// Prints the secret. In table format it is the only line on standard output. In JSON it is a member of the
 /// response.
-fn show_with_secret(session: &Session, access_key: AccessKey, secret: &str) -> Result<(), Failure> {
+fn show_with_secret(
+    session: &Session,
+    access_key: &AccessKey,
+    mut response: Value,
+    secret: &str,
+) -> Result<(), Failure> {
     match session.format() {
         Format::Table => {
             output::print_stderr(&format!("access key {}", access_key.access_key_id));
             payload::write(None, Zeroizing::new(format!("{secret}\n")).as_bytes())
         }
         Format::Json => {
-            let response = CreateAccessKeyResponse {
-                access_key: Some(access_key),
-                secret_access_key: secret.to_owned(),
-            };
-            output::print_text(&output::json_text(&message::of(&response)))
+            response["SecretAccessKey"] = secret.into();
+            output::print_text(&output::json_text(&response))
         }
     }
 }
@@ -261,6 +323,7 @@ home region  us-east-1";
         let response = CreateAccessKeyResponse {
             access_key: Some(access_key()),
             secret_access_key: "secret".to_owned(),
+            created_administrator: None,
         };
         let value = message::of(&response);
         assert_eq!(value["SecretAccessKey"], json!("secret"));

@@ -141,6 +141,7 @@ async fn create_access_key(
     files.mark_pending()?;
     let request = CreateAccessKeyRequest {
         principal: principal(installation),
+        existing_user: None,
     };
     let attempt = async || {
         delete_unsaved_keys(installation, admin, None).await?;
