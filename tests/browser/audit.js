@@ -111,6 +111,14 @@ await scenario(async ({ input, page, newPage, step, check, signIn, ask, aws }) =
     await check(page, "events-error");
   });
 
+  await step("an alias finds the events of its key", async () => {
+    await aws.kms("CreateAlias", { AliasName: "alias/searched", TargetKeyId: KeyId });
+    await open(page, "#/audit?attribute=ResourceName&value=alias/searched");
+    assert.equal(await rows.count(), 25);
+    await see(page, "the key that it points to now");
+    await aws.kms("DeleteAlias", { AliasName: "alias/searched" });
+  });
+
   await step("markup in a record stays text, and the export has no formulas", async () => {
     await open(page, "#/audit?attribute=EventName&value=GenerateRandom");
     await rows.first().getByRole("button").click();

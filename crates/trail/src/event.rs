@@ -235,7 +235,18 @@ pub enum Term<'a> {
     Request(&'a str),
 }
 
-impl Term<'_> {
+impl<'a> Term<'a> {
+    /// Returns the term for a resource that a search names. It also accepts the end of an ARN, such as
+    /// `key/ID`, which is how listings show a resource.
+    pub fn resource(name: &'a str) -> Self {
+        match name.split_once('/') {
+            Some(("key" | "user" | "group" | "role" | "policy" | "oidc-provider", path)) => {
+                Self::Resource(path.rsplit('/').next().unwrap_or(path))
+            }
+            _ => Self::Resource(name),
+        }
+    }
+
     /// Whether the term describes a call's response. Earlier releases neither index nor search such terms.
     pub const fn is_of_outcome(self) -> bool {
         matches!(self, Self::Failed(_) | Self::Error(_) | Self::Request(_))

@@ -20,7 +20,7 @@ use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-fn signer(credentials: AwsCredentials) -> Credentials {
+pub(crate) fn signer(credentials: AwsCredentials) -> Credentials {
     Credentials::from_keys(credentials.access_key_id, credentials.secret_access_key, None)
 }
 

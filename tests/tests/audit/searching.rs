@@ -1,15 +1,18 @@
 //! Reading the trail with `kmsctl audit search`, `kmsctl audit tail` and CloudTrail's LookupEvents.
 
-use super::{REGION, SKIP_LABEL, SOON, restart_after};
+use super::{REGION, SKIP_LABEL, SOON, restart_after, search};
+use crate::api::batches::signer;
+use crate::compatibility::releases::aws_client::AwsClient;
 use crate::region::clocks::move_clock;
 use crate::security::hostile_http;
 use crate::support::{any_kms, create_key, encrypt};
-use kms_tests::cluster::Endpoint;
+use kms_tests::cluster::{ACCOUNT, Endpoint};
 use kms_tests::names::NodeName;
 use kms_tests::programs;
 use kms_tests::summary::{figure, skipped};
 use kms_tests::test_cluster::TestCluster;
 use kms_tests::wait::until;
+use serde_json::json;
 use std::fs;
 use std::time::Duration;
 
@@ -85,6 +88,46 @@ async fn tail_shows_each_request_once_and_in_order() -> anyhow::Result<()> {
             Ok(())
         })
         .await?;
+    }
+    cluster.passed();
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn alias_finds_the_events_of_its_key_or_an_error() -> anyhow::Result<()> {
+    const ALIAS: &str = "alias/shop/orders";
+    let cluster = TestCluster::start("audit_alias", &[REGION], 1).await?;
+    let owner = signer(cluster.create_administrator(ACCOUNT).await?);
+    let mut kms = any_kms(&cluster, REGION)?;
+    let key = create_key(&mut kms, false).await?;
+    cluster.kmsctl(&["aliases", "create", ALIAS, &key])?;
+    encrypt(&mut kms, ALIAS, b"x").await?;
+    encrypt(&mut kms, &key, b"x").await?;
+    let on = |resource: &str| search(&cluster, REGION, &["--on", resource]);
+    let expected = on(&key)?;
+    assert_eq!(expected.len(), 4);
+    assert_eq!(on(ALIAS)?, expected);
+    assert_eq!(on(&format!("key/{key}"))?, expected);
+    assert_eq!(on(&format!("arn:aws:kms:{REGION}:{ACCOUNT}:{ALIAS}"))?.len(), 1);
+    let error = on("alias/none").unwrap_err().to_string();
+    assert!(error.contains("alias/none was not found"), "{error}");
+
+    let client = AwsClient::new(&cluster, REGION, 0)?;
+    let other = signer(cluster.create_administrator("444455556666").await?);
+    let created = client.kms(&other, "CreateKey", &json!({})).await?;
+    let alias = json!({"AliasName": ALIAS, "TargetKeyId": created["KeyMetadata"]["KeyId"]});
+    let target = ("x-amz-target", "TrentService.CreateAlias");
+    client.raw(&other, "kms", &[target], &alias.to_string()).await?;
+    let error = on(ALIAS).unwrap_err().to_string();
+    assert!(error.contains("several accounts"), "{error}");
+    assert_eq!(
+        search(&cluster, REGION, &["--on", ALIAS, "--account", ACCOUNT])?,
+        expected
+    );
+    let lookup = json!({"LookupAttributes": [{"AttributeKey": "ResourceName", "AttributeValue": ALIAS}]});
+    for (caller, events) in [(owner, 4), (other, 2)] {
+        let found = client.lookup_events(&caller, &lookup).await?;
+        assert_eq!(found["Events"].as_array().map(Vec::len), Some(events), "{found}");
     }
     cluster.passed();
     Ok(())

@@ -145,7 +145,7 @@ pub(crate) struct EventFilter {
     /// Only requests signed with this access key
     #[arg(long, value_name = "ACCESS_KEY_ID")]
     access_key: Option<String>,
-    /// Only requests on this key, user, role or policy (ID, name or ARN)
+    /// Only requests on this key, user, role or policy (ID, name or ARN), or on the current key of alias/NAME
     #[arg(long, value_name = "RESOURCE")]
     on: Option<String>,
     /// Only this operation, such as Decrypt
@@ -193,7 +193,9 @@ impl AuditCommand {
     pub(crate) async fn run(&self, session: &Session) -> Result<(), Failure> {
         match self {
             Self::Search(search) => search.run(session).await,
-            Self::Tail { criteria, lines } => tail(session, criteria, *lines).await,
+            Self::Tail { criteria, lines } => {
+                tail(session, &criteria.resolve_alias(Some(session)).await?, *lines).await
+            }
             Self::Verify(verify) => verify.run(session).await,
             Self::AcknowledgeLoss {
                 nodes,
@@ -210,13 +212,14 @@ impl Search {
         if self.archive.is_selected() {
             return Box::pin(self.run_on_archive(session.format(), Some(session))).await;
         }
+        let criteria = self.criteria.resolve_alias(Some(session)).await?;
         let filter = AuditFilter {
             to: self.until,
-            ..self.criteria.filter()
+            ..criteria.filter()
         };
         let mut listing = Listing::new(session.format(), self.lines);
         let add = |page| listing.add(page);
-        let ends_at_archive = search(session, &self.criteria, &filter, self.limit, add).await?;
+        let ends_at_archive = search(session, &criteria, &filter, self.limit, add).await?;
         listing.finish()?;
         if ends_at_archive {
             output::print_stderr("the audit archive may have more events: add --archive to search it");
@@ -225,8 +228,9 @@ impl Search {
     }
 
     async fn run_on_archive(&self, format: Format, session: Option<&Session>) -> Result<(), Failure> {
+        let criteria = self.criteria.resolve_alias(session).await?;
         let query = Query {
-            terms: self.criteria.terms(),
+            terms: criteria.terms(),
             from_ms: self.criteria.since.map_or(0, archive::ms_of),
             to_ms: self.until.map_or(u64::MAX, archive::ms_of),
             before: u64::MAX,
@@ -263,6 +267,39 @@ impl Verify {
 }
 
 impl EventFilter {
+    /// Replaces an alias with the key that it points to now, and says what will be searched for.
+    async fn resolve_alias(&self, session: Option<&Session>) -> Result<Self, Failure> {
+        let on = self.on.as_deref().unwrap_or_default();
+        if let Some((_, name)) = on.split_once(":alias/") {
+            output::print_stderr(&format!(
+                "an alias ARN selects requests on the alias itself: use --on alias/{name} for those on its key"
+            ));
+        }
+        if !on.starts_with("alias/") {
+            return Ok(self.clone());
+        }
+        let unresolved = |cause| Failure::Usage(format!("cannot look up {on} {cause}: use the key ID"));
+        let session = session.ok_or_else(|| unresolved("without a running region"))?;
+        // The time range is empty, so that the nodes read no records.
+        let filter = AuditFilter {
+            to: Some(Timestamp::default()),
+            ..self.filter()
+        };
+        let request = SearchAuditTrailRequest {
+            filter: Some(filter),
+            ..Default::default()
+        };
+        let response = page(&session.admin(TIMEOUT)?, request).await?;
+        let key = response
+            .alias_target
+            .ok_or_else(|| unresolved("on a node of an older release"))?;
+        output::print_stderr(&format!("searching for {key}, to which {on} points now"));
+        Ok(Self {
+            on: Some(key),
+            ..self.clone()
+        })
+    }
+
     fn filter(&self) -> AuditFilter {
         AuditFilter {
             account_id: self.account.clone(),
@@ -286,7 +323,7 @@ impl EventFilter {
             self.account.as_deref().map(Term::Account),
             self.user.as_deref().map(Term::UserName),
             self.access_key.as_deref().map(Term::AccessKey),
-            self.on.as_deref().map(Term::Resource),
+            self.on.as_deref().map(Term::resource),
             self.event.as_deref().map(Term::Name),
             self.id.as_deref().map(Term::Id),
             self.changes.then_some(Term::ReadOnly(false)),

@@ -5,7 +5,7 @@
 /** @import { AuditRecord } from "../shared/audit.js" */
 /** @import { Column } from "../shared/table.js" */
 /** @import { Page } from "../shared/router.js" */
-import { exportMenu, recordColumns, timeRange } from "../shared/audit.js";
+import { aliasNotice, exportMenu, recordColumns, timeRange } from "../shared/audit.js";
 import { h } from "../shared/dom.js";
 import { count } from "../shared/format.js";
 import { field, input, select } from "../shared/forms.js";
@@ -26,7 +26,7 @@ const TEXT_CRITERIA = /** @type {const} */ ([
   ["account", "AccountId", "Account ID", ""],
   ["user", "UserName", "User or session", ""],
   ["access-key", "AccessKeyId", "Access key ID", ""],
-  ["on", "Resource", "Resource", "Key ID or ARN"],
+  ["on", "Resource", "Resource", "Key ID, ARN or alias/NAME"],
   ["request-id", "RequestId", "Request ID", ""],
 ]);
 
@@ -162,6 +162,7 @@ function results(regions, query) {
     const isFull = records.length >= RECORDS_MAX;
     const title = gaps.size > 0 || search.hasMore() ? "No records found so far" : "No records match";
     return [
+      aliasNotice(filter.Resource),
       gaps.size > 0 &&
         notice(
           "warning",

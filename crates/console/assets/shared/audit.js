@@ -271,3 +271,14 @@ function toLocalTime(text) {
   const local = new Date(date.getTime() - date.getTimezoneOffset() * 60_000);
   return Number.isNaN(local.getTime()) ? "" : local.toISOString().slice(0, 19);
 }
+
+/**
+ * Explains what a search for this resource selects, if it is an alias.
+ * @param {string} [resource]
+ */
+export function aliasNotice(resource = "") {
+  const text = resource.startsWith("alias/")
+    ? "An alias selects the key that it points to now, if any. Its ARN finds the keys that it pointed to before."
+    : "An alias ARN selects calls on the alias itself. Search for alias/NAME to see the calls on its key.";
+  return /(^|:)alias\//.test(resource) && notice("info", undefined, text);
+}

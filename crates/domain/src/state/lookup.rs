@@ -134,6 +134,11 @@ impl State {
         self.aliases.get(&(account, alias.clone()))
     }
 
+    /// The aliases of all accounts.
+    pub fn aliases(&self) -> impl Iterator<Item = &Arc<Alias>> {
+        self.aliases.values()
+    }
+
     /// Aliases of one account in name order, from `after` (exclusive).
     pub fn aliases_of(
         &self,

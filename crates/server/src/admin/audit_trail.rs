@@ -3,8 +3,8 @@
 use super::call::AdminCall;
 use crate::audit::Position;
 use crate::errors::OperationError;
-use kms_domain::KmsError;
-use kms_domain::vocabulary::AccountId;
+use kms_domain::vocabulary::{AccountId, KeyReference};
+use kms_domain::{KmsError, State};
 use kms_proto::admin::v1;
 
 /// The listing name that pagination markers are bound to.
@@ -67,7 +67,10 @@ impl AdminCall {
                 Position::from_text(&text).ok_or(KmsError::InvalidMarker)?
             }
         };
-        let filter = request.filter.unwrap_or_default();
+        let mut filter = request.filter.unwrap_or_default();
+        // Use this node's own state, because a search must also work without a quorum.
+        let alias_target = alias_target(&self.raft.view().state, &filter)?;
+        filter.resource = alias_target.clone().or(filter.resource);
         let page = self.audit.search_region(&filter, &position, limit).await;
         let events = page.events.into_iter().map(|(node_id, line)| v1::AuditEvent {
             node_id,
@@ -80,6 +83,7 @@ impl AdminCall {
         Ok(v1::SearchAuditTrailResponse {
             events: events.collect(),
             next_marker: next,
+            alias_target,
             has_archive: self.audit.archive().is_some(),
             unsearched: unsearched
                 .map(|(node_id, problem)| v1::UnsearchedNode { node_id, problem })
@@ -102,5 +106,33 @@ impl AdminCall {
                 request.node_id
             ))
         })
+    }
+}
+
+/// Returns the ARN of the key that the filter names by an alias. Records name only the key.
+fn alias_target(state: &State, filter: &v1::AuditFilter) -> Result<Option<String>, KmsError> {
+    let Some(name) = filter
+        .resource
+        .as_deref()
+        .filter(|name| name.starts_with("alias/"))
+    else {
+        return Ok(None);
+    };
+    let account = filter.account_id.as_deref();
+    let mut found = state.aliases().filter(|row| {
+        row.alias.as_str() == name && account.is_none_or(|account| account == row.account.as_str())
+    });
+    match (found.next(), found.next()) {
+        (Some(row), None) => {
+            let key = state.resolve(row.account, &KeyReference::KeyId(row.key_id))?;
+            Ok(Some(key.arn.to_text()))
+        }
+        (Some(one), Some(other)) => Err(KmsError::Validation(format!(
+            "several accounts have {name}, such as {} and {}: specify the account too",
+            one.account, other.account
+        ))),
+        (None, _) => Err(KmsError::NotFound(format!(
+            "{name:.256} was not found: search by key id, or by the alias's ARN to see its former keys"
+        ))),
     }
 }

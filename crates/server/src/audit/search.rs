@@ -112,7 +112,7 @@ pub(crate) fn terms_of(filter: &AuditFilter) -> Vec<Term<'_>> {
         filter.account_id.as_deref().map(Term::Account),
         filter.user_name.as_deref().map(Term::UserName),
         filter.access_key_id.as_deref().map(Term::AccessKey),
-        filter.resource.as_deref().map(Term::Resource),
+        filter.resource.as_deref().map(Term::resource),
         filter.resource_type.as_deref().map(Term::ResourceKind),
         filter.event_name.as_deref().map(Term::Name),
         filter.event_source.as_deref().map(Term::Source),

@@ -11,8 +11,8 @@ use crate::service::Call;
 use crate::service::handler::handle_call;
 use bytes::Bytes;
 use kms_authz::Action;
-use kms_domain::KmsError;
-use kms_domain::vocabulary::AccountId;
+use kms_domain::vocabulary::{AccountId, KeyReference};
+use kms_domain::{KmsError, State};
 use kms_proto::admin::v1::AuditFilter;
 use kms_proto::internal::trail::v1::TrailLine;
 use kms_trail::{Event, Identity};
@@ -111,7 +111,7 @@ impl AwsApi {
         lookup: LookupRequest,
     ) -> Result<LookupResponse, OperationError> {
         let account = call.account();
-        let filter = filter_of(&lookup, account)?;
+        let mut filter = filter_of(&lookup, account)?;
         let service = &self.service;
         let markers = service.markers()?;
         let position = match &lookup.next_token {
@@ -124,9 +124,12 @@ impl AwsApi {
                 })?
             }
         };
-        service
-            .read(call, |authorizer| authorizer.account().map(drop))
+        let alias_target = service
+            .read(call, |authorizer| {
+                Ok(alias_target(authorizer.account()?.state(), account, &filter))
+            })
             .await?;
+        filter.resource = alias_target.or(filter.resource);
         // Search after the authorization and outside its closure. The records are on the nodes' disks, not in
         // the state, so the search need not be repeated if the authorization is.
         let limit = lookup.max_results.unwrap_or(EVENTS_MAX);
@@ -146,6 +149,12 @@ impl AwsApi {
                 .map(|next| markers.sign(LISTING, account, &next.to_text())),
         })
     }
+}
+
+/// Returns the ARN of the key that the filter names by an alias. As in CloudTrail, an unknown name is no error.
+fn alias_target(state: &State, account: AccountId, filter: &AuditFilter) -> Option<String> {
+    let alias = KeyReference::Alias(filter.resource.as_ref()?.parse().ok()?);
+    Some(state.resolve(account, &alias).ok()?.arn.to_text())
 }
 
 fn cloudtrail_error(exception: &'static str, text: &str) -> OperationError {

@@ -2,7 +2,7 @@
 
 /** @import { AuditRecord } from "../../shared/audit.js" */
 /** @import { Context } from "../../shared/router.js" */
-import { exportMenu, isDenied, recordColumns, timeRange } from "../../shared/audit.js";
+import { aliasNotice, exportMenu, isDenied, recordColumns, timeRange } from "../../shared/audit.js";
 import { fill, h } from "../../shared/dom.js";
 import { count } from "../../shared/format.js";
 import { checkbox, field, input, select } from "../../shared/forms.js";
@@ -21,7 +21,7 @@ const ATTRIBUTES = [
   ["Changes", "Changes only"],
   ["EventName", "Event name", "Decrypt"],
   ["Username", "User or session name", "alice"],
-  ["ResourceName", "Resource", "Key ID or ARN"],
+  ["ResourceName", "Resource", "Key ID, ARN or alias/NAME"],
   ["ResourceType", "Resource type", "AWS::KMS::Key"],
   ["AccessKeyId", "Access key", "AKIA…"],
   ["EventSource", "Service", "kms.amazonaws.com"],
@@ -72,7 +72,8 @@ function resultsOf(search) {
     const found = await collect(search, marker, PAGE_LIMITS);
     const isPartial = found.next && found.rows.length < PAGE_LIMITS.records;
     const text = `This page covers ${count(found.examined, "event")}. Choose Next to search older ones.`;
-    fill(notices, unsearchedNotice(found.unsearched), isPartial && notice("info", undefined, text));
+    const alias = search.attribute?.[0] === "ResourceName" && aliasNotice(search.attribute[1]);
+    fill(notices, alias, unsearchedNotice(found.unsearched), isPartial && notice("info", undefined, text));
     notices.hidden = !notices.hasChildNodes();
     return found;
   };
