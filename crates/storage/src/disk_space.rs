@@ -116,6 +116,10 @@ pub enum Writable {
     Membership,
     /// Entries that a leader has already accepted, but no new proposals.
     Accepted,
+    /// Revocations that delete, remove or disable something.
+    Removals,
+    /// Also small changes of policies.
+    SmallRevocations,
     /// The disk is full. New proposals are limited to changes that revoke access, which is what the reserve
     /// is for.
     Revocations,
@@ -228,7 +232,8 @@ impl Reserve {
     ///
     /// The first eighth of the reserve absorbs the writes that were in flight when the disk filled up. A
     /// leader stops proposing when an eighth remains, and a follower stops appending when a sixteenth
-    /// remains, so followers have space for everything that their leader accepts.
+    /// remains, so followers have space for everything that their leader accepts. Changes of policies stop
+    /// earlier, the large ones first, so that they cannot take the space for disabling a key.
     pub(crate) fn writable(&self) -> Writable {
         if self.bytes_max == 0 || !self.short.load(Ordering::Relaxed) {
             Writable::Everything
@@ -236,6 +241,10 @@ impl Reserve {
             Writable::Membership
         } else if self.held() < self.bytes_max / 8 {
             Writable::Accepted
+        } else if self.held() < self.bytes_max / 8 * 3 {
+            Writable::Removals
+        } else if self.held() < self.bytes_max / 2 {
+            Writable::SmallRevocations
         } else {
             Writable::Revocations
         }

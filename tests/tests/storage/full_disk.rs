@@ -3,6 +3,7 @@
 //! Each node's data folder is a file system of a fixed size. The test fills it to the last block, and refills
 //! it whenever a block is freed.
 
+mod policy_flood;
 mod revocations;
 
 use crate::recovery::backups::{keep_backups, kmsd, plan_first, restore_on};

@@ -179,6 +179,8 @@ async fn writable_level_drops_in_steps_as_the_reserve_shrinks() {
         [
             Writable::Everything,
             Writable::Revocations,
+            Writable::SmallRevocations,
+            Writable::Removals,
             Writable::Accepted,
             Writable::Membership
         ]

@@ -60,9 +60,11 @@ impl Core {
         }
         let majority = writable_by_majority(&self.observed.membership.borrow(), &disks);
         let own = writable_on(disks.get(&own_id));
-        if own < majority {
+        // Full disks use up their reserves at about the same rate, so a transfer among them gains nothing
+        // while this node can still propose.
+        if own < majority && (majority == Writable::Everything || own < Writable::Removals) {
             self.start_leadership_transfer(&disks, majority);
-            if own < Writable::Revocations {
+            if own < Writable::Removals {
                 let full = names_of_full(&disks);
                 return Err(Attempt::LeaderDiskFull(disk_full(&format!(
                     "{full}; transferring leadership to another node"
@@ -71,10 +73,14 @@ impl Core {
         }
         let accepted = match majority {
             Writable::Everything => return Ok(()),
-            Writable::Revocations if self.may_use_reserve(proposal) => return Ok(()),
+            _ if majority >= self.space_needed(proposal) => return Ok(()),
             Writable::Revocations => {
                 "only deletions, removals, policy changes and other revocations are accepted"
             }
+            Writable::SmallRevocations => {
+                "only deletions, removals, disabling and small policy changes are accepted"
+            }
+            Writable::Removals => "only deletions, removals and disabling are accepted",
             Writable::Accepted | Writable::Membership => "nothing can be changed",
         };
         let full = names_of_full(&disks);
@@ -83,10 +89,11 @@ impl Core {
         ))))
     }
 
-    fn may_use_reserve(&self, proposal: &Bytes) -> bool {
+    fn space_needed(&self, bytes: &Bytes) -> Writable {
         let view = Arc::clone(&self.views.borrow());
-        let proposal = kms_encoding::decode_proposal(proposal);
-        proposal.is_ok_and(|proposal| revocations::may_use_reserve(&view.state, &proposal.command))
+        kms_encoding::decode_proposal(bytes).map_or(Writable::Everything, |proposal| {
+            revocations::space_needed(&view.state, &proposal.command, bytes.len())
+        })
     }
 
     /// Transfers leadership to a voter that can write at least `wanted`. A voter that is less fit to lead would
@@ -125,8 +132,10 @@ fn names_of_full(disks: &Disks) -> String {
 fn writable_on(disk: Option<&Option<pb::FullDisk>>) -> Writable {
     match disk {
         Some(None) => Writable::Everything,
-        Some(Some(full)) if !full.takes_nothing => Writable::Revocations,
-        Some(Some(_)) => Writable::Accepted,
+        Some(Some(full)) if full.takes_nothing => Writable::Accepted,
+        Some(Some(full)) if full.refuses_policies => Writable::Removals,
+        Some(Some(full)) if full.refuses_large_policies => Writable::SmallRevocations,
+        Some(Some(_)) => Writable::Revocations,
         None => Writable::Membership,
     }
 }

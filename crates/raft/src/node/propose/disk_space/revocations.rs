@@ -7,11 +7,65 @@ use kms_domain::model::identity::{AccessKeyStatus, AccountStatus};
 use kms_domain::model::key_hierarchy::HierarchyChange;
 use kms_domain::model::multi_region::{IdentityRecord, ShipmentBody};
 use kms_domain::{Command, State};
+use kms_storage::Writable;
+
+/// The largest proposal that counts as a small change.
+const SMALL_BYTES_MAX: usize = 4 << 10;
+
+/// The least space with which a command is accepted. `bytes` is the size of its proposal.
+pub(super) fn space_needed(state: &State, command: &Command, bytes: usize) -> Writable {
+    if !may_use_reserve(state, command) {
+        return Writable::Everything;
+    }
+    let is_small = bytes <= SMALL_BYTES_MAX;
+    // Rows and records are written whole, so a removal from one can be large. It cannot be repeated, though.
+    let is_removal = match command {
+        Command::PutKeyPolicy(_) => false,
+        Command::UntagResource(_) | Command::PutProviderKeys(_) => is_small,
+        Command::PutIamResource(row) => removes_from_row(state, row),
+        Command::AcceptIdentity(shipment) => match &shipment.record {
+            IdentityRecord::IamResource(row) => removes_from_row(state, row),
+            IdentityRecord::Account(_) | IdentityRecord::AccessKey(_) => true,
+        },
+        Command::AcceptShipment(shipment) => match (&shipment.body, state.key(&shipment.key)) {
+            // Only the record of a linked key has a policy.
+            (ShipmentBody::Record { record, .. }, Some(key)) => record
+                .linked
+                .as_ref()
+                .is_none_or(|linked| key.enabled && !linked.enabled),
+            _ => true,
+        },
+        _ => true,
+    };
+    if is_removal {
+        Writable::Removals
+    } else if is_small {
+        Writable::SmallRevocations
+    } else {
+        Writable::Revocations
+    }
+}
+
+/// Whether `new` deletes the stored row, or has fewer policies, groups, tags and client ids.
+fn removes_from_row(state: &State, new: &IamResource) -> bool {
+    let items = |row: &IamResource| {
+        let policies = row.inline_policies.len() + row.attached_policies.len() + row.versions.len();
+        let client_ids = row
+            .provider
+            .as_ref()
+            .map_or(0, |provider| provider.client_ids.len());
+        policies + usize::from(row.boundary.is_some()) + row.groups.len() + row.tags.len() + client_ids
+    };
+    new.deleted
+        || state
+            .iam_resource(&new.id)
+            .is_some_and(|old| items(new) < items(old))
+}
 
 /// Whether the command deletes, removes or disables something, changes a policy, or completes such a change.
 ///
 /// Policies are not compared: any change to one may revoke a permission.
-pub(super) fn may_use_reserve(state: &State, command: &Command) -> bool {
+fn may_use_reserve(state: &State, command: &Command) -> bool {
     let dismisses = |motion: &Motion| motion.members.len() < state.council().len();
     match command {
         // Log time ends waiting periods and expires key material.

@@ -1,8 +1,10 @@
 use std::collections::BTreeSet;
 
-use kms_domain::model::command::{SetAccessKeyStatus, UpdateKeyDescription};
+use kms_domain::model::command::{PutKeyPolicy, SetAccessKeyStatus, UpdateKeyDescription};
+use kms_domain::model::iam::IamResource;
 use kms_domain::model::key::KeyName;
-use kms_domain::vocabulary::KeyId;
+use kms_domain::model::rows::Row;
+use kms_domain::vocabulary::{IamId, IamKind, KeyId, Timestamp};
 use kms_domain::{Command, State};
 
 use super::*;
@@ -21,7 +23,7 @@ fn members(sets: &[&[NodeId]]) -> StoredMembership {
 fn full() -> Option<pb::FullDisk> {
     Some(pb::FullDisk {
         folder: "/data".to_owned(),
-        takes_nothing: false,
+        ..Default::default()
     })
 }
 
@@ -86,7 +88,36 @@ fn only_revocations_may_use_reserved_space() {
         (access_key(true), false),
     ];
     for (command, expected) in cases {
-        let accepted = revocations::may_use_reserve(&State::default(), &command);
+        let accepted = revocations::space_needed(&State::default(), &command, 200) < Writable::Everything;
         assert_eq!(accepted, expected, "{command:?}");
+    }
+}
+
+#[test]
+fn policy_changes_need_more_reserved_space_than_removals() {
+    let key = KeyName {
+        account: "111122223333".parse().unwrap(),
+        key_id: "1234abcd-12ab-34cd-56ef-1234567890ab".parse().unwrap(),
+    };
+    let id = IamId::from_random(IamKind::User, [1; 17]);
+    let without_policy = IamResource::new(id, key.account, "app", Timestamp(1), "us-east-1".parse().unwrap());
+    let with_policy = IamResource {
+        inline_policies: [("own".to_owned(), "{}".into())].into(),
+        ..without_policy.clone()
+    };
+    let state = State::from_rows([Row::IamResource(Arc::new(with_policy.clone()))]);
+    let of_policy = [Writable::SmallRevocations, Writable::Revocations];
+    let policy = String::new();
+    for (command, expected) in [
+        (Command::PutKeyPolicy(PutKeyPolicy { key, policy }), of_policy),
+        (Command::PutIamResource(with_policy.into()), of_policy),
+        (
+            Command::PutIamResource(without_policy.into()),
+            [Writable::Removals; 2],
+        ),
+        (Command::DisableKey(key), [Writable::Removals; 2]),
+    ] {
+        let needed = [500, 30_000].map(|bytes| revocations::space_needed(&state, &command, bytes));
+        assert_eq!(needed, expected, "{command:?}");
     }
 }
