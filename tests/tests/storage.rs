@@ -5,3 +5,4 @@ pub(crate) mod full_disk;
 pub(crate) mod image;
 pub(crate) mod injected_faults;
 pub(crate) mod power_cut;
+mod unknown_size;

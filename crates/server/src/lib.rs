@@ -18,6 +18,7 @@ pub mod errors;
 #[cfg(feature = "faults")]
 mod faults;
 pub mod feature_level;
+mod file_system;
 pub mod grpc;
 mod hierarchy;
 pub mod http;

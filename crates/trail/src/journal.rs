@@ -141,7 +141,11 @@ impl Journal {
             // It starts full, so that the first frame follows a sync of all earlier lines.
             Ok(file) => (self.file, self.position) = (Some(file), self.capacity),
             Err(error) => {
-                tracing::debug!(%error, "cannot create the audit trail's journal");
+                tracing::warn!(
+                    %error,
+                    folder = %self.folder.display(),
+                    "cannot create the audit trail's journal; records stay durable, but calls are slower"
+                );
                 self.discard();
             }
         }
@@ -164,6 +168,10 @@ impl Journal {
         };
         if FileId::at(&self.folder.join(NAME)).ok().flatten() != Some(*id) {
             // Another process has deleted or changed the file, so its frames would not survive a crash.
+            tracing::warn!(
+                folder = %self.folder.display(),
+                "the audit trail's journal was deleted or changed; records stay durable, but calls are slower"
+            );
             self.sync_segment(segment)?;
             self.discard();
             return Ok(());

@@ -284,7 +284,7 @@ pub(crate) fn read_index(folder: &Path, first: u64, is_compressed: bool) -> io::
 /// Saves an index. A failure is ignored, because the index can be rebuilt.
 pub(crate) fn save_index(folder: &Path, index: &Index) {
     if let Err(error) = write_atomically(&index_path(folder, index.first), &index.encode()) {
-        tracing::debug!(%error, "cannot save an audit trail index");
+        tracing::warn!(%error, "cannot save an audit trail index");
     }
 }
 

@@ -226,7 +226,7 @@ impl Writer {
         if let Err(error) = self.journal.append(file, frame) {
             // The partial write was never acknowledged. If truncation fails, the next attempt overwrites it.
             if let Err(error) = file.set_len(self.written) {
-                tracing::debug!(%error, "cannot truncate the audit trail after a failed write");
+                tracing::warn!(%error, "cannot truncate the audit trail after a failed write");
             }
             return Err(error);
         }

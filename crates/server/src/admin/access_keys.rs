@@ -23,7 +23,9 @@ impl AdminCall {
             None => parse_field("principal", &request.principal)?,
             Some(user) if request.principal.is_empty() => parse_field("existing_user", user)?,
             Some(_) => {
-                return Err(KmsError::Validation("set only one of principal and existing_user".into()).into());
+                return Err(
+                    KmsError::Validation("set only one of principal and existing_user".into()).into(),
+                );
             }
         };
         let new_key = NewAccessKey::new(&self.keyring);

@@ -3,6 +3,7 @@
 use super::automatic::KeyEventRecorder;
 use crate::clock::Clock;
 use crate::config::Config;
+use crate::file_system;
 use crate::node::NodeError;
 use kms_raft::EventRecorder;
 use kms_storage::{DataFolder, DiskCalls, DiskMonitor, ReservedSpace, WriteTimer};
@@ -49,7 +50,7 @@ impl TrailFiles {
         created.map_err(|error| unusable(&format!("cannot create {}: {error}", folder.display())))?;
         let bytes_max = match config.audit.size_max_mib {
             Some(mib) => mib << 20,
-            None => file_system_bytes(&folder) / 2,
+            None => default_bytes_max(&folder),
         };
         let reserve_bytes = (config.audit.reserve_mib << 20).min(bytes_max / SEGMENTS_MIN);
         let reserve = ReservedSpace::open(&folder, reserve_bytes, calls(&folder), DISK_FULL_MESSAGE)?;
@@ -124,12 +125,16 @@ pub(super) fn folder_of(config: &Config) -> PathBuf {
     configured.unwrap_or_else(|| config.data_dir.join("audit"))
 }
 
-/// Returns the size of the file system that holds `folder`, or `u64::MAX` if it is unknown.
-fn file_system_bytes(folder: &Path) -> u64 {
-    let found = nix::sys::statvfs::statvfs(folder);
-    found.map_or(u64::MAX, |found| {
-        found.blocks().saturating_mul(found.fragment_size())
-    })
+/// Returns half of the file system that holds `folder`, or no limit if its size is unknown.
+fn default_bytes_max(folder: &Path) -> u64 {
+    let Ok(Some(capacity)) = file_system::capacity(folder) else {
+        tracing::warn!(
+            folder = %folder.display(),
+            "the audit trail has no size limit, because its file system reports no size; set audit.size_max_mib"
+        );
+        return u64::MAX;
+    };
+    capacity.total_bytes / 2
 }
 
 /// Lowers the priority of the trail's maintenance thread. On Linux, nice(2) affects only the calling thread.

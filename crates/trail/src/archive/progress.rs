@@ -57,7 +57,7 @@ impl Progress {
         drop(status);
         let json = serde_json::json!([self.location, archived, until_ms]);
         if let Err(error) = fs::write(&self.file, json.to_string()) {
-            tracing::debug!(%error, "cannot save the progress of the audit archive");
+            tracing::warn!(%error, "cannot save the progress of the audit archive");
         }
     }
 }

@@ -1,9 +1,9 @@
 //! The disk system calls that the storage layer needs and the standard library lacks.
 
+use crate::file_system;
 use kms_storage::{DiskCalls, allocate_by_writing};
 use nix::errno::Errno;
 use nix::fcntl::{FallocateFlags, fallocate};
-use nix::sys::statvfs::statvfs;
 use std::fs::File;
 use std::io;
 use std::path::Path;
@@ -30,10 +30,7 @@ impl NodeDisk {
 
 impl DiskCalls for NodeDisk {
     fn free_bytes(&self, folder: &Path) -> io::Result<Option<u64>> {
-        let found = statvfs(folder)?;
-        Ok(Some(
-            found.blocks_available().saturating_mul(found.fragment_size()),
-        ))
+        Ok(file_system::capacity(folder)?.map(|capacity| capacity.free_bytes))
     }
 
     fn allocate(&self, file: &File, offset: u64, bytes: u64) -> io::Result<()> {
