@@ -53,6 +53,26 @@ async fn each_item_counts_against_the_rate_limit() -> anyhow::Result<()> {
         .filter(|event| event.error_code.as_deref() == Some(THROTTLED))
         .filter_map(|event| event.additional_event_data.as_ref()?.item_count);
     assert_eq!(recorded.sum::<u64>(), throttled as u64);
+
+    // Items that take no tokens must not cost a record each.
+    let mut request = numbered(&key, 1_000, 1_000);
+    for item in &mut request.items[..400] {
+        item.plaintext.clear();
+    }
+    kms.batch_encrypt(with_id(within(request, CALL), "flood")).await?;
+    let mut events = export(&cluster, "flood.jsonl", &[])?;
+    events.retain(|event| event.request_id.as_deref() == Some("flood"));
+    assert_eq!(events.len(), 2);
+    for (event, (code, count)) in events
+        .into_iter()
+        .zip([("ValidationException", 400), (THROTTLED, 600)])
+    {
+        assert_eq!(event.error_code.as_deref(), Some(code));
+        assert_eq!(
+            event.additional_event_data.and_then(|data| data.item_count),
+            Some(count)
+        );
+    }
     cluster.passed();
     Ok(())
 }

@@ -1,14 +1,20 @@
 //! Accounts for the items of a batch as for single calls: audit records, the last use of keys, and metrics.
 
 use super::BatchRequest;
-use super::items::{Items, Outcome};
+use super::items::{Items, Outcome, Subject};
 use super::rounds::TimeSlice;
 use crate::audit::{AuditPayload, ItemGroup, Recording};
 use crate::errors::OperationError;
 use crate::service::operation_metrics::Measurement;
 use crate::service::{Call, Service};
+use kms_authz::Ruling;
 use kms_domain::Operation;
 use std::collections::BTreeSet;
+use std::sync::Arc;
+
+/// The most invalid or throttled items that are recorded with their own encryption contexts. They take no
+/// tokens, so the rate limits would not bound their records.
+const DETAILED_REJECTIONS_MAX: usize = 10;
 
 impl Service {
     /// Audits and counts a batch that is invalid as a whole as one call. Returns the error for the caller.
@@ -33,8 +39,8 @@ impl Service {
         error
     }
 
-    /// Records the last use of the keys, and writes one audit record for each outcome of each group. The
-    /// records are durable when this returns.
+    /// Records the last use of the keys, and writes one audit record for each outcome of each group. Many
+    /// rejected items share one record for each exception instead. The records are durable when this returns.
     pub(super) async fn record_items(
         &self,
         call: &Call,
@@ -46,21 +52,37 @@ impl Service {
         let Some(mut recording) = recording else {
             return Ok(());
         };
+        let rejected = items.groups.iter().flat_map(|group| &group.rejected);
+        let rejected: Vec<usize> = rejected.copied().collect();
+        let is_detailed = rejected.len() <= DETAILED_REJECTIONS_MAX;
+        let mut add = |subject: &Subject, positions: &[usize], rulings: &[Arc<Ruling>], is_same: SameKind| {
+            let outcomes = positions.iter().map(|position| &items.outcomes[*position]);
+            for (error, count) in tally(outcomes, is_same) {
+                recording.add_items(ItemGroup {
+                    request: &*request.single_request(subject),
+                    rulings,
+                    error,
+                    count,
+                });
+            }
+        };
         let mut slice = TimeSlice::start();
         for group in &items.groups {
             slice.yield_if_over().await;
-            let single = request.single_request(&group.subject);
-            for (positions, rulings) in [(&group.admitted, &group.rulings[..]), (&group.rejected, &[][..])] {
-                let outcomes = positions.iter().map(|position| &items.outcomes[*position]);
-                for (error, count) in tally(outcomes, |one, other| one == other) {
-                    recording.add_items(ItemGroup {
-                        request: &*single,
-                        rulings,
-                        error,
-                        count,
-                    });
-                }
+            add(
+                &group.subject,
+                &group.admitted,
+                &group.rulings,
+                OperationError::eq,
+            );
+            if is_detailed {
+                add(&group.subject, &group.rejected, &[], OperationError::eq);
             }
+        }
+        if !is_detailed {
+            add(&Subject::default(), &rejected, &[], |one, other| {
+                one.exception() == other.exception()
+            });
         }
         recording.end_items().await
     }
@@ -82,10 +104,13 @@ pub(super) fn count_items(mut measurement: Measurement<'_, Operation>, items: &I
     }
 }
 
+/// Decides whether two errors are counted together.
+type SameKind = fn(&OperationError, &OperationError) -> bool;
+
 /// Counts the successes, which have no error, and each kind of error.
 fn tally<'a>(
     outcomes: impl Iterator<Item = &'a Outcome>,
-    is_same_kind: fn(&OperationError, &OperationError) -> bool,
+    is_same_kind: SameKind,
 ) -> Vec<(Option<&'a OperationError>, usize)> {
     let mut counts: Vec<(Option<&OperationError>, usize)> = Vec::new();
     for outcome in outcomes.flatten() {
