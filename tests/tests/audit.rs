@@ -8,6 +8,7 @@ mod key_history;
 mod lost_records;
 mod searching;
 mod tampering;
+mod unreadable;
 
 pub(crate) use callers::{Callers, complete};
 

@@ -44,9 +44,9 @@ pub enum OperationError {
     /// An STS parameter is well-formed but not acceptable, such as a duplicate session tag.
     #[error("{0}")]
     InvalidParameterValue(String),
-    /// An item of a batch cannot be decoded from JSON.
+    /// A request, or an item of a batch, cannot be decoded. The message never quotes it.
     #[error("{0}")]
-    UnreadableItem(String),
+    Unreadable(String),
     /// The session has expired. On this error, clients obtain new credentials.
     #[error("The security token included in the request is expired")]
     SessionExpired,
@@ -111,7 +111,7 @@ impl OperationError {
             Self::InvalidGrantToken => "InvalidGrantTokenException",
             Self::SessionTooLarge => "PackedPolicyTooLarge",
             Self::InvalidParameterValue(_) => "InvalidParameterValue",
-            Self::UnreadableItem(_) => "SerializationException",
+            Self::Unreadable(_) => "SerializationException",
             Self::UnmodifiableEntity(_) => "UnmodifiableEntity",
             Self::SessionExpired => "ExpiredTokenException",
             Self::Token(refused) => refused.code(),
@@ -140,7 +140,7 @@ impl OperationError {
             | Self::InvalidGrantToken
             | Self::SessionTooLarge
             | Self::InvalidParameterValue(_)
-            | Self::UnreadableItem(_)
+            | Self::Unreadable(_)
             | Self::CloudTrail(..) => Code::InvalidArgument,
             Self::NotPrimary(..) | Self::UnmodifiableEntity(_) => Code::FailedPrecondition,
             Self::ReservedAlias => Code::PermissionDenied,
@@ -188,7 +188,7 @@ impl OperationError {
             | Self::SessionExpired
             | Self::Token(_)
             | Self::CloudTrail(..)
-            | Self::UnreadableItem(_)
+            | Self::Unreadable(_)
             | Self::ReservedAlias => "refused",
             Self::Unavailable(_) => "unavailable",
             Self::Cancelled => "cancelled",

@@ -81,6 +81,11 @@ async fn undecodable_messages_and_invalid_request_ids_are_audited() -> anyhow::R
             .collect();
         assert_eq!(errors, ["SerializationException", "ValidationException"]);
     }
+    let wire = Wire::open(&cluster, &NodeName::new(REGION, 1), Endpoint::Client).await?;
+    let response = wire.call(post("concord.kms.v1.Iam/Call"), &u64::MAX).await?;
+    assert_eq!(response.grpc.code(), Code::Internal);
+    let events = export(&cluster, "iam", &[])?;
+    assert!(events.iter().any(|event| event.event_name == "Unknown"));
     pass_unless_panicked(cluster)
 }
 

@@ -2,6 +2,7 @@
 //! JSON.
 
 use super::metadata;
+use crate::audit::UNKNOWN_OPERATION;
 use crate::errors::OperationError;
 use crate::iam::{Form, Iam, IamOperation};
 use crate::identity::Peer;
@@ -9,6 +10,7 @@ use crate::service::Service;
 use crate::service::handler::handle_call;
 use crate::service::secret_fields::ZeroizingResponse;
 use http::HeaderMap;
+use kms_authz::Action;
 use kms_domain::KmsError;
 use kms_domain::vocabulary::Principal;
 use kms_proto::kms::v1;
@@ -24,7 +26,13 @@ pub(super) async fn call(
     headers: HeaderMap,
     request: Result<v1::IamRequest, OperationError>,
 ) -> Result<ZeroizingResponse<v1::IamResponse>, OperationError> {
-    let request = request?;
+    let request = match request {
+        Ok(request) => request,
+        Err(error) => {
+            let call = metadata::call(&service, Action::Iam(UNKNOWN_OPERATION), peer, None, &headers);
+            return Err(service.audit.reject(call, error).await);
+        }
+    };
     let operation = IamOperation::named(&request.action).ok_or_else(|| {
         let name: String = request.action.chars().take(64).collect();
         KmsError::UnsupportedOperation(format!(

@@ -34,7 +34,7 @@ where
     let (http::request::Parts { headers, .. }, body) = request.into_parts();
     let response = async move {
         let message = read_message(&headers, body).await?;
-        let message = Q::decode(message).map_err(|error| OperationError::UnreadableItem(error.to_string()));
+        let message = Q::decode(message).map_err(|error| OperationError::Unreadable(error.to_string()));
         let is_decoded = message.is_ok();
         match run(headers, message).await {
             Err(status) if !is_decoded => Err(Status::internal(status.message())),

@@ -14,7 +14,6 @@ use super::kms::PendingResponse;
 use super::refusal::Refusal;
 use super::sigv4::{self, AuthHeaders, AwsService, ReplayGuard, Signed};
 use super::{batch, json, kms, query, request};
-use crate::errors::OperationError;
 use crate::service::call::CALL_DURATION_MAX;
 use crate::service::{Call, RequestId, Service, TimedView};
 use bytes::Bytes;
@@ -307,20 +306,24 @@ impl AwsApi {
             // the newest state.
             incoming.timed_view = None;
         }
-        let call = RequestId::from_header(invocation.map(HeaderValue::as_bytes))
-            .map_err(OperationError::from)
-            .map(|request_id| incoming.call(operation, request_id));
+        let service = &*self.service;
+        let call = match RequestId::from_header(invocation.map(HeaderValue::as_bytes)) {
+            Ok(request_id) => incoming.call(operation, request_id),
+            Err(error) => {
+                let rejecting = service.audit.reject(incoming.call(operation, None), error.into());
+                return Ok(rejecting.map(|error| Err(error.into())).boxed());
+            }
+        };
         if is_change {
-            let request_id = call.as_ref().ok().and_then(|call| call.request_id.as_ref());
+            let request_id = call.request_id.as_ref();
             let now = self.authenticator.clock().now();
             self.replays
                 .admit(auth, account, request_id.map(RequestId::as_str), now)?;
         }
-        let service = &*self.service;
-        match batch::named(&signed.parts.headers) {
-            Some(name) => Ok(async move { batch::execute(service, name, call, &signed.body).await }.boxed()),
-            None => kms::start(service, operation, call, &signed.body),
-        }
+        Ok(match batch::named(&signed.parts.headers) {
+            Some(name) => async move { batch::execute(service, name, Ok(call), &signed.body).await }.boxed(),
+            None => kms::start(service, operation, Ok(call), &signed.body),
+        })
     }
 }
 
@@ -436,6 +439,7 @@ fn error_response(refusal: &Refusal, protocol: AwsService, request_id: &str) -> 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::errors::OperationError;
     use http_body_util::BodyExt;
 
     async fn text_of(response: Response<Full<Bytes>>) -> String {

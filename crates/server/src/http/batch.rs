@@ -1,7 +1,6 @@
 //! Dispatches AWS JSON requests to the batch operation that their target names.
 
 use super::json::{self, ReadError, Shape};
-use super::kms::readable;
 use super::refusal::Refusal;
 use super::request::TARGET;
 use crate::errors::OperationError;
@@ -10,7 +9,7 @@ use crate::service::secret_fields::ZeroizingResponse;
 use crate::service::{Call, Service};
 use bytes::Bytes;
 use http::HeaderMap;
-use kms_domain::{KmsError, Operation};
+use kms_domain::Operation;
 use kms_proto::kms::v1;
 
 /// Decodes a batch. An item that cannot be decoded gets the error that the single operation would return.
@@ -19,10 +18,9 @@ fn decode<Q: Shape, I: Shape + Default>(
     items_of: fn(&mut Q) -> &mut Vec<I>,
 ) -> Result<Decoded<Q>, ReadError> {
     let (request, unreadable) = json::read_batch(body, items_of)?;
-    let unreadable = unreadable.into_iter().map(|(position, error)| match error {
-        ReadError::Validation(text) => (position, KmsError::Validation(text).into()),
-        ReadError::Serialization(text) => (position, OperationError::UnreadableItem(text)),
-    });
+    let unreadable = unreadable
+        .into_iter()
+        .map(|(position, error)| (position, error.into()));
     Ok(Decoded {
         request,
         unreadable: unreadable.collect(),
@@ -69,7 +67,7 @@ macro_rules! batches {
         ) -> Result<Bytes, Refusal> {
             match batch {
                 $(Batch::$single => {
-                    let request = readable(decode(body, |request: &mut v1::$request| &mut request.items))?;
+                    let request = decode(body, |request: &mut v1::$request| &mut request.items).map_err(Into::into);
                     let response = ZeroizingResponse(service.$method(call, request).await?);
                     Ok(json::write(&response.0))
                 })+

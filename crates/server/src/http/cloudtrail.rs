@@ -95,13 +95,15 @@ impl AwsApi {
         if request::cloudtrail_operation(&signed.parts.headers) != Some(LISTING) {
             return Err(Refusal::UnknownOperation);
         }
-        let lookup: LookupRequest = serde_json::from_slice(&signed.body).map_err(|_| {
-            Refusal::Serialization("The request body is not a valid LookupEvents request.".to_owned())
-        })?;
+        let call = incoming.call(LookupEvents, None);
+        let Ok(lookup) = serde_json::from_slice(&signed.body) else {
+            let error =
+                OperationError::Unreadable("The request body is not a valid LookupEvents request.".into());
+            return Err(self.service.audit.reject(call, error).await.into());
+        };
         let execute =
             async |call: Arc<Call<LookupEvents>>, ()| self.events(&call, lookup).await.map(Unaudited);
-        let call = Ok(incoming.call(LookupEvents, None));
-        let Unaudited(found) = handle_call(&self.service.audit, call, Ok(()), execute).await?;
+        let Unaudited(found) = handle_call(&self.service.audit, Ok(call), Ok(()), execute).await?;
         Ok(serde_json::to_vec(&found).unwrap_or_default().into())
     }
 

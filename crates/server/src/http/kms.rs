@@ -14,12 +14,12 @@ use kms_proto::kms::v1;
 /// A running operation, which yields its encoded response.
 pub(super) type PendingResponse<'s> = BoxFuture<'s, Result<Bytes, Refusal>>;
 
-/// Separates a request that is invalid, which is audited, from a body that is no request at all.
-pub(super) fn readable<Q>(read: Result<Q, ReadError>) -> Result<Result<Q, OperationError>, Refusal> {
-    match read {
-        Ok(request) => Ok(Ok(request)),
-        Err(ReadError::Validation(text)) => Ok(Err(KmsError::Validation(text).into())),
-        Err(ReadError::Serialization(text)) => Err(Refusal::Serialization(text)),
+impl From<ReadError> for OperationError {
+    fn from(error: ReadError) -> Self {
+        match error {
+            ReadError::Validation(text) => KmsError::Validation(text).into(),
+            ReadError::Serialization(text) => Self::Unreadable(text),
+        }
     }
 }
 
@@ -27,27 +27,24 @@ fn start_typed<'s, Q>(
     service: &'s Service,
     call: Result<Call, OperationError>,
     body: &[u8],
-) -> Result<PendingResponse<'s>, Refusal>
+) -> PendingResponse<'s>
 where
     Q: Shape + KmsRequest<Response: Shape + 'static> + 'static,
 {
-    let running = Q::handle(service, call, readable(json::read(body))?);
-    Ok(running.map(|response| Ok(json::write(&response?.0))).boxed())
+    let running = Q::handle(service, call, json::read(body).map_err(Into::into));
+    running.map(|response| Ok(json::write(&response?.0))).boxed()
 }
 
 macro_rules! operations {
     ($($method:ident $name:ident $kind:ident $request:ident -> $response:ident;)+) => {
         /// Decodes an authenticated KMS request and returns the future that runs it. The future does not
         /// borrow `body`, so the caller can free the request before it waits.
-        ///
-        /// # Errors
-        /// If the body is malformed.
         pub(super) fn start<'s>(
             service: &'s Service,
             operation: Operation,
             call: Result<Call, OperationError>,
             body: &[u8],
-        ) -> Result<PendingResponse<'s>, Refusal> {
+        ) -> PendingResponse<'s> {
             match operation {
                 $(Operation::$name => start_typed::<v1::$request>(service, call, body),)+
             }

@@ -52,7 +52,10 @@ pub(crate) struct WireError {
 
 impl From<OperationError> for Refusal {
     fn from(error: OperationError) -> Self {
-        Self::Operation(error)
+        match error {
+            OperationError::Unreadable(text) => Self::Serialization(text),
+            error => Self::Operation(error),
+        }
     }
 }
 

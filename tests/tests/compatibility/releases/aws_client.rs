@@ -74,13 +74,28 @@ impl AwsClient {
         target: &str,
         body: &Value,
     ) -> anyhow::Result<Value> {
-        let mut request = self
-            .post()
-            .header("content-type", "application/x-amz-json-1.1")
-            .header("x-amz-target", target)
-            .body(body.to_string())?;
+        let headers = [
+            ("content-type", "application/x-amz-json-1.1"),
+            ("x-amz-target", target),
+        ];
+        let response = self.raw(caller, service, &headers, &body.to_string()).await?;
+        Ok(serde_json::from_str(&response)?)
+    }
+
+    /// Signs and sends any body with these headers, and returns the body of the response.
+    pub(crate) async fn raw(
+        &self,
+        caller: &Credentials,
+        service: &str,
+        headers: &[(&'static str, &str)],
+        body: &str,
+    ) -> anyhow::Result<String> {
+        let mut request = self.post().body(body.to_owned())?;
+        for (name, value) in headers {
+            request.headers_mut().insert(*name, value.parse()?);
+        }
         self.sign(&mut request, caller, service)?;
-        Ok(serde_json::from_str(&self.send(request).await?)?)
+        self.send(request).await
     }
 
     /// Calls an STS action that starts a session, and returns the session's credentials.

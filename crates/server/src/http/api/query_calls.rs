@@ -1,6 +1,7 @@
 //! Runs authenticated requests of the query protocol: STS and IAM.
 
 use super::{AuthenticatedRequest, AwsApi};
+use crate::audit::UNKNOWN_OPERATION;
 use crate::errors::OperationError;
 use crate::http::refusal::Refusal;
 use crate::http::secret_buffer::SecretBuffer;
@@ -14,6 +15,7 @@ use crate::service::handler::handle_call;
 use crate::service::{Call, RequestId};
 use bytes::Bytes;
 use http::HeaderValue;
+use kms_authz::Action;
 use std::sync::Arc;
 
 impl AwsApi {
@@ -24,7 +26,14 @@ impl AwsApi {
         signed: &Signed<'_>,
     ) -> Result<Bytes, Refusal> {
         let (protocol, request_id) = (AwsService::Sts, incoming.request_id);
-        let parsed = request::parameters(protocol, signed.parts, &signed.body)?;
+        let parsed = match request::parameters(protocol, signed.parts, &signed.body) {
+            Ok(parsed) => parsed,
+            Err(refusal) => {
+                return Err(self
+                    .reject_form(incoming, Action::Sts(UNKNOWN_OPERATION), refusal)
+                    .await);
+            }
+        };
         if parsed.action != sts::GET_CALLER_IDENTITY {
             let operation = sts_operation(&parsed.action)
                 .ok_or_else(|| query::unknown_action(protocol, parsed.action.clone()))?;
@@ -57,13 +66,25 @@ impl AwsApi {
         mut incoming: AuthenticatedRequest<'_>,
         signed: &Signed<'_>,
     ) -> Result<Bytes, Refusal> {
-        let parsed = request::parameters(AwsService::Iam, signed.parts, &signed.body)?;
+        let parsed = match request::parameters(AwsService::Iam, signed.parts, &signed.body) {
+            Ok(parsed) => parsed,
+            Err(refusal) => {
+                return Err(self
+                    .reject_form(incoming, Action::Iam(UNKNOWN_OPERATION), refusal)
+                    .await);
+            }
+        };
         let request_id = incoming.request_id;
         let operation = IamOperation::named(&parsed.action)
             .ok_or_else(|| query::unknown_action(AwsService::Iam, parsed.action.clone()))?;
         let invocation = signed.parts.headers.get(&request::INVOCATION_ID);
-        let invocation = RequestId::from_header(invocation.map(HeaderValue::as_bytes));
-        let invocation = invocation.map_err(OperationError::from)?;
+        let invocation = match RequestId::from_header(invocation.map(HeaderValue::as_bytes)) {
+            Ok(invocation) => invocation,
+            Err(error) => {
+                let call = incoming.call(operation, None);
+                return Err(self.service.audit.reject(call, error.into()).await.into());
+            }
+        };
         if operation.is_change {
             incoming.timed_view = None;
             let account = incoming.context.caller.principal().account();
@@ -83,5 +104,23 @@ impl AwsApi {
         let xml = query::response(AwsService::Iam, &parsed.action, &output, request_id);
         // Zeroize the response after sending, because it may contain the secret of a new access key.
         Ok(SecretBuffer::from(xml).into())
+    }
+
+    /// Audits a form that cannot be decoded, and returns the error for the caller.
+    async fn reject_form(
+        &self,
+        incoming: AuthenticatedRequest<'_>,
+        action: Action,
+        refusal: Refusal,
+    ) -> Refusal {
+        let Refusal::Serialization(text) = refusal else {
+            return refusal;
+        };
+        let error = OperationError::Unreadable(text);
+        self.service
+            .audit
+            .reject(incoming.call(action, None), error)
+            .await
+            .into()
     }
 }
