@@ -24,7 +24,7 @@ pub(super) fn has_request_stream(path: &str) -> bool {
     path == READ_VOTES || REFLECTION.contains(&path)
 }
 
-/// Whether the service at `path` never ends its response by itself.
+/// Whether the response of the method at `path` is an endless stream.
 pub(super) fn is_endless(path: &str) -> bool {
     path == WATCH || REFLECTION.contains(&path)
 }
