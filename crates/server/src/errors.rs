@@ -14,9 +14,6 @@ use tonic_types::{ErrorDetails, StatusExt};
 /// `google.rpc.ErrorInfo.domain` of every error of this service.
 pub const ERROR_DOMAIN: &str = "kms.concord";
 
-/// gRPC clients may reject trailers above 8 KiB. These have the message twice, percent-encoded and in base64.
-const STATUS_MESSAGE_BYTES_MAX: usize = 1_700;
-
 /// The reason that an operation failed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum OperationError {
@@ -336,35 +333,23 @@ const fn fault_message(fault: Fault) -> &'static str {
 
 /// Converts an error to a gRPC status. The AWS exception name is the `reason` of its `ErrorInfo`.
 pub fn status(error: &OperationError) -> Status {
-    status_with(error, error.code(), error.to_string())
-}
-
-/// Like [`status`], but shortens the message so that every gRPC library accepts it. A message can quote the
-/// caller's input, and its end usually states the violated rule.
-pub(crate) fn short_status(error: &OperationError) -> Status {
-    let mut message = error.to_string();
-    if message.len() > STATUS_MESSAGE_BYTES_MAX {
-        let start = message.floor_char_boundary(STATUS_MESSAGE_BYTES_MAX / 2);
-        let end = message.ceil_char_boundary(message.len() - STATUS_MESSAGE_BYTES_MAX / 2);
-        message.replace_range(start..end, "...");
-    }
-    status_with(error, error.code(), message)
+    status_with(error, error.code())
 }
 
 /// Returns the status for a request message above the size limit. gRPC prescribes the code, and the exception
 /// distinguishes it from throttling, which is worth a retry.
 pub(crate) fn oversized_request(bytes: usize, bytes_max: usize) -> Status {
     let text = format!("the request is too large: it has {bytes} bytes, but the limit is {bytes_max} bytes");
-    status_with(&invalid(&text), Code::ResourceExhausted, text)
+    status_with(&invalid(text), Code::ResourceExhausted)
 }
 
-fn status_with(error: &OperationError, code: Code, message: String) -> Status {
+fn status_with(error: &OperationError, code: Code) -> Status {
     let mut metadata = HashMap::new();
     if let OperationError::Unconfirmed(_) = error {
         metadata.insert(CAUSE_KEY.to_owned(), CAUSE_UNCONFIRMED_CHANGE.to_owned());
     }
     let details = ErrorDetails::with_error_info(error.exception(), ERROR_DOMAIN, metadata);
-    Status::with_error_details(code, message, details)
+    Status::with_error_details(code, error.to_string(), details)
 }
 
 #[cfg(test)]

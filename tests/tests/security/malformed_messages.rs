@@ -135,6 +135,9 @@ async fn malformed_messages_are_refused_without_memory_growth() -> anyhow::Resul
         let mut undecodable = BTreeSet::new();
         for _ in 0..rounds(REPETITIONS, 5_000) {
             refused(&open, service, method, &Malformed::UnknownMethod).await?;
+        }
+        // Each of these waits for its audit record, and is too small to affect the memory.
+        for _ in 0..rounds(20, 5_000) {
             let status = refused(&open, service, method, &Malformed::Undecodable).await?;
             undecodable.insert(format!("{:?}: {}", status.code(), status.message()));
         }

@@ -3,7 +3,7 @@
 use super::body::RequestBody;
 use super::server::{Handler, PendingResponse, in_own_task};
 use super::{Router, iam, messages, metadata};
-use crate::errors::short_status;
+use crate::errors::status;
 use crate::identity::Peer;
 use crate::service::handler::KmsRequest;
 use crate::service::{Service, batch};
@@ -46,7 +46,7 @@ impl KmsService {
             let call = metadata::call(&service, operation, peer, request_id, &headers);
             drop(headers);
             let response = Q::handle(&service, Ok(call), request).await;
-            let response = response.map_err(|error| short_status(&error))?;
+            let response = response.map_err(|error| status(&error))?;
             messages::respond(&response, batch::RESPONSE_BYTES_MAX)
         })
     }
@@ -56,7 +56,7 @@ impl KmsService {
         let peer = peer.clone();
         messages::with_message(request, move |headers, request| async move {
             let response = iam::call(service, peer, headers, request).await;
-            messages::respond(&response.map_err(|error| short_status(&error))?, usize::MAX)
+            messages::respond(&response.map_err(|error| status(&error))?, usize::MAX)
         })
     }
 }

@@ -109,8 +109,8 @@ impl Handler<Peer<Operator>> for SealedService {
             Some(_) => Err(self.sealed_error()),
             None => return self.others.handle(operator, request),
         };
-        with_message(request, move |_, request| {
-            ready(request.map_err(|error| status(&error)).and_then(|()| response))
+        with_message(request, move |_, request: Result<(), _>| {
+            ready(request.map_err(|error| status(&error)).and(response))
         })
     }
 }
