@@ -22,7 +22,6 @@ mod link_key;
 mod list_wrapping_keys;
 mod membership;
 mod proxy_stores;
-mod raft_errors;
 mod raise_feature_level;
 pub(crate) mod recovery;
 mod region_identity;
@@ -30,6 +29,8 @@ mod region_pairs;
 mod region_status;
 mod seals;
 mod trigger_snapshot;
+
+pub(crate) use region_status::is_split_brain;
 
 use crate::audit::{Audit, AuditPayload, Unaudited};
 use crate::clock::Clock;
@@ -39,11 +40,13 @@ use crate::grpc::{self, Handler, PendingResponse, RequestBody, Router};
 use crate::identity::{Operator, Peer};
 use crate::key_stores::KeyStores;
 use crate::keyring::Keyring;
-use crate::node::{ListenerTls, Readiness};
+use crate::readiness::Readiness;
 use crate::seal::manager::SealManager;
+use crate::secret_fields::{SecretFields, ZeroizingResponse};
+use crate::service::call::request_id;
 use crate::service::handler::handle_call;
-use crate::service::secret_fields::{SecretFields, ZeroizingResponse};
 use crate::service::{Call, RequestId};
+use crate::tls::ListenerTls;
 use call::{AdminCall, OperatorCall};
 use http::{HeaderMap, Request, Response};
 use kms_authz::{Caller, Context};
@@ -119,7 +122,7 @@ impl AdminService {
     {
         let (parts, operator) = (Arc::clone(&self.parts), operator.clone());
         let run = move |headers: HeaderMap, mut request: Result<Q, OperationError>| async move {
-            let request_id = grpc::request_id(&headers, &mut request);
+            let request_id = request_id(&headers, &mut request);
             let call = parts.call(name, &operator, request_id, &headers);
             let audit = Arc::clone(&parts.audit);
             let execute = move |call, request| async move {

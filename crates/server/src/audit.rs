@@ -33,7 +33,7 @@ mod unsealing;
 
 pub(crate) use decisions::reasons;
 pub(crate) use files::TrailFiles;
-pub(crate) use payload::{AuditPayload, Unaudited};
+pub(crate) use payload::{AuditPayload, Unaudited, non_empty_json};
 pub(crate) use peers::TrailService;
 pub(crate) use recording::{ItemGroup, Recording};
 pub(crate) use restore::begin_after_restore;

@@ -1,12 +1,16 @@
 //! The error type of operations, and its mapping to AWS exceptions, gRPC statuses and HTTP statuses. No other
 //! part of the server chooses the status of an operation.
 
-use crate::web_identity::TokenError;
+mod identity_codes;
+mod raft;
+mod token;
+
+pub use token::TokenError;
+
 use kms_crypto::{CryptoError, Fault};
 use kms_domain::KmsError;
 use kms_domain::vocabulary::{KeyArn, KeyStoreException, RegionName};
 use kms_proto::protocol_text::{CAUSE_KEY, CAUSE_UNCONFIRMED_CHANGE};
-use kms_raft::{ProposeError, ReadError};
 use std::collections::HashMap;
 use tonic::{Code, Status};
 use tonic_types::{ErrorDetails, StatusExt};
@@ -296,29 +300,6 @@ impl From<CryptoError> for OperationError {
             }
         };
         Self::Kms(error)
-    }
-}
-
-impl From<ProposeError> for OperationError {
-    fn from(error: ProposeError) -> Self {
-        match error {
-            ProposeError::DiskFull(reason) => Self::Unavailable(reason),
-            ProposeError::Unknown(_) => Self::Unknown(error.to_string()),
-            ProposeError::TooNew(reason) => KmsError::UnsupportedOperation(reason).into(),
-            ProposeError::Overloaded(_) => Self::Throttled(error.to_string()),
-            ProposeError::NotLeader { .. } | ProposeError::Unavailable(_) | ProposeError::Fatal(_) => {
-                Self::Unavailable(error.to_string())
-            }
-        }
-    }
-}
-
-impl From<ReadError> for OperationError {
-    fn from(error: ReadError) -> Self {
-        match error {
-            ReadError::Overloaded(_) => Self::Throttled(error.to_string()),
-            ReadError::Unavailable(_) | ReadError::Fatal(_) => Self::Unavailable(error.to_string()),
-        }
     }
 }
 

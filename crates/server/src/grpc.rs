@@ -16,7 +16,7 @@ mod streams;
 pub(crate) use body::{MessageLimits, RequestBody};
 pub(crate) use kms::KmsService;
 pub(crate) use messages::{respond, respond_with_stream, with_message};
-pub(crate) use metadata::{request_id, user_agent};
+pub(crate) use metadata::{timeout_of, user_agent};
 pub(crate) use router::Router;
 pub(crate) use server::{Handler, PendingResponse, in_own_task, serve};
 // Exported for kms-fuzz, which could otherwise reach this parser only through a running node.

@@ -50,7 +50,6 @@ pub(crate) use console::WithConsole;
 pub(crate) use forwarding::RegionForwarder;
 pub(crate) use kms::is_change;
 pub(crate) use listener::HttpServer;
-pub(crate) use query::percent_encoded;
 pub(crate) use refusal::Refusal;
 pub(crate) use secret_buffer::SecretBuffer;
 pub(crate) use sigv4::PresentedRequest;

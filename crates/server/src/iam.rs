@@ -8,8 +8,10 @@ mod access_keys;
 mod account;
 mod act_for_caller;
 mod attached_policies;
+mod audit_payloads;
 mod authorization_details;
 mod boundaries;
+mod caller_identity;
 mod credential_report;
 mod documents;
 mod editing;
@@ -32,9 +34,10 @@ mod stubs;
 mod tags;
 mod users;
 
-pub(crate) use act_for_caller::{ACT_FOR_CALLER, ensure_service_key};
+pub(crate) use act_for_caller::ACT_FOR_CALLER;
+pub(crate) use caller_identity::{CallerIdentity, GetCallerIdentity};
 pub(crate) use form::Form;
-pub(crate) use response::ResponseValue;
+pub(crate) use response::{ESCAPED, ResponseValue, percent_encoded};
 pub(crate) use sessions::{
     SessionRequest, WITH_WEB_IDENTITY, begin_session, check_sts_parameters, role_arn, sts_operation,
 };

@@ -3,6 +3,7 @@
 //! rustls has already verified the chain, the validity period and, for servers, the DNS name. This module
 //! checks only the kind of peer and its cluster. It verifies no signatures.
 
+use kms_domain::model::proxy_store::ProxyStore;
 use kms_domain::vocabulary::{AccountId, NodeId, Principal, RegionName};
 use rustls_pki_types::CertificateDer;
 use std::net::SocketAddr;
@@ -217,4 +218,9 @@ pub fn node_dns_name(cluster: &str, region: &RegionName, node_id: NodeId) -> Str
 /// The DNS name in the replication certificates of a region's nodes.
 pub fn region_dns_name(cluster: &str, region: &RegionName) -> String {
     format!("{region}.{cluster}.concord.internal")
+}
+
+/// Returns the principal that represents a proxy store's clients in key policies and audit records.
+pub(crate) fn proxy_store_arn(store: &ProxyStore) -> String {
+    format!("arn:aws:iam::{}:proxy-store/{}", store.account, store.name)
 }

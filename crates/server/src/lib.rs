@@ -14,6 +14,7 @@ pub mod backup;
 mod bucket;
 pub mod clock;
 pub mod config;
+mod data_folder;
 pub mod errors;
 #[cfg(feature = "faults")]
 mod faults;
@@ -33,7 +34,9 @@ pub mod node;
 mod object_stores;
 pub mod operations;
 mod rate_clock;
+mod readiness;
 pub mod seal;
+mod secret_fields;
 pub mod service;
 pub mod tls;
 mod version;

@@ -1,5 +1,6 @@
 //! Assembles and runs one node: start-up order, listeners, background tasks and shutdown.
 
+mod check;
 mod error;
 mod health;
 mod key_usages;
@@ -18,43 +19,26 @@ mod signals;
 mod start;
 mod systemd;
 
+pub use check::check;
 pub use error::NodeError;
-pub use readiness::{Readiness, ReadinessStatus};
 pub use run::run;
 pub use signals::defer_hangup;
-pub(crate) use start::{open_copy_of_disk, open_disk_to_restore};
 
 use crate::audit::Audit;
 use crate::clock::Clock;
 use crate::config::Config;
 use crate::key_stores::KeyStores;
 use crate::keyring::Keyring;
+use crate::readiness::{Readiness, ReadinessStatus};
 use crate::seal::manager::SealManager;
 use crate::service::cache::MaterialCache;
 use crate::service::last_uses::PendingUses;
 use crate::service::usage::KeyUsages;
-use crate::tls::ReloadingTls;
+use crate::tls::ListenerTls;
 use crate::web_identity::Fetcher;
 use kms_storage::DataFolder;
 use std::sync::Arc;
 use std::time::Instant;
-
-/// The TLS certificates of each listener.
-#[derive(Clone)]
-pub struct ListenerTls {
-    /// For the gRPC API that applications call.
-    pub client: Arc<ReloadingTls>,
-    /// For the AWS-compatible API. `None` if that listener is disabled or uses plain HTTP.
-    pub http: Option<Arc<ReloadingTls>>,
-    /// For the XKS proxy API. `None` if that listener is disabled.
-    pub xks: Option<Arc<ReloadingTls>>,
-    /// For the admin API.
-    pub admin: Arc<ReloadingTls>,
-    /// For connections between the nodes of this region.
-    pub raft: Arc<ReloadingTls>,
-    /// For connections to and from other regions.
-    pub replication: Arc<ReloadingTls>,
-}
 
 /// All parts of a running node. Only start-up and shutdown use this type: they pass each component the parts
 /// that it needs.

@@ -2,7 +2,6 @@
 //! caller, performs the work and builds the response. The shared machinery is in `service/`.
 
 mod aliases;
-pub mod caller_identity;
 mod encryption;
 mod grants;
 mod import;

@@ -19,7 +19,7 @@ pub(crate) mod page;
 pub(crate) mod policies;
 mod rates;
 mod ready;
-pub(crate) mod secret_fields;
+pub(crate) mod service_keys;
 pub(crate) mod sessions;
 pub mod spare_pairs;
 pub(crate) mod unflushed_uses;

@@ -10,6 +10,7 @@ mod common_name;
 mod credentials;
 mod dial;
 mod lifetime;
+mod listeners;
 mod reject;
 mod reload;
 mod revocation;
@@ -24,4 +25,5 @@ pub use credentials::{
 };
 pub use dial::{NodeDialler, RegionDialler};
 pub(crate) use lifetime::CertificateBoundStream;
+pub use listeners::ListenerTls;
 pub use reload::{ReloadingTls, check, reload_periodically};

@@ -5,20 +5,18 @@
 //! at most half a second for a refresh.
 
 mod claims;
-mod error;
 mod fetch;
 mod fetch_locks;
 mod key_set;
 mod signature;
 mod token;
 
-pub use error::TokenError;
 pub(crate) use fetch::Fetcher;
 pub(crate) use key_set::usable_keys;
 pub(crate) use signature::UnverifiedToken;
 
 use crate::clock::Clock;
-use crate::errors::OperationError;
+use crate::errors::{OperationError, TokenError};
 use fetch_locks::{FetchGuard, FetchLocks, FetchResult};
 use key_set::read_keys;
 use kms_authz::WebIdentity;

@@ -10,7 +10,8 @@ mod rejection;
 
 use crate::config::{Config, XksListener};
 use crate::http::{BodyLimits, HandledRequest, RequestHandler};
-use crate::node::{Readiness, ReadinessStatus};
+use crate::identity::proxy_store_arn;
+use crate::readiness::{Readiness, ReadinessStatus};
 use crate::service::{Service, TimedView};
 use bytes::Bytes;
 use http::header::{ALLOW, USER_AGENT};
@@ -58,11 +59,6 @@ struct Progress {
     operation: Option<Operation>,
     store: Option<Arc<ProxyStore>>,
     is_authenticated: bool,
-}
-
-/// Returns the principal that represents a store's clients in key policies and audit records.
-pub(crate) fn principal_arn(store: &ProxyStore) -> String {
-    format!("arn:aws:iam::{}:proxy-store/{}", store.account, store.name)
 }
 
 impl XksProxy {
@@ -164,7 +160,7 @@ impl XksProxy {
             store.aws_region.as_str(),
             body,
         )?;
-        let principal = principal_arn(store).parse::<Principal>();
+        let principal = proxy_store_arn(store).parse::<Principal>();
         Ok(Caller::ProxyStore {
             principal: principal
                 .map_err(|malformed| Rejection::new(ErrorName::Internal, malformed.reason))?,

@@ -4,8 +4,8 @@ use super::call::AdminCall;
 use super::convert::time;
 use super::identities::parse_field;
 use crate::errors::OperationError;
+use crate::identity::proxy_store_arn;
 use crate::service::change::AuthorizedChange;
-use crate::xks_proxy::principal_arn;
 use kms_authz::Authorized;
 use kms_crypto::xks_proxy::generate_credential_secret;
 use kms_domain::model::proxy_store::{
@@ -211,7 +211,7 @@ fn describe(store: &ProxyStore) -> v1::ProxyStore {
         account_id: store.account.to_string(),
         aws_region: store.aws_region.to_string(),
         uri_path: uri_path(&store.path_prefix),
-        principal: principal_arn(store),
+        principal: proxy_store_arn(store),
         creation_date: Some(time(store.creation_date)),
         key_count: u32::try_from(store.keys.len()).unwrap_or(u32::MAX),
         credentials: credentials.collect(),

@@ -2,10 +2,12 @@
 
 mod health;
 
+pub(crate) use health::is_split_brain;
+
 use super::call::AdminCall;
 use super::convert::{members, time};
 use crate::errors::OperationError;
-use crate::node::ReadinessStatus;
+use crate::readiness::ReadinessStatus;
 use kms_domain::vocabulary::Timestamp;
 use kms_proto::admin::v1;
 use kms_storage::{DATA_FORMAT_VERSION, DataFolder};

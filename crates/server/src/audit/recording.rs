@@ -367,7 +367,7 @@ fn code_of(action: Action, error: &OperationError) -> String {
         Action::Iam(_) | Action::Sts(_) | Action::GetCallerIdentity
             if *error != OperationError::Cancelled =>
         {
-            http::Refusal::from(error.clone()).to_query_error().code
+            error.identity_code().0
         }
         _ => error.exception(),
     };

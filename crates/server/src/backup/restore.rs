@@ -5,7 +5,7 @@ use super::contents::{Contents, ContentsError, read};
 use super::survivor::read_survivor;
 use crate::audit;
 use crate::config::Config;
-use crate::node::open_disk_to_restore;
+use crate::data_folder::{log_options, owner};
 use crate::seal::offline::seals_of;
 use kms_crypto::wrap::RootKeyId;
 use kms_domain::State;
@@ -13,6 +13,7 @@ use kms_domain::vocabulary::Timestamp;
 use kms_object_store::Location;
 use kms_raft::{NodeId, first_free_node_id, member_ids, write_restored_state};
 use kms_seal::{Seal, Secret};
+use kms_storage::DataFolder;
 use std::path::PathBuf;
 
 /// The source of the state to restore.
@@ -85,7 +86,12 @@ pub async fn restore(
     let state = state
         .restored_as(&incarnation)
         .ok_or_else(|| ContentsError::Inconsistent("the region was never bootstrapped".to_owned()))?;
-    let disk = open_disk_to_restore(config, &keyring).await?;
+    let disk = DataFolder::begin_restore(
+        &config.data_dir,
+        &owner(config),
+        &keyring,
+        log_options(&config.data_dir),
+    )?;
     // The seals are stored after the folder has proved to be empty, and before the state that needs them.
     let root = keyring.root();
     let is_of_root = |seal: &Seal| seal.root_key == root.id();

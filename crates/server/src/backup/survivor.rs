@@ -3,13 +3,13 @@
 
 use super::contents::{Contents, ContentsError, verify_secrets};
 use crate::config::Config;
-use crate::node::open_copy_of_disk;
 use crate::seal::offline::{Search, keyring_of, seals_in};
 use kms_crypto::SecretKey256;
 use kms_crypto::seal::key_of;
 use kms_crypto::wrap::RootKey;
 use kms_raft::{FEATURE_LEVEL, surviving_state};
 use kms_seal::{Seals, Secret, decode_seals, encode_seals};
+use kms_storage::{DataFolder, LogOptions};
 use std::path::Path;
 
 /// The subfolder of the new data folder that holds a temporary copy of the surviving one.
@@ -59,7 +59,7 @@ async fn read(
     let unsealed = search.run(secret).await;
     let unsealed = unsealed.map_err(|problem| ContentsError::RootKey(folder.to_owned(), problem))?;
     let keyring = keyring_of(unsealed.keys)?;
-    let disk = open_copy_of_disk(folder, copy, &keyring)?;
+    let disk = DataFolder::open_copy(folder, copy, &keyring, LogOptions::default())?;
     let owner = disk.identity();
     if (&owner.cluster, owner.region.as_str()) != (&config.cluster, config.region.as_str()) {
         return Err(ContentsError::OtherRegion {

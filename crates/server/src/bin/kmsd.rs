@@ -161,7 +161,7 @@ fn load(path: &std::path::Path) -> anyhow::Result<Config> {
 
 fn check_files(config: &Config) -> anyhow::Result<()> {
     memory::protect(Mode::Development, Memory::Locked)?;
-    let found = config.check_files();
+    let found = node::check(config);
     let mut out = std::io::stdout().lock();
     for warning in &found.warnings {
         writeln!(out, "warning: {warning}")?;

@@ -4,6 +4,7 @@ use super::*;
 use kms_domain::model::error::StateProblem;
 use kms_domain::model::identity::IdentityId;
 use kms_domain::vocabulary::AliasArn;
+use kms_raft::{ProposeError, ReadError};
 
 const KEY: &str = "arn:aws:kms:us-east-1:111122223333:key/1234abcd-12ab-34cd-56ef-1234567890ab";
 

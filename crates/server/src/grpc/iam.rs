@@ -1,14 +1,15 @@
 //! `concord.kms.v1.Iam`: AWS IAM over gRPC. Requests use the query protocol's parameters, and responses are
 //! JSON.
 
-use super::metadata;
+use super::kms::new_call;
 use crate::audit::UNKNOWN_OPERATION;
 use crate::errors::OperationError;
 use crate::iam::{Form, Iam, IamOperation};
 use crate::identity::Peer;
+use crate::secret_fields::ZeroizingResponse;
 use crate::service::Service;
+use crate::service::call::request_id;
 use crate::service::handler::handle_call;
-use crate::service::secret_fields::ZeroizingResponse;
 use http::HeaderMap;
 use kms_authz::Action;
 use kms_domain::KmsError;
@@ -29,7 +30,7 @@ pub(super) async fn call(
     let request = match request {
         Ok(request) => request,
         Err(error) => {
-            let call = metadata::call(&service, Action::Iam(UNKNOWN_OPERATION), peer, None, &headers);
+            let call = new_call(&service, Action::Iam(UNKNOWN_OPERATION), peer, None, &headers);
             return Err(service.audit.reject(call, error).await);
         }
     };
@@ -41,8 +42,8 @@ pub(super) async fn call(
     })?;
     let form = Form::new(request.parameters);
     let mut form = form.check_names().map(|()| form);
-    let request_id = metadata::request_id(&headers, &mut form);
-    let call = metadata::call(&service, operation, peer, request_id, &headers);
+    let request_id = request_id(&headers, &mut form);
+    let call = new_call(&service, operation, peer, request_id, &headers);
     let execute = |call, form| Iam::execute(Arc::clone(&service), call, form);
     let output = handle_call(&service.audit, Ok(call), form, execute).await?;
     let json = output.to_json().to_string();

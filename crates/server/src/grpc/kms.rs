@@ -1,13 +1,16 @@
 //! `concord.kms.v1.Kms`: dispatches each gRPC call to the operation of the same name.
 
-use super::body::RequestBody;
-use super::server::{Handler, PendingResponse, in_own_task};
-use super::{Router, iam, messages, metadata};
+use super::iam;
 use crate::errors::status;
+use crate::grpc::{self, Handler, PendingResponse, RequestBody, Router, in_own_task, timeout_of, user_agent};
 use crate::identity::Peer;
+use crate::service::call::{deadline, request_id};
 use crate::service::handler::KmsRequest;
+use crate::service::{Call, RequestId};
 use crate::service::{Service, batch};
+use http::HeaderMap;
 use http::Request;
+use kms_authz::{Action, Caller};
 use kms_domain::Operation;
 use kms_domain::vocabulary::Principal;
 use kms_proto::kms::v1;
@@ -41,22 +44,22 @@ impl KmsService {
     {
         let service = Arc::clone(&self.service);
         let peer = peer.clone();
-        messages::with_message(request, move |headers, mut request| async move {
-            let request_id = metadata::request_id(&headers, &mut request);
-            let call = metadata::call(&service, operation, peer, request_id, &headers);
+        grpc::with_message(request, move |headers, mut request| async move {
+            let request_id = request_id(&headers, &mut request);
+            let call = new_call(&service, operation, peer, request_id, &headers);
             drop(headers);
             let response = Q::handle(&service, Ok(call), request).await;
             let response = response.map_err(|error| status(&error))?;
-            messages::respond(&response, batch::RESPONSE_BYTES_MAX)
+            grpc::respond(&response, batch::RESPONSE_BYTES_MAX)
         })
     }
 
     fn run_iam(&self, peer: &Peer<Principal>, request: Request<RequestBody>) -> PendingResponse {
         let service = Arc::clone(&self.service);
         let peer = peer.clone();
-        messages::with_message(request, move |headers, request| async move {
+        grpc::with_message(request, move |headers, request| async move {
             let response = iam::call(service, peer, headers, request).await;
-            messages::respond(&response.map_err(|error| status(&error))?, usize::MAX)
+            grpc::respond(&response.map_err(|error| status(&error))?, usize::MAX)
         })
     }
 }
@@ -102,3 +105,17 @@ macro_rules! operations {
 }
 
 kms_proto::every_kms_rpc!(operations);
+
+/// Builds a call from the request's caller, address, request id and timeout.
+pub(super) fn new_call<A: Copy + Into<Action>>(
+    service: &Service,
+    action: A,
+    peer: Peer<Principal>,
+    request_id: Option<RequestId>,
+    headers: &HeaderMap,
+) -> Call<A> {
+    let caller = Caller::Administrator(peer.identity);
+    let context = service.context(caller, (peer.address, true), user_agent(headers));
+    let deadline = deadline(timeout_of(headers));
+    Call::new(action, context, request_id, deadline)
+}

@@ -5,7 +5,7 @@ use super::body::RequestBody;
 use super::server::PendingResponse;
 use crate::errors::OperationError;
 use crate::http::SecretBuffer;
-use crate::service::secret_fields::{SecretFields, ZeroizingResponse};
+use crate::secret_fields::{SecretFields, ZeroizingResponse};
 use bytes::{BufMut, Bytes};
 use futures_util::stream::BoxStream;
 use futures_util::{FutureExt, Stream, StreamExt, stream};

@@ -1,44 +1,10 @@
-//! Builds a call from the peer and the metadata of a gRPC request.
+//! Reads the metadata of a gRPC request.
 
-use crate::errors::OperationError;
-use crate::identity::Peer;
-use crate::service::call::{REQUEST_ID_HEADER, deadline};
-use crate::service::{Call, RequestId, Service};
 use http::header::USER_AGENT;
 use http::{HeaderMap, HeaderName};
-use kms_authz::{Action, Caller};
-use kms_domain::vocabulary::Principal;
 use std::time::Duration;
 
-static REQUEST_ID: HeaderName = HeaderName::from_static(REQUEST_ID_HEADER);
 pub(super) static TIMEOUT: HeaderName = HeaderName::from_static("grpc-timeout");
-
-/// Builds a call from the request's caller, address, request id and timeout.
-pub(super) fn call<A: Copy + Into<Action>>(
-    service: &Service,
-    action: A,
-    peer: Peer<Principal>,
-    request_id: Option<RequestId>,
-    headers: &HeaderMap,
-) -> Call<A> {
-    let caller = Caller::Administrator(peer.identity);
-    let context = service.context(caller, (peer.address, true), user_agent(headers));
-    let deadline = deadline(timeout_of(headers));
-    Call::new(action, context, request_id, deadline)
-}
-
-/// Returns the request id that the caller sent, if any. An invalid id turns `request` into an error, so that
-/// the call is rejected and audited.
-pub(crate) fn request_id<Q>(
-    headers: &HeaderMap,
-    request: &mut Result<Q, OperationError>,
-) -> Option<RequestId> {
-    let value = headers.get(&REQUEST_ID).map(|value| value.as_bytes());
-    RequestId::from_header(value).unwrap_or_else(|invalid| {
-        *request = Err(invalid.into());
-        None
-    })
-}
 
 /// Returns the caller's user agent, if it sent one in ASCII.
 pub(crate) fn user_agent(headers: &HeaderMap) -> Option<&str> {
@@ -46,7 +12,7 @@ pub(crate) fn user_agent(headers: &HeaderMap) -> Option<&str> {
 }
 
 /// Returns the caller's `grpc-timeout`, if it sent a valid one.
-fn timeout_of(headers: &HeaderMap) -> Option<Duration> {
+pub(crate) fn timeout_of(headers: &HeaderMap) -> Option<Duration> {
     timeout(headers.get(&TIMEOUT)?.to_str().ok()?)
 }
 

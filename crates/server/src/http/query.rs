@@ -3,8 +3,8 @@
 
 use super::refusal::{Refusal, WireError};
 use super::sigv4::AwsService;
-use crate::iam::ResponseValue;
-use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
+use crate::iam::{ResponseValue, percent_encoded};
+use percent_encoding::percent_decode_str;
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::fmt::Write;
@@ -109,18 +109,6 @@ fn element(xml: &mut String, name: &str, value: &ResponseValue) {
         }
     }
     let _ = write!(xml, "</{name}>");
-}
-
-/// Every byte except the unreserved characters of RFC 3986.
-pub(super) const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC
-    .remove(b'-')
-    .remove(b'.')
-    .remove(b'_')
-    .remove(b'~');
-
-/// Encodes a policy document as clients expect it.
-pub(crate) fn percent_encoded(text: &str) -> String {
-    utf8_percent_encode(text, ESCAPED).collect()
 }
 
 /// Encodes an error response.

@@ -92,30 +92,7 @@ impl Refusal {
             Self::Incomplete(_) => ("IncompleteSignature", StatusCode::BAD_REQUEST),
             Self::Mismatch(_) => ("SignatureDoesNotMatch", StatusCode::FORBIDDEN),
             Self::UnknownClient => ("InvalidClientTokenId", StatusCode::FORBIDDEN),
-            Self::Operation(OperationError::Throttled(_)) => ("Throttling", StatusCode::BAD_REQUEST),
-            Self::Operation(OperationError::Token(refused)) => (refused.code(), StatusCode::BAD_REQUEST),
-            Self::Operation(error) => match error.exception() {
-                "AccessDeniedException" => ("AccessDenied", StatusCode::FORBIDDEN),
-                "UnrecognizedClientException" => ("InvalidClientTokenId", StatusCode::FORBIDDEN),
-                "ExpiredTokenException" => ("ExpiredToken", StatusCode::FORBIDDEN),
-                "ValidationException" => ("ValidationError", StatusCode::BAD_REQUEST),
-                "PackedPolicyTooLarge" => ("PackedPolicyTooLarge", StatusCode::BAD_REQUEST),
-                "InvalidParameterValue" => ("InvalidParameterValue", StatusCode::BAD_REQUEST),
-                // The following codes are IAM's.
-                "NotFoundException" => ("NoSuchEntity", StatusCode::NOT_FOUND),
-                "AlreadyExistsException" => ("EntityAlreadyExists", StatusCode::CONFLICT),
-                "ConflictException" if error.needs_home_region() => {
-                    ("UnmodifiableEntity", StatusCode::BAD_REQUEST)
-                }
-                "UnmodifiableEntity" => ("UnmodifiableEntity", StatusCode::BAD_REQUEST),
-                "ConflictException" => ("DeleteConflict", StatusCode::CONFLICT),
-                "LimitExceededException" => ("LimitExceeded", StatusCode::CONFLICT),
-                "MalformedPolicyDocumentException" => ("MalformedPolicyDocument", StatusCode::BAD_REQUEST),
-                "TagException" | "InvalidMarkerException" => ("InvalidInput", StatusCode::BAD_REQUEST),
-                "UnsupportedOperationException" => ("NotSupportedService", StatusCode::BAD_REQUEST),
-                "KMSInternalException" => ("InternalFailure", StatusCode::INTERNAL_SERVER_ERROR),
-                _ => ("ServiceUnavailable", StatusCode::SERVICE_UNAVAILABLE),
-            },
+            Self::Operation(error) => error.identity_code(),
         };
         self.wire_error(code, status)
     }

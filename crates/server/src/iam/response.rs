@@ -1,6 +1,7 @@
 //! The response of an IAM or STS operation, independent of its encoding as XML or JSON.
 
 use kms_domain::vocabulary::Timestamp;
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::{Map, Value};
 
 /// A response, or a value within one.
@@ -113,6 +114,18 @@ impl From<Timestamp> for ResponseValue {
                 .to_string(),
         )
     }
+}
+
+/// Every byte except the unreserved characters of RFC 3986.
+pub(crate) const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC
+    .remove(b'-')
+    .remove(b'.')
+    .remove(b'_')
+    .remove(b'~');
+
+/// Encodes a policy document as clients expect it.
+pub(crate) fn percent_encoded(text: &str) -> String {
+    utf8_percent_encode(text, ESCAPED).collect()
 }
 
 #[cfg(test)]

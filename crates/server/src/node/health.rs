@@ -1,6 +1,6 @@
 //! Publishes the node's readiness through the standard gRPC health service.
 
-use super::readiness::{Readiness, ReadinessStatus};
+use crate::readiness::{Readiness, ReadinessStatus};
 use futures_util::stream::BoxStream;
 use futures_util::{StreamExt, stream};
 use tonic::{Request, Response, Status};

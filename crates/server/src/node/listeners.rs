@@ -2,7 +2,7 @@
 
 use super::health::HealthService;
 use super::start::replication_limits;
-use super::{ListenerTls, NodeError, Readiness, Running};
+use super::{NodeError, Readiness, Running};
 use crate::admin::{AdminParts, AdminService};
 use crate::audit::{Audit, TrailService};
 use crate::config::HttpListener;
@@ -37,14 +37,6 @@ const SHORT_RAFT_CALLS: &[&str] = &[
     "/concord.kms.internal.raft.v1.RaftInternal/ForwardProposal",
     "/concord.kms.internal.raft.v1.RaftInternal/ReadIndex",
 ];
-
-impl ListenerTls {
-    /// Returns the certificates of every listener that uses TLS.
-    pub fn all(&self) -> impl Iterator<Item = &Arc<ReloadingTls>> {
-        let always = [&self.client, &self.admin, &self.raft, &self.replication];
-        always.into_iter().chain(&self.http).chain(&self.xks)
-    }
-}
 
 /// The running listeners. The public ones (client, HTTP, XKS, admin) stop before the internal ones (Raft,
 /// replication), which the requests in flight still need.

@@ -2,6 +2,7 @@
 //! state are set at each scrape.
 
 use super::{ListenerTls, NodeError, Readiness, ReadinessStatus, Running, plain_http};
+use crate::admin::is_split_brain;
 use crate::audit::Audit;
 use crate::clock::Clock;
 use crate::config::Config;
@@ -13,9 +14,8 @@ use axum::response::IntoResponse;
 use axum::routing::get;
 use kms_domain::model::multi_region::RecordId;
 use kms_domain::multi_region::describe;
-use kms_domain::vocabulary::{RegionName, Timestamp};
+use kms_domain::vocabulary::Timestamp;
 use kms_raft::Role;
-use kms_replication::PeerHeartbeat;
 use kms_storage::DataFolder;
 use metrics::{counter, describe_gauge, gauge};
 use metrics_exporter_prometheus::{Matcher, PrometheusBuilder, PrometheusHandle};
@@ -181,26 +181,6 @@ pub(super) fn install() -> Result<PrometheusHandle, NodeError> {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     gauge!("process_start_time_seconds").set(now.as_secs_f64());
     Ok(recorder)
-}
-
-/// Whether the last heartbeat of `peer` shows a split brain: the peer holds conflicting resolutions, or it is
-/// running and has not adopted the break-glass resolution that declared it lost.
-pub(crate) fn is_split_brain(
-    state: &kms_domain::State,
-    peer: &RegionName,
-    heartbeat: &PeerHeartbeat,
-) -> bool {
-    let Some(response) = heartbeat
-        .answer
-        .filter(|_| state.is_member(peer) && heartbeat.problem.is_none())
-    else {
-        return false;
-    };
-    let is_break_glass = state
-        .newest_loss()
-        .is_some_and(|loss| loss.motion.is_break_glass());
-    let ignores_loss = state.is_lost(peer) && response.newest_resolution < state.generation();
-    response.disagrees(state) || (is_break_glass && ignores_loss)
 }
 
 /// Serves `/metrics` in the background until the process exits.

@@ -1,14 +1,13 @@
 //! The steps of start-up: loading the certificates, opening the data folder and the audit trail, and starting
 //! Raft and replication. Each error names the step that failed. `sealed.rs` obtains the root key.
 
-mod disk;
-
 use super::sealed::Unsealed;
 use super::{ListenerTls, NodeError, Readiness, Running};
 use crate::audit::{Audit, TrailFiles};
 use crate::backup::Backups;
 use crate::clock::Clock;
 use crate::config::{Config, HttpListener};
+use crate::data_folder::{NodeDisk, log_options, owner};
 use crate::feature_level;
 use crate::key_stores::{KeyStores, Parts};
 use crate::keyring::Keyring;
@@ -17,19 +16,12 @@ use crate::service::cache::MaterialCache;
 use crate::tls::{NodeDialler, RegionDialler, ReloadingTls, TlsFiles};
 use crate::web_identity::Fetcher;
 use kms_crypto::wrap::RootKeyId;
-use kms_domain::model::rows::PeerRegion;
-use kms_raft::{Dial, DialError, EmittedEffect, Node, NodeOptions, RaftSettings, Started};
-use kms_replication::DialRegion;
-use kms_storage::{DataFolder, FolderOwner, ImageOptions, LogOptions, SnapshotOptions, StorageError};
+use kms_raft::{EmittedEffect, Node, NodeOptions, RaftSettings, Started};
+use kms_storage::{DataFolder, ImageOptions, SnapshotOptions};
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Instant;
 use tokio::sync::mpsc;
-use tonic::transport::Channel;
-
-/// The disk space reserved for the log. On a full disk it lasts for thousands of changes that revoke access,
-/// and for weeks of pulses.
-const RESERVE_BYTES: u64 = 64 << 20;
 
 /// A started node, and the channel of effects that its applied log entries emit.
 pub(super) struct StartedNode {
@@ -156,55 +148,6 @@ pub(super) async fn open_disk(config: &Config, keyring: &Arc<Keyring>) -> Result
     Ok(Arc::new(disk))
 }
 
-/// Opens an empty data folder to restore a region's state into.
-///
-/// # Errors
-/// Fails if the folder is not empty or cannot be written.
-pub(crate) async fn open_disk_to_restore(
-    config: &Config,
-    keyring: &Keyring,
-) -> Result<DataFolder, StorageError> {
-    let path = &config.data_dir;
-    DataFolder::begin_restore(path, &owner(config), keyring, log_options(path))
-}
-
-/// Copies the data folder `disk` to `copy`, and opens the copy.
-///
-/// # Errors
-/// Fails if the folder cannot be copied or opened.
-pub(crate) fn open_copy_of_disk(
-    disk: &Path,
-    copy: &Path,
-    keyring: &Keyring,
-) -> Result<DataFolder, StorageError> {
-    DataFolder::open_copy(disk, copy, keyring, LogOptions::default())
-}
-
-fn owner(config: &Config) -> FolderOwner {
-    FolderOwner {
-        cluster: config.cluster.clone(),
-        region: config.region.to_string(),
-        node_id: config.node_id,
-    }
-}
-
-fn log_options(path: &Path) -> LogOptions {
-    LogOptions {
-        reserve_bytes: RESERVE_BYTES,
-        disk: Arc::new(disk::NodeDisk::new(path)),
-        fatal: Arc::new(abort_process),
-        ..LogOptions::default()
-    }
-}
-
-/// Aborts the process after a failed log write, so that no thread can acknowledge entries that are not
-/// durable.
-fn abort_process(error: &StorageError) {
-    tracing::error!(%error, "the log cannot be written; aborting the process");
-    crate::logging::flush();
-    std::process::abort();
-}
-
 async fn start_raft(
     config: &Config,
     tls: &ListenerTls,
@@ -254,7 +197,7 @@ fn start_replication(
 async fn open_trail(config: &Config, disk: &Arc<DataFolder>, clock: &Clock) -> Result<TrailFiles, NodeError> {
     let (config, disk, clock) = (config.clone(), Arc::clone(disk), clock.clone());
     let opened = tokio::task::spawn_blocking(move || {
-        let calls = |folder: &Path| Arc::new(disk::NodeDisk::new(folder)) as _;
+        let calls = |folder: &Path| Arc::new(NodeDisk::new(folder)) as _;
         TrailFiles::open(&config, &disk, &clock, calls)
     });
     opened.await.map_err(|e| NodeError::Process {
@@ -283,19 +226,5 @@ fn raft_settings(config: &Config) -> RaftSettings {
         boot_count_interval_ms: consensus.boot_count_interval_ms,
         raise_feature_level_after_s: consensus.raise_feature_level_after_s,
         ..RaftSettings::default()
-    }
-}
-
-impl Dial for NodeDialler {
-    fn channel(&self, node: kms_raft::NodeId, address: &str) -> Result<Channel, DialError> {
-        self.channel_to(node, address).map_err(DialError)
-    }
-}
-
-impl DialRegion for RegionDialler {
-    fn channel(&self, peer: &PeerRegion, endpoint: &str) -> Result<Channel, kms_replication::DialError> {
-        let authority = endpoint.strip_prefix("https://").unwrap_or(endpoint);
-        self.channel_to(&peer.name, peer.issuing_ca_spki_sha256, authority)
-            .map_err(kms_replication::DialError)
     }
 }

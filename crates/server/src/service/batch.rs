@@ -3,9 +3,9 @@
 
 use super::authorization::Authorizer;
 use super::handler::KmsRequest;
-use super::secret_fields::ZeroizingResponse;
 use super::{Call, Service, TimedView, rates};
 use crate::errors::OperationError;
+use crate::secret_fields::ZeroizingResponse;
 use futures_util::TryFutureExt;
 use futures_util::future::BoxFuture;
 use kms_authz::Ruling;

@@ -2,6 +2,7 @@
 
 use super::conditions::{Members, parameters_of};
 use crate::errors::OperationError;
+use http::{HeaderMap, HeaderName};
 use kms_authz::{Action, Context, Parameters, Ruling};
 use kms_domain::limits::REQUEST_ID_BYTES_MAX;
 use kms_domain::vocabulary::{AccountId, Principal};
@@ -198,6 +199,20 @@ fn interruption_after(waited: Duration, allowed: Duration) -> OperationError {
     } else {
         OperationError::Cancelled
     }
+}
+
+/// Returns the request id that the caller sent, if any. An invalid id turns `request` into an error, so that
+/// the call is rejected and audited.
+pub(crate) fn request_id<Q>(
+    headers: &HeaderMap,
+    request: &mut Result<Q, OperationError>,
+) -> Option<RequestId> {
+    static REQUEST_ID: HeaderName = HeaderName::from_static(REQUEST_ID_HEADER);
+    let value = headers.get(&REQUEST_ID).map(|value| value.as_bytes());
+    RequestId::from_header(value).unwrap_or_else(|invalid| {
+        *request = Err(invalid.into());
+        None
+    })
 }
 
 #[cfg(test)]

@@ -4,9 +4,9 @@
 use super::Service;
 use super::call::{Call, RequestId};
 use super::operation_metrics::{Measurement, count_rejection};
-use super::secret_fields::{SecretFields, ZeroizingResponse};
 use crate::audit::{Audit, AuditPayload};
 use crate::errors::OperationError;
+use crate::secret_fields::{SecretFields, ZeroizingResponse};
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use kms_authz::Action;

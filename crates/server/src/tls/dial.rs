@@ -7,6 +7,7 @@ use super::lifetime::CertificateBoundStream;
 use super::reload::ReloadingTls;
 use crate::identity::{self, IdentityError};
 use hyper_util::rt::TokioIo;
+use kms_domain::model::rows::PeerRegion;
 use kms_domain::vocabulary::{NodeId, RegionName};
 use rustls::ClientConfig;
 use rustls_pki_types::{CertificateDer, ServerName};
@@ -220,4 +221,18 @@ async fn with_connect_timeout<T>(future: impl Future<Output = io::Result<T>>) ->
     tokio::time::timeout(CONNECT_TIMEOUT, future)
         .await
         .map_err(|_| io::Error::new(io::ErrorKind::TimedOut, "the connection attempt timed out"))?
+}
+
+impl kms_raft::Dial for NodeDialler {
+    fn channel(&self, node: kms_raft::NodeId, address: &str) -> Result<Channel, kms_raft::DialError> {
+        self.channel_to(node, address).map_err(kms_raft::DialError)
+    }
+}
+
+impl kms_replication::DialRegion for RegionDialler {
+    fn channel(&self, peer: &PeerRegion, endpoint: &str) -> Result<Channel, kms_replication::DialError> {
+        let authority = endpoint.strip_prefix("https://").unwrap_or(endpoint);
+        self.channel_to(&peer.name, peer.issuing_ca_spki_sha256, authority)
+            .map_err(kms_replication::DialError)
+    }
 }

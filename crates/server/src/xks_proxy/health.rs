@@ -1,7 +1,7 @@
 //! GetHealthStatus. Like other health calls, it is not audited.
 
 use super::{Authenticated, XksProxy};
-use crate::operations::caller_identity::GetCallerIdentity;
+use crate::iam::GetCallerIdentity;
 use crate::service::Call;
 use crate::service::authorization::Authorizer;
 use bytes::Bytes;

@@ -2,14 +2,14 @@
 
 use crate::admin::call::AdminCall;
 use crate::admin::convert::time;
-use crate::node::prometheus::is_split_brain;
 use kms_domain::State;
 use kms_domain::model::identity::AccountStatus;
 use kms_domain::model::rows::PeerRegion;
 use kms_domain::recovery::FenceReason;
-use kms_domain::vocabulary::Timestamp;
+use kms_domain::vocabulary::{RegionName, Timestamp};
 use kms_proto::admin::v1;
 use kms_raft::View;
+use kms_replication::PeerHeartbeat;
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
@@ -113,4 +113,20 @@ fn with_counts(mut health: v1::NodeHealth, state: &State, now: Timestamp) -> v1:
 
 fn milliseconds(duration: Duration) -> u64 {
     u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
+}
+
+/// Whether the last heartbeat of `peer` shows a split brain: the peer holds conflicting resolutions, or it is
+/// running and has not adopted the break-glass resolution that declared it lost.
+pub(crate) fn is_split_brain(state: &State, peer: &RegionName, heartbeat: &PeerHeartbeat) -> bool {
+    let Some(response) = heartbeat
+        .answer
+        .filter(|_| state.is_member(peer) && heartbeat.problem.is_none())
+    else {
+        return false;
+    };
+    let is_break_glass = state
+        .newest_loss()
+        .is_some_and(|loss| loss.motion.is_break_glass());
+    let ignores_loss = state.is_lost(peer) && response.newest_resolution < state.generation();
+    response.disagrees(state) || (is_break_glass && ignores_loss)
 }

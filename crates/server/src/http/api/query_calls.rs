@@ -7,10 +7,10 @@ use crate::http::refusal::Refusal;
 use crate::http::secret_buffer::SecretBuffer;
 use crate::http::sigv4::{AuthHeaders, AwsService, Signed};
 use crate::http::{query, request, sts};
+use crate::iam::GetCallerIdentity;
 use crate::iam::{
     Form, Iam, IamOperation, SessionRequest, begin_session, check_sts_parameters, sts_operation,
 };
-use crate::operations::caller_identity::GetCallerIdentity;
 use crate::service::handler::handle_call;
 use crate::service::{Call, RequestId};
 use bytes::Bytes;

@@ -1,6 +1,6 @@
 //! The canonical query string of Signature Version 4.
 
-use crate::http::query::ESCAPED;
+use crate::iam::ESCAPED;
 use percent_encoding::{percent_decode_str, percent_encode};
 
 /// Re-encodes every name and value, and sorts the parameters by name and then by value.

@@ -1,9 +1,9 @@
 //! Validation of STS parameters. Where AWS's error message is known, it is used.
 
 use crate::errors::OperationError;
+use crate::errors::TokenError;
 use crate::iam::Form;
 use crate::service::validation::{ECHO_CHARS_MAX, constraint, text_within};
-use crate::web_identity::TokenError;
 use kms_authz::Caller;
 use kms_domain::KmsError;
 

@@ -7,7 +7,7 @@ use crate::errors::{OperationError, status};
 use crate::grpc::{Handler, PendingResponse, RequestBody, Router, with_message};
 use crate::identity::{Operator, Peer};
 use crate::seal::manager::{SealManager, refusal, secret};
-use crate::service::secret_fields::SecretFields;
+use crate::secret_fields::SecretFields;
 use http::Request;
 use kms_domain::KmsError;
 use kms_proto::admin::v1;

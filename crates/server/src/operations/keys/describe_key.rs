@@ -1,10 +1,10 @@
 //! The DescribeKey operation.
 
 use crate::errors::OperationError;
-use crate::iam::ensure_service_key;
 use crate::service::authorization::Authorizer;
 use crate::service::handler::handle_call;
 use crate::service::metadata::key_metadata;
+use crate::service::service_keys::ensure_service_key;
 use crate::service::validation::{KeyForms, grant_tokens};
 use crate::service::{Call, Service};
 use kms_domain::Operation;

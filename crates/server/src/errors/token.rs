@@ -25,11 +25,13 @@ impl TokenError {
         }
     }
 
-    pub(super) fn missing_claim(claim: &str) -> Self {
+    /// Returns the error for a token that lacks `claim`.
+    pub(crate) fn missing_claim(claim: &str) -> Self {
         Self::Invalid(format!("Missing a required claim: {claim}"))
     }
 
-    pub(super) fn invalid(text: &str) -> Self {
+    /// Returns the error for a token that is invalid for the reason in `text`.
+    pub(crate) fn invalid(text: &str) -> Self {
         Self::Invalid(text.to_owned())
     }
 }

@@ -10,7 +10,7 @@ use std::path::Path;
 
 /// Implements `DiskCalls` for the file system that holds a data folder.
 #[derive(Debug)]
-pub(super) struct NodeDisk {
+pub(crate) struct NodeDisk {
     #[cfg(feature = "faults")]
     fault: std::path::PathBuf,
 }
@@ -18,7 +18,7 @@ pub(super) struct NodeDisk {
 impl NodeDisk {
     /// With the `faults` feature, syncs fail while `data_dir` contains a file named `fault-sync`. Other
     /// builds ignore `data_dir`.
-    pub(super) fn new(data_dir: &Path) -> Self {
+    pub(crate) fn new(data_dir: &Path) -> Self {
         #[cfg(not(feature = "faults"))]
         let _ = data_dir;
         Self {

@@ -1,7 +1,5 @@
 //! Zeroizes the fields of a response that proto/ marks as secret.
 
-use crate::audit::AuditPayload;
-use serde_json::value::RawValue;
 use zeroize::Zeroize;
 
 /// A message of the public APIs, or one of its secret fields.
@@ -16,12 +14,6 @@ pub(crate) struct ZeroizingResponse<M: SecretFields>(pub(crate) M);
 impl<M: SecretFields> Drop for ZeroizingResponse<M> {
     fn drop(&mut self) {
         self.0.zeroize_secrets();
-    }
-}
-
-impl<M: SecretFields + AuditPayload> AuditPayload for ZeroizingResponse<M> {
-    fn audit_json(&self) -> Option<Box<RawValue>> {
-        self.0.audit_json()
     }
 }
 

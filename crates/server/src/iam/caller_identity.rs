@@ -1,10 +1,12 @@
 //! GetCallerIdentity of AWS STS.
 
+use crate::audit::AuditPayload;
 use crate::errors::OperationError;
 use crate::service::Service;
 use crate::service::call::Call;
 use kms_authz::{Action, Caller};
 use kms_domain::vocabulary::Principal;
+use serde_json::value::RawValue;
 
 /// The result of GetCallerIdentity.
 #[derive(Debug)]
@@ -53,5 +55,11 @@ impl Service {
             })
         })
         .await
+    }
+}
+
+impl AuditPayload for CallerIdentity {
+    fn audit_json(&self) -> Option<Box<RawValue>> {
+        None
     }
 }

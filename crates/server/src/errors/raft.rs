@@ -1,8 +1,8 @@
-//! Converts the Raft layer's membership and bootstrap errors to API errors.
+//! Converts the Raft layer's errors to API errors.
 
 use crate::errors::OperationError;
 use kms_domain::KmsError;
-use kms_raft::{BootstrapError, MembershipError};
+use kms_raft::{BootstrapError, MembershipError, ProposeError, ReadError};
 
 impl From<MembershipError> for OperationError {
     fn from(error: MembershipError) -> Self {
@@ -28,6 +28,29 @@ impl From<BootstrapError> for OperationError {
         match error {
             BootstrapError::Refused(text) => KmsError::Bootstrap(text).into(),
             BootstrapError::Propose(error) => error.into(),
+        }
+    }
+}
+
+impl From<ProposeError> for OperationError {
+    fn from(error: ProposeError) -> Self {
+        match error {
+            ProposeError::DiskFull(reason) => Self::Unavailable(reason),
+            ProposeError::Unknown(_) => Self::Unknown(error.to_string()),
+            ProposeError::TooNew(reason) => KmsError::UnsupportedOperation(reason).into(),
+            ProposeError::Overloaded(_) => Self::Throttled(error.to_string()),
+            ProposeError::NotLeader { .. } | ProposeError::Unavailable(_) | ProposeError::Fatal(_) => {
+                Self::Unavailable(error.to_string())
+            }
+        }
+    }
+}
+
+impl From<ReadError> for OperationError {
+    fn from(error: ReadError) -> Self {
+        match error {
+            ReadError::Overloaded(_) => Self::Throttled(error.to_string()),
+            ReadError::Unavailable(_) | ReadError::Fatal(_) => Self::Unavailable(error.to_string()),
         }
     }
 }
