@@ -174,13 +174,7 @@ pub(crate) fn element<'a>(body: &'a str, name: &str) -> &'a str {
 
 /// Shortens foreign text, and replaces everything but printable ASCII.
 pub(crate) fn printable(text: &str) -> String {
-    let characters = text.chars().take(QUOTED_CHARACTERS_MAX);
-    characters
-        .map(|character| match character {
-            ' '..='~' => character,
-            _ => '?',
-        })
-        .collect()
+    kms_text::printable(text, QUOTED_CHARACTERS_MAX)
 }
 
 /// Iterates over an error and its causes, outermost first.

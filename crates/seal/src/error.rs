@@ -3,6 +3,7 @@
 use crate::{SealName, ShareError};
 use kms_crypto::CryptoError;
 use kms_crypto::wrap::RootKeyId;
+use kms_text::secret_file::SecretFileError;
 use std::io;
 use std::path::{Path, PathBuf};
 
@@ -40,19 +41,9 @@ pub enum SealError {
         /// The operating system's error.
         source: io::Error,
     },
-    /// Other users can access a file that holds a secret.
-    #[error(
-        "{what} {path} has mode {mode:04o}; it must be 0600 or stricter (for a Kubernetes Secret volume, set \
-         defaultMode: 0400)"
-    )]
-    OpenMode {
-        /// The purpose of the file.
-        what: &'static str,
-        /// The file.
-        path: PathBuf,
-        /// The file's permission bits.
-        mode: u32,
-    },
+    /// A file that holds a secret cannot be read, or other users can access it.
+    #[error(transparent)]
+    SecretFile(#[from] SecretFileError),
     /// A root key file already exists.
     #[error("root key file {0} exists; it is never overwritten")]
     Exists(PathBuf),
@@ -137,7 +128,12 @@ impl SealError {
 
     /// Whether a file does not exist.
     pub(crate) fn is_not_found(&self) -> bool {
-        matches!(self, Self::Io { source, .. } if source.kind() == io::ErrorKind::NotFound)
+        match self {
+            Self::Io { source, .. } | Self::SecretFile(SecretFileError::Io { source, .. }) => {
+                source.kind() == io::ErrorKind::NotFound
+            }
+            _ => false,
+        }
     }
 
     /// Returns a function that adds the purpose and path of a file to an error.
@@ -155,9 +151,5 @@ const FOREIGN_CHARACTERS_MAX: usize = 400;
 
 /// Shortens text from a file or a server, and replaces everything in it but printable ASCII.
 pub(crate) fn printable(text: &str) -> String {
-    let replace = |character: char| match character {
-        ' '..='~' => character,
-        _ => '?',
-    };
-    text.chars().take(FOREIGN_CHARACTERS_MAX).map(replace).collect()
+    kms_text::printable(text, FOREIGN_CHARACTERS_MAX)
 }

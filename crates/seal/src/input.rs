@@ -3,6 +3,7 @@
 
 use crate::share::complete_set;
 use crate::{Passphrase, Result, SealError, Share, ShareError, files};
+use kms_text::secret_file;
 use std::fs::File;
 use std::io::{self, IsTerminal};
 use std::path::{Path, PathBuf};
@@ -146,8 +147,8 @@ pub fn write_shares(shares: &[Share], folder: &Path, cluster: &str, region: &str
 
 fn read_file(what: &'static str, path: &Path) -> Result<Zeroizing<String>> {
     let bytes = match path == Path::new("-") {
-        true => files::read_secret(io::stdin().lock()),
-        false => File::open(path).and_then(files::read_secret),
+        true => secret_file::read_secret(io::stdin().lock()),
+        false => File::open(path).and_then(secret_file::read_secret),
     };
     // A secret that was passed in place of its file must not be printed.
     let is_secret = Share::parse_all(&path.to_string_lossy()).is_ok();
@@ -157,7 +158,7 @@ fn read_file(what: &'static str, path: &Path) -> Result<Zeroizing<String>> {
         path
     };
     bytes
-        .and_then(|bytes| files::decode(&bytes))
+        .and_then(|bytes| Ok(Zeroizing::new(kms_text::decode(&bytes)?)))
         .map_err(SealError::io(what, shown))
 }
 

@@ -22,8 +22,8 @@ mod share;
 
 pub use config::{KmsSettings, Pkcs11Settings, SealConfig, Settings};
 pub use error::{Result, SealError};
-pub use files::is_private;
 pub use kms_crypto::wrap::{RootKey, RootKeyId};
+pub use kms_text::secret_file::is_private;
 pub use names::{Provider, Quorum, SealName};
 pub use providers::file::{create_root_key_file, parse_root_key_file};
 pub use providers::kms::KmsClient;

@@ -1,16 +1,17 @@
-//! Text helpers shared by the binaries: decoding of text and PEM files, terminal escaping, and plurals.
+//! Text helpers shared by the binaries: reading text, PEM and secret files, terminal escaping, and plurals.
 //!
 //! Files may hold secrets, so intermediate buffers are zeroized and errors never quote a file's content.
 
 mod encoding;
 mod pem;
 mod plural;
+pub mod secret_file;
 mod terminal;
 
 pub use encoding::{decode, lines, read};
 pub use pem::{normalize_pem, read_pem};
 pub use plural::{count, plural};
-pub use terminal::{escape_for_terminal, shell_word};
+pub use terminal::{escape_for_terminal, printable, shell_word};
 
 /// The reason why a file cannot be read as text or as PEM. Line numbers start at 1.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]

@@ -44,6 +44,15 @@ fn is_unsafe(character: char) -> bool {
     }
 }
 
+/// Shortens text from a file or a server, and replaces everything in it but printable ASCII.
+pub fn printable(text: &str, characters_max: usize) -> String {
+    let replace = |character: char| match character {
+        ' '..='~' => character,
+        _ => '?',
+    };
+    text.chars().take(characters_max).map(replace).collect()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

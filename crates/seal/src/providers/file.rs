@@ -7,6 +7,7 @@ use crate::{Result, SealError, files, system_rng};
 use kms_crypto::seal::{FileSeal, ROOT_FILE_BYTES, SealProvider};
 use kms_crypto::wrap::{RootKey, RootKeyId};
 use kms_crypto::{CryptoError, SecretBytes};
+use kms_text::secret_file;
 use std::io::{self, ErrorKind};
 use std::path::Path;
 
@@ -60,7 +61,7 @@ pub fn create_root_key_file(path: &Path, root: &RootKey, development: bool) -> R
 }
 
 fn read_marked(path: &Path) -> Result<Vec<(RootKey, bool)>> {
-    parse_root_key_file(&files::read_private(WHAT, path)?).map_err(|source| SealError::UnusableFile {
+    parse_root_key_file(&secret_file::read_private(WHAT, path)?).map_err(|source| SealError::UnusableFile {
         path: path.to_owned(),
         source,
     })
@@ -111,7 +112,7 @@ fn read_if_present(path: &Path) -> Result<Vec<(RootKey, bool)>> {
 /// its folder would allow the change.
 fn rewrite(path: &Path, contents: &SecretBytes) -> io::Result<()> {
     let is_protected = path.metadata().is_ok_and(|file| file.permissions().readonly());
-    if is_protected || files::is_in_kubernetes_volume(path) {
+    if is_protected || secret_file::is_in_kubernetes_volume(path) {
         return Err(ErrorKind::ReadOnlyFilesystem.into());
     }
     let target = path.canonicalize().unwrap_or_else(|_| path.to_owned());

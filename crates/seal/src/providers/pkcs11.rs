@@ -15,6 +15,7 @@ use kms_crypto::SecretBytes;
 use kms_crypto::seal::key_of;
 use kms_crypto::wrap::RootKey;
 use kms_hsm::{Cause, MemberConfig, MemberError, OaepHash, Token, WorkerCommand};
+use kms_text::secret_file;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -214,7 +215,7 @@ impl Hsm {
 }
 
 fn read_pin(path: &Path) -> Result<Zeroizing<String>> {
-    let text = files::read_private_text("PIN file", path)?;
+    let text = secret_file::read_private_text("PIN file", path)?;
     match text.trim() {
         pin if pin.is_empty() || pin.contains(['\r', '\n']) => Err(SealError::Provider(format!(
             "PIN file {} must contain the PIN and nothing else",

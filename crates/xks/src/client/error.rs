@@ -38,10 +38,5 @@ pub enum CallError {
 
 /// Shortens text that a proxy can influence, and replaces everything but printable ASCII.
 pub(super) fn printable(text: impl ToString) -> String {
-    let replace = |c: char| if c == ' ' || c.is_ascii_graphic() { c } else { '?' };
-    text.to_string()
-        .chars()
-        .take(ERROR_MESSAGE_CHARS_MAX)
-        .map(replace)
-        .collect()
+    kms_text::printable(&text.to_string(), ERROR_MESSAGE_CHARS_MAX)
 }

@@ -1,8 +1,9 @@
 //! The credentials of a `kms` seal, in the format of `~/.aws/credentials`. The file is read for every call,
 //! so another program can keep temporary credentials in it up to date.
 
-use crate::{Result, SealError, files};
+use crate::{Result, SealError};
 use aws_credential_types::Credentials;
+use kms_text::secret_file;
 use std::path::Path;
 
 /// Reads an access key from a private file in the format of `~/.aws/credentials`. Without a `profile`, it uses
@@ -11,7 +12,7 @@ use std::path::Path;
 /// # Errors
 /// If the file cannot be read, is open to other users, or has no such key.
 pub fn read(path: &Path, profile: Option<&str>) -> Result<Credentials> {
-    let text = files::read_private_text("credentials file", path)?;
+    let text = secret_file::read_private_text("credentials file", path)?;
     parse(&text, profile)
         .map_err(|problem| SealError::Provider(format!("credentials file {} {problem}", path.display())))
 }
