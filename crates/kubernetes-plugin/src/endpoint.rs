@@ -2,8 +2,8 @@
 
 use crate::Error;
 use futures_util::future::join_all;
+use kms_client::{KmsClient, KmsSettings};
 use kms_crypto::symmetric::CiphertextHeader;
-use kms_seal::{KmsClient, KmsSettings};
 use std::collections::BTreeMap;
 use std::fmt;
 use std::path::PathBuf;

@@ -115,6 +115,15 @@ pub enum SealError {
     Crypto(#[from] CryptoError),
 }
 
+impl From<kms_client::Error> for SealError {
+    fn from(error: kms_client::Error) -> Self {
+        match error {
+            kms_client::Error::Invalid(message) => Self::Invalid(message),
+            kms_client::Error::File(message) | kms_client::Error::Call(message) => Self::Provider(message),
+        }
+    }
+}
+
 impl SealError {
     /// Whether the error is the response to a guess, so that such attempts should be rate-limited.
     pub const fn is_wrong_secret(&self) -> bool {

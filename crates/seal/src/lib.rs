@@ -20,14 +20,12 @@ mod seal;
 mod seals;
 mod share;
 
-pub use config::{KmsSettings, Pkcs11Settings, SealConfig, Settings};
+pub use config::{Pkcs11Settings, SealConfig, Settings};
 pub use error::{Result, SealError};
 pub use kms_crypto::wrap::{RootKey, RootKeyId};
 pub use kms_text::secret_file::is_private;
 pub use names::{Provider, Quorum, SealName};
 pub use providers::file::{create_root_key_file, parse_root_key_file};
-pub use providers::kms::KmsClient;
-pub use providers::kms::credentials::read as read_aws_credentials;
 pub use providers::passphrase::Passphrase;
 pub use seal::{ENCODED_BYTES_MAX, Seal, decode_seals, encode_seals};
 pub use seals::{FOLDER, Failure, Opened, Place, Seals, Secret};

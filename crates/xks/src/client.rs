@@ -3,29 +3,26 @@
 //! The client speaks HTTP/1.1 over TLS to the address of its [`Endpoint`] and to no other: it follows no
 //! redirects and reads no environment variables. Each call ends within [`CALL_TIMEOUT`].
 
-mod connection;
-mod endpoint;
 mod error;
 pub mod response;
 
 #[cfg(test)]
 mod tests;
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::SystemTime;
+use std::sync::Arc;
+use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
 use http::Request;
-use http::header::{CONTENT_TYPE, USER_AGENT};
-use http_body_util::Full;
+use http::header::CONTENT_TYPE;
+pub use kms_client::Endpoint;
+use kms_client::{HttpError, PoolLimits};
 use serde::Serialize;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
-use self::connection::{Connection, ExchangeError};
-pub use self::endpoint::Endpoint;
 pub use self::error::CallError;
-use self::response::Response;
+use self::response::{BODY_BYTES_MAX, Response};
 use crate::Credential;
 use crate::limits::{CALL_TIMEOUT, PATH_SUFFIX, is_key_id};
 use crate::messages::{
@@ -38,12 +35,17 @@ use crate::signing::{Signable, sign};
 /// longest round trip that the specification recommends, this allows 3,600 calls per second.
 pub const CALLS_MAX: usize = 128;
 
+/// Firewalls drop idle connections without notice, and a call on such a connection times out. Health checks
+/// are more frequent than `idle_max`, so they keep one connection open.
+const POOL_LIMITS: PoolLimits = PoolLimits {
+    connections_max: CALLS_MAX,
+    idle_max: Duration::from_secs(90),
+};
+
 /// A key store's client. It keeps its connections open between calls.
 pub struct Client {
-    endpoint: Arc<Endpoint>,
+    http: kms_client::Client,
     permits: Semaphore,
-    /// The most recently used connection is last.
-    idle: Mutex<Vec<Connection>>,
 }
 
 /// The data of a call that the key store and the KMS request determine.
@@ -77,15 +79,14 @@ impl Client {
     /// Creates a client without connections.
     pub fn new(endpoint: Arc<Endpoint>) -> Self {
         Self {
-            endpoint,
+            http: kms_client::Client::with_pool(endpoint, POOL_LIMITS),
             permits: Semaphore::new(CALLS_MAX),
-            idle: Mutex::default(),
         }
     }
 
     /// The proxy that this client calls.
     pub fn endpoint(&self) -> &Arc<Endpoint> {
-        &self.endpoint
+        self.http.endpoint()
     }
 
     /// Calls GetHealthStatus. It is exempt from [`CALLS_MAX`], so that load does not hide the proxy's state.
@@ -156,7 +157,7 @@ impl Client {
 
     /// Closes the idle connections that have expired. Call it periodically.
     pub fn close_expired(&self) {
-        self.idle().retain(Connection::is_reusable);
+        self.http.close_expired();
     }
 
     async fn post_to_key(
@@ -182,15 +183,13 @@ impl Client {
     ) -> Result<Response, CallError> {
         let deadline = Instant::now() + CALL_TIMEOUT;
         let request = self.signed_request(caller, path, body)?;
-        if let Some(kept) = self.take_idle() {
-            match self.exchange(kept, request.clone(), deadline).await {
-                // The proxy may have closed the idle connection just as the request was sent.
-                Err(ExchangeError::Closed) => {}
-                result => return Ok(result?),
-            }
-        }
-        let connection = self.endpoint.connect(deadline).await?;
-        Ok(self.exchange(connection, request, deadline).await?)
+        let failed = |error: HttpError| CallError::from_http(error, self.endpoint().address());
+        let response = self.http.send(request, deadline).await.map_err(failed)?;
+        let response = response.read(BODY_BYTES_MAX).await.map_err(failed)?;
+        Ok(Response {
+            status: response.status().as_u16(),
+            body: response.into_body(),
+        })
     }
 
     fn signed_request(
@@ -198,7 +197,7 @@ impl Client {
         caller: &Caller<'_>,
         path: &str,
         body: &impl Serialize,
-    ) -> Result<Request<Full<Bytes>>, CallError> {
+    ) -> Result<Request<Bytes>, CallError> {
         if !caller.path.starts_with('/') || !caller.path.ends_with(PATH_SUFFIX) {
             return Err(CallError::InvalidRequest(
                 "the URI path must begin with / and end with /kms/xks/v1",
@@ -206,7 +205,7 @@ impl Client {
         }
         let invalid = || CallError::InvalidRequest("the request cannot be encoded");
         let body = serde_json::to_vec(body).map_err(|_| invalid())?;
-        let host = ("host", self.endpoint.host());
+        let host = ("host", self.endpoint().host());
         let signable = Signable {
             region: caller.region,
             time: caller.time,
@@ -217,37 +216,12 @@ impl Client {
         let signature = sign(caller.credential, &signable).map_err(|_| invalid())?;
         let request = Request::post(path)
             .header(host.0, host.1)
-            .header(CONTENT_TYPE, "application/json")
-            .header(USER_AGENT, concat!("concord-kms/", env!("CARGO_PKG_VERSION")));
+            .header(CONTENT_TYPE, "application/json");
         let request = signature
             .headers
             .into_iter()
             .fold(request, |request, (name, value)| request.header(name, value));
-        request.body(Full::new(body.into())).map_err(|_| invalid())
-    }
-
-    /// Sends a request, and keeps the connection if the whole response arrives.
-    async fn exchange(
-        &self,
-        mut connection: Connection,
-        request: Request<Full<Bytes>>,
-        deadline: Instant,
-    ) -> Result<Response, ExchangeError> {
-        let response = connection.exchange(request, deadline).await?;
-        let mut idle = self.idle();
-        if idle.len() < CALLS_MAX {
-            idle.push(connection);
-        }
-        Ok(response)
-    }
-
-    fn take_idle(&self) -> Option<Connection> {
-        let mut idle = self.idle();
-        std::iter::from_fn(|| idle.pop()).find(Connection::is_reusable)
-    }
-
-    fn idle(&self) -> MutexGuard<'_, Vec<Connection>> {
-        self.idle.lock().unwrap_or_else(PoisonError::into_inner)
+        request.body(Bytes::from(body)).map_err(|_| invalid())
     }
 }
 

@@ -4,14 +4,14 @@ use super::transport::Transport;
 use crate::blocking::Threads;
 use crate::{Error, Result, Settings};
 use aws_credential_types::Credentials;
+use http::Uri;
 use http::header::{HeaderMap, HeaderValue, IF_NONE_MATCH};
+use kms_client::{Authorities, Endpoint, read_aws_credentials};
 use object_store::aws::{AmazonS3, AmazonS3Builder, AwsCredential, Checksum};
 use object_store::{ClientOptions, RetryConfig, StaticCredentialProvider};
-use rustls::crypto::aws_lc_rs::default_provider;
-use rustls::{ClientConfig, RootCertStore};
-use rustls_pki_types::CertificateDer;
-use rustls_pki_types::pem::PemObject;
 use std::sync::{Arc, Mutex, PoisonError};
+
+const CA_SETTING: &str = "object_store.ca";
 
 /// The source of a bucket's clients. A client keeps its connections open between requests.
 pub(super) struct Clients {
@@ -25,7 +25,7 @@ pub(super) struct Clients {
 #[derive(PartialEq)]
 struct Files {
     credentials: Credentials,
-    authorities: Option<Vec<CertificateDer<'static>>>,
+    authorities: Authorities,
 }
 
 impl Clients {
@@ -77,6 +77,7 @@ impl Clients {
             max_retries: 0,
             ..RetryConfig::default()
         };
+        let url = settings.bucket_url(&self.bucket)?;
         let mut builder = AmazonS3Builder::new()
             // With credentials of its own, the library never looks for others.
             .with_credentials(Arc::new(StaticCredentialProvider::new(credential)))
@@ -84,11 +85,11 @@ impl Clients {
             .with_bucket_name(&self.bucket)
             // This makes the library use the endpoint as it is, whether the bucket is in its host or path.
             .with_virtual_hosted_style_request(true)
-            .with_endpoint(settings.bucket_url(&self.bucket)?)
+            .with_endpoint(&url)
             .with_disable_bulk_delete(true)
             .with_client_options(options)
             .with_retry(no_retries)
-            .with_http_connector(Transport::new(files.tls(settings)?, settings.timeout()));
+            .with_http_connector(Transport::new(files.endpoint(&url)?, settings.timeout()));
         if settings.send_checksums {
             builder = builder.with_checksum_algorithm(Checksum::SHA256);
         }
@@ -98,13 +99,17 @@ impl Clients {
 
 /// Reads the files as a request would.
 pub(crate) fn check_files(settings: &Settings) -> Result<()> {
-    Files::read(settings)?.tls(settings).map(drop)
+    let files = Files::read(settings)?;
+    if settings.uses_tls() {
+        files.authorities.tls(CA_SETTING).map_err(Error::invalid)?;
+    }
+    Ok(())
 }
 
 impl Files {
     fn read(settings: &Settings) -> Result<Self> {
         let path = &settings.credentials_file;
-        let credentials = kms_seal::read_aws_credentials(path, settings.profile.as_deref());
+        let credentials = read_aws_credentials(path, settings.profile.as_deref());
         let credentials = credentials.map_err(Error::invalid)?;
         // The client library panics if these cannot be the value of a header.
         let sent = [Some(credentials.access_key_id()), credentials.session_token()];
@@ -119,33 +124,17 @@ impl Files {
                 path.display()
             )));
         }
-        let authorities = settings.ca.as_deref().map(|path| {
-            let pem = kms_text::read_pem(path);
-            let pem = pem.map_err(|error| Error::invalid(format!("CA file {}: {error}", path.display())))?;
-            Ok::<_, Error>(CertificateDer::pem_slice_iter(pem.as_bytes()).flatten().collect())
-        });
         Ok(Self {
             credentials,
-            authorities: authorities.transpose()?,
+            authorities: Authorities::read(settings.ca.as_deref()).map_err(Error::invalid)?,
         })
     }
 
-    fn tls(&self, settings: &Settings) -> Result<ClientConfig> {
-        let mut trusted = RootCertStore::empty();
-        if settings.uses_tls() {
-            let system = || rustls_native_certs::load_native_certs().certs;
-            trusted.add_parsable_certificates(self.authorities.clone().unwrap_or_else(system));
-            if trusted.is_empty() {
-                let source = settings.ca.as_ref().map(|path| path.display().to_string());
-                return Err(Error::invalid(format!(
-                    "{} has no CA certificate; set object_store.ca to the PEM file of the server's CA",
-                    source.as_deref().unwrap_or("the system's trust store")
-                )));
-            }
-        }
-        let builder = ClientConfig::builder_with_provider(Arc::new(default_provider()))
-            .with_safe_default_protocol_versions()
-            .map_err(Error::invalid)?;
-        Ok(builder.with_root_certificates(trusted).with_no_client_auth())
+    fn endpoint(&self, url: &str) -> Result<Endpoint> {
+        let url = url.parse::<Uri>().map_err(Error::invalid)?;
+        Endpoint::from_url(&url, || {
+            Ok(self.authorities.tls(CA_SETTING)?.with_no_client_auth())
+        })
+        .map_err(Error::invalid)
     }
 }

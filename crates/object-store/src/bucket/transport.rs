@@ -3,19 +3,20 @@
 //! The library's own transport obeys proxy variables, follows redirects and reads responses of any size. This
 //! one does none of that. It reports every failure, including an error response, as this crate's [`Error`].
 
-use crate::error::{causes, element, printable};
+use crate::error::{element, printable};
 use crate::{Error, ErrorKind, Result};
-use http::header::{HeaderValue, USER_AGENT};
-use http_body_util::{BodyExt, LengthLimitError, Limited};
-use hyper_rustls::HttpsConnector;
-use hyper_util::client::legacy::Client;
-use hyper_util::client::legacy::connect::HttpConnector;
-use hyper_util::rt::{TokioExecutor, TokioTimer};
+use bytes::Bytes;
+use http::Request;
+use http_body_util::BodyExt;
+use kms_client::{Client, Endpoint, HttpError, PoolLimits};
 use object_store::ClientOptions;
 use object_store::client::{
-    HttpClient, HttpError, HttpErrorKind, HttpRequest, HttpRequestBody, HttpResponse, HttpService,
+    HttpClient, HttpError as LibraryError, HttpErrorKind, HttpRequest, HttpResponse, HttpService,
 };
+use std::fmt;
+use std::sync::Arc;
 use std::time::Duration;
+use tokio::time::Instant;
 
 /// The size limit of a response that is not an object. A page of 1,000 keys of the greatest length fits.
 const BODY_BYTES_MAX: u64 = 4 << 20;
@@ -26,52 +27,45 @@ const ERROR_BYTES_MAX: usize = 64 << 10;
 /// The pauses before the second and the third attempt of a request.
 const RETRY_PAUSES: [Duration; 2] = [Duration::from_millis(100), Duration::from_millis(700)];
 
-/// How long an unused connection is kept. Amazon S3 closes one after about 20 seconds.
-const IDLE_TIMEOUT: Duration = Duration::from_secs(15);
-
-/// The most unused connections that are kept.
-const IDLE_CONNECTIONS_MAX: usize = 8;
+/// Amazon S3 closes an unused connection after about 20 seconds.
+const POOL_LIMITS: PoolLimits = PoolLimits {
+    connections_max: 8,
+    idle_max: Duration::from_secs(15),
+};
 
 /// A request extension that sets the size limit of the response.
 #[derive(Clone, Copy)]
 pub(super) struct BodyBytesMax(pub(super) u64);
 
 /// An HTTP/1.1 client with a time limit for each request, including its retries.
-#[derive(Debug, Clone)]
+#[derive(Clone)]
 pub(super) struct Transport {
-    client: Client<HttpsConnector<HttpConnector>, HttpRequestBody>,
+    client: Arc<Client>,
     timeout: Duration,
 }
 
 impl Transport {
-    pub(super) fn new(tls: rustls::ClientConfig, timeout: Duration) -> Self {
-        let mut tcp = HttpConnector::new();
-        tcp.enforce_http(false);
-        tcp.set_nodelay(true);
-        // This is divided among the host's addresses, so that a silent one does not hide the others.
-        tcp.set_connect_timeout(Some(timeout / 2));
-        let client = Client::builder(TokioExecutor::new())
-            .pool_timer(TokioTimer::new())
-            .pool_idle_timeout(IDLE_TIMEOUT)
-            .pool_max_idle_per_host(IDLE_CONNECTIONS_MAX)
-            .build(HttpsConnector::from((tcp, tls)));
+    pub(super) fn new(endpoint: Endpoint, timeout: Duration) -> Self {
+        let client = Arc::new(Client::with_pool(Arc::new(endpoint), POOL_LIMITS));
         Self { client, timeout }
     }
 
     /// Sends a request, and repeats it after a failure that may be brief. Every request of this crate is safe
     /// to repeat.
-    async fn send(&self, request: HttpRequest) -> Result<HttpResponse> {
+    async fn send(&self, request: Request<Bytes>) -> Result<HttpResponse> {
+        let deadline = Instant::now() + self.timeout;
         for pause in RETRY_PAUSES {
-            match self.attempt(request.clone()).await {
-                Err(error) if error.kind() == ErrorKind::Unreachable => tokio::time::sleep(pause).await,
+            match self.attempt(request.clone(), deadline).await {
+                Err(error) if error.kind() == ErrorKind::Unreachable && Instant::now() + pause < deadline => {
+                    tokio::time::sleep(pause).await;
+                }
                 result => return result,
             }
         }
-        self.attempt(request).await
+        self.attempt(request, deadline).await
     }
 
-    async fn attempt(&self, request: HttpRequest) -> Result<HttpResponse> {
-        let server = server_of(&request);
+    async fn attempt(&self, request: Request<Bytes>, deadline: Instant) -> Result<HttpResponse> {
         let limit = request.extensions().get::<BodyBytesMax>();
         let bytes_max = limit.map_or(BODY_BYTES_MAX, |limit| limit.0);
         let token = request.headers().get("x-amz-security-token").cloned();
@@ -80,24 +74,33 @@ impl Transport {
             .query()
             .is_some_and(|query| query.contains("list-type="));
         let is_post = request.method() == http::Method::POST;
-        let response = self.client.request(request).await;
-        let (head, body) = response.map_err(|error| broken(&server, &error))?.into_parts();
+        let response = self
+            .client
+            .send(request, deadline)
+            .await
+            .map_err(|error| self.describe(&error))?;
+        let status = response.head.status;
         let failure = |body: &[u8]| {
             let mut body = String::from_utf8_lossy(body).into_owned();
             if let Some(token) = token.as_ref().and_then(|token| token.to_str().ok()) {
                 body = body.replace(token, "(session token)");
             }
-            Error::from_response(head.status.as_u16(), &body)
+            Error::from_response(status.as_u16(), &body)
         };
-        if !head.status.is_success() {
-            let body = Limited::new(body, ERROR_BYTES_MAX).collect().await;
-            return Err(failure(&body.map(|body| body.to_bytes()).unwrap_or_default()));
+        if !status.is_success() {
+            return Err(match response.read(ERROR_BYTES_MAX).await {
+                Ok(response) => failure(&response.into_body()),
+                Err(error @ HttpError::Timeout) => self.describe(&error),
+                Err(_) => Error::from_response(status.as_u16(), ""),
+            });
         }
-        let body = Limited::new(body, usize::try_from(bytes_max).unwrap_or(usize::MAX));
-        let body = match body.collect().await {
-            Ok(body) => body.to_bytes(),
-            Err(error) if error.is::<LengthLimitError>() => return Err(Error::too_large(bytes_max)),
-            Err(error) => return Err(broken(&server, &*error)),
+        let (head, body) = match response
+            .read(usize::try_from(bytes_max).unwrap_or(usize::MAX))
+            .await
+        {
+            Ok(response) => response.into_parts(),
+            Err(HttpError::TooLarge(_)) => return Err(Error::too_large(bytes_max)),
+            Err(error) => return Err(self.describe(&error)),
         };
         // A server sends status 200 before it joins the parts of an upload, which can still fail.
         if is_post && !element(&String::from_utf8_lossy(&body), "Code").is_empty() {
@@ -107,6 +110,22 @@ impl Transport {
             check_listing(&String::from_utf8_lossy(&body))?;
         }
         Ok(HttpResponse::from_parts(head, body.into()))
+    }
+
+    /// Describes a request that got no complete response.
+    fn describe(&self, error: &HttpError) -> Error {
+        let server = self.client.endpoint().address();
+        let reason = printable(&error.to_string());
+        let mut message = match error {
+            HttpError::ConnectTimeout | HttpError::Timeout => {
+                format!("{server} did not respond within {} s", self.timeout.as_secs())
+            }
+            _ => format!("the connection to {server} failed: {reason}"),
+        };
+        if reason.contains("certificate") {
+            message.push_str("; check object_store.ca and the host in object_store.endpoint");
+        }
+        Error::new(ErrorKind::Unreachable, message)
     }
 }
 
@@ -123,35 +142,20 @@ fn check_listing(body: &str) -> Result<()> {
     Ok(())
 }
 
-fn server_of(request: &HttpRequest) -> String {
-    let authority = request.uri().authority();
-    authority.map(ToString::to_string).unwrap_or_default()
-}
-
-/// Describes a failed connection by its innermost cause, which is the specific one.
-fn broken(server: &str, error: &(dyn std::error::Error + 'static)) -> Error {
-    let innermost = causes(error).last().map(ToString::to_string);
-    let reason = printable(&innermost.unwrap_or_default());
-    let advice = match reason.contains("certificate") {
-        true => "; check object_store.ca and the host in object_store.endpoint",
-        false => "",
-    };
-    let message = format!("the connection to {server} failed: {reason}{advice}");
-    Error::new(ErrorKind::Unreachable, message)
+impl fmt::Debug for Transport {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(formatter, "Transport({})", self.client.endpoint().address())
+    }
 }
 
 #[async_trait::async_trait]
 impl HttpService for Transport {
-    async fn call(&self, mut request: HttpRequest) -> Result<HttpResponse, HttpError> {
-        let agent = HeaderValue::from_static(concat!("concord-kms/", env!("CARGO_PKG_VERSION")));
-        request.headers_mut().insert(USER_AGENT, agent);
-        let server = server_of(&request);
-        let result = tokio::time::timeout(self.timeout, self.send(request)).await;
-        let result = result.unwrap_or_else(|_| {
-            let message = format!("{server} did not respond within {} s", self.timeout.as_secs());
-            Err(Error::new(ErrorKind::Unreachable, message))
-        });
-        result.map_err(|error| HttpError::new(HttpErrorKind::Unknown, error))
+    async fn call(&self, request: HttpRequest) -> Result<HttpResponse, LibraryError> {
+        let (head, body) = request.into_parts();
+        let body = body.collect().await?.to_bytes();
+        self.send(Request::from_parts(head, body))
+            .await
+            .map_err(|error| LibraryError::new(HttpErrorKind::Unknown, error))
     }
 }
 

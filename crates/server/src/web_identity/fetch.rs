@@ -7,24 +7,19 @@
 use super::key_set::{parse_json, verification_keys};
 use crate::config::WebIdentity;
 use bytes::Bytes;
-use http::header::{ACCEPT, HOST, USER_AGENT};
+use http::header::ACCEPT;
 use http::uri::Authority;
 use http::{Request, StatusCode, Uri};
-use http_body_util::{BodyExt, Empty, Limited};
-use hyper::client::conn::http1;
-use hyper_util::rt::TokioIo;
+use kms_client::{Authorities, Client, Endpoint, HttpError};
 use kms_domain::limits::KEY_SET_BYTES_MAX;
-use rustls::crypto::aws_lc_rs::default_provider;
-use rustls::pki_types::{CertificateDer, ServerName};
-use rustls::{ClientConfig, RootCertStore};
+use rustls::ClientConfig;
 use serde::Deserialize;
 use std::net::{IpAddr, SocketAddr};
-use std::path::Path;
-use std::sync::Arc;
 use std::time::Duration;
-use tokio::net::TcpStream;
-use tokio_rustls::TlsConnector;
+use tokio::time::Instant;
 
+/// The most characters of a provider's text that an error quotes.
+const QUOTED_CHARACTERS_MAX: usize = 256;
 /// The time limit for both requests to a provider together.
 const FETCH_TIME: Duration = Duration::from_secs(4);
 const HTTPS_PORT: u16 = 443;
@@ -34,7 +29,7 @@ const MEDIA_TYPES: &str = "application/json, application/jwk-set+json";
 /// Fetches key sets from the configured hosts.
 pub(crate) struct Fetcher {
     hosts: Vec<String>,
-    tls: Option<TlsConnector>,
+    tls: Option<ClientConfig>,
 }
 
 impl Fetcher {
@@ -49,14 +44,19 @@ impl Fetcher {
                 tls: None,
             });
         };
-        let client = ClientConfig::builder_with_provider(Arc::new(default_provider()))
-            .with_safe_default_protocol_versions()
-            .map_err(|error| error.to_string())?
-            .with_root_certificates(authorities(config.ca.as_deref())?)
-            .with_no_client_auth();
+        let authorities = match &config.ca {
+            Some(path) => {
+                let certificates = crate::tls::certificates(path).map_err(|error| error.to_string())?;
+                Authorities::File(path.clone(), certificates)
+            }
+            None => Authorities::System,
+        };
+        let tls = authorities
+            .tls("web_identity.ca")
+            .map_err(|error| error.to_string())?;
         Ok(Self {
             hosts: config.hosts.clone(),
-            tls: Some(TlsConnector::from(Arc::new(client))),
+            tls: Some(tls.with_no_client_auth()),
         })
     }
 
@@ -66,36 +66,33 @@ impl Fetcher {
     /// # Errors
     /// A message that explains why the keys could not be fetched.
     pub(super) async fn key_set(&self, address: &str) -> Result<String, String> {
-        let fetch = async {
-            #[derive(Deserialize)]
-            struct Discovered {
-                issuer: String,
-                jwks_uri: String,
-            }
-            let url = format!(
-                "https://{}/.well-known/openid-configuration",
-                address.trim_end_matches('/')
-            );
-            let discovered = self.get(&url).await?;
-            let Discovered { issuer, jwks_uri } = parse_json(&discovered)
-                .ok_or_else(|| format!("{url} is not a JSON object with the members issuer and jwks_uri"))?;
-            // OpenID Connect Discovery 1.0, section 4.3.
-            if issuer.strip_prefix("https://") != Some(address) {
-                let issuer: String = issuer.chars().take(256).collect();
-                return Err(format!(
-                    "{url} names the issuer {issuer:?}, which differs from the provider's URL"
-                ));
-            }
-            let keys = verification_keys(&self.get(&jwks_uri).await?);
-            let keys = keys.ok_or_else(|| format!("{jwks_uri} is not a JSON Web Key Set"))?;
-            serde_json::to_string(&keys).map_err(|error| error.to_string())
-        };
-        let result = tokio::time::timeout(FETCH_TIME, fetch).await;
-        result.unwrap_or_else(|_| Err(format!("no response within {} s", FETCH_TIME.as_secs())))
+        #[derive(Deserialize)]
+        struct Discovered {
+            issuer: String,
+            jwks_uri: String,
+        }
+        let deadline = Instant::now() + FETCH_TIME;
+        let url = format!(
+            "https://{}/.well-known/openid-configuration",
+            address.trim_end_matches('/')
+        );
+        let discovered = self.get(&url, deadline).await?;
+        let Discovered { issuer, jwks_uri } = parse_json(&discovered)
+            .ok_or_else(|| format!("{url} is not a JSON object with the members issuer and jwks_uri"))?;
+        // OpenID Connect Discovery 1.0, section 4.3.
+        if issuer.strip_prefix("https://") != Some(address) {
+            let issuer: String = issuer.chars().take(QUOTED_CHARACTERS_MAX).collect();
+            return Err(format!(
+                "{url} names the issuer {issuer:?}, which differs from the provider's URL"
+            ));
+        }
+        let keys = verification_keys(&self.get(&jwks_uri, deadline).await?);
+        let keys = keys.ok_or_else(|| format!("{jwks_uri} is not a JSON Web Key Set"))?;
+        serde_json::to_string(&keys).map_err(|error| error.to_string())
     }
 
     /// Sends a GET request to `url` and returns the response body.
-    async fn get(&self, url: &str) -> Result<Bytes, String> {
+    async fn get(&self, url: &str, deadline: Instant) -> Result<Bytes, String> {
         let uri: Uri = url.parse().map_err(|_| format!("{url:?} is not a valid URL"))?;
         let authority = uri.authority().filter(|_| uri.scheme_str() == Some("https"));
         let authority = authority.ok_or_else(|| format!("{url:?} does not begin with https://"))?;
@@ -108,27 +105,24 @@ impl Fetcher {
                 "this node may not contact {authority}; add it to web_identity.hosts in the configuration"
             )
         })?;
-        let failed = |error: &dyn std::fmt::Display| format!("{authority}: {error}");
-        let socket = connect(authority.host(), authority.port_u16().unwrap_or(HTTPS_PORT)).await?;
-        let name = ServerName::try_from(without_brackets(authority.host()).to_owned())
-            .map_err(|error| failed(&error))?;
-        let stream = tls.connect(name, socket).await.map_err(|error| failed(&error))?;
-        let (mut sender, connection) = http1::handshake(TokioIo::new(stream))
-            .await
-            .map_err(|error| failed(&error))?;
-        // The task ends when the sender is dropped.
-        tokio::spawn(connection);
-        let request = Request::get(uri.path_and_query().map_or("/", |path| path.as_str()))
-            .header(HOST, authority.as_str())
+        let endpoint = Endpoint::from_url(&uri, || Ok(tls.clone())).map_err(|error| error.to_string())?;
+        let client = Client::new(endpoint.with_address_guard(is_allowed_address));
+        let request = Request::get(uri.clone())
             .header(ACCEPT, MEDIA_TYPES)
-            .header(USER_AGENT, concat!("concord-kms/", env!("CARGO_PKG_VERSION")))
-            .body(Empty::<Bytes>::new())
-            .map_err(|error| failed(&error))?;
-        let response = sender
-            .send_request(request)
-            .await
-            .map_err(|error| failed(&error))?;
-        match response.status() {
+            .body(Bytes::new())
+            .map_err(|error| format!("{authority}: {error}"))?;
+        let failed = |error: HttpError| {
+            let reason = kms_text::printable(&error.to_string(), QUOTED_CHARACTERS_MAX);
+            match error {
+                HttpError::ConnectTimeout | HttpError::Timeout => {
+                    format!("no response within {} s", FETCH_TIME.as_secs())
+                }
+                HttpError::Unreachable(_) => format!("cannot connect to {}: {reason}", authority.host()),
+                _ => format!("{authority}: {reason}"),
+            }
+        };
+        let response = client.send(request, deadline).await.map_err(failed)?;
+        match response.head.status {
             StatusCode::OK => {}
             status @ (StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN) => {
                 return Err(format!(
@@ -137,10 +131,8 @@ impl Fetcher {
             }
             status => return Err(format!("{url} returned {status}")),
         }
-        let body = Limited::new(response.into_body(), KEY_SET_BYTES_MAX)
-            .collect()
-            .await;
-        Ok(body.map_err(|error| failed(&error))?.to_bytes())
+        let response = response.read(KEY_SET_BYTES_MAX).await.map_err(failed)?;
+        Ok(response.into_body())
     }
 }
 
@@ -152,35 +144,6 @@ fn is_same_server(configured: &str, authority: &Authority) -> bool {
     })
 }
 
-/// Loads the CAs that are trusted for providers, from `file` or else from the system's trust store.
-fn authorities(file: Option<&Path>) -> Result<RootCertStore, String> {
-    let certificates: Vec<CertificateDer<'static>> = match file {
-        Some(path) => crate::tls::certificates(path).map_err(|error| error.to_string())?,
-        None => rustls_native_certs::load_native_certs().certs,
-    };
-    let mut store = RootCertStore::empty();
-    store.add_parsable_certificates(certificates);
-    match store.is_empty() {
-        true => Err("found no CA certificate for verifying providers; set web_identity.ca".to_owned()),
-        false => Ok(store),
-    }
-}
-
-async fn connect(host: &str, port: u16) -> Result<TcpStream, String> {
-    let found = tokio::net::lookup_host((without_brackets(host), port)).await;
-    let addresses = found.map_err(|error| format!("cannot resolve {host}: {error}"))?;
-    let mut outcome = Err(format!(
-        "{host} resolves only to link-local or unspecified addresses"
-    ));
-    for address in addresses.filter(is_allowed_address) {
-        match TcpStream::connect(address).await {
-            Ok(socket) => return Ok(socket),
-            Err(error) => outcome = Err(format!("cannot connect to {host}: {error}")),
-        }
-    }
-    outcome
-}
-
 /// Whether the server is allowed to contact an address: any except link-local and unspecified ones. Cloud
 /// metadata services hand out the machine's credentials at link-local addresses.
 fn is_allowed_address(address: &SocketAddr) -> bool {
@@ -188,11 +151,6 @@ fn is_allowed_address(address: &SocketAddr) -> bool {
         IpAddr::V4(ip) => !ip.is_link_local() && !ip.is_unspecified(),
         IpAddr::V6(ip) => !ip.is_unicast_link_local() && !ip.is_unspecified(),
     }
-}
-
-/// Removes the brackets that enclose an IPv6 address in a URL.
-fn without_brackets(host: &str) -> &str {
-    host.trim_start_matches('[').trim_end_matches(']')
 }
 
 #[cfg(test)]

@@ -1,5 +1,7 @@
 //! The ways in which a call to a proxy fails.
 
+use kms_client::HttpError;
+
 use super::CALLS_MAX;
 use crate::ErrorName;
 use crate::limits::{CALL_TIMEOUT, ERROR_MESSAGE_CHARS_MAX};
@@ -34,6 +36,21 @@ pub enum CallError {
     /// The call was not sent, because its parameters are invalid.
     #[error("{0}")]
     InvalidRequest(&'static str),
+}
+
+impl CallError {
+    /// Classifies a failed request to the proxy at `address`.
+    pub(super) fn from_http(error: HttpError, address: &str) -> Self {
+        match error {
+            HttpError::Unreachable(_) | HttpError::ConnectTimeout => {
+                Self::Unreachable(printable(format!("{address}: {error}")))
+            }
+            HttpError::Closed => Self::Unreachable(printable(error)),
+            HttpError::Tls(_) => Self::Tls(printable(error)),
+            HttpError::Timeout => Self::Timeout,
+            HttpError::Malformed(_) | HttpError::TooLarge(_) => Self::InvalidResponse(printable(error)),
+        }
+    }
 }
 
 /// Shortens text that a proxy can influence, and replaces everything but printable ASCII.

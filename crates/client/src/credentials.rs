@@ -1,7 +1,7 @@
-//! The credentials of a `kms` seal, in the format of `~/.aws/credentials`. The file is read for every call,
-//! so another program can keep temporary credentials in it up to date.
+//! Credentials in the format of `~/.aws/credentials`. Clients read the file for every call, so another
+//! program can keep temporary credentials in it up to date.
 
-use crate::{Result, SealError};
+use crate::{Error, Result};
 use aws_credential_types::Credentials;
 use kms_text::secret_file;
 use std::path::Path;
@@ -11,10 +11,11 @@ use std::path::Path;
 ///
 /// # Errors
 /// If the file cannot be read, is open to other users, or has no such key.
-pub fn read(path: &Path, profile: Option<&str>) -> Result<Credentials> {
-    let text = secret_file::read_private_text("credentials file", path)?;
+pub fn read_aws_credentials(path: &Path, profile: Option<&str>) -> Result<Credentials> {
+    let text = secret_file::read_private_text("credentials file", path)
+        .map_err(|error| Error::File(error.to_string()))?;
     parse(&text, profile)
-        .map_err(|problem| SealError::Provider(format!("credentials file {} {problem}", path.display())))
+        .map_err(|problem| Error::File(format!("credentials file {} {problem}", path.display())))
 }
 
 /// Parses the file. It also accepts settings without a section, and shell assignments.

@@ -1,0 +1,124 @@
+//! A client of Encrypt and Decrypt, for AWS KMS or for a region of Concord.
+
+mod call;
+mod settings;
+
+pub use settings::KmsSettings;
+
+use crate::{Error, Result};
+use base64ct::{Base64, Encoding};
+use kms_text::printable;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use zeroize::Zeroizing;
+
+/// The most characters of a server's text that are passed on.
+const QUOTED_CHARACTERS_MAX: usize = 400;
+
+/// The size limit of a ciphertext in AWS KMS.
+const CIPHERTEXT_BYTES_MAX: usize = 6_144;
+
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct Request<'a> {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    key_id: Option<&'a str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    plaintext: Option<&'a str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    ciphertext_blob: Option<&'a str>,
+    encryption_context: EncryptionContext,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct EncryptResponse {
+    key_id: String,
+    ciphertext_blob: String,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct DecryptResponse {
+    plaintext: String,
+}
+
+/// The encryption context of a call.
+pub type EncryptionContext = BTreeMap<&'static str, String>;
+
+/// The result of Encrypt.
+pub struct Encrypted {
+    /// The ARN of the key that was used, as printable ASCII.
+    pub key_arn: String,
+    /// The ciphertext.
+    pub ciphertext: Vec<u8>,
+}
+
+/// A client of Encrypt and Decrypt at one endpoint of a KMS. Each call reads the credentials and the CA
+/// again, and opens its own connection.
+#[derive(Debug, Clone)]
+pub struct KmsClient(KmsSettings);
+
+impl KmsClient {
+    /// Checks the settings and the files that they name, without connecting.
+    ///
+    /// # Errors
+    /// If a setting is invalid, or a file is unusable.
+    pub fn new(settings: KmsSettings) -> Result<Self> {
+        let settings = settings.validated().map_err(Error::Invalid)?;
+        call::read_files(&settings, &settings.url().map_err(Error::Invalid)?)?;
+        Ok(Self(settings))
+    }
+
+    /// Encrypts under the configured key.
+    ///
+    /// # Errors
+    /// If the call fails or takes more than ten seconds.
+    pub async fn encrypt(&self, context: EncryptionContext, plaintext: &[u8]) -> Result<Vec<u8>> {
+        let encrypted = self.encrypt_under(&self.0.key_id, context, plaintext).await?;
+        Ok(encrypted.ciphertext)
+    }
+
+    /// Like [`Self::encrypt`], but under `key_id`.
+    pub async fn encrypt_under(
+        &self,
+        key_id: &str,
+        context: EncryptionContext,
+        plaintext: &[u8],
+    ) -> Result<Encrypted> {
+        let plaintext = Zeroizing::new(Base64::encode_string(plaintext));
+        let request = Request {
+            key_id: Some(key_id),
+            plaintext: Some(plaintext.as_str()),
+            ciphertext_blob: None,
+            encryption_context: context,
+        };
+        let response: EncryptResponse = call::send(&self.0, "Encrypt", &request).await?;
+        match Base64::decode_vec(&response.ciphertext_blob) {
+            Ok(ciphertext) if ciphertext.len() <= CIPHERTEXT_BYTES_MAX => Ok(Encrypted {
+                key_arn: printable(&response.key_id, QUOTED_CHARACTERS_MAX),
+                ciphertext,
+            }),
+            _ => Err(call::malformed("Encrypt")),
+        }
+    }
+
+    /// Decrypts with the key that the ciphertext names. The request names no key, so that an alias may have
+    /// moved, and a replica of a multi-Region key can stand in for the key.
+    ///
+    /// # Errors
+    /// If the call fails or takes more than ten seconds.
+    pub async fn decrypt(&self, context: EncryptionContext, ciphertext: &[u8]) -> Result<Zeroizing<Vec<u8>>> {
+        let ciphertext = Base64::encode_string(ciphertext);
+        let request = Request {
+            key_id: None,
+            plaintext: None,
+            ciphertext_blob: Some(&ciphertext),
+            encryption_context: context,
+        };
+        let response: DecryptResponse = call::send(&self.0, "Decrypt", &request).await?;
+        Base64::decode_vec(&Zeroizing::new(response.plaintext))
+            .map(Zeroizing::new)
+            .map_err(|_| call::malformed("Decrypt"))
+    }
+}
