@@ -237,7 +237,8 @@ fn pairs<const N: usize>(text: &str) -> Option<[u32; N]> {
     digits.then(|| pairs.map(|[tens, ones]| u32::from(tens - b'0') * 10 + u32::from(ones - b'0')))
 }
 
-fn check_clock_skew(signed_at: DateTime<Utc>, now: Timestamp) -> Result<(), Refusal> {
+/// Checks that a signature is neither expired nor dated too far ahead.
+pub(super) fn check_clock_skew(signed_at: DateTime<Utc>, now: Timestamp) -> Result<(), Refusal> {
     let now = at_ms(now.0);
     let (earliest, latest) = (
         now - chrono::Duration::milliseconds(SKEW_MAX_MS.cast_signed()),

@@ -1,6 +1,6 @@
 //! Verifies a request's signature with a signing key.
 
-use super::auth_headers::{AuthHeaders, at_ms};
+use super::auth_headers::{AuthHeaders, at_ms, check_clock_skew};
 use super::{AwsService, SigningKey, fast_path};
 use crate::errors::OperationError;
 use crate::http::refusal::Refusal;
@@ -51,6 +51,7 @@ pub(crate) async fn verify<'a>(
     key: &SigningKey,
     now: Timestamp,
 ) -> Result<Signed<'a>, Refusal> {
+    check_clock_skew(auth.signed_at, now)?;
     let body_sha256 = fast_path::sha256_hex(&body);
     check_payload_hash(&parts.headers, &body_sha256)?;
     let expected = Expected::of(auth.service, region, now);

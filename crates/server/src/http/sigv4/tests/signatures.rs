@@ -255,6 +255,19 @@ async fn signature_is_valid_within_five_minutes_of_the_node_clock() {
     }
 }
 
+/// The replay guard has forgotten such a signature, so it would admit a replay.
+#[tokio::test]
+async fn signature_that_expires_before_the_body_arrives_is_rejected() {
+    let request = describe_key().sign();
+    let auth = parse_auth_headers(&request.parts.headers, AwsService::Kms, &region(), VECTORS_AT).unwrap();
+    let scope = key_scope(1, auth.signed_at.date_naive(), auth.service);
+    let keys = SigningKeys::new(region());
+    let key = keys.get_or_derive(scope, test_secret).unwrap();
+    let now = VECTORS_AT.plus_ms(5 * MINUTE_MS + 1);
+    let result = verify(&request.parts, request.body, &auth, &region(), &key, now).await;
+    assert!(summary(result.map(|_| ())).starts_with("InvalidSignatureException: Signature expired"));
+}
+
 #[test]
 fn signature_mismatch_has_a_code_for_each_protocol() {
     let mismatch = Refusal::Mismatch("x".to_owned());
