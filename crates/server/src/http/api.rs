@@ -197,9 +197,8 @@ impl AwsApi {
         };
         let mut body = self.read_body(&parts.headers, body, &mut key).await?;
         let deadline = Instant::now() + CALL_DURATION_MAX;
-        let authenticated = authenticator
-            .verify_caller(parts, std::mem::take(&mut body.bytes), &auth, key)
-            .await?;
+        let authenticated =
+            authenticator.verify_caller(parts, std::mem::take(&mut body.bytes), &auth, key)?;
         *is_authenticated = true;
         if let (Some(forwarder), Some(OtherScope::Peer(region))) = (forwarder, &scope) {
             let forwarding = forwarder.forward(region, &authenticated.signed, (from, is_secure));

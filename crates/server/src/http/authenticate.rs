@@ -139,7 +139,7 @@ impl Authenticator {
     ///
     /// # Errors
     /// If the signature is wrong.
-    pub(crate) async fn verify_caller<'a>(
+    pub(crate) fn verify_caller<'a>(
         &self,
         parts: &'a Parts,
         body: Bytes,
@@ -148,7 +148,7 @@ impl Authenticator {
     ) -> Result<Authenticated<'a>, Refusal> {
         // A slow body must not outlast the signature, which the replay guard forgets when it expires.
         let now = self.clock.now();
-        let signed = sigv4::verify(parts, body, auth, &self.region, &key.signing_key, now).await?;
+        let signed = sigv4::verify(parts, body, auth, &key.signing_key, now)?;
         Ok(Authenticated {
             caller: key.caller,
             signed,
@@ -165,7 +165,7 @@ impl Authenticator {
         let scope = KeyScope {
             access_key: auth.access_key,
             revision,
-            date: auth.signed_at.date_naive(),
+            date: auth.scope_date(),
             service: auth.service,
         };
         self.signing_keys.get_or_derive(scope, open)

@@ -1,35 +1,26 @@
 //! Verifies AWS Signature Version 4. Only signatures in the Authorization header are accepted.
 //!
-//! [`fast_path`] verifies requests in the form that SDKs send. All others go to the library
-//! `scratchstack-aws-signature`. The library's defaults are too lenient for this service, and are tightened
-//! as follows:
+//! 1. [`auth_headers`] checks the format, scope and age of the authentication headers, before the body is
+//!    read. It rejects repeated ones, takes the time only from X-Amz-Date, and requires a session token
+//!    exactly for temporary access keys.
+//! 2. [`signing_keys`] derives the key for the signature's day, region and service.
+//! 3. [`verify()`] checks the signature over the [`canonical_request`]. It must cover the body, `host`, every
+//!    `x-amz-*` header and any `content-type`. Otherwise a signature for DescribeKey could also be valid for
+//!    ScheduleKeyDeletion.
+//! 4. [`replays`] lets each signature make one change. SigV4 itself would let anyone who captured a request
+//!    resend it for five minutes.
 //!
-//! - It does not require `X-Amz-Target` to be signed, so a signature for DescribeKey would also be valid for
-//!   ScheduleKeyDeletion. [`verify()`] requires `host`, `x-amz-date`, `x-amz-target`, every other `x-amz-*`
-//!   header and any `content-type` to be signed.
-//! - It accepts presigned URLs. `request.rs` rejects a signature in the query string, and [`auth_headers`]
-//!   requires the Authorization header.
-//! - It sorts `name=value` pairs as whole strings. [`fast_path`] sorts by name, as specified.
-//! - It uses the first of repeated headers and the last of repeated parameters. [`auth_headers`] rejects
-//!   both.
-//! - It falls back to the Date header. [`auth_headers`] accepts only X-Amz-Date.
-//! - It allows 15 minutes of clock skew. [`auth_headers`] allows 5, by the node's clock.
-//! - Versions after 0.11.4 trust `x-amz-content-sha256: UNSIGNED-PAYLOAD`. [`verify()`] requires that header
-//!   to hold the body's hash.
-//! - It ignores session tokens. [`auth_headers`] requires one exactly for temporary access keys, and
-//!   `service/sessions.rs` decrypts it.
-//! - It logs the expected signature at trace level. Cargo.toml compiles out the `log` crate's trace calls.
-//! - It reads a body of any length. `body.rs` reads the body first, within limits.
+//! [`presented_request`] applies S3's rules to the requests that services present to ActForCaller.
 //!
-//! The library has no replay protection, so anyone who captured a request could resend it for five minutes.
-//! [`replays`] adds that protection.
+//! The tests compare the verifier with AWS's test vectors and with the library `scratchstack-aws-signature`.
 
 mod auth_headers;
-mod fast_path;
+mod canonical_request;
 mod presented_request;
 mod query_string;
 mod replays;
 mod signing_keys;
+mod signing_time;
 #[cfg(test)]
 mod tests;
 mod verify;

@@ -55,7 +55,7 @@ pub(super) async fn act_for_caller<A: Copy + Into<Action>>(
         let state = allowed.state();
         let name = service_name_of(service, &call.context.caller, state)?;
         let matches_request = request.service == name && request.region == service.region.as_str();
-        let age_ms = i128::from(call.context.time.0) - i128::from(request.signed_at.timestamp_millis());
+        let age_ms = i128::from(call.context.time.0) - i128::from(request.signed_at.as_millisecond());
         let is_fresh = (-i128::from(AHEAD_MS)..i128::from(FRESH_MS)).contains(&age_ms);
         if !matches_request || !is_fresh {
             return Err(invalid_signed_request());
@@ -64,7 +64,7 @@ pub(super) async fn act_for_caller<A: Copy + Into<Action>>(
         if !request.is_signed_with(&secret) {
             return Err(invalid_signed_request());
         }
-        let until = u64::try_from(request.signed_at.timestamp_millis()).unwrap_or(0) + FRESH_MS;
+        let until = u64::try_from(request.signed_at.as_millisecond()).unwrap_or(0) + FRESH_MS;
         let via = Via {
             service: name.clone(),
             source_arn: source_arn.clone(),

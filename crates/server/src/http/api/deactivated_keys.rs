@@ -38,7 +38,6 @@ impl AwsApi {
             .ok()?;
         let known = authenticator
             .verify_caller(parts, body.bytes.clone(), auth, key)
-            .await
             .ok()?;
         // A revoked secret must not be enough to flood the trail.
         if !self.failed_tokens.allows_another(from.ip()) {

@@ -3,20 +3,15 @@
 //! Their format, age and scope are checked before the body or the state is read, so that invalid requests are
 //! cheap to reject.
 
-use super::AwsService;
-use super::fast_path::signature_bytes;
+use super::{AwsService, signing_time};
 use crate::http::refusal::Refusal;
-use chrono::{DateTime, NaiveDate, Utc};
 use http::header::{AUTHORIZATION, HOST};
 use http::{HeaderMap, HeaderName};
+use jiff::civil::Date;
 use kms_domain::vocabulary::{AccessKeyId, RegionName, Timestamp};
-
-/// The largest allowed difference between the caller's clock and the node's.
-pub(super) const SKEW_MAX_MS: u64 = 5 * 60 * 1_000;
 
 const ALGORITHM: &str = "AWS4-HMAC-SHA256";
 const TERMINATOR: &str = "aws4_request";
-const DATE_FORMAT: &str = "%Y%m%dT%H%M%SZ";
 pub(super) static X_AMZ_DATE: HeaderName = HeaderName::from_static("x-amz-date");
 static SECURITY_TOKEN: HeaderName = HeaderName::from_static("x-amz-security-token");
 
@@ -46,7 +41,7 @@ pub(crate) struct AuthHeaders {
     /// The service in the credential scope.
     pub(crate) service: AwsService,
     /// The time in X-Amz-Date.
-    pub(crate) signed_at: DateTime<Utc>,
+    pub(crate) signed_at: jiff::Timestamp,
     /// The names of the signed headers, separated by semicolons.
     pub(super) signed_headers: String,
     /// The signature.
@@ -54,9 +49,14 @@ pub(crate) struct AuthHeaders {
 }
 
 impl AuthHeaders {
+    /// Returns the date in the credential scope.
+    pub(crate) fn scope_date(&self) -> Date {
+        signing_time::scope_date(self.signed_at)
+    }
+
     /// Returns X-Amz-Date in milliseconds since 1970. The skew check has excluded earlier dates.
     pub(super) fn signed_at_ms(&self) -> u64 {
-        u64::try_from(self.signed_at.timestamp_millis()).unwrap_or_default()
+        u64::try_from(self.signed_at.as_millisecond()).unwrap_or_default()
     }
 }
 
@@ -108,8 +108,8 @@ pub(crate) fn parse_auth_headers(
     }
     let parameters = Parameters::read(authorization)?;
     let date = signed_date(headers)?;
-    let signed_at = instant(date)?;
-    check_clock_skew(signed_at, now)?;
+    let signed_at = signing_time::parse(date).ok_or_else(|| malformed_date(date))?;
+    signing_time::check_clock_skew(signed_at, now)?;
     let access_key = access_key_in_scope(parameters.credential, service, region, date)?;
     let session_token = headers
         .get(&SECURITY_TOKEN)
@@ -211,66 +211,11 @@ fn signed_date(headers: &HeaderMap) -> Result<&str, Refusal> {
     }
 }
 
-/// Parses a time in ISO 8601 basic format, in exactly the form `20261127T081530Z`.
-fn instant(date: &str) -> Result<DateTime<Utc>, Refusal> {
-    let read = || {
-        let (day, time) = date.strip_suffix('Z')?.split_once('T')?;
-        let [year_0, year_1, month, day] = pairs(day)?;
-        let [hour, minute, second] = pairs(time)?;
-        let year = i32::try_from(year_0 * 100 + year_1).ok()?;
-        let day = NaiveDate::from_ymd_opt(year, month, day)?;
-        Some(day.and_hms_opt(hour, minute, second)?.and_utc())
-    };
-    read().ok_or_else(|| {
-        incomplete(format!(
-            "Date must be in ISO-8601 'basic format'. Got '{}'. See http://en.wikipedia.org/wiki/ISO_8601",
-            echo(date)
-        ))
-    })
-}
-
-/// Parses exactly `N` two-digit decimal numbers.
-fn pairs<const N: usize>(text: &str) -> Option<[u32; N]> {
-    let (pairs, rest) = text.as_bytes().as_chunks::<2>();
-    let pairs: &[[u8; 2]; N] = pairs.try_into().ok()?;
-    let digits = rest.is_empty() && pairs.as_flattened().iter().all(u8::is_ascii_digit);
-    digits.then(|| pairs.map(|[tens, ones]| u32::from(tens - b'0') * 10 + u32::from(ones - b'0')))
-}
-
-/// Checks that a signature is neither expired nor dated too far ahead.
-pub(super) fn check_clock_skew(signed_at: DateTime<Utc>, now: Timestamp) -> Result<(), Refusal> {
-    let now = at_ms(now.0);
-    let (earliest, latest) = (
-        now - chrono::Duration::milliseconds(SKEW_MAX_MS.cast_signed()),
-        now + chrono::Duration::milliseconds(SKEW_MAX_MS.cast_signed()),
-    );
-    let shown = |time: DateTime<Utc>| time.format(DATE_FORMAT).to_string();
-    let text = if signed_at < earliest {
-        format!(
-            "Signature expired: {} is now earlier than {} ({} - 5 min.)",
-            shown(signed_at),
-            shown(earliest),
-            shown(now)
-        )
-    } else if signed_at > latest {
-        format!(
-            "Signature not yet current: {} is still later than {} ({} + 5 min.)",
-            shown(signed_at),
-            shown(latest),
-            shown(now)
-        )
-    } else {
-        return Ok(());
-    };
-    Err(Refusal::Mismatch(text))
-}
-
-/// Converts a time of the node's clock, clamped to the range that the library can represent.
-pub(super) fn at_ms(unix_ms: u64) -> DateTime<Utc> {
-    /// The end of the year 9999.
-    const MS_MAX: i64 = 253_402_300_799_000;
-    let held = i64::try_from(unix_ms).unwrap_or(MS_MAX).min(MS_MAX);
-    DateTime::from_timestamp_millis(held).unwrap_or_default()
+fn malformed_date(date: &str) -> Refusal {
+    incomplete(format!(
+        "Date must be in ISO-8601 'basic format'. Got '{}'. See http://en.wikipedia.org/wiki/ISO_8601",
+        echo(date)
+    ))
 }
 
 /// Checks the scope of a credential such as `AKIA.../20261127/us-east-1/kms/aws4_request`, and returns its
@@ -325,4 +270,40 @@ fn access_key_in_scope(
     }
     // A malformed id gets the same error as an unknown key, so that the response reveals nothing more.
     access_key.parse().map_err(|_| Refusal::UnknownClient)
+}
+
+/// Decodes a signature of 64 lower-case hexadecimal digits.
+pub(super) fn signature_bytes(hex: &str) -> Option<[u8; 32]> {
+    let mut bytes = [0; 32];
+    base16ct::lower::decode(hex, &mut bytes).ok()?.try_into().ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::signature_bytes;
+
+    #[test]
+    fn signature_is_32_pairs_of_lower_case_hex_digits() {
+        for (pair, byte) in [
+            ("00", Some(0)),
+            ("af", Some(0xaf)),
+            ("Af", None),
+            ("+f", None),
+            ("f+", None),
+            ("++", None),
+            ("-0", None),
+            (" f", None),
+            ("0x", None),
+            ("é", None),
+        ] {
+            assert_eq!(
+                signature_bytes(&pair.repeat(32)),
+                byte.map(|byte| [byte; 32]),
+                "{pair}"
+            );
+        }
+        for length in [0, 62, 63, 65, 66] {
+            assert_eq!(signature_bytes(&"0".repeat(length)), None, "{length}");
+        }
+    }
 }

@@ -5,15 +5,12 @@
 //! line. The signature follows S3's rules: the path is signed as sent, and the body by the hash that the
 //! caller declares. See <https://docs.aws.amazon.com/AmazonS3/latest/API/sig-v4-header-based-auth.html>.
 
-use super::fast_path::{sha256_hex, signature_bytes};
-use super::query_string;
-use aws_lc_rs::hmac;
-use chrono::{DateTime, NaiveDateTime, Utc};
+use super::auth_headers::signature_bytes;
+use super::canonical_request::sha256_hex;
+use super::{SigningKey, query_string, signing_time};
 use kms_crypto::SecretBytes;
 use kms_domain::vocabulary::AccessKeyId;
-use scratchstack_aws_signature::KSecretKey;
 use std::collections::BTreeMap;
-use std::str::FromStr;
 
 const BODY_HASH: &str = "x-amz-content-sha256";
 
@@ -45,7 +42,7 @@ pub(crate) struct PresentedRequest<'a> {
     pub(crate) region: &'a str,
     pub(crate) service: &'a str,
     /// The time in X-Amz-Date.
-    pub(crate) signed_at: DateTime<Utc>,
+    pub(crate) signed_at: jiff::Timestamp,
 }
 
 impl<'a> PresentedRequest<'a> {
@@ -77,9 +74,7 @@ impl<'a> PresentedRequest<'a> {
         let (access_key, date) = (scope.next()?.parse().ok()?, scope.next()?);
         let (region, service) = (scope.next()?, scope.next()?);
         let sent = first("x-amz-date")?;
-        let signed_at = NaiveDateTime::parse_from_str(sent, "%Y%m%dT%H%M%SZ")
-            .ok()?
-            .and_utc();
+        let signed_at = signing_time::parse(sent)?;
         if (scope.next(), scope.next()) != (Some("aws4_request"), None) || !sent.starts_with(date) {
             return None;
         }
@@ -99,27 +94,23 @@ impl<'a> PresentedRequest<'a> {
 
     /// Whether the request was signed with `secret`.
     pub(crate) fn is_signed_with(&self, secret: &SecretBytes) -> bool {
-        let check = || {
-            let secret = std::str::from_utf8(secret.expose()).ok()?;
-            let secret = <KSecretKey>::from_str(secret).ok()?;
-            let key = secret.to_ksigning(self.signed_at.date_naive(), self.region, self.service);
-            let key = hmac::Key::new(hmac::HMAC_SHA256, key.as_ref());
-            let signature = signature_bytes(self.signature)?;
-            let (path, query) = self.target.split_once('?').unwrap_or((self.target, ""));
-            let verify =
-                |query: String| hmac::verify(&key, self.to_sign(path, &query)?.as_bytes(), &signature).ok();
-            verify(query_string::canonical(query)).or_else(|| verify(query_string::sorted_as_sent(query)))
+        let date = signing_time::scope_date(self.signed_at);
+        let Ok(key) = SigningKey::derive(secret, date, self.region, self.service) else {
+            return false;
         };
-        check().is_some()
-    }
-
-    fn to_sign(&self, path: &str, query: &str) -> Option<String> {
-        let date = self.signed_value("x-amz-date")?;
-        let day = date.get(..8)?;
-        let canonical = sha256_hex(self.canonical(path, query)?.as_bytes());
-        let canonical = std::str::from_utf8(&canonical).ok()?;
-        let scope = format!("{day}/{}/{}/aws4_request", self.region, self.service);
-        Some(format!("AWS4-HMAC-SHA256\n{date}\n{scope}\n{canonical}"))
+        let Some(signature) = signature_bytes(self.signature) else {
+            return false;
+        };
+        let Some(time) = self.signed_value("x-amz-date") else {
+            return false;
+        };
+        let (path, query) = self.target.split_once('?').unwrap_or((self.target, ""));
+        let matches_with = |query: &str| {
+            self.canonical(path, query).is_some_and(|request| {
+                key.verifies(time.as_bytes(), &sha256_hex(request.as_bytes()), &signature)
+            })
+        };
+        matches_with(&query_string::canonical(query)) || matches_with(&query_string::sorted_as_sent(query))
     }
 
     /// Builds the canonical request. Returns `None` unless the host, the date and the body's hash are signed.

@@ -1,5 +1,6 @@
 //! The canonical query string of Signature Version 4.
 
+use crate::http::refusal::Refusal;
 use crate::iam::ESCAPED;
 use percent_encoding::{percent_decode_str, percent_encode};
 
@@ -16,13 +17,51 @@ pub(super) fn sorted_as_sent(query: &str) -> String {
     sorted(query, str::to_owned)
 }
 
+/// Reorders a canonical query string as a signer does that sorts whole `name=value` pairs. Returns `None` if
+/// the order is the same, which it is unless one name is a prefix of another.
+pub(super) fn sorted_as_pairs(canonical: &str) -> Option<String> {
+    let mut pairs: Vec<&str> = canonical.split('&').collect();
+    if pairs.is_sorted() {
+        return None;
+    }
+    pairs.sort_unstable();
+    Some(pairs.join("&"))
+}
+
+/// Checks that two hexadecimal digits follow every `%`.
+pub(super) fn check_escapes(query: &str) -> Result<(), Refusal> {
+    for text in parameters(query).flat_map(|(name, value)| [name, value]) {
+        for (index, _) in text.match_indices('%') {
+            let Some(&[high, low]) = text.as_bytes().get(index + 1..index + 3) else {
+                return Err(Refusal::Incomplete(
+                    "Incomplete trailing escape % sequence".to_owned(),
+                ));
+            };
+            if !high.is_ascii_hexdigit() || !low.is_ascii_hexdigit() {
+                return Err(Refusal::Incomplete(format!(
+                    "Illegal hex character in escape % pattern: %{}{}",
+                    char::from(high),
+                    char::from(low)
+                )));
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Returns the name and value of each parameter, still encoded.
+fn parameters(query: &str) -> impl Iterator<Item = (&str, &str)> {
+    query
+        .split('&')
+        .filter(|pair| !pair.is_empty())
+        .map(|pair| pair.split_once('=').unwrap_or((pair, "")))
+}
+
 fn sorted(query: &str, encode: impl Fn(&str) -> String) -> String {
-    let pairs = query.split('&').filter(|pair| !pair.is_empty()).map(|pair| {
-        let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
-        (encode(name), encode(value))
-    });
+    let mut pairs: Vec<_> = parameters(query)
+        .map(|(name, value)| (encode(name), encode(value)))
+        .collect();
     // Sorting the joined pairs would be wrong, because `-`, `.` and digits sort before `=`.
-    let mut pairs: Vec<_> = pairs.collect();
     pairs.sort_unstable();
     let pairs: Vec<_> = pairs
         .iter()

@@ -8,7 +8,8 @@
 //! Each node remembers only the signatures that it received, until they expire, and forgets them on restart.
 //! A replay to another node is detected only by its request id, which not every SDK signs.
 
-use super::auth_headers::{AuthHeaders, SKEW_MAX_MS};
+use super::auth_headers::AuthHeaders;
+use super::signing_time::SKEW_MAX_MS;
 use crate::http::refusal::Refusal;
 use kms_domain::vocabulary::{AccountId, Timestamp};
 use sha2::{Digest, Sha256};
@@ -183,7 +184,6 @@ fn short(bytes: &[u8]) -> ShortHash {
 mod tests {
     use super::*;
     use crate::http::sigv4::AwsService;
-    use chrono::DateTime;
 
     const NOON: u64 = 1_700_000_000_000;
 
@@ -192,7 +192,7 @@ mod tests {
             session_token: None,
             access_key: "AKIAAAAAAAAAAAAAAAAA".parse().unwrap(),
             service: AwsService::Kms,
-            signed_at: DateTime::from_timestamp_millis(at_ms.cast_signed()).unwrap(),
+            signed_at: jiff::Timestamp::from_millisecond(at_ms.cast_signed()).unwrap(),
             signed_headers: "host;x-amz-date;x-amz-target".to_owned(),
             signature: Sha256::digest(signature).into(),
         }

@@ -1,19 +1,20 @@
-//! Caches derived signing keys, so that a secret is not decrypted for every request.
+//! Derives and caches signing keys, so that a secret is not decrypted for every request.
 //!
 //! The cache never holds a secret, only keys that are valid for one day, region and service. A cached key
 //! grants nothing: the access key's revision and status are read from the state for every request.
 
 use super::AwsService;
 use aws_lc_rs::hmac;
-use chrono::NaiveDate;
+use jiff::civil::Date;
 use kms_crypto::SecretBytes;
 use kms_domain::vocabulary::{AccessKeyId, RegionName};
 use moka::sync::Cache;
-use scratchstack_aws_signature::{KSecretKey, KSigningKey};
-use std::str::FromStr;
 use std::sync::Arc;
 use std::time::Duration;
+use zeroize::Zeroizing;
 
+/// The length of a secret access key.
+const SECRET_BYTES: usize = 40;
 /// The most signing keys in the cache, at about 1.4 KiB each.
 const ENTRIES_MAX: u64 = 10_000;
 /// How long a key stays in the cache, whether or not it is used.
@@ -24,14 +25,50 @@ const AGE_MAX: Duration = Duration::from_secs(3_600);
 pub(crate) struct KeyScope {
     pub(crate) access_key: AccessKeyId,
     pub(crate) revision: u64,
-    pub(crate) date: NaiveDate,
+    pub(crate) date: Date,
     pub(crate) service: AwsService,
 }
 
-/// A signing key, in the forms that the two verifiers need.
+/// A key that verifies the signatures of one access key for one day, region and service.
 pub(crate) struct SigningKey {
-    pub(super) for_fast_path: hmac::Key,
-    pub(super) for_library: KSigningKey,
+    key: hmac::Key,
+    /// The credential scope, such as `20261127/us-east-1/kms/aws4_request`.
+    scope: String,
+}
+
+impl SigningKey {
+    /// Derives a signing key from a secret access key.
+    pub(super) fn derive(
+        secret: &SecretBytes,
+        date: Date,
+        region: &str,
+        service: &str,
+    ) -> Result<Self, MalformedSecret> {
+        let secret: &[u8] = secret.expose();
+        if secret.len() != SECRET_BYTES || !secret.is_ascii() {
+            return Err(MalformedSecret);
+        }
+        let date = date.strftime("%Y%m%d").to_string();
+        let scope = [date.as_str(), region, service, "aws4_request"];
+        let prefixed = Zeroizing::new([b"AWS4".as_slice(), secret].concat());
+        let mut key = hmac::Key::new(hmac::HMAC_SHA256, prefixed.as_slice());
+        for part in scope {
+            let derived = hmac::sign(&key, part.as_bytes());
+            key = hmac::Key::new(hmac::HMAC_SHA256, derived.as_ref());
+        }
+        Ok(Self {
+            key,
+            scope: scope.join("/"),
+        })
+    }
+
+    /// Whether `signature` is correct for a request with this X-Amz-Date and this hash of its canonical form.
+    /// The comparison takes constant time.
+    pub(super) fn verifies(&self, date: &[u8], request_hash: &[u8; 64], signature: &[u8; 32]) -> bool {
+        let lines: [&[u8]; 4] = [b"AWS4-HMAC-SHA256", date, self.scope.as_bytes(), request_hash];
+        let string_to_sign: Vec<u8> = lines.join(&b'\n');
+        hmac::verify(&self.key, &string_to_sign, signature).is_ok()
+    }
 }
 
 /// A bounded cache of signing keys.
@@ -66,13 +103,8 @@ impl SigningKeys {
             return Ok(cache);
         }
         let secret = open()?;
-        let text = std::str::from_utf8(secret.expose()).map_err(|_| MalformedSecret)?;
-        let secret = <KSecretKey>::from_str(text).map_err(|_| MalformedSecret)?;
-        let derived = secret.to_ksigning(scope.date, &self.region.to_string(), scope.service.as_str());
-        let key = Arc::new(SigningKey {
-            for_fast_path: hmac::Key::new(hmac::HMAC_SHA256, derived.as_ref()),
-            for_library: derived,
-        });
+        let derived = SigningKey::derive(&secret, scope.date, self.region.as_str(), scope.service.as_str())?;
+        let key = Arc::new(derived);
         self.cache.insert(scope, Arc::clone(&key));
         Ok(key)
     }

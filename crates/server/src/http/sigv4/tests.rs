@@ -1,12 +1,11 @@
 //! An independent SigV4 signer, and other helpers for the signature tests.
 
 mod aws_vectors;
-mod both_verifiers;
+mod differential;
 mod key_cache;
 mod malformed_headers;
 mod signatures;
 
-use super::verify::{Expected, verify_as};
 use super::*;
 use crate::errors::OperationError;
 use crate::http::api::parse_request_head;
@@ -15,12 +14,11 @@ use crate::http::request::protocol;
 use aws_lc_rs::hmac;
 use base16ct::lower::encode_string as hex;
 use bytes::Bytes;
-use chrono::NaiveDate;
 use http::request::Parts;
 use http::{HeaderName, HeaderValue, Method, Request, Uri};
+use jiff::civil::Date;
 use kms_crypto::SecretBytes;
 use kms_domain::vocabulary::{AccessKeyId, RegionName, Timestamp};
-use scratchstack_aws_signature::VecSignedHeaderRequirements;
 use sha2::{Digest, Sha256};
 
 const SECRET: &str = "wJalrXUtnFEMI/K7MDENG+bPxRfiCYEXAMPLEKEY";
@@ -37,7 +35,7 @@ fn access_key() -> AccessKeyId {
     ACCESS_KEY.parse().unwrap()
 }
 
-fn key_scope(revision: u64, date: NaiveDate, service: AwsService) -> KeyScope {
+fn key_scope(revision: u64, date: Date, service: AwsService) -> KeyScope {
     KeyScope {
         access_key: access_key(),
         revision,
@@ -56,7 +54,7 @@ struct Signing {
     secret: &'static str,
     access_key: &'static str,
     method: &'static str,
-    uri: &'static str,
+    uri: String,
     region: &'static str,
     service: &'static str,
     scope_date: &'static str,
@@ -75,7 +73,7 @@ fn describe_key() -> Signing {
         secret: SECRET,
         access_key: ACCESS_KEY,
         method: "POST",
-        uri: "/",
+        uri: "/".to_owned(),
         region: "us-east-1",
         service: "kms",
         scope_date: "20150830",
@@ -139,7 +137,7 @@ impl Signing {
             .iter()
             .map(|name| format!("{name}:{}\n", values(name)))
             .collect();
-        let (path, query) = self.uri.split_once('?').unwrap_or((self.uri, ""));
+        let (path, query) = self.uri.split_once('?').unwrap_or((self.uri.as_str(), ""));
         let names = self.signed.join(";");
         let canonical = format!("{}\n{path}\n{query}\n{headers}\n{names}\n{payload}", self.method);
         let scope = format!(
@@ -164,9 +162,9 @@ impl Signing {
     }
 
     fn sign(&self) -> ReceivedRequest {
-        let mut request = Request::builder().method(self.method).uri(self.uri);
+        let mut request = Request::builder().method(self.method).uri(self.uri.as_str());
         for (name, value) in &self.headers {
-            request = request.header(*name, value);
+            request = request.header(*name, value.as_bytes());
         }
         request = request.header("authorization", self.authorization());
         let (parts, ()) = request.body(()).unwrap().into_parts();
@@ -178,6 +176,7 @@ impl Signing {
 }
 
 /// A signed request as the server receives it.
+#[derive(Clone, Debug)]
 struct ReceivedRequest {
     parts: Parts,
     body: Bytes,
@@ -202,21 +201,19 @@ impl ReceivedRequest {
         self.parts.headers["authorization"].to_str().unwrap().to_owned()
     }
 
-    async fn verified_at(mut self, now: Timestamp) -> Result<(), Refusal> {
+    fn verified_at(mut self, now: Timestamp) -> Result<(), Refusal> {
         let protocol = protocol(&self.parts.headers, self.parts.uri.query());
         let auth = parse_request_head(&mut self.parts, protocol, &region(), now)?;
         if auth.access_key != access_key() {
             return Err(Refusal::UnknownClient);
         }
-        let scope = key_scope(1, auth.signed_at.date_naive(), auth.service);
+        let scope = key_scope(1, auth.scope_date(), auth.service);
         let key = SigningKeys::new(region()).get_or_derive(scope, test_secret)?;
-        verify(&self.parts, self.body, &auth, &region(), &key, now)
-            .await
-            .map(|_| ())
+        verify(&self.parts, self.body, &auth, &key, now).map(|_| ())
     }
 
-    async fn verified(self) -> Result<(), Refusal> {
-        self.verified_at(VECTORS_AT).await
+    fn verified(self) -> Result<(), Refusal> {
+        self.verified_at(VECTORS_AT)
     }
 }
 

@@ -1,37 +1,19 @@
 //! Verifies a request's signature with a signing key.
 
-use super::auth_headers::{AuthHeaders, at_ms, check_clock_skew};
-use super::{AwsService, SigningKey, fast_path};
-use crate::errors::OperationError;
+use super::auth_headers::{AuthHeaders, X_AMZ_DATE};
+use super::{AwsService, SigningKey, canonical_request, query_string, signing_time};
 use crate::http::refusal::Refusal;
 use bytes::Bytes;
 use http::request::Parts;
-use http::{HeaderMap, HeaderName, Request};
-use kms_domain::KmsError;
-use kms_domain::vocabulary::{RegionName, Timestamp};
-use scratchstack_aws_signature::{
-    GetSigningKeyRequest, GetSigningKeyResponse, KSigningKey, SignatureError, SignatureOptions,
-    VecSignedHeaderRequirements, service_for_signing_key_fn, sigv4_validate_request,
-};
-use std::sync::LazyLock;
-use tower::BoxError;
+use http::{HeaderMap, HeaderName};
+use kms_domain::vocabulary::Timestamp;
 
 static CONTENT_SHA256: HeaderName = HeaderName::from_static("x-amz-content-sha256");
 
-/// The headers that an AWS JSON request must sign: its operation, its host and its date.
-static SIGNED_FOR_KMS: LazyLock<VecSignedHeaderRequirements> = LazyLock::new(|| {
-    VecSignedHeaderRequirements::new(
-        &["host", "x-amz-date", "x-amz-target"],
-        &["content-type"],
-        &["x-amz-"],
-    )
-});
-
-/// The headers that a query request must sign. Its operation is in the body or the query string, which are
-/// always signed.
-static SIGNED_FOR_QUERY: LazyLock<VecSignedHeaderRequirements> = LazyLock::new(|| {
-    VecSignedHeaderRequirements::new(&["host", "x-amz-date"], &["content-type"], &["x-amz-"])
-});
+/// AWS's message for a wrong signature.
+const MISMATCH: &str = "The request signature we calculated does not match the signature you provided. \
+                        Check your AWS Secret Access Key and signing method. \
+                        Consult the service documentation for details.";
 
 /// A request whose signature has been verified.
 pub(crate) struct Signed<'a> {
@@ -42,102 +24,90 @@ pub(crate) struct Signed<'a> {
 /// Verifies the signature in `auth`, comparing it in constant time.
 ///
 /// # Errors
-/// If the signature is wrong or omits a required header, or the declared hash does not match the body.
-pub(crate) async fn verify<'a>(
+/// If the signature is wrong, has expired or omits a required header, or the declared hash does not match the
+/// body.
+pub(crate) fn verify<'a>(
     parts: &'a Parts,
     body: Bytes,
     auth: &AuthHeaders,
-    region: &RegionName,
     key: &SigningKey,
     now: Timestamp,
 ) -> Result<Signed<'a>, Refusal> {
-    check_clock_skew(auth.signed_at, now)?;
-    let body_sha256 = fast_path::sha256_hex(&body);
+    signing_time::check_clock_skew(auth.signed_at, now)?;
+    let body_sha256 = canonical_request::sha256_hex(&body);
     check_payload_hash(&parts.headers, &body_sha256)?;
-    let expected = Expected::of(auth.service, region, now);
-    if !fast_path::signature_matches(parts, &body_sha256, auth, &expected, &key.for_fast_path) {
-        // Boxed, because this rarely used future would otherwise enlarge that of every request.
-        Box::pin(verify_as(parts.clone(), body.clone(), &expected, key.for_library)).await?;
+    let mut signed_headers: Vec<&str> = Vec::with_capacity(parts.headers.keys_len());
+    signed_headers.extend(auth.signed_headers.split(';'));
+    signed_headers.sort_unstable();
+    let result = check_signed_headers(&signed_headers, &parts.headers, auth.service)
+        .and_then(|()| check_signature(parts, &signed_headers, &body_sha256, &auth.signature, key));
+    if let Err(refusal) = result {
+        // A stray `%` is accepted if it was signed as `%25`. Otherwise it is the likely cause of the failure.
+        query_string::check_escapes(parts.uri.query().unwrap_or_default())?;
+        return Err(refusal);
     }
     Ok(Signed { parts, body })
 }
 
-/// The scope, required headers and time against which a signature is verified.
-pub(super) struct Expected<'a> {
-    pub(super) region: &'a str,
-    pub(super) service: &'a str,
-    pub(super) required: &'a VecSignedHeaderRequirements,
-    pub(super) now: Timestamp,
-}
-
-impl<'a> Expected<'a> {
-    /// Returns the expectations for a request to `service` in `region`.
-    pub(super) fn of(service: AwsService, region: &'a RegionName, now: Timestamp) -> Self {
-        Self {
-            region: region.as_str(),
-            service: service.as_str(),
-            required: match service {
-                AwsService::Kms | AwsService::CloudTrail => &SIGNED_FOR_KMS,
-                AwsService::Sts | AwsService::Iam => &SIGNED_FOR_QUERY,
-            },
-            now,
+/// Checks that `signed`, which must be sorted, names every header that has to be signed, and none twice.
+fn check_signed_headers(signed: &[&str], headers: &HeaderMap, service: AwsService) -> Result<(), Refusal> {
+    if !signed.contains(&"host") {
+        return Err(Refusal::Mismatch(
+            "'Host' or ':authority' must be a 'SignedHeader' in the AWS Authorization.".to_owned(),
+        ));
+    }
+    require_signed("x-amz-date", signed)?;
+    // The query protocol has its operation in the body or the query string, which are always signed.
+    if service.is_json() {
+        require_signed("x-amz-target", signed)?;
+    }
+    for name in headers.keys().map(HeaderName::as_str) {
+        if name == "content-type" || name.starts_with("x-amz-") {
+            require_signed(name, signed)?;
         }
     }
+    // Repeating a name would make the node hash a long value thousands of times.
+    if !signed.is_sorted_by(|before, name| before < name) {
+        return Err(mismatch());
+    }
+    Ok(())
 }
 
-/// Verifies a signature with the library.
-pub(super) async fn verify_as(
-    parts: Parts,
-    body: Bytes,
-    expected: &Expected<'_>,
-    key: KSigningKey,
+fn require_signed(name: &str, signed: &[&str]) -> Result<(), Refusal> {
+    if signed.binary_search(&name).is_ok() {
+        return Ok(());
+    }
+    Err(Refusal::Mismatch(format!(
+        "'{name}' must be a 'SignedHeader' in the AWS Authorization."
+    )))
+}
+
+/// Checks a signature that covers `signed_headers`, which must be sorted.
+pub(super) fn check_signature(
+    parts: &Parts,
+    signed_headers: &[&str],
+    body_sha256: &[u8],
+    signature: &[u8; 32],
+    key: &SigningKey,
 ) -> Result<(), Refusal> {
-    // Defined outside the call below, where the compiler would infer that the closure is only `FnOnce`.
-    let signing_key = move |_: GetSigningKeyRequest| {
-        std::future::ready(
-            GetSigningKeyResponse::builder()
-                .signing_key(key)
-                .build()
-                .map_err(BoxError::from),
-        )
+    let date = parts.headers.get(&X_AMZ_DATE).ok_or_else(mismatch)?;
+    let matches_with = |query: &str| {
+        let request_hash = canonical_request::hash(parts, query, signed_headers, body_sha256);
+        key.verifies(date.as_bytes(), &request_hash, signature)
     };
-    let mut keys = service_for_signing_key_fn(signing_key);
-    let options = SignatureOptions {
-        s3: false,
-        url_encode_form: false,
-    };
-    let verified = sigv4_validate_request(
-        Request::from_parts(parts, body),
-        expected.region,
-        expected.service,
-        &mut keys,
-        at_ms(expected.now.0),
-        expected.required,
-        options,
-    )
-    .await;
-    verified.map(drop).map_err(|error| refusal(&error))
+    let query = parts.uri.query().map(query_string::canonical).unwrap_or_default();
+    if matches_with(&query) {
+        return Ok(());
+    }
+    // Both orders cover the same parameters, so accepting either does not weaken the signature.
+    match query_string::sorted_as_pairs(&query) {
+        Some(reordered) if matches_with(&reordered) => Ok(()),
+        _ => Err(mismatch()),
+    }
 }
 
-/// Converts the library's error. Its messages copy AWS's and quote only the caller's own headers and scope,
-/// so they are passed on.
-fn refusal(error: &BoxError) -> Refusal {
-    match error.downcast_ref::<SignatureError>() {
-        Some(SignatureError::SignatureDoesNotMatch(text)) => {
-            Refusal::Mismatch(text.clone().unwrap_or_default())
-        }
-        Some(SignatureError::MissingAuthenticationToken(_)) => Refusal::Unsigned,
-        Some(
-            SignatureError::IncompleteSignature(text)
-            | SignatureError::MalformedQueryString(text)
-            | SignatureError::InvalidURIPath(text),
-        ) => Refusal::Incomplete(text.clone()),
-        _ => {
-            tracing::error!(%error, "a signature could not be verified");
-            let text = "the signature could not be verified".to_owned();
-            Refusal::Operation(OperationError::Kms(KmsError::Internal(text)))
-        }
-    }
+fn mismatch() -> Refusal {
+    Refusal::Mismatch(MISMATCH.to_owned())
 }
 
 /// Checks that a declared body hash matches the body. S3's `UNSIGNED-PAYLOAD` and streaming values are

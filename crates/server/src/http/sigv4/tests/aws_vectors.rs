@@ -1,8 +1,6 @@
 //! The test vectors that AWS publishes for Signature Version 4.
 
 use super::*;
-use scratchstack_aws_signature::KSecretKey;
-use std::str::FromStr;
 
 const VECTORS: &str = include_str!("../vectors.txt");
 
@@ -21,39 +19,41 @@ fn parse(signed: &str) -> (Parts, Bytes) {
     (parts, Bytes::from(body.to_owned()))
 }
 
-async fn verifies(signed: &str, required: &VecSignedHeaderRequirements) -> Result<(), Refusal> {
+/// Checks only the signature, because the API would reject the access key and service of the vectors.
+fn verifies(signed: &str) -> bool {
     let (parts, body) = parse(signed);
-    let date = NaiveDate::from_ymd_opt(2015, 8, 30).unwrap();
-    let key = <KSecretKey>::from_str(SECRET)
-        .unwrap()
-        .to_ksigning(date, "us-east-1", "service");
-    let expected = Expected {
-        region: "us-east-1",
-        service: "service",
-        required,
-        now: VECTORS_AT,
-    };
-    verify_as(parts, body, &expected, key).await
+    let authorization = parts.headers["authorization"].to_str().unwrap();
+    let (_, parameters) = authorization.split_once("SignedHeaders=").unwrap();
+    let (names, signature) = parameters.split_once(", Signature=").unwrap();
+    let names: Vec<&str> = names.split(';').collect();
+    let signature = auth_headers::signature_bytes(signature).unwrap();
+    let date = Date::new(2015, 8, 30).unwrap();
+    let key = SigningKey::derive(&test_secret().unwrap(), date, "us-east-1", "service").unwrap();
+    let body_sha256 = canonical_request::sha256_hex(&body);
+    verify::check_signature(&parts, &names, &body_sha256, &signature, &key).is_ok()
 }
 
-#[tokio::test]
-async fn aws_test_vectors_verify_only_when_unaltered() {
+#[test]
+fn aws_test_vectors_verify_only_when_unaltered() {
     let vectors: Vec<(&str, &str)> = VECTORS
         .split("=== ")
         .skip(1)
         .map(|vector| vector.trim_end().split_once('\n').unwrap())
         .collect();
     assert_eq!(vectors.len(), 25);
-    let required =
-        VecSignedHeaderRequirements::new(&["host", "x-amz-date"], &["content-type"], &[] as &[&str]);
     for (name, signed) in vectors {
-        assert_eq!(verifies(signed, &required).await, Ok(()), "{name}");
+        // These vectors normalize a path that the API rejects before it looks at the signature.
+        if name.starts_with("get-relative") || name.starts_with("get-slash") {
+            let mut request = describe_key().sign();
+            request.parts.uri = parse(signed).0.uri;
+            let expected = Refusal::WrongEndpoint("The request path must be /.");
+            assert_eq!(request.verified(), Err(expected), "{name}");
+            continue;
+        }
+        assert!(verifies(signed), "{name}");
         let (before, signature) = signed.split_once("Signature=").unwrap();
         let other = if signature.starts_with('0') { "1" } else { "0" };
         let altered = format!("{before}Signature={other}{}", &signature[1..]);
-        assert!(
-            matches!(verifies(&altered, &required).await, Err(Refusal::Mismatch(_))),
-            "{name}"
-        );
+        assert!(!verifies(&altered), "{name}");
     }
 }

@@ -2,6 +2,7 @@
 
 use super::*;
 use std::cell::Cell;
+use std::sync::Arc;
 
 #[test]
 fn signing_keys_are_cached_by_revision_day_and_service() {
@@ -11,10 +12,10 @@ fn signing_keys_are_cached_by_revision_day_and_service() {
         times_opened.set(times_opened.get() + 1);
         test_secret()
     };
-    let day = |day| NaiveDate::from_ymd_opt(2015, 8, day).unwrap();
+    let day = |day| Date::new(2015, 8, day).unwrap();
     let first = key_scope(1, day(30), AwsService::Kms);
     let derived = keys.get_or_derive(first, open).unwrap();
-    assert!(derived.for_library == keys.get_or_derive(first, open).unwrap().for_library);
+    assert!(Arc::ptr_eq(&derived, &keys.get_or_derive(first, open).unwrap()));
     assert_eq!(times_opened.get(), 1);
     for other in [
         key_scope(2, day(30), AwsService::Kms),
@@ -29,7 +30,7 @@ fn signing_keys_are_cached_by_revision_day_and_service() {
 #[test]
 fn unreadable_or_malformed_secret_fails_and_is_not_cached() {
     let keys = SigningKeys::new(region());
-    let scope = key_scope(1, NaiveDate::from_ymd_opt(2015, 8, 30).unwrap(), AwsService::Kms);
+    let scope = key_scope(1, Date::new(2015, 8, 30).unwrap(), AwsService::Kms);
     let ended = keys.get_or_derive(scope, || {
         Err(OperationError::from(kms_domain::KmsError::AccessKeyEnded))
     });

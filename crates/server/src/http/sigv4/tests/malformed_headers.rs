@@ -2,8 +2,8 @@
 
 use super::*;
 
-#[tokio::test]
-async fn malformed_authorization_header_is_rejected_with_the_cause() {
+#[test]
+fn malformed_authorization_header_is_rejected_with_the_cause() {
     let right = describe_key().authorization();
     let parameters = right.strip_prefix("AWS4-HMAC-SHA256 ").unwrap();
     let cut = |name: &str| {
@@ -59,7 +59,7 @@ async fn malformed_authorization_header_is_rejected_with_the_cause() {
         let mut request = describe_key().sign();
         request.set("authorization", &authorization);
         assert_eq!(
-            summary(request.verified().await),
+            summary(request.verified()),
             format!("IncompleteSignatureException: {text}"),
             "{authorization}"
         );
@@ -67,14 +67,14 @@ async fn malformed_authorization_header_is_rejected_with_the_cause() {
     let mut request = describe_key().sign();
     request.set("authorization", &right.replace("aws4_request", "aws5_request"));
     assert_eq!(
-        summary(request.verified().await),
+        summary(request.verified()),
         "InvalidSignatureException: Credential should be scoped with a valid terminator: 'aws4_request', not \
          'aws5_request'."
     );
 }
 
-#[tokio::test]
-async fn date_in_any_other_format_is_rejected() {
+#[test]
+fn date_in_any_other_format_is_rejected() {
     for date in [
         "",
         "now",
@@ -96,19 +96,18 @@ async fn date_in_any_other_format_is_rejected() {
         let mut request = describe_key().sign();
         request.set("x-amz-date", date);
         assert!(
-            summary(request.verified().await)
-                .starts_with("IncompleteSignatureException: Date must be in ISO-8601"),
+            summary(request.verified()).starts_with("IncompleteSignatureException: Date must be in ISO-8601"),
             "{date}"
         );
     }
     let mut fallback = describe_key().sign();
     fallback.parts.headers.remove("x-amz-date");
     fallback.set("date", "20150830T123600Z");
-    assert!(summary(fallback.verified().await).starts_with("IncompleteSignatureException"));
+    assert!(summary(fallback.verified()).starts_with("IncompleteSignatureException"));
 }
 
-#[tokio::test]
-async fn a_presigned_request_is_refused() {
+#[test]
+fn a_presigned_request_is_refused() {
     let mut request = describe_key().sign();
     request.parts.headers.remove("authorization");
     request.parts.uri = Uri::from_static(
@@ -116,7 +115,7 @@ async fn a_presigned_request_is_refused() {
          aws4_request&X-Amz-Date=20150830T123600Z&X-Amz-Expires=60&X-Amz-SignedHeaders=host&X-Amz-Signature=00",
     );
     assert_eq!(
-        summary(request.verified().await),
+        summary(request.verified()),
         "IncompleteSignatureException: A signature in the query is not accepted; sign the headers."
     );
 }

@@ -2,10 +2,10 @@
 
 use super::*;
 
-#[tokio::test]
-async fn sdk_signatures_are_accepted_in_both_protocols() {
-    assert_eq!(summary(describe_key().sign().verified().await), "accepted");
-    assert_eq!(summary(get_caller_identity().sign().verified().await), "accepted");
+#[test]
+fn sdk_signatures_are_accepted_in_both_protocols() {
+    assert_eq!(summary(describe_key().sign().verified()), "accepted");
+    assert_eq!(summary(get_caller_identity().sign().verified()), "accepted");
     // The JavaScript SDK signs every header, including the body's hash.
     let mut all = describe_key();
     all.set("x-amz-content-sha256", &hex(&Sha256::digest(KMS_BODY)));
@@ -19,25 +19,62 @@ async fn sdk_signatures_are_accepted_in_both_protocols() {
         "x-amz-date",
         "x-amz-target",
     ];
-    assert_eq!(summary(all.sign().verified().await), "accepted");
+    assert_eq!(summary(all.sign().verified()), "accepted");
 }
 
-#[tokio::test]
-async fn http_2_authority_is_verified_as_the_host() {
+#[test]
+fn http_2_authority_is_verified_as_the_host() {
     let mut http2 = describe_key().sign();
     http2.parts.headers.remove("host");
     http2.parts.uri = Uri::from_static("https://127.0.0.1:7106/");
-    assert_eq!(summary(http2.verified().await), "accepted");
+    assert_eq!(summary(http2.verified()), "accepted");
     let mut elsewhere = describe_key().sign();
     elsewhere.parts.headers.remove("host");
     elsewhere.parts.uri = Uri::from_static("https://127.0.0.1:7206/");
-    assert_eq!(summary(elsewhere.verified().await), MISMATCH);
+    assert_eq!(summary(elsewhere.verified()), MISMATCH);
+}
+
+#[test]
+fn query_is_verified_in_its_canonical_form() {
+    for (sent, signed, expected) in [
+        ("a.10=x&a.1=y", "a.1=y&a.10=x", "accepted"),
+        ("a.1=y&a.10=x", "a.10=x&a.1=y", "accepted"),
+        ("a=100%", "a=100%25", "accepted"),
+        ("X-Amz-Algorithm=x", "X-Amz-Algorithm=x", "accepted"),
+        ("b=1&a=2", "b=1&a=2", MISMATCH),
+        ("a=1&X-Amz-%53ignature=x", "a=1", MISMATCH),
+    ] {
+        let mut request = get_caller_identity()
+            .with(|s| s.uri = format!("/?{signed}"))
+            .sign();
+        request.parts.uri = format!("/?{sent}").parse().unwrap();
+        assert_eq!(summary(request.verified()), expected, "{sent}");
+    }
+}
+
+#[test]
+fn signature_that_names_a_header_twice_is_rejected() {
+    let signing = describe_key().with(|s| s.signed.push("x-amz-target"));
+    assert_eq!(summary(signing.sign().verified()), MISMATCH);
+}
+
+#[test]
+fn earliest_and_latest_dates_are_rejected_for_their_skew() {
+    for (date, cause) in [
+        ("00000101T000000Z", "Signature expired"),
+        ("19691231T235959Z", "Signature expired"),
+        ("99991231T235959Z", "Signature not yet current"),
+    ] {
+        let mut request = describe_key().sign();
+        request.set("x-amz-date", date);
+        assert!(summary(request.verified()).contains(cause), "{date}");
+    }
 }
 
 type Alteration = (&'static str, fn(&mut ReceivedRequest), &'static str);
 
-#[tokio::test]
-async fn request_altered_after_signing_is_rejected_with_the_cause() {
+#[test]
+fn request_altered_after_signing_is_rejected_with_the_cause() {
     let alterations: [Alteration; 19] = [
         (
             "method",
@@ -123,12 +160,12 @@ async fn request_altered_after_signing_is_rejected_with_the_cause() {
     for (part, alter, expected) in alterations {
         let mut request = describe_key().sign();
         alter(&mut request);
-        assert_eq!(summary(request.verified().await), expected, "{part}");
+        assert_eq!(summary(request.verified()), expected, "{part}");
     }
 }
 
-#[tokio::test]
-async fn signature_with_wrong_scope_or_key_is_rejected() {
+#[test]
+fn signature_with_wrong_scope_or_key_is_rejected() {
     let cases: [(&str, Signing, &str); 8] = [
         (
             "another region",
@@ -182,12 +219,12 @@ async fn signature_with_wrong_scope_or_key_is_rejected() {
         ),
     ];
     for (part, signing, expected) in cases {
-        assert_eq!(summary(signing.sign().verified().await), expected, "{part}");
+        assert_eq!(summary(signing.sign().verified()), expected, "{part}");
     }
 }
 
-#[tokio::test]
-async fn signature_that_omits_a_required_header_is_rejected() {
+#[test]
+fn signature_that_omits_a_required_header_is_rejected() {
     for (left_out, signed) in [
         ("x-amz-target", vec!["content-type", "host", "x-amz-date"]),
         ("x-amz-date", vec!["content-type", "host", "x-amz-target"]),
@@ -195,7 +232,7 @@ async fn signature_that_omits_a_required_header_is_rejected() {
     ] {
         let signing = describe_key().with(|s| s.signed = signed);
         assert_eq!(
-            summary(signing.sign().verified().await),
+            summary(signing.sign().verified()),
             format!(
                 "InvalidSignatureException: '{left_out}' must be a 'SignedHeader' in the AWS Authorization."
             )
@@ -203,13 +240,13 @@ async fn signature_that_omits_a_required_header_is_rejected() {
     }
     let signing = describe_key().with(|s| s.signed.retain(|name| *name != "host"));
     assert_eq!(
-        summary(signing.sign().verified().await),
+        summary(signing.sign().verified()),
         "InvalidSignatureException: 'Host' or ':authority' must be a 'SignedHeader' in the AWS Authorization."
     );
 }
 
-#[tokio::test]
-async fn an_unsigned_body_is_refused() {
+#[test]
+fn an_unsigned_body_is_refused() {
     let refused = "InvalidSignatureException: The 'x-amz-content-sha256' header is not the SHA-256 of the request's body.";
     for payload in ["UNSIGNED-PAYLOAD", "STREAMING-AWS4-HMAC-SHA256-PAYLOAD"] {
         let signing = describe_key().with(|s| {
@@ -223,12 +260,12 @@ async fn an_unsigned_body_is_refused() {
                 "x-amz-target",
             ];
         });
-        assert_eq!(summary(signing.sign().verified().await), refused);
+        assert_eq!(summary(signing.sign().verified()), refused);
     }
 }
 
-#[tokio::test]
-async fn signature_is_valid_within_five_minutes_of_the_node_clock() {
+#[test]
+fn signature_is_valid_within_five_minutes_of_the_node_clock() {
     let five = 5 * MINUTE_MS;
     for (late_ms, early) in [(0, false), (five, false), (five, true)] {
         let now = if early {
@@ -236,35 +273,35 @@ async fn signature_is_valid_within_five_minutes_of_the_node_clock() {
         } else {
             VECTORS_AT.0 + late_ms
         };
-        let verified = describe_key().sign().verified_at(Timestamp(now)).await;
+        let verified = describe_key().sign().verified_at(Timestamp(now));
         assert_eq!(summary(verified), "accepted", "{late_ms} {early}");
     }
     let after = |now| describe_key().sign().verified_at(Timestamp(now));
     assert_eq!(
-        summary(after(VECTORS_AT.0 + five + 1_000).await),
+        summary(after(VECTORS_AT.0 + five + 1_000)),
         "InvalidSignatureException: Signature expired: 20150830T123600Z is now earlier than 20150830T123601Z \
          (20150830T124101Z - 5 min.)"
     );
     assert_eq!(
-        summary(after(VECTORS_AT.0 - five - 1_000).await),
+        summary(after(VECTORS_AT.0 - five - 1_000)),
         "InvalidSignatureException: Signature not yet current: 20150830T123600Z is still later than 20150830T123559Z \
          (20150830T123059Z + 5 min.)"
     );
     for absurd in [0, u64::MAX] {
-        assert!(summary(after(absurd).await).starts_with("InvalidSignatureException"));
+        assert!(summary(after(absurd)).starts_with("InvalidSignatureException"));
     }
 }
 
 /// The replay guard has forgotten such a signature, so it would admit a replay.
-#[tokio::test]
-async fn signature_that_expires_before_the_body_arrives_is_rejected() {
+#[test]
+fn signature_that_expires_before_the_body_arrives_is_rejected() {
     let request = describe_key().sign();
     let auth = parse_auth_headers(&request.parts.headers, AwsService::Kms, &region(), VECTORS_AT).unwrap();
-    let scope = key_scope(1, auth.signed_at.date_naive(), auth.service);
+    let scope = key_scope(1, auth.scope_date(), auth.service);
     let keys = SigningKeys::new(region());
     let key = keys.get_or_derive(scope, test_secret).unwrap();
     let now = VECTORS_AT.plus_ms(5 * MINUTE_MS + 1);
-    let result = verify(&request.parts, request.body, &auth, &region(), &key, now).await;
+    let result = verify(&request.parts, request.body, &auth, &key, now);
     assert!(summary(result.map(|_| ())).starts_with("InvalidSignatureException: Signature expired"));
 }
 
@@ -275,7 +312,7 @@ fn signature_mismatch_has_a_code_for_each_protocol() {
     assert_eq!(mismatch.to_query_error().code, "SignatureDoesNotMatch");
 }
 
-/// The library logs the expected signature at trace level, so such calls must not be compiled in.
+/// rustls logs handshake messages and session tickets at trace level, so such calls must not be compiled in.
 #[test]
 fn trace_calls_of_the_log_crate_are_compiled_out() {
     assert!(log::STATIC_MAX_LEVEL <= log::LevelFilter::Debug);
