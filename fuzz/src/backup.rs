@@ -18,11 +18,11 @@ struct Fixture {
 static FIXTURE: LazyLock<Fixture> = LazyLock::new(|| {
     let rng = &mut FixedRng(11);
     let key = BackupKey::generate(rng);
-    let life = &LOCAL_KEYS.life;
-    let wrapped = key.wrap(&RootKey::generate(rng), "concord-test", &life.region, rng);
+    let owner = &LOCAL_KEYS.owner;
+    let wrapped = key.wrap(&RootKey::generate(rng), "concord-test", &owner.region, rng);
     let head = Head {
         id: key.id().to_vec(),
-        region: life.region.to_string(),
+        region: owner.region.to_string(),
         signing_public: LOCAL_KEYS.signing.verifying_key().as_bytes().to_vec(),
         wrapped_key: wrapped.expect("a root key wraps"),
         ..Head::default()

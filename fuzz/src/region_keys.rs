@@ -3,7 +3,7 @@
 use crate::fixed_rng::FixedRng;
 use crate::world::{CLUSTER, NOW};
 use kms_crypto::SecretBytes;
-use kms_crypto::region::{HpkeKeyPair, RegionLife, RegionSigningKey, SignedHpkeKey};
+use kms_crypto::region::{HpkeKeyPair, RegionIncarnation, RegionSigningKey, SignedHpkeKey};
 use kms_crypto::wrap::WrappingKey;
 use kms_domain::Command;
 use kms_domain::model::command::Bootstrap;
@@ -18,7 +18,7 @@ const HPKE_KEY: u64 = 7;
 
 /// A region's unwrapped keys.
 pub(crate) struct RegionKeys {
-    pub(crate) life: RegionLife,
+    pub(crate) owner: RegionIncarnation,
     pub(crate) signing: Arc<RegionSigningKey>,
     pub(crate) hpke: Arc<HpkeKeyPair>,
     pub(crate) wrapping: Arc<WrappingKey>,
@@ -28,7 +28,7 @@ impl RegionKeys {
     fn new(region: &str, secret: u8) -> Self {
         let secret = SecretBytes::copy_of(&[secret; 32]);
         Self {
-            life: RegionLife {
+            owner: RegionIncarnation {
                 region: region.parse().expect("a region"),
                 incarnation: Incarnation([0x33; 16]),
             },
@@ -41,15 +41,15 @@ impl RegionKeys {
     /// The HPKE key as its region signs and publishes it.
     pub(crate) fn signed_hpke_key(&self) -> SignedHpkeKey {
         let validity = SignedHpkeKey::validity_until(NOW);
-        SignedHpkeKey::sign(CLUSTER, &self.life, self.hpke.public(), validity, &self.signing)
+        SignedHpkeKey::sign(CLUSTER, &self.owner, self.hpke.public(), validity, &self.signing)
             .expect("a region signs its own key")
     }
 
     pub(crate) fn bootstrap(&self) -> Command {
         Command::Bootstrap(Bootstrap {
             cluster: CLUSTER.to_owned(),
-            region: self.life.region.clone(),
-            incarnation: self.life.incarnation,
+            region: self.owner.region.clone(),
+            incarnation: self.owner.incarnation,
             wrapping_key: WrappingKeyRow {
                 id: WRAPPING_KEY,
                 root_key_id: [0x66; 16],
@@ -71,8 +71,8 @@ impl RegionKeys {
 
     pub(crate) fn as_pinned(&self) -> Command {
         Command::PairRegion(Box::new(PeerRegion {
-            name: self.life.region.clone(),
-            incarnation: self.life.incarnation,
+            name: self.owner.region.clone(),
+            incarnation: self.owner.incarnation,
             signing_public: *self.signing.verifying_key().as_bytes(),
             hpke_key: HPKE_KEY,
             hpke_public: self.hpke.public().to_bytes().into(),

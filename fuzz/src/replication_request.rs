@@ -7,7 +7,7 @@ use crate::no_crypto::NoCrypto;
 use crate::region_keys::{LOCAL_KEYS, PEER_KEYS};
 use crate::world::{CLUSTER, NOW, World, multi_region_key, shipment};
 use kms_crypto::region::{
-    HpkeKeyPair, HpkePublicKey, RegionLife, RegionSigningKey, ShipmentContext, encrypt_material,
+    HpkeKeyPair, HpkePublicKey, RegionIncarnation, RegionSigningKey, ShipmentContext, encrypt_material,
 };
 use kms_crypto::wrap::WrappingKey;
 use kms_crypto::{Fields, KeyMaterial, MaterialName, SecretBytes};
@@ -24,7 +24,7 @@ use kms_replication::{
     CallingRegion, KeyRing, KeyRingError, Limits, LocalRegion, Outcome, ReceiverOptions, RegionFuture,
     ReplicationError, receiver,
 };
-use pb::shipment_answer::Answer;
+use pb::shipment_response;
 use prost::Message;
 use std::sync::{Arc, LazyLock, Mutex, PoisonError};
 use tokio::runtime::Runtime;
@@ -61,9 +61,9 @@ pub fn replication_request(bytes: &[u8]) -> bool {
         _ => return false,
     };
     match ship(request) {
-        Ok(answers) => {
-            assert!(signed == 0 || answers.len() == signed);
-            answers.iter().any(is_receipt)
+        Ok(responses) => {
+            assert!(signed == 0 || responses.len() == signed);
+            responses.iter().any(is_receipt)
         }
         Err(status) => {
             assert_ne!(status.code(), Code::Internal, "a panic was caught: {status}");
@@ -73,18 +73,18 @@ pub fn replication_request(bytes: &[u8]) -> bool {
     }
 }
 
-fn is_receipt(answer: &pb::ShipmentAnswer) -> bool {
-    match answer.answer.as_ref().expect("a response is never empty") {
-        Answer::Receipt(receipt) => {
+fn is_receipt(response: &pb::ShipmentResponse) -> bool {
+    match response.outcome.as_ref().expect("a response is never empty") {
+        shipment_response::Outcome::Receipt(receipt) => {
             assert!(decode_receipt(receipt).is_ok());
             true
         }
-        Answer::Unanswered(_) => false,
+        shipment_response::Outcome::Failure(_) => false,
     }
 }
 
 /// Calls the service through tonic, with the caller identity that the TLS layer would have attached.
-fn ship(request: pb::ShipRequest) -> Result<Vec<pb::ShipmentAnswer>, Status> {
+fn ship(request: pb::ShipRequest) -> Result<Vec<pb::ShipmentResponse>, Status> {
     let here = LocalStub(Mutex::new((
         World::get().here.state.clone(),
         World::get().here.index,
@@ -100,30 +100,30 @@ fn ship(request: pb::ShipRequest) -> Result<Vec<pb::ShipmentAnswer>, Status> {
     });
     let mut request = Request::new(request);
     request.extensions_mut().insert(CallingRegion {
-        region: PEER_KEYS.life.region.clone(),
+        region: PEER_KEYS.owner.region.clone(),
         node_id: 1,
         issuing_ca_spki_sha256: [0x6d; 32],
     });
     let result = RUNTIME.block_on(ReplicationInternalClient::new(service).ship(request));
-    result.map(|response| response.into_inner().answers)
+    result.map(|response| response.into_inner().responses)
 }
 
 fn request(shipments: Vec<u8>) -> pb::ShipRequest {
-    let life = |life: &RegionLife| pb::RegionLife {
-        region: life.region.to_string(),
-        incarnation: life.incarnation.0.to_vec(),
+    let to_message = |owner: &RegionIncarnation| pb::RegionIncarnation {
+        region: owner.region.to_string(),
+        incarnation: owner.incarnation.0.to_vec(),
     };
     pb::ShipRequest {
         cluster: CLUSTER.to_owned(),
-        from: Some(life(&PEER_KEYS.life)),
-        to: Some(life(&LOCAL_KEYS.life)),
+        from: Some(to_message(&PEER_KEYS.owner)),
+        to: Some(to_message(&LOCAL_KEYS.owner)),
         shipments,
     }
 }
 
 /// Builds a batch of one shipment, signed by the peer region.
 fn signed(shipment: &[u8]) -> Vec<u8> {
-    let (from, to) = (&PEER_KEYS.life, &LOCAL_KEYS.life);
+    let (from, to) = (&PEER_KEYS.owner, &LOCAL_KEYS.owner);
     let fields = Fields::new("concord.kms/shipment/v1")
         .text(CLUSTER)
         .region(&from.region)
@@ -148,11 +148,11 @@ impl LocalRegion for LocalStub {
         1
     }
 
-    fn seen_of(&self, _: &RegionName) -> Result<Option<Vec<u8>>, ReplicationError> {
+    fn load_peer_position(&self, _: &RegionName) -> Result<Option<Vec<u8>>, ReplicationError> {
         Ok(None)
     }
 
-    fn note_seen<'a>(&'a self, _: &'a RegionName, _: Vec<u8>) -> RegionFuture<'a, ()> {
+    fn save_peer_position<'a>(&'a self, _: &'a RegionName, _: Vec<u8>) -> RegionFuture<'a, ()> {
         Box::pin(async { Ok(()) })
     }
 
@@ -217,8 +217,8 @@ impl Reseal for PeerEncryption {
             HpkePublicKey::pinned(peer.hpke_key, &peer.hpke_public).expect("the pinned key is valid");
         let place = ShipmentContext {
             cluster: &region.cluster,
-            source: &PEER_KEYS.life,
-            destination: &LOCAL_KEYS.life,
+            source: &PEER_KEYS.owner,
+            destination: &LOCAL_KEYS.owner,
             name: MaterialName {
                 account: binding.key.account,
                 key_id: binding.key.key_id,
@@ -293,7 +293,7 @@ impl Reseal for PeerEncryption {
 pub fn seeds() -> Vec<Seed> {
     let there = &World::get().there.state;
     let key = multi_region_key(0x15);
-    let shipment = shipment(there, &LOCAL_KEYS.life.region, &key.into(), &PeerEncryption);
+    let shipment = shipment(there, &LOCAL_KEYS.owner.region, &key.into(), &PeerEncryption);
     let shipment = encode_sealed_shipment(&shipment);
     let batch = signed(&shipment);
     let whole = request(batch.clone()).encode_to_vec();

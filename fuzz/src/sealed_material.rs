@@ -52,8 +52,8 @@ static PAYLOADS: LazyLock<[Payload; 2]> = LazyLock::new(|| {
 
 static EPOCH: LazyLock<Epoch> = LazyLock::new(|| Epoch {
     counter: 3,
-    region: PEER_KEYS.life.region.clone(),
-    incarnation: PEER_KEYS.life.incarnation,
+    region: PEER_KEYS.owner.region.clone(),
+    incarnation: PEER_KEYS.owner.incarnation,
 });
 
 /// Decrypts the input as a frame and as a mutation of a valid one, each also with a valid signature from the
@@ -134,8 +134,8 @@ fn place() -> ShipmentContext<'static> {
     let key = multi_region_key(0x15);
     ShipmentContext {
         cluster: CLUSTER,
-        source: &PEER_KEYS.life,
-        destination: &LOCAL_KEYS.life,
+        source: &PEER_KEYS.owner,
+        destination: &LOCAL_KEYS.owner,
         name: MaterialName {
             account: key.account,
             key_id: key.key_id,

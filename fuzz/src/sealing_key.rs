@@ -22,7 +22,7 @@ fn is_accepted(bytes: &[u8]) -> bool {
     };
     assert_eq!(signed.to_bytes(), bytes);
     let owner = RegionIdentity {
-        life: PEER_KEYS.life.clone(),
+        incarnation: PEER_KEYS.owner.clone(),
         issuer_spki: Vec::new(),
         signing_key: PEER_KEYS.signing.verifying_key(),
     };

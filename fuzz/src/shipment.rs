@@ -30,7 +30,7 @@ fn check_shipment(shipment: &AnyShipment<Arc<[u8]>>) {
     let here = &World::get().here;
     let sender = here
         .state
-        .peer(&PEER_KEYS.life.region)
+        .peer(&PEER_KEYS.owner.region)
         .expect("the regions are paired");
     let (state, outcome) = match receive_record(&here.state, sender, shipment, &NoCrypto) {
         Err(outcome) => (here.state.clone(), outcome),

@@ -43,7 +43,7 @@ static OBJECT: LazyLock<(String, Vec<u8>)> = LazyLock::new(|| {
         cluster: "concord-test".to_owned(),
         region: "us-east-1".to_owned(),
         stream: Stream {
-            incarnation: LOCAL_KEYS.life.incarnation.to_string(),
+            incarnation: LOCAL_KEYS.owner.incarnation.to_string(),
             node: 1,
         },
         key: Arc::clone(&LOCAL_KEYS.signing),

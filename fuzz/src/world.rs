@@ -98,7 +98,7 @@ impl Log {
     fn replicate(&mut self, key: KeyName, to: &RegionKeys) {
         self.run(Command::ReplicateKey(Box::new(ReplicateKey {
             key,
-            region: to.life.region.clone(),
+            region: to.owner.region.clone(),
             incarnation: Incarnation([0x33; 16]),
             description: "a replica".to_owned(),
             policy: String::new(),
@@ -250,13 +250,13 @@ impl World {
         let from = copy.expect("a multi-Region key").epoch;
         let to = Epoch {
             counter: from.counter + 1,
-            region: LOCAL_KEYS.life.region.clone(),
-            incarnation: LOCAL_KEYS.life.incarnation,
+            region: LOCAL_KEYS.owner.region.clone(),
+            incarnation: LOCAL_KEYS.owner.incarnation,
         };
         let signature = Arc::from([0x55; 64]);
         self.there.run(Command::UpdatePrimaryRegion(UpdatePrimaryRegion {
             key,
-            target: LOCAL_KEYS.life.region.clone(),
+            target: LOCAL_KEYS.owner.region.clone(),
             proof: HandoverProof { from, to, signature },
         }));
         self.record_undelivered(&key.into());
@@ -264,7 +264,7 @@ impl World {
 
     /// Records a shipment from the peer without delivering it.
     fn record_undelivered(&mut self, record: &RecordId) {
-        let pending = shipment(&self.there.state, &LOCAL_KEYS.life.region, record, &NoCrypto);
+        let pending = shipment(&self.there.state, &LOCAL_KEYS.owner.region, record, &NoCrypto);
         self.shipments.push(pending);
     }
 

@@ -106,7 +106,7 @@ mod tests {
             signing_private_wrapped: [].into(),
             alias_revision: 0,
             fenced: false,
-            doubted_by: Default::default(),
+            rollback_reporters: Default::default(),
             as_of: None,
             restored_at: None,
         }

@@ -22,7 +22,7 @@ pub use block_copy::BlockCopyKey;
 pub use council::{consent_fields, motion_digest, vote_fields};
 pub use handover::handover_fields;
 pub use hpke_key::{HpkeKeyPair, HpkePublicKey, SignedHpkeKey};
-pub use identity::{RegionIdentity, RegionLife};
+pub use identity::{RegionIdentity, RegionIncarnation};
 pub use log_position::log_position_fields;
 pub use possession::possession;
 pub use root_transfer::{TransferKey, decrypt_root_key, encrypt_root_key};

@@ -10,8 +10,8 @@ mod stored_key;
 use crate::fields::Fields;
 use crate::material::{KeyMaterial, MaterialCommitment, MaterialName};
 use crate::region::{
-    HpkeKeyPair, RegionIdentity, RegionLife, RegionSigningKey, ShipmentContext, Signature, SignedHpkeKey,
-    decrypt_commitment, decrypt_material, encrypt_commitment, encrypt_material,
+    HpkeKeyPair, RegionIdentity, RegionIncarnation, RegionSigningKey, ShipmentContext, Signature,
+    SignedHpkeKey, decrypt_commitment, decrypt_material, encrypt_commitment, encrypt_material,
 };
 use crate::seal::{FileSeal, SealProvider};
 use crate::secret::{SecretBytes, SecretKey256};
@@ -84,8 +84,8 @@ impl Vector {
         }
     }
 
-    fn life(&self, region: &str, incarnation: &str) -> RegionLife {
-        RegionLife {
+    fn region_incarnation(&self, region: &str, incarnation: &str) -> RegionIncarnation {
+        RegionIncarnation {
             region: self.parsed(region),
             incarnation: self.parsed(incarnation),
         }
@@ -313,8 +313,8 @@ fn commitments_to_material_stay_the_same() {
 
 /// The regions and keys of a shipment vector.
 struct Shipment {
-    source: RegionLife,
-    destination: RegionLife,
+    source: RegionIncarnation,
+    destination: RegionIncarnation,
     epoch: Epoch,
     signer: RegionSigningKey,
     recipient: HpkeKeyPair,
@@ -331,8 +331,8 @@ impl Shipment {
         let recipient = vector.secret("hpke_private_key");
         let recipient = HpkeKeyPair::from_private_bytes(vector.number("hpke_key_id"), &recipient);
         Self {
-            source: vector.life("source_region", "source_incarnation"),
-            destination: vector.life("destination_region", "destination_incarnation"),
+            source: vector.region_incarnation("source_region", "source_incarnation"),
+            destination: vector.region_incarnation("destination_region", "destination_incarnation"),
             epoch,
             signer: signer.expect("a signing key"),
             recipient: recipient.expect("a key pair"),
@@ -399,7 +399,7 @@ fn published_hpke_keys_of_version_1_stay_readable() {
         let pair = vector.secret("hpke_private_key");
         let pair = HpkeKeyPair::from_private_bytes(vector.number("hpke_key_id"), &pair).expect("a pair");
         let owner = RegionIdentity {
-            life: vector.life("region", "incarnation"),
+            incarnation: vector.region_incarnation("region", "incarnation"),
             issuer_spki: vector.bytes("issuer_spki"),
             signing_key: signer.verifying_key(),
         };
@@ -409,7 +409,7 @@ fn published_hpke_keys_of_version_1_stay_readable() {
         );
         let cluster = vector.text("cluster");
         let validity = (not_before, not_after);
-        let signed = SignedHpkeKey::sign(cluster, &owner.life, pair.public(), validity, &signer);
+        let signed = SignedHpkeKey::sign(cluster, &owner.incarnation, pair.public(), validity, &signer);
         vector.expect("encoded", &signed.expect("signs").to_bytes());
         let read = SignedHpkeKey::from_bytes(&vector.bytes("encoded")).expect("reads");
         assert_eq!(

@@ -22,6 +22,7 @@ messages! {
     NewMaterial => NewMaterial { material_id, wrapped };
     SetAlias => SetAlias { alias, key };
     RotateKey => RotateKey { key, material };
+    command::SettleAside => SettleAside { key, adopts } renamed { incarnations => lives };
 }
 
 /// Converts a command's payload. A bare region name is wrapped in a message.

@@ -2,7 +2,7 @@
 
 use kms_domain::model::command::{PledgeBallot, VoteForMotion};
 use kms_domain::model::council::{
-    BallotId, BallotRow, CouncilAnswer, CouncilMember, Motion, Resolution, Vote, VotedFor,
+    BallotId, BallotResponse, BallotRow, CouncilMember, Motion, Resolution, Vote, VotedFor,
 };
 use kms_proto::internal::state::v1 as pb;
 use pb::council_answer::{Answer, Pledged};
@@ -15,20 +15,20 @@ messages! {
     BallotId => BallotId { round, region };
     Motion => Motion { previous, members, reason, operator, time, consents, lost, order, second_operator, founders };
     VotedFor => VotedFor { ballot, motion };
-    BallotRow => BallotRow { number, pledged, voted };
+    BallotRow => BallotRow { number, voted } renamed { promised => pledged };
     Vote => Vote { region, signature };
     Resolution => ResolutionRow { number, digest, ballot, motion, votes };
     PledgeBallot => PledgeBallot { number, ballot };
     VoteForMotion => VoteForMotion { number, ballot, motion };
 }
 
-impl Wire for CouncilAnswer {
+impl Wire for BallotResponse {
     type Message = pb::CouncilAnswer;
     message_in_message!();
 
     fn to_message(&self) -> pb::CouncilAnswer {
         let answer = match self {
-            Self::Pledged(voted) => Answer::Pledged(Pledged {
+            Self::Promised(voted) => Answer::Pledged(Pledged {
                 voted: voted.to_field(),
             }),
             Self::Voted => Answer::Voted(pb::Nothing {}),
@@ -40,7 +40,7 @@ impl Wire for CouncilAnswer {
 
     fn from_message(message: pb::CouncilAnswer, name: &'static str) -> Result<Self, DecodeError> {
         Ok(match message.answer.ok_or(DecodeError::Missing(name))? {
-            Answer::Pledged(pledged) => Self::Pledged(Field::from_field(pledged.voted, name)?),
+            Answer::Pledged(pledged) => Self::Promised(Field::from_field(pledged.voted, name)?),
             Answer::Voted(_) => Self::Voted,
             Answer::Outbid(ballot) => Self::Outbid(Wire::from_message(ballot, name)?),
             Answer::Newest(number) => Self::Newest(number),

@@ -33,7 +33,7 @@ mod tests;
 use std::sync::Arc;
 
 use kms_domain::messages::{AnyReceipt, AnyShipment};
-use kms_domain::model::council::{CouncilAnswer, Motion, Resolution};
+use kms_domain::model::council::{BallotResponse, Motion, Resolution};
 use kms_domain::{KmsError, Proposal, Reply, Row};
 use prost::Message;
 
@@ -135,13 +135,13 @@ pub fn decode_motion(bytes: &[u8]) -> Result<Motion, DecodeError> {
 }
 
 /// Encodes a region's response to a proposer in the council.
-pub fn encode_council_answer(answer: &CouncilAnswer) -> Vec<u8> {
-    answer.to_message().encode_to_vec()
+pub fn encode_ballot_response(response: &BallotResponse) -> Vec<u8> {
+    response.to_message().encode_to_vec()
 }
 
 /// Decodes a region's response to a proposer in the council.
-pub fn decode_council_answer(bytes: &[u8]) -> Result<CouncilAnswer, DecodeError> {
-    CouncilAnswer::from_message(canonical_message_from(bytes, OUTCOME_BYTES_MAX)?, "answer")
+pub fn decode_ballot_response(bytes: &[u8]) -> Result<BallotResponse, DecodeError> {
+    BallotResponse::from_message(canonical_message_from(bytes, OUTCOME_BYTES_MAX)?, "answer")
 }
 
 /// Encodes a resolution.

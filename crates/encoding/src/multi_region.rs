@@ -7,7 +7,7 @@ use kms_domain::model::multi_region::{
     AcceptOutcome, HandoverProof, KnownMaterial, Link, Linked, MaterialInRecord, Possession, Receipt,
     ReplicaCreation, SharedImport, SharedRecord, Shipment, ShipmentBody,
 };
-use kms_domain::model::recovery::{Abandonment, Claim, RolledBackChanges, RotationSetting, Taken};
+use kms_domain::model::recovery::{Abandonment, Claim, RolledBackChanges, RotationSetting, Takeover};
 use kms_domain::vocabulary::{Incarnation, RegionName, Timestamp};
 use kms_proto::internal::state::v1 as pb;
 use pb::accept_outcome::Outcome;
@@ -21,11 +21,11 @@ messages! {
     SharedRecord => SharedRecord {
         stamp, spec, usage, origin, creation_date, current_material, rotation_automatic, rotation_period_days,
         rotation_next_date, on_demand_count, pending, replicas, handover, current_rotation_date, current_rotation_kind,
-        primary_incarnation, import, excluded, taken, lost_home, lost_copies, abandoned, linked,
-    };
+        primary_incarnation, import, excluded, lost_home, lost_copies, abandoned, linked,
+    } renamed { takeovers => taken };
     Link => Link { in_force, aliases, enabled, has_disabled };
     Linked => Linked { policy, tags, aliases, enabled };
-    Taken => Taken { stamp, rotation, on_demand_count };
+    Takeover => Taken { stamp, rotation, on_demand_count };
     RotationSetting => RotationSetting { automatic, period_days };
     RolledBackChanges => AsideRow {
         key, since, rotation, on_demand_rotations, replicas, moved_to, imported,
@@ -257,7 +257,7 @@ impl Wire for AcceptOutcome {
             Self::Adopted { stamp } => Outcome::Adopted(stamp.to_message()),
             Self::Stale { stamp } => Outcome::Stale(stamp.to_message()),
             Self::Gone { incarnation } => Outcome::Gone(gone(incarnation)),
-            Self::GoneNoted => Outcome::GoneNoted(pb::Nothing {}),
+            Self::GoneRecorded => Outcome::GoneNoted(pb::Nothing {}),
             Self::NotPrimary { primary } => Outcome::NotPrimary(pb::accept_outcome::NotPrimary {
                 primary: primary.to_field(),
             }),
@@ -271,7 +271,7 @@ impl Wire for AcceptOutcome {
                 epoch_counter: *epoch_counter,
                 reason: reason.clone(),
             }),
-            Self::ImportsNoted { revision } => {
+            Self::ImportsRecorded { revision } => {
                 Outcome::ImportsNoted(pb::accept_outcome::ImportsNoted { revision: *revision })
             }
             Self::MaterialsWanted { incarnation } => {
@@ -305,7 +305,7 @@ impl Wire for AcceptOutcome {
             Outcome::Gone(gone) => Self::Gone {
                 incarnation: Field::from_field(gone.incarnation, "incarnation")?,
             },
-            Outcome::GoneNoted(_) => Self::GoneNoted,
+            Outcome::GoneNoted(_) => Self::GoneRecorded,
             Outcome::NotPrimary(other) => Self::NotPrimary {
                 primary: Field::from_field(other.primary, "region")?,
             },
@@ -316,7 +316,7 @@ impl Wire for AcceptOutcome {
                 epoch_counter: declined.epoch_counter,
                 reason: declined.reason,
             },
-            Outcome::ImportsNoted(noted) => Self::ImportsNoted {
+            Outcome::ImportsNoted(noted) => Self::ImportsRecorded {
                 revision: noted.revision,
             },
             Outcome::MaterialsWanted(wanted) => Self::MaterialsWanted {

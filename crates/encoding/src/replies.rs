@@ -22,7 +22,7 @@ impl Wire for Reply {
                 })
             }
             Self::RecordAccepted(outcome) => Variant::RecordAccepted(outcome.to_message()),
-            Self::AcknowledgementNoted { settled } => {
+            Self::AcknowledgementRecorded { settled } => {
                 Variant::AcknowledgementNoted(pb::reply::AcknowledgementNoted { settled: *settled })
             }
             Self::SharedChanged(stamp) => Variant::SharedChanged(stamp.to_message()),
@@ -58,7 +58,7 @@ impl Wire for Reply {
                 deletion_date: scheduled.deletion_date.map(Timestamp),
             },
             Variant::RecordAccepted(outcome) => Self::RecordAccepted(Wire::from_message(outcome, name)?),
-            Variant::AcknowledgementNoted(noted) => Self::AcknowledgementNoted {
+            Variant::AcknowledgementNoted(noted) => Self::AcknowledgementRecorded {
                 settled: noted.settled,
             },
             Variant::SharedChanged(stamp) => Self::SharedChanged(Wire::from_message(stamp, name)?),

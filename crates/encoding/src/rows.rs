@@ -14,7 +14,7 @@ use kms_domain::model::last_use::LastUse;
 use kms_domain::model::multi_region::{Handover, MultiRegion, Replica, Tombstone};
 use kms_domain::model::peer_blocks::PeerBlock;
 use kms_domain::model::policy_text::PolicyText;
-use kms_domain::model::recovery::{Loss, Succession, Yield};
+use kms_domain::model::recovery::{FailoverProgress, Loss, Yield};
 use kms_domain::model::rows::{
     Answer, HpkeKeyRow, ImportParameters, KeyUsageRow, OutboxRow, PeerRegion, Refusal, Region, UsedFor,
     WrappingKeyRow,
@@ -32,8 +32,8 @@ use super::wire::{Field, Wire, message_in_message, messages};
 messages! {
     Region => RegionRow {
         cluster, name, incarnation, feature_level, log_time, wrapping_key, hpke_key, signing_public,
-        signing_private_wrapped, alias_revision, fenced, doubted_by, as_of, restored_at,
-    };
+        signing_private_wrapped, alias_revision, fenced, as_of, restored_at,
+    } renamed { rollback_reporters => doubted_by };
     WrappingKeyRow => WrappingKeyRow { id, root_key_id, wrapped, retired };
     HpkeKeyRow => HpkeKeyRow { id, public, private_wrapped, valid_until, signature };
     PeerRegion => PeerRegion {
@@ -49,11 +49,13 @@ messages! {
     Deletion => Deletion { pending_window_days, shown_date, deadline, is_final };
     Rotation => Rotation { automatic, period_days, next_date, on_demand_count, pending };
     MultiRegion => MultiRegion {
-        role, epoch, shared_revision, epoch_promised, incarnation, replicas, creating, handover, proofs, succession,
-        taken, lost_home, taken_alone, lost_copies, unconfirmed, abandoned, link,
+        role, epoch, shared_revision, epoch_promised, incarnation, replicas, creating, handover, proofs,
+        lost_home, lost_copies, unconfirmed, abandoned, link,
+    } renamed { failover => succession, takeovers => taken, break_glass_digest => taken_alone };
+    FailoverProgress => Succession {
+        resolution, claims, abstains, yielded_by, behind, yielded_to, yielded_before,
     };
-    Succession => Succession { resolution, claims, abstains, yielded_by, behind, yielded_to, yielded_before };
-    Loss => LossRow { region, resolutions, away, renewed };
+    Loss => LossRow { region, resolutions } renamed { is_lost => away, was_restored => renewed };
     Handover => Handover { target, epoch, since };
     Import => Import { pending, absent };
     Material => MaterialRow {
@@ -61,7 +63,9 @@ messages! {
     } read by wrapped_or_imported;
     Imported => Imported { commitment, expires, description, imported_in };
     Alias => AliasRow { account, alias, key_id, creation_date, last_updated_date, revision };
-    Tombstone => TombstoneRow { key, incarnation, stamp, tell, deleted_at, abandoned, proofs };
+    Tombstone => TombstoneRow {
+        key, incarnation, stamp, deleted_at, abandoned, proofs,
+    } renamed { report_to => tell };
     Refusal => Refusal { reason, count, retry_after };
     Answer => AnswerRow { principal, operation, request_id, parameters_hash, reply, remembered_at, sequence };
     ImportParameters => ImportParametersRow {

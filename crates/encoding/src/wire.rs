@@ -65,16 +65,24 @@ macro_rules! scalar_in_message {
     };
 }
 
-/// Implements [`Wire`] for structs whose fields have the same names as those of their messages. A function
-/// after `written by` post-processes the encoded message, and one after `read by` the decoded value.
+/// Implements [`Wire`] for structs whose fields correspond to those of their messages. The first list has the
+/// fields with the same name in both, and `renamed` has the others as `struct_field => message_field`. A
+/// function after `written by` post-processes the encoded message, and one after `read by` the decoded value.
 macro_rules! messages {
-    ($($value:ty => $message:ident { $($field:ident),+ $(,)? } $(written by $written:ident)? $(read by $read:ident)?;)+) => {$(
+    ($(
+        $value:ty => $message:ident { $($field:ident),+ $(,)? }
+        $(renamed { $($struct_field:ident => $message_field:ident),+ })?
+        $(written by $written:ident)? $(read by $read:ident)?;
+    )+) => {$(
         impl Wire for $value {
             type Message = pb::$message;
             message_in_message!();
 
             fn to_message(&self) -> pb::$message {
-                let message = pb::$message { $($field: Field::to_field(&self.$field)),+ };
+                let message = pb::$message {
+                    $($field: Field::to_field(&self.$field),)+
+                    $($($message_field: Field::to_field(&self.$struct_field),)+)?
+                };
                 $(let message = $written(message);)?
                 message
             }
@@ -84,7 +92,11 @@ macro_rules! messages {
                     $($field: Field::from_field(
                         message.$field,
                         concat!(stringify!($field), " of ", stringify!($message)),
-                    )?),+
+                    )?,)+
+                    $($($struct_field: Field::from_field(
+                        message.$message_field,
+                        concat!(stringify!($message_field), " of ", stringify!($message)),
+                    )?,)+)?
                 };
                 $(let value = $read(value)?;)?
                 Ok(value)

@@ -31,8 +31,8 @@ mod tests;
 pub use error::{BootstrapError, MembershipError, ProposeError, ReadError, StartError};
 /// Regions exchange records in the same encoding that the log uses, so each record has a single form.
 pub use kms_encoding::{
-    FEATURE_LEVEL, decode_council_answer, decode_motion, decode_receipt, decode_resolution, decode_row,
-    decode_sealed_shipment, encode_council_answer, encode_motion, encode_receipt, encode_resolution,
+    FEATURE_LEVEL, decode_ballot_response, decode_motion, decode_receipt, decode_resolution, decode_row,
+    decode_sealed_shipment, encode_ballot_response, encode_motion, encode_receipt, encode_resolution,
     encode_row, encode_sealed_shipment,
 };
 pub use kms_storage::StoreId;

@@ -16,7 +16,7 @@ pub enum ReplicationError {
     Call(String),
     /// The peer region's response does not match the request.
     #[error("invalid response from the peer region: {0}")]
-    Answer(&'static str),
+    InvalidResponse(&'static str),
     /// The peer region was rolled back. Anything that it acknowledged now would be lost when its newest disks
     /// are put back.
     #[error("the peer region was rolled back to old copies of its disks, so replication to it is paused")]

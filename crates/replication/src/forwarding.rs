@@ -13,16 +13,19 @@ use tonic::{ConnectError, Status};
 use crate::ReplicationError;
 use crate::driver::{Handle, call_with_timeout, client};
 use crate::frame::Route;
-use crate::reseal::{life_of_peer, life_of_region};
+use crate::reseal::{incarnation_of_peer, incarnation_of_region};
 
 /// Time limit for a forwarded request. It keeps the response within the 5 seconds that callers are
 /// guaranteed.
-const ANSWER_TIMEOUT: Duration = Duration::from_millis(4_500);
+const RESPONSE_TIMEOUT: Duration = Duration::from_millis(4_500);
 
 /// Handles AWS requests that another region has forwarded.
 pub trait ForwardedRequestHandler: Send + Sync + 'static {
     /// Handles a request as if its client had sent it here. Must not forward it again.
-    fn answer(&self, request: HandOnRequest) -> Pin<Box<dyn Future<Output = HandOnResponse> + Send + '_>>;
+    fn respond_to_forwarded(
+        &self,
+        request: HandOnRequest,
+    ) -> Pin<Box<dyn Future<Output = HandOnResponse> + Send + '_>>;
 }
 
 impl Handle {
@@ -45,11 +48,11 @@ impl Handle {
         };
         let route = Route {
             cluster: own.cluster.clone(),
-            from: life_of_region(own),
-            to: life_of_peer(peer),
+            from: incarnation_of_region(own),
+            to: incarnation_of_peer(peer),
         };
         route.set_route_of(&mut request);
-        let deadline = tokio::time::Instant::now() + ANSWER_TIMEOUT;
+        let deadline = tokio::time::Instant::now() + RESPONSE_TIMEOUT;
         for endpoint in shared.endpoints_of(peer) {
             let mut client = match client(peer, &endpoint, shared.dial.as_ref()) {
                 Ok(client) => client,
@@ -61,7 +64,7 @@ impl Handle {
             let left = deadline.saturating_duration_since(tokio::time::Instant::now());
             // Leave time for another endpoint if this one hangs.
             let left = if repeatable {
-                left.min(ANSWER_TIMEOUT / 2)
+                left.min(RESPONSE_TIMEOUT / 2)
             } else {
                 left
             };
@@ -72,7 +75,7 @@ impl Handle {
                 outcome
             };
             match call_with_timeout(left, call).await {
-                Ok(answer) => return Ok(answer),
+                Ok(response) => return Ok(response),
                 Err(error) => last = error,
             }
             if (was_sent && !repeatable) || tokio::time::Instant::now() >= deadline {

@@ -5,7 +5,7 @@
 
 use kms_crypto::CryptoError;
 use kms_crypto::fields::Fields;
-use kms_crypto::region::{RegionLife, RegionSigningKey, RegionVerifyingKey, Signature};
+use kms_crypto::region::{RegionIncarnation, RegionSigningKey, RegionVerifyingKey, Signature};
 use kms_proto::internal::replication::v1 as pb;
 use pb::council_request::Question;
 
@@ -21,9 +21,9 @@ pub(crate) struct Route {
     /// The name of the installation.
     pub(crate) cluster: String,
     /// The sender.
-    pub(crate) from: RegionLife,
+    pub(crate) from: RegionIncarnation,
     /// The recipient.
-    pub(crate) to: RegionLife,
+    pub(crate) to: RegionIncarnation,
 }
 
 impl Route {
@@ -113,8 +113,8 @@ impl Route {
     pub(crate) fn matches(
         &self,
         cluster: &str,
-        from: Option<&pb::RegionLife>,
-        to: Option<&pb::RegionLife>,
+        from: Option<&pb::RegionIncarnation>,
+        to: Option<&pb::RegionIncarnation>,
     ) -> bool {
         cluster == self.cluster
             && from == Some(&incarnation_message(&self.from))
@@ -132,10 +132,10 @@ impl Route {
     }
 }
 
-fn incarnation_message(life: &RegionLife) -> pb::RegionLife {
-    pb::RegionLife {
-        region: life.region.to_string(),
-        incarnation: life.incarnation.0.to_vec(),
+fn incarnation_message(value: &RegionIncarnation) -> pb::RegionIncarnation {
+    pb::RegionIncarnation {
+        region: value.region.to_string(),
+        incarnation: value.incarnation.0.to_vec(),
     }
 }
 

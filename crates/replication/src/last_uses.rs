@@ -14,7 +14,7 @@ use tonic::Status;
 use crate::ReplicationError;
 use crate::driver::{Handle, call_any, call_with_timeout};
 use crate::frame::Route;
-use crate::reseal::{life_of_peer, life_of_region};
+use crate::reseal::{incarnation_of_peer, incarnation_of_region};
 
 /// Timeout for one endpoint of a peer region.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -41,8 +41,8 @@ impl Handle {
         }
         let route = Route {
             cluster: own.cluster.clone(),
-            from: life_of_region(own),
-            to: life_of_peer(peer),
+            from: incarnation_of_region(own),
+            to: incarnation_of_peer(peer),
         };
         let request = &route.last_uses_request(uses.iter().map(to_message).collect());
         let reported = call_any(shared, peer, |mut client| async move {

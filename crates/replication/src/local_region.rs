@@ -42,10 +42,10 @@ pub trait LocalRegion: Send + Sync + 'static {
     ///
     /// # Errors
     /// If the disk cannot be read.
-    fn seen_of(&self, region: &RegionName) -> Result<Option<Vec<u8>>, ReplicationError>;
+    fn load_peer_position(&self, region: &RegionName) -> Result<Option<Vec<u8>>, ReplicationError>;
 
     /// Saves another region's encoded log position on this node's disk, replacing the previous one.
-    fn note_seen<'a>(&'a self, region: &'a RegionName, seen: Vec<u8>) -> RegionFuture<'a, ()>;
+    fn save_peer_position<'a>(&'a self, region: &'a RegionName, seen: Vec<u8>) -> RegionFuture<'a, ()>;
 
     /// Returns every voter, with its advertised endpoint if it reports one.
     fn advertised_endpoints(&self) -> RegionFuture<'_, BTreeMap<NodeId, Option<String>>> {
@@ -80,14 +80,14 @@ impl LocalRegion for Node {
         (term, view.term_began_at.unwrap_or(0))
     }
 
-    fn seen_of(&self, region: &RegionName) -> Result<Option<Vec<u8>>, ReplicationError> {
+    fn load_peer_position(&self, region: &RegionName) -> Result<Option<Vec<u8>>, ReplicationError> {
         match self.disk().peer_log_position(region.as_str()) {
             Ok(seen) => Ok(seen.map(Vec::from)),
             Err(error) => Err(ReplicationError::Region(error.to_string())),
         }
     }
 
-    fn note_seen<'a>(&'a self, region: &'a RegionName, seen: Vec<u8>) -> RegionFuture<'a, ()> {
+    fn save_peer_position<'a>(&'a self, region: &'a RegionName, seen: Vec<u8>) -> RegionFuture<'a, ()> {
         Box::pin(async move {
             let noted = self
                 .disk()

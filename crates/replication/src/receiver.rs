@@ -27,7 +27,7 @@ use crate::frame::Route;
 use crate::key_ring::KeyRing;
 use crate::limits::{Limits, REQUEST_BYTES_MAX, RESPONSE_BYTES_MAX};
 use crate::local_region::LocalRegion;
-use crate::reseal::{life_of_peer, life_of_region};
+use crate::reseal::{incarnation_of_peer, incarnation_of_region};
 use crate::witness::Witness;
 use accept::Call;
 pub(crate) use council::{consent, has_own_signature, is_signed_by, sign_vote, verify};
@@ -105,7 +105,13 @@ impl Receiver {
         &self,
         request: &Request<T>,
         deadline: Instant,
-        named: impl Fn(&T) -> (&str, Option<&pb::RegionLife>, Option<&pb::RegionLife>),
+        named: impl Fn(
+            &T,
+        ) -> (
+            &str,
+            Option<&pb::RegionIncarnation>,
+            Option<&pb::RegionIncarnation>,
+        ),
     ) -> Result<Admitted, Status> {
         let identity = Self::identity(request)?;
         let state = self.confirmed_state(deadline).await?;
@@ -113,8 +119,8 @@ impl Receiver {
         let region = Self::bootstrapped(&state)?;
         let route = Route {
             cluster: region.cluster.clone(),
-            from: life_of_peer(&peer),
-            to: life_of_region(region),
+            from: incarnation_of_peer(&peer),
+            to: incarnation_of_region(region),
         };
         let (cluster, from, to) = named(request.get_ref());
         if !route.matches(cluster, from, to) {
@@ -185,8 +191,8 @@ impl ReplicationInternal for Receiver {
             route,
             deadline,
         };
-        let answers = call.answer(state, request.into_inner().shipments).await?;
-        Ok(Response::new(pb::ShipResponse { answers }))
+        let responses = call.respond(state, request.into_inner().shipments).await?;
+        Ok(Response::new(pb::ShipResponse { responses }))
     }
 
     async fn sealing_key(
@@ -247,7 +253,9 @@ impl ReplicationInternal for Receiver {
         let forwarded_requests = forwarded_requests
             .ok_or_else(|| Status::unimplemented("this node does not serve the AWS API"))?;
         Ok(Response::new(
-            forwarded_requests.answer(request.into_inner()).await,
+            forwarded_requests
+                .respond_to_forwarded(request.into_inner())
+                .await,
         ))
     }
 

@@ -9,9 +9,10 @@ use kms_crypto::CryptoError;
 use kms_crypto::access_key::AccessKeyContext;
 use kms_crypto::material::{KeyMaterial, MaterialCommitment, MaterialName};
 use kms_crypto::region::{
-    AccessKeyShipmentContext, HpkeKeyPair, HpkePublicKey, RegionLife, RegionVerifyingKey, ShipmentContext,
-    ShipmentHeader, Signature, decrypt_access_key_secret, decrypt_commitment, decrypt_material,
-    encrypt_access_key_secret, encrypt_commitment, encrypt_material, handover_fields, possession,
+    AccessKeyShipmentContext, HpkeKeyPair, HpkePublicKey, RegionIncarnation, RegionVerifyingKey,
+    ShipmentContext, ShipmentHeader, Signature, decrypt_access_key_secret, decrypt_commitment,
+    decrypt_material, encrypt_access_key_secret, encrypt_commitment, encrypt_material, handover_fields,
+    possession,
 };
 use kms_crypto::wrap::{MaterialContext, WrappingKey};
 use kms_domain::State;
@@ -120,7 +121,7 @@ impl Reseal for HpkeReseal<'_> {
         material: &Material,
     ) -> Result<Arc<[u8]>, ResealError> {
         let signing_key = self.key_ring.signing_key(region).map_err(from_key_ring)?;
-        let (source, destination) = (life_of_region(region), life_of_peer(peer));
+        let (source, destination) = (incarnation_of_region(region), incarnation_of_peer(peer));
         let place = shipment_place(region, &source, &destination, binding);
         let recipient = self.recipient(peer)?;
         let rng = &mut UnwrapErr(SysRng);
@@ -145,7 +146,7 @@ impl Reseal for HpkeReseal<'_> {
         sealed: &Arc<[u8]>,
     ) -> Result<WrappedMaterial, ResealError> {
         let recipient = self.own_key_pair(region, sealed)?;
-        let (source, destination) = (life_of_peer(peer), life_of_region(region));
+        let (source, destination) = (incarnation_of_peer(peer), incarnation_of_region(region));
         let signer = RegionVerifyingKey::from_bytes(peer.signing_public);
         let place = shipment_place(region, &source, &destination, binding);
         let wrapping_key = self.wrapping_key(region, region.wrapping_key)?;
@@ -171,7 +172,7 @@ impl Reseal for HpkeReseal<'_> {
         secret: &WrappedMaterial,
     ) -> Result<Arc<[u8]>, ResealError> {
         let signing_key = self.key_ring.signing_key(region).map_err(from_key_ring)?;
-        let (source, destination) = (life_of_region(region), life_of_peer(peer));
+        let (source, destination) = (incarnation_of_region(region), incarnation_of_peer(peer));
         let place = secret_shipment_place(region, &source, &destination, binding);
         let recipient = self.recipient(peer)?;
         let opened = self
@@ -191,7 +192,7 @@ impl Reseal for HpkeReseal<'_> {
         sealed: &Arc<[u8]>,
     ) -> Result<WrappedMaterial, ResealError> {
         let recipient = self.own_key_pair(region, sealed)?;
-        let (source, destination) = (life_of_peer(peer), life_of_region(region));
+        let (source, destination) = (incarnation_of_peer(peer), incarnation_of_region(region));
         let signer = RegionVerifyingKey::from_bytes(peer.signing_public);
         let place = secret_shipment_place(region, &source, &destination, binding);
         let wrapping_key = self.wrapping_key(region, region.wrapping_key)?;
@@ -221,11 +222,14 @@ impl Reseal for HpkeReseal<'_> {
                 opened.commitment(&material_name(binding))
             }
         };
-        let life = |(region, incarnation): (&RegionName, Incarnation)| RegionLife {
+        let region_incarnation = |(region, incarnation): (&RegionName, Incarnation)| RegionIncarnation {
             region: region.clone(),
             incarnation,
         };
-        let (holder, verifier) = (life(context.holder), life(context.verifier));
+        let (holder, verifier) = (
+            region_incarnation(context.holder),
+            region_incarnation(context.verifier),
+        );
         Ok(possession(
             &commitment,
             &region.cluster,
@@ -286,8 +290,8 @@ fn access_key_place<'a>(region: &'a Region, binding: &SecretBinding) -> AccessKe
 
 fn secret_shipment_place<'a>(
     region: &'a Region,
-    source: &'a RegionLife,
-    destination: &'a RegionLife,
+    source: &'a RegionIncarnation,
+    destination: &'a RegionIncarnation,
     binding: &SecretBinding,
 ) -> AccessKeyShipmentContext<'a> {
     AccessKeyShipmentContext {
@@ -301,16 +305,16 @@ fn secret_shipment_place<'a>(
 }
 
 /// Returns this region's name and current incarnation.
-pub fn life_of_region(region: &Region) -> RegionLife {
-    RegionLife {
+pub fn incarnation_of_region(region: &Region) -> RegionIncarnation {
+    RegionIncarnation {
         region: region.name.clone(),
         incarnation: region.incarnation,
     }
 }
 
 /// Returns a peer's name and pinned incarnation.
-pub fn life_of_peer(peer: &PeerRegion) -> RegionLife {
-    RegionLife {
+pub fn incarnation_of_peer(peer: &PeerRegion) -> RegionIncarnation {
+    RegionIncarnation {
         region: peer.name.clone(),
         incarnation: peer.incarnation,
     }
@@ -337,8 +341,8 @@ fn material_place<'a>(region: &'a Region, binding: &MaterialBinding) -> Material
 
 fn shipment_place<'a>(
     region: &'a Region,
-    source: &'a RegionLife,
-    destination: &'a RegionLife,
+    source: &'a RegionIncarnation,
+    destination: &'a RegionIncarnation,
     binding: &'a MaterialBinding,
 ) -> ShipmentContext<'a> {
     ShipmentContext {

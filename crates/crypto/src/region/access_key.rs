@@ -3,7 +3,7 @@
 
 use super::hpke_key::suite_id;
 use super::shipment::{HpkeRecipient, PayloadKind, hpke_open, hpke_seal};
-use super::{HpkeKeyPair, HpkePublicKey, RegionLife, RegionSigningKey, RegionVerifyingKey};
+use super::{HpkeKeyPair, HpkePublicKey, RegionIncarnation, RegionSigningKey, RegionVerifyingKey};
 use crate::access_key::is_secret;
 use crate::error::CryptoError;
 use crate::fields::Fields;
@@ -16,9 +16,9 @@ pub struct AccessKeyShipmentContext<'a> {
     /// The cluster's name.
     pub cluster: &'a str,
     /// The sending region, which encrypts and signs.
-    pub source: &'a RegionLife,
+    pub source: &'a RegionIncarnation,
     /// The receiving region.
-    pub destination: &'a RegionLife,
+    pub destination: &'a RegionIncarnation,
     /// The account of the access key's principal.
     pub account: AccountId,
     /// The access key's id.
@@ -95,16 +95,16 @@ mod tests {
     use crate::testing::test_rng;
     use kms_domain::vocabulary::Incarnation;
 
-    fn life(name: &str, incarnation: u8) -> RegionLife {
-        RegionLife {
+    fn region_incarnation(name: &str, incarnation: u8) -> RegionIncarnation {
+        RegionIncarnation {
             region: name.parse().unwrap(),
             incarnation: Incarnation([incarnation; 16]),
         }
     }
 
     struct Fixture {
-        source: RegionLife,
-        destination: RegionLife,
+        source: RegionIncarnation,
+        destination: RegionIncarnation,
         signing_key: RegionSigningKey,
         recipient: HpkeKeyPair,
         secret: SecretBytes,
@@ -114,8 +114,8 @@ mod tests {
         fn new() -> Self {
             let rng = &mut test_rng();
             Self {
-                source: life("us-east-1", 1),
-                destination: life("eu-west-1", 2),
+                source: region_incarnation("us-east-1", 1),
+                destination: region_incarnation("eu-west-1", 2),
                 signing_key: RegionSigningKey::generate(rng).unwrap(),
                 recipient: HpkeKeyPair::generate(5, rng).unwrap(),
                 secret: generate_access_key_secret(rng).unwrap(),
@@ -162,7 +162,7 @@ mod tests {
         let f = Fixture::new();
         let own = f.context();
         let frame = f.encrypt(&f.secret, &own);
-        let other_incarnation = life("us-east-1", 9);
+        let other_incarnation = region_incarnation("us-east-1", 9);
         let others = [
             AccessKeyShipmentContext {
                 cluster: "other",

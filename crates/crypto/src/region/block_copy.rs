@@ -1,6 +1,6 @@
 //! Authenticates the copies of its blocks (deny list entries) that a region stores in its peers.
 
-use super::RegionLife;
+use super::RegionIncarnation;
 use crate::SecretKey256;
 use crate::envelope::derive;
 use crate::error::CryptoError;
@@ -35,18 +35,18 @@ impl BlockCopyKey {
     }
 
     /// Computes the MAC of an encoded block that is in force in the incarnation `owner`.
-    pub fn tag(&self, owner: &RegionLife, row: &[u8]) -> [u8; 32] {
+    pub fn tag(&self, owner: &RegionIncarnation, row: &[u8]) -> [u8; 32] {
         let mut tag = [0; 32];
         tag.copy_from_slice(hmac::sign(&self.0, fields(owner, row).as_bytes()).as_ref());
         tag
     }
 
     /// Compares `tag` with [`BlockCopyKey::tag`] in constant time.
-    pub fn verify(&self, owner: &RegionLife, row: &[u8], tag: &[u8]) -> bool {
+    pub fn verify(&self, owner: &RegionIncarnation, row: &[u8], tag: &[u8]) -> bool {
         hmac::verify(&self.0, fields(owner, row).as_bytes(), tag).is_ok()
     }
 }
 
-fn fields(owner: &RegionLife, row: &[u8]) -> Fields {
+fn fields(owner: &RegionIncarnation, row: &[u8]) -> Fields {
     owner.append_to(Fields::new(LABEL)).bytes(row)
 }

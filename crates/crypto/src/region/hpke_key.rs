@@ -4,7 +4,7 @@
 //! The suite is X-Wing (0x647A), HKDF-SHA256 (0x0001) and AES-256-GCM (0x0002). An X-Wing private key is a
 //! 32-byte seed.
 
-use super::{RegionIdentity, RegionLife, RegionSigningKey, Signature};
+use super::{RegionIdentity, RegionIncarnation, RegionSigningKey, Signature};
 use crate::error::CryptoError;
 use crate::fields::Fields;
 use crate::{CryptoRng, SecretBytes, SecretKey256};
@@ -148,7 +148,7 @@ impl SignedHpkeKey {
     /// [`CryptoError::Library`].
     pub fn sign(
         cluster: &str,
-        owner: &RegionLife,
+        owner: &RegionIncarnation,
         public: &HpkePublicKey,
         (not_before, not_after): (Timestamp, Timestamp),
         signing_key: &RegionSigningKey,
@@ -219,7 +219,7 @@ impl SignedHpkeKey {
     ) -> Result<HpkePublicKey, CryptoError> {
         let statement = statement(
             cluster,
-            &owner.life,
+            &owner.incarnation,
             &self.public,
             self.not_before,
             self.not_after,
@@ -283,7 +283,7 @@ fn take_number(bytes: &[u8]) -> Option<(u64, &[u8])> {
 
 fn statement(
     cluster: &str,
-    owner: &RegionLife,
+    owner: &RegionIncarnation,
     public: &HpkePublicKey,
     not_before: Timestamp,
     not_after: Timestamp,

@@ -9,14 +9,14 @@ const IDENTITY_LABEL: &str = "concord.kms/region-identity/v1";
 
 /// One incarnation of a region. Restoring a region from a backup starts a new incarnation.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct RegionLife {
+pub struct RegionIncarnation {
     /// The region's name.
     pub region: RegionName,
     /// The random id of the incarnation.
     pub incarnation: Incarnation,
 }
 
-impl RegionLife {
+impl RegionIncarnation {
     pub(super) fn append_to(&self, fields: Fields) -> Fields {
         fields.region(&self.region).incarnation(&self.incarnation)
     }
@@ -26,7 +26,7 @@ impl RegionLife {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RegionIdentity {
     /// The region's name and current incarnation.
-    pub life: RegionLife,
+    pub incarnation: RegionIncarnation,
     /// The DER SubjectPublicKeyInfo of the CA that issues its nodes' certificates.
     pub issuer_spki: Vec<u8>,
     /// The region's public signing key.
@@ -38,7 +38,7 @@ impl RegionIdentity {
     /// before pinning.
     pub fn fingerprint(&self, cluster: &str) -> [u8; 32] {
         let fields = self
-            .life
+            .incarnation
             .append_to(Fields::new(IDENTITY_LABEL).text(cluster))
             .bytes(&self.issuer_spki)
             .bytes(self.signing_key.as_bytes());

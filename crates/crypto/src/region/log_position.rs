@@ -1,6 +1,6 @@
 //! The data that a region signs when it reports its log position to a peer, for rollback detection.
 
-use super::RegionLife;
+use super::RegionIncarnation;
 use crate::fields::Fields;
 
 const LABEL: &str = "concord.kms/log-reach/v1";
@@ -9,15 +9,15 @@ const LABEL: &str = "concord.kms/log-reach/v1";
 /// entry is at `term_start_index`.
 pub fn log_position_fields(
     cluster: &str,
-    life: &RegionLife,
+    owner: &RegionIncarnation,
     log_index: u64,
     term: u64,
     term_start_index: u64,
 ) -> Fields {
     Fields::new(LABEL)
         .text(cluster)
-        .region(&life.region)
-        .incarnation(&life.incarnation)
+        .region(&owner.region)
+        .incarnation(&owner.incarnation)
         .number(log_index)
         .number(term)
         .number(term_start_index)

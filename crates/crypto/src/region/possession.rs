@@ -1,6 +1,6 @@
 //! Lets a region prove to a peer that it holds a key's material, without revealing the material.
 
-use super::RegionLife;
+use super::RegionIncarnation;
 use crate::fields::Fields;
 use crate::material::MaterialCommitment;
 use aws_lc_rs::hmac;
@@ -12,8 +12,8 @@ const LABEL: &str = "concord.kms/possession/v1";
 pub fn possession(
     commitment: &MaterialCommitment,
     cluster: &str,
-    holder: &RegionLife,
-    verifier: &RegionLife,
+    holder: &RegionIncarnation,
+    verifier: &RegionIncarnation,
     resolution: u64,
 ) -> [u8; 32] {
     let fields = Fields::new(LABEL)

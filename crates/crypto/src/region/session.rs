@@ -4,7 +4,7 @@
 
 use super::hpke_key::suite_id;
 use super::shipment::{HpkeRecipient, PayloadKind, hpke_open, hpke_seal};
-use super::{HpkeKeyPair, HpkePublicKey, RegionLife, RegionSigningKey, RegionVerifyingKey};
+use super::{HpkeKeyPair, HpkePublicKey, RegionIncarnation, RegionSigningKey, RegionVerifyingKey};
 use crate::error::CryptoError;
 use crate::fields::Fields;
 use crate::wrap::WrappingKey;
@@ -23,9 +23,9 @@ pub struct SessionKeyContext<'a> {
     /// The cluster's name.
     pub cluster: &'a str,
     /// The region that issued the session and signs the frame.
-    pub source: &'a RegionLife,
+    pub source: &'a RegionIncarnation,
     /// The receiving region.
-    pub destination: &'a RegionLife,
+    pub destination: &'a RegionIncarnation,
     /// The session's access key id.
     pub id: AccessKeyId,
 }
@@ -127,8 +127,8 @@ mod tests {
     use crate::testing::test_rng;
     use kms_domain::vocabulary::Incarnation;
 
-    fn life(name: &str) -> RegionLife {
-        RegionLife {
+    fn region_incarnation(name: &str) -> RegionIncarnation {
+        RegionIncarnation {
             region: name.parse().unwrap(),
             incarnation: Incarnation([1; 16]),
         }
@@ -137,7 +137,11 @@ mod tests {
     #[test]
     fn session_decrypts_only_in_the_destination_region() {
         let rng = &mut test_rng();
-        let (source, destination, third) = (life("us-east-1"), life("eu-west-1"), life("sa-east-1"));
+        let (source, destination, third) = (
+            region_incarnation("us-east-1"),
+            region_incarnation("eu-west-1"),
+            region_incarnation("sa-east-1"),
+        );
         let signing_key = RegionSigningKey::generate(rng).unwrap();
         let recipient = HpkeKeyPair::generate(3, rng).unwrap();
         let (id, other) = (AccessKeyId::temporary([1; 10]), AccessKeyId::temporary([2; 10]));

@@ -9,7 +9,7 @@
 //! is sent. Each kind of payload has its own labels, so one kind cannot be decrypted as another.
 
 use super::hpke_key::{SuiteAead, SuiteKdf, SuiteKem, suite_id};
-use super::{HpkeKeyPair, HpkePublicKey, RegionLife, RegionSigningKey, RegionVerifyingKey, Signature};
+use super::{HpkeKeyPair, HpkePublicKey, RegionIncarnation, RegionSigningKey, RegionVerifyingKey, Signature};
 use crate::error::CryptoError;
 use crate::fields::Fields;
 use crate::material::{KeyMaterial, MaterialCommitment, MaterialName};
@@ -67,9 +67,9 @@ pub struct ShipmentContext<'a> {
     /// The cluster's name.
     pub cluster: &'a str,
     /// The sending region, which encrypts and signs.
-    pub source: &'a RegionLife,
+    pub source: &'a RegionIncarnation,
     /// The receiving region.
-    pub destination: &'a RegionLife,
+    pub destination: &'a RegionIncarnation,
     /// Account, key and material.
     pub name: MaterialName,
     /// The key's spec.

@@ -5,7 +5,7 @@ mod published_keys;
 
 use super::shipment::{PayloadKind, signed_fields};
 use super::{
-    HpkeKeyPair, RegionLife, RegionSigningKey, ShipmentContext, ShipmentHeader, Signature,
+    HpkeKeyPair, RegionIncarnation, RegionSigningKey, ShipmentContext, ShipmentHeader, Signature,
     decrypt_commitment, decrypt_material, encrypt_commitment, encrypt_material,
 };
 use crate::error::{CryptoError, Fault};
@@ -16,8 +16,8 @@ use crate::testing::test_rng;
 use ed25519_dalek::Signer;
 use kms_domain::vocabulary::{Epoch, Incarnation, KeyId, KeySpec, MaterialId};
 
-fn life(name: &str, incarnation: u8) -> RegionLife {
-    RegionLife {
+fn region_incarnation(name: &str, incarnation: u8) -> RegionIncarnation {
+    RegionIncarnation {
         region: name.parse().expect("a region"),
         incarnation: Incarnation([incarnation; 16]),
     }
@@ -32,8 +32,8 @@ fn epoch(counter: u64) -> Epoch {
 }
 
 struct Fixture {
-    source: RegionLife,
-    destination: RegionLife,
+    source: RegionIncarnation,
+    destination: RegionIncarnation,
     epoch: Epoch,
     material: KeyMaterial,
     source_key: RegionSigningKey,
@@ -44,8 +44,8 @@ impl Fixture {
     fn new() -> Self {
         let rng = &mut test_rng();
         Self {
-            source: life("us-east-1", 1),
-            destination: life("eu-west-1", 2),
+            source: region_incarnation("us-east-1", 1),
+            destination: region_incarnation("eu-west-1", 2),
             epoch: epoch(3),
             material: KeyMaterial::generate(KeySpec::SymmetricDefault, rng).expect("generates"),
             source_key: RegionSigningKey::generate(rng).expect("generates"),
@@ -134,8 +134,11 @@ fn shipment_for_another_context_fails_even_if_re_signed() {
     let f = Fixture::new();
     let (frame, commitment) = (f.encrypted(), f.encrypted_commitment());
     let context = f.context();
-    let (other_region, other_incarnation) = (life("ap-southeast-1", 2), life("eu-west-1", 3));
-    let (old_epoch, other_source) = (epoch(2), life("us-east-1", 9));
+    let (other_region, other_incarnation) = (
+        region_incarnation("ap-southeast-1", 2),
+        region_incarnation("eu-west-1", 3),
+    );
+    let (old_epoch, other_source) = (epoch(2), region_incarnation("us-east-1", 9));
     let renamed = |change: fn(&mut MaterialName)| {
         let mut name = context.name;
         change(&mut name);

@@ -64,8 +64,8 @@ fn shipments_of_secrets_of_access_keys_stay_readable() {
         let pair = vector.secret("hpke_private_key");
         let pair = HpkeKeyPair::from_private_bytes(vector.number("hpke_key_id"), &pair).expect("a pair");
         let (source, destination) = (
-            vector.life("source_region", "source_incarnation"),
-            vector.life("destination_region", "destination_incarnation"),
+            vector.region_incarnation("source_region", "source_incarnation"),
+            vector.region_incarnation("destination_region", "destination_incarnation"),
         );
         let context = AccessKeyShipmentContext {
             cluster: vector.text("cluster"),

@@ -2,7 +2,7 @@
 //! the responses back.
 
 use crate::State;
-use crate::model::council::{BallotId, CouncilAnswer, CouncilMember, Motion, VotedFor};
+use crate::model::council::{BallotId, BallotResponse, CouncilMember, Motion, VotedFor};
 use crate::vocabulary::RegionName;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -24,9 +24,9 @@ pub struct Proposer {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Step {
     /// Phase 1: request a promise from these regions.
-    Poll(Vec<RegionName>),
+    RequestPromises(Vec<RegionName>),
     /// Phase 2: request a vote for the proposed resolution from these regions.
-    Ask(Vec<RegionName>),
+    RequestVotes(Vec<RegionName>),
     /// Enough regions have voted. The resolution is decided.
     Decided,
 }
@@ -36,7 +36,7 @@ impl Proposer {
     /// this region has promised.
     pub fn begin(state: &State, region: &RegionName, motion: Motion, round: u64) -> Self {
         let number = state.newest_resolution().map_or(0, |newest| newest.number) + 1;
-        let promised_round = state.ballot(number).map_or(0, |row| row.pledged.round);
+        let promised_round = state.ballot(number).map_or(0, |row| row.promised.round);
         Self {
             number,
             ballot: BallotId {
@@ -74,13 +74,13 @@ impl Proposer {
     }
 
     /// Records a region's response. Returns whether it is a new promise or vote for the current phase.
-    pub fn record_response(&mut self, region: &RegionName, answer: &CouncilAnswer) -> bool {
+    pub fn record_response(&mut self, region: &RegionName, answer: &BallotResponse) -> bool {
         match answer {
-            CouncilAnswer::Pledged(voted) if !self.is_voting => {
+            BallotResponse::Promised(voted) if !self.is_voting => {
                 let voted = voted.as_deref().cloned();
                 self.promises.insert(region.clone(), voted).is_none()
             }
-            CouncilAnswer::Voted if self.is_voting => self.voters.insert(region.clone()),
+            BallotResponse::Voted if self.is_voting => self.voters.insert(region.clone()),
             _ => false,
         }
     }
@@ -89,16 +89,16 @@ impl Proposer {
     pub fn step(&mut self) -> Step {
         if !self.is_voting {
             self.motion = self.possibly_chosen().unwrap_or(&self.wanted).clone();
-            let pledged: Vec<&RegionName> = self.promises.keys().collect();
-            if !self.motion.is_decided_by(&self.before, &pledged) {
-                return Step::Poll(self.missing(|region| self.promises.contains_key(region)));
+            let promised: Vec<&RegionName> = self.promises.keys().collect();
+            if !self.motion.is_decided_by(&self.before, &promised) {
+                return Step::RequestPromises(self.missing(|region| self.promises.contains_key(region)));
             }
             self.is_voting = true;
         }
         let voters: Vec<&RegionName> = self.voters.iter().collect();
         match self.motion.is_decided_by(&self.before, &voters) {
             true => Step::Decided,
-            false => Step::Ask(self.missing(|region| self.voters.contains(region))),
+            false => Step::RequestVotes(self.missing(|region| self.voters.contains(region))),
         }
     }
 

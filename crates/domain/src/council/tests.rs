@@ -2,7 +2,7 @@
 
 use super::{Proposer, Step};
 use crate::model::command::{PledgeBallot, VoteForMotion};
-use crate::model::council::{CouncilAnswer, CouncilMember, Motion, Resolution, Vote};
+use crate::model::council::{BallotResponse, CouncilMember, Motion, Resolution, Vote};
 use crate::model::recovery::Loss;
 use crate::model::rows::{PeerRegion, Row};
 use crate::tests::test_region::{START, TestRegion};
@@ -147,8 +147,8 @@ impl World {
         let step = proposer.step();
         let (recipients, votes) = match &step {
             Step::Decided => return self.decide(n, &proposer),
-            Step::Poll(recipients) => (recipients, false),
-            Step::Ask(recipients) => (recipients, true),
+            Step::RequestPromises(recipients) => (recipients, false),
+            Step::RequestVotes(recipients) => (recipients, true),
         };
         // A proposer queries its own region first.
         let to = if recipients.contains(&name(n)) {
@@ -175,7 +175,7 @@ impl World {
             let returns = to == name(n) || !lossy || self.random.below(4) > 0;
             match answer {
                 Ok(Reply::Council(answer)) if returns => {
-                    if matches!(answer, CouncilAnswer::Outbid(_) | CouncilAnswer::Newest(_)) {
+                    if matches!(answer, BallotResponse::Outbid(_) | BallotResponse::Newest(_)) {
                         self.proposers[n] = None;
                         return;
                     }
@@ -329,12 +329,12 @@ fn incarnation_dismissed_while_lost_cannot_rejoin() {
             votes: Vec::new(),
         }))
     };
-    let loss = |away| {
+    let loss = |is_lost| {
         Row::Loss(Arc::new(Loss {
             region: name(3),
             resolutions: vec![2],
-            away,
-            renewed: false,
+            is_lost,
+            was_restored: false,
         }))
     };
     let mut rows: Vec<Row> = region.state.rows().collect();

@@ -50,7 +50,7 @@ impl State {
             .iter()
             .filter_map(|number| self.resolution(*number));
         let was_lost = losing.any(|losing| losing.motion.member(&member.region) == Some(member));
-        was_lost && !self.council().contains(member) && (loss.away || was_recreated)
+        was_lost && !self.council().contains(member) && (loss.is_lost || was_recreated)
     }
 }
 

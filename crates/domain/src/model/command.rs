@@ -429,7 +429,7 @@ pub struct SettleAside {
     /// `true` reapplies the rotation settings and requests the replicas again. `false` discards the changes.
     pub adopts: bool,
     /// The replicas to request again, each with its new incarnation.
-    pub lives: BTreeMap<RegionName, Incarnation>,
+    pub incarnations: BTreeMap<RegionName, Incarnation>,
 }
 
 /// Starts or advances the failover of these keys.

@@ -6,7 +6,8 @@
 /// - the feature level that a region needs before the command may enter its log;
 /// - the command's name and payload type;
 /// - after `in`, the protobuf message that wraps the payload, if there is one;
-/// - in braces, the payload's fields, if its struct and its message are named after the command;
+/// - in braces, the payload's fields, if its struct and its message are named after the command and have the
+///   same field names;
 /// - after `by`, the handler, with `proposal` if the handler also receives the whole proposal.
 #[macro_export]
 macro_rules! every_command {
@@ -126,7 +127,7 @@ macro_rules! every_command {
             /// Lets rotations proceed without the replicas in an unreachable region.
             4 ExcludeReplicas(ExcludeReplicas) { region, keys } by exclude_replicas::handle(proposal);
             /// Reapplies or discards changes that a failover rolled back.
-            4 SettleAside(SettleAside) { key, adopts, lives } by settle_rolled_back::handle(proposal);
+            4 SettleAside(SettleAside) by settle_rolled_back::handle(proposal);
             /// Resolves a split brain by adopting the other side's resolutions.
             4 JoinCouncil(Box<JoinCouncil>) { resolutions } by join_council::handle();
             /// Re-creates replicas that were permanently lost with their region.

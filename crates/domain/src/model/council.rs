@@ -69,7 +69,7 @@ pub struct BallotRow {
     /// The number of the resolution.
     pub number: u64,
     /// The highest ballot that this region has promised. It rejects lower ballots.
-    pub pledged: BallotId,
+    pub promised: BallotId,
     /// This region's most recent vote, if any.
     pub voted: Option<VotedFor>,
 }
@@ -100,9 +100,9 @@ pub struct Resolution {
 
 /// A region's response to a proposer.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum CouncilAnswer {
+pub enum BallotResponse {
     /// The region promises to reject lower ballots, and reports its most recent vote, if any.
-    Pledged(Option<Box<VotedFor>>),
+    Promised(Option<Box<VotedFor>>),
     /// The region has voted for the proposed resolution.
     Voted,
     /// The region has already promised this higher ballot.

@@ -1,6 +1,6 @@
 //! The reply to a successful command.
 
-use super::council::CouncilAnswer;
+use super::council::BallotResponse;
 use crate::model::multi_region::{AcceptOutcome, IdentityOutcome, RecordStamp};
 use crate::vocabulary::{AccessKeyId, GrantId, KeyId, KeyStoreId, MaterialId, Timestamp};
 
@@ -49,14 +49,14 @@ pub enum Reply {
     /// The outcome of a shipment about a key.
     RecordAccepted(AcceptOutcome),
     /// A receipt was recorded.
-    AcknowledgementNoted {
+    AcknowledgementRecorded {
         /// Whether the outbox entry is gone, so that this record need not be sent to the peer again.
         settled: bool,
     },
     /// The record's stamp after a change to a key's shared state.
     SharedChanged(RecordStamp),
     /// This region's response to a proposer in the council.
-    Council(CouncilAnswer),
+    Council(BallotResponse),
     /// The result of a Pulse.
     Pulsed {
         /// Log time after the Pulse.

@@ -115,7 +115,7 @@ pub struct Region {
     /// state until it has caught up with its peers.
     pub fenced: bool,
     /// The regions that have seen a newer state of this region, which indicates a rollback.
-    pub doubted_by: BTreeSet<RegionName>,
+    pub rollback_reporters: BTreeSet<RegionName>,
     /// For a restored region, the log time of the state from which it was restored.
     pub as_of: Option<Timestamp>,
     /// For a restored region, the time of the restore. Anything created later did not come from the backup.

@@ -78,7 +78,7 @@ pub fn due<'a>(
         .map(|row| row.record);
     let ended = state
         .unreported_tombstones()
-        .filter(move |t| t.tell.as_ref() == Some(peer) && state.key(&t.key).is_none())
+        .filter(move |t| t.report_to.as_ref() == Some(peer) && state.key(&t.key).is_none())
         .map(|t| RecordId::Key(t.key));
     dirty.chain(ended)
 }

@@ -199,7 +199,7 @@ fn write_tombstone(state: &State, key: &KeyName, notice: &Abandonment, changes: 
             key: *key,
             incarnation: notice.incarnation,
             stamp: notice.stamp.clone(),
-            tell: None,
+            report_to: None,
             deleted_at: state.log_time(),
             abandoned: before.map(|before| before.abandoned.clone()).unwrap_or_default(),
             proofs: before.map(|before| before.proofs.clone()).unwrap_or_default(),

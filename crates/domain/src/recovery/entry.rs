@@ -28,13 +28,13 @@ pub(crate) fn on_record_followed(
     let Some(copy) = &mut key.multi_region else {
         return false;
     };
-    copy.taken_alone = None;
+    copy.break_glass_digest = None;
     let is_confirmed = copy.unconfirmed && confirms(state, view);
     copy.unconfirmed &= !is_confirmed;
     let mut has_found_primary = false;
     if state.is_orphan(copy) {
         resend_claim(state, changes, key);
-    } else if copy.succession.take().is_some() {
+    } else if copy.failover.take().is_some() {
         has_found_primary = true;
         for peer in state.peers() {
             changes.remove(RowKey::Outbox(peer.name.clone(), key.name.into()));

@@ -51,12 +51,12 @@ impl State {
             signing_public: fresh.signing_public,
             signing_private_wrapped: Arc::clone(&fresh.signing_private_wrapped),
             fenced: true,
-            doubted_by: Default::default(),
+            rollback_reporters: Default::default(),
             // A backup of a still fenced restore keeps its `as_of`: log time advances behind the fence, but
             // the data does not.
             as_of: region
                 .as_of
-                .filter(|_| region.fenced && region.doubted_by.is_empty())
+                .filter(|_| region.fenced && region.rollback_reporters.is_empty())
                 .or(Some(region.log_time)),
             restored_at: (feature_level >= RESTORE_TIME_LEVEL).then(|| fresh.time.max(region.log_time)),
             ..region.as_ref().clone()
@@ -64,7 +64,7 @@ impl State {
         let is_claim = |record: &RecordId| match record {
             RecordId::Key(name) => {
                 let copy = self.key(name).and_then(|key| key.multi_region.as_deref());
-                copy.is_some_and(|copy| copy.succession.is_some())
+                copy.is_some_and(|copy| copy.failover.is_some())
             }
             RecordId::Identity(_) => false,
         };
@@ -108,7 +108,7 @@ fn restored_key(key: &Key, time: Timestamp) -> Key {
     });
     if let Some(copy) = &mut key.multi_region {
         copy.unconfirmed = true;
-        copy.succession = None;
+        copy.failover = None;
     }
     key
 }

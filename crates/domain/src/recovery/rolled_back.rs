@@ -1,15 +1,15 @@
 //! Changes to a key's shared state that a lost region had not replicated before failover.
 //!
 //! The region saves them when it returns and follows the new primary, so that its operators can apply them
-//! again. Each failover leaves a [`Taken`] in the shared record, which shows what the survivors knew; only
+//! again. Each failover leaves a [`Takeover`] in the shared record, which shows what the survivors knew; only
 //! later changes are saved. Generated key materials are never rolled back, because the new primary receives
 //! them.
 
 use crate::feature_level::ROLLED_BACK_CHANGES_LEVEL;
 use crate::model::key::{Key, KeyName};
 use crate::model::multi_region::{MultiRegion, Role, SharedRecord};
-use crate::model::recovery::rolled_back::TAKEN_MAX;
-use crate::model::recovery::{RolledBackChanges, RotationSetting, Taken};
+use crate::model::recovery::rolled_back::TAKEOVERS_MAX;
+use crate::model::recovery::{RolledBackChanges, RotationSetting, Takeover};
 use crate::model::rows::Row;
 use crate::vocabulary::MaterialId;
 use crate::{Changes, State};
@@ -20,7 +20,7 @@ impl State {
     pub fn rolled_back_changes(&self) -> impl Iterator<Item = RolledBackChanges> {
         self.rolled_back_changes
             .values()
-            .filter_map(|aside| self.not_in_force(aside))
+            .filter_map(|rolled_back| self.not_in_force(rolled_back))
     }
 
     /// The rolled-back changes of one key that are not in force again by now.
@@ -28,11 +28,11 @@ impl State {
         self.not_in_force(self.rolled_back_changes.get(key)?)
     }
 
-    /// The part of `aside` that differs from the key's current state. `None` if nothing does.
-    pub(crate) fn not_in_force(&self, aside: &RolledBackChanges) -> Option<RolledBackChanges> {
-        let key = self.key(&aside.key)?;
+    /// The part of `rolled_back` that differs from the key's current state. `None` if nothing does.
+    pub(crate) fn not_in_force(&self, rolled_back: &RolledBackChanges) -> Option<RolledBackChanges> {
+        let key = self.key(&rolled_back.key)?;
         let copy = key.multi_region.as_deref()?;
-        let mut left = aside.clone();
+        let mut left = rolled_back.clone();
         left.rotation = left.rotation.filter(|wanted| *wanted != RotationSetting::of(key));
         left.replicas
             .retain(|region, _| !copy.replicas.contains_key(region) && copy.epoch.region != *region);
@@ -46,13 +46,13 @@ pub(super) fn record_takeover(state: &State, held: &Key, copy: &mut MultiRegion)
     if !state.has_level(ROLLED_BACK_CHANGES_LEVEL) {
         return;
     }
-    copy.taken.push(Taken {
+    copy.takeovers.push(Takeover {
         stamp: copy.stamp(),
         rotation: RotationSetting::of(held),
         on_demand_count: held.rotation.on_demand_count,
     });
-    let surplus = copy.taken.len().saturating_sub(TAKEN_MAX);
-    copy.taken.drain(..surplus);
+    let surplus = copy.takeovers.len().saturating_sub(TAKEOVERS_MAX);
+    copy.takeovers.drain(..surplus);
     if copy.role == Role::Replica {
         let lost = copy.epoch.region.clone();
         copy.lost_home.get_or_insert(lost);
@@ -81,9 +81,9 @@ pub(crate) fn save_rolled_back_changes(
     let before = state
         .rolled_back_changes
         .get(&held.name)
-        .map(|aside| aside.as_ref().clone());
-    let mut aside = before.unwrap_or(RolledBackChanges::none(held.name, state.log_time()));
-    let known = record.taken.iter().filter(|taken| taken.stamp <= last);
+        .map(|rolled_back| rolled_back.as_ref().clone());
+    let mut rolled_back = before.unwrap_or(RolledBackChanges::none(held.name, state.log_time()));
+    let known = record.takeovers.iter().filter(|takeover| takeover.stamp <= last);
     let known = known.max_by(|one, other| one.stamp.cmp(&other.stamp));
     if known.is_none_or(|known| known.stamp < last) {
         let (setting, rotations) = known.map_or_else(
@@ -92,20 +92,23 @@ pub(crate) fn save_rolled_back_changes(
         );
         let own = RotationSetting::of(held);
         if own != setting {
-            aside.rotation = Some(own);
+            rolled_back.rotation = Some(own);
         }
         let more = held.rotation.on_demand_count.saturating_sub(rotations);
-        aside.on_demand_rotations = aside.on_demand_rotations.saturating_add(more);
+        rolled_back.on_demand_rotations = rolled_back.on_demand_rotations.saturating_add(more);
         let named = |id: &MaterialId| record.import.as_ref().is_some_and(|i| i.materials.contains(id));
-        aside.imported = held.imported_pending().filter(|id| !named(id)).or(aside.imported);
+        rolled_back.imported = held
+            .imported_pending()
+            .filter(|id| !named(id))
+            .or(rolled_back.imported);
     }
     let requested = copy.replicas.iter();
     let requested = requested.filter_map(|(name, replica)| Some((name.clone(), *replica.creation.clone()?)));
-    aside.replicas.extend(requested);
+    rolled_back.replicas.extend(requested);
     let target = copy.handover.as_ref().map(|handover| handover.target.clone());
-    aside.moved_to = target.or(aside.moved_to);
-    if !aside.is_empty() {
-        changes.put(Row::Aside(Arc::new(aside)));
+    rolled_back.moved_to = target.or(rolled_back.moved_to);
+    if !rolled_back.is_empty() {
+        changes.put(Row::Aside(Arc::new(rolled_back)));
     }
 }
 

@@ -4,7 +4,7 @@ use super::State;
 use crate::feature_level::{DELETION_NOTICES_LEVEL, REFORM_COUNCIL_LEVEL};
 use crate::model::key::{Key, KeyName};
 use crate::model::multi_region::{MultiRegion, RecordStamp, Role};
-use crate::model::recovery::Succession;
+use crate::model::recovery::FailoverProgress;
 use crate::vocabulary::{Epoch, Incarnation, KeyOrigin, RegionName};
 
 impl State {
@@ -19,14 +19,14 @@ impl State {
     /// because operators resolved the split brain in favour of the other side.
     pub(crate) fn has_revoked_takeover(&self, copy: &MultiRegion) -> bool {
         let is_held = |digest: &[u8; 32]| self.resolutions.values().any(|held| held.digest == *digest);
-        copy.taken_alone.is_some_and(|digest| !is_held(&digest))
+        copy.break_glass_digest.is_some_and(|digest| !is_held(&digest))
     }
 
     /// The newest epoch of this copy that other regions can recognize. If its takeover was revoked, this is
     /// the epoch before the takeover.
     pub(crate) fn last_valid_epoch<'a>(&self, copy: &'a MultiRegion) -> &'a Epoch {
-        let before = copy.taken.last().filter(|_| self.has_revoked_takeover(copy));
-        before.map_or(&copy.epoch, |taken| &taken.stamp.epoch)
+        let before = copy.takeovers.last().filter(|_| self.has_revoked_takeover(copy));
+        before.map_or(&copy.epoch, |takeover| &takeover.stamp.epoch)
     }
 
     /// The incarnation for which `peer` has yet to acknowledge a notice from this region: that its replica of
@@ -46,9 +46,9 @@ impl State {
 }
 
 /// The copy's failover progress, if it belongs to the newest resolution that declared a region lost.
-pub(crate) fn current_succession<'a>(state: &State, key: &'a Key) -> Option<&'a Succession> {
-    let succession = key.multi_region.as_deref()?.succession.as_deref();
-    succession.filter(|succession| succession.resolution == state.generation())
+pub(crate) fn current_failover<'a>(state: &State, key: &'a Key) -> Option<&'a FailoverProgress> {
+    let failover = key.multi_region.as_deref()?.failover.as_deref();
+    failover.filter(|failover| failover.resolution == state.generation())
 }
 
 /// Whether this copy's record names `region` as a replica, the primary or the target of a handover. Only such
@@ -77,7 +77,7 @@ pub(crate) fn has_newer_record(state: &State, copy: &MultiRegion, held: &RecordS
     };
     let is_before =
         |known: &RecordStamp| known < held && (known.epoch == held.epoch || is_before_loss(known));
-    state.has_level(REFORM_COUNCIL_LEVEL) && copy.taken.iter().any(|taken| is_before(&taken.stamp))
+    state.has_level(REFORM_COUNCIL_LEVEL) && copy.takeovers.iter().any(|takeover| is_before(&takeover.stamp))
 }
 
 /// Whether the key accepts material that only a returning region has. An imported key does so only while it

@@ -47,8 +47,9 @@ impl State {
     /// incarnation is not a council member, no peer has reported a rollback, and it is at
     /// `REFORM_COUNCIL_LEVEL` or higher.
     pub fn may_reform_council(&self) -> bool {
-        let is_restored =
-            |region: &crate::model::rows::Region| region.as_of.is_some() && region.doubted_by.is_empty();
+        let is_restored = |region: &crate::model::rows::Region| {
+            region.as_of.is_some() && region.rollback_reporters.is_empty()
+        };
         let restored = self.region().is_some_and(|region| is_restored(region));
         restored && !self.is_council_member() && self.has_level(REFORM_COUNCIL_LEVEL)
     }

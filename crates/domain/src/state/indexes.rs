@@ -125,7 +125,9 @@ impl Indexes {
                     .insert(row.alias.clone());
                 *self.aliases_per_account.entry(row.account).or_insert(0) += 1;
             }
-            Row::Tombstone(row) if row.tell.is_some() => drop(self.unreported_tombstones.insert(row.key)),
+            Row::Tombstone(row) if row.report_to.is_some() => {
+                self.unreported_tombstones.insert(row.key);
+            }
             Row::Answer(answer) => {
                 self.answers_by_age
                     .insert((answer.remembered_at, answer.sequence), Arc::clone(answer));

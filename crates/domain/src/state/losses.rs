@@ -50,13 +50,13 @@ impl State {
     /// Whether `region` was readmitted as a new incarnation, and so may have forgotten decisions from before
     /// its loss.
     pub(crate) fn was_restored(&self, region: &RegionName) -> bool {
-        self.loss(region).is_some_and(|loss| loss.renewed)
+        self.loss(region).is_some_and(|loss| loss.was_restored)
     }
 
     /// Whether `region` was declared lost and has not returned. Rotations and confirmations do not wait for
     /// it.
     pub fn is_lost(&self, region: &RegionName) -> bool {
-        self.loss(region).is_some_and(|loss| loss.away)
+        self.loss(region).is_some_and(|loss| loss.is_lost)
     }
 
     /// Whether the council has readmitted this region's current incarnation: it is a member now, and the

@@ -1,7 +1,7 @@
 //! The status of a region, a copy and a claim. Each is derived from stored fields and is not stored itself.
 
 use super::State;
-use super::copies::current_succession;
+use super::copies::current_failover;
 use crate::model::key::Key;
 use crate::model::multi_region::{MultiRegion, Role};
 use crate::vocabulary::RegionName;
@@ -82,7 +82,7 @@ impl State {
         let region = self.region()?;
         Some(if !region.fenced {
             RegionStatus::Serving
-        } else if !region.doubted_by.is_empty() {
+        } else if !region.rollback_reporters.is_empty() {
             RegionStatus::RolledBack
         } else if !self.is_readmitted() {
             RegionStatus::AwaitingReadmission
@@ -97,7 +97,7 @@ impl State {
     pub fn loss_status(&self, region: &RegionName) -> LossStatus {
         match self.loss(region) {
             None => LossStatus::NeverLost,
-            Some(loss) if !loss.away => LossStatus::Returned,
+            Some(loss) if !loss.is_lost => LossStatus::Returned,
             Some(_) if self.is_member(region) => LossStatus::Lost,
             Some(_) => LossStatus::Dismissed,
         }
@@ -117,10 +117,10 @@ impl State {
 
     /// The status of this region's claim for the primary role of `key`.
     pub fn claim_status(&self, key: &Key) -> ClaimStatus {
-        match current_succession(self, key) {
+        match current_failover(self, key) {
             None => ClaimStatus::NotStarted,
-            Some(succession) if !succession.claims => ClaimStatus::Responding,
-            Some(succession) if succession.would_take() => ClaimStatus::Claiming,
+            Some(failover) if !failover.claims => ClaimStatus::Responding,
+            Some(failover) if failover.would_take() => ClaimStatus::Claiming,
             Some(_) => ClaimStatus::Querying,
         }
     }

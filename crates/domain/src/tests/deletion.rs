@@ -108,7 +108,7 @@ fn deleted_replica_leaves_a_tombstone_and_notifies_its_primary() {
         peer: primary.clone()
     }));
     let tombstone = region.state.tombstone(&name).expect("a tombstone");
-    assert_eq!(tombstone.tell, Some(primary));
+    assert_eq!(tombstone.report_to, Some(primary));
     assert_eq!(
         (tombstone.incarnation, &tombstone.stamp),
         (copy.incarnation, &copy.stamp())
@@ -123,7 +123,10 @@ fn deleted_primary_leaves_a_tombstone_and_sends_no_notice() {
     region.run(schedule(name, 7)).expect("scheduled");
     region.pulse();
     region.after_days(7);
-    assert_eq!(region.state.tombstone(&name).expect("a tombstone").tell, None);
+    assert_eq!(
+        region.state.tombstone(&name).expect("a tombstone").report_to,
+        None
+    );
     assert_eq!(region.state.unreported_tombstones().count(), 0);
 }
 

@@ -107,7 +107,7 @@ fn fit_receipt(state: &State, receipt: &mut Receipt) {
                 *epoch_counter = handover.epoch.counter;
             }
         }
-        AcceptOutcome::ImportsNoted { revision } => {
+        AcceptOutcome::ImportsRecorded { revision } => {
             receipt.from = held.epoch.region.clone();
             (receipt.stamp, receipt.incarnation) = (None, held.incarnation);
             *revision = key.revisions.material;

@@ -82,7 +82,7 @@ fn rotation_is_refused_until_every_replica_has_imported() {
     let rotate = Command::RotateToImportedMaterial(key);
     assert_eq!(region.refusal(rotate.clone()).0, "KMSInvalidStateException");
     let recorded = outcome(&mut region, report(DUBLIN, key, 9, 4, &[1, 2]));
-    assert_eq!(recorded, AcceptOutcome::ImportsNoted { revision: 4 });
+    assert_eq!(recorded, AcceptOutcome::ImportsRecorded { revision: 4 });
     assert!(is_protected(&region.state, &key));
     assert_eq!(region.refusal(rotate.clone()).0, "KMSInvalidStateException");
     outcome(&mut region, report(SINGAPORE, key, 9, 2, &[2]));
@@ -98,7 +98,7 @@ fn older_import_report_does_not_replace_a_newer_one() {
     let (mut region, key) = primary();
     outcome(&mut region, report(DUBLIN, key, 9, 7, &[1]));
     let late = outcome(&mut region, report(DUBLIN, key, 9, 6, &[1, 2]));
-    assert_eq!(late, AcceptOutcome::ImportsNoted { revision: 6 });
+    assert_eq!(late, AcceptOutcome::ImportsRecorded { revision: 6 });
     let imported = region.material_row(key, 2).imported.expect("imported");
     assert!(!imported.imported_in.contains(&at(DUBLIN)));
     outcome(&mut region, report(DUBLIN, key, 9, 8, &[]));
@@ -242,7 +242,7 @@ impl Replica {
     /// Applies the primary's receipt for the current import report.
     fn acknowledge_report(&mut self) {
         let revision = self.region.key(self.key).revisions.material;
-        self.receives(AcceptOutcome::ImportsNoted { revision });
+        self.receives(AcceptOutcome::ImportsRecorded { revision });
     }
 
     fn receives(&mut self, outcome: AcceptOutcome) {
@@ -282,7 +282,7 @@ fn receipt_for_an_older_import_report_settles_nothing() {
     let mut replica = Replica::new();
     let revision = replica.region.key(replica.key).revisions.material;
     replica.region.import(replica.key, 1).expect("imported");
-    replica.receives(AcceptOutcome::ImportsNoted { revision });
+    replica.receives(AcceptOutcome::ImportsRecorded { revision });
     assert!(replica.has_pending_report());
     replica.receives(AcceptOutcome::NotPrimary {
         primary: at(SINGAPORE),
@@ -505,7 +505,7 @@ fn new_primary_starts_without_import_reports() {
     assert!(!is_protected(&replica.region.state, &replica.key));
     // A late receipt for its import report must not clear the outbox row, which now stands for its record as
     // primary.
-    replica.receives(AcceptOutcome::ImportsNoted {
+    replica.receives(AcceptOutcome::ImportsRecorded {
         revision: key.revisions.material,
     });
     assert!(replica.has_pending_report());

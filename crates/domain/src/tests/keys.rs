@@ -175,7 +175,7 @@ fn key_id_cannot_be_reused_even_after_deletion() {
         key: gone,
         incarnation: multi_region.incarnation,
         stamp: multi_region.stamp(),
-        tell: None,
+        report_to: None,
         abandoned: Default::default(),
         proofs: Vec::new(),
         deleted_at: Timestamp(0),

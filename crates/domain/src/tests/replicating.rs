@@ -163,13 +163,13 @@ fn replica_is_creating_until_it_acknowledges_everything() {
     incomplete.complete = false;
     assert_eq!(
         home.apply_receipt(incomplete),
-        Reply::AcknowledgementNoted { settled: false }
+        Reply::AcknowledgementRecorded { settled: false }
     );
     assert_eq!(home.phase(), Some(ReplicaPhase::Creating));
     let receipt = home.complete_receipt(9);
     assert_eq!(
         home.apply_receipt(receipt),
-        Reply::AcknowledgementNoted { settled: true }
+        Reply::AcknowledgementRecorded { settled: true }
     );
     assert_eq!(home.phase(), Some(ReplicaPhase::Active));
     assert!(!home.is_due() && is_protected(&home.region.state, &home.key));
@@ -182,7 +182,7 @@ fn receipt_for_an_older_record_settles_nothing() {
     home.send(replicate(home.key, DUBLIN, 8)).expect("requested");
     assert_eq!(
         home.apply_receipt(old),
-        Reply::AcknowledgementNoted { settled: false }
+        Reply::AcknowledgementRecorded { settled: false }
     );
     assert!(home.is_due());
 }

@@ -4,7 +4,7 @@ use super::replicating::{pair, peer};
 use super::test_region::{START, TestRegion, make_multi_region};
 use crate::feature_level::REFORM_COUNCIL_LEVEL;
 use crate::model::command::{EnableKeyRotation, LiftFence, PledgeBallot, ScheduleKeyDeletion, VoteForMotion};
-use crate::model::council::{BallotId, CouncilAnswer, CouncilMember, Motion};
+use crate::model::council::{BallotId, BallotResponse, CouncilMember, Motion};
 use crate::model::key::KeyName;
 use crate::model::rows::HpkeKeyRow;
 use crate::recovery::{FenceReason, NewIncarnation};
@@ -214,7 +214,7 @@ fn reforming_council_needs_restored_regions_and_two_operators() {
     }
     let [pledge, voted] = vote(&region, 4, motion);
     region.run(pledge).expect("promised");
-    assert_eq!(region.run(voted), Ok(Reply::Council(CouncilAnswer::Voted)));
+    assert_eq!(region.run(voted), Ok(Reply::Council(BallotResponse::Voted)));
 }
 
 #[test]

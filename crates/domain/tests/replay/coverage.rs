@@ -170,7 +170,7 @@ fn change_kind(change: &RowChange) -> String {
 
 fn key_kind(key: &Key) -> impl Debug + use<> {
     let copy = key.multi_region.as_deref();
-    let copy = copy.map(|copy| (copy.role, copy.unconfirmed, copy.succession.is_some()));
+    let copy = copy.map(|copy| (copy.role, copy.unconfirmed, copy.failover.is_some()));
     (key.state(), key.rotation.pending.is_some(), copy)
 }
 

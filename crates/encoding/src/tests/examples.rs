@@ -20,7 +20,7 @@ use kms_domain::model::multi_region::{
     Tombstone,
 };
 use kms_domain::model::protocol_text::StoredReason;
-use kms_domain::model::recovery::{Succession, Yield};
+use kms_domain::model::recovery::{FailoverProgress, Yield};
 use kms_domain::model::rows::{Answer, HpkeKeyRow, OutboxRow, PeerRegion, Refusal, Region, WrappingKeyRow};
 use kms_domain::vocabulary::tags::Tags;
 use kms_domain::vocabulary::{
@@ -224,7 +224,7 @@ fn shipment() -> Shipment<WrappedMaterial> {
         handover: Some(epoch(5)),
         import: None,
         excluded: BTreeSet::new(),
-        taken: Vec::new(),
+        takeovers: Vec::new(),
         lost_home: None,
         lost_copies: BTreeSet::new(),
         linked: None,
@@ -357,7 +357,7 @@ fn region_row() -> Region {
         signing_private_wrapped: bytes(0x7b),
         alias_revision: 12,
         fenced: true,
-        doubted_by: BTreeSet::new(),
+        rollback_reporters: BTreeSet::new(),
         as_of: None,
         restored_at: None,
     }
@@ -368,7 +368,7 @@ fn bookkeeping_rows() -> [(&'static str, Row); 3] {
         key: key(),
         incarnation: incarnation(),
         stamp: stamp(),
-        tell: Some(other_region()),
+        report_to: Some(other_region()),
         deleted_at: NOW,
         abandoned: BTreeMap::new(),
         proofs: Vec::new(),

@@ -44,7 +44,7 @@ sampled! {
     ExcludeReplicas { region, keys }
     AbandonReplicas { region, keys }
     Abandonment { incarnation, stamp, proofs }
-    SettleAside { key, adopts, lives }
+    SettleAside { key, adopts, incarnations }
     RemakeReplicas { region, keys, incarnation, as_primary }
     JoinCouncil { resolutions }
     LiftFence { alone }
@@ -79,7 +79,7 @@ sampled! {
     SharedRecord {
         stamp, spec, usage, origin, creation_date, current_material, rotation_automatic,
         rotation_period_days, rotation_next_date, on_demand_count, pending, replicas, handover,
-        current_rotation_date, current_rotation_kind, primary_incarnation, import, excluded, taken, lost_home, lost_copies, linked,
+        current_rotation_date, current_rotation_kind, primary_incarnation, import, excluded, takeovers, lost_home, lost_copies, linked,
         abandoned,
     }
     SharedImport { pending, materials }

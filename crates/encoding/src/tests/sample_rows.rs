@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use kms_domain::model::council::{
-    BallotId, BallotRow, CouncilAnswer, CouncilMember, Motion, Resolution, Vote, VotedFor,
+    BallotId, BallotResponse, BallotRow, CouncilMember, Motion, Resolution, Vote, VotedFor,
 };
 use kms_domain::model::endpoints::PublishedEndpoints;
 use kms_domain::model::error::StateProblem;
@@ -21,8 +21,8 @@ use kms_domain::model::multi_region::{
     ReplicaPhase, Role, Tombstone,
 };
 use kms_domain::model::peer_blocks::PeerBlock;
-use kms_domain::model::recovery::{Loss, Succession, Yield};
-use kms_domain::model::recovery::{RolledBackChanges, RotationSetting, Taken};
+use kms_domain::model::recovery::{FailoverProgress, Loss, Yield};
+use kms_domain::model::recovery::{RolledBackChanges, RotationSetting, Takeover};
 use kms_domain::model::rows::{
     Answer, HpkeKeyRow, ImportParameters, KeyUsageRow, OutboxRow, PeerRegion, Refusal, Region, UsedFor,
     WrappingKeyRow,
@@ -36,7 +36,7 @@ use super::sample::{Sample, Source, sampled};
 sampled! {
     Region {
         cluster, name, incarnation, feature_level, log_time, wrapping_key, hpke_key, signing_public,
-        signing_private_wrapped, alias_revision, fenced, doubted_by, as_of, restored_at,
+        signing_private_wrapped, alias_revision, fenced, rollback_reporters, as_of, restored_at,
     }
     WrappingKeyRow { id, root_key_id, wrapped, retired }
     HpkeKeyRow { id, public, private_wrapped, valid_until, signature }
@@ -48,15 +48,15 @@ sampled! {
     Rotation { automatic, period_days, next_date, on_demand_count, pending }
     Revisions { authz, tags, description, material }
     MultiRegion {
-        role, epoch, shared_revision, epoch_promised, incarnation, replicas, creating, handover, proofs, succession,
-        taken, lost_home, taken_alone, lost_copies, unconfirmed, abandoned, link,
+        role, epoch, shared_revision, epoch_promised, incarnation, replicas, creating, handover, proofs, failover,
+        takeovers, lost_home, break_glass_digest, lost_copies, unconfirmed, abandoned, link,
     }
-    Succession { resolution, claims, abstains, yielded_to, yielded_by, behind, yielded_before }
+    FailoverProgress { resolution, claims, abstains, yielded_to, yielded_by, behind, yielded_before }
     Yield { incarnation, signature }
-    Loss { region, resolutions, away, renewed }
+    Loss { region, resolutions, is_lost, was_restored }
     RolledBackChanges { key, since, rotation, on_demand_rotations, replicas, moved_to, imported }
     RotationSetting { automatic, period_days }
-    Taken { stamp, rotation, on_demand_count }
+    Takeover { stamp, rotation, on_demand_count }
     Replica { incarnation, phase, acknowledged, creation, imports_revision, declined, excluded }
     ReplicaCreation { principal, description, policy, tags, disabled }
     Handover { target, epoch, since }
@@ -84,14 +84,14 @@ sampled! {
     GrantPrincipal { arn, id }
     GrantConstraint { is_subset, context }
     Alias { account, alias, key_id, creation_date, last_updated_date, revision }
-    Tombstone { key, incarnation, stamp, tell, deleted_at, abandoned, proofs }
+    Tombstone { key, incarnation, stamp, report_to, deleted_at, abandoned, proofs }
     OutboxRow { peer, record, since, refusal }
     Refusal { reason, count, retry_after }
     CouncilMember { region, incarnation, signing_public }
     BallotId { round, region }
     Motion { previous, members, reason, operator, time, lost, order, consents, second_operator, founders }
     VotedFor { ballot, motion }
-    BallotRow { number, pledged, voted }
+    BallotRow { number, promised, voted }
     Vote { region, signature }
     Resolution { number, digest, ballot, motion, votes }
     Answer { principal, operation, request_id, parameters_hash, reply, remembered_at, sequence }
@@ -308,7 +308,7 @@ pub(super) const fn reply_kind(reply: &Reply) -> usize {
         Reply::KeyCreated { .. } => 1,
         Reply::DeletionScheduled { .. } => 2,
         Reply::RecordAccepted(_) => 3,
-        Reply::AcknowledgementNoted { .. } => 4,
+        Reply::AcknowledgementRecorded { .. } => 4,
         Reply::SharedChanged(_) => 5,
         Reply::Pulsed { .. } => 6,
         Reply::KeyMaterialImported { .. } => 7,
@@ -332,7 +332,7 @@ impl Sample for Reply {
                 deletion_date: source.draw(),
             },
             3 => Self::RecordAccepted(source.draw()),
-            4 => Self::AcknowledgementNoted {
+            4 => Self::AcknowledgementRecorded {
                 settled: source.draw(),
             },
             5 => Self::SharedChanged(source.draw()),
@@ -354,10 +354,10 @@ impl Sample for Reply {
     }
 }
 
-impl Sample for CouncilAnswer {
+impl Sample for BallotResponse {
     fn sample(source: &mut Source) -> Self {
         match source.below(4) {
-            0 => Self::Pledged(source.draw()),
+            0 => Self::Promised(source.draw()),
             1 => Self::Voted,
             2 => Self::Outbid(source.draw()),
             _ => Self::Newest(source.draw()),
@@ -390,11 +390,11 @@ pub(super) const fn outcome_kind(outcome: &AcceptOutcome) -> usize {
         AcceptOutcome::Adopted { .. } => 0,
         AcceptOutcome::Stale { .. } => 1,
         AcceptOutcome::Gone { .. } => 2,
-        AcceptOutcome::GoneNoted => 3,
+        AcceptOutcome::GoneRecorded => 3,
         AcceptOutcome::NotPrimary { .. } => 4,
         AcceptOutcome::Refused { .. } => 5,
         AcceptOutcome::HandoverDeclined { .. } => 6,
-        AcceptOutcome::ImportsNoted { .. } => 7,
+        AcceptOutcome::ImportsRecorded { .. } => 7,
         AcceptOutcome::Yielded { .. } => 8,
         AcceptOutcome::MaterialsWanted { .. } => 9,
     }
@@ -408,7 +408,7 @@ impl Sample for AcceptOutcome {
             2 => Self::Gone {
                 incarnation: source.draw(),
             },
-            3 => Self::GoneNoted,
+            3 => Self::GoneRecorded,
             4 => Self::NotPrimary {
                 primary: source.draw(),
             },
@@ -419,7 +419,7 @@ impl Sample for AcceptOutcome {
                 epoch_counter: source.draw(),
                 reason: source.draw(),
             },
-            7 => Self::ImportsNoted {
+            7 => Self::ImportsRecorded {
                 revision: source.draw(),
             },
             8 => Self::Yielded {

@@ -61,7 +61,7 @@ pub(crate) fn full_disk(log: &LogStore) -> Option<pb::FullDisk> {
     let writable = log.writable();
     (writable < Writable::Everything).then(|| pb::FullDisk {
         folder: log.folder().display().to_string(),
-        takes_nothing: writable < Writable::Removals,
+        refuses_proposals: writable < Writable::Removals,
         refuses_large_policies: writable < Writable::Revocations,
         refuses_policies: writable < Writable::SmallRevocations,
     })

@@ -185,7 +185,7 @@ impl LocalNode {
             boot_count: header.boot_count,
             boot_nonce: header.boot_nonce.clone(),
             seen_boot_count,
-            reason: pb::caller_refused::Reason::Life.into(),
+            reason: pb::caller_refused::Reason::StaleBoot.into(),
         }
     }
 
@@ -218,7 +218,7 @@ impl LocalNode {
     ) {
         use pb::caller_refused::Reason;
         match refusal.reason() {
-            Reason::Life => self.handle_stale_boot_rejection(from, store_id, refusal).await,
+            Reason::StaleBoot => self.handle_stale_boot_rejection(from, store_id, refusal).await,
             Reason::Unknown => self.reports.unknown_to(from),
             Reason::Removed => self.reports.exclude(Exclusion::Removed {
                 node_id: self.node_id(),

@@ -450,10 +450,10 @@ impl RaftInternal for RaftService {
         &self,
         request: Request<pb::IntroduceRequest>,
     ) -> Result<Response<pb::IntroduceResponse>, Status> {
-        let believed = self.node.admission.introduce(request).await?;
+        let accepted = self.node.admission.introduce(request).await?;
         Ok(Response::new(pb::IntroduceResponse {
             header: self.header(),
-            believed,
+            accepted,
         }))
     }
 

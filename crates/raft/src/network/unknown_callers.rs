@@ -233,15 +233,17 @@ impl CallerVerifier {
                 return;
             };
             let mut reports = verifier.query_members(members, node_id, store_id, index);
-            let (mut newest, mut is_named) = (index, false);
+            let (mut newest, mut is_listed) = (index, false);
             while let Some(Ok((_, report))) = reports.join_next().await {
                 match report {
-                    MemberReport::Names(known) if known > newest => (newest, is_named) = (known, true),
-                    MemberReport::DoesNotName(known) if known > newest => (newest, is_named) = (known, false),
+                    MemberReport::Names(known) if known > newest => (newest, is_listed) = (known, true),
+                    MemberReport::DoesNotName(known) if known > newest => {
+                        (newest, is_listed) = (known, false)
+                    }
                     _ => {}
                 }
             }
-            if is_named {
+            if is_listed {
                 let mut confirmed = lock(&verifier.confirmed);
                 confirmed.retain(|_, until| *until > Instant::now());
                 if confirmed.len() < CONFIRMED_MAX {
@@ -300,17 +302,17 @@ impl CallerVerifier {
         };
         let naming = known.naming(request.node_id, StoreId(store_id));
         let newest = naming.unwrap_or(&known.committed);
-        response.is_named = naming.is_some();
+        response.is_listed = naming.is_some();
         response.membership_index = Some(index_of(newest));
         // A membership older than the querying node's may still contain a node that was removed since.
-        response.is_member = response.is_named && index_of(newest) > request.membership_index;
+        response.is_member = response.is_listed && index_of(newest) > request.membership_index;
         response
     }
 }
 
 fn report_of(response: &pb::ConfirmMemberResponse, queried_index: u64) -> MemberReport {
     match response.membership_index {
-        Some(index) if response.is_named => MemberReport::Names(index),
+        Some(index) if response.is_listed => MemberReport::Names(index),
         Some(index) => MemberReport::DoesNotName(index),
         None if response.is_member => MemberReport::Names(queried_index + 1),
         None => MemberReport::Nothing,

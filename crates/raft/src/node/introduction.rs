@@ -31,7 +31,7 @@ pub(super) fn start(core: &Arc<Core>, cancel: CancellationToken) {
                     calls.spawn(async move { introduce(&core, node_id).await });
                 }
                 let results = calls.join_all().await;
-                if !results.into_iter().all(|believed| believed) {
+                if !results.into_iter().all(|accepted| accepted) {
                     tokio::time::sleep(PAUSE).await;
                 }
             }
@@ -57,7 +57,7 @@ async fn introduce(core: &Core, node_id: NodeId) -> bool {
         })
         .await;
     match response {
-        Ok(response) => response.believed,
+        Ok(response) => response.accepted,
         Err(error) => {
             tracing::debug!(%error, "failed to introduce this node to a member");
             false

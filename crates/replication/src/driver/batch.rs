@@ -16,7 +16,7 @@ use super::schedule::{RecordResult, Version};
 use crate::ReplicationError;
 use crate::frame::Route;
 use crate::key_ring::KeyRing;
-use crate::reseal::{HpkeReseal, life_of_peer, life_of_region};
+use crate::reseal::{HpkeReseal, incarnation_of_peer, incarnation_of_region};
 
 /// Refusals of a user after which its access keys are shipped without it. One refusal is not enough, because
 /// the peer may have raised its feature level just afterwards.
@@ -133,8 +133,8 @@ pub(crate) fn build_batch(
         .map_err(|error| ReplicationError::KeyRing(error.to_string()))?;
     let route = Route {
         cluster: region.cluster.clone(),
-        from: life_of_region(region),
-        to: life_of_peer(peer),
+        from: incarnation_of_region(region),
+        to: incarnation_of_peer(peer),
     };
     let reseal = HpkeReseal::new(state, key_ring);
     let mut shipments = Vec::new();

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use kms_crypto::region::{BlockCopyKey, RegionLife};
+use kms_crypto::region::{BlockCopyKey, RegionIncarnation};
 use kms_crypto::wrap::MacKeys;
 use kms_domain::feature_level::PEER_BLOCKS_LEVEL;
 use kms_domain::limits::{BLOCKS_PER_COMMAND_MAX, PEER_BLOCKS_MAX};
@@ -29,7 +29,7 @@ use crate::ReplicationError;
 use crate::block_copy::{decode_copy, encode_block};
 use crate::frame::Route;
 use crate::recovery::rollback_detection::LogPosition;
-use crate::reseal::{life_of_peer, life_of_region};
+use crate::reseal::{incarnation_of_peer, incarnation_of_region};
 
 /// How often a peer's copy is compared even if the blocks have not changed.
 const COMPARE_INTERVAL: Duration = Duration::from_secs(60);
@@ -100,13 +100,13 @@ fn is_due(shared: &Shared, state: &State, peer: &PeerRegion, last: Option<&Attem
         .heartbeats
         .of(&peer.name)
         .filter(|heartbeat| heartbeat.problem.is_none());
-    let answer = heartbeat.and_then(|heartbeat| heartbeat.answer);
-    let Some(answer) = answer.filter(|answer| answer.feature_level >= PEER_BLOCKS_LEVEL) else {
+    let response = heartbeat.and_then(|heartbeat| heartbeat.response);
+    let Some(response) = response.filter(|response| response.feature_level >= PEER_BLOCKS_LEVEL) else {
         return false;
     };
     last.is_none_or(|last| match last.succeeded {
         true => {
-            answer.has_former_blocks
+            response.has_former_blocks
                 || last.at.elapsed() >= COMPARE_INTERVAL
                 || !state.blocks().eq(&last.blocks)
         }
@@ -140,8 +140,8 @@ async fn synchronize(shared: &Shared, peer: &PeerRegion) -> Result<(), Replicati
     let (own, key) = own_key(shared)?;
     let route = Route {
         cluster: own.cluster.clone(),
-        from: life_of_region(&own),
-        to: life_of_peer(peer),
+        from: incarnation_of_region(&own),
+        to: incarnation_of_peer(peer),
     };
     let mut request = route.copy_blocks_request();
     let (mut client, mut held) = list_copies(shared, peer, &request).await?;
@@ -160,11 +160,11 @@ async fn synchronize(shared: &Shared, peer: &PeerRegion) -> Result<(), Replicati
         if store == request.store && discard == request.discard {
             break;
         }
-        let reach = LogPosition::of(shared.region.as_ref()).signed(&own, shared.key_ring.as_ref());
-        (request.reach, request.store, request.discard) = (Some(reach), store, discard);
+        let position = LogPosition::of(shared.region.as_ref()).signed(&own, shared.key_ring.as_ref());
+        (request.position, request.store, request.discard) = (Some(position), store, discard);
         held = call_with_timeout(shared.limits.call_timeout, client.copy_blocks(request.clone())).await?;
     }
-    Err(ReplicationError::Answer(
+    Err(ReplicationError::InvalidResponse(
         "its copy of the deny list still differs",
     ))
 }
@@ -223,14 +223,14 @@ async fn restore(
 ) -> Result<(), ReplicationError> {
     let authentic = |sent: &pb::BlockCopy| {
         let copy = decode_copy(&own.name, sent).filter(|copy| copy.incarnation != own.incarnation)?;
-        let owner = RegionLife {
+        let owner = RegionIncarnation {
             region: copy.region,
             incarnation: copy.incarnation,
         };
         key.verify(&owner, &sent.row, &copy.tag).then_some(copy.block)
     };
     if former.len() > BLOCKS_PER_COMMAND_MAX {
-        return Err(ReplicationError::Answer("too many deny list entries"));
+        return Err(ReplicationError::InvalidResponse("too many deny list entries"));
     }
     let mut blocks: Vec<Block> = former.iter().filter_map(authentic).collect();
     if blocks.len() < former.len() {
@@ -256,7 +256,7 @@ async fn restore(
 /// Returns the next copies that the peer must store, and the next tags that it must discard.
 fn difference(
     state: &State,
-    owner: &RegionLife,
+    owner: &RegionIncarnation,
     key: &BlockCopyKey,
     held: pb::CopyBlocksResponse,
 ) -> (Vec<pb::BlockCopy>, Vec<Vec<u8>>) {

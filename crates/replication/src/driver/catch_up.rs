@@ -90,8 +90,8 @@ async fn poll_endpoint(shared: &Shared, peer: &PeerRegion, endpoint: &str) -> Op
             .ok()?
         {
             // The peer ships nothing to an incarnation that it has not pinned.
-            Ok(answer) if answer.get_ref().caller_incarnation != own => return None,
-            Ok(answer) if !is_behind(&shared.region.state(), answer.get_ref()) => return Some(()),
+            Ok(response) if response.get_ref().caller_incarnation != own => return None,
+            Ok(response) if !is_behind(&shared.region.state(), response.get_ref()) => return Some(()),
             Ok(_) => {}
             // Transport errors have a source. Without one, the node is up but busy or electing a leader.
             Err(status)
@@ -105,6 +105,6 @@ async fn poll_endpoint(shared: &Shared, peer: &PeerRegion, endpoint: &str) -> Op
 
 fn is_behind(state: &State, peer: &pb::GreetResponse) -> bool {
     let resolution = state.newest_resolution().map_or(0, |newest| newest.number);
-    peer.untold.is_some_and(|records| records > 0)
+    peer.pending_records.is_some_and(|records| records > 0)
         || (state.is_council_member() && peer.newest_resolution > resolution)
 }

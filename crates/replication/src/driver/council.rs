@@ -8,12 +8,12 @@ use std::time::Duration;
 use kms_crypto::region::{consent_fields, motion_digest, vote_fields};
 use kms_domain::council::{Proposer, Step, is_known_as};
 use kms_domain::model::command::{JoinCouncil, PledgeBallot, VoteForMotion};
-use kms_domain::model::council::{CouncilAnswer, CouncilMember, Motion, Resolution, Vote};
+use kms_domain::model::council::{BallotResponse, CouncilMember, Motion, Resolution, Vote};
 use kms_domain::vocabulary::RegionName;
 use kms_domain::{Command, Guard, Proposal, Reply, State};
 use kms_proto::internal::replication::v1 as pb;
-use kms_raft::{decode_council_answer, decode_resolution, encode_motion, encode_resolution};
-use pb::council_request::{Ask, Poll, Question};
+use kms_raft::{decode_ballot_response, decode_resolution, encode_motion, encode_resolution};
+use pb::council_request::{Accept, Prepare, Question};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -23,7 +23,7 @@ use super::{Handle, Shared};
 use crate::ReplicationError;
 use crate::frame::Route;
 use crate::receiver::{consent, has_own_signature, is_signed_by, sign_vote, verify};
-use crate::reseal::{life_of_peer, life_of_region};
+use crate::reseal::{incarnation_of_peer, incarnation_of_region};
 
 /// Maximum resolutions fetched in one pass. A region without any holds them in memory until it finds its own
 /// signature. At one resolution a day, this covers more than ten years.
@@ -194,7 +194,7 @@ async fn consents(shared: &Shared, state: &State, motion: &Motion) -> Result<Vec
     let digest = motion_digest(&region.cluster, number, motion);
     let mut consents = Vec::new();
     for member in motion.admitted(before) {
-        let question = Question::Admission(Ask {
+        let question = Question::Admission(Accept {
             number,
             round: 0,
             motion: encode_motion(motion),
@@ -206,20 +206,20 @@ async fn consents(shared: &Shared, state: &State, motion: &Motion) -> Result<Vec
             );
             CouncilError::Refused(text)
         };
-        let answer = match member.region == region.name {
+        let response = match member.region == region.name {
             true => {
                 let signed = consent(state, shared.key_ring.as_ref(), number, motion);
                 signed.map_err(|status| refused(status.message()))
             }
             false => {
-                let answer = call(shared, state, member, question).await;
-                answer.map_err(|error| refused(&error.to_string()))
+                let response = call(shared, state, member, question).await;
+                response.map_err(|error| refused(&error.to_string()))
             }
         }?;
-        if !answer.refusal.is_empty() {
-            return Err(refused(&answer.refusal));
+        if !response.refusal.is_empty() {
+            return Err(refused(&response.refusal));
         }
-        let signature = answer.signature.try_into().ok();
+        let signature = response.signature.try_into().ok();
         let fields = consent_fields(&region.cluster, &digest);
         let signature = signature.filter(|signature| is_signed_by(Some(member), &fields, signature));
         consents.push(Vote {
@@ -245,8 +245,8 @@ async fn run_ballot(
     let mut signatures: BTreeMap<RegionName, [u8; 64]> = BTreeMap::new();
     loop {
         let (missing, votes) = match proposer.step() {
-            Step::Poll(missing) => (missing, false),
-            Step::Ask(missing) => (missing, true),
+            Step::RequestPromises(missing) => (missing, false),
+            Step::RequestVotes(missing) => (missing, true),
             Step::Decided => {
                 let decided = resolution(&region.cluster, &proposer, &signatures);
                 return Ok(Attempt::Decided(Box::new(decided)));
@@ -262,26 +262,26 @@ async fn run_ballot(
         for region in recipients {
             let (shared, state, proposer) = (Arc::clone(shared), Arc::clone(state), proposer.clone());
             calls.spawn(async move {
-                let answer =
+                let response =
                     request_promise_or_vote(&shared, &state, &region, &proposer, votes, deadline).await;
-                (region, answer)
+                (region, response)
             });
         }
         let (mut problems, mut preempted, mut progressed) = (Vec::new(), None, false);
-        while let Some(Ok((from, answer))) = calls.join_next().await {
-            match answer {
-                Ok((CouncilAnswer::Outbid(ballot), _)) => {
+        while let Some(Ok((from, response))) = calls.join_next().await {
+            match response {
+                Ok((BallotResponse::Outbid(ballot), _)) => {
                     preempted = preempted.max(Some(ballot.round.saturating_add(1)));
                 }
                 // A region that is ahead has resolutions to fetch. One that is behind cannot vote yet.
-                Ok((CouncilAnswer::Newest(newest), _)) if newest >= proposer.number() => {
+                Ok((BallotResponse::Newest(newest), _)) if newest >= proposer.number() => {
                     preempted = preempted.max(Some(round));
                 }
-                Ok((CouncilAnswer::Newest(newest), _)) => {
+                Ok((BallotResponse::Newest(newest), _)) => {
                     problems.push(format!("{from}: it is behind, at resolution {newest}"));
                 }
-                Ok((answer, signature)) => {
-                    if proposer.record_response(&from, &answer) {
+                Ok((response, signature)) => {
+                    if proposer.record_response(&from, &response) {
                         progressed = true;
                         signatures.extend(signature.map(|signature| (from, signature)));
                     }
@@ -290,8 +290,8 @@ async fn run_ballot(
             }
             // Stop waiting once this phase has enough responses.
             let phase_is_complete = match proposer.clone().step() {
-                Step::Poll(_) => votes,
-                Step::Ask(_) => !votes,
+                Step::RequestPromises(_) => votes,
+                Step::RequestVotes(_) => !votes,
                 Step::Decided => true,
             };
             if phase_is_complete {
@@ -334,17 +334,17 @@ async fn request_promise_or_vote(
     proposer: &Proposer,
     votes: bool,
     deadline: Instant,
-) -> Result<(CouncilAnswer, Option<[u8; 64]>), String> {
+) -> Result<(BallotResponse, Option<[u8; 64]>), String> {
     let mut electorate = proposer.motion().electorate(state.council()).iter();
     let member = electorate.find(|member| member.region == *region);
     let member = member.ok_or("it is not a council member")?;
     let own = state.region().filter(|own| own.name == *region);
-    let (answer, signature) = match own {
+    let (response, signature) = match own {
         Some(_) => request_from_own_region(shared, state, proposer, votes, deadline).await?,
         None => request_from_peer(shared, state, member, proposer, votes).await?,
     };
-    if !matches!(answer, CouncilAnswer::Voted) {
-        return Ok((answer, None));
+    if !matches!(response, BallotResponse::Voted) {
+        return Ok((response, None));
     }
     let cluster = state.region().map_or("", |region| region.cluster.as_str());
     let digest = motion_digest(cluster, proposer.number(), proposer.motion());
@@ -352,7 +352,7 @@ async fn request_promise_or_vote(
     let signature = signature.try_into().ok();
     let signature = signature.filter(|signature| is_signed_by(Some(member), &fields, signature));
     match signature {
-        Some(signature) => Ok((answer, Some(signature))),
+        Some(signature) => Ok((response, Some(signature))),
         None => Err("its vote is not signed with its registered key".into()),
     }
 }
@@ -363,7 +363,7 @@ async fn request_from_own_region(
     proposer: &Proposer,
     votes: bool,
     deadline: Instant,
-) -> Result<(CouncilAnswer, Vec<u8>), String> {
+) -> Result<(BallotResponse, Vec<u8>), String> {
     let (number, ballot) = (proposer.number(), proposer.ballot().clone());
     let to_text = |error: CouncilError| error.to_string();
     if !votes {
@@ -379,10 +379,10 @@ async fn request_from_own_region(
         motion: proposer.motion().clone(),
     };
     let command = Command::VoteForMotion(Box::new(vote.clone()));
-    let answer = propose(shared, command, deadline).await.map_err(to_text)?;
+    let response = propose(shared, command, deadline).await.map_err(to_text)?;
     let signature = sign_vote(state, shared.key_ring.as_ref(), &vote);
     let signature = signature.map_err(|status| status.message().to_owned())?;
-    Ok((answer, signature.to_vec()))
+    Ok((response, signature.to_vec()))
 }
 
 async fn request_from_peer(
@@ -391,24 +391,24 @@ async fn request_from_peer(
     member: &CouncilMember,
     proposer: &Proposer,
     votes: bool,
-) -> Result<(CouncilAnswer, Vec<u8>), String> {
+) -> Result<(BallotResponse, Vec<u8>), String> {
     let (number, round) = (proposer.number(), proposer.ballot().round);
     let question = match votes {
-        true => Question::Ask(Ask {
+        true => Question::Accept(Accept {
             number,
             round,
             motion: encode_motion(proposer.motion()),
         }),
-        false => Question::Poll(Poll { number, round }),
+        false => Question::Prepare(Prepare { number, round }),
     };
-    let answer = call(shared, state, member, question)
+    let response = call(shared, state, member, question)
         .await
         .map_err(|error| error.to_string())?;
-    if !answer.refusal.is_empty() {
-        return Err(answer.refusal);
+    if !response.refusal.is_empty() {
+        return Err(response.refusal);
     }
-    let response = decode_council_answer(&answer.answer).map_err(|error| error.to_string())?;
-    Ok((response, answer.signature))
+    let decoded = decode_ballot_response(&response.ballot_response).map_err(|error| error.to_string())?;
+    Ok((decoded, response.signature))
 }
 
 /// Sends a council request to a member, trying its endpoints in turn. Fails if the paired incarnation is not
@@ -426,8 +426,8 @@ pub(crate) async fn call(
     };
     let route = Route {
         cluster: own.cluster.clone(),
-        from: life_of_region(own),
-        to: life_of_peer(peer),
+        from: incarnation_of_region(own),
+        to: incarnation_of_peer(peer),
     };
     let request = &route.council_request(question);
     call_any(shared, peer, |mut client| async move {
@@ -442,7 +442,7 @@ pub(crate) async fn propose(
     shared: &Shared,
     command: Command,
     deadline: Instant,
-) -> Result<CouncilAnswer, CouncilError> {
+) -> Result<BallotResponse, CouncilError> {
     let proposal = Proposal {
         time: (shared.clock)(),
         principal: None,
@@ -452,8 +452,8 @@ pub(crate) async fn propose(
     };
     let applied = shared.region.propose(proposal, deadline).await.map_err(too_few)?;
     match applied.reply {
-        Ok(Reply::Council(answer)) => Ok(answer),
-        Ok(_) => Ok(CouncilAnswer::Voted),
+        Ok(Reply::Council(response)) => Ok(response),
+        Ok(_) => Ok(BallotResponse::Voted),
         Err(refusal) => Err(CouncilError::Refused(refusal.to_string())),
     }
 }
@@ -480,7 +480,7 @@ async fn fetch_newer_resolutions(shared: &Shared) {
         // Skip peers whose last heartbeat failed. Their report may be stale, and another peer has the
         // resolution too.
         let response = heartbeat.filter(|heartbeat| heartbeat.problem.is_none());
-        let response = response.and_then(|heartbeat| heartbeat.answer);
+        let response = response.and_then(|heartbeat| heartbeat.response);
         if response.is_none_or(|response| response.newest_resolution <= held) {
             continue;
         }
@@ -509,8 +509,8 @@ async fn fetch(shared: &Shared, state: &State, from: &RegionName) -> Result<(), 
     let mut chain = Vec::new();
     while chain.len() < FIRST_RESOLUTIONS_MAX {
         let after = newest(state) + chain.len() as u64;
-        let answer = call(shared, state, &peer, Question::ResolutionsAfter(after)).await;
-        let page = answer.map_err(|error| error.to_string())?.resolutions;
+        let response = call(shared, state, &peer, Question::ResolutionsAfter(after)).await;
+        let page = response.map_err(|error| error.to_string())?.resolutions;
         if page.is_empty() {
             break;
         }

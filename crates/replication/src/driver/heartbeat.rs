@@ -41,15 +41,15 @@ pub struct PeerHeartbeat {
     /// Why the last heartbeat failed, or what was wrong with its response.
     pub problem: Option<String>,
     /// The last valid response. `None` if there was none, or if the region's version predates heartbeats.
-    pub answer: Option<HeartbeatResponse>,
+    pub response: Option<HeartbeatResponse>,
 }
 
 impl PeerHeartbeat {
     /// The region's feature level, if known. A version that predates heartbeats is at level 1.
     pub(super) fn feature_level(&self) -> Option<u32> {
         let predates_heartbeats = self.last_response_at.is_some() && self.problem.is_none();
-        self.answer
-            .map(|answer| answer.feature_level)
+        self.response
+            .map(|response| response.feature_level)
             .or(predates_heartbeats.then_some(1))
     }
 }
@@ -70,7 +70,7 @@ pub struct HeartbeatResponse {
     /// The newest failover resolution for which the region has finished claiming primary roles, or 0.
     pub settled_resolution: u64,
     /// How many records the region still has to send to this one, if its version reports that.
-    pub untold: Option<u64>,
+    pub pending_records: Option<u64>,
     /// Whether it stores blocks of an earlier incarnation of this region.
     pub has_former_blocks: bool,
 }
@@ -117,7 +117,7 @@ impl Heartbeats {
             last_response_at: known.last_response_at,
             silent_for: known.since.elapsed(),
             problem: known.problem.clone(),
-            answer: known.response,
+            response: known.response,
         })
     }
 
@@ -182,7 +182,7 @@ struct HeartbeatTask {
     connections: Connections,
     known: Contact,
     /// The pinned incarnation that `known` refers to.
-    life: Option<Incarnation>,
+    incarnation: Option<Incarnation>,
     log_position: PeerLogPosition,
 }
 
@@ -205,7 +205,7 @@ impl HeartbeatTask {
             region,
             connections: Connections::default(),
             known,
-            life: None,
+            incarnation: None,
         }
     }
 
@@ -228,17 +228,17 @@ impl HeartbeatTask {
             let is_urgent = published != last_published || is_searching;
             if leads || is_urgent || last.is_none_or(|last| last.elapsed() >= following) {
                 (last, last_published) = (Some(Instant::now()), published);
-                let answer = self.greet(&peer, &own).await;
-                if let Ok(Some(answer)) = &answer
+                let response = self.send_heartbeat(&peer, &own).await;
+                if let Ok(Some(response)) = &response
                     && leads
-                    && !answer.ended_by.is_empty()
+                    && !response.replaced_by.is_empty()
                 {
                     let (region, clock) = (self.shared.region.as_ref(), &self.shared.clock);
-                    for witness in replacement_reporters(&state, &peer.name, &answer.ended_by) {
+                    for witness in replacement_reporters(&state, &peer.name, &response.replaced_by) {
                         record_rollback_report(region, clock, &state, &witness).await;
                     }
                 }
-                self.record_outcome(&own, &peer, answer, leads).await;
+                self.record_outcome(&own, &peer, response, leads).await;
             }
             tokio::time::sleep(leading).await;
         }
@@ -248,7 +248,7 @@ impl HeartbeatTask {
     }
 
     /// Sends one heartbeat. Returns `None` if the region's version predates heartbeats.
-    async fn greet(
+    async fn send_heartbeat(
         &mut self,
         peer: &PeerRegion,
         own: &Region,
@@ -256,8 +256,8 @@ impl HeartbeatTask {
         let known = self.log_position.of(peer);
         let request = pb::GreetRequest {
             incarnation: own.incarnation.0.to_vec(),
-            known_life: known.map(|_| peer.incarnation.0.to_vec()).unwrap_or_default(),
-            known_reach: known.cloned(),
+            known_incarnation: known.map(|_| peer.incarnation.0.to_vec()).unwrap_or_default(),
+            known_position: known.cloned(),
             endpoints: signed_own(&self.shared.region.state(), self.shared.key_ring.as_ref()),
             ..Default::default()
         };
@@ -267,52 +267,54 @@ impl HeartbeatTask {
         let call = async {
             match client.greet(request).await {
                 Err(status) if status.code() == Code::Unimplemented => Ok(Response::new(None)),
-                answered => answered.map(|answer| answer.map(Some)),
+                result => result.map(|response| response.map(Some)),
             }
         };
-        let answer = call_with_timeout(self.shared.limits.heartbeat_timeout, call).await;
-        match answer {
+        let response = call_with_timeout(self.shared.limits.heartbeat_timeout, call).await;
+        match response {
             Ok(_) => self.connections.succeeded(),
             Err(_) => self.connections.discard(),
         }
-        answer
+        response
     }
 
     async fn record_outcome(
         &mut self,
         own: &Region,
         peer: &PeerRegion,
-        answer: Result<Option<pb::GreetResponse>, ReplicationError>,
+        response: Result<Option<pb::GreetResponse>, ReplicationError>,
         leads: bool,
     ) {
         let now = (self.shared.clock)();
         let had_problem = self.known.problem.is_some();
-        if self.life.replace(peer.incarnation) != Some(peer.incarnation) {
+        if self.incarnation.replace(peer.incarnation) != Some(peer.incarnation) {
             self.known.response = None;
         }
-        match answer {
-            Ok(answer) => {
+        match response {
+            Ok(response) => {
                 let silent_s = self.known.since.elapsed().as_secs();
                 self.known.since = Instant::now();
                 self.known.last_response_at = Some(now);
-                let problem = answer.as_ref().and_then(|answer| problem_with(answer, own, peer));
-                let rollback = match answer.as_ref().filter(|_| problem.is_none()) {
-                    Some(answer) => self
+                let problem = response
+                    .as_ref()
+                    .and_then(|response| problem_with(response, own, peer));
+                let rollback = match response.as_ref().filter(|_| problem.is_none()) {
+                    Some(response) => self
                         .log_position
-                        .validate_and_update(self.shared.region.as_ref(), peer, answer)
+                        .validate_and_update(self.shared.region.as_ref(), peer, response)
                         .await
                         .err(),
                     None => None,
                 };
                 self.known.rolled_back_incarnation = rollback.as_ref().map(|_| peer.incarnation);
                 self.known.problem = problem.or(rollback);
-                if let (Some(witness), Some(answer)) = (&self.shared.witness, &answer)
-                    && !answer.trail_heads.is_empty()
+                if let (Some(witness), Some(response)) = (&self.shared.witness, &response)
+                    && !response.trail_heads.is_empty()
                 {
-                    witness.record_trail_heads(&peer.name, &answer.trail_heads);
+                    witness.record_trail_heads(&peer.name, &response.trail_heads);
                 }
                 if self.known.problem.is_none() {
-                    self.known.response = answer.map(|answer| decode_response(&answer, now));
+                    self.known.response = response.map(|response| decode_response(&response, now));
                 }
                 if std::mem::take(&mut self.known.silent) {
                     tracing::info!(peer = %self.region, silent_s, "the peer region is reachable again");
@@ -344,30 +346,33 @@ impl HeartbeatTask {
     }
 }
 
-fn decode_response(answer: &pb::GreetResponse, now: Timestamp) -> HeartbeatResponse {
-    let ahead = i128::from(answer.unix_ms) - i128::from(now.0);
+fn decode_response(response: &pb::GreetResponse, now: Timestamp) -> HeartbeatResponse {
+    let ahead = i128::from(response.unix_ms) - i128::from(now.0);
     HeartbeatResponse {
-        feature_level: answer.feature_level,
-        log_index: answer.log_index,
+        feature_level: response.feature_level,
+        log_index: response.log_index,
         clock_offset_ms: i64::try_from(ahead).unwrap_or(i64::MAX),
-        newest_resolution: answer.newest_resolution,
-        newest_digest: answer.newest_digest.as_slice().try_into().ok(),
-        settled_resolution: answer.settled_resolution,
-        untold: answer.untold,
-        has_former_blocks: answer.has_former_blocks,
+        newest_resolution: response.newest_resolution,
+        newest_digest: response.newest_digest.as_slice().try_into().ok(),
+        settled_resolution: response.settled_resolution,
+        pending_records: response.pending_records,
+        has_former_blocks: response.has_former_blocks,
     }
 }
 
 /// Returns a message for operators if either region has pinned an outdated incarnation of the other.
-fn problem_with(answer: &pb::GreetResponse, own: &Region, peer: &PeerRegion) -> Option<String> {
-    let incarnation = answer.life.as_ref().map(|life| life.incarnation.as_slice());
+fn problem_with(response: &pb::GreetResponse, own: &Region, peer: &PeerRegion) -> Option<String> {
+    let incarnation = response
+        .responder
+        .as_ref()
+        .map(|responder| responder.incarnation.as_slice());
     if incarnation != Some(&peer.incarnation.0) {
         return Some(format!(
             "{} was restored or re-created after it was paired with this region: pair them again",
             peer.name
         ));
     }
-    (answer.caller_incarnation != own.incarnation.0).then(|| {
+    (response.caller_incarnation != own.incarnation.0).then(|| {
         format!(
             "{} is paired with an earlier incarnation of this region: pair them again",
             peer.name

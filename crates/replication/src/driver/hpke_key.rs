@@ -24,7 +24,7 @@ use super::connection::{call_any, call_with_timeout};
 use crate::ReplicationError;
 use crate::frame::Route;
 use crate::limits::HPKE_KEY_RESPONSE_BYTES_MAX;
-use crate::reseal::{life_of_peer, life_of_region};
+use crate::reseal::{incarnation_of_peer, incarnation_of_region};
 
 /// Delay after a failure. It is long because the refresh is not urgent.
 const RETRY_INTERVAL: Duration = Duration::from_secs(30);
@@ -50,8 +50,8 @@ async fn refresh(shared: &Shared, region: &RegionName) -> Result<(), Replication
     let Some(peer) = state.peer(region) else {
         return Ok(());
     };
-    let answer = call_any(shared, peer, |client| fetch(shared, &state, peer, client)).await?;
-    pin_if_newer(shared, &state, peer, &answer).await
+    let response = call_any(shared, peer, |client| fetch(shared, &state, peer, client)).await?;
+    pin_if_newer(shared, &state, peer, &response).await
 }
 
 async fn fetch(
@@ -66,8 +66,8 @@ async fn fetch(
     let mut client = client.max_decoding_message_size(HPKE_KEY_RESPONSE_BYTES_MAX);
     let route = Route {
         cluster: region.cluster.clone(),
-        from: life_of_region(region),
-        to: life_of_peer(peer),
+        from: incarnation_of_region(region),
+        to: incarnation_of_peer(peer),
     };
     let timeout = shared.limits.call_timeout;
     let mut request = Request::new(route.hpke_key_request());
@@ -80,9 +80,9 @@ async fn pin_if_newer(
     shared: &Shared,
     state: &State,
     peer: &PeerRegion,
-    answer: &SealingKeyResponse,
+    response: &SealingKeyResponse,
 ) -> Result<(), ReplicationError> {
-    let Some(renewal) = renewal(state, peer, &answer.signed_hpke_key)
+    let Some(renewal) = renewal(state, peer, &response.signed_hpke_key)
         .map_err(|error| ReplicationError::HpkeKey(error.to_string()))?
     else {
         return Ok(());
@@ -113,7 +113,7 @@ fn renewal(state: &State, peer: &PeerRegion, signed: &[u8]) -> Result<Option<Ren
         .map(|region| region.cluster.as_str())
         .unwrap_or_default();
     let owner = RegionIdentity {
-        life: life_of_peer(peer),
+        incarnation: incarnation_of_peer(peer),
         issuer_spki: Vec::new(),
         signing_key: RegionVerifyingKey::from_bytes(peer.signing_public),
     };

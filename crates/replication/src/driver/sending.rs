@@ -93,8 +93,8 @@ pub(crate) async fn send_batch(
     }
     PeerMetrics::of(&peer.name).sent(request.shipments.len());
     let call = match call(client, request, shipped.len(), shared.limits.call_timeout).await {
-        Ok(answers) => {
-            results.extend(record_receipts(&shared, &state, &peer, shipped, answers).await);
+        Ok(responses) => {
+            results.extend(record_receipts(&shared, &state, &peer, shipped, responses).await);
             Ok(())
         }
         Err(error) => {
@@ -119,14 +119,14 @@ async fn call(
     request: pb::ShipRequest,
     shipments: usize,
     timeout: Duration,
-) -> Result<Vec<pb::ShipmentAnswer>, ReplicationError> {
+) -> Result<Vec<pb::ShipmentResponse>, ReplicationError> {
     let mut request = Request::new(request);
     request.set_timeout(timeout);
-    let answers = call_with_timeout(timeout, client.ship(request)).await?.answers;
-    if answers.len() == shipments {
-        Ok(answers)
+    let responses = call_with_timeout(timeout, client.ship(request)).await?.responses;
+    if responses.len() == shipments {
+        Ok(responses)
     } else {
-        Err(ReplicationError::Answer(
+        Err(ReplicationError::InvalidResponse(
             "the number of responses differs from the number of shipments",
         ))
     }
@@ -138,13 +138,13 @@ async fn record_receipts(
     state: &State,
     peer: &Arc<PeerRegion>,
     shipped: Vec<Shipped>,
-    answers: Vec<pb::ShipmentAnswer>,
+    responses: Vec<pb::ShipmentResponse>,
 ) -> Vec<(RecordId, RecordResult)> {
     let mut results = Vec::with_capacity(shipped.len());
     let mut proposals = JoinSet::new();
     let reseal = HpkeReseal::new(state, shared.key_ring.as_ref());
-    for (shipped, answer) in shipped.into_iter().zip(answers) {
-        match receipt_of(&shipped, &answer, state, peer, &reseal) {
+    for (shipped, response) in shipped.into_iter().zip(responses) {
+        match receipt_of(&shipped, &response, state, peer, &reseal) {
             Ok(receipt) if shipped.is_partial => {
                 PeerMetrics::of(&peer.name).acknowledged(receipt_name(&receipt));
                 results.push((shipped.record, RecordResult::Stuck(shipped.version)));
@@ -166,25 +166,32 @@ async fn record_receipts(
 
 fn receipt_of(
     shipped: &Shipped,
-    answer: &pb::ShipmentAnswer,
+    response: &pb::ShipmentResponse,
     state: &State,
     peer: &PeerRegion,
     reseal: &HpkeReseal<'_>,
 ) -> Result<AnyReceipt, ReplicationError> {
-    let bytes = match &answer.answer {
-        Some(pb::shipment_answer::Answer::Receipt(bytes)) => bytes,
-        Some(pb::shipment_answer::Answer::Unanswered(reason)) => {
+    let bytes = match &response.outcome {
+        Some(pb::shipment_response::Outcome::Receipt(bytes)) => bytes,
+        Some(pb::shipment_response::Outcome::Failure(reason)) => {
             return Err(ReplicationError::Call(reason.chars().take(256).collect()));
         }
-        None => return Err(ReplicationError::Answer("a shipment's response is empty")),
+        None => {
+            return Err(ReplicationError::InvalidResponse(
+                "a shipment's response is empty",
+            ));
+        }
     };
-    let receipt = decode_receipt(bytes).map_err(|_| ReplicationError::Answer("cannot decode a receipt"))?;
+    let receipt =
+        decode_receipt(bytes).map_err(|_| ReplicationError::InvalidResponse("cannot decode a receipt"))?;
     if !shipped.matches_receipt(&receipt, peer) {
-        return Err(ReplicationError::Answer("a receipt does not match its shipment"));
+        return Err(ReplicationError::InvalidResponse(
+            "a receipt does not match its shipment",
+        ));
     }
     match receipt.is_signed(state, peer, reseal) {
         true => Ok(receipt),
-        false => Err(ReplicationError::Answer(
+        false => Err(ReplicationError::InvalidResponse(
             "a vote for a primary claim has no valid signature",
         )),
     }
@@ -195,8 +202,8 @@ async fn record_receipt(shared: &Shared, shipped: &Shipped, receipt: AnyReceipt)
         AnyReceipt::Identity(_) => (false, true, false),
         AnyReceipt::Key(receipt) => (
             !receipt.materials_held.is_empty(),
-            shipped.version.is_some() || matches!(receipt.outcome, AcceptOutcome::ImportsNoted { .. }),
-            receipt.stamp.is_none() && receipt.outcome == AcceptOutcome::GoneNoted,
+            shipped.version.is_some() || matches!(receipt.outcome, AcceptOutcome::ImportsRecorded { .. }),
+            receipt.stamp.is_none() && receipt.outcome == AcceptOutcome::GoneRecorded,
         ),
     };
     let proposal = Proposal {
@@ -211,7 +218,7 @@ async fn record_receipt(shared: &Shared, shipped: &Shipped, receipt: AnyReceipt)
         Ok(outcome) => outcome.reply,
         Err(error) => return RecordResult::Failed(error.to_string()),
     };
-    let settled = matches!(recorded, Ok(Reply::AcknowledgementNoted { settled: true }));
+    let settled = matches!(recorded, Ok(Reply::AcknowledgementRecorded { settled: true }));
     match recorded {
         Err(refusal) => RecordResult::Failed(refusal.to_string()),
         Ok(_) if deletion_acknowledged || (settled && settles_alone) => RecordResult::Settled,
@@ -249,11 +256,11 @@ const fn key_outcome_name(outcome: &AcceptOutcome) -> &'static str {
         AcceptOutcome::Adopted { .. } => "adopted",
         AcceptOutcome::Stale { .. } => "stale",
         AcceptOutcome::Gone { .. } => "gone",
-        AcceptOutcome::GoneNoted => "gone_noted",
+        AcceptOutcome::GoneRecorded => "gone_noted",
         AcceptOutcome::NotPrimary { .. } => "not_primary",
         AcceptOutcome::Refused { .. } => "refused",
         AcceptOutcome::HandoverDeclined { .. } => "handover_declined",
-        AcceptOutcome::ImportsNoted { .. } => "imports_noted",
+        AcceptOutcome::ImportsRecorded { .. } => "imports_noted",
         AcceptOutcome::Yielded { .. } => "yielded",
         AcceptOutcome::MaterialsWanted { .. } => "materials_wanted",
     }

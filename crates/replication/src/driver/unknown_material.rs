@@ -51,8 +51,8 @@ impl Handle {
                 let request = request.clone();
                 calls.spawn(async move { client.greet(request).await });
             }
-            while let Some(answer) = calls.join_next().await {
-                if !matches!(answer, Ok(Ok(answer)) if answer.get_ref().lacks_material) {
+            while let Some(response) = calls.join_next().await {
+                if !matches!(response, Ok(Ok(response)) if response.get_ref().lacks_material) {
                     return false;
                 }
             }

@@ -9,7 +9,7 @@ use kms_domain::model::rows::PeerRegion;
 use kms_domain::{Command, Guard, KmsError, Proposal, State};
 use kms_proto::internal::replication::v1 as pb;
 use kms_raft::{decode_sealed_shipment, encode_receipt};
-use pb::shipment_answer::Answer;
+use pb::shipment_response::Outcome;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 use tonic::Status;
@@ -28,7 +28,7 @@ use crate::reseal::HpkeReseal;
 const OPENINGS_MAX: usize = 3;
 
 const UNEXPECTED_REPLY: ReplicationError =
-    ReplicationError::Answer("unexpected reply from the state machine");
+    ReplicationError::InvalidResponse("unexpected reply from the state machine");
 
 type SealedShipment = AnyShipment<Arc<[u8]>>;
 
@@ -48,11 +48,11 @@ pub(super) struct Call {
 impl Call {
     /// Returns one response per shipment, in order. Fails as a whole only if the batch's framing is
     /// malformed.
-    pub(super) async fn answer(
+    pub(super) async fn respond(
         self,
         state: Arc<State>,
         batch: Vec<u8>,
-    ) -> Result<Vec<pb::ShipmentAnswer>, Status> {
+    ) -> Result<Vec<pb::ShipmentResponse>, Status> {
         let call = Arc::new(self);
         let opening = {
             let (call, state) = (Arc::clone(&call), state.clone());
@@ -63,21 +63,21 @@ impl Call {
             .map_err(|_| Status::internal("the task that decrypts a batch failed"))?
             .map_err(|error| Status::invalid_argument(error.to_string()))?;
 
-        let mut answers = vec![None; opened.len()];
+        let mut responses = vec![None; opened.len()];
         let mut settling = JoinSet::new();
         for (position, opened) in opened.into_iter().enumerate() {
             let (call, state) = (Arc::clone(&call), state.clone());
             settling.spawn(async move { (position, call.settle(state, opened).await) });
         }
         while let Some(settled) = settling.join_next().await {
-            let (position, answer) =
+            let (position, response) =
                 settled.map_err(|_| Status::internal("the task that applies a shipment failed"))?;
-            answers[position] = Some(answer);
+            responses[position] = Some(response);
         }
-        let unanswered = || pb::ShipmentAnswer { answer: None };
-        Ok(answers
+        let empty_response = || pb::ShipmentResponse { outcome: None };
+        Ok(responses
             .into_iter()
-            .map(|answer| answer.unwrap_or_else(unanswered))
+            .map(|response| response.unwrap_or_else(empty_response))
             .collect())
     }
 
@@ -114,20 +114,22 @@ impl Call {
         self: Arc<Self>,
         state: Arc<State>,
         opened: Result<(SealedShipment, Evaluation), ReplicationError>,
-    ) -> pb::ShipmentAnswer {
-        let answer = match opened {
+    ) -> pb::ShipmentResponse {
+        let result = match opened {
             Ok((shipment, evaluation)) => Arc::clone(&self).receipt_for(state, shipment, evaluation).await,
             Err(error) => Err(error),
         };
-        let answer = match answer {
-            Ok(receipt) => Answer::Receipt(receipt),
+        let outcome = match result {
+            Ok(receipt) => Outcome::Receipt(receipt),
             Err(error) => {
                 tracing::debug!(peer = %self.peer.name, %error, "failed to process a shipment");
                 PeerMetrics::of(&self.peer.name).received("unanswered");
-                Answer::Unanswered(error.to_string())
+                Outcome::Failure(error.to_string())
             }
         };
-        pb::ShipmentAnswer { answer: Some(answer) }
+        pb::ShipmentResponse {
+            outcome: Some(outcome),
+        }
     }
 
     async fn receipt_for(

@@ -58,7 +58,7 @@ impl Receiver {
     }
 
     fn is_rolled_back(&self, peer: &PeerRegion, request: &pb::CopyBlocksRequest) -> bool {
-        let shown = LogPosition::from(&request.reach.clone().unwrap_or_default());
+        let shown = LogPosition::from(&request.position.clone().unwrap_or_default());
         let seen = PeerLogPosition::load(self.region.as_ref(), &peer.name);
         seen.of(peer)
             .is_some_and(|known| shown.is_rolled_back_from(&known.into()))

@@ -5,13 +5,13 @@ use kms_crypto::Fields;
 use kms_crypto::region::{RegionVerifyingKey, Signature, consent_fields, motion_digest, vote_fields};
 use kms_domain::council::check_admission;
 use kms_domain::model::command::{PledgeBallot, VoteForMotion};
-use kms_domain::model::council::{BallotId, CouncilAnswer, CouncilMember, Motion, Resolution};
+use kms_domain::model::council::{BallotId, BallotResponse, CouncilMember, Motion, Resolution};
 use kms_domain::model::rows::Region;
 use kms_domain::vocabulary::RegionName;
 use kms_domain::{Command, Guard, Proposal, Reply, State};
 use kms_proto::internal::replication::v1 as pb;
-use kms_raft::{decode_motion, decode_resolution, encode_council_answer, encode_resolution};
-use pb::council_request::{Ask, Question, Survey};
+use kms_raft::{decode_motion, decode_resolution, encode_ballot_response, encode_resolution};
+use pb::council_request::{Accept, Question, Survey};
 use tokio::time::Instant;
 use tonic::Status;
 
@@ -39,9 +39,9 @@ impl Receiver {
         };
         let command = match question {
             Some(Question::ResolutionsAfter(number)) => return Ok(resolutions_after(&state, number)),
-            Some(Question::Poll(poll)) => Command::PledgeBallot(PledgeBallot {
-                number: poll.number,
-                ballot: ballot(poll.round),
+            Some(Question::Prepare(prepare)) => Command::PledgeBallot(PledgeBallot {
+                number: prepare.number,
+                ballot: ballot(prepare.round),
             }),
             Some(Question::Survey(survey)) => {
                 if !state.is_member(&peer.name) {
@@ -52,18 +52,18 @@ impl Receiver {
                 return survey_copies(&state, &survey);
             }
             Some(Question::Decided(resolution)) => return self.adopt(&state, &resolution, deadline).await,
-            Some(Question::Admission(ask)) => return self.consent(&state, &ask),
-            Some(Question::Ask(ask)) => {
-                let motion = motion_of(&ask)?;
+            Some(Question::Admission(accept)) => return self.consent(&state, &accept),
+            Some(Question::Accept(accept)) => {
+                let motion = motion_of(&accept)?;
                 let cluster = &Self::bootstrapped(&state)?.cluster;
-                if !all_have_consented(cluster, ask.number, &motion, state.council()) {
+                if !all_have_consented(cluster, accept.number, &motion, state.council()) {
                     return Ok(refusal(
                         "a consent in the proposed resolution has an invalid signature",
                     ));
                 }
                 Command::VoteForMotion(Box::new(VoteForMotion {
-                    number: ask.number,
-                    ballot: ballot(ask.round),
+                    number: accept.number,
+                    ballot: ballot(accept.round),
                     motion,
                 }))
             }
@@ -81,15 +81,15 @@ impl Receiver {
             .map_err(|error| Status::unavailable(error.to_string()))?
             .reply
         {
-            Ok(Reply::Council(answer)) => {
-                let signature = match (&answer, &command) {
-                    (CouncilAnswer::Voted, Command::VoteForMotion(vote)) => {
+            Ok(Reply::Council(response)) => {
+                let signature = match (&response, &command) {
+                    (BallotResponse::Voted, Command::VoteForMotion(vote)) => {
                         sign_vote(&state, self.key_ring.as_ref(), vote)?.to_vec()
                     }
                     _ => Vec::new(),
                 };
                 Ok(pb::CouncilResponse {
-                    answer: encode_council_answer(&answer),
+                    ballot_response: encode_ballot_response(&response),
                     signature,
                     ..Default::default()
                 })
@@ -137,9 +137,9 @@ impl Receiver {
         })
     }
 
-    fn consent(&self, state: &State, ask: &Ask) -> Result<pb::CouncilResponse, Status> {
-        let motion = motion_of(ask)?;
-        consent(state, self.key_ring.as_ref(), ask.number, &motion)
+    fn consent(&self, state: &State, accept: &Accept) -> Result<pb::CouncilResponse, Status> {
+        let motion = motion_of(accept)?;
+        consent(state, self.key_ring.as_ref(), accept.number, &motion)
     }
 }
 
@@ -163,8 +163,8 @@ pub(crate) fn consent(
     })
 }
 
-fn motion_of(ask: &Ask) -> Result<Motion, Status> {
-    decode_motion(&ask.motion).map_err(|error| Status::invalid_argument(error.to_string()))
+fn motion_of(accept: &Accept) -> Result<Motion, Status> {
+    decode_motion(&accept.motion).map_err(|error| Status::invalid_argument(error.to_string()))
 }
 
 fn refusal(text: &str) -> pb::CouncilResponse {

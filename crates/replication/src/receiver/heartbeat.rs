@@ -33,10 +33,10 @@ impl Receiver {
         let peer = pinned_region(&state, identity)?;
         let region = Arc::clone(Self::bootstrapped(&state)?);
         let message = request.get_ref();
-        let reach = LogPosition::of(self.region.as_ref());
-        if let Some(known) = &message.known_reach
-            && message.known_life == region.incarnation.0
-            && reach.is_rolled_back_from(&known.into())
+        let position = LogPosition::of(self.region.as_ref());
+        if let Some(known) = &message.known_position
+            && message.known_incarnation == region.incarnation.0
+            && position.is_rolled_back_from(&known.into())
         {
             let witness = rollback_reporter(&state, &peer.name, known);
             record_rollback_report(self.region.as_ref(), &self.clock, &state, witness).await;
@@ -44,18 +44,18 @@ impl Receiver {
         if let Err(error) = self.store_endpoints(&state, &peer, message, deadline).await {
             tracing::warn!(peer = %peer.name, %error, "failed to record the peer region's endpoints");
         }
-        let ended_by = state.replaced_by(&peer.name, &message.incarnation);
+        let replaced_by = state.replaced_by(&peer.name, &message.incarnation);
         let sought =
             decode_key_name(message.key.as_ref()).zip(message.material_id.as_slice().try_into().ok());
         Ok(pb::GreetResponse {
             lacks_material: sought.is_some_and(|(key, id)| state.material(&key, &MaterialId(id)).is_none()),
-            life: Some(pb::RegionLife {
+            responder: Some(pb::RegionIncarnation {
                 region: region.name.to_string(),
                 incarnation: region.incarnation.0.to_vec(),
             }),
             caller_incarnation: peer.incarnation.0.to_vec(),
             feature_level: region.feature_level,
-            log_index: reach.log_index,
+            log_index: position.log_index,
             unix_ms: (self.clock)().0,
             settled_resolution: match state.has_settled() {
                 true => state.generation(),
@@ -66,11 +66,11 @@ impl Receiver {
                 .newest_resolution()
                 .map(|newest| newest.digest.to_vec())
                 .unwrap_or_default(),
-            untold: Some(state.pending_record_count(&peer.name) as u64),
+            pending_records: Some(state.pending_record_count(&peer.name) as u64),
             has_former_blocks: state.former_blocks_of(&peer).next().is_some(),
-            reach: Some(reach.signed(&region, self.key_ring.as_ref())),
-            is_old_copy: state.fence_reason() == Some(FenceReason::NewIncarnation),
-            ended_by: ended_by.map(encode_resolution).unwrap_or_default(),
+            position: Some(position.signed(&region, self.key_ring.as_ref())),
+            is_rolled_back: state.fence_reason() == Some(FenceReason::NewIncarnation),
+            replaced_by: replaced_by.map(encode_resolution).unwrap_or_default(),
             trail_heads: self
                 .witness
                 .as_ref()

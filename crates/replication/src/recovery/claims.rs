@@ -49,7 +49,7 @@ pub(crate) async fn run_failover_tasks(shared: Arc<Shared>, cancel: Cancellation
         }
         // Scan the keys after each new resolution, and periodically while a lost region has not returned.
         let newest = state.newest_resolution().map_or(0, |newest| newest.number);
-        let waits = state.losses().any(|loss| loss.away);
+        let waits = state.losses().any(|loss| loss.is_lost);
         let due = keys_scanned.is_none_or(|(seen, at): (u64, Instant)| {
             seen != newest || (waits && at.elapsed() >= SCAN_INTERVAL)
         });
@@ -80,7 +80,7 @@ fn is_next(shared: &Shared, state: &State) -> bool {
 
 fn has_settled(shared: &Shared, state: &State, region: &RegionName) -> bool {
     let heartbeat = shared.heartbeats.of(region);
-    let response = heartbeat.and_then(|heartbeat| heartbeat.answer);
+    let response = heartbeat.and_then(|heartbeat| heartbeat.response);
     response.is_some_and(|response| response.settled_resolution == state.generation())
 }
 
@@ -133,11 +133,11 @@ async fn propose_all(shared: &Shared, commands: Vec<Command>) -> bool {
 /// Records the return of each lost region whose heartbeat shows that it has adopted the resolution that
 /// declared it lost. From then on it no longer acts as a primary for its former keys.
 async fn record_returns(shared: &Shared, state: &State) {
-    let is_awaited = |loss: &&Arc<Loss>| loss.away && state.is_member(&loss.region);
+    let is_awaited = |loss: &&Arc<Loss>| loss.is_lost && state.is_member(&loss.region);
     for loss in state.losses().filter(is_awaited) {
         let heartbeat = shared.heartbeats.of(&loss.region);
         let response = heartbeat.filter(|heartbeat| heartbeat.problem.is_none());
-        let response = response.and_then(|heartbeat| heartbeat.answer);
+        let response = response.and_then(|heartbeat| heartbeat.response);
         let newest = loss.resolutions.last().copied().unwrap_or(u64::MAX);
         let own = state.newest_resolution().map_or(0, |newest| newest.number);
         let has_returned = |response: HeartbeatResponse| {

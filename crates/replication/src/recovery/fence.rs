@@ -35,11 +35,11 @@ fn unfinished_peers(shared: &Shared, state: &State) -> Vec<RegionName> {
             .heartbeats
             .of(region)
             .filter(|heartbeat| heartbeat.problem.is_none());
-        let response = heartbeat.and_then(|heartbeat| heartbeat.answer);
+        let response = heartbeat.and_then(|heartbeat| heartbeat.response);
         let is_up_to_date =
             |response: &HeartbeatResponse| response.newest_resolution == newest || !state.is_member(region);
         response.is_some_and(|response| {
-            is_up_to_date(&response) && response.untold == Some(0) && !response.has_former_blocks
+            is_up_to_date(&response) && response.pending_records == Some(0) && !response.has_former_blocks
         })
     };
     let peers = state.peers().map(|peer| &peer.name);

@@ -10,28 +10,31 @@ use crate::local_region::LocalRegion;
 use crate::recovery::rollback_detection::LogPosition;
 
 /// The last log position that a peer region reported and this node accepted.
-pub(crate) struct PeerLogPosition(pb::SeenLog);
+pub(crate) struct PeerLogPosition(pb::SavedLogPosition);
 
 impl PeerLogPosition {
     /// Loads the saved position. If it is unreadable, starts without one: the region's other nodes have their
     /// own.
     pub(crate) fn load(local: &dyn LocalRegion, region: &RegionName) -> Self {
-        let saved = local.seen_of(region).map_err(|error| error.to_string());
+        let saved = local
+            .load_peer_position(region)
+            .map_err(|error| error.to_string());
         let seen = saved.and_then(|saved| {
-            pb::SeenLog::decode(saved.unwrap_or_default().as_slice()).map_err(|error| error.to_string())
+            pb::SavedLogPosition::decode(saved.unwrap_or_default().as_slice())
+                .map_err(|error| error.to_string())
         });
         Self(seen.unwrap_or_else(|error| {
             tracing::warn!(peer = %region, error, "cannot read the peer region's saved log position");
-            pb::SeenLog::default()
+            pb::SavedLogPosition::default()
         }))
     }
 
     /// Returns the position as the peer reported it, if it belongs to the currently pinned incarnation.
-    pub(crate) fn of(&self, peer: &PeerRegion) -> Option<&pb::LogReach> {
+    pub(crate) fn of(&self, peer: &PeerRegion) -> Option<&pb::LogPosition> {
         self.0
-            .reach
+            .position
             .as_ref()
-            .filter(|_| self.0.life == peer.incarnation.0)
+            .filter(|_| self.0.incarnation == peer.incarnation.0)
     }
 
     /// Checks the log position in a heartbeat response from the pinned incarnation, and saves it.
@@ -42,11 +45,11 @@ impl PeerLogPosition {
         &mut self,
         local: &dyn LocalRegion,
         peer: &PeerRegion,
-        answer: &pb::GreetResponse,
+        response: &pb::GreetResponse,
     ) -> Result<(), String> {
-        let reported = pb::LogReach {
-            log_index: answer.log_index,
-            ..answer.reach.clone().unwrap_or_default()
+        let reported = pb::LogPosition {
+            log_index: response.log_index,
+            ..response.position.clone().unwrap_or_default()
         };
         let before = self.of(peer).map(LogPosition::from);
         let evidence = match before.filter(|before| LogPosition::from(&reported).is_rolled_back_from(before))
@@ -58,7 +61,7 @@ impl PeerLogPosition {
                 )
             }
             Some(_) => "reports a log that conflicts with its earlier log".to_owned(),
-            None if answer.is_old_copy => {
+            None if response.is_rolled_back => {
                 // Forget the saved position. It may come from the old copy, and would make the newest disks
                 // look rolled back.
                 self.save(local, peer, None).await;
@@ -75,13 +78,16 @@ impl PeerLogPosition {
         ))
     }
 
-    async fn save(&mut self, local: &dyn LocalRegion, peer: &PeerRegion, reach: Option<pb::LogReach>) {
-        if self.of(peer) == reach.as_ref() {
+    async fn save(&mut self, local: &dyn LocalRegion, peer: &PeerRegion, position: Option<pb::LogPosition>) {
+        if self.of(peer) == position.as_ref() {
             return;
         }
-        let life = peer.incarnation.0.to_vec();
-        self.0 = pb::SeenLog { life, reach };
-        if let Err(error) = local.note_seen(&peer.name, self.0.encode_to_vec()).await {
+        let incarnation = peer.incarnation.0.to_vec();
+        self.0 = pb::SavedLogPosition {
+            incarnation,
+            position,
+        };
+        if let Err(error) = local.save_peer_position(&peer.name, self.0.encode_to_vec()).await {
             tracing::warn!(peer = %peer.name, %error, "failed to save the peer region's log position");
         }
     }

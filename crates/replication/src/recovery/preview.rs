@@ -95,8 +95,8 @@ async fn survey(
             lost: lost.iter().map(ToString::to_string).collect(),
             after: copies.last().map(|(key, _)| encode_key_name(key)),
         });
-        let answer = call(shared, state, member, question).await;
-        let page = answer.map_err(|error| error.to_string())?.copies;
+        let response = call(shared, state, member, question).await;
+        let page = response.map_err(|error| error.to_string())?.copies;
         if page.is_empty() {
             return Ok(copies);
         }

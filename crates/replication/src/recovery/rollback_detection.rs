@@ -17,7 +17,7 @@ use crate::driver::Clock;
 use crate::key_ring::KeyRing;
 use crate::local_region::LocalRegion;
 use crate::receiver::verify;
-use crate::reseal::life_of_region;
+use crate::reseal::incarnation_of_region;
 
 /// Timeout for committing a rollback report.
 const PROPOSE_TIMEOUT: Duration = Duration::from_secs(2);
@@ -48,7 +48,7 @@ impl LogPosition {
     /// incarnation, the log never shrinks, terms never decrease, and each term starts at a single index,
     /// after everything committed before it.
     pub(crate) fn is_rolled_back_from(&self, known: &Self) -> bool {
-        let began = |reach: &Self| Some(reach.term_began_at).filter(|index| *index > 0);
+        let began = |position: &Self| Some(position.term_began_at).filter(|index| *index > 0);
         let is_other_term = match self.term.cmp(&known.term) {
             _ if self.term == 0 || known.term == 0 => false,
             std::cmp::Ordering::Less => true,
@@ -62,10 +62,10 @@ impl LogPosition {
 
     /// Signs the position for a peer. If signing fails, the signature is left empty, so that the heartbeat
     /// still shows that this region is alive.
-    pub(crate) fn signed(&self, own: &Region, key_ring: &dyn KeyRing) -> pb::LogReach {
+    pub(crate) fn signed(&self, own: &Region, key_ring: &dyn KeyRing) -> pb::LogPosition {
         let key = key_ring.signing_key(own).ok();
         let signature = key.and_then(|key| key.sign(&self.fields(own)).ok());
-        pb::LogReach {
+        pb::LogPosition {
             log_index: self.log_index,
             term: self.term,
             term_began_at: self.term_began_at,
@@ -76,13 +76,19 @@ impl LogPosition {
     }
 
     fn fields(&self, own: &Region) -> Fields {
-        let life = life_of_region(own);
-        log_position_fields(&own.cluster, &life, self.log_index, self.term, self.term_began_at)
+        let incarnation = incarnation_of_region(own);
+        log_position_fields(
+            &own.cluster,
+            &incarnation,
+            self.log_index,
+            self.term,
+            self.term_began_at,
+        )
     }
 }
 
-impl From<&pb::LogReach> for LogPosition {
-    fn from(message: &pb::LogReach) -> Self {
+impl From<&pb::LogPosition> for LogPosition {
+    fn from(message: &pb::LogPosition) -> Self {
         Self {
             log_index: message.log_index,
             term: message.term,
@@ -96,7 +102,7 @@ impl From<&pb::LogReach> for LogPosition {
 pub(crate) fn rollback_reporter<'a>(
     state: &'a State,
     from: &'a RegionName,
-    shown: &pb::LogReach,
+    shown: &pb::LogPosition,
 ) -> &'a RegionName {
     let signature = shown.signature.as_slice().try_into().ok().map(Signature);
     let own = state.region().filter(|_| state.has_level(SIGNED_ROLLBACK_LEVEL));
@@ -109,10 +115,10 @@ pub(crate) fn rollback_reporter<'a>(
 }
 
 /// Returns the regions that attest that this incarnation was replaced: `from`, and, if the resolution
-/// `ended_by` verifies, the paired regions that voted for it.
-pub(crate) fn replacement_reporters(state: &State, from: &RegionName, ended_by: &[u8]) -> Vec<RegionName> {
+/// `replaced_by` verifies, the paired regions that voted for it.
+pub(crate) fn replacement_reporters(state: &State, from: &RegionName, replaced_by: &[u8]) -> Vec<RegionName> {
     let mut reporters = vec![from.clone()];
-    let Some((region, resolution)) = state.region().zip(decode_resolution(ended_by).ok()) else {
+    let Some((region, resolution)) = state.region().zip(decode_resolution(replaced_by).ok()) else {
         return reporters;
     };
     let newer = resolution.motion.member(&region.name);
@@ -136,7 +142,7 @@ pub(crate) async fn record_rollback_report(
 ) {
     let is_known = state
         .region()
-        .is_some_and(|region| region.doubted_by.contains(by));
+        .is_some_and(|region| region.rollback_reporters.contains(by));
     if is_known || !state.has_level(READMISSION_LEVEL) {
         return;
     }
@@ -162,28 +168,28 @@ mod tests {
 
     #[test]
     fn rollback_is_detected_by_log_length_or_terms() {
-        let reach = |log_index, term, term_began_at| LogPosition {
+        let position = |log_index, term, term_began_at| LogPosition {
             log_index,
             term,
             term_began_at,
         };
-        let known = reach(100, 5, 90);
+        let known = position(100, 5, 90);
         for same in [
             known,
-            reach(101, 5, 90),
-            reach(101, 5, 0),
-            reach(150, 7, 101),
-            reach(150, 7, 0),
-            reach(100, 0, 0),
+            position(101, 5, 90),
+            position(101, 5, 0),
+            position(150, 7, 101),
+            position(150, 7, 0),
+            position(100, 0, 0),
         ] {
             assert!(!same.is_rolled_back_from(&known), "{same:?}");
         }
         for other in [
-            reach(99, 5, 90),
-            reach(99, 0, 0),
-            reach(200, 4, 80),
-            reach(200, 5, 95),
-            reach(200, 6, 99),
+            position(99, 5, 90),
+            position(99, 0, 0),
+            position(200, 4, 80),
+            position(200, 5, 95),
+            position(200, 6, 99),
         ] {
             assert!(other.is_rolled_back_from(&known), "{other:?}");
         }

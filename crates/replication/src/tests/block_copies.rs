@@ -97,14 +97,14 @@ async fn long_list_is_copied_and_a_rollback_discards_none_of_it() {
     assert!(handle.copy_blocks_to_peers(TIMEOUT).await.is_empty());
     assert_eq!((peer.state().blocks().len(), copies(&peer, &source)), (0, 300));
 
-    let seen = pb::SeenLog {
-        life: source.row().incarnation.0.to_vec(),
-        reach: Some(pb::LogReach {
+    let seen = pb::SavedLogPosition {
+        incarnation: source.row().incarnation.0.to_vec(),
+        position: Some(pb::LogPosition {
             log_index: source.applied_index(),
             ..Default::default()
         }),
     };
-    peer.note_seen(&source.row().name, seen.encode_to_vec())
+    peer.save_peer_position(&source.row().name, seen.encode_to_vec())
         .await
         .unwrap();
     source.apply(Command::UnblockIdentity(block(1).of)).unwrap();

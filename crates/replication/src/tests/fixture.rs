@@ -9,7 +9,7 @@ use std::time::Duration;
 use kms_crypto::SecretBytes;
 use kms_crypto::access_key::{AccessKeyContext, generate_access_key_secret};
 use kms_crypto::material::{KeyMaterial, MaterialCommitment, MaterialName};
-use kms_crypto::region::{HpkeKeyPair, RegionLife, RegionSigningKey, SignedHpkeKey};
+use kms_crypto::region::{HpkeKeyPair, RegionIncarnation, RegionSigningKey, SignedHpkeKey};
 use kms_crypto::wrap::{MaterialContext, WrappingKey};
 use kms_domain::model::command::{
     Bootstrap, CreateAccessKey, CreateAccount, CreateKey, ImportKeyMaterial, NewMaterial, ReplicateKey,
@@ -96,21 +96,21 @@ impl TestRegion {
             signing: Arc::new(RegionSigningKey::generate(&mut rand::rng()).ok().unwrap()),
             hpke: Arc::new(HpkeKeyPair::generate(1, &mut rand::rng()).ok().unwrap()),
         };
-        let life = RegionLife {
+        let owner = RegionIncarnation {
             region: region_name(name),
             incarnation: Incarnation(rand::random()),
         };
         let bootstrap = Bootstrap {
             cluster: CLUSTER.to_owned(),
-            region: life.region.clone(),
-            incarnation: life.incarnation,
+            region: owner.region.clone(),
+            incarnation: owner.incarnation,
             wrapping_key: WrappingKeyRow {
                 id: 1,
                 root_key_id: [1; 16],
                 wrapped: Arc::from([1]),
                 retired: false,
             },
-            hpke_key: hpke_row(&life, &keys.hpke, &keys.signing),
+            hpke_key: hpke_row(&owner, &keys.hpke, &keys.signing),
             signing_public: *keys.signing.verifying_key().as_bytes(),
             signing_private_wrapped: Arc::from([1]),
             feature_level: 1,
@@ -150,15 +150,15 @@ impl TestRegion {
         Arc::clone(self.state().region().unwrap())
     }
 
-    pub(super) fn life(&self) -> RegionLife {
-        crate::reseal::life_of_region(&self.row())
+    pub(super) fn region_incarnation(&self) -> RegionIncarnation {
+        crate::reseal::incarnation_of_region(&self.row())
     }
 
     pub(super) fn route_to(&self, to: &Self) -> Route {
         Route {
             cluster: CLUSTER.to_owned(),
-            from: self.life(),
-            to: to.life(),
+            from: self.region_incarnation(),
+            to: to.region_incarnation(),
         }
     }
 
@@ -203,7 +203,7 @@ impl TestRegion {
     /// Adds this region's next HPKE key, signed by `signer`.
     pub(super) fn renew_hpke_key(&self, signer: &RegionSigningKey) {
         let next = HpkeKeyPair::generate(self.row().hpke_key + 1, &mut rand::rng());
-        let row = hpke_row(&self.life(), &next.ok().unwrap(), signer);
+        let row = hpke_row(&self.region_incarnation(), &next.ok().unwrap(), signer);
         self.apply(Command::AddHpkeKey(Box::new(row))).unwrap();
     }
 
@@ -421,11 +421,11 @@ impl LocalRegion for TestRegion {
         self.log.lock().unwrap().1
     }
 
-    fn seen_of(&self, region: &RegionName) -> Result<Option<Vec<u8>>, ReplicationError> {
+    fn load_peer_position(&self, region: &RegionName) -> Result<Option<Vec<u8>>, ReplicationError> {
         Ok(self.seen.lock().unwrap().get(region).cloned())
     }
 
-    fn note_seen<'a>(&'a self, region: &'a RegionName, seen: Vec<u8>) -> RegionFuture<'a, ()> {
+    fn save_peer_position<'a>(&'a self, region: &'a RegionName, seen: Vec<u8>) -> RegionFuture<'a, ()> {
         self.seen.lock().unwrap().insert(region.clone(), seen);
         Box::pin(async { Ok(()) })
     }
@@ -453,9 +453,9 @@ impl LocalRegion for TestRegion {
 }
 
 /// The row of an HPKE key, signed by `signer`.
-fn hpke_row(life: &RegionLife, pair: &HpkeKeyPair, signer: &RegionSigningKey) -> HpkeKeyRow {
+fn hpke_row(owner: &RegionIncarnation, pair: &HpkeKeyPair, signer: &RegionSigningKey) -> HpkeKeyRow {
     let validity = SignedHpkeKey::validity_until(NOW);
-    let signed = SignedHpkeKey::sign(CLUSTER, life, pair.public(), validity, signer);
+    let signed = SignedHpkeKey::sign(CLUSTER, owner, pair.public(), validity, signer);
     HpkeKeyRow {
         id: pair.id(),
         public: pair.public().to_bytes().into(),

@@ -45,8 +45,8 @@ async fn wait_for_heartbeat(
     latest.unwrap()
 }
 
-fn has_problem(greeting: &PeerHeartbeat, text: &str) -> bool {
-    greeting
+fn has_problem(heartbeat: &PeerHeartbeat, text: &str) -> bool {
+    heartbeat
         .problem
         .as_ref()
         .is_some_and(|problem| problem.contains(text))
@@ -60,21 +60,21 @@ async fn follower_tracks_whether_a_peer_region_responds() {
     source.lead(false);
     let dial = Arc::new(TestDial::default());
     let handle = start_driver(&source, &dial);
-    let silent = wait_for_heartbeat(&handle, &peer, |greeting| greeting.problem.is_some()).await;
+    let silent = wait_for_heartbeat(&handle, &peer, |heartbeat| heartbeat.problem.is_some()).await;
     assert_eq!(silent.last_response_at, None);
 
     // The heartbeat finds the one working endpoint of the two.
     dial.set(LIVE, peer.serve(&source).await);
-    let heard = wait_for_heartbeat(&handle, &peer, |greeting| greeting.answer.is_some()).await;
+    let heard = wait_for_heartbeat(&handle, &peer, |heartbeat| heartbeat.response.is_some()).await;
     assert_eq!(heard.problem, None);
-    let answer = heard.answer.unwrap();
-    assert_eq!((answer.feature_level, answer.clock_offset_ms), (1, 0));
-    assert_eq!(answer.log_index, peer.applied_index());
+    let response = heard.response.unwrap();
+    assert_eq!((response.feature_level, response.clock_offset_ms), (1, 0));
+    assert_eq!(response.log_index, peer.applied_index());
     peer.create_account(1);
-    wait_for_heartbeat(&handle, &peer, |greeting| {
-        greeting
-            .answer
-            .is_some_and(|now| now.log_index > answer.log_index)
+    wait_for_heartbeat(&handle, &peer, |heartbeat| {
+        heartbeat
+            .response
+            .is_some_and(|now| now.log_index > response.log_index)
     })
     .await;
     handle.shutdown().await;
@@ -90,25 +90,25 @@ async fn heartbeat_detects_recreated_and_rolled_back_regions() {
     let dial = Arc::new(TestDial::default());
     dial.set(LIVE, peer.serve(&source).await);
     let handle = start_driver(&source, &dial);
-    wait_for_heartbeat(&handle, &peer, |greeting| greeting.answer.is_some()).await;
+    wait_for_heartbeat(&handle, &peer, |heartbeat| heartbeat.response.is_some()).await;
     peer.run_on(old_disks);
-    wait_for_heartbeat(&handle, &peer, |greeting| {
-        has_problem(greeting, "old copies of its disks")
+    wait_for_heartbeat(&handle, &peer, |heartbeat| {
+        has_problem(heartbeat, "old copies of its disks")
     })
     .await;
 
     peer.run_on(TestRegion::new("eu-west-1").disks());
     peer.pin(&source, &["https://us"]);
-    wait_for_heartbeat(&handle, &peer, |greeting| {
-        has_problem(greeting, "was restored or re-created")
+    wait_for_heartbeat(&handle, &peer, |heartbeat| {
+        has_problem(heartbeat, "was restored or re-created")
     })
     .await;
     source.pin(&peer, &[LIVE]);
-    wait_for_heartbeat(&handle, &peer, |greeting| greeting.problem.is_none()).await;
+    wait_for_heartbeat(&handle, &peer, |heartbeat| heartbeat.problem.is_none()).await;
     source.run_on(TestRegion::new("us-east-1").disks());
     source.pin(&peer, &[LIVE]);
-    wait_for_heartbeat(&handle, &peer, |greeting| {
-        has_problem(greeting, "an earlier incarnation of this region")
+    wait_for_heartbeat(&handle, &peer, |heartbeat| {
+        has_problem(heartbeat, "an earlier incarnation of this region")
     })
     .await;
     handle.shutdown().await;
@@ -129,7 +129,7 @@ async fn rolled_back_region(level: u32) -> (Arc<TestRegion>, Arc<TestRegion>, Ar
     let dial = Arc::new(TestDial::default());
     dial.set(LIVE, old.serve(&witness).await);
     let handle = start_driver(&witness, &dial);
-    wait_for_heartbeat(&handle, &old, |greeting| greeting.answer.is_some()).await;
+    wait_for_heartbeat(&handle, &old, |heartbeat| heartbeat.response.is_some()).await;
     handle.shutdown().await;
     old.run_on(old_disks);
     (witness, old, dial)
@@ -139,16 +139,16 @@ async fn rolled_back_region(level: u32) -> (Arc<TestRegion>, Arc<TestRegion>, Ar
 async fn one_restarted_peer_fences_a_rolled_back_region() {
     let (witness, old, dial) = rolled_back_region(SIGNED_ROLLBACK_LEVEL).await;
     let handle = start_driver(&witness, &dial);
-    wait_for_heartbeat(&handle, &old, |greeting| {
-        has_problem(greeting, "old copies of its disks")
+    wait_for_heartbeat(&handle, &old, |heartbeat| {
+        has_problem(heartbeat, "old copies of its disks")
     })
     .await;
     assert!(old.row().fenced);
 
     // The region stays fenced even after its log grows past the original's.
     (0..10).for_each(|_| drop(old.apply(Command::MarkAllDirty(witness.row().name.clone()))));
-    wait_for_heartbeat(&handle, &old, |greeting| {
-        has_problem(greeting, "has fenced itself")
+    wait_for_heartbeat(&handle, &old, |heartbeat| {
+        has_problem(heartbeat, "has fenced itself")
     })
     .await;
     witness.create_account(3);
@@ -166,15 +166,20 @@ async fn one_peer_cannot_fence_with_forged_position_or_old_level() {
     for (level, more_entries) in [(SIGNED_ROLLBACK_LEVEL, 1), (SIGNED_ROLLBACK_LEVEL - 1, 0)] {
         let (witness, old, dial) = rolled_back_region(level).await;
         let name = old.row().name.clone();
-        let mut seen = pb::SeenLog::decode(witness.seen_of(&name).unwrap().unwrap().as_slice()).unwrap();
-        seen.reach.as_mut().unwrap().log_index += more_entries;
-        witness.note_seen(&name, seen.encode_to_vec()).await.unwrap();
+        let mut seen =
+            pb::SavedLogPosition::decode(witness.load_peer_position(&name).unwrap().unwrap().as_slice())
+                .unwrap();
+        seen.position.as_mut().unwrap().log_index += more_entries;
+        witness
+            .save_peer_position(&name, seen.encode_to_vec())
+            .await
+            .unwrap();
         let handle = start_driver(&witness, &dial);
-        wait_for_heartbeat(&handle, &old, |greeting| {
-            has_problem(greeting, "old copies of its disks")
+        wait_for_heartbeat(&handle, &old, |heartbeat| {
+            has_problem(heartbeat, "old copies of its disks")
         })
         .await;
-        assert_eq!(old.row().doubted_by, [witness.row().name.clone()].into());
+        assert_eq!(old.row().rollback_reporters, [witness.row().name.clone()].into());
         assert!(!old.row().fenced);
         handle.shutdown().await;
     }
@@ -195,16 +200,16 @@ async fn position_from_a_rolled_back_copy_is_forgotten() {
     let dial = Arc::new(TestDial::default());
     dial.set(LIVE, region.serve(&late).await);
     let handle = start_driver(&late, &dial);
-    wait_for_heartbeat(&handle, &region, |greeting| greeting.answer.is_some()).await;
+    wait_for_heartbeat(&handle, &region, |heartbeat| heartbeat.response.is_some()).await;
     region
         .apply(Command::NoteDoubt(region.row().name.clone()))
         .unwrap();
-    wait_for_heartbeat(&handle, &region, |greeting| {
-        has_problem(greeting, "has fenced itself")
+    wait_for_heartbeat(&handle, &region, |heartbeat| {
+        has_problem(heartbeat, "has fenced itself")
     })
     .await;
     region.run_on(newest_disks);
-    wait_for_heartbeat(&handle, &region, |greeting| greeting.problem.is_none()).await;
+    wait_for_heartbeat(&handle, &region, |heartbeat| heartbeat.problem.is_none()).await;
     assert!(!region.row().fenced);
     handle.shutdown().await;
 }

@@ -9,7 +9,7 @@ use kms_proto::internal::replication::v1 as pb;
 use kms_proto::internal::replication::v1::replication_internal_client::ReplicationInternalClient;
 use kms_proto::internal::replication::v1::replication_internal_server::ReplicationInternal;
 use kms_raft::{decode_receipt, encode_sealed_shipment};
-use pb::shipment_answer::Answer;
+use pb::shipment_response::Outcome;
 use tonic::transport::Endpoint;
 use tonic::{Code, Request, Status};
 
@@ -69,16 +69,16 @@ impl Pair {
         &self,
         identity: Option<CallingRegion>,
         request: pb::ShipRequest,
-    ) -> Result<Vec<pb::ShipmentAnswer>, Status> {
+    ) -> Result<Vec<pb::ShipmentResponse>, Status> {
         let receiver = Receiver::new(self.destination.receiver_options());
         let mut request = Request::new(request);
         if let Some(identity) = identity {
             request.extensions_mut().insert(identity);
         }
-        Ok(receiver.ship(request).await?.into_inner().answers)
+        Ok(receiver.ship(request).await?.into_inner().responses)
     }
 
-    async fn offer_batch(&self, batch: Vec<u8>) -> Result<Vec<pb::ShipmentAnswer>, Status> {
+    async fn offer_batch(&self, batch: Vec<u8>) -> Result<Vec<pb::ShipmentResponse>, Status> {
         let identity = identity_of(&self.source);
         self.offer(Some(identity), self.route().request(batch)).await
     }
@@ -88,9 +88,9 @@ impl Pair {
     }
 }
 
-fn receipt(answer: &pb::ShipmentAnswer) -> Receipt {
-    match &answer.answer {
-        Some(Answer::Receipt(bytes)) => match decode_receipt(bytes).unwrap() {
+fn receipt(response: &pb::ShipmentResponse) -> Receipt {
+    match &response.outcome {
+        Some(Outcome::Receipt(bytes)) => match decode_receipt(bytes).unwrap() {
             AnyReceipt::Key(receipt) => receipt,
             other @ AnyReceipt::Identity(_) => panic!("{other:?}"),
         },
@@ -98,15 +98,15 @@ fn receipt(answer: &pb::ShipmentAnswer) -> Receipt {
     }
 }
 
-fn is_unanswered(answer: &pb::ShipmentAnswer) -> bool {
-    matches!(&answer.answer, Some(Answer::Unanswered(_)))
+fn is_failure(response: &pb::ShipmentResponse) -> bool {
+    matches!(&response.outcome, Some(Outcome::Failure(_)))
 }
 
 #[tokio::test]
 async fn batch_is_adopted_and_acknowledged_in_order() {
     let pair = Pair::new();
-    let answers = pair.offer_batch(pair.batch(&[3, 1, 2])).await.unwrap();
-    let receipts: Vec<Receipt> = answers.iter().map(receipt).collect();
+    let responses = pair.offer_batch(pair.batch(&[3, 1, 2])).await.unwrap();
+    let receipts: Vec<Receipt> = responses.iter().map(receipt).collect();
     let keys: Vec<_> = receipts.iter().map(|receipt| receipt.key).collect();
     assert_eq!(keys, [key_name(3), key_name(1), key_name(2)]);
     for (receipt, number) in receipts.iter().zip([3, 1, 2]) {
@@ -171,9 +171,9 @@ async fn corrupt_shipment_is_rejected_without_affecting_others() {
         let mut changed = first.clone();
         changed[byte] ^= 0x20;
         changed.extend_from_slice(&second);
-        let answers = pair.offer_batch(changed).await.unwrap();
-        assert!(is_unanswered(&answers[0]), "{byte}");
-        assert_eq!(receipt(&answers[1]).key, key_name(2));
+        let responses = pair.offer_batch(changed).await.unwrap();
+        assert!(is_failure(&responses[0]), "{byte}");
+        assert_eq!(receipt(&responses[1]).key, key_name(2));
     }
     assert!(!pair.has(1) && pair.has(2));
 }
@@ -186,16 +186,16 @@ async fn shipment_signed_by_another_region_is_rejected() {
     pair.route()
         .append_signed(&mut batch, &shipment, &pair.destination.keys.signing)
         .unwrap();
-    let answers = pair.offer_batch(batch).await.unwrap();
-    assert!(is_unanswered(&answers[0]) && !pair.has(1));
+    let responses = pair.offer_batch(batch).await.unwrap();
+    assert!(is_failure(&responses[0]) && !pair.has(1));
 }
 
 #[tokio::test]
 async fn signed_but_undecodable_shipment_is_rejected() {
     let pair = Pair::new();
     let batch = pair.signed(&[b"", b"\xff\xff\xff", &[0; 1000]]);
-    let answers = pair.offer_batch(batch).await.unwrap();
-    assert!(answers.len() == 3 && answers.iter().all(is_unanswered));
+    let responses = pair.offer_batch(batch).await.unwrap();
+    assert!(responses.len() == 3 && responses.iter().all(is_failure));
 }
 
 #[tokio::test]
@@ -206,8 +206,8 @@ async fn material_encrypted_for_another_revision_is_refused() {
         record.stamp.shared_revision += 1;
     }
     let batch = pair.signed(&[&encode_sealed_shipment(&AnyShipment::Key(shipment))]);
-    let answers = pair.offer_batch(batch).await.unwrap();
-    let outcome = receipt(&answers[0]).outcome;
+    let responses = pair.offer_batch(batch).await.unwrap();
+    let outcome = receipt(&responses[0]).outcome;
     assert!(matches!(outcome, AcceptOutcome::Refused { .. }), "{outcome:?}");
     assert!(!pair.has(1));
 }
@@ -231,6 +231,6 @@ async fn oversized_message_is_rejected_by_its_declared_length() {
     let request = pair.route().request(vec![0; REQUEST_BYTES_MAX + 1]);
     let refused = client.ship(request).await.unwrap_err();
     assert_eq!(refused.code(), Code::OutOfRange);
-    let answers = client.ship(pair.route().request(pair.batch(&[1]))).await.unwrap();
-    assert_eq!(receipt(&answers.into_inner().answers[0]).key, key_name(1));
+    let responses = client.ship(pair.route().request(pair.batch(&[1]))).await.unwrap();
+    assert_eq!(receipt(&responses.into_inner().responses[0]).key, key_name(1));
 }

@@ -355,7 +355,7 @@ fn key_receipt_must_match_its_shipment() {
     let peer = state.peer(&region_name("eu-west-1")).unwrap();
     let reseal = HpkeReseal::new(&state, &source.keys);
     let shipment = ship(&state, peer, &key_name(1), &reseal).unwrap().unwrap();
-    let honest = receipt(&state, &shipment, AcceptOutcome::GoneNoted);
+    let honest = receipt(&state, &shipment, AcceptOutcome::GoneRecorded);
     let shipped = Shipped::of(&AnyShipment::Key(shipment), peer);
     let answered = |receipt: &Receipt| shipped.matches_receipt(&AnyReceipt::Key(receipt.clone()), peer);
     assert!(answered(&honest));

@@ -7,7 +7,7 @@ use super::call::AdminCall;
 use super::convert::{time, timestamp};
 use super::region_identity::{SealingKeyParts, is_known_suite, sealing_key, without_scheme};
 use crate::errors::{OperationError, invalid};
-use kms_crypto::region::{RegionIdentity, RegionLife, RegionVerifyingKey, SignedHpkeKey};
+use kms_crypto::region::{RegionIdentity, RegionIncarnation, RegionVerifyingKey, SignedHpkeKey};
 use kms_domain::Command;
 use kms_domain::model::rows::PeerRegion;
 use kms_domain::vocabulary::Timestamp;
@@ -91,7 +91,7 @@ fn peer_region(
         .sealing_key
         .as_ref()
         .ok_or_else(|| invalid("identity.sealing_key is missing"))?;
-    let life = RegionLife {
+    let owner = RegionIncarnation {
         region: identity
             .name
             .parse()
@@ -102,10 +102,10 @@ fn peer_region(
             .map_err(|e| invalid(format!("identity.incarnation: {e}")))?,
     };
     let signing_public = bytes_32("identity.signing_public_key", &identity.signing_public_key)?;
-    let valid_until = verify_hpke_key(cluster, now, &life, signing_public, sealing)?;
+    let valid_until = verify_hpke_key(cluster, now, &owner, signing_public, sealing)?;
     Ok(PeerRegion {
-        name: life.region,
-        incarnation: life.incarnation,
+        name: owner.region,
+        incarnation: owner.incarnation,
         signing_public,
         hpke_key: sealing.counter,
         hpke_public: sealing.public_key.clone().into(),
@@ -124,7 +124,7 @@ fn peer_region(
 fn verify_hpke_key(
     cluster: &str,
     now: Timestamp,
-    life: &RegionLife,
+    incarnation: &RegionIncarnation,
     signing_public: [u8; 32],
     key: &v1::SealingKey,
 ) -> Result<Timestamp, OperationError> {
@@ -136,7 +136,7 @@ fn verify_hpke_key(
     let at = |time: &Option<prost_types::Timestamp>| time.as_ref().map(timestamp).unwrap_or_default();
     let (not_before, not_after) = (at(&key.not_before), at(&key.not_after));
     let owner = RegionIdentity {
-        life: life.clone(),
+        incarnation: incarnation.clone(),
         issuer_spki: Vec::new(),
         signing_key: RegionVerifyingKey::from_bytes(signing_public),
     };
@@ -176,7 +176,7 @@ fn pair(cluster: &str, replication: &Handle, peer: &PeerRegion) -> v1::RegionPai
 }
 
 fn greeting(greeting: PeerHeartbeat) -> v1::RegionGreeting {
-    let answer = greeting.answer.as_ref();
+    let answer = greeting.response.as_ref();
     v1::RegionGreeting {
         last_heard_at: greeting.last_response_at.map(time),
         last_heard_ms: u64::try_from(greeting.silent_for.as_millis()).unwrap_or(u64::MAX),

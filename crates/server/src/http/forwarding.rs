@@ -142,7 +142,10 @@ fn header_map(headers: Vec<HttpHeader>) -> HeaderMap {
 }
 
 impl ForwardedRequestHandler for AwsApi {
-    fn answer(&self, forwarded: HandOnRequest) -> Pin<Box<dyn Future<Output = HandOnResponse> + Send + '_>> {
+    fn respond_to_forwarded(
+        &self,
+        forwarded: HandOnRequest,
+    ) -> Pin<Box<dyn Future<Output = HandOnResponse> + Send + '_>> {
         Box::pin(async move {
             let headers = header_map(forwarded.headers);
             // The forwarding region should have rejected such an operation, but it is not trusted to.

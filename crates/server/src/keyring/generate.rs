@@ -2,7 +2,7 @@
 
 use super::{HPKE_PURPOSE, Keyring, PLACE_LABEL, SIGNING_PURPOSE, region_of};
 use crate::errors::OperationError;
-use kms_crypto::region::{HpkeKeyPair, RegionLife, RegionSigningKey, SignedHpkeKey};
+use kms_crypto::region::{HpkeKeyPair, RegionIncarnation, RegionSigningKey, SignedHpkeKey};
 use kms_crypto::wrap::{RootKey, WrappingKey};
 use kms_crypto::{CryptoError, Fields};
 use kms_domain::State;
@@ -32,18 +32,18 @@ impl Keyring {
         now: Timestamp,
         feature_level: u32,
     ) -> Result<Bootstrap, CryptoError> {
-        let life = RegionLife {
+        let owner = RegionIncarnation {
             region: region.clone(),
             incarnation: Incarnation(self.random_bytes()),
         };
         let root = self.root();
-        let (signing, signing_private_wrapped) = self.generate_signing_key(&root, cluster, &life)?;
+        let (signing, signing_private_wrapped) = self.generate_signing_key(&root, cluster, &owner)?;
         Ok(Bootstrap {
             cluster: cluster.to_owned(),
             region: region.clone(),
-            incarnation: life.incarnation,
+            incarnation: owner.incarnation,
             wrapping_key: self.wrapping_key_row(&root, cluster, region, FIRST_WRAPPING_KEY)?,
-            hpke_key: self.hpke_row(&root, cluster, &life, FIRST_HPKE_KEY, now, &signing)?,
+            hpke_key: self.hpke_row(&root, cluster, &owner, FIRST_HPKE_KEY, now, &signing)?,
             signing_public: *signing.verifying_key().as_bytes(),
             signing_private_wrapped,
             feature_level,
@@ -58,17 +58,17 @@ impl Keyring {
         let Some(region) = state.region() else {
             return Err(CryptoError::StoredFormat("the state contains no region"));
         };
-        let life = RegionLife {
+        let owner = RegionIncarnation {
             region: region.name.clone(),
             incarnation: Incarnation(self.random_bytes()),
         };
         let root = self.root_that_wrapped(&region.signing_private_wrapped)?;
-        let (signing, signing_private_wrapped) = self.generate_signing_key(&root, &region.cluster, &life)?;
+        let (signing, signing_private_wrapped) = self.generate_signing_key(&root, &region.cluster, &owner)?;
         Ok(NewIncarnation {
-            incarnation: life.incarnation,
+            incarnation: owner.incarnation,
             signing_public: *signing.verifying_key().as_bytes(),
             signing_private_wrapped,
-            hpke_key: self.hpke_row(&root, &region.cluster, &life, region.hpke_key + 1, now, &signing)?,
+            hpke_key: self.hpke_row(&root, &region.cluster, &owner, region.hpke_key + 1, now, &signing)?,
             feature_level: kms_raft::FEATURE_LEVEL,
             time: now,
         })
@@ -118,10 +118,10 @@ impl Keyring {
         &self,
         root: &RootKey,
         cluster: &str,
-        life: &RegionLife,
+        owner: &RegionIncarnation,
     ) -> Result<(RegionSigningKey, Arc<[u8]>), CryptoError> {
         let signing = self.with_rng(|rng| RegionSigningKey::generate(rng))?;
-        let place = private_place(cluster, life);
+        let place = private_place(cluster, owner);
         let private = signing.private_bytes();
         let wrapped = self.with_rng(|rng| root.wrap(SIGNING_PURPOSE, place.as_bytes(), private, rng))?;
         Ok((signing, wrapped.into()))
@@ -133,19 +133,19 @@ impl Keyring {
     /// If the region is not bootstrapped or the signing key cannot be unwrapped.
     pub fn next_hpke_key(&self, state: &State, now: Timestamp) -> Result<HpkeKeyRow, OperationError> {
         let region = region_of(state)?;
-        let life = RegionLife {
+        let owner = RegionIncarnation {
             region: region.name.clone(),
             incarnation: region.incarnation,
         };
         let (root, signing) = (self.root_of(state)?, self.signing_key(state)?);
-        Ok(self.hpke_row(&root, &region.cluster, &life, region.hpke_key + 1, now, &signing)?)
+        Ok(self.hpke_row(&root, &region.cluster, &owner, region.hpke_key + 1, now, &signing)?)
     }
 
     fn hpke_row(
         &self,
         root: &RootKey,
         cluster: &str,
-        life: &RegionLife,
+        owner: &RegionIncarnation,
         id: HpkeKeyId,
         now: Timestamp,
         signing: &RegionSigningKey,
@@ -154,12 +154,12 @@ impl Keyring {
         let valid_until = now.plus_days(HPKE_VALIDITY_DAYS);
         let signed = SignedHpkeKey::sign(
             cluster,
-            life,
+            owner,
             pair.public(),
             SignedHpkeKey::validity_until(valid_until),
             signing,
         )?;
-        let place = private_place(cluster, life).number(id);
+        let place = private_place(cluster, owner).number(id);
         let private = pair.private_bytes();
         let private_wrapped = self.with_rng(|rng| root.wrap(HPKE_PURPOSE, place.as_bytes(), private, rng))?;
         Ok(HpkeKeyRow {
@@ -172,9 +172,9 @@ impl Keyring {
     }
 }
 
-fn private_place(cluster: &str, life: &RegionLife) -> Fields {
+fn private_place(cluster: &str, owner: &RegionIncarnation) -> Fields {
     Fields::new(PLACE_LABEL)
         .text(cluster)
-        .region(&life.region)
-        .incarnation(&life.incarnation)
+        .region(&owner.region)
+        .incarnation(&owner.incarnation)
 }

@@ -15,7 +15,7 @@ use kms_crypto::{CryptoError, Fields, SecretBytes};
 use kms_domain::model::rows::{PeerRegion, Region};
 use kms_domain::vocabulary::{AccessKeyId, RegionName};
 use kms_domain::{KmsError, State};
-use kms_replication::{life_of_peer, life_of_region};
+use kms_replication::{incarnation_of_peer, incarnation_of_region};
 use std::sync::Arc;
 use zeroize::Zeroizing;
 
@@ -77,7 +77,7 @@ impl Keyring {
         let session_at = token.len();
         let is_valid = |peer: &&Arc<PeerRegion>| state.log_time() <= peer.hpke_valid_until;
         for peer in state.peers().filter(|_| everywhere).filter(is_valid) {
-            let (source, destination) = (life_of_region(region), life_of_peer(peer));
+            let (source, destination) = (incarnation_of_region(region), incarnation_of_peer(peer));
             let place = SessionKeyContext {
                 cluster: &region.cluster,
                 source: &source,
@@ -167,7 +167,7 @@ impl Keyring {
         frame: &[u8],
     ) -> Result<Arc<SessionKey>, CryptoError> {
         let region = state.region().ok_or(CryptoError::PeerFrame)?;
-        let (source, destination) = (life_of_peer(peer), life_of_region(region));
+        let (source, destination) = (incarnation_of_peer(peer), incarnation_of_region(region));
         let cache_fields = Fields::new(PLACE_LABEL)
             .incarnation(&source.incarnation)
             .incarnation(&destination.incarnation)

@@ -1,7 +1,7 @@
 //! Tests that region keys can be unwrapped only with the right root key and in the right context.
 
 use super::*;
-use kms_crypto::region::{RegionIdentity, RegionLife, RegionVerifyingKey, SignedHpkeKey};
+use kms_crypto::region::{RegionIdentity, RegionIncarnation, RegionVerifyingKey, SignedHpkeKey};
 use kms_domain::model::identity::{AccessKey, AccessKeyStatus};
 use kms_domain::vocabulary::{AccessKeyId, KeyId, Timestamp};
 use kms_domain::{Command, Guard, Proposal};
@@ -86,7 +86,7 @@ fn first_and_renewed_hpke_keys_verify_under_region_identity() {
     let state = bootstrapped(&keyring);
     let region = state.region().unwrap();
     let identity = RegionIdentity {
-        life: RegionLife {
+        incarnation: RegionIncarnation {
             region: region.name.clone(),
             incarnation: region.incarnation,
         },

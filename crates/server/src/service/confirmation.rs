@@ -165,9 +165,9 @@ impl Service {
         // Not every reply has a stamp, and the key may have failed over, or even failed back, before the
         // request was repeated. In that case, check whether the change survived.
         let failed_over = copy
-            .taken
+            .takeovers
             .iter()
-            .any(|taken| taken.stamp.epoch.region == self.region);
+            .any(|takeover| takeover.stamp.epoch.region == self.region);
         let state = changed.state();
         let is_missing = || match (needs_confirmation(call.action), copy.role) {
             (true, Role::Replica) if copy.lost_home.as_ref() == Some(&self.region) => true,

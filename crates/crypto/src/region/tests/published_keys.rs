@@ -1,6 +1,6 @@
 //! Tests of the signed HPKE keys that regions publish.
 
-use super::{Fixture, life};
+use super::{Fixture, region_incarnation};
 use crate::error::CryptoError;
 use crate::region::{HpkePublicKey, RegionIdentity, RegionSigningKey, SignedHpkeKey};
 use crate::secret::SecretBytes;
@@ -8,14 +8,14 @@ use kms_domain::vocabulary::Timestamp;
 
 fn signed_key(f: &Fixture) -> (RegionIdentity, SignedHpkeKey) {
     let owner = RegionIdentity {
-        life: f.destination.clone(),
+        incarnation: f.destination.clone(),
         issuer_spki: vec![0x30, 0],
         signing_key: f.source_key.verifying_key(),
     };
     let validity = (Timestamp(1_000), Timestamp(2_000));
     let signed = SignedHpkeKey::sign(
         "concord",
-        &owner.life,
+        &owner.incarnation,
         f.recipient.public(),
         validity,
         &f.source_key,
@@ -54,14 +54,14 @@ fn published_key_is_bound_to_its_region_identity_and_cluster() {
         (
             "concord",
             RegionIdentity {
-                life: life("eu-west-1", 3),
+                incarnation: region_incarnation("eu-west-1", 3),
                 ..owner.clone()
             },
         ),
         (
             "concord",
             RegionIdentity {
-                life: life("eu-west-2", 2),
+                incarnation: region_incarnation("eu-west-2", 2),
                 ..owner.clone()
             },
         ),

@@ -39,8 +39,8 @@ pub(crate) fn handle(state: &State, resolution: &Resolution) -> Outcome {
     if !resolution.motion.is_decided_by(state.council(), &voters) {
         return refuse("it has too few votes");
     }
-    let pledged = state.ballot(resolution.number).map(|row| &row.pledged);
-    if resolution.motion.is_break_glass() && pledged.is_some_and(|pledged| *pledged > resolution.ballot) {
+    let promised = state.ballot(resolution.number).map(|row| &row.promised);
+    if resolution.motion.is_break_glass() && promised.is_some_and(|promised| *promised > resolution.ballot) {
         return refuse("this region has since promised a higher ballot");
     }
     if let Some(reason) = state.reason_to_reject(resolution) {
@@ -66,8 +66,8 @@ pub(crate) fn handle(state: &State, resolution: &Resolution) -> Outcome {
         changes.put(Row::Loss(Arc::new(Loss {
             region: region.clone(),
             resolutions,
-            away: region != own && resolution.motion.leaves_out(region),
-            renewed: state.was_restored(region) || readmits_new_incarnation(state, resolution, region),
+            is_lost: region != own && resolution.motion.leaves_out(region),
+            was_restored: state.was_restored(region) || readmits_new_incarnation(state, resolution, region),
         })));
     }
     Ok((Reply::Done, changes))

@@ -3,7 +3,7 @@
 use crate::commands::Outcome;
 use crate::council::validation::check_motion;
 use crate::model::command::{PledgeBallot, VoteForMotion};
-use crate::model::council::{BallotId, BallotRow, CouncilAnswer, VotedFor};
+use crate::model::council::{BallotId, BallotResponse, BallotRow, VotedFor};
 use crate::model::rows::Row;
 use crate::rules::region::current_region;
 use crate::{Changes, KmsError, Reply, State};
@@ -22,10 +22,10 @@ pub(crate) fn promise(state: &State, command: &PledgeBallot) -> Outcome {
     let mut changes = Changes::none();
     changes.put(Row::Ballot(Arc::new(BallotRow {
         number: command.number,
-        pledged: command.ballot.clone(),
+        promised: command.ballot.clone(),
         voted: voted.clone(),
     })));
-    respond(CouncilAnswer::Pledged(voted.map(Box::new)), changes)
+    respond(BallotResponse::Promised(voted.map(Box::new)), changes)
 }
 
 /// Votes for a proposed resolution. A region votes for at most one proposal per ballot.
@@ -46,16 +46,16 @@ pub(crate) fn vote(state: &State, command: &VoteForMotion) -> Outcome {
     let mut changes = Changes::none();
     changes.put(Row::Ballot(Arc::new(BallotRow {
         number: command.number,
-        pledged: command.ballot.clone(),
+        promised: command.ballot.clone(),
         voted: Some(VotedFor {
             ballot: command.ballot.clone(),
             motion: command.motion.clone(),
         }),
     })));
-    respond(CouncilAnswer::Voted, changes)
+    respond(BallotResponse::Voted, changes)
 }
 
-fn respond(answer: CouncilAnswer, changes: Changes) -> Outcome {
+fn respond(answer: BallotResponse, changes: Changes) -> Outcome {
     Ok((Reply::Council(answer), changes))
 }
 
@@ -70,11 +70,11 @@ fn check_ballot(
     state: &State,
     number: u64,
     ballot: &BallotId,
-) -> Result<Result<Option<VotedFor>, CouncilAnswer>, KmsError> {
+) -> Result<Result<Option<VotedFor>, BallotResponse>, KmsError> {
     let region = current_region(state)?;
     // A fenced region may have forgotten its promises, so it cannot vote until it is readmitted. The first
     // resolution is an exception: it needs every region's vote, and there is no earlier decision to forget.
-    let is_first = number == 1 && state.council().is_empty() && region.doubted_by.is_empty();
+    let is_first = number == 1 && state.council().is_empty() && region.rollback_reporters.is_empty();
     // The promise phase does not show whether the proposal re-forms the council, so `vote` checks that.
     let may_reform = state.may_reform_council();
     if !state.may_contact_peers() && !is_first && !may_reform {
@@ -82,7 +82,7 @@ fn check_ballot(
     }
     let newest = state.newest_resolution().map_or(0, |newest| newest.number);
     if number != newest + 1 {
-        return Ok(Err(CouncilAnswer::Newest(newest)));
+        return Ok(Err(BallotResponse::Newest(newest)));
     }
     let council = state.council();
     let may_propose = match council.is_empty() || may_reform {
@@ -93,12 +93,12 @@ fn check_ballot(
         return refuse("only council members can propose resolutions and vote");
     }
     let row = state.ballot(number);
-    let promised_round = row.map_or(0, |row| row.pledged.round);
+    let promised_round = row.map_or(0, |row| row.promised.round);
     if ballot.round > promised_round.saturating_add(ROUNDS_AHEAD_MAX) {
         return refuse("the ballot's round is too far ahead");
     }
-    if let Some(row) = row.filter(|row| row.pledged > *ballot) {
-        return Ok(Err(CouncilAnswer::Outbid(row.pledged.clone())));
+    if let Some(row) = row.filter(|row| row.promised > *ballot) {
+        return Ok(Err(BallotResponse::Outbid(row.promised.clone())));
     }
     Ok(Ok(row.and_then(|row| row.voted.clone())))
 }

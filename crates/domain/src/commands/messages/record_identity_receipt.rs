@@ -43,5 +43,5 @@ pub(crate) fn handle(state: &State, receipt: &IdentityReceipt) -> Outcome {
             peer: receipt.from.clone(),
         });
     }
-    Ok((Reply::AcknowledgementNoted { settled }, changes))
+    Ok((Reply::AcknowledgementRecorded { settled }, changes))
 }

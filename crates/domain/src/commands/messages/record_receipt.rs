@@ -45,5 +45,5 @@ pub(crate) fn handle(state: &State, proposal: &Proposal, receipt: &Receipt) -> O
             peer: receipt.from.clone(),
         });
     }
-    Ok((Reply::AcknowledgementNoted { settled }, changes))
+    Ok((Reply::AcknowledgementRecorded { settled }, changes))
 }

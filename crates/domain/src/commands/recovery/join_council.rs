@@ -99,8 +99,8 @@ fn write_losses(state: &State, own: &RegionName, all: &[&Resolution], changes: &
         changes.put(Row::Loss(Arc::new(Loss {
             region: region.clone(),
             resolutions,
-            away: region != own && before.is_none_or(|loss| loss.away),
-            renewed: before.is_some_and(|loss| loss.renewed),
+            is_lost: region != own && before.is_none_or(|loss| loss.is_lost),
+            was_restored: before.is_some_and(|loss| loss.was_restored),
         })));
     }
 }

@@ -13,9 +13,9 @@ use std::sync::Arc;
 pub(crate) fn handle(state: &State, region: &RegionName) -> Outcome {
     let mut changes = Changes::none();
     let returns = state.is_member(region) || !state.has_level(DISMISSED_STAY_LOST_LEVEL);
-    if let Some(loss) = state.loss(region).filter(|loss| loss.away && returns) {
+    if let Some(loss) = state.loss(region).filter(|loss| loss.is_lost && returns) {
         changes.put(Row::Loss(Arc::new(Loss {
-            away: false,
+            is_lost: false,
             ..loss.as_ref().clone()
         })));
     }

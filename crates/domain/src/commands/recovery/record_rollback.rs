@@ -19,16 +19,16 @@ pub(crate) fn handle(state: &State, by: &RegionName) -> Outcome {
         return Err(KmsError::RegionNotPaired(by.clone()));
     }
     let mut changes = Changes::none();
-    let mut doubted_by = region.doubted_by.clone();
-    doubted_by.insert(by.clone());
+    let mut rollback_reporters = region.rollback_reporters.clone();
+    rollback_reporters.insert(by.clone());
     let others = state.peers().count();
     let reporting_peers = state
         .peers()
-        .filter(|peer| doubted_by.contains(&peer.name))
+        .filter(|peer| rollback_reporters.contains(&peer.name))
         .count();
     changes.put(Row::Region(Arc::new(Region {
         fenced: region.fenced || is_proved || reporting_peers * 2 > others,
-        doubted_by,
+        rollback_reporters,
         ..region.clone()
     })));
     Ok((Reply::Done, changes))

@@ -41,7 +41,7 @@ pub(crate) fn handle(state: &State, _: &Proposal, command: &SettleAside) -> Outc
     let mut remaining = state.not_in_force(kept).unwrap_or_else(|| kept.as_ref().clone());
     let mut key = held.as_ref().clone();
     set_rotation(state, &mut remaining, &mut key)?;
-    for (target, incarnation) in &command.lives {
+    for (target, incarnation) in &command.incarnations {
         let Some(creation) = remaining.replicas.remove(target) else {
             continue;
         };

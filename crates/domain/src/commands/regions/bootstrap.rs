@@ -34,7 +34,7 @@ pub(crate) fn handle(state: &State, command: &Bootstrap) -> Outcome {
         signing_private_wrapped: command.signing_private_wrapped.clone(),
         alias_revision: 0,
         fenced: false,
-        doubted_by: Default::default(),
+        rollback_reporters: Default::default(),
         as_of: None,
         restored_at: None,
     })));

@@ -152,7 +152,7 @@ fn destroy(state: &State, changes: &mut Changes, key: &Key, log_time: Timestamp)
                     .or_insert(Incarnation::ALL);
             }
         }
-        if let Some(peer) = &tombstone.tell {
+        if let Some(peer) = &tombstone.report_to {
             changes.effect(Effect::Ship { peer: peer.clone() });
         }
         for peer in tombstone
@@ -174,7 +174,7 @@ fn destroy(state: &State, changes: &mut Changes, key: &Key, log_time: Timestamp)
 /// primary has no replicas left, but may still owe notices to abandoned ones.
 fn tombstone(key: &Key, log_time: Timestamp) -> Option<Tombstone> {
     let multi_region = key.multi_region.as_deref()?;
-    let tell: Option<RegionName> = match multi_region.role {
+    let report_to: Option<RegionName> = match multi_region.role {
         Role::Replica => Some(multi_region.epoch.region.clone()),
         Role::Primary => None,
     };
@@ -182,7 +182,7 @@ fn tombstone(key: &Key, log_time: Timestamp) -> Option<Tombstone> {
         key: key.name,
         incarnation: multi_region.incarnation,
         stamp: multi_region.stamp(),
-        tell,
+        report_to,
         deleted_at: log_time,
         proofs: match multi_region.abandoned.is_empty() {
             true => Vec::new(),

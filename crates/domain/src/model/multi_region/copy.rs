@@ -4,7 +4,7 @@ use super::link::Link;
 use super::proofs::{HandoverProof, RecordStamp};
 use super::replica::Replica;
 use crate::model::key::KeyName;
-use crate::model::recovery::{Succession, Taken};
+use crate::model::recovery::{FailoverProgress, Takeover};
 use crate::vocabulary::{Epoch, Incarnation, RegionMap, RegionName, Timestamp, first_counter};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -41,14 +41,14 @@ pub struct MultiRegion {
     /// replica stores those that came with its record.
     pub proofs: Vec<HandoverProof>,
     /// On an orphan, the progress of the search for a new primary.
-    pub succession: Option<Box<Succession>>,
+    pub failover: Option<Box<FailoverProgress>>,
     /// The key's shared state at each recent failover, oldest first.
-    pub taken: Vec<Taken>,
+    pub takeovers: Vec<Takeover>,
     /// The region that was the primary before a failover, and so the target of a failback. A planned handover
     /// clears it.
     pub lost_home: Option<RegionName>,
     /// If this copy became primary under a break-glass resolution, the digest of that resolution.
-    pub taken_alone: Option<[u8; 32]>,
+    pub break_glass_digest: Option<[u8; 32]>,
     /// The regions whose replicas were removed when the council dismissed them. Shared.
     pub lost_copies: BTreeSet<RegionName>,
     /// Whether this copy came from a backup, and no other region has yet confirmed that it should still
@@ -82,7 +82,7 @@ pub struct Tombstone {
     /// The stamp of the copy's last record. Only a newer record may create the key here again.
     pub stamp: RecordStamp,
     /// The recorded primary, until it has acknowledged the deletion of this replica.
-    pub tell: Option<RegionName>,
+    pub report_to: Option<RegionName>,
     /// The log time of the deletion.
     pub deleted_at: Timestamp,
     /// For a deleted primary, the regions that have not acknowledged a notice: abandoned replicas, each with

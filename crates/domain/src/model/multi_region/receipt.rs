@@ -25,9 +25,9 @@ pub enum AcceptOutcome {
         incarnation: Incarnation,
     },
     /// The receiver recorded a `ReplicaGone` report, or had nothing to record.
-    GoneNoted,
+    GoneRecorded,
     /// The receiver recorded a `MaterialsImported` report, or already had a newer one.
-    ImportsNoted {
+    ImportsRecorded {
         /// The revision of the acknowledged report.
         revision: u64,
     },

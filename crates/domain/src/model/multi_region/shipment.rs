@@ -5,7 +5,7 @@ use super::proofs::{HandoverProof, Possession, RecordStamp};
 use super::replica::ReplicaCreation;
 use crate::feature_level::{ABANDONMENT_LEVEL, LINKING_LEVEL, LOST_COPIES_LEVEL, ROLLED_BACK_CHANGES_LEVEL};
 use crate::model::key::{KeyName, PendingRotation, RotationKind};
-use crate::model::recovery::{Abandonment, Claim, Taken};
+use crate::model::recovery::{Abandonment, Claim, Takeover};
 use crate::vocabulary::{
     Epoch, Incarnation, KeyOrigin, KeySpec, KeyUsage, MaterialId, RegionName, Timestamp,
 };
@@ -51,8 +51,8 @@ pub struct SharedRecord {
     pub import: Option<SharedImport>,
     /// The replicas that rotations do not wait for.
     pub excluded: BTreeSet<RegionName>,
-    /// See [`crate::model::multi_region::MultiRegion::taken`].
-    pub taken: Vec<Taken>,
+    /// See [`crate::model::multi_region::MultiRegion::takeovers`].
+    pub takeovers: Vec<Takeover>,
     /// See [`crate::model::multi_region::MultiRegion::lost_home`].
     pub lost_home: Option<RegionName>,
     /// See [`crate::model::multi_region::MultiRegion::lost_copies`].
@@ -67,7 +67,7 @@ impl SharedRecord {
     /// The lowest feature level that can read every field that is set in this record, or 0 if any level can.
     pub fn feature_level(&self) -> u32 {
         let has_recovery_fields =
-            !self.excluded.is_empty() || !self.taken.is_empty() || self.lost_home.is_some();
+            !self.excluded.is_empty() || !self.takeovers.is_empty() || self.lost_home.is_some();
         match (self.lost_copies.is_empty(), has_recovery_fields) {
             _ if self.linked.is_some() => LINKING_LEVEL,
             _ if !self.abandoned.is_empty() => ABANDONMENT_LEVEL,
@@ -81,7 +81,7 @@ impl SharedRecord {
     pub(crate) fn fit_level(&mut self, level: u32) {
         if level < ROLLED_BACK_CHANGES_LEVEL {
             self.excluded.clear();
-            self.taken.clear();
+            self.takeovers.clear();
             self.lost_home = None;
         }
         if level < LOST_COPIES_LEVEL {

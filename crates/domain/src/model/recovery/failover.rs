@@ -12,15 +12,15 @@ pub struct Loss {
     /// The numbers of the resolutions that declared it lost, in ascending order.
     pub resolutions: Vec<u64>,
     /// Whether the region has not returned yet. Rotations and confirmations do not wait for it.
-    pub away: bool,
+    pub is_lost: bool,
     /// Whether the region was readmitted as a new incarnation, which may not know everything that the
     /// previous one did.
-    pub renewed: bool,
+    pub was_restored: bool,
 }
 
 /// An orphan's progress in finding a new primary for its key.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Succession {
+pub struct FailoverProgress {
     /// The resolution to which this progress applies. A newer resolution restarts the process.
     pub resolution: u64,
     /// Whether this copy sends claims. A copy that will not take the role sends them to find the new primary.
@@ -48,7 +48,7 @@ pub struct Yield {
     pub signature: Arc<[u8]>,
 }
 
-impl Succession {
+impl FailoverProgress {
     /// Whether this copy would take the primary role: it is eligible, and has not yielded to a copy that
     /// still exists. A yield to a deleted copy is not binding, because that copy cannot come back under the
     /// same resolution.

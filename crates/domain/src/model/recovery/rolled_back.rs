@@ -6,11 +6,11 @@ use crate::vocabulary::{MaterialId, RegionName, Timestamp};
 use std::collections::BTreeMap;
 
 /// The number of most recent failovers that a key records.
-pub(crate) const TAKEN_MAX: usize = 8;
+pub(crate) const TAKEOVERS_MAX: usize = 8;
 
 /// A key's shared state at the moment when a copy took the primary role in a failover.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Taken {
+pub struct Takeover {
     /// The stamp of the lost primary's newest record that the new primary had.
     pub stamp: RecordStamp,
     /// The rotation settings in that record.

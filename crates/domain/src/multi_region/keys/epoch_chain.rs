@@ -200,9 +200,9 @@ mod tests {
 
     #[test]
     fn other_incarnation_cannot_hold_the_same_epoch_counter() {
-        let mut other_life = epoch(3, "a");
-        other_life.incarnation = Incarnation([0xee; 16]);
-        assert!(!holder_may_be_at(&epoch(3, "a"), &other_life));
+        let mut other_incarnation = epoch(3, "a");
+        other_incarnation.incarnation = Incarnation([0xee; 16]);
+        assert!(!holder_may_be_at(&epoch(3, "a"), &other_incarnation));
     }
 
     #[test]

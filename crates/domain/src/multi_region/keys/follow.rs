@@ -59,10 +59,10 @@ pub(crate) fn create_replica(
             creating: true,
             handover: None,
             proofs: Vec::new(),
-            succession: None,
-            taken: Vec::new(),
+            failover: None,
+            takeovers: Vec::new(),
             lost_home: None,
-            taken_alone: None,
+            break_glass_digest: None,
             lost_copies: BTreeSet::new(),
             abandoned: BTreeMap::new(),
             unconfirmed: false,
@@ -78,7 +78,7 @@ pub(crate) fn create_replica(
     if let Some(tombstone) = state.tombstone(&view.key) {
         // A primary that ships a new incarnation already knows that the earlier one was deleted.
         changes.put(Row::Tombstone(Arc::new(Tombstone {
-            tell: None,
+            report_to: None,
             ..(**tombstone).clone()
         })));
     }
@@ -153,7 +153,7 @@ pub(super) fn follow(
         .iter()
         .map(|(name, incarnation)| (name, *incarnation));
     multi_region.replicas = unacknowledged_replicas(incarnations, &record.excluded);
-    multi_region.taken.clone_from(&record.taken);
+    multi_region.takeovers.clone_from(&record.takeovers);
     multi_region.lost_home.clone_from(&record.lost_home);
     multi_region.lost_copies.clone_from(&record.lost_copies);
     multi_region.abandoned.clone_from(&record.abandoned);
@@ -174,7 +174,7 @@ pub(crate) fn tombstone_uncreated_replica(state: &State, view: &RecordView<'_>, 
             key: view.key,
             incarnation: view.replica_incarnation,
             stamp: view.record.stamp.clone(),
-            tell: None,
+            report_to: None,
             deleted_at: state.log_time(),
             abandoned: BTreeMap::new(),
             proofs: Vec::new(),

@@ -10,7 +10,7 @@ use crate::model::multi_region::{
     AcceptOutcome, HandoverProof, KnownMaterial, ReplicaCreation, SharedRecord, Shipment, ShipmentBody,
 };
 use crate::model::protocol_text::bounded_reason;
-use crate::model::recovery::rolled_back::TAKEN_MAX;
+use crate::model::recovery::rolled_back::TAKEOVERS_MAX;
 use crate::model::rows::Region;
 use crate::multi_region::addresses::address_problem;
 use crate::rules::validation::{check_description, check_policy, check_tags};
@@ -125,7 +125,7 @@ fn check_form(view: &RecordView<'_>, to: &RegionName) -> Result<(), AcceptOutcom
             return Err(refused("the handover does not name a replica at the next epoch"));
         }
     }
-    if record.taken.len() > TAKEN_MAX
+    if record.takeovers.len() > TAKEOVERS_MAX
         || record.lost_copies.len() > REPLICAS_PER_KEY_MAX
         || !record
             .excluded

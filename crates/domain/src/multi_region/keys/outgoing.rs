@@ -43,7 +43,7 @@ pub fn shared_record(state: &State, key: &Key) -> Option<SharedRecord> {
             materials: state.materials_of(key.name, 0).map(|m| m.material_id).collect(),
         }),
         excluded: multi_region.excluded(),
-        taken: multi_region.taken.clone(),
+        takeovers: multi_region.takeovers.clone(),
         lost_home: multi_region.lost_home.clone(),
         lost_copies: multi_region.lost_copies.clone(),
         abandoned: multi_region.abandoned.clone(),
@@ -240,7 +240,7 @@ pub(crate) fn imports_body<S>(state: &State, peer: &RegionName, key: &Key) -> Op
 
 pub(crate) fn gone_body<S>(state: &State, peer: &RegionName, key: &KeyName) -> Option<ShipmentBody<S>> {
     let tombstone = state.tombstone(key)?;
-    (tombstone.tell.as_ref() == Some(peer)).then_some(ShipmentBody::ReplicaGone {
+    (tombstone.report_to.as_ref() == Some(peer)).then_some(ShipmentBody::ReplicaGone {
         incarnation: tombstone.incarnation,
     })
 }

@@ -12,7 +12,7 @@ use crate::model::key::Key;
 use crate::model::multi_region::{MultiRegion, RecordStamp, Role, Tombstone};
 use crate::named_rules::named_rules;
 use crate::state::copies::{
-    accepts_lost_materials, current_succession, has_newer_record, is_known_to_hold, lacks_material,
+    accepts_lost_materials, current_failover, has_newer_record, is_known_to_hold, lacks_material,
 };
 use crate::state::{ClaimStatus, CopyStatus};
 use crate::vocabulary::{Epoch, MaterialId, Principal};
@@ -244,7 +244,7 @@ fn classify_owner<'a>(state: &State, view: &RecordView<'_>, copy: &'a MultiRegio
 
 /// Whether this copy is claiming, and therefore accepts the sender's record from an ended epoch.
 fn collects_ended_records(state: &State, view: &RecordView<'_>, key: &Key) -> bool {
-    let Some((own, copy)) = current_succession(state, key).zip(key.multi_region.as_deref()) else {
+    let Some((own, copy)) = current_failover(state, key).zip(key.multi_region.as_deref()) else {
         return false;
     };
     // This copy yielded earlier, so another may have taken the role. A region that does not know that it was

@@ -33,10 +33,7 @@ pub(crate) fn report_imports(state: &State, changes: &mut Changes, key: &mut Key
     }
     // No primary lists a discarded restored copy. If a primary ships its record after all, the copy reports
     // then.
-    let has_claimed = copy
-        .succession
-        .as_deref()
-        .is_some_and(|succession| succession.claims);
+    let has_claimed = copy.failover.as_deref().is_some_and(|failover| failover.claims);
     if has_claimed
         && (!state.is_orphan(copy) || key.was_destroyed())
         && state.has_level(FORGOTTEN_ACTIONS_LEVEL)
@@ -63,11 +60,11 @@ pub(crate) fn accept_deletion_report(
                     primary: primary.clone(),
                 }
             }
-            _ => AcceptOutcome::GoneNoted,
+            _ => AcceptOutcome::GoneRecorded,
         };
     };
     let Some(multi_region) = &key.multi_region else {
-        return AcceptOutcome::GoneNoted;
+        return AcceptOutcome::GoneRecorded;
     };
     if state.is_orphan(multi_region) {
         return refused("the primary's region is lost");
@@ -79,7 +76,7 @@ pub(crate) fn accept_deletion_report(
     if known.is_some_and(|replica| replica.incarnation == incarnation) {
         remove_replica(state, changes, region, key, &shipment.from, time);
     }
-    AcceptOutcome::GoneNoted
+    AcceptOutcome::GoneRecorded
 }
 
 /// A replica's report of the imported materials whose bytes it holds.
@@ -132,7 +129,7 @@ pub(crate) fn accept_import_report(
             }
         });
     }
-    AcceptOutcome::ImportsNoted { revision }
+    AcceptOutcome::ImportsRecorded { revision }
 }
 
 fn set_imported_in(
@@ -176,21 +173,21 @@ pub(crate) fn apply_deletion_report_receipt(
 ) {
     let Some(tombstone) = state
         .tombstone(&receipt.key)
-        .filter(|t| t.tell.as_ref() == Some(&receipt.from) && t.incarnation == receipt.incarnation)
+        .filter(|t| t.report_to.as_ref() == Some(&receipt.from) && t.incarnation == receipt.incarnation)
     else {
         return;
     };
     let mut tombstone = (**tombstone).clone();
     match &receipt.outcome {
-        AcceptOutcome::GoneNoted => tombstone.tell = None,
+        AcceptOutcome::GoneRecorded => tombstone.report_to = None,
         // A restored peer may never learn who the primary is, so stop reporting. The current primary will
         // ship its record here, and learn of the deletion from the response.
-        _ if state.may_be_restored_since(&receipt.from, &tombstone.stamp.epoch) => tombstone.tell = None,
+        _ if state.may_be_restored_since(&receipt.from, &tombstone.stamp.epoch) => tombstone.report_to = None,
         AcceptOutcome::NotPrimary { primary } if *primary != region.name && state.peer(primary).is_some() => {
             changes.effect(Effect::Ship {
                 peer: primary.clone(),
             });
-            tombstone.tell = Some(primary.clone());
+            tombstone.report_to = Some(primary.clone());
         }
         _ => return,
     }
@@ -210,7 +207,7 @@ pub(crate) fn apply_import_report_receipt(state: &State, receipt: &Receipt, chan
         return;
     }
     match &receipt.outcome {
-        AcceptOutcome::ImportsNoted { revision } if *revision == key.revisions.material => {
+        AcceptOutcome::ImportsRecorded { revision } if *revision == key.revisions.material => {
             changes.remove(RowKey::Outbox(receipt.from.clone(), key.name.into()));
         }
         AcceptOutcome::Refused { .. } => {

@@ -9,7 +9,7 @@ use crate::feature_level::{READMISSION_LEVEL, REVOKED_TAKEOVER_LEVEL};
 use crate::limits::{HANDOVER_PROOFS_MAX, PENDING_WINDOW_DAYS_DEFAULT};
 use crate::model::key::{Deletion, DeletionDeadline, Key};
 use crate::model::multi_region::{HandoverProof, MultiRegion, Role};
-use crate::model::recovery::Succession;
+use crate::model::recovery::FailoverProgress;
 use crate::model::rows::{Region, Row, RowKey};
 use crate::multi_region::keys::materials::reset_holders;
 use crate::multi_region::keys::replica_set::unacknowledged_replicas;
@@ -20,7 +20,7 @@ use crate::named_rules::named_rules;
 use crate::recovery::rolled_back::record_takeover;
 use crate::rules::keys::{count_authz_change, replace_key, start_waiting_period};
 use crate::state::CopyStatus;
-use crate::state::copies::current_succession;
+use crate::state::copies::current_failover;
 use crate::vocabulary::{RegionName, Timestamp};
 use crate::{Changes, State};
 use std::collections::BTreeSet;
@@ -35,28 +35,28 @@ pub(crate) fn start_claim(
     time: Timestamp,
     changes: &mut Changes,
 ) {
-    let begun = current_succession(state, held).cloned();
-    let mut succession = begun.unwrap_or_else(|| Succession::begin(state, held.multi_region.as_deref()));
-    succession.claims = true;
-    succession.abstains = !is_eligible(state, held);
-    succession
+    let begun = current_failover(state, held).cloned();
+    let mut failover = begun.unwrap_or_else(|| FailoverProgress::begin(state, held.multi_region.as_deref()));
+    failover.claims = true;
+    failover.abstains = !is_eligible(state, held);
+    failover
         .yielded_to
         .retain(|other| !may_withdraw_yield(state, held, other));
-    let others = regions_to_query(state, held, &succession);
+    let others = regions_to_query(state, held, &failover);
     for peer in electors(state).into_iter().chain(&others) {
         mark_dirty(state, changes, peer, held.name.into());
     }
-    advance_claim(state, region, held, succession, time, changes);
+    advance_claim(state, region, held, failover, time, changes);
 }
 
 /// Queues the claim again for every elector that has not yielded. Called after the claimant has followed a
 /// newer record, which may remove the reason for their refusal.
 pub(crate) fn resend_claim(state: &State, changes: &mut Changes, key: &Key) {
-    let Some(succession) = current_succession(state, key).filter(|succession| succession.claims) else {
+    let Some(failover) = current_failover(state, key).filter(|failover| failover.claims) else {
         return;
     };
     for elector in electors(state) {
-        if !succession.yielded_by.contains_key(elector) && !is_injected(Fault::ClaimsAreSentOnce) {
+        if !failover.yielded_by.contains_key(elector) && !is_injected(Fault::ClaimsAreSentOnce) {
             mark_dirty(state, changes, elector, key.name.into());
         }
     }
@@ -82,19 +82,24 @@ named_rules! {
     }
 }
 
-fn classify_progress(state: &State, region: &Region, held: &Key, succession: &Succession) -> ClaimantRule {
-    let has_yielded = |elector: &&RegionName| succession.yielded_by.contains_key(*elector);
+fn classify_progress(
+    state: &State,
+    region: &Region,
+    held: &Key,
+    failover: &FailoverProgress,
+) -> ClaimantRule {
+    let has_yielded = |elector: &&RegionName| failover.yielded_by.contains_key(*elector);
     let all_yielded = match is_injected(Fault::OneYieldIsEnough) {
         true => electors(state).iter().any(has_yielded),
         false => electors(state).iter().all(has_yielded),
     };
-    if !(all_yielded && succession.claims) {
+    if !(all_yielded && failover.claims) {
         return ClaimantRule::AwaitYields;
     }
-    if succession.would_take() {
+    if failover.would_take() {
         return ClaimantRule::TakeRole;
     }
-    if is_last_candidate(state, region, held, succession) {
+    if is_last_candidate(state, region, held, failover) {
         return ClaimantRule::TakeRoleAsLast;
     }
     let is_unwanted = |copy: &MultiRegion| {
@@ -114,23 +119,23 @@ pub(super) fn advance_claim(
     state: &State,
     region: &Region,
     held: &Key,
-    succession: Succession,
+    failover: FailoverProgress,
     time: Timestamp,
     changes: &mut Changes,
 ) {
-    let rule = classify_progress(state, region, held, &succession);
+    let rule = classify_progress(state, region, held, &failover);
     rule.mark_reached();
     match rule {
         ClaimantRule::TakeRole | ClaimantRule::TakeRoleAsLast => {
-            take_primary_role(state, region, held, &succession, time, changes)
+            take_primary_role(state, region, held, &failover, time, changes)
         }
         ClaimantRule::DiscardRestored => {
-            schedule_stale_copy_deletion(state, held, succession, (time, false), changes)
+            schedule_stale_copy_deletion(state, held, failover, (time, false), changes)
         }
         ClaimantRule::AwaitYields | ClaimantRule::AwaitPrimary => replace_key(changes, held, |key| {
             if let Some(copy) = &mut key.multi_region {
                 copy.unconfirmed &= matches!(rule, ClaimantRule::AwaitYields);
-                copy.succession = Some(Box::new(succession));
+                copy.failover = Some(Box::new(failover));
             }
         }),
     }
@@ -142,7 +147,7 @@ pub(super) fn advance_claim(
 pub(super) fn schedule_stale_copy_deletion(
     state: &State,
     held: &Key,
-    succession: Succession,
+    failover: FailoverProgress,
     (time, is_final): (Timestamp, bool),
     changes: &mut Changes,
 ) {
@@ -150,7 +155,7 @@ pub(super) fn schedule_stale_copy_deletion(
     if let Some(copy) = &mut key.multi_region {
         copy.unconfirmed = false;
         copy.handover = None;
-        copy.succession = Some(Box::new(succession));
+        copy.failover = Some(Box::new(failover));
     }
     let deletion = Deletion::after_days(PENDING_WINDOW_DAYS_DEFAULT, time);
     key.deletion.get_or_insert(deletion).is_final |= is_final;
@@ -169,12 +174,12 @@ fn take_primary_role(
     state: &State,
     region: &Region,
     held: &Key,
-    succession: &Succession,
+    failover: &FailoverProgress,
     time: Timestamp,
     changes: &mut Changes,
 ) {
     let mut key = held.clone();
-    let resolution = state.resolution(succession.resolution);
+    let resolution = state.resolution(failover.resolution);
     let taker = resolution.and_then(|resolution| resolution.motion.member(&region.name));
     let (Some(copy), Some((resolution, taker))) = (&mut key.multi_region, resolution.zip(taker)) else {
         return;
@@ -185,16 +190,16 @@ fn take_primary_role(
         Some(HandoverProof {
             from: yielded_epoch(resolution, elector),
             to: epoch.clone(),
-            signature: succession.yielded_by.get(&elector.region)?.signature.clone(),
+            signature: failover.yielded_by.get(&elector.region)?.signature.clone(),
         })
     });
-    let (incarnations, lost) = remaining_copies(copy, &region.name, succession);
+    let (incarnations, lost) = remaining_copies(copy, &region.name, failover);
     if !resolution.motion.founders.is_empty() {
         copy.lost_copies.extend(lost);
     }
     record_takeover(state, held, copy);
     let alone = resolution.motion.is_break_glass() && state.has_level(REVOKED_TAKEOVER_LEVEL);
-    copy.taken_alone = alone.then_some(resolution.digest);
+    copy.break_glass_digest = alone.then_some(resolution.digest);
     copy.role = Role::Primary;
     copy.epoch = epoch.clone();
     copy.epoch_promised = copy.epoch_promised.max(copy.epoch.counter);
@@ -205,7 +210,7 @@ fn take_primary_role(
         &copy.excluded(),
     );
     copy.handover = None;
-    copy.succession = None;
+    copy.failover = None;
     copy.unconfirmed = false;
     // Every elector has yielded, so no further material can arrive.
     copy.creating = false;

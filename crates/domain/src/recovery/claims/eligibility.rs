@@ -7,18 +7,18 @@ use crate::feature_level::{
 };
 use crate::model::key::Key;
 use crate::model::multi_region::{MultiRegion, Role};
-use crate::model::recovery::Succession;
+use crate::model::recovery::FailoverProgress;
 use crate::model::rows::Region;
-use crate::state::copies::{current_succession, last_holders};
+use crate::state::copies::{current_failover, last_holders};
 use crate::state::{ClaimStatus, CopyStatus, LossStatus};
 use crate::vocabulary::{Incarnation, RegionName};
 use std::collections::{BTreeMap, BTreeSet};
 
-impl Succession {
+impl FailoverProgress {
     /// Starts the claim state for the newest loss, with no claims or yields. It remembers the last resolution
     /// under which `copy` yielded, because another region may have taken the role then.
     pub(crate) fn begin(state: &State, copy: Option<&MultiRegion>) -> Self {
-        let last = copy.and_then(|copy| copy.succession.as_deref());
+        let last = copy.and_then(|copy| copy.failover.as_deref());
         let yielded = last.map_or(0, |last| match last.yielded_to.is_empty() {
             true => last.yielded_before,
             false => last.resolution,
@@ -59,7 +59,7 @@ pub(crate) fn is_eligible(state: &State, key: &Key) -> bool {
 ///
 /// Only a copy that took the role on the losing side of a split brain yields out of order like this.
 pub(crate) fn may_withdraw_yield(state: &State, key: &Key, other: &RegionName) -> bool {
-    let is_mutual = current_succession(state, key).is_some_and(|own| own.yielded_by.contains_key(other));
+    let is_mutual = current_failover(state, key).is_some_and(|own| own.yielded_by.contains_key(other));
     let lost_split_brain = || {
         key.multi_region
             .iter()
@@ -75,21 +75,21 @@ pub(crate) fn may_withdraw_yield(state: &State, key: &Key, other: &RegionName) -
 /// Whether this region must start a claim for this orphan, or can advance its existing claim.
 pub(crate) fn may_claim(state: &State, key: &Key) -> bool {
     // An existing claim is resumed when its conditions change, for example when the copy becomes eligible.
-    let undecided = current_succession(state, key).is_none_or(|succession| {
+    let undecided = current_failover(state, key).is_none_or(|failover| {
         // The electors that had not yielded may have been dismissed since.
         let has_all = || {
             let mut electors = electors(state).into_iter();
-            electors.all(|elector| succession.yielded_by.contains_key(elector))
+            electors.all(|elector| failover.yielded_by.contains_key(elector))
         };
-        let only_waits = || state.has_level(WAITING_CLAIMS_LEVEL) && succession.would_take() && has_all();
-        let is_able = succession.abstains && is_eligible(state, key);
-        let mut yielded_to = succession.yielded_to.iter();
+        let only_waits = || state.has_level(WAITING_CLAIMS_LEVEL) && failover.would_take() && has_all();
+        let is_able = failover.abstains && is_eligible(state, key);
+        let mut yielded_to = failover.yielded_to.iter();
         let may_withdraw = yielded_to.any(|other| may_withdraw_yield(state, key, other));
-        !succession.claims
+        !failover.claims
             || is_able
             || may_withdraw
             || only_waits()
-            || !regions_to_query(state, key, succession).is_empty()
+            || !regions_to_query(state, key, failover).is_empty()
     });
     let own = state.region().map(|region| &region.name);
     let newest = state.newest_loss().zip(own);
@@ -99,13 +99,18 @@ pub(crate) fn may_claim(state: &State, key: &Key) -> bool {
 
 /// Whether an ineligible copy takes the role anyway. It does when every other remaining copy has yielded to
 /// it, because the key would otherwise have no primary.
-pub(super) fn is_last_candidate(state: &State, region: &Region, held: &Key, succession: &Succession) -> bool {
+pub(super) fn is_last_candidate(
+    state: &State,
+    region: &Region,
+    held: &Key,
+    failover: &FailoverProgress,
+) -> bool {
     let copy = held.multi_region.as_deref();
     let is_wanted = copy.is_some_and(|copy| state.copy_status(copy) != CopyStatus::Restored);
     is_wanted
-        && succession.is_free()
+        && failover.is_free()
         && state.has_level(REFORM_COUNCIL_LEVEL)
-        && copies_yet_to_yield(state, &region.name, held, succession)
+        && copies_yet_to_yield(state, &region.name, held, failover)
             .next()
             .is_none()
 }
@@ -115,24 +120,24 @@ fn copies_yet_to_yield<'a>(
     state: &'a State,
     own: &RegionName,
     held: &Key,
-    succession: &'a Succession,
+    failover: &'a FailoverProgress,
 ) -> impl Iterator<Item = RegionName> + use<'a> {
     let copy = held.multi_region.as_deref();
-    let others = copy.map(|copy| remaining_copies(copy, own, succession).0);
+    let others = copy.map(|copy| remaining_copies(copy, own, failover).0);
     let others = others.into_iter().flat_map(BTreeMap::into_keys);
     let is_dismissed = |region: &RegionName| state.loss_status(region) == LossStatus::Dismissed;
-    others.filter(move |region| !succession.yielded_by.contains_key(region) && !is_dismissed(region))
+    others.filter(move |region| !failover.yielded_by.contains_key(region) && !is_dismissed(region))
 }
 
 /// The regions to which an ineligible copy must still send its claim to find out whether it is the last
 /// candidate. Unlike the electors, they include lost regions that have returned.
-pub(crate) fn regions_to_query(state: &State, held: &Key, succession: &Succession) -> Vec<RegionName> {
-    let waits = succession.abstains && succession.is_free() && state.has_level(REFORM_COUNCIL_LEVEL);
+pub(crate) fn regions_to_query(state: &State, held: &Key, failover: &FailoverProgress) -> Vec<RegionName> {
+    let waits = failover.abstains && failover.is_free() && state.has_level(REFORM_COUNCIL_LEVEL);
     let Some(region) = state.region().filter(|_| waits) else {
         return Vec::new();
     };
     let is_queried = |peer: &RegionName| state.outbox_row(peer, &held.name.into()).is_some();
-    let others = copies_yet_to_yield(state, &region.name, held, succession);
+    let others = copies_yet_to_yield(state, &region.name, held, failover);
     others
         .filter(|other| state.peer(other).is_some() && !state.is_lost(other) && !is_queried(other))
         .collect()
@@ -143,7 +148,7 @@ pub(crate) fn regions_to_query(state: &State, held: &Key, succession: &Successio
 pub(super) fn remaining_copies(
     copy: &MultiRegion,
     own: &RegionName,
-    succession: &Succession,
+    failover: &FailoverProgress,
 ) -> (BTreeMap<RegionName, Incarnation>, Vec<RegionName>) {
     // Replicas do not store the incarnation of the primary's copy. Its region reports that when it returns.
     let holders = last_holders(copy).map(|region| (region.clone(), Incarnation::UNKNOWN));
@@ -154,7 +159,7 @@ pub(super) fn remaining_copies(
     let mut incarnations: BTreeMap<RegionName, Incarnation> = holders.chain(replicas).collect();
     incarnations.remove(own);
     let mut lost = Vec::new();
-    for (region, yielded) in &succession.yielded_by {
+    for (region, yielded) in &failover.yielded_by {
         match incarnations.get_mut(region) {
             Some(_) if yielded.incarnation == Incarnation::UNKNOWN => {
                 incarnations.remove(region);

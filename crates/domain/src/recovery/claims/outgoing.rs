@@ -7,7 +7,7 @@ use crate::model::recovery::Claim;
 use crate::model::rows::{PeerRegion, Region};
 use crate::multi_region::keys::outgoing::{possession_of, record_for, shared_record, with_possession};
 use crate::multi_region::peer_crypto::{PossessionContext, Reseal, ResealError};
-use crate::state::copies::current_succession;
+use crate::state::copies::current_failover;
 use std::collections::BTreeMap;
 
 /// Builds an orphan's shipment for `peer`: its record if the peer is behind, and otherwise its claim if the
@@ -19,18 +19,18 @@ pub(crate) fn orphan_body<R: Reseal>(
     key: &Key,
     reseal: &R,
 ) -> Result<Option<ShipmentBody<R::Sealed>>, ResealError> {
-    let Some((copy, succession)) = key.multi_region.as_deref().zip(current_succession(state, key)) else {
+    let Some((copy, failover)) = key.multi_region.as_deref().zip(current_failover(state, key)) else {
         return Ok(None);
     };
     let context = PossessionContext {
         holder: (&region.name, region.incarnation),
         verifier: (&peer.name, peer.incarnation),
-        resolution: succession.resolution,
+        resolution: failover.resolution,
     };
     // Prove possession of the oldest material, because every copy has that one.
     let oldest = state.materials_of(key.name, 0).next();
     let possession = oldest.and_then(|m| possession_of(state, region, key, &m.material_id, &context, reseal));
-    if let Some(incarnation) = succession.behind.get(&peer.name)
+    if let Some(incarnation) = failover.behind.get(&peer.name)
         && let Some(mut record) = shared_record(state, key)
     {
         // A record must list its receiver as a replica, but the peer may be the former primary.
@@ -43,11 +43,11 @@ pub(crate) fn orphan_body<R: Reseal>(
         let body = record_for(state, region, peer, key, record, (*incarnation, None), reseal)?;
         return Ok(body.map(|body| with_possession(body, possession)));
     }
-    let claims = succession.claims && !succession.yielded_by.contains_key(&peer.name);
+    let claims = failover.claims && !failover.yielded_by.contains_key(&peer.name);
     Ok(claims.then(|| {
         ShipmentBody::Claim(Box::new(Claim {
-            resolution: succession.resolution,
-            takes_role: succession.would_take(),
+            resolution: failover.resolution,
+            takes_role: failover.would_take(),
             incarnation: copy.incarnation,
             stamp: copy.stamp(),
             materials: state.materials_of(key.name, 0).map(|m| m.material_id).collect(),

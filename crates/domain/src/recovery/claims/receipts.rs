@@ -5,12 +5,12 @@ use crate::feature_level::DELETION_NOTICES_LEVEL;
 use crate::model::key::Key;
 use crate::model::multi_region::{AcceptOutcome, Receipt};
 use crate::model::protocol_text::{RetryReason, StoredReason};
-use crate::model::recovery::{Succession, Yield};
+use crate::model::recovery::{FailoverProgress, Yield};
 use crate::model::rows::{Region, RowKey};
 use crate::multi_region::keys::materials::{holds_all, record_materials_held};
 use crate::multi_region::outbox::push_back;
 use crate::named_rules::named_rules;
-use crate::state::copies::current_succession;
+use crate::state::copies::current_failover;
 use crate::vocabulary::{Incarnation, RegionName, Timestamp};
 use crate::{Changes, State};
 
@@ -49,19 +49,19 @@ named_rules! {
 
 fn classify_claim_receipt<'a>(
     held: &Key,
-    succession: &Succession,
+    failover: &FailoverProgress,
     receipt: &'a Receipt,
 ) -> ClaimReceiptRule<'a> {
     let copy = held.multi_region.as_deref();
     let is_own = |incarnation: Incarnation| copy.is_some_and(|copy| copy.incarnation == incarnation);
-    let behind = succession.behind.get(&receipt.from);
+    let behind = failover.behind.get(&receipt.from);
     let is_for_record = behind == Some(&receipt.incarnation);
     match &receipt.outcome {
         AcceptOutcome::Yielded {
             resolution,
             incarnation,
             signature,
-        } if *resolution == succession.resolution && is_own(receipt.incarnation) => {
+        } if *resolution == failover.resolution && is_own(receipt.incarnation) => {
             ClaimReceiptRule::Yielded(Yield {
                 incarnation: *incarnation,
                 signature: signature.clone(),
@@ -96,35 +96,35 @@ pub(crate) fn apply_claim_receipt(
     time: Timestamp,
     changes: &mut Changes,
 ) {
-    let Some(mut succession) = current_succession(state, held).cloned() else {
+    let Some(mut failover) = current_failover(state, held).cloned() else {
         return;
     };
     let (from, record) = (&receipt.from, held.name.into());
-    let rule = classify_claim_receipt(held, &succession, receipt);
+    let rule = classify_claim_receipt(held, &failover, receipt);
     rule.mark_reached();
     match rule {
-        ClaimReceiptRule::Yielded(yielded) => drop(succession.yielded_by.insert(from.clone(), yielded)),
+        ClaimReceiptRule::Yielded(yielded) => drop(failover.yielded_by.insert(from.clone(), yielded)),
         ClaimReceiptRule::RestoredCopyUnwanted => {
-            succession.yielded_to.insert(from.clone());
+            failover.yielded_to.insert(from.clone());
             let is_final = state.has_level(DELETION_NOTICES_LEVEL);
-            return schedule_stale_copy_deletion(state, held, succession, (time, is_final), changes);
+            return schedule_stale_copy_deletion(state, held, failover, (time, is_final), changes);
         }
         ClaimReceiptRule::ClaimantUnknown => {
-            succession.yielded_to.insert(from.clone());
+            failover.yielded_to.insert(from.clone());
             push_back(state, from, &record, RetryReason::ClaimantUnknown.into(), changes);
-            return advance_claim(state, region, held, succession, time, changes);
+            return advance_claim(state, region, held, failover, time, changes);
         }
         ClaimReceiptRule::MaterialsWanted(incarnation) => {
-            succession.behind.insert(from.clone(), incarnation);
+            failover.behind.insert(from.clone(), incarnation);
         }
         ClaimReceiptRule::RecordDelivered => {
             let progressed = record_materials_held(state, receipt, changes);
             if !progressed || holds_all(state, changes, held, from) {
-                succession.behind.remove(from);
+                failover.behind.remove(from);
             }
         }
         ClaimReceiptRule::RecordRefused => {
-            succession.behind.remove(from);
+            failover.behind.remove(from);
         }
         ClaimReceiptRule::Refused => {
             return push_back(state, from, &record, StoredReason::from_receipt(receipt), changes);
@@ -135,9 +135,9 @@ pub(crate) fn apply_claim_receipt(
         }
         ClaimReceiptRule::RecordPending | ClaimReceiptRule::Ignored => return,
     }
-    let awaits_yield = succession.claims && !succession.yielded_by.contains_key(from);
-    if !awaits_yield && !succession.behind.contains_key(from) {
+    let awaits_yield = failover.claims && !failover.yielded_by.contains_key(from);
+    if !awaits_yield && !failover.behind.contains_key(from) {
         changes.remove(RowKey::Outbox(from.clone(), record));
     }
-    advance_claim(state, region, held, succession, time, changes);
+    advance_claim(state, region, held, failover, time, changes);
 }

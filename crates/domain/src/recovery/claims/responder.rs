@@ -6,14 +6,14 @@ use crate::feature_level::ROLLED_BACK_CHANGES_LEVEL;
 use crate::limits::REPLICAS_PER_KEY_MAX;
 use crate::model::key::{Key, KeyName};
 use crate::model::multi_region::{AcceptOutcome, MultiRegion, Replica, ReplicaPhase};
-use crate::model::recovery::{Claim, Succession};
+use crate::model::recovery::{Claim, FailoverProgress};
 use crate::model::rows::{Region, Row};
 use crate::multi_region::keys::incoming::{refused, refused_as_unlinked};
 use crate::multi_region::keys::materials::forget_holdings;
 use crate::multi_region::keys::replica_set::unacknowledged_replicas;
 use crate::multi_region::keys::shared_change::shared_change;
 use crate::multi_region::outbox::mark_dirty;
-use crate::state::copies::current_succession;
+use crate::state::copies::current_failover;
 use crate::vocabulary::{Incarnation, RegionName};
 use crate::{Changes, State};
 use std::collections::{BTreeMap, BTreeSet};
@@ -99,8 +99,8 @@ pub(crate) fn respond_to_claim(
         (ClaimRule::NewerHere, _) => refused(format!("{own} has newer changes to the key")),
         (ClaimRule::SendNewerRecord, Some((held, _))) => {
             mark_dirty(state, changes, from, (*name).into());
-            write_succession(state, held, changes, |succession| {
-                succession.behind.insert(from.clone(), claim.incarnation);
+            write_failover(state, held, changes, |failover| {
+                failover.behind.insert(from.clone(), claim.incarnation);
             });
             refused(format!("{own} has newer changes to the key and is sending them"))
         }
@@ -112,8 +112,8 @@ pub(crate) fn respond_to_claim(
         (ClaimRule::ResponderGoesFirst, _) => refused(format!("{own} precedes {from} in the failover order")),
         (ClaimRule::Yield, Some((held, copy))) => {
             if !is_injected(Fault::YieldsAreForgotten) {
-                write_succession(state, held, changes, |succession| {
-                    succession.yielded_to.insert(from.clone());
+                write_failover(state, held, changes, |failover| {
+                    failover.yielded_to.insert(from.clone());
                 });
             }
             yielded(copy.incarnation)
@@ -188,13 +188,18 @@ fn replace_replica(state: &State, held: &Key, from: &RegionName, claim: &Claim, 
     shared_change(state, changes, key);
 }
 
-fn write_succession(state: &State, held: &Key, changes: &mut Changes, change: impl FnOnce(&mut Succession)) {
+fn write_failover(
+    state: &State,
+    held: &Key,
+    changes: &mut Changes,
+    change: impl FnOnce(&mut FailoverProgress),
+) {
     let mut key = held.clone();
-    let begun = current_succession(state, held).cloned();
-    let mut succession = begun.unwrap_or_else(|| Succession::begin(state, held.multi_region.as_deref()));
-    change(&mut succession);
+    let begun = current_failover(state, held).cloned();
+    let mut failover = begun.unwrap_or_else(|| FailoverProgress::begin(state, held.multi_region.as_deref()));
+    change(&mut failover);
     if let Some(copy) = &mut key.multi_region {
-        copy.succession = Some(Box::new(succession));
+        copy.failover = Some(Box::new(failover));
     }
     changes.put(Row::Key(Arc::new(key)));
 }

@@ -198,9 +198,9 @@ fn receipt_settles_only_the_revision_that_it_names() {
     region.run(set_account(false)).expect("disabled");
     let adopted = |revision| receipt(DUBLIN, id, revision, IdentityOutcome::Adopted { revision });
     let unsettled = region.run(adopted(1));
-    assert_eq!(unsettled, Ok(Reply::AcknowledgementNoted { settled: false }));
+    assert_eq!(unsettled, Ok(Reply::AcknowledgementRecorded { settled: false }));
     let settled = region.run(adopted(2));
-    assert_eq!(settled, Ok(Reply::AcknowledgementNoted { settled: true }));
+    assert_eq!(settled, Ok(Reply::AcknowledgementRecorded { settled: true }));
     assert_eq!(outbox(&region, DUBLIN, id), None);
     assert!(
         outbox(&region, SINGAPORE, id).is_some(),

@@ -13,7 +13,7 @@ use crate::model::multi_region::{
     AcceptOutcome, Handover, HandoverProof, KnownMaterial, MaterialInRecord, MultiRegion, Possession,
     Receipt, RecordStamp, ReplicaCreation, Role, SharedRecord, Shipment, ShipmentBody, Tombstone,
 };
-use crate::model::recovery::{Abandonment, Claim, Loss, Succession};
+use crate::model::recovery::{Abandonment, Claim, FailoverProgress, Loss};
 use crate::model::rows::Region;
 use crate::multi_region::keys::replica_set::unacknowledged_replicas;
 use crate::multi_region::shared_record;
@@ -162,8 +162,8 @@ impl Scene {
         .with_row(Row::Loss(Arc::new(Loss {
             region: name(LOST),
             resolutions: vec![LOSS],
-            away: true,
-            renewed: false,
+            is_lost: true,
+            was_restored: false,
         })))
         .with_copy(|copy| (copy.role, copy.shared_revision) = (Role::Replica, REVISION))
         .with_epoch(AFTER_LOSS, PEER)
@@ -293,13 +293,13 @@ impl Scene {
         self.with_claim(|_| {})
     }
 
-    pub(super) fn with_claim(self, change: impl FnOnce(&mut Succession)) -> Self {
-        let mut succession = Succession {
+    pub(super) fn with_claim(self, change: impl FnOnce(&mut FailoverProgress)) -> Self {
+        let mut failover = FailoverProgress {
             claims: true,
-            ..Succession::begin(&self.region.state, None)
+            ..FailoverProgress::begin(&self.region.state, None)
         };
-        change(&mut succession);
-        self.with_copy(|copy| copy.succession = Some(Box::new(succession)))
+        change(&mut failover);
+        self.with_copy(|copy| copy.failover = Some(Box::new(failover)))
     }
 
     pub(super) fn with_tombstone(self, incarnation: Incarnation, stamp: RecordStamp) -> Self {
@@ -307,7 +307,7 @@ impl Scene {
             key: self.key,
             incarnation,
             stamp,
-            tell: None,
+            report_to: None,
             deleted_at: START,
             abandoned: BTreeMap::new(),
             proofs: Vec::new(),

@@ -184,7 +184,7 @@ impl Node {
             }
             if state.orphans_to_claim().next().is_some()
                 || state.keys_blocked_by_loss().next().is_some()
-                || state.losses().any(|loss| loss.away)
+                || state.losses().any(|loss| loss.is_lost)
             {
                 steps.push(Step::SettleLosses(here));
             }

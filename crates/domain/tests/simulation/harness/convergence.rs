@@ -81,7 +81,7 @@ impl World {
                 && region.state.unreported_tombstones().next().is_none()
                 && region.state.orphans_to_claim().next().is_none()
                 && region.state.homes_to_take().is_empty()
-                && region.state.losses().all(|loss| !loss.away)
+                && region.state.losses().all(|loss| !loss.is_lost)
         })
     }
 
@@ -250,7 +250,7 @@ impl World {
                     }
                 }
             }
-            for loss in region.state.losses().filter(|loss| loss.away) {
+            for loss in region.state.losses().filter(|loss| loss.is_lost) {
                 text.push_str(&format!("{}: {loss:?}\n", region.name));
             }
             for id in region.state.homes_to_take().iter().take(5) {
@@ -278,7 +278,7 @@ impl World {
 pub(crate) fn comparable(state: &State, key: &Key) -> Option<SharedRecord> {
     let mut record = shared_record(state, key)?;
     record.excluded.clear();
-    record.taken.clear();
+    record.takeovers.clear();
     record.lost_home = None;
     record.lost_copies.clear();
     record.abandoned.clear();

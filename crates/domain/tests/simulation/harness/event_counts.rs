@@ -122,7 +122,7 @@ impl EventCounts {
     /// Counts the events of one applied command.
     pub(crate) fn count_applied(&mut self, proposal: &Proposal, applied: &Applied) {
         match &applied.result {
-            Ok(Reply::AcknowledgementNoted { settled: false }) => self.count("a receipt settled nothing"),
+            Ok(Reply::AcknowledgementRecorded { settled: false }) => self.count("a receipt settled nothing"),
             Err(KmsError::StaleGuard) => self.count("a guard was stale"),
             _ => {}
         }
@@ -156,7 +156,7 @@ impl EventCounts {
                     self.count_key_change(proposal, before, after)
                 }
                 (Some(Row::Tombstone(before)), Some(Row::Tombstone(after)))
-                    if before.tell.is_some() && after.tell.is_none() =>
+                    if before.report_to.is_some() && after.report_to.is_none() =>
                 {
                     self.count("a replica's deletion notice was acknowledged");
                 }
@@ -250,13 +250,13 @@ fn key_outcome_event(outcome: &AcceptOutcome) -> &'static str {
         AcceptOutcome::Adopted { .. } => "a record was adopted",
         AcceptOutcome::Stale { .. } => "a record was stale",
         AcceptOutcome::Gone { .. } => "a record named a deleted incarnation",
-        AcceptOutcome::GoneNoted => "a replica's deletion was recorded",
+        AcceptOutcome::GoneRecorded => "a replica's deletion was recorded",
         AcceptOutcome::NotPrimary { .. } => "a deletion notice reached a region that is not the primary",
         AcceptOutcome::Refused { .. } => "a record was refused",
         AcceptOutcome::HandoverDeclined { .. } => "a handover was declined",
         AcceptOutcome::MaterialsWanted { .. } => "a returned region had materials of its own",
         AcceptOutcome::Yielded { .. } => "a region yielded to a claim",
-        AcceptOutcome::ImportsNoted { .. } => "a replica's import report was recorded",
+        AcceptOutcome::ImportsRecorded { .. } => "a replica's import report was recorded",
     }
 }
 

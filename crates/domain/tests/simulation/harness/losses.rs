@@ -138,7 +138,7 @@ impl World {
                 .unwrap();
         }
         self.take_homes(here, &state);
-        for loss in state.losses().filter(|loss| loss.away) {
+        for loss in state.losses().filter(|loss| loss.is_lost) {
             let there = &self.regions[self.index_of(&loss.region)];
             let last = *loss.resolutions.last().unwrap();
             let knows = there.state.resolution(last) == state.resolution(last);
@@ -220,14 +220,14 @@ impl World {
             }
             return;
         }
-        let lives = rolled_back.replicas.keys().cloned();
-        let lives = lives
+        let incarnations = rolled_back.replicas.keys().cloned();
+        let incarnations = incarnations
             .map(|region| (region, Incarnation(self.prng.bytes())))
             .collect();
         let command = SettleAside {
             key: rolled_back.key,
             adopts: self.prng.chance(70),
-            lives,
+            incarnations,
         };
         if self
             .propose_now(here, Command::SettleAside(command.clone()))

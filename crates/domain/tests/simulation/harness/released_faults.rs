@@ -28,9 +28,9 @@ pub(crate) fn waits_for_upgrade(state: &State) -> bool {
     let mut copies = state.orphans().flat_map(|key| &key.multi_region);
     !state.has_level(MUTUAL_YIELD_LEVEL)
         && copies.any(|copy| {
-            let mut successions = copy.succession.iter();
-            copy.taken_alone.is_some()
-                && successions.any(|own| {
+            let mut failovers = copy.failover.iter();
+            copy.break_glass_digest.is_some()
+                && failovers.any(|own| {
                     own.yielded_to
                         .iter()
                         .any(|other| own.yielded_by.contains_key(other))

@@ -132,14 +132,14 @@ impl World {
         if let Some(waiting) = restored.iter().find(|here| is_fenced(self, here)) {
             let waits_for = self.regions[*waiting].state.fence_reason();
             let name = &self.regions[*waiting].name;
-            let untold = self
+            let pending_records = self
                 .regions
                 .iter()
                 .map(|other| other.state.pending_record_count(name));
             panic!(
                 "seed {}: region {waiting} awaits {waits_for:?}; pending records by peer: {:?}\n{}",
                 self.seed,
-                untold.collect::<Vec<_>>(),
+                pending_records.collect::<Vec<_>>(),
                 self.describe_pending_work()
             );
         }

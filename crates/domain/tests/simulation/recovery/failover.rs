@@ -9,7 +9,7 @@ use crate::simulation::multi_region::handovers::{begin_move, copy, key_of};
 use crate::simulation::multi_region::imported_keys::{import_missing, import_new, imported_everywhere};
 use kms_domain::council::{Proposer, Step};
 use kms_domain::model::command::{ExcludeReplicas, PledgeBallot, RotateKey, VoteForMotion};
-use kms_domain::model::council::{CouncilAnswer, Resolution};
+use kms_domain::model::council::{BallotResponse, Resolution};
 use kms_domain::model::key::{Key, KeyName};
 use kms_domain::model::multi_region::Role;
 use kms_domain::vocabulary::MaterialId;
@@ -266,8 +266,8 @@ fn send_next_request(world: &mut World, mut proposer: Proposer, regions: [usize;
     let (number, ballot) = (proposer.number(), proposer.ballot().clone());
     let (missing, request) = match proposer.step() {
         Step::Decided => return Some(proposer),
-        Step::Poll(missing) => (missing, Command::PledgeBallot(PledgeBallot { number, ballot })),
-        Step::Ask(missing) => {
+        Step::RequestPromises(missing) => (missing, Command::PledgeBallot(PledgeBallot { number, ballot })),
+        Step::RequestVotes(missing) => {
             let motion = proposer.motion().clone();
             let vote = VoteForMotion {
                 number,
@@ -280,7 +280,7 @@ fn send_next_request(world: &mut World, mut proposer: Proposer, regions: [usize;
     let is_missing = |here: &usize| missing.contains(&world.regions[*here].name);
     let voter = regions.into_iter().find(is_missing).unwrap();
     match world.propose_now(voter, request).unwrap() {
-        Reply::Council(CouncilAnswer::Outbid(_)) => return None,
+        Reply::Council(BallotResponse::Outbid(_)) => return None,
         Reply::Council(response) => assert!(proposer.record_response(&world.regions[voter].name, &response)),
         other => panic!("{other:?}"),
     }

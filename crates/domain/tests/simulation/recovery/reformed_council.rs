@@ -9,7 +9,7 @@ use crate::simulation::harness::region::SimRegion;
 use crate::simulation::harness::world::World;
 use crate::simulation::seeds;
 use kms_domain::model::command::{PledgeBallot, VoteForMotion};
-use kms_domain::model::council::{BallotId, CouncilAnswer};
+use kms_domain::model::council::{BallotId, BallotResponse};
 use kms_domain::model::key::KeyName;
 use kms_domain::vocabulary::{MaterialId, RegionName};
 use kms_domain::{Command, Reply, State};
@@ -207,8 +207,8 @@ pub(crate) fn reform_council(world: &mut World, founders: &[usize]) {
             number,
             ballot: ballot.clone(),
         };
-        let pledged = world.propose_now(*here, Command::PledgeBallot(pledge));
-        assert_eq!(pledged, Ok(Reply::Council(CouncilAnswer::Pledged(None))));
+        let promised = world.propose_now(*here, Command::PledgeBallot(pledge));
+        assert_eq!(promised, Ok(Reply::Council(BallotResponse::Promised(None))));
         let vote = VoteForMotion {
             number,
             ballot,
@@ -217,7 +217,7 @@ pub(crate) fn reform_council(world: &mut World, founders: &[usize]) {
         let voted = world.propose_now(*here, Command::VoteForMotion(Box::new(vote)));
         assert_eq!(
             voted,
-            Ok(Reply::Council(CouncilAnswer::Voted)),
+            Ok(Reply::Council(BallotResponse::Voted)),
             "seed {}",
             world.seed
         );

@@ -68,7 +68,7 @@ fn deletion_notice_stops_when_restored_primary_forgot_its_role() {
     restore(&mut world, 1, &backup);
     readmit(&mut world, 1);
     lift_all_fences(&mut world);
-    assert_eq!(world.regions[0].state.tombstone(&key).unwrap().tell, None);
+    assert_eq!(world.regions[0].state.tombstone(&key).unwrap().report_to, None);
     // The former incarnation may have deleted the key. No region knows, so the owner may cancel the deletion.
     assert_eq!(state(&world, 1, &key), KeyState::PendingDeletion);
     world.propose_now(1, Command::CancelKeyDeletion(key)).unwrap();
@@ -304,7 +304,7 @@ fn claim_arriving_just_before_its_resolution_stays_eligible() {
     world.learn_resolution(0);
     world.commit_all(0);
     world.settle_network();
-    assert!(copy(&world, 1, &key).succession.unwrap().would_take());
+    assert!(copy(&world, 1, &key).failover.unwrap().would_take());
     lift_all_fences(&mut world);
     world.assert_converged();
 }

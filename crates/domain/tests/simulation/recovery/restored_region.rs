@@ -108,7 +108,7 @@ fn declare_former_primaries_lost(world: &mut World) {
                 .is_some_and(|(copy, ended)| {
                     let follows = copy.epoch.region == *name
                         && !state.is_orphan(copy)
-                        && copy.succession.as_deref().is_none_or(|own| !own.claims);
+                        && copy.failover.as_deref().is_none_or(|own| !own.claims);
                     let mut others = copies()
                         .filter(|other| other.name == key.name)
                         .flat_map(|other| &other.multi_region);

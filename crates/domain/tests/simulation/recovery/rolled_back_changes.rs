@@ -48,8 +48,12 @@ fn unreplicated_changes_are_saved_and_can_be_reapplied() {
     );
 
     let settle = |adopts| {
-        let lives = BTreeMap::new();
-        Command::SettleAside(SettleAside { key, adopts, lives })
+        let incarnations = BTreeMap::new();
+        Command::SettleAside(SettleAside {
+            key,
+            adopts,
+            incarnations,
+        })
     };
     let refusal = world.propose_now(LOST, settle(true)).unwrap_err().to_string();
     assert!(refusal.contains("the recorded primary is eu-west-1"), "{refusal}");

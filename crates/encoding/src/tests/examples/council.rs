@@ -11,8 +11,8 @@ use kms_domain::model::council::{BallotId, BallotRow, CouncilMember, Motion, Res
 use kms_domain::model::identity::IdentityId;
 use kms_domain::model::key::{Key, WrappedMaterial};
 use kms_domain::model::multi_region::{Possession, Shipment, ShipmentBody, Tombstone};
-use kms_domain::model::recovery::{Abandonment, Claim, RolledBackChanges, RotationSetting, Taken};
-use kms_domain::model::recovery::{Loss, Succession};
+use kms_domain::model::recovery::{Abandonment, Claim, RolledBackChanges, RotationSetting, Takeover};
+use kms_domain::model::recovery::{FailoverProgress, Loss};
 use kms_domain::model::rows::Region;
 use kms_domain::{Command, Row};
 
@@ -130,8 +130,8 @@ fn rolled_back_changes() -> RolledBackChanges {
     }
 }
 
-fn taken() -> Taken {
-    Taken {
+fn takeover() -> Takeover {
+    Takeover {
         stamp: stamp(),
         rotation: SETTING,
         on_demand_count: 2,
@@ -142,12 +142,12 @@ fn taken() -> Taken {
 fn taken_key(alone: Option<[u8; 32]>) -> Key {
     let mut key = key_row();
     if let Some(copy) = &mut key.multi_region {
-        copy.taken = vec![taken()];
+        copy.takeovers = vec![takeover()];
         copy.lost_home = Some(other_region());
-        copy.taken_alone = alone;
+        copy.break_glass_digest = alone;
         copy.lost_copies = alone.map(|_| region()).into_iter().collect();
-        copy.succession = alone.map(|_| {
-            Box::new(Succession {
+        copy.failover = alone.map(|_| {
+            Box::new(FailoverProgress {
                 resolution: 9,
                 claims: false,
                 abstains: false,
@@ -192,7 +192,7 @@ fn tombstone_with_notice() -> Tombstone {
         key: key(),
         incarnation: incarnation(),
         stamp: stamp(),
-        tell: None,
+        report_to: None,
         deleted_at: NOW,
         abandoned: BTreeMap::from([(other_region(), incarnation())]),
         proofs: vec![proof()],
@@ -204,7 +204,7 @@ fn taken_record() -> Shipment<WrappedMaterial> {
     let mut shipment = shipment();
     if let ShipmentBody::Record { record, .. } = &mut shipment.body {
         record.excluded = BTreeSet::from([other_region()]);
-        record.taken = vec![taken()];
+        record.takeovers = vec![takeover()];
         record.lost_home = Some(other_region());
     }
     shipment
@@ -213,24 +213,24 @@ fn taken_record() -> Shipment<WrappedMaterial> {
 pub(super) fn council_rows() -> Vec<(&'static str, Row)> {
     let row = BallotRow {
         number: 8,
-        pledged: ballot(),
+        promised: ballot(),
         voted: Some(VotedFor {
             ballot: ballot(),
             motion: motion(),
         }),
     };
-    let row_of_loss = |renewed| Loss {
+    let row_of_loss = |was_restored| Loss {
         region: region(),
         resolutions: vec![7, 9],
-        away: true,
-        renewed,
+        is_lost: true,
+        was_restored,
     };
     let mut restored = key_row();
     if let Some(copy) = &mut restored.multi_region {
         copy.unconfirmed = true;
     }
     let doubted = Region {
-        doubted_by: BTreeSet::from([other_region()]),
+        rollback_reporters: BTreeSet::from([other_region()]),
         as_of: Some(NOW),
         ..region_row()
     };
@@ -296,7 +296,7 @@ pub(super) fn council_commands() -> Vec<(&'static str, Command)> {
             Command::SettleAside(SettleAside {
                 key: key(),
                 adopts: true,
-                lives: BTreeMap::from([(other_region(), incarnation())]),
+                incarnations: BTreeMap::from([(other_region(), incarnation())]),
             }),
         ),
         (

@@ -105,7 +105,7 @@ pub(super) fn import_commands() -> Vec<(&'static str, Command)> {
     };
     let noted = Receipt {
         stamp: None,
-        outcome: AcceptOutcome::ImportsNoted { revision: 301 },
+        outcome: AcceptOutcome::ImportsRecorded { revision: 301 },
         ..receipt()
     };
     vec![

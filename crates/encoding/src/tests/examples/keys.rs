@@ -121,7 +121,7 @@ pub(super) fn orphan() -> Key {
         signature: bytes(0x56),
     };
     if let Some(copy) = &mut key.multi_region {
-        copy.succession = Some(Box::new(Succession {
+        copy.failover = Some(Box::new(FailoverProgress {
             resolution: 7,
             claims: true,
             abstains: true,
@@ -159,10 +159,10 @@ pub(super) fn key_row() -> Key {
         creating: true,
         handover: Some(Box::new(handover)),
         proofs: vec![proof()],
-        succession: None,
-        taken: Vec::new(),
+        failover: None,
+        takeovers: Vec::new(),
         lost_home: None,
-        taken_alone: None,
+        break_glass_digest: None,
         lost_copies: BTreeSet::new(),
         link: None,
         abandoned: BTreeMap::new(),

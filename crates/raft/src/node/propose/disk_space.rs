@@ -132,7 +132,7 @@ fn names_of_full(disks: &Disks) -> String {
 fn writable_on(disk: Option<&Option<pb::FullDisk>>) -> Writable {
     match disk {
         Some(None) => Writable::Everything,
-        Some(Some(full)) if full.takes_nothing => Writable::Accepted,
+        Some(Some(full)) if full.refuses_proposals => Writable::Accepted,
         Some(Some(full)) if full.refuses_policies => Writable::Removals,
         Some(Some(full)) if full.refuses_large_policies => Writable::SmallRevocations,
         Some(Some(_)) => Writable::Revocations,

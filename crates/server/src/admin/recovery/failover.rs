@@ -237,9 +237,9 @@ impl AdminCall {
             ));
         }
         // A resolution lists all lost regions, including those that were lost earlier and have not returned.
-        let away = members.iter().map(|member| &member.region);
-        let away = away.filter(|region| state.is_lost(region));
-        let mut lost: BTreeSet<&RegionName> = away.chain(named).collect();
+        let already_lost = members.iter().map(|member| &member.region);
+        let already_lost = already_lost.filter(|region| state.is_lost(region));
+        let mut lost: BTreeSet<&RegionName> = already_lost.chain(named).collect();
         let up = members.len() - lost.len();
         let is_majority = up * 2 > members.len();
         if !is_majority && request.break_glass.is_none() {
@@ -386,7 +386,7 @@ impl AdminCall {
         let regions = view.state.losses().map(|loss| v1::LostRegion {
             region: loss.region.to_string(),
             resolution: loss.resolutions.last().copied().unwrap_or_default(),
-            returned: !loss.away,
+            returned: !loss.is_lost,
         });
         Ok(v1::GetLossesResponse {
             resolution: newest.number,
@@ -409,7 +409,7 @@ impl AdminCall {
             let reported = self
                 .replication
                 .heartbeat(region)
-                .and_then(|greeting| greeting.answer);
+                .and_then(|greeting| greeting.response);
             // A region declared lost by break-glass does not adopt that resolution until the split brain is
             // settled.
             let alone = state

@@ -54,7 +54,7 @@ impl AdminCall {
         let command = SettleAside {
             key,
             adopts: request.adopt,
-            lives: regions.map(new_incarnation).collect(),
+            incarnations: regions.map(new_incarnation).collect(),
         };
         let changed = self.command(&request, Command::SettleAside(command)).await?;
         let left = changed.state().rolled_back_changes_of(&key);

@@ -70,7 +70,7 @@ impl AdminCall {
             incarnation: peer.incarnation.to_string(),
             last_heard_ms: heartbeat.map(|heartbeat| milliseconds(heartbeat.silent_for)),
             problem: heartbeat.and_then(|heartbeat| heartbeat.problem.clone()),
-            clock_offset_ms: heartbeat.and_then(|heartbeat| Some(heartbeat.answer?.clock_offset_ms)),
+            clock_offset_ms: heartbeat.and_then(|heartbeat| Some(heartbeat.response?.clock_offset_ms)),
             council_member: state.is_member(&peer.name),
             lost: state.is_lost(&peer.name),
             split_brain: heartbeat.is_some_and(|heartbeat| is_split_brain(state, &peer.name, heartbeat)),
@@ -119,7 +119,7 @@ fn milliseconds(duration: Duration) -> u64 {
 /// running and has not adopted the break-glass resolution that declared it lost.
 pub(crate) fn is_split_brain(state: &State, peer: &RegionName, heartbeat: &PeerHeartbeat) -> bool {
     let Some(response) = heartbeat
-        .answer
+        .response
         .filter(|_| state.is_member(peer) && heartbeat.problem.is_none())
     else {
         return false;

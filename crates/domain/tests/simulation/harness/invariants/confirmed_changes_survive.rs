@@ -30,7 +30,7 @@ impl Invariant for ConfirmedChangesSurvive {
                 continue;
             }
             let was = before.and_then(|key| key.multi_region.as_deref());
-            let takes = was.is_some_and(|was| was.succession.is_some() && copy.succession.is_none());
+            let takes = was.is_some_and(|was| was.failover.is_some() && copy.failover.is_none());
             let confirmed = self.confirmed.get(&key.name);
             // A change that the restored region has forgotten is lost if a region that acknowledged it is
             // lost too.

@@ -58,7 +58,7 @@ impl RollbacksAreSaved {
         }
         let was_lost = was.role == Role::Primary && state.ended_by(&was.epoch).is_some();
         let forgets = |region: &SimRegion| region.restored || region.state.tombstone(&before.name).is_some();
-        if !was_lost || losses != 1 || copy.taken.is_empty() || entry.regions.iter().any(forgets) {
+        if !was_lost || losses != 1 || copy.takeovers.is_empty() || entry.regions.iter().any(forgets) {
             return Ok(());
         }
         let saved: Option<&RolledBackChanges> = entry.changes.iter().find_map(|change| match &change.after {

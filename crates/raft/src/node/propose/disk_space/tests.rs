@@ -29,7 +29,7 @@ fn full() -> Option<pb::FullDisk> {
 
 fn used_up() -> Option<pb::FullDisk> {
     full().map(|disk| pb::FullDisk {
-        takes_nothing: true,
+        refuses_proposals: true,
         ..disk
     })
 }
