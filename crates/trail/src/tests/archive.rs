@@ -1,6 +1,7 @@
 //! Uploading to an archive in a folder, and reading it back.
 
 use super::*;
+use crate::Digest;
 use crate::archive::{self, ArchiveReport, Catalog, Checks, Signer, Step, StoredArchive, Stream, Uploader};
 use flate2::Compression;
 use flate2::read::GzDecoder;

@@ -3,7 +3,8 @@
 use super::*;
 use crate::store::raw_path;
 use crate::{FormerTrails, Line, changes_of};
-use std::fs;
+use std::fs::{self, File};
+use std::os::unix::fs::FileExt;
 
 fn small(folder: &Path) -> Trail {
     Trail::open(Options {
