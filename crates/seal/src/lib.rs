@@ -23,7 +23,6 @@ mod share;
 pub use config::{Pkcs11Settings, SealConfig, Settings};
 pub use error::{Result, SealError};
 pub use kms_crypto::wrap::{RootKey, RootKeyId};
-pub use kms_text::secret_file::is_private;
 pub use names::{Provider, Quorum, SealName};
 pub use providers::file::{create_root_key_file, parse_root_key_file};
 pub use providers::passphrase::Passphrase;

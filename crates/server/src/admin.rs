@@ -44,8 +44,7 @@ use crate::readiness::Readiness;
 use crate::seal::manager::SealManager;
 use crate::secret_fields::{SecretFields, ZeroizingResponse};
 use crate::service::call::request_id;
-use crate::service::handler::handle_call;
-use crate::service::{Call, RequestId};
+use crate::service::{Call, CallAction, RequestId, Service};
 use crate::tls::ListenerTls;
 use call::{AdminCall, OperatorCall};
 use http::{HeaderMap, Request, Response};
@@ -89,19 +88,22 @@ pub(crate) struct AdminParts {
     pub(crate) store_health: crate::object_stores::StoreHealth,
     pub(crate) readiness: Readiness,
     pub(crate) tls: ListenerTls,
+    pub(crate) commit: &'static str,
     pub(crate) started_at: std::time::Instant,
 }
 
 /// Implements `concord.kms.admin.v1.Admin` on one node.
 pub(crate) struct AdminService {
+    service: Arc<Service>,
     parts: Arc<AdminParts>,
     others: Router,
 }
 
 impl AdminService {
     /// Creates the service. `others` receives all other calls.
-    pub(crate) fn new(parts: AdminParts, others: Router) -> Self {
+    pub(crate) fn new(service: Arc<Service>, parts: AdminParts, others: Router) -> Self {
         Self {
+            service,
             parts: Arc::new(parts),
             others,
         }
@@ -120,16 +122,20 @@ impl AdminService {
         R: AuditPayload + Send + 'static,
         F: Future<Output = Result<R, OperationError>> + Send + 'static,
     {
-        let (parts, operator) = (Arc::clone(&self.parts), operator.clone());
+        let service = Arc::clone(&self.service);
+        let parts = Arc::clone(&self.parts);
+        let operator = operator.clone();
         let run = move |headers: HeaderMap, mut request: Result<Q, OperationError>| async move {
             let request_id = request_id(&headers, &mut request);
             let call = parts.call(name, &operator, request_id, &headers);
-            let audit = Arc::clone(&parts.audit);
             let execute = move |call, request| async move {
                 let node = AdminCall::begin(parts, call)?;
                 handler(node, request).await
             };
-            let result = handle_call(&audit, call, request, execute).await;
+            let result = match call {
+                Ok(call) => service.handle(call, request, execute).await,
+                Err(error) => Err(error),
+            };
             log_outcome(name, &operator.identity, result.as_ref().err());
             respond(result.map_err(|error| status(&error))?)
         };
@@ -185,11 +191,12 @@ impl AdminParts {
 
 macro_rules! calls {
     ($($method:ident $name:ident $kind:ident $request:ident -> $response:ident;)+) => {
-        /// Returns whether the named admin call can change state.
-        pub(crate) fn is_change(name: &str) -> bool {
-            match name {
-                $(stringify!($name) => stringify!($kind) == "change",)+
-                _ => false,
+        impl CallAction for OperatorCall {
+            fn is_change(self) -> bool {
+                match self.0 {
+                    $(stringify!($name) => stringify!($kind) == "change",)+
+                    _ => false,
+                }
             }
         }
 

@@ -10,7 +10,6 @@
 //! | Searching and reading across the region's nodes | `search.rs`, `peers.rs` |
 //! | Size limits of a record | `size.rs` |
 //! | Automatic key events | `automatic.rs` |
-//! | Requests that cannot be parsed | `unreadable.rs` |
 //! | Calls to a sealed node | `unsealing.rs` |
 //! | Trails of former nodes | `copying.rs`, `restore.rs` |
 //! | Uploading to the audit archive | `archive.rs` |
@@ -28,17 +27,15 @@ mod recording;
 mod restore;
 mod search;
 mod size;
-mod unreadable;
 mod unsealing;
 
 pub(crate) use decisions::reasons;
-pub(crate) use files::TrailFiles;
-pub(crate) use payload::{AuditPayload, Unaudited, non_empty_json};
+pub(crate) use files::{TrailFiles, TrailOpenError};
+pub use payload::AuditPayload;
+pub(crate) use payload::{Unaudited, non_empty_json};
 pub(crate) use peers::TrailService;
-pub(crate) use recording::{ItemGroup, Recording};
 pub(crate) use restore::begin_after_restore;
 pub(crate) use search::Position;
-pub(crate) use unreadable::UNKNOWN_OPERATION;
 pub(crate) use unsealing::SealedCalls;
 
 use crate::clock::Clock;

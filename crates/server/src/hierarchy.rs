@@ -23,7 +23,6 @@ pub(crate) use transfer::TransferService;
 use crate::clock::Clock;
 use crate::errors::OperationError;
 use crate::keyring::Keyring;
-use crate::node::Running;
 use crate::seal::manager::SealManager;
 use crate::tls::NodeDialler;
 use kms_domain::model::key_hierarchy::HierarchyChange;
@@ -41,29 +40,19 @@ const QUORUM_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The parts of the node that rotations use.
 pub(crate) struct Hierarchy {
-    raft: Node,
-    keyring: Arc<Keyring>,
-    seals: Arc<SealManager>,
-    clock: Clock,
-    dialler: NodeDialler,
+    /// This node's member of the region's Raft group.
+    pub(crate) raft: Node,
+    /// The root key and the wrapping keys.
+    pub(crate) keyring: Arc<Keyring>,
+    /// The seals of the root key.
+    pub(crate) seals: Arc<SealManager>,
+    /// The wall clock.
+    pub(crate) clock: Clock,
+    /// Connects to the other nodes of the region.
+    pub(crate) dialler: NodeDialler,
 }
 
 impl Hierarchy {
-    pub(crate) fn new(running: &Running) -> Arc<Self> {
-        let config = &running.config;
-        Arc::new(Self {
-            raft: running.raft.clone(),
-            keyring: Arc::clone(&running.keyring),
-            seals: Arc::clone(&running.seals),
-            clock: running.clock.clone(),
-            dialler: NodeDialler::new(
-                Arc::clone(&running.tls.raft),
-                &config.cluster,
-                config.region.clone(),
-            ),
-        })
-    }
-
     /// Starts the tasks. They run until the process exits, which is safe at any point.
     pub(crate) fn start(self: Arc<Self>) {
         tokio::spawn(member::run(Arc::clone(&self)));

@@ -43,13 +43,10 @@ mod sts;
 
 pub(crate) use api::AwsApi;
 pub(crate) use authenticate::Authenticator;
-pub(crate) use body::BodyLimits;
+pub(crate) use body::{BodyError, BodyLimits};
 pub(crate) use body_memory::{BodyMemory, Reservation};
 pub(crate) use connection::{HandledRequest, RequestHandler};
 pub(crate) use console::WithConsole;
 pub(crate) use forwarding::RegionForwarder;
-pub(crate) use kms::is_change;
 pub(crate) use listener::HttpServer;
-pub(crate) use refusal::Refusal;
 pub(crate) use secret_buffer::SecretBuffer;
-pub(crate) use sigv4::PresentedRequest;

@@ -34,8 +34,8 @@ mod stubs;
 mod tags;
 mod users;
 
-pub(crate) use act_for_caller::ACT_FOR_CALLER;
-pub(crate) use caller_identity::{CallerIdentity, GetCallerIdentity};
+pub(crate) use act_for_caller::{SignatureClaims, SignedRequest};
+pub(crate) use caller_identity::CallerIdentity;
 pub(crate) use form::Form;
 pub(crate) use response::{ESCAPED, ResponseValue, percent_encoded};
 pub(crate) use sessions::{
@@ -43,7 +43,7 @@ pub(crate) use sessions::{
 };
 
 use crate::errors::OperationError;
-use crate::service::{Call, Service};
+use crate::service::{Call, CallAction, Service};
 use kms_authz::{Action, Parameters};
 use std::sync::Arc;
 
@@ -51,13 +51,18 @@ use std::sync::Arc;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct IamOperation {
     name: &'static str,
-    /// Whether it changes the state.
-    pub(crate) is_change: bool,
+    is_change: bool,
 }
 
 impl From<IamOperation> for Action {
     fn from(operation: IamOperation) -> Self {
         Self::Iam(operation.name)
+    }
+}
+
+impl CallAction for IamOperation {
+    fn is_change(self) -> bool {
+        self.is_change
     }
 }
 

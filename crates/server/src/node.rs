@@ -27,6 +27,7 @@ pub use signals::defer_hangup;
 use crate::audit::Audit;
 use crate::clock::Clock;
 use crate::config::Config;
+use crate::hierarchy::Hierarchy;
 use crate::key_stores::KeyStores;
 use crate::keyring::Keyring;
 use crate::readiness::{Readiness, ReadinessStatus};
@@ -34,7 +35,7 @@ use crate::seal::manager::SealManager;
 use crate::service::cache::MaterialCache;
 use crate::service::last_uses::PendingUses;
 use crate::service::usage::KeyUsages;
-use crate::tls::ListenerTls;
+use crate::tls::{ListenerTls, NodeDialler};
 use crate::web_identity::Fetcher;
 use kms_storage::DataFolder;
 use std::sync::Arc;
@@ -79,4 +80,17 @@ pub(crate) struct Running {
     pub(crate) issuers: Arc<Fetcher>,
     /// When the node started.
     pub started_at: Instant,
+}
+
+impl Running {
+    fn hierarchy(&self) -> Arc<Hierarchy> {
+        let config = &self.config;
+        Arc::new(Hierarchy {
+            raft: self.raft.clone(),
+            keyring: Arc::clone(&self.keyring),
+            seals: Arc::clone(&self.seals),
+            clock: self.clock.clone(),
+            dialler: NodeDialler::new(Arc::clone(&self.tls.raft), &config.cluster, config.region.clone()),
+        })
+    }
 }

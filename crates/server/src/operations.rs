@@ -9,7 +9,10 @@ mod key_stores;
 mod keys;
 mod multi_region;
 mod policies;
+mod request;
 mod rotation;
 mod shared_secrets;
 mod signatures;
 mod tags;
+
+pub(crate) use request::{Decoded, KmsRequest};

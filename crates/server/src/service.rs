@@ -1,6 +1,7 @@
 //! The shared machinery of all operations. An operation either reads a linearizable view of the state or
 //! commits a change through the Raft log.
 
+mod action;
 pub mod authorization;
 pub(crate) mod batch;
 pub mod cache;
@@ -8,7 +9,7 @@ pub mod call;
 pub mod change;
 mod conditions;
 mod confirmation;
-pub(crate) mod handler;
+mod handler;
 pub(crate) mod last_uses;
 mod late_keys;
 pub mod marker;
@@ -28,6 +29,7 @@ pub mod usage;
 pub mod validation;
 pub mod work_pool;
 
+pub use action::{CallAction, ReadOnly, UNKNOWN_OPERATION};
 pub use call::{Call, RequestId, TimedView};
 
 use self::authorization::{AuthorizedKey, Authorizer};
@@ -48,9 +50,8 @@ use crate::key_stores::KeyStores;
 use crate::keyring::Keyring;
 use crate::rate_clock::RateClock;
 use crate::tls::ReloadingTls;
-use crate::web_identity::{Fetcher, WebIdentities};
 use confirmation::{ChangeTarget, TimedOutRegions};
-use kms_authz::{Action, Caller, ConfiguredServices, Context};
+use kms_authz::{Caller, ConfiguredServices, Context};
 use kms_crypto::data_key_pair::DataKeyPair;
 use kms_crypto::{KeyMaterial, MaterialName};
 use kms_domain::model::error::StateProblem;
@@ -96,8 +97,6 @@ pub struct Service {
     pub(crate) late_pairs: LateKeys<DataKeyPairSpec, DataKeyPair>,
     pub(crate) clock: Clock,
     pub(crate) audit: Arc<Audit>,
-    /// Authenticates STS callers by their OpenID Connect tokens.
-    pub(crate) web_identities: WebIdentities,
     pub(crate) region: RegionName,
     /// The services that may act on behalf of callers, by service name.
     pub(crate) services: ConfiguredServices,
@@ -121,7 +120,6 @@ pub(crate) struct ServiceParts<'a> {
     pub(crate) pending_uses: &'a Arc<last_uses::PendingUses>,
     pub(crate) clock: &'a Clock,
     pub(crate) audit: &'a Arc<Audit>,
-    pub(crate) issuers: &'a Arc<Fetcher>,
     pub(crate) raft_tls: &'a Arc<ReloadingTls>,
 }
 
@@ -129,7 +127,6 @@ impl Service {
     /// Creates the service for a running node.
     pub(crate) fn new(parts: &ServiceParts<'_>) -> Self {
         let (node, keyring, clock) = (parts.raft, parts.keyring, parts.clock);
-        let issuers = Arc::clone(parts.issuers);
         let rate_clock = RateClock::new(&parts.config.data_dir);
         Self {
             node: node.clone(),
@@ -147,7 +144,6 @@ impl Service {
             late_pairs: LateKeys::default(),
             clock: clock.clone(),
             audit: Arc::clone(parts.audit),
-            web_identities: WebIdentities::new(node.clone(), clock.clone(), issuers),
             region: parts.config.region.clone(),
             services: Arc::new(parts.config.services.clone()),
             rates: Rates::new(parts.config.rates.clone(), rate_clock.clone()),
@@ -179,7 +175,7 @@ impl Service {
 
     /// Runs a read-only operation on a linearizable view of the state. If it takes longer than one second, it
     /// runs again on a new view, because the caller's permission may have been revoked in the meantime.
-    pub async fn read<A: Copy + Into<Action>, T>(
+    pub async fn read<A: CallAction, T>(
         &self,
         call: &Call<A>,
         respond: impl Fn(&Authorizer<'_, A>) -> Result<T, OperationError>,
@@ -190,7 +186,7 @@ impl Service {
 
     /// Like [`Service::read`], but follows the authorization step with asynchronous `work` that may wait in a
     /// queue.
-    pub(crate) async fn read_then_run<A: Copy + Into<Action>, D, T, W>(
+    pub(crate) async fn read_then_run<A: CallAction, D, T, W>(
         &self,
         call: &Call<A>,
         decide: impl Fn(&Authorizer<'_, A>) -> Result<D, OperationError>,
@@ -306,7 +302,7 @@ impl Service {
 
     /// Like [`Service::change`], for IAM resources and access keys. `parameters` are hashed into the
     /// idempotency key.
-    pub(crate) async fn change_iam<A: Copy + Into<Action>, T>(
+    pub(crate) async fn change_iam<A: CallAction, T>(
         &self,
         call: &Call<A>,
         parameters: &BTreeMap<String, String>,

@@ -19,10 +19,10 @@ mod tests;
 
 pub use accept::Identify;
 pub(crate) use accept::{Connection, incoming};
-pub(crate) use credentials::certificates;
 pub use credentials::{
     Clients, Credentials, DEVELOPMENT_CA_ORGANIZATION, TlsError, TlsFiles, is_development_ca,
 };
+pub(crate) use credentials::{authorities, certificates};
 pub use dial::{NodeDialler, RegionDialler};
 pub(crate) use lifetime::CertificateBoundStream;
 pub use listeners::ListenerTls;

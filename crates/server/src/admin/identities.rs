@@ -2,8 +2,7 @@
 
 use super::convert::time;
 use crate::errors::OperationError;
-use kms_domain::model::identity::IdentityId;
-use kms_domain::model::identity::{AccessKey, AccessKeyStatus, Account, AccountStatus};
+use kms_domain::model::identity::{AccessKey, AccessKeyStatus, Account, AccountStatus, IdentityId};
 use kms_domain::vocabulary::{AccessKeyId, AccountId, Malformed};
 use kms_domain::{KmsError, State};
 use kms_proto::admin::v1;

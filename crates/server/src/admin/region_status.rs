@@ -50,7 +50,7 @@ impl AdminCall {
             key_count: view.state.key_count() as u64,
             uptime_s: self.started_at.elapsed().as_secs(),
             software_version: kms_version::VERSION.to_owned(),
-            software_commit: crate::version::commit().to_owned(),
+            software_commit: self.commit.to_owned(),
             log_time: log_time.map(time),
             not_serving_reason: match self.readiness.status() {
                 ReadinessStatus::Serving => None,

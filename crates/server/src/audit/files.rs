@@ -4,7 +4,6 @@ use super::automatic::KeyEventRecorder;
 use crate::clock::Clock;
 use crate::config::Config;
 use crate::file_system;
-use crate::node::NodeError;
 use kms_raft::EventRecorder;
 use kms_storage::{DataFolder, DiskCalls, DiskMonitor, ReservedSpace, WriteTimer};
 use kms_trail::archive::StoredArchive;
@@ -26,6 +25,17 @@ const DAY_MS: u64 = 24 * 3_600 * 1_000;
 const DISK_FULL_MESSAGE: &str = "the disk is full: the audit trail is using its reserved space, and \
                                  the node will refuse all requests when that runs out";
 
+/// The reason why the audit trail cannot be opened.
+#[derive(Debug, thiserror::Error)]
+pub enum TrailOpenError {
+    /// The trail's folder, its files or its archive cannot be used.
+    #[error("{0}")]
+    Unusable(String),
+    /// The reserved space or the data folder cannot be used.
+    #[error(transparent)]
+    Storage(#[from] kms_storage::StorageError),
+}
+
 /// The node's open trail, its reserved space, its archive, and the trails of former nodes.
 pub(crate) struct TrailFiles {
     pub(super) trail: Arc<Trail>,
@@ -43,9 +53,9 @@ impl TrailFiles {
         disk: &DataFolder,
         clock: &Clock,
         calls: impl FnOnce(&Path) -> Arc<dyn DiskCalls>,
-    ) -> Result<Self, NodeError> {
+    ) -> Result<Self, TrailOpenError> {
         let folder = folder_of(config);
-        let unusable = |error: &dyn std::fmt::Display| NodeError::Audit(error.to_string());
+        let unusable = |error: &dyn std::fmt::Display| TrailOpenError::Unusable(error.to_string());
         let created = std::fs::create_dir_all(&folder);
         created.map_err(|error| unusable(&format!("cannot create {}: {error}", folder.display())))?;
         let bytes_max = match config.audit.size_max_mib {

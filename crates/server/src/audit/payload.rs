@@ -1,15 +1,22 @@
 //! Converts requests and responses to the JSON in audit records, omitting secrets, binary data and tokens.
 
 use crate::secret_fields::{SecretFields, ZeroizingResponse};
+use crate::service::batch::ItemGroup;
 use prost::Message;
 use serde::Serialize;
 use serde_json::value::{RawValue, to_raw_value};
 use std::collections::BTreeMap;
 
 /// A request or response that can be written to an audit record with its secrets removed.
-pub(crate) trait AuditPayload {
+pub trait AuditPayload {
     /// Returns the JSON without secrets, or `None` if nothing is left.
     fn audit_json(&self) -> Option<Box<RawValue>>;
+
+    /// Returns the outcomes of the items, if this is the response of a batch. They are recorded and counted in
+    /// place of the call.
+    fn item_groups(&self) -> Option<&[ItemGroup]> {
+        None
+    }
 }
 
 /// The generated `Serialize` implementations of protobuf messages already omit the secret fields.

@@ -6,8 +6,9 @@ use super::payload::{AuditPayload, members_of, with_defaults};
 use super::size::{AUTHORIZED_BYTES_MAX, UNAUTHORIZED_BYTES_MAX, clip};
 use super::{Audit, decisions};
 use crate::errors::OperationError;
+use crate::service::CallAction;
+use crate::service::batch::{ItemGroup, TimeSlice};
 use crate::service::call::{Call, RequestId};
-use crate::{admin, http, iam};
 use kms_authz::{Action, Caller, Resource, Ruling};
 use kms_domain::State;
 use kms_domain::model::key::KeyName;
@@ -30,7 +31,7 @@ pub(super) const KMS_SOURCE: &str = "kms.amazonaws.com";
 const UNRECORDED: Action = Action::Operate("RegionStatus");
 
 /// The audit record of a call in progress. An outcome is always recorded, even if the call is cancelled.
-pub(crate) struct Recording<'a, A: Copy + Into<Action>> {
+pub(crate) struct Recording<'a, A: CallAction> {
     audit: &'a Audit,
     call: &'a Call<A>,
     action: Action,
@@ -43,20 +44,6 @@ pub(crate) struct Recording<'a, A: Copy + Into<Action>> {
     aliased: Option<KeyName>,
     /// Whether the call has no outcome yet.
     awaits_outcome: bool,
-    /// The number of items, if the call is a batch operation.
-    item_count: Option<u64>,
-    /// The records of a batch operation's items.
-    items: Vec<Entry>,
-}
-
-/// Items of a batch operation that share one record, because their key, context and outcome are the same.
-#[derive(Clone, Copy)]
-pub(crate) struct ItemGroup<'g> {
-    /// The request of the single operation that each item stands for.
-    pub(crate) request: &'g dyn AuditPayload,
-    pub(crate) rulings: &'g [Arc<Ruling>],
-    pub(crate) error: Option<&'g OperationError>,
-    pub(crate) count: usize,
 }
 
 impl Audit {
@@ -65,7 +52,7 @@ impl Audit {
     ///
     /// # Errors
     /// Fails if the intent cannot be written, or if the trail's disk hangs.
-    pub(crate) async fn begin<'a, A: Copy + Into<Action>>(
+    pub(crate) async fn begin<'a, A: CallAction>(
         &'a self,
         call: &'a Call<A>,
         request: Option<&(dyn AuditPayload + Sync)>,
@@ -83,13 +70,11 @@ impl Audit {
             call,
             action,
             account: call.account(),
-            is_change: is_change(action),
+            is_change: call.action.is_change(),
             event_id: event_id(call.context.time.0),
             parameters: request.and_then(|request| with_defaults(action.name(), request.audit_json())),
             aliased: None,
             awaits_outcome: true,
-            item_count: None,
-            items: Vec::new(),
         };
         if recording.is_change {
             let entry = {
@@ -114,7 +99,7 @@ impl Audit {
     }
 }
 
-impl<'a, A: Copy + Into<Action>> Recording<'a, A> {
+impl<'a, A: CallAction> Recording<'a, A> {
     /// Writes the call's outcome. If that fails, the caller must receive the returned error instead of the
     /// response.
     pub(crate) fn end(
@@ -147,31 +132,33 @@ impl<'a, A: Copy + Into<Action>> Recording<'a, A> {
         }
     }
 
-    /// Marks the call as a batch. If the batch is cancelled, one record stands for all its `items`.
-    pub(crate) fn for_batch(mut self, items: usize) -> Self {
-        self.item_count = Some(items as u64);
-        self
+    /// Like [`Recording::end`], for the items of a read-only batch. It writes all their records or none.
+    pub(crate) async fn end_items(mut self, groups: &[ItemGroup]) -> Result<(), OperationError> {
+        let mut entries = Vec::with_capacity(groups.len());
+        let mut slice = TimeSlice::start();
+        for group in groups {
+            slice.yield_if_over().await;
+            entries.push(self.item_entry(group));
+        }
+        self.awaits_outcome = false;
+        self.audit
+            .write(entries)
+            .await
+            .map_err(|error| unwritten(error, false))
     }
 
-    /// Builds the record of some items of a read-only batch operation, as the single operation would.
-    pub(crate) fn add_items(&mut self, group: ItemGroup<'_>) {
+    /// Builds the record of some items, as the single operation would.
+    fn item_entry(&mut self, group: &ItemGroup) -> Entry {
         self.event_id = event_id(self.call.context.time.0);
-        self.parameters = with_defaults(self.action.name(), group.request.audit_json());
-        let error = group.error.map(|error| describe(self.action, error));
-        let mut event = self.event(&self.audit.node.view().state, group.rulings, error);
+        let own = with_defaults(self.action.name(), group.request.audit_json());
+        // The record of a cancellation needs the shared parameters.
+        let shared = std::mem::replace(&mut self.parameters, own);
+        let error = group.error.as_ref().map(|error| describe(self.action, error));
+        let mut event = self.event(&self.audit.node.view().state, &group.rulings, error);
         event.additional_event_data.get_or_insert_default().item_count = Some(group.count as u64);
         let entry = outcome_entry(event, Record::Plain);
-        self.items.push(entry);
-    }
-
-    /// Writes the records of [`Recording::add_items`], all or nothing. If that fails, the caller must receive
-    /// the returned error instead of the response.
-    pub(crate) fn end_items(
-        mut self,
-    ) -> impl Future<Output = Result<(), OperationError>> + Send + use<'a, A> {
-        self.awaits_outcome = false;
-        let (audit, items) = (self.audit, std::mem::take(&mut self.items));
-        async move { audit.write(items).await.map_err(|error| unwritten(error, false)) }
+        self.parameters = shared;
+        entry
     }
 
     /// Records an error code and message as the call's outcome, without waiting for the disk.
@@ -258,7 +245,7 @@ impl<'a, A: Copy + Into<Action>> Recording<'a, A> {
         let additional = Additional {
             decided_by,
             log_index: call.log_index().filter(|_| code.is_none() && self.is_change),
-            item_count: self.item_count,
+            item_count: call.batch.and_then(|batch| batch.items).map(|items| items as u64),
         };
         let mut event = Event {
             user_identity: Some(identity_of(&context.caller, &self.account, state)),
@@ -291,7 +278,7 @@ impl<'a, A: Copy + Into<Action>> Recording<'a, A> {
     }
 }
 
-impl<A: Copy + Into<Action>> Drop for Recording<'_, A> {
+impl<A: CallAction> Drop for Recording<'_, A> {
     /// Records the outcome of a call that was cancelled or panicked. A change may still have been applied.
     fn drop(&mut self) {
         if !self.awaits_outcome {
@@ -335,20 +322,6 @@ fn address_text(address: IpAddr) -> String {
 
 fn text_of(json: &RawValue) -> Option<String> {
     serde_json::from_str(json.get()).ok()
-}
-
-/// Returns whether the action can change state.
-fn is_change(action: Action) -> bool {
-    match action {
-        Action::Kms(operation) => http::is_change(operation),
-        Action::Iam(name) => iam::IamOperation::named(name).is_some_and(|operation| operation.is_change),
-        Action::Operate(name) => admin::is_change(name),
-        // Acting for a caller may create a key.
-        Action::Sts(name) => name == iam::ACT_FOR_CALLER,
-        Action::ReEncryptFrom | Action::ReEncryptTo | Action::GetCallerIdentity | Action::LookupEvents => {
-            false
-        }
-    }
 }
 
 const fn source_of(action: Action) -> &'static str {

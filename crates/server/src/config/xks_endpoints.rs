@@ -4,14 +4,12 @@
 //! only selects one of these entries, and the entry determines where the node connects.
 
 use crate::tls::{self, Credentials, TlsFiles};
-use rustls::crypto::aws_lc_rs::default_provider;
+use rustls::ClientConfig;
 use rustls::pki_types::DnsName;
-use rustls::{ClientConfig, RootCertStore};
 use serde::Deserialize;
 use std::net::SocketAddr;
 use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
-use std::sync::Arc;
 
 /// The longest `XksProxyUriEndpoint` that the API accepts.
 const URI_CHARS_MAX: usize = 128;
@@ -61,18 +59,7 @@ impl XksEndpoint {
     }
 
     fn read_tls(&self) -> anyhow::Result<ClientConfig> {
-        let mut roots = RootCertStore::empty();
-        roots.add_parsable_certificates(match &self.ca {
-            Some(path) => tls::certificates(path)?,
-            None => rustls_native_certs::load_native_certs().certs,
-        });
-        anyhow::ensure!(
-            !roots.is_empty(),
-            "found no CA certificate; set `ca` to a PEM file that has one"
-        );
-        let builder = ClientConfig::builder_with_provider(Arc::new(default_provider()))
-            .with_safe_default_protocol_versions()?
-            .with_root_certificates(roots);
+        let builder = tls::authorities(self.ca.as_deref())?.tls("`ca`")?;
         let mut config = match self.certificate.clone().zip(self.key.clone()) {
             None => builder.with_no_client_auth(),
             Some((certificate, key)) => {

@@ -2,14 +2,12 @@
 //! JSON.
 
 use super::kms::new_call;
-use crate::audit::UNKNOWN_OPERATION;
 use crate::errors::OperationError;
 use crate::iam::{Form, Iam, IamOperation};
 use crate::identity::Peer;
 use crate::secret_fields::ZeroizingResponse;
-use crate::service::Service;
 use crate::service::call::request_id;
-use crate::service::handler::handle_call;
+use crate::service::{ReadOnly, Service, UNKNOWN_OPERATION};
 use http::HeaderMap;
 use kms_authz::Action;
 use kms_domain::KmsError;
@@ -30,8 +28,14 @@ pub(super) async fn call(
     let request = match request {
         Ok(request) => request,
         Err(error) => {
-            let call = new_call(&service, Action::Iam(UNKNOWN_OPERATION), peer, None, &headers);
-            return Err(service.audit.reject(call, error).await);
+            let call = new_call(
+                &service,
+                ReadOnly(Action::Iam(UNKNOWN_OPERATION)),
+                peer,
+                None,
+                &headers,
+            );
+            return Err(service.reject(call, error).await);
         }
     };
     let operation = IamOperation::named(&request.action).ok_or_else(|| {
@@ -45,7 +49,7 @@ pub(super) async fn call(
     let request_id = request_id(&headers, &mut form);
     let call = new_call(&service, operation, peer, request_id, &headers);
     let execute = |call, form| Iam::execute(Arc::clone(&service), call, form);
-    let output = handle_call(&service.audit, Ok(call), form, execute).await?;
+    let output = service.handle(call, form, execute).await?;
     let json = output.to_json().to_string();
     Ok(ZeroizingResponse(v1::IamResponse { json }))
 }

@@ -4,13 +4,11 @@ use super::iam;
 use crate::errors::status;
 use crate::grpc::{self, Handler, PendingResponse, RequestBody, Router, in_own_task, timeout_of, user_agent};
 use crate::identity::Peer;
+use crate::operations::KmsRequest;
 use crate::service::call::{deadline, request_id};
-use crate::service::handler::KmsRequest;
-use crate::service::{Call, RequestId};
-use crate::service::{Service, batch};
-use http::HeaderMap;
-use http::Request;
-use kms_authz::{Action, Caller};
+use crate::service::{Call, CallAction, RequestId, Service, batch};
+use http::{HeaderMap, Request};
+use kms_authz::Caller;
 use kms_domain::Operation;
 use kms_domain::vocabulary::Principal;
 use kms_proto::kms::v1;
@@ -48,7 +46,7 @@ impl KmsService {
             let request_id = request_id(&headers, &mut request);
             let call = new_call(&service, operation, peer, request_id, &headers);
             drop(headers);
-            let response = Q::handle(&service, Ok(call), request).await;
+            let response = Q::handle(&service, call, request).await;
             let response = response.map_err(|error| status(&error))?;
             grpc::respond(&response, batch::RESPONSE_BYTES_MAX)
         })
@@ -107,7 +105,7 @@ macro_rules! operations {
 kms_proto::every_kms_rpc!(operations);
 
 /// Builds a call from the request's caller, address, request id and timeout.
-pub(super) fn new_call<A: Copy + Into<Action>>(
+pub(super) fn new_call<A: CallAction>(
     service: &Service,
     action: A,
     peer: Peer<Principal>,

@@ -6,7 +6,7 @@ mod query_calls;
 mod unsigned;
 
 use super::authenticate::{Authenticated, Authenticator, UnverifiedKey};
-use super::body::{BodyLimits, ReadBody};
+use super::body::{BodyError, BodyLimits, ReadBody};
 use super::connection::{HandledRequest, RequestHandler};
 use super::failed_tokens::FailedTokens;
 use super::forwarding::{PeerRegion, RegionForwarder};
@@ -15,7 +15,8 @@ use super::refusal::Refusal;
 use super::sigv4::{self, AuthHeaders, AwsService, ReplayGuard, Signed};
 use super::{batch, json, kms, query, request};
 use crate::service::call::CALL_DURATION_MAX;
-use crate::service::{Call, RequestId, Service, TimedView};
+use crate::service::{Call, CallAction, RequestId, Service, TimedView};
+use crate::web_identity::WebIdentities;
 use bytes::Bytes;
 use futures_util::FutureExt;
 use http::header::{AUTHORIZATION, CACHE_CONTROL, CONTENT_TYPE, USER_AGENT};
@@ -24,7 +25,7 @@ use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, Response, Status
 use http_body::Body;
 use http_body_util::Full;
 use hyper::body::Incoming;
-use kms_authz::{Action, Context};
+use kms_authz::Context;
 use kms_domain::vocabulary::{RegionName, Timestamp};
 use std::net::SocketAddr;
 use std::pin::pin;
@@ -44,6 +45,7 @@ const GLOBAL_REGION: &str = "us-east-1";
 pub(crate) struct AwsApi {
     pub(super) service: Arc<Service>,
     authenticator: Authenticator,
+    web_identities: WebIdentities,
     replays: ReplayGuard,
     bodies: BodyLimits,
     unauthenticated_bodies: BodyLimits,
@@ -87,6 +89,7 @@ impl AwsApi {
     pub(crate) fn new(
         service: Arc<Service>,
         authenticator: Authenticator,
+        web_identities: WebIdentities,
         bodies: BodyLimits,
         forwarder: Option<RegionForwarder>,
         is_secure: bool,
@@ -95,6 +98,7 @@ impl AwsApi {
             failed_tokens: FailedTokens::new(service.rate_clock.clone()),
             service,
             authenticator,
+            web_identities,
             replays: ReplayGuard::default(),
             unauthenticated_bodies: bodies.for_unauthenticated(),
             bodies,
@@ -277,7 +281,7 @@ impl AwsApi {
         headers: &HeaderMap,
         body: B,
         key: &mut UnverifiedKey,
-    ) -> Result<ReadBody, Refusal>
+    ) -> Result<ReadBody, BodyError>
     where
         B: Body<Data = Bytes>,
     {
@@ -298,7 +302,7 @@ impl AwsApi {
     ) -> Result<PendingResponse<'_>, Refusal> {
         let operation = request::operation(&signed.parts.headers)?;
         let invocation = signed.parts.headers.get(&request::INVOCATION_ID);
-        let is_change = kms::is_change(operation);
+        let is_change = operation.is_change();
         let account = incoming.context.caller.principal().account();
         if is_change {
             // The view used for authentication dates from the request's arrival. A change must be decided on
@@ -309,7 +313,7 @@ impl AwsApi {
         let call = match RequestId::from_header(invocation.map(HeaderValue::as_bytes)) {
             Ok(request_id) => incoming.call(operation, request_id),
             Err(error) => {
-                let rejecting = service.audit.reject(incoming.call(operation, None), error.into());
+                let rejecting = service.reject(incoming.call(operation, None), error.into());
                 return Ok(rejecting.map(|error| Err(error.into())).boxed());
             }
         };
@@ -320,8 +324,8 @@ impl AwsApi {
                 .admit(auth, account, request_id.map(RequestId::as_str), now)?;
         }
         Ok(match batch::named(&signed.parts.headers) {
-            Some(name) => async move { batch::execute(service, name, Ok(call), &signed.body).await }.boxed(),
-            None => kms::start(service, operation, Ok(call), &signed.body),
+            Some(name) => async move { batch::execute(service, name, call, &signed.body).await }.boxed(),
+            None => kms::start(service, operation, call, &signed.body),
         })
     }
 }
@@ -338,7 +342,7 @@ pub(super) struct AuthenticatedRequest<'a> {
 }
 
 impl AuthenticatedRequest<'_> {
-    pub(super) fn call<A: Copy + Into<Action>>(self, action: A, request_id: Option<RequestId>) -> Call<A> {
+    pub(super) fn call<A: CallAction>(self, action: A, request_id: Option<RequestId>) -> Call<A> {
         let mut call = Call::new(action, self.context, request_id, self.deadline);
         call.timed_view = self.timed_view;
         call.read_at = self.read_at;
@@ -378,7 +382,7 @@ pub(super) fn parse_request_head(
     sigv4::parse_auth_headers(&parts.headers, protocol, region, now)
 }
 
-impl RequestHandler for Arc<AwsApi> {
+impl RequestHandler for AwsApi {
     fn handle(
         &self,
         request: Request<Incoming>,

@@ -3,9 +3,7 @@
 use super::json::{self, ReadError, Shape};
 use super::refusal::Refusal;
 use super::request::TARGET;
-use crate::errors::OperationError;
-use crate::secret_fields::ZeroizingResponse;
-use crate::service::batch::Decoded;
+use crate::operations::{Decoded, KmsRequest};
 use crate::service::{Call, Service};
 use bytes::Bytes;
 use http::HeaderMap;
@@ -62,13 +60,13 @@ macro_rules! batches {
         pub(super) async fn execute(
             service: &Service,
             batch: Batch,
-            call: Result<Call, OperationError>,
+            call: Call,
             body: &[u8],
         ) -> Result<Bytes, Refusal> {
             match batch {
                 $(Batch::$single => {
                     let request = decode(body, |request: &mut v1::$request| &mut request.items).map_err(Into::into);
-                    let response = ZeroizingResponse(service.$method(call, request).await?);
+                    let response = KmsRequest::handle(service, call, request).await?;
                     Ok(json::write(&response.0))
                 })+
             }

@@ -1,9 +1,7 @@
 //! Reads request bodies, with limits on their size, their duration and their total memory.
 
 use super::body_memory::{BodyMemory, Reservation};
-use super::refusal::Refusal;
 use super::secret_buffer::SecretBuffer;
-use crate::errors::OperationError;
 use bytes::Bytes;
 use futures_util::FutureExt;
 use http::HeaderMap;
@@ -22,6 +20,23 @@ const UNAUTHENTICATED_BODY_BYTES_MAX: usize = 32 << 10;
 const UNAUTHENTICATED_BODIES_BYTES_MAX: usize = 4 << 20;
 /// The least memory that is reserved for a body.
 const BODY_BYTES_MIN: usize = 1 << 10;
+
+/// The reason why a body was not read.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum BodyError {
+    /// The body exceeds the size limit or its announced length.
+    #[error("The request is larger than this service accepts.")]
+    TooLarge,
+    /// The body timed out, or was evicted for a newer one.
+    #[error("The request's body did not arrive in time.")]
+    TooSlow,
+    /// The connection failed before the end of the body.
+    #[error("The request body is incomplete.")]
+    Incomplete,
+    /// Other bodies occupy all the memory.
+    #[error("the node's memory for request bodies is full; try again")]
+    NoMemory,
+}
 
 /// The limits on request bodies, and the memory pool that they share.
 #[derive(Clone)]
@@ -63,22 +78,19 @@ impl BodyLimits {
     /// # Errors
     /// If the body is too large, too slow or incomplete, if no memory is free, or if it is evicted for a
     /// newer one.
-    pub(crate) async fn read<B>(&self, headers: &HeaderMap, body: B) -> Result<ReadBody, Refusal>
+    pub(crate) async fn read<B>(&self, headers: &HeaderMap, body: B) -> Result<ReadBody, BodyError>
     where
         B: Body<Data = Bytes>,
     {
         // Without a Content-Length, reserve memory for the largest allowed body.
         let announced = announced_bytes(headers).unwrap_or(self.bytes_max);
         if announced > self.bytes_max {
-            return Err(Refusal::TooLarge);
+            return Err(BodyError::TooLarge);
         }
         let mut reservation = self
             .memory
             .reserve(announced.max(BODY_BYTES_MIN))
-            .ok_or_else(|| {
-                let text = "the node's memory for request bodies is full; try again";
-                OperationError::Throttled(text.to_owned())
-            })?;
+            .ok_or(BodyError::NoMemory)?;
         let mut reading = pin!(read_within(announced, body));
         // Most bodies arrive with their headers, and then need neither a timer nor eviction.
         if let Some(read) = reading.as_mut().now_or_never() {
@@ -88,27 +100,27 @@ impl BodyLimits {
         tokio::select! {
             biased;
             read = reading => complete(read?, reservation),
-            () = tokio::time::sleep(self.time_max) => Err(Refusal::TooSlow),
-            () = evicted.cancelled() => Err(Refusal::TooSlow),
+            () = tokio::time::sleep(self.time_max) => Err(BodyError::TooSlow),
+            () = evicted.cancelled() => Err(BodyError::TooSlow),
         }
     }
 }
 
 /// Reads a body of at most `announced` bytes.
-async fn read_within<B>(announced: usize, body: B) -> Result<Bytes, Refusal>
+async fn read_within<B>(announced: usize, body: B) -> Result<Bytes, BodyError>
 where
     B: Body<Data = Bytes>,
 {
     let mut bytes = SecretBuffer::default();
     let mut body = pin!(body);
     while let Some(frame) = body.frame().await {
-        let broken = |_| Refusal::Serialization("The request body is incomplete.".to_owned());
+        let broken = |_| BodyError::Incomplete;
         // Frames without data are trailers, which are ignored.
         let Ok(data) = frame.map_err(broken)?.into_data() else {
             continue;
         };
         if bytes.len() + data.len() > announced {
-            return Err(Refusal::TooLarge);
+            return Err(BodyError::TooLarge);
         }
         if bytes.len() == 0 {
             // A body that arrives in one piece needs no copy.
@@ -123,9 +135,9 @@ where
 }
 
 /// Marks a body as complete, unless it was evicted just as it finished arriving.
-fn complete(bytes: Bytes, mut reservation: Reservation) -> Result<ReadBody, Refusal> {
+fn complete(bytes: Bytes, mut reservation: Reservation) -> Result<ReadBody, BodyError> {
     if !reservation.complete() {
-        return Err(Refusal::TooSlow);
+        return Err(BodyError::TooSlow);
     }
     Ok(ReadBody {
         bytes,
@@ -162,7 +174,7 @@ mod tests {
         let announced = |bytes: usize| announcing(&bytes.to_string());
         let too_long = announced(UNAUTHENTICATED_BODY_BYTES_MAX + 1);
         let result = unauthenticated.read(&too_long, Full::new(Bytes::new())).await;
-        assert_eq!(result.err(), Some(Refusal::TooLarge));
+        assert_eq!(result.err(), Some(BodyError::TooLarge));
         let mut kept = Vec::new();
         for _ in 0..UNAUTHENTICATED_BODIES_BYTES_MAX / UNAUTHENTICATED_BODY_BYTES_MAX {
             let body = Bytes::from(vec![0; UNAUTHENTICATED_BODY_BYTES_MAX]);
@@ -197,7 +209,7 @@ mod tests {
         }
         assert_eq!(
             limits(9).read(&HeaderMap::new(), body()).await.err(),
-            Some(Refusal::TooLarge)
+            Some(BodyError::TooLarge)
         );
     }
 
@@ -221,7 +233,7 @@ mod tests {
         let announced = announcing("1073741824");
         assert_eq!(
             limits(10).read(&announced, body).await.err(),
-            Some(Refusal::TooLarge)
+            Some(BodyError::TooLarge)
         );
     }
 
@@ -230,7 +242,7 @@ mod tests {
         let body = Full::new(Bytes::from_static(b"0123456789"));
         assert_eq!(
             limits(100).read(&announcing("5"), body).await.err(),
-            Some(Refusal::TooLarge)
+            Some(BodyError::TooLarge)
         );
     }
 
@@ -243,7 +255,7 @@ mod tests {
             .unwrap();
         assert_eq!(
             limits(10).read(&HeaderMap::new(), body).await.err(),
-            Some(Refusal::TooSlow)
+            Some(BodyError::TooSlow)
         );
     }
 
@@ -260,7 +272,7 @@ mod tests {
         let quick = Full::new(Bytes::from_static(b"x"));
         let read = limits.read(&HeaderMap::new(), quick).await.ok().unwrap();
         assert_eq!(&read.bytes[..], b"x");
-        assert_eq!(slow.await.unwrap(), Some(Refusal::TooSlow));
+        assert_eq!(slow.await.unwrap(), Some(BodyError::TooSlow));
         drop(never_sent);
     }
 
@@ -270,7 +282,7 @@ mod tests {
         let body = || Full::new(Bytes::from_static(b"x"));
         let first = limits.read(&HeaderMap::new(), body()).await.ok().unwrap();
         let refused = limits.read(&HeaderMap::new(), body()).await.err().unwrap();
-        assert_eq!(refused.to_json_error().code, "ThrottlingException");
+        assert_eq!(refused, BodyError::NoMemory);
         drop(first);
         assert!(limits.read(&HeaderMap::new(), body()).await.is_ok());
     }

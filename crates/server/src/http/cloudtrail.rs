@@ -7,8 +7,7 @@ use super::request;
 use super::sigv4::Signed;
 use crate::audit::{Position, Unaudited};
 use crate::errors::OperationError;
-use crate::service::Call;
-use crate::service::handler::handle_call;
+use crate::service::{Call, ReadOnly};
 use bytes::Bytes;
 use kms_authz::Action;
 use kms_domain::vocabulary::{AccountId, KeyReference};
@@ -25,16 +24,6 @@ const EVENTS_MAX: u32 = 50;
 
 /// The operation's name, to which its pagination tokens are bound.
 const LISTING: &str = "LookupEvents";
-
-/// The only CloudTrail operation that is supported.
-#[derive(Debug, Clone, Copy)]
-struct LookupEvents;
-
-impl From<LookupEvents> for Action {
-    fn from(_: LookupEvents) -> Self {
-        Self::LookupEvents
-    }
-}
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
@@ -95,21 +84,20 @@ impl AwsApi {
         if request::cloudtrail_operation(&signed.parts.headers) != Some(LISTING) {
             return Err(Refusal::UnknownOperation);
         }
-        let call = incoming.call(LookupEvents, None);
+        let call = incoming.call(ReadOnly(Action::LookupEvents), None);
         let Ok(lookup) = serde_json::from_slice(&signed.body) else {
             let error =
                 OperationError::Unreadable("The request body is not a valid LookupEvents request.".into());
-            return Err(self.service.audit.reject(call, error).await.into());
+            return Err(self.service.reject(call, error).await.into());
         };
-        let execute =
-            async |call: Arc<Call<LookupEvents>>, ()| self.events(&call, lookup).await.map(Unaudited);
-        let Unaudited(found) = handle_call(&self.service.audit, Ok(call), Ok(()), execute).await?;
+        let execute = async |call: Arc<Call<ReadOnly>>, ()| self.events(&call, lookup).await.map(Unaudited);
+        let Unaudited(found) = self.service.handle(call, Ok(()), execute).await?;
         Ok(serde_json::to_vec(&found).unwrap_or_default().into())
     }
 
     async fn events(
         &self,
-        call: &Call<LookupEvents>,
+        call: &Call<ReadOnly>,
         lookup: LookupRequest,
     ) -> Result<LookupResponse, OperationError> {
         let account = call.account();
@@ -290,7 +278,7 @@ fn event_for_account(line: &TrailLine, account: AccountId) -> LookupEvent {
 }
 
 /// Returns a placeholder event for a node that could not be searched.
-fn unsearched_node_event(node: u64, problem: &str, call: &Call<LookupEvents>) -> LookupEvent {
+fn unsearched_node_event(node: u64, problem: &str, call: &Call<ReadOnly>) -> LookupEvent {
     let text = format!(
         "node {node} of {} was not searched: {problem}",
         call.context.region

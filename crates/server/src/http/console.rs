@@ -20,19 +20,19 @@ use std::collections::BTreeMap;
 use std::future::ready;
 use std::io::Write;
 use std::net::{IpAddr, SocketAddr};
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError};
 
 const PREFIX: &str = "/console/";
 const TEXT: &str = "text/plain; charset=utf-8";
 
 /// An API, and the console if it is configured.
 pub(crate) struct WithConsole<A> {
-    api: A,
+    api: Arc<A>,
     console: Option<ConsoleFiles>,
 }
 
 impl<A> WithConsole<A> {
-    pub(crate) fn new(api: A, config: &Config) -> Self {
+    pub(crate) fn new(api: Arc<A>, config: &Config) -> Self {
         let console = config.console.as_ref();
         Self {
             api,

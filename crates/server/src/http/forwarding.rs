@@ -7,9 +7,10 @@
 use super::api::{AwsApi, ForwardedOrigin};
 use super::authenticate::Authenticator;
 use super::refusal::Refusal;
+use super::request;
 use super::sigv4::{AwsService, Signed, scope_region};
-use super::{kms, request};
 use crate::errors::OperationError;
+use crate::service::CallAction;
 use crate::service::call::REQUEST_ID_HEADER;
 use bytes::Bytes;
 use http::{HeaderMap, HeaderName, HeaderValue, Request, Response, StatusCode};
@@ -105,7 +106,7 @@ impl RegionForwarder {
             ..Default::default()
         };
         // A change with a request id is applied once, however often it is sent.
-        let repeatable = signed.parts.headers.contains_key(REQUEST_ID_HEADER) || !kms::is_change(operation);
+        let repeatable = signed.parts.headers.contains_key(REQUEST_ID_HEADER) || !operation.is_change();
         let reply = self.replication.forward(region, request, repeatable).await;
         let reply = reply.map_err(|error| {
             OperationError::Timeout(format!(

@@ -3,7 +3,7 @@
 use super::json::{self, ReadError, Shape};
 use super::refusal::Refusal;
 use crate::errors::OperationError;
-use crate::service::handler::KmsRequest;
+use crate::operations::KmsRequest;
 use crate::service::{Call, Service};
 use bytes::Bytes;
 use futures_util::FutureExt;
@@ -23,11 +23,7 @@ impl From<ReadError> for OperationError {
     }
 }
 
-fn start_typed<'s, Q>(
-    service: &'s Service,
-    call: Result<Call, OperationError>,
-    body: &[u8],
-) -> PendingResponse<'s>
+fn start_typed<'s, Q>(service: &'s Service, call: Call, body: &[u8]) -> PendingResponse<'s>
 where
     Q: Shape + KmsRequest<Response: Shape + 'static> + 'static,
 {
@@ -42,40 +38,14 @@ macro_rules! operations {
         pub(super) fn start<'s>(
             service: &'s Service,
             operation: Operation,
-            call: Result<Call, OperationError>,
+            call: Call,
             body: &[u8],
         ) -> PendingResponse<'s> {
             match operation {
                 $(Operation::$name => start_typed::<v1::$request>(service, call, body),)+
             }
         }
-
-        /// Whether an operation changes the state.
-        pub(crate) fn is_change(operation: Operation) -> bool {
-            match operation {
-                $(Operation::$name => stringify!($kind) == "change",)+
-            }
-        }
     };
 }
 
 kms_proto::every_kms_operation!(operations);
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_operations_that_modify_state_are_changes() {
-        for change in [
-            Operation::EnableKey,
-            Operation::DisableKey,
-            Operation::UpdateAlias,
-        ] {
-            assert!(is_change(change), "{change}");
-        }
-        for read_only in [Operation::Encrypt, Operation::ListKeys, Operation::ListGrants] {
-            assert!(!is_change(read_only), "{read_only}");
-        }
-    }
-}

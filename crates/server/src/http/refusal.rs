@@ -3,6 +3,7 @@
 //! docs/reference/http.md has the same table for callers. The errors of operations are defined in
 //! [`crate::errors`], and only translated here.
 
+use super::body::BodyError;
 use crate::errors::OperationError;
 use http::StatusCode;
 use kms_domain::KmsError;
@@ -59,6 +60,17 @@ impl From<OperationError> for Refusal {
     }
 }
 
+impl From<BodyError> for Refusal {
+    fn from(error: BodyError) -> Self {
+        match error {
+            BodyError::TooLarge => Self::TooLarge,
+            BodyError::TooSlow => Self::TooSlow,
+            BodyError::Incomplete => Self::Serialization(error.to_string()),
+            BodyError::NoMemory => OperationError::Throttled(error.to_string()).into(),
+        }
+    }
+}
+
 impl Refusal {
     /// Returns the error for AWS JSON, with KMS's exception names.
     pub(crate) fn to_json_error(&self) -> WireError {
@@ -109,8 +121,8 @@ impl Refusal {
                 Some("Invalid Marker.".to_owned())
             }
             Self::NoOperation => Some("The request does not specify an operation.".to_owned()),
-            Self::TooLarge => Some("The request is larger than this service accepts.".to_owned()),
-            Self::TooSlow => Some("The request's body did not arrive in time.".to_owned()),
+            Self::TooLarge => Some(BodyError::TooLarge.to_string()),
+            Self::TooSlow => Some(BodyError::TooSlow.to_string()),
             Self::Unsigned => Some("Missing Authentication Token".to_owned()),
             Self::Serialization(text) | Self::Incomplete(text) | Self::Mismatch(text) => Some(text.clone()),
             Self::UnknownClient => Some(TOKEN_INVALID.to_owned()),

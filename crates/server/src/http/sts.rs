@@ -1,8 +1,7 @@
 //! STS GetCallerIdentity, which many tools call first. The operations that start sessions are in
 //! `iam/sessions.rs`.
 
-use crate::iam::CallerIdentity;
-use crate::iam::ResponseValue;
+use crate::iam::{CallerIdentity, ResponseValue};
 use sha2::{Digest, Sha256};
 
 /// The operation's name.

@@ -3,17 +3,15 @@
 //! The service presents the request that the caller signed. It receives credentials for that caller, which
 //! expire 15 minutes after the request was signed.
 
-use super::sessions::issue;
+use super::sessions::{StsOperation, issue};
 use super::{Form, ResponseValue};
 use crate::errors::OperationError;
-use crate::http::PresentedRequest;
 use crate::service::authorization::Authorizer;
 use crate::service::service_keys::ensure_service_key;
 use crate::service::{Call, Service, sessions};
-use kms_authz::{Action, Caller, Context, InheritedAttributes, Session, Via};
+use kms_authz::{Caller, Context, InheritedAttributes, Session, Via};
 use kms_crypto::SecretBytes;
-use kms_domain::model::identity::AccessKeyStatus;
-use kms_domain::model::identity::IdentityId;
+use kms_domain::model::identity::{AccessKeyStatus, IdentityId};
 use kms_domain::vocabulary::{AccessKeyId, AccountId, Timestamp};
 use kms_domain::{KmsError, State};
 
@@ -27,18 +25,45 @@ const AHEAD_MS: u64 = 5 * 60 * 1_000;
 
 const SOURCE_ARN_BYTES_MAX: usize = 2_048;
 
+/// What a presented request says about its signature, before that has been verified.
+pub(crate) struct SignatureClaims<'a> {
+    /// The access key named in the credential.
+    pub(crate) access_key: AccessKeyId,
+    /// The session token, if the access key is temporary.
+    pub(crate) token: Option<&'a str>,
+    /// The region in the credential scope.
+    pub(crate) region: &'a str,
+    /// The service in the credential scope.
+    pub(crate) service: &'a str,
+    /// The time of signing.
+    pub(crate) signed_at: jiff::Timestamp,
+}
+
+/// A request that a caller signed for a service. The protocol supplies its format and its verifier.
+pub(crate) trait SignedRequest<'a>: Sized {
+    /// Parses a request. Returns `None` if it is malformed or unsigned.
+    fn read(text: &'a str) -> Option<Self>;
+
+    /// Returns the signer, the scope and the time that the request claims.
+    fn claims(&self) -> &SignatureClaims<'a>;
+
+    /// Whether the request was signed with `secret`.
+    fn is_signed_with(&self, secret: &SecretBytes) -> bool;
+}
+
 /// Issues credentials with which a service acts for a caller. With `WithKey`, also creates the service's AWS
 /// managed key in the caller's account if it is missing.
 ///
 /// # Errors
 /// If the calling principal is not a configured service, or the request that it presents is not valid.
-pub(super) async fn act_for_caller<A: Copy + Into<Action>>(
+pub(super) async fn act_for_caller<'a, R: SignedRequest<'a>>(
     service: &Service,
-    call: &Call<A>,
-    form: &Form,
+    call: &Call<StsOperation>,
+    form: &'a Form,
 ) -> Result<ResponseValue, OperationError> {
     let request = form.required("SignedRequest")?;
-    let request = PresentedRequest::read(request).ok_or_else(invalid_signed_request)?;
+    let presented = R::read(request).ok_or_else(invalid_signed_request)?;
+    let request = presented.claims();
     let source_arn = form.get("SourceArn").map(str::to_owned);
     if source_arn
         .as_ref()
@@ -50,7 +75,7 @@ pub(super) async fn act_for_caller<A: Copy + Into<Action>>(
     if source_account.is_some_and(|account| account.parse::<AccountId>().is_err()) {
         return Err(KmsError::Validation("SourceAccount must have 12 digits".into()).into());
     }
-    let begin = |authorizer: &Authorizer<'_, A>| {
+    let begin = |authorizer: &Authorizer<'_, StsOperation>| {
         let allowed = authorizer.caller()?;
         let state = allowed.state();
         let name = service_name_of(service, &call.context.caller, state)?;
@@ -60,8 +85,8 @@ pub(super) async fn act_for_caller<A: Copy + Into<Action>>(
         if !matches_request || !is_fresh {
             return Err(invalid_signed_request());
         }
-        let (caller, secret) = claimed_signer(service, state, &request, call.context.time)?;
-        if !request.is_signed_with(&secret) {
+        let (caller, secret) = claimed_signer(service, state, request, call.context.time)?;
+        if !presented.is_signed_with(&secret) {
             return Err(invalid_signed_request());
         }
         let until = u64::try_from(request.signed_at.as_millisecond()).unwrap_or(0) + FRESH_MS;
@@ -138,7 +163,7 @@ fn service_name_of(service: &Service, caller: &Caller, state: &State) -> Result<
 fn claimed_signer(
     service: &Service,
     state: &State,
-    request: &PresentedRequest<'_>,
+    request: &SignatureClaims<'_>,
     now: Timestamp,
 ) -> Result<(Session, SecretBytes), OperationError> {
     let id = request.access_key;

@@ -2,9 +2,9 @@
 
 use crate::audit::AuditPayload;
 use crate::errors::OperationError;
-use crate::service::Service;
 use crate::service::call::Call;
-use kms_authz::{Action, Caller};
+use crate::service::{ReadOnly, Service};
+use kms_authz::Caller;
 use kms_domain::vocabulary::Principal;
 use serde_json::value::RawValue;
 
@@ -18,22 +18,9 @@ pub struct CallerIdentity {
     pub id: Option<String>,
 }
 
-/// The action type of a GetCallerIdentity call.
-#[derive(Debug, Clone, Copy)]
-pub struct GetCallerIdentity;
-
-impl From<GetCallerIdentity> for Action {
-    fn from(_: GetCallerIdentity) -> Self {
-        Self::GetCallerIdentity
-    }
-}
-
 impl Service {
     /// Returns the caller's identity.
-    pub async fn get_caller_identity(
-        &self,
-        call: &Call<GetCallerIdentity>,
-    ) -> Result<CallerIdentity, OperationError> {
+    pub async fn get_caller_identity(&self, call: &Call<ReadOnly>) -> Result<CallerIdentity, OperationError> {
         self.read(call, |authorizer| {
             let allowed = authorizer.caller()?;
             let caller = &allowed.ruling().caller;

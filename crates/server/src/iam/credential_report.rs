@@ -9,8 +9,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use kms_domain::State;
 use kms_domain::model::iam::IamResource;
-use kms_domain::model::identity::IdentityId;
-use kms_domain::model::identity::{AccessKey, AccessKeyStatus};
+use kms_domain::model::identity::{AccessKey, AccessKeyStatus, IdentityId};
 use kms_domain::vocabulary::{IamKind, Timestamp};
 
 const HEADER: &str = "user,arn,user_creation_time,\

@@ -9,11 +9,11 @@ pub(crate) use request::SessionRequest;
 use super::act_for_caller::{ACT_FOR_CALLER, act_for_caller};
 use super::attached_policies::policy_with_arn;
 use super::editing::no_policy;
-use super::{Form, ResponseValue};
+use super::{Form, ResponseValue, SignedRequest};
 use crate::errors::OperationError;
 use crate::service::authorization::Authorizer;
 use crate::service::sessions::{SESSION_SECONDS_MAX, TOKEN_CHARS_MAX, credentials};
-use crate::service::{Call, Service};
+use crate::service::{Call, CallAction, Service};
 use kms_authz::key_policy::{find_principal, read_policy};
 use kms_authz::{Action, Caller, InheritedAttributes, Parameter, Parameters, Session};
 use kms_domain::model::iam::IamResource;
@@ -47,6 +47,13 @@ impl From<StsOperation> for Action {
     }
 }
 
+impl CallAction for StsOperation {
+    fn is_change(self) -> bool {
+        // Acting for a caller may create a key.
+        self.0 == ACT_FOR_CALLER
+    }
+}
+
 /// The operation whose caller is authenticated by a provider's token instead of a signature.
 pub(crate) const WITH_WEB_IDENTITY: StsOperation = StsOperation("AssumeRoleWithWebIdentity");
 
@@ -58,18 +65,18 @@ pub(crate) fn sts_operation(name: &str) -> Option<StsOperation> {
     SIGNED.into_iter().find(|known| *known == name).map(StsOperation)
 }
 
-/// Runs an STS operation that starts a session.
+/// Runs an STS operation that starts a session. `R` is the format of the request that ActForCaller receives.
 ///
 /// # Errors
 /// If a parameter is invalid or the caller is not authorized.
-pub(crate) async fn begin_session(
+pub(crate) async fn begin_session<'a, R: SignedRequest<'a>>(
     service: &Service,
     call: &Call<StsOperation>,
-    form: &Form,
+    form: &'a Form,
 ) -> Result<ResponseValue, OperationError> {
     check_sts_parameters(call.action.0, form)?;
     match (call.action.0, &call.context.caller) {
-        (ACT_FOR_CALLER, _) => act_for_caller(service, call, form).await,
+        (ACT_FOR_CALLER, _) => act_for_caller::<R>(service, call, form).await,
         ("GetSessionToken", _) => get_session_token(service, call, form).await,
         (_, Caller::WebIdentity(identity)) => {
             let tags: Vec<_> = identity.tags.clone().into_iter().collect();

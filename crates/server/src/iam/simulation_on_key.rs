@@ -10,8 +10,7 @@ use kms_authz::{
     condition_parameters, evaluate,
 };
 use kms_domain::model::iam::IamResource;
-use kms_domain::model::identity::AccessKeyStatus;
-use kms_domain::model::identity::IdentityId;
+use kms_domain::model::identity::{AccessKeyStatus, IdentityId};
 use kms_domain::vocabulary::tags::Tags;
 use kms_domain::vocabulary::{AccessKeyId, EncryptionContext, IamKind, Malformed, Timestamp};
 use kms_domain::{Operation, State};

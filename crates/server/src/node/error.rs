@@ -1,5 +1,6 @@
 //! Errors that prevent a node from starting, or force it to stop.
 
+use crate::audit::TrailOpenError;
 use crate::memory::MemoryError;
 use crate::tls::TlsError;
 use kms_crypto::CryptoError;
@@ -50,8 +51,8 @@ pub enum NodeError {
     #[error("web_identity: {0}")]
     WebIdentity(String),
     /// The audit trail cannot be opened.
-    #[error("{0}")]
-    Audit(String),
+    #[error(transparent)]
+    Audit(#[from] TrailOpenError),
     /// The metrics recorder cannot be installed.
     #[error("metrics: {0}")]
     Metrics(String),

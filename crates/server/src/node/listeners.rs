@@ -7,13 +7,14 @@ use crate::admin::{AdminParts, AdminService};
 use crate::audit::{Audit, TrailService};
 use crate::config::HttpListener;
 use crate::grpc::{self, Handler, KmsService, MessageLimits, Router};
-use crate::hierarchy::{Hierarchy, TransferService};
+use crate::hierarchy::TransferService;
 use crate::http::{Authenticator, AwsApi, BodyLimits, HttpServer, RegionForwarder, WithConsole};
 use crate::identity::{self, IdentityError, Peer};
 use crate::keyring::Keyring;
 use crate::service::unflushed_uses::UsageService;
 use crate::service::{Service, ServiceParts};
 use crate::tls::{Identify, ReloadingTls, incoming};
+use crate::web_identity::WebIdentities;
 use crate::xks_proxy::XksProxy;
 use kms_raft::CallingNode;
 use kms_replication::{CallingRegion, ForwardedRequestHandler, ReceiverOptions};
@@ -68,7 +69,6 @@ pub(super) async fn listen(running: &Running) -> Result<Listeners, NodeError> {
         pending_uses: &running.pending_uses,
         clock: &running.clock,
         audit: &running.audit,
-        issuers: &running.issuers,
         raft_tls: &running.tls.raft,
     }));
     let http = running.config.http.as_ref();
@@ -78,7 +78,9 @@ pub(super) async fn listen(running: &Running) -> Result<Listeners, NodeError> {
         .internal
         .push(replication(running, forwarded_requests, stop.clone()).await?);
     let stop = &listeners.stop_public;
-    listeners.public.push(admin(running, stop.clone()).await?);
+    listeners
+        .public
+        .push(admin(running, Arc::clone(&service), stop.clone()).await?);
     listeners
         .public
         .extend(xks(running, &service, stop.clone()).await?);
@@ -141,6 +143,11 @@ fn aws_api(running: &Running, http: &HttpListener, service: Arc<Service>) -> Aws
     AwsApi::new(
         service,
         authenticator,
+        WebIdentities::new(
+            running.raft.clone(),
+            running.clock.clone(),
+            Arc::clone(&running.issuers),
+        ),
         bodies,
         other_regions,
         running.tls.http.is_some(),
@@ -211,7 +218,11 @@ async fn client(
     .await
 }
 
-async fn admin(running: &Running, stop: CancellationToken) -> Result<JoinHandle<()>, NodeError> {
+async fn admin(
+    running: &Running,
+    service: Arc<Service>,
+    stop: CancellationToken,
+) -> Result<JoinHandle<()>, NodeError> {
     let parts = AdminParts {
         backups: running.backups.clone(),
         store_health: running.store_health.clone(),
@@ -226,6 +237,7 @@ async fn admin(running: &Running, stop: CancellationToken) -> Result<JoinHandle<
         audit: Arc::clone(&running.audit),
         readiness: running.readiness.clone(),
         tls: running.tls.clone(),
+        commit: crate::version::commit(),
         started_at: running.started_at,
     };
     let routes = standard_routes(ADMIN, kms_proto::admin::FILE_DESCRIPTOR_SET, &running.readiness);
@@ -243,7 +255,7 @@ async fn admin(running: &Running, stop: CancellationToken) -> Result<JoinHandle<
     serve(
         listener,
         identify,
-        AdminService::new(parts, Router::new(routes)),
+        AdminService::new(service, parts, Router::new(routes)),
         running,
         stop,
     )
@@ -256,7 +268,7 @@ async fn raft(running: &Running, stop: CancellationToken) -> Result<JoinHandle<(
     let routes = standard_routes(RAFT, &[], &running.readiness)
         .add_service(running.raft.service())
         .add_service(trails)
-        .add_service(TransferService::server(Hierarchy::new(running)))
+        .add_service(TransferService::server(running.hierarchy()))
         .add_service(usage);
     let (cluster, own_region) = (running.config.cluster.clone(), running.config.region.clone());
     // Only the region is checked here. Each call checks the node id against the membership, because a removed

@@ -9,7 +9,6 @@ use super::{
 };
 use crate::backup::BackupCreator;
 use crate::config::Config;
-use crate::hierarchy::Hierarchy;
 use crate::leader::{self, Leader};
 use crate::tls::reload_periodically;
 use std::sync::Arc;
@@ -81,7 +80,7 @@ pub async fn run(mut config: Config) -> Result<(), NodeError> {
         clock: clock.clone(),
     };
     let duties = leader.start();
-    Hierarchy::new(&running).start();
+    running.hierarchy().start();
     let listeners = listeners::listen(&running).await?;
     prometheus::serve(recorder, &running.config, running.as_ref().into()).await?;
     tracing::info!(

@@ -1,7 +1,8 @@
 //! The signals that a node handles: SIGTERM and SIGINT stop it, and SIGHUP reloads its certificates.
 
 use super::NodeError;
-use nix::sys::signal::{SigSet, Signal::SIGHUP};
+use nix::sys::signal::SigSet;
+use nix::sys::signal::Signal::SIGHUP;
 use std::io;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 

@@ -198,7 +198,7 @@ async fn open_trail(config: &Config, disk: &Arc<DataFolder>, clock: &Clock) -> R
     let (config, disk, clock) = (config.clone(), Arc::clone(disk), clock.clone());
     let opened = tokio::task::spawn_blocking(move || {
         let calls = |folder: &Path| Arc::new(NodeDisk::new(folder)) as _;
-        TrailFiles::open(&config, &disk, &clock, calls)
+        Ok(TrailFiles::open(&config, &disk, &clock, calls)?)
     });
     opened.await.map_err(|e| NodeError::Process {
         what: "opening the audit trail",

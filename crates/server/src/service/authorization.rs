@@ -5,6 +5,7 @@ use super::call::Call;
 use super::change::AuthorizedChange;
 use super::validation::{KeyForms, key_reference};
 use crate::errors::OperationError;
+use crate::service::CallAction;
 use kms_authz::{Action, Authorized, Context, Denied, Parameters, Request, Resource};
 use kms_domain::key_states::check_state;
 use kms_domain::model::grant::Grant;
@@ -45,7 +46,7 @@ pub struct Authorizer<'a, A = Operation> {
     parameters: &'a Parameters,
 }
 
-impl<'a, A: Copy + Into<Action>> Authorizer<'a, A> {
+impl<'a, A: CallAction> Authorizer<'a, A> {
     pub(crate) fn new(call: &'a Call<A>, state: &'a Arc<State>) -> Self {
         Self {
             call,

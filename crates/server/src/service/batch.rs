@@ -1,16 +1,14 @@
 //! The service's support for batch operations: rate limits for many items, and one decision at a time on a
-//! shared view. The operations themselves are in `operations/encryption/batch.rs`.
+//! shared view.
 
 use super::authorization::Authorizer;
-use super::handler::KmsRequest;
 use super::{Call, Service, TimedView, rates};
+use crate::audit::AuditPayload;
 use crate::errors::OperationError;
-use crate::secret_fields::ZeroizingResponse;
-use futures_util::TryFutureExt;
-use futures_util::future::BoxFuture;
 use kms_authz::Ruling;
-use kms_proto::kms::v1;
 use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::Instant;
 
 /// The most items in one batch.
 pub(crate) const ITEMS_MAX: usize = 1_000;
@@ -18,12 +16,53 @@ pub(crate) const ITEMS_MAX: usize = 1_000;
 /// An upper bound for an encoded gRPC response: [`ITEMS_MAX`] of the longest ciphertext, with a key ARN each.
 pub(crate) const RESPONSE_BYTES_MAX: usize = 8 << 20;
 
-/// The request of a batch operation, as its protocol decoded it.
-pub(crate) struct Decoded<Q> {
-    pub(crate) request: Q,
-    /// The positions of the items that could not be decoded, and their errors. `request` has empty items
-    /// there.
-    pub(crate) unreadable: Vec<(usize, OperationError)>,
+/// The batch operation of a call.
+#[derive(Debug, Clone, Copy)]
+pub struct Batch {
+    /// The name under which its duration is measured.
+    pub name: &'static str,
+    /// The number of items, unless the batch is invalid as a whole.
+    pub items: Option<usize>,
+}
+
+/// Items of a batch that share one audit record, because their key, context and outcome are the same.
+pub struct ItemGroup {
+    /// The request of the single operation that each item stands for.
+    pub request: Box<dyn AuditPayload + Send + Sync>,
+    /// The authorization decisions about the items.
+    pub rulings: Vec<Arc<Ruling>>,
+    /// The error of the items, if they have failed.
+    pub error: Option<OperationError>,
+    /// The number of items.
+    pub count: usize,
+}
+
+/// How long a batch computes before it lets the other tasks of its thread run.
+pub(crate) const TIME_SLICE: Duration = Duration::from_micros(500);
+
+/// The time for which a batch may keep its thread.
+pub(crate) struct TimeSlice {
+    ends_at: Instant,
+}
+
+impl TimeSlice {
+    /// Starts the first slice.
+    pub(crate) fn start() -> Self {
+        Self {
+            ends_at: Instant::now() + TIME_SLICE,
+        }
+    }
+
+    /// Yields to other tasks if the slice is used up. Returns the time.
+    pub(crate) async fn yield_if_over(&mut self) -> Instant {
+        let mut now = Instant::now();
+        if now >= self.ends_at {
+            tokio::task::yield_now().await;
+            now = Instant::now();
+            self.ends_at = now + TIME_SLICE;
+        }
+        now
+    }
 }
 
 impl Service {
@@ -48,22 +87,3 @@ impl TimedView {
         (decided, std::mem::take(&mut *call.rulings()))
     }
 }
-
-macro_rules! batches {
-    ($($method:ident $name:ident $single:ident $request:ident -> $response:ident;)+) => {
-        $(impl KmsRequest for v1::$request {
-            type Response = v1::$response;
-
-            fn handle(
-                service: &Service,
-                call: Result<Call, OperationError>,
-                request: Result<Self, OperationError>,
-            ) -> BoxFuture<'_, Result<ZeroizingResponse<Self::Response>, OperationError>> {
-                let decoded = request.map(|request| Decoded { request, unreadable: Vec::new() });
-                Box::pin(service.$method(call, decoded).map_ok(ZeroizingResponse))
-            }
-        })+
-    };
-}
-
-kms_proto::every_batch_operation!(batches);

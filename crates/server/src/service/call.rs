@@ -1,9 +1,11 @@
 //! The per-call data: caller, action, request id, deadline and authorization decisions.
 
+use super::batch::Batch;
 use super::conditions::{Members, parameters_of};
 use crate::errors::OperationError;
+use crate::service::CallAction;
 use http::{HeaderMap, HeaderName};
-use kms_authz::{Action, Context, Parameters, Ruling};
+use kms_authz::{Context, Parameters, Ruling};
 use kms_domain::limits::REQUEST_ID_BYTES_MAX;
 use kms_domain::vocabulary::{AccountId, Principal};
 use kms_domain::{KmsError, Operation};
@@ -47,6 +49,8 @@ pub struct Call<A = Operation> {
     pub read_at: Option<Instant>,
     /// The request parameters that policy conditions can read.
     pub parameters: Parameters,
+    /// The batch operation, if the call is one. `action` is then that of its items.
+    pub batch: Option<Batch>,
     /// Whether the call has already been counted against the rate limits.
     pub(super) is_counted: AtomicBool,
     rulings: Mutex<Vec<Arc<Ruling>>>,
@@ -127,7 +131,7 @@ pub fn deadline(allowed: Option<Duration>) -> Instant {
     Instant::now() + allowed.unwrap_or(CALL_DURATION_MAX).min(CALL_DURATION_MAX)
 }
 
-impl<A: Copy + Into<Action>> Call<A> {
+impl<A: CallAction> Call<A> {
     /// Creates a call with no authorization decisions yet.
     pub fn new(action: A, context: Context, request_id: Option<RequestId>, deadline: Instant) -> Self {
         Self {
@@ -140,6 +144,7 @@ impl<A: Copy + Into<Action>> Call<A> {
             timed_view: None,
             read_at: None,
             parameters: Parameters::default(),
+            batch: None,
             is_counted: AtomicBool::new(false),
             rulings: Mutex::default(),
             log_index: AtomicU64::new(0),

@@ -7,6 +7,7 @@ use super::DECISION_AGE_MAX;
 use super::authorization::{AuthorizedKey, Authorizer};
 use super::call::{Call, RequestId};
 use crate::errors::OperationError;
+use crate::service::CallAction;
 use kms_authz::{Action, Authorized};
 use kms_domain::model::key::{Key, KeyName};
 use kms_domain::model::proposal::RequestKey;
@@ -101,19 +102,16 @@ impl AppliedChange<AuthorizedKey> {
 }
 
 /// Builds the idempotency key that identifies retries of this request.
-pub(crate) fn request_key<A: Copy + Into<Action>>(call: &Call<A>, parameters: &impl Message) -> RequestKey {
+pub(crate) fn request_key<A: CallAction>(call: &Call<A>, parameters: &impl Message) -> RequestKey {
     request_key_with(call, call.request_id.as_ref(), parameters)
 }
 
 /// Builds a random idempotency key, for a request that must never be treated as a retry.
-pub(crate) fn unique_request_key<A: Copy + Into<Action>>(
-    call: &Call<A>,
-    parameters: &impl Message,
-) -> RequestKey {
+pub(crate) fn unique_request_key<A: CallAction>(call: &Call<A>, parameters: &impl Message) -> RequestKey {
     request_key_with(call, None, parameters)
 }
 
-fn request_key_with<A: Copy + Into<Action>>(
+fn request_key_with<A: CallAction>(
     call: &Call<A>,
     id: Option<&RequestId>,
     parameters: &impl Message,
@@ -185,7 +183,7 @@ enum ResultLocation {
 ///
 /// `authorize` is a separate step so that a repeated request is authorized again before it receives the
 /// stored reply.
-pub(crate) async fn commit_change<A: Copy + Into<Action>, T>(
+pub(crate) async fn commit_change<A: CallAction, T>(
     region: &impl Region,
     change: &ChangeRequest<'_, A>,
     authorize: impl Fn(&Authorizer<'_, A>) -> Result<T, OperationError>,
@@ -231,7 +229,7 @@ pub(crate) async fn commit_change<A: Copy + Into<Action>, T>(
     Err(unknown.map_or_else(busy, OperationError::Unknown))
 }
 
-async fn attempt<A: Copy + Into<Action>, T>(
+async fn attempt<A: CallAction, T>(
     region: &impl Region,
     change: &ChangeRequest<'_, A>,
     is_first: bool,

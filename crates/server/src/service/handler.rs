@@ -1,114 +1,95 @@
-//! The common path of every authenticated call on every API: audit, execution within the deadline, and
-//! metrics.
+//! The interface between the protocols and the service. Every authenticated call passes through it.
 
 use super::Service;
+use super::batch::ItemGroup;
 use super::call::{Call, RequestId};
-use super::operation_metrics::{Measurement, count_rejection};
-use crate::audit::{Audit, AuditPayload};
+use super::operation_metrics::Measurement;
+use crate::audit::AuditPayload;
 use crate::errors::OperationError;
-use crate::secret_fields::{SecretFields, ZeroizingResponse};
+use crate::service::CallAction;
 use futures_util::FutureExt;
-use futures_util::future::BoxFuture;
 use kms_authz::Action;
-use kms_domain::{KmsError, Operation};
-use kms_proto::kms::v1;
-use std::future::Future;
+use kms_domain::KmsError;
+use std::future::ready;
 use std::sync::Arc;
 use tokio::task::JoinSet;
 use tracing::{Instrument, Span};
 
-/// The request of a KMS operation. Every protocol runs the operation through this trait.
-pub(crate) trait KmsRequest: Sized {
-    /// The operation's response.
-    type Response: SecretFields;
-
-    /// Runs, audits and measures the operation. `request` is an error if it could not be parsed.
-    fn handle(
-        service: &Service,
-        call: Result<Call, OperationError>,
-        request: Result<Self, OperationError>,
-    ) -> BoxFuture<'_, Result<ZeroizingResponse<Self::Response>, OperationError>>;
-}
-
-macro_rules! requests {
-    ($($method:ident $name:ident $kind:ident $request:ident -> $response:ident;)+) => {
-        $(impl KmsRequest for v1::$request {
-            type Response = v1::$response;
-
-            fn handle(
-                service: &Service,
-                call: Result<Call, OperationError>,
-                request: Result<Self, OperationError>,
-            ) -> BoxFuture<'_, Result<ZeroizingResponse<Self::Response>, OperationError>> {
-                let call = call.inspect_err(|error| count_rejection(Operation::$name, error));
-                let call = match &request {
-                    Ok(request) => call.map(|call| call.with_request(request)),
-                    Err(_) => call,
+impl Service {
+    /// Runs an authenticated call within its deadline, audits it and measures it. For a change, an intent
+    /// record is written first. `request` is an error if it could not be parsed. Dropping the future cancels
+    /// the call, which is still audited and counted.
+    ///
+    /// `execute` does not receive the state. It reaches the state through [`Service::read`] or
+    /// [`Service::change`], which apply the rate limits and require an authorization check.
+    pub fn handle<A, Q, R, F>(
+        &self,
+        call: Call<A>,
+        request: Result<Q, OperationError>,
+        execute: impl FnOnce(Arc<Call<A>>, Q) -> F,
+    ) -> impl Future<Output = Result<R, OperationError>>
+    where
+        A: CallAction,
+        Q: AuditPayload + Sync,
+        R: AuditPayload,
+        F: Future<Output = Result<R, OperationError>>,
+    {
+        // Move the call to the heap first, so that the future neither contains nor copies it.
+        let call = Arc::new(call);
+        async move {
+            let measurement = Measurement::of(&call);
+            let parameters = request.as_ref().ok().map(|request| request as _);
+            let recording = match self.audit.begin(&call, parameters).await {
+                Ok(recording) => recording,
+                Err(unrecorded) => {
+                    measurement.finish(Some(&unrecorded));
+                    return Err(unrecorded);
+                }
+            };
+            let mut result = match request {
+                Err(unreadable) => Err(unreadable),
+                Ok(request) => run_within_deadline(&call, execute(Arc::clone(&call), request)).await,
+            };
+            if let Some(recording) = recording {
+                let written = match item_groups(&result) {
+                    Some(groups) => Box::pin(recording.end_items(groups)).left_future(),
+                    None => recording
+                        .end(result.as_ref().map(|response| response as _))
+                        .right_future(),
                 };
-                let execute = move |call: Arc<Call>, request: Self| async move {
-                    service.$method(&call, request).await.map(ZeroizingResponse)
-                };
-                Box::pin(handle_call(&service.audit, call, request, execute))
+                let written = written.await;
+                if let Err(unrecorded) = written {
+                    result = Err(unrecorded);
+                }
             }
-        })+
-    };
-}
-
-kms_proto::every_kms_operation!(requests);
-
-/// Runs an authenticated call and writes its outcome to the audit trail. For a change, an intent record is
-/// written first. A request that could not be parsed is audited too. Dropping the future cancels the call,
-/// which is still audited and counted.
-///
-/// `execute` does not receive the state. It can reach the state only through an authorization check
-/// ([`super::authorization::Authorizer`]).
-pub(crate) fn handle_call<A, Q, R, F>(
-    audit: &Audit,
-    call: Result<Call<A>, OperationError>,
-    request: Result<Q, OperationError>,
-    execute: impl FnOnce(Arc<Call<A>>, Q) -> F,
-) -> impl Future<Output = Result<R, OperationError>>
-where
-    A: Copy + Into<Action>,
-    Q: AuditPayload + Sync,
-    R: AuditPayload,
-    F: Future<Output = Result<R, OperationError>>,
-{
-    // Move the call to the heap first, so that the future neither contains nor copies it.
-    let call = call.map(Arc::new);
-    async move {
-        let call = call?;
-        let measurement = Measurement::of(&call);
-        let parameters = request.as_ref().ok().map(|request| request as _);
-        let recording = match audit.begin(&call, parameters).await {
-            Ok(recording) => recording,
-            Err(unrecorded) => {
-                measurement.finish(Some(&unrecorded));
-                return Err(unrecorded);
+            match item_groups(&result) {
+                Some(groups) => measurement.finish_items(groups),
+                None => measurement.finish(result.as_ref().err()),
             }
-        };
-        let mut result = match request {
-            Err(unreadable) => Err(unreadable),
-            Ok(request) => run_within_deadline(&call, execute(Arc::clone(&call), request)).await,
-        };
-        if let Some(recording) = recording {
-            let written = recording.end(result.as_ref().map(|response| response as _));
-            if let Err(unrecorded) = written.await {
-                result = Err(unrecorded);
-            }
+            result
         }
-        measurement.finish(result.as_ref().err());
-        result
+    }
+
+    /// Audits and counts a call that failed with `error` before its parameters were known. Returns the error
+    /// for the caller, which is another one if the record cannot be written.
+    pub async fn reject<A: CallAction>(&self, call: Call<A>, error: OperationError) -> OperationError {
+        // Boxing keeps this rare path out of the future of every call.
+        let handling = Box::pin(self.handle(call, Err(error.clone()), |_, ()| ready(Ok(()))));
+        handling.await.err().unwrap_or(error)
     }
 }
 
+fn item_groups(result: &Result<impl AuditPayload, OperationError>) -> Option<&[ItemGroup]> {
+    result.as_ref().ok()?.item_groups()
+}
+
 /// Runs `work` in the call's span, and cancels it at the call's deadline.
-pub(crate) fn run_within_deadline<A, R, F>(
+fn run_within_deadline<A, R, F>(
     call: &Call<A>,
     work: F,
 ) -> impl Future<Output = Result<R, OperationError>> + use<A, R, F>
 where
-    A: Copy + Into<Action>,
+    A: CallAction,
     F: Future<Output = Result<R, OperationError>>,
 {
     // Operations have large futures, which every enclosing future would otherwise contain and copy.

@@ -2,42 +2,38 @@
 //! API and some of its calls take minutes.
 
 use super::Call;
+use super::batch::ItemGroup;
 use crate::errors::OperationError;
+use crate::service::CallAction;
 use kms_authz::Action;
 use kms_domain::Operation;
 use metrics::{Counter, Histogram, SharedString};
 use std::sync::OnceLock;
 
 /// Measures one call. If it is dropped unfinished, it counts the call as timed out or cancelled.
-pub(crate) struct Measurement<'a, A: Copy + Into<Action>> {
+pub(crate) struct Measurement<'a, A: CallAction> {
     call: &'a Call<A>,
-    /// The name under which the duration of a batch is recorded.
-    batch: Option<&'static str>,
     /// The number of items that have no outcome yet. A single call is one item.
     uncounted: usize,
 }
 
-impl<'a, A: Copy + Into<Action>> Measurement<'a, A> {
-    /// Starts measuring a single call.
+impl<'a, A: CallAction> Measurement<'a, A> {
+    /// Starts measuring a call. The items of a batch count as single calls.
     pub(crate) fn of(call: &'a Call<A>) -> Self {
         Self {
             call,
-            batch: None,
-            uncounted: 1,
+            uncounted: call.batch.and_then(|batch| batch.items).unwrap_or(1),
         }
     }
 
-    /// Starts measuring the batch operation `name`, whose items count as single calls.
-    pub(crate) fn of_batch(call: &'a Call<A>, name: &'static str, items: usize) -> Self {
-        Self {
-            call,
-            batch: Some(name),
-            uncounted: items,
+    /// Counts the items of a batch, each with its own outcome.
+    pub(crate) fn finish_items(mut self, groups: &[ItemGroup]) {
+        for group in groups {
+            self.count_items(group.error.as_ref(), group.count);
         }
     }
 
-    /// Counts some items of a batch with one outcome.
-    pub(crate) fn count_items(&mut self, error: Option<&OperationError>, items: usize) {
+    fn count_items(&mut self, error: Option<&OperationError>, items: usize) {
         self.uncounted = self.uncounted.saturating_sub(items);
         count(self.call.action.into(), error, items);
     }
@@ -48,15 +44,15 @@ impl<'a, A: Copy + Into<Action>> Measurement<'a, A> {
     }
 }
 
-impl<A: Copy + Into<Action>> Drop for Measurement<'_, A> {
+impl<A: CallAction> Drop for Measurement<'_, A> {
     fn drop(&mut self) {
         let action = self.call.action.into();
         if self.uncounted > 0 {
             count(action, Some(&self.call.interruption()), self.uncounted);
         }
         let seconds = self.call.began.elapsed().as_secs_f64();
-        if let Some(name) = self.batch {
-            histogram(name.into()).record(seconds);
+        if let Some(batch) = self.call.batch {
+            histogram(batch.name.into()).record(seconds);
         } else if let Some(handles) = Handles::of(action) {
             handles.seconds.record(seconds);
         } else if let Some(operation) = label(action) {

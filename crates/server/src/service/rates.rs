@@ -6,6 +6,7 @@ use crate::bucket::{Buckets, Rate};
 use crate::config::Rates as Configured;
 use crate::errors::OperationError;
 use crate::rate_clock::RateClock;
+use crate::service::CallAction;
 use kms_authz::{Action, Caller};
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -40,7 +41,7 @@ impl Rates {
     ///
     /// # Errors
     /// [`OperationError::Throttled`] if the account or the caller has exceeded its rate.
-    pub(crate) fn count<A: Copy + Into<Action>>(&self, call: &Call<A>) -> Result<(), OperationError> {
+    pub(crate) fn count<A: CallAction>(&self, call: &Call<A>) -> Result<(), OperationError> {
         match call.is_counted.swap(true, Ordering::Relaxed) || self.admit(call, 1) == 1 {
             true => Ok(()),
             false => Err(OperationError::Throttled(EXCEEDED.to_owned())),
@@ -48,7 +49,7 @@ impl Rates {
     }
 
     /// Counts `wanted` calls like `call`, and returns how many of them are within the rate limits.
-    pub(super) fn admit<A: Copy + Into<Action>>(&self, call: &Call<A>, wanted: usize) -> usize {
+    pub(super) fn admit<A: CallAction>(&self, call: &Call<A>, wanted: usize) -> usize {
         if matches!(call.context.caller, Caller::Operator(_)) {
             return wanted;
         }

@@ -3,8 +3,8 @@
 use crate::errors::OperationError;
 use crate::service::authorization::Authorizer;
 use crate::service::change::AuthorizedChange;
-use crate::service::{Call, Service};
-use kms_authz::{Action, Authorized};
+use crate::service::{Call, CallAction, Service};
+use kms_authz::Authorized;
 use kms_crypto::KeyMaterial;
 use kms_domain::model::command::{CreateKey, CreateServiceKey, NewMaterial};
 use kms_domain::model::key::KeyName;
@@ -12,7 +12,7 @@ use kms_domain::vocabulary::{AccountId, AliasName, KeyId, KeyOrigin, KeySpec, Ke
 use kms_domain::{Command, KmsError};
 
 /// Creates a service's key and its alias `alias/aws/SERVICE`, unless the account already has that alias.
-pub(crate) async fn ensure_service_key<A: Copy + Into<Action>>(
+pub(crate) async fn ensure_service_key<A: CallAction>(
     service: &Service,
     call: &Call<A>,
     name: &str,

@@ -4,6 +4,7 @@ use super::common_name::CommonNameVerifier;
 use super::revocation::{self, RevocationList};
 use crate::config::Listener;
 use crate::identity;
+use kms_client::Authorities;
 use rustls::crypto::{CryptoProvider, aws_lc_rs};
 use rustls::server::danger::ClientCertVerifier;
 use rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
@@ -393,6 +394,14 @@ pub(crate) fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, 
     read_pem(path, "certificate")
 }
 
+/// Reads the CAs for calls to another service. Without a file, it selects the system's trust store.
+pub(crate) fn authorities(file: Option<&Path>) -> Result<Authorities, TlsError> {
+    match file {
+        Some(path) => Ok(Authorities::File(path.to_owned(), certificates(path)?)),
+        None => Ok(Authorities::System),
+    }
+}
+
 /// Reads all sections of one kind from a PEM file. There is at least one; `kind` names them in the error.
 pub(super) fn read_pem<T: PemObject>(path: &Path, kind: &str) -> Result<Vec<T>, TlsError> {
     let pem = kms_text::read_pem(path).map_err(|error| file(path, error.to_string()))?;
@@ -408,7 +417,7 @@ fn check_key_permissions(path: &Path) -> Result<(), TlsError> {
     let failed = |error: std::io::Error| file(path, error.to_string());
     let key = std::fs::File::open(path).map_err(failed)?;
     let metadata = key.metadata().map_err(failed)?;
-    if kms_seal::is_private(&key, &metadata, path) {
+    if kms_text::secret_file::is_private(&key, &metadata, path) {
         return Ok(());
     }
     let mode = metadata.permissions().mode() & 0o777;

@@ -4,8 +4,9 @@
 
 use super::credentials;
 use super::reload::ReloadingTls;
+use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
-use futures_util::{FutureExt, StreamExt, future::BoxFuture};
+use futures_util::{FutureExt, StreamExt};
 use rustls_pki_types::CertificateDer;
 use std::io;
 use std::pin::Pin;

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use http::header::ACCEPT;
 use http::uri::Authority;
 use http::{Request, StatusCode, Uri};
-use kms_client::{Authorities, Client, Endpoint, HttpError};
+use kms_client::{Client, Endpoint, HttpError};
 use kms_domain::limits::KEY_SET_BYTES_MAX;
 use rustls::ClientConfig;
 use serde::Deserialize;
@@ -44,14 +44,8 @@ impl Fetcher {
                 tls: None,
             });
         };
-        let authorities = match &config.ca {
-            Some(path) => {
-                let certificates = crate::tls::certificates(path).map_err(|error| error.to_string())?;
-                Authorities::File(path.clone(), certificates)
-            }
-            None => Authorities::System,
-        };
-        let tls = authorities
+        let tls = crate::tls::authorities(config.ca.as_deref())
+            .map_err(|error| error.to_string())?
             .tls("web_identity.ca")
             .map_err(|error| error.to_string())?;
         Ok(Self {

@@ -1,11 +1,11 @@
 //! GetHealthStatus. Like other health calls, it is not audited.
 
 use super::{Authenticated, XksProxy};
-use crate::iam::GetCallerIdentity;
-use crate::service::Call;
 use crate::service::authorization::Authorizer;
+use crate::service::{Call, ReadOnly};
 use bytes::Bytes;
 use http::Response;
+use kms_authz::Action;
 use kms_xks::ErrorName;
 use kms_xks::messages::{HealthResponse, HealthStatus, KeyManager};
 use kms_xks::proxy::{Rejection, check_health_request, json_response};
@@ -28,7 +28,12 @@ impl XksProxy {
         state
             .check_fence()
             .map_err(|fenced| unusable(fenced.to_string()))?;
-        let call = Call::new(GetCallerIdentity, context, None, timed_view.read_at);
+        let call = Call::new(
+            ReadOnly(Action::GetCallerIdentity),
+            context,
+            None,
+            timed_view.read_at,
+        );
         if Authorizer::new(&call, state).caller().is_err() {
             return Err(unusable(format!(
                 "account {} is disabled, deleted or blocked",

@@ -7,7 +7,6 @@ use super::{Authenticated, XksProxy, rejection};
 use crate::audit::{AuditPayload, Unaudited};
 use crate::errors::OperationError;
 use crate::service::authorization::AuthorizedKey;
-use crate::service::handler::handle_call;
 use crate::service::usable_key::CheckedKey;
 use crate::service::{Call, DECISION_AGE_MAX, RequestId, material_name};
 use bytes::Bytes;
@@ -100,7 +99,7 @@ impl XksProxy {
                 .await
                 .map(Unaudited)
         };
-        let response = handle_call(&self.service.audit, Ok(call), request, execute).await;
+        let response = self.service.handle(call, request, execute).await;
         response
             .map(|Unaudited(response)| response)
             .map_err(rejection::of_call)

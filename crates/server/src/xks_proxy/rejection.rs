@@ -1,19 +1,19 @@
 //! Converts the server's errors to those of the XKS proxy API.
 
 use crate::errors::OperationError;
-use crate::http::Refusal;
+use crate::http::BodyError;
 use kms_xks::ErrorName;
 use kms_xks::proxy::{REQUEST_BYTES_MAX, Rejection};
 
 /// The error for a body that could not be read.
-pub(super) fn of_body(refusal: Refusal) -> Rejection {
-    match refusal {
-        Refusal::TooLarge => Rejection::new(
+pub(super) fn of_body(error: BodyError) -> Rejection {
+    match error {
+        BodyError::TooLarge => Rejection::new(
             ErrorName::UnsupportedOperation,
             format!("the request body exceeds {REQUEST_BYTES_MAX} bytes"),
         ),
-        Refusal::Operation(error) => of_call(error),
-        _ => Rejection::new(
+        BodyError::NoMemory => Rejection::new(ErrorName::Throttling, error.to_string()),
+        BodyError::TooSlow | BodyError::Incomplete => Rejection::new(
             ErrorName::AuthenticationFailed,
             "the request body was incomplete or arrived too slowly, so its signature cannot be verified",
         ),

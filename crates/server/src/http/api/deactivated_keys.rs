@@ -8,7 +8,7 @@ use crate::http::sigv4::{AuthHeaders, AwsService};
 use crate::http::{request, sts};
 use crate::iam::{Form, IamOperation, sts_operation};
 use crate::service::call::CALL_DURATION_MAX;
-use crate::service::handler::handle_call;
+use crate::service::{CallAction, ReadOnly};
 use bytes::Bytes;
 use http::request::Parts;
 use http_body::Body;
@@ -44,23 +44,6 @@ impl AwsApi {
             return None;
         }
         let headers = &known.signed.parts.headers;
-        let (action, form) = match auth.service {
-            AwsService::Kms => (Action::Kms(request::operation(headers).ok()?), Form::default()),
-            AwsService::CloudTrail => {
-                request::cloudtrail_operation(headers).filter(|name| *name == Action::LookupEvents.name())?;
-                (Action::LookupEvents, Form::default())
-            }
-            AwsService::Iam | AwsService::Sts => {
-                let signed = &known.signed;
-                let parsed = request::parameters(auth.service, signed.parts, &signed.body).ok()?;
-                let action = match auth.service {
-                    AwsService::Iam => IamOperation::named(&parsed.action)?.into(),
-                    _ if parsed.action == sts::GET_CALLER_IDENTITY => Action::GetCallerIdentity,
-                    _ => sts_operation(&parsed.action)?.into(),
-                };
-                (action, Form::new(parsed.parameters))
-            }
-        };
         let incoming = AuthenticatedRequest {
             context: self
                 .service
@@ -70,16 +53,40 @@ impl AwsApi {
             timed_view: None,
             read_at: None,
         };
+        match auth.service {
+            AwsService::Kms => {
+                let operation = request::operation(headers).ok()?;
+                self.refuse(incoming, operation, Form::default()).await;
+            }
+            AwsService::CloudTrail => {
+                request::cloudtrail_operation(headers).filter(|name| *name == Action::LookupEvents.name())?;
+                self.refuse(incoming, ReadOnly(Action::LookupEvents), Form::default())
+                    .await;
+            }
+            AwsService::Iam | AwsService::Sts => {
+                let parsed =
+                    request::parameters(auth.service, known.signed.parts, &known.signed.body).ok()?;
+                let form = Form::new(parsed.parameters);
+                if auth.service == AwsService::Iam {
+                    self.refuse(incoming, IamOperation::named(&parsed.action)?, form)
+                        .await;
+                } else if parsed.action == sts::GET_CALLER_IDENTITY {
+                    self.refuse(incoming, ReadOnly(Action::GetCallerIdentity), form)
+                        .await;
+                } else {
+                    self.refuse(incoming, sts_operation(&parsed.action)?, form).await;
+                }
+            }
+        }
+        Some(())
+    }
+
+    async fn refuse(&self, incoming: AuthenticatedRequest<'_>, action: impl CallAction, form: Form) {
         let refuse = async |_, _| Err::<(), OperationError>(KmsError::AccessKeyEnded.into());
         drop(
-            handle_call(
-                &self.service.audit,
-                Ok(incoming.call(action, None)),
-                Ok(form),
-                refuse,
-            )
-            .await,
+            self.service
+                .handle(incoming.call(action, None), Ok(form), refuse)
+                .await,
         );
-        Some(())
     }
 }

@@ -1,18 +1,15 @@
 //! Runs authenticated requests of the query protocol: STS and IAM.
 
 use super::{AuthenticatedRequest, AwsApi};
-use crate::audit::UNKNOWN_OPERATION;
 use crate::errors::OperationError;
 use crate::http::refusal::Refusal;
 use crate::http::secret_buffer::SecretBuffer;
-use crate::http::sigv4::{AuthHeaders, AwsService, Signed};
+use crate::http::sigv4::{AuthHeaders, AwsService, PresentedRequest, Signed};
 use crate::http::{query, request, sts};
-use crate::iam::GetCallerIdentity;
 use crate::iam::{
     Form, Iam, IamOperation, SessionRequest, begin_session, check_sts_parameters, sts_operation,
 };
-use crate::service::handler::handle_call;
-use crate::service::{Call, RequestId};
+use crate::service::{Call, CallAction, ReadOnly, RequestId, UNKNOWN_OPERATION};
 use bytes::Bytes;
 use http::HeaderValue;
 use kms_authz::Action;
@@ -42,18 +39,18 @@ impl AwsApi {
                 Form::new(parsed.parameters),
                 &incoming.context.caller,
             );
-            let call = Ok(incoming.call(operation, None));
+            let call = incoming.call(operation, None);
             let begin = async |call: Arc<Call<_>>, request: SessionRequest| {
-                begin_session(&self.service, &call, &request.form).await
+                begin_session::<PresentedRequest<'_>>(&self.service, &call, &request.form).await
             };
-            let session = handle_call(&self.service.audit, call, Ok(request), begin).await?;
+            let session = self.service.handle(call, Ok(request), begin).await?;
             let xml = query::response(protocol, &parsed.action, &session, request_id);
             return Ok(SecretBuffer::from(xml).into());
         }
-        let call = Ok(incoming.call(GetCallerIdentity, None));
+        let call = incoming.call(ReadOnly(Action::GetCallerIdentity), None);
         let execute = async |call: Arc<Call<_>>, ()| self.service.get_caller_identity(&call).await;
         let checked = check_sts_parameters(&parsed.action, &Form::new(parsed.parameters));
-        let caller = handle_call(&self.service.audit, call, checked, execute).await?;
+        let caller = self.service.handle(call, checked, execute).await?;
         let identity = sts::caller_identity(&caller);
         let identity = query::response(protocol, &parsed.action, &identity, request_id);
         Ok(identity.into())
@@ -82,25 +79,22 @@ impl AwsApi {
             Ok(invocation) => invocation,
             Err(error) => {
                 let call = incoming.call(operation, None);
-                return Err(self.service.audit.reject(call, error.into()).await.into());
+                return Err(self.service.reject(call, error.into()).await.into());
             }
         };
-        if operation.is_change {
+        if operation.is_change() {
             incoming.timed_view = None;
             let account = incoming.context.caller.principal().account();
             let now = self.authenticator.clock().now();
             self.replays
                 .admit(auth, account, invocation.as_ref().map(RequestId::as_str), now)?;
         }
-        let call = Ok(incoming.call(operation, invocation));
+        let call = incoming.call(operation, invocation);
         let execute = async |call, form| Iam::execute(Arc::clone(&self.service), call, form).await;
-        let output = handle_call(
-            &self.service.audit,
-            call,
-            Ok(Form::new(parsed.parameters)),
-            execute,
-        )
-        .await?;
+        let output = self
+            .service
+            .handle(call, Ok(Form::new(parsed.parameters)), execute)
+            .await?;
         let xml = query::response(AwsService::Iam, &parsed.action, &output, request_id);
         // Zeroize the response after sending, because it may contain the secret of a new access key.
         Ok(SecretBuffer::from(xml).into())
@@ -118,8 +112,7 @@ impl AwsApi {
         };
         let error = OperationError::Unreadable(text);
         self.service
-            .audit
-            .reject(incoming.call(action, None), error)
+            .reject(incoming.call(ReadOnly(action), None), error)
             .await
             .into()
     }

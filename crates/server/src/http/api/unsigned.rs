@@ -3,15 +3,13 @@
 use super::{AwsApi, user_agent};
 use crate::errors::OperationError;
 use crate::http::failed_tokens::REJECTION_DELAY;
-use crate::http::query;
 use crate::http::refusal::Refusal;
-use crate::http::request;
 use crate::http::secret_buffer::SecretBuffer;
-use crate::http::sigv4::AwsService;
+use crate::http::sigv4::{AwsService, PresentedRequest};
+use crate::http::{query, request};
 use crate::iam::{Form, SessionRequest, WITH_WEB_IDENTITY, begin_session, check_sts_parameters, role_arn};
 use crate::service::Call;
 use crate::service::call::CALL_DURATION_MAX;
-use crate::service::handler::handle_call;
 use crate::service::operation_metrics::count_rejection;
 use crate::web_identity::UnverifiedToken;
 use bytes::Bytes;
@@ -60,7 +58,6 @@ impl AwsApi {
             // The provider's client ids and keys may have changed while this region was down.
             self.service.await_ready(deadline).await.inspect_err(count)?;
             let identity = self
-                .service
                 .web_identities
                 .verify_token(token, account, &role, deadline)
                 .await
@@ -73,9 +70,9 @@ impl AwsApi {
             let mut call = Call::new(WITH_WEB_IDENTITY, context, None, deadline);
             call.response_id = Some(request_id.to_owned());
             let begin = async |call: Arc<Call<_>>, request: SessionRequest| {
-                begin_session(&self.service, &call, &request.form).await
+                begin_session::<PresentedRequest<'_>>(&self.service, &call, &request.form).await
             };
-            handle_call(&self.service.audit, Ok(call), Ok(request), begin).await
+            self.service.handle(call, Ok(request), begin).await
         };
         let session = assume.await;
         if session.is_err() && !self.failed_tokens.allows_another(from.ip()) {

@@ -8,8 +8,8 @@
 use super::auth_headers::signature_bytes;
 use super::canonical_request::sha256_hex;
 use super::{SigningKey, query_string, signing_time};
+use crate::iam::{SignatureClaims, SignedRequest};
 use kms_crypto::SecretBytes;
-use kms_domain::vocabulary::AccessKeyId;
 use std::collections::BTreeMap;
 
 const BODY_HASH: &str = "x-amz-content-sha256";
@@ -34,20 +34,11 @@ pub(crate) struct PresentedRequest<'a> {
     headers: BTreeMap<String, Vec<&'a str>>,
     signed_headers: &'a str,
     signature: &'a str,
-    /// The access key named in the credential.
-    pub(crate) access_key: AccessKeyId,
-    /// The session token, if the access key is temporary.
-    pub(crate) token: Option<&'a str>,
-    /// The region and service in the credential scope.
-    pub(crate) region: &'a str,
-    pub(crate) service: &'a str,
-    /// The time in X-Amz-Date.
-    pub(crate) signed_at: jiff::Timestamp,
+    claims: SignatureClaims<'a>,
 }
 
-impl<'a> PresentedRequest<'a> {
-    /// Parses the head of a request. Returns `None` if it is malformed or has no SigV4 Authorization header.
-    pub(crate) fn read(text: &'a str) -> Option<Self> {
+impl<'a> SignedRequest<'a> for PresentedRequest<'a> {
+    fn read(text: &'a str) -> Option<Self> {
         let mut lines = text.lines();
         let mut request_line = lines.next()?.split(' ');
         let (method, target) = (request_line.next()?, request_line.next()?);
@@ -83,19 +74,24 @@ impl<'a> PresentedRequest<'a> {
             target,
             signed_headers: parameter("SignedHeaders")?,
             signature: parameter("Signature")?,
-            access_key,
-            token: first("x-amz-security-token"),
-            region,
-            service,
-            signed_at,
+            claims: SignatureClaims {
+                access_key,
+                token: first("x-amz-security-token"),
+                region,
+                service,
+                signed_at,
+            },
             headers,
         })
     }
 
-    /// Whether the request was signed with `secret`.
-    pub(crate) fn is_signed_with(&self, secret: &SecretBytes) -> bool {
-        let date = signing_time::scope_date(self.signed_at);
-        let Ok(key) = SigningKey::derive(secret, date, self.region, self.service) else {
+    fn claims(&self) -> &SignatureClaims<'a> {
+        &self.claims
+    }
+
+    fn is_signed_with(&self, secret: &SecretBytes) -> bool {
+        let date = signing_time::scope_date(self.claims.signed_at);
+        let Ok(key) = SigningKey::derive(secret, date, self.claims.region, self.claims.service) else {
             return false;
         };
         let Some(signature) = signature_bytes(self.signature) else {
@@ -112,7 +108,9 @@ impl<'a> PresentedRequest<'a> {
         };
         matches_with(&query_string::canonical(query)) || matches_with(&query_string::sorted_as_sent(query))
     }
+}
 
+impl PresentedRequest<'_> {
     /// Builds the canonical request. Returns `None` unless the host, the date and the body's hash are signed.
     fn canonical(&self, path: &str, query: &str) -> Option<String> {
         let names: Vec<&str> = self.signed_headers.split(';').collect();

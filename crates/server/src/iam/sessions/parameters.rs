@@ -1,7 +1,6 @@
 //! Validation of STS parameters. Where AWS's error message is known, it is used.
 
-use crate::errors::OperationError;
-use crate::errors::TokenError;
+use crate::errors::{OperationError, TokenError};
 use crate::iam::Form;
 use crate::service::validation::{ECHO_CHARS_MAX, constraint, text_within};
 use kms_authz::Caller;

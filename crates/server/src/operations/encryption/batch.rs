@@ -1,5 +1,4 @@
-//! The common path of the batch operations. It takes the place of `handle_call`, because a batch has an
-//! outcome for each item.
+//! The common path of the batch operations.
 //!
 //! Items with the same [`Subject`] form a group. The single operation's code decides once for each group, and
 //! the group has one audit record for each outcome.
@@ -16,13 +15,14 @@ pub(super) use work::Work;
 
 use crate::audit::AuditPayload;
 use crate::errors::OperationError;
+use crate::operations::Decoded;
 use crate::service::authorization::Authorizer;
-use crate::service::batch::{Decoded, ITEMS_MAX};
-use crate::service::handler::run_within_deadline;
-use crate::service::operation_metrics::{Measurement, count_rejection};
+use crate::service::batch::{Batch, ITEMS_MAX};
 use crate::service::{Call, Members, Service};
+use accounting::{Finished, SharedParameters};
 use items::Items;
-use kms_domain::{KmsError, Operation};
+use kms_domain::KmsError;
+use std::sync::Arc;
 
 /// The request of a batch operation.
 pub(super) trait BatchRequest: Send + Sync {
@@ -60,60 +60,45 @@ pub(super) struct Results {
 }
 
 impl Service {
-    /// Runs the batch operation `name`, whose items are calls of `operation`.
+    /// Runs the batch operation `name`, whose items have the action of `call`.
     pub(super) async fn run_batch<Q: BatchRequest + Members>(
         &self,
         name: &'static str,
-        operation: Operation,
-        call: Result<Call, OperationError>,
+        mut call: Call,
         decoded: Result<Decoded<Q>, OperationError>,
     ) -> Result<Results, OperationError> {
-        let call = call.inspect_err(|error| count_rejection(operation, error))?;
         let Decoded {
             mut request,
             unreadable,
         } = match decoded {
             Ok(decoded) => decoded,
-            Err(error) => return Err(self.record_rejection(name, &call, None, error).await),
+            Err(error) => {
+                call.batch = Some(Batch { name, items: None });
+                return Err(self.reject(call, error).await);
+            }
         };
-        let call = call.with_request(&request);
         let items = request.take_items();
-        if let Err(error) = check_batch(&request, items.len()) {
-            let single = request.single_request(&Subject::default());
-            // A request with too many items can occupy megabytes, so free them before the audit write.
-            drop((request, unreadable, items));
-            return Err(self
-                .record_rejection(name, &call, Some(&*single), error.into())
-                .await);
-        }
-        let measurement = Measurement::of_batch(&call, name, items.len());
-        let finished = self.run_items(&call, &request, items, unreadable).await;
-        match &finished {
-            Ok(items) => accounting::count_items(measurement, items),
-            Err(error) => measurement.finish(Some(error)),
-        }
-        finished.map(Items::into_results)
-    }
-
-    /// Validates, rate-limits, runs and audits the items.
-    async fn run_items(
-        &self,
-        call: &Call,
-        request: &dyn BatchRequest,
-        items: Vec<Item>,
-        unreadable: Vec<(usize, OperationError)>,
-    ) -> Result<Items, OperationError> {
-        let shared = request.single_request(&Subject::default());
-        let recording = self.audit.begin(call, Some(&*shared)).await?;
-        let recording = recording.map(|recording| recording.for_batch(items.len()));
-        let mut items = Items::new(request, items, unreadable).await;
-        items.admit(|valid| self.admit_items(call, valid));
-        let finished = run_within_deadline(call, items.run(self, call, request)).await;
-        if let Err(error) = &finished {
-            items.withhold(error);
-        }
-        self.record_items(call, recording, request, &items).await?;
-        finished.map(|()| items)
+        let count = items.len();
+        // A request with too many items can occupy megabytes. This frees them before the audit write.
+        let checked = check_batch(&request, count).map(|()| (items, unreadable));
+        call.batch = Some(Batch {
+            name,
+            items: checked.is_ok().then_some(count),
+        });
+        let request = &request;
+        let execute = |call: Arc<Call>, _| async move {
+            let (items, unreadable) = checked?;
+            let mut items = Items::new(request, items, unreadable).await;
+            items.admit(|valid| self.admit_items(&call, valid));
+            items.run(self, &call, request).await?;
+            accounting::record_key_uses(self, &call, &items);
+            Ok(Finished::new(request, items).await)
+        };
+        let shared = SharedParameters(request.single_request(&Subject::default()));
+        let finished = self
+            .handle(call.with_request(request), Ok(shared), execute)
+            .await?;
+        Ok(finished.items.into_results())
     }
 }
 

@@ -4,23 +4,21 @@ use super::batch::{BatchRequest, Item, MemberNames, Pairs, Shared, Subject, Work
 use super::cipher::ciphertext_parameter;
 use crate::audit::AuditPayload;
 use crate::errors::OperationError;
+use crate::operations::Decoded;
 use crate::service::authorization::Authorizer;
-use crate::service::batch::Decoded;
 use crate::service::validation::{grant_tokens, reject_recipient};
 use crate::service::{Call, Service};
-use kms_domain::{KmsError, Operation};
+use kms_domain::KmsError;
 use kms_proto::kms::v1;
 
 impl Service {
     /// Runs Decrypt for each item.
     pub(crate) async fn batch_decrypt(
         &self,
-        call: Result<Call, OperationError>,
+        call: Call,
         request: Result<Decoded<v1::BatchDecryptRequest>, OperationError>,
     ) -> Result<v1::BatchDecryptResponse, OperationError> {
-        let batch = self
-            .run_batch("BatchDecrypt", Operation::Decrypt, call, request)
-            .await?;
+        let batch = self.run_batch("BatchDecrypt", call, request).await?;
         let results = batch.items.into_iter().map(|item| v1::BatchDecryptResult {
             plaintext: item.plaintext,
             key_id: item.source_key_arn,

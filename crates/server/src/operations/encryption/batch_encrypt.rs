@@ -4,23 +4,21 @@ use super::batch::{BatchRequest, Item, MemberNames, Shared, Subject, Work};
 use super::cipher::plaintext_parameter;
 use crate::audit::AuditPayload;
 use crate::errors::OperationError;
+use crate::operations::Decoded;
 use crate::service::authorization::Authorizer;
-use crate::service::batch::Decoded;
 use crate::service::validation::grant_tokens;
 use crate::service::{Call, Service};
-use kms_domain::{KmsError, Operation};
+use kms_domain::KmsError;
 use kms_proto::kms::v1;
 
 impl Service {
     /// Runs Encrypt for each item.
     pub(crate) async fn batch_encrypt(
         &self,
-        call: Result<Call, OperationError>,
+        call: Call,
         request: Result<Decoded<v1::BatchEncryptRequest>, OperationError>,
     ) -> Result<v1::BatchEncryptResponse, OperationError> {
-        let batch = self
-            .run_batch("BatchEncrypt", Operation::Encrypt, call, request)
-            .await?;
+        let batch = self.run_batch("BatchEncrypt", call, request).await?;
         let results = batch.items.into_iter().map(|item| v1::BatchEncryptResult {
             ciphertext_blob: item.ciphertext_blob,
             error_code: item.error_code,

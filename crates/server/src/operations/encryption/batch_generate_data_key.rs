@@ -4,23 +4,21 @@ use super::batch::{BatchRequest, Item, MemberNames, Shared, Subject, Work};
 use super::data_key::{DataKeyTarget, length};
 use crate::audit::AuditPayload;
 use crate::errors::OperationError;
+use crate::operations::Decoded;
 use crate::service::authorization::Authorizer;
-use crate::service::batch::Decoded;
 use crate::service::validation::{grant_tokens, reject_recipient};
 use crate::service::{Call, Service};
-use kms_domain::{KmsError, Operation};
+use kms_domain::KmsError;
 use kms_proto::kms::v1;
 
 impl Service {
     /// Runs GenerateDataKey for each item.
     pub(crate) async fn batch_generate_data_key(
         &self,
-        call: Result<Call, OperationError>,
+        call: Call,
         request: Result<Decoded<v1::BatchGenerateDataKeyRequest>, OperationError>,
     ) -> Result<v1::BatchGenerateDataKeyResponse, OperationError> {
-        let batch = self
-            .run_batch("BatchGenerateDataKey", Operation::GenerateDataKey, call, request)
-            .await?;
+        let batch = self.run_batch("BatchGenerateDataKey", call, request).await?;
         let results = batch
             .items
             .into_iter()

@@ -4,23 +4,21 @@ use super::batch::{BatchRequest, Item, MemberNames, Shared, Subject, Work};
 use super::cipher::ciphertext_parameter;
 use crate::audit::AuditPayload;
 use crate::errors::OperationError;
+use crate::operations::Decoded;
 use crate::service::authorization::Authorizer;
-use crate::service::batch::Decoded;
 use crate::service::validation::grant_tokens;
 use crate::service::{Call, Service};
-use kms_domain::{KmsError, Operation};
+use kms_domain::KmsError;
 use kms_proto::kms::v1;
 
 impl Service {
     /// Runs ReEncrypt for each item.
     pub(crate) async fn batch_re_encrypt(
         &self,
-        call: Result<Call, OperationError>,
+        call: Call,
         request: Result<Decoded<v1::BatchReEncryptRequest>, OperationError>,
     ) -> Result<v1::BatchReEncryptResponse, OperationError> {
-        let batch = self
-            .run_batch("BatchReEncrypt", Operation::ReEncrypt, call, request)
-            .await?;
+        let batch = self.run_batch("BatchReEncrypt", call, request).await?;
         let results = batch.items.into_iter().map(|item| v1::BatchReEncryptResult {
             ciphertext_blob: item.ciphertext_blob,
             source_key_id: item.source_key_arn,

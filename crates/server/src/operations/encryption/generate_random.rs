@@ -5,9 +5,8 @@ use crate::errors::OperationError;
 use crate::service::validation::reject_recipient;
 use crate::service::{Call, Service};
 use kms_crypto::data_key::generate_random;
-use kms_domain::KmsError;
-use kms_domain::State;
 use kms_domain::model::key_store::KeyStore;
+use kms_domain::{KmsError, State};
 use kms_proto::kms::v1;
 use std::sync::Arc;
 

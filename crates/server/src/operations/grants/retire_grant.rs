@@ -3,8 +3,7 @@
 use super::format::parse_token;
 use super::list_grants::grant_id;
 use crate::errors::OperationError;
-use crate::service::validation::malformed_key_reference;
-use crate::service::validation::stop_if_dry_run;
+use crate::service::validation::{malformed_key_reference, stop_if_dry_run};
 use crate::service::{Call, Service};
 use kms_domain::model::command::EndGrant;
 use kms_domain::model::key::KeyName;

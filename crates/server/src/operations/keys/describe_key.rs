@@ -2,7 +2,6 @@
 
 use crate::errors::OperationError;
 use crate::service::authorization::Authorizer;
-use crate::service::handler::handle_call;
 use crate::service::metadata::key_metadata;
 use crate::service::service_keys::ensure_service_key;
 use crate::service::validation::{KeyForms, grant_tokens};
@@ -64,7 +63,7 @@ impl Service {
             description: Some(format!("Created by DescribeKey on alias/aws/{service}")),
             ..Default::default()
         };
-        let created = handle_call(&self.audit, Ok(creation), Ok(request), |creation, _| async move {
+        let created = self.handle(creation, Ok(request), |creation, _| async move {
             ensure_service_key(self, &creation, service, call.account()).await?;
             let key_metadata = Some(
                 self.read_latest(call, |authorizer| describe(authorizer, key_id))

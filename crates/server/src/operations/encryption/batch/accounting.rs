@@ -2,13 +2,12 @@
 
 use super::BatchRequest;
 use super::items::{Items, Outcome, Subject};
-use super::rounds::TimeSlice;
-use crate::audit::{AuditPayload, ItemGroup, Recording};
+use crate::audit::AuditPayload;
 use crate::errors::OperationError;
-use crate::service::operation_metrics::Measurement;
+use crate::service::batch::{ItemGroup, TimeSlice};
 use crate::service::{Call, Service};
 use kms_authz::Ruling;
-use kms_domain::Operation;
+use serde_json::value::RawValue;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -16,52 +15,46 @@ use std::sync::Arc;
 /// tokens, so the rate limits would not bound their records.
 const DETAILED_REJECTIONS_MAX: usize = 10;
 
-impl Service {
-    /// Audits and counts a batch that is invalid as a whole as one call. Returns the error for the caller.
-    pub(super) async fn record_rejection(
-        &self,
-        name: &'static str,
-        call: &Call,
-        parameters: Option<&(dyn AuditPayload + Send + Sync)>,
-        error: OperationError,
-    ) -> OperationError {
-        let parameters = parameters.map(|parameters| parameters as &(dyn AuditPayload + Sync));
-        let measurement = Measurement::of_batch(call, name, 1);
-        let error = match self.audit.begin(call, parameters).await {
-            Ok(Some(recording)) => {
-                let written = recording.end(Err(&error));
-                written.await.err().unwrap_or(error)
-            }
-            Ok(None) => error,
-            Err(unrecorded) => unrecorded,
-        };
-        measurement.finish(Some(&error));
-        error
+/// The parameters that all items share. They are recorded if the batch fails as a whole.
+pub(super) struct SharedParameters(pub(super) Box<dyn AuditPayload + Send + Sync>);
+
+impl AuditPayload for SharedParameters {
+    fn audit_json(&self) -> Option<Box<RawValue>> {
+        self.0.audit_json()
+    }
+}
+
+/// A batch in which every item has an outcome.
+pub(super) struct Finished {
+    pub(super) items: Items,
+    groups: Vec<ItemGroup>,
+}
+
+impl AuditPayload for Finished {
+    fn audit_json(&self) -> Option<Box<RawValue>> {
+        None
     }
 
-    /// Records the last use of the keys, and writes one audit record for each outcome of each group. Many
-    /// rejected items share one record for each exception instead. The records are durable when this returns.
-    pub(super) async fn record_items(
-        &self,
-        call: &Call,
-        recording: Option<Recording<'_, Operation>>,
-        request: &dyn BatchRequest,
-        items: &Items,
-    ) -> Result<(), OperationError> {
-        self.record_key_uses(call, items);
-        let Some(mut recording) = recording else {
-            return Ok(());
-        };
+    fn item_groups(&self) -> Option<&[ItemGroup]> {
+        Some(&self.groups)
+    }
+}
+
+impl Finished {
+    /// Prepares one audit record for each outcome of each group. Many rejected items share one record for each
+    /// exception instead.
+    pub(super) async fn new(request: &dyn BatchRequest, items: Items) -> Self {
+        let mut groups = Vec::new();
         let rejected = items.groups.iter().flat_map(|group| &group.rejected);
         let rejected: Vec<usize> = rejected.copied().collect();
         let is_detailed = rejected.len() <= DETAILED_REJECTIONS_MAX;
         let mut add = |subject: &Subject, positions: &[usize], rulings: &[Arc<Ruling>], is_same: SameKind| {
             let outcomes = positions.iter().map(|position| &items.outcomes[*position]);
             for (error, count) in tally(outcomes, is_same) {
-                recording.add_items(ItemGroup {
-                    request: &*request.single_request(subject),
-                    rulings,
-                    error,
+                groups.push(ItemGroup {
+                    request: request.single_request(subject),
+                    rulings: rulings.to_vec(),
+                    error: error.cloned(),
                     count,
                 });
             }
@@ -84,23 +77,15 @@ impl Service {
                 one.exception() == other.exception()
             });
         }
-        recording.end_items().await
-    }
-
-    fn record_key_uses(&self, call: &Call, items: &Items) {
-        let used = (items.successful_work()).flat_map(|work| [work.source(), work.destination()]);
-        for key in used.flatten().map(|used| used.key).collect::<BTreeSet<_>>() {
-            self.record_key_use(call, key);
-        }
+        Self { items, groups }
     }
 }
 
-/// Adds the items of a batch to the metrics.
-pub(super) fn count_items(mut measurement: Measurement<'_, Operation>, items: &Items) {
-    for (error, items) in tally(items.outcomes.iter(), |one, other| {
-        one.outcome() == other.outcome()
-    }) {
-        measurement.count_items(error, items);
+/// Records the last use of each key with which an item has succeeded.
+pub(super) fn record_key_uses(service: &Service, call: &Call, items: &Items) {
+    let used = (items.successful_work()).flat_map(|work| [work.source(), work.destination()]);
+    for key in used.flatten().map(|used| used.key).collect::<BTreeSet<_>>() {
+        service.record_key_use(call, key);
     }
 }
 

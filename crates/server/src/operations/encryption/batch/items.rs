@@ -1,9 +1,9 @@
 //! The items of a batch, their groups and their outcomes.
 
-use super::rounds::TimeSlice;
 use super::work::{Output, Work};
 use super::{BatchRequest, Results};
 use crate::errors::OperationError;
+use crate::service::batch::TimeSlice;
 use kms_authz::Ruling;
 use kms_crypto::SecretBytes;
 use kms_crypto::symmetric::CiphertextHeader;
@@ -169,17 +169,6 @@ impl Items {
         }
     }
 
-    /// Replaces the outcome of every item that was admitted and not refused, because the batch has failed.
-    pub(super) fn withhold(&mut self, error: &OperationError) {
-        for group in &self.groups {
-            if !matches!(group.decision, Decision::Refused) {
-                for &position in &group.admitted {
-                    self.outcomes[position] = Some(Err(error.clone()));
-                }
-            }
-        }
-    }
-
     /// Returns the work of each group in which an item has succeeded.
     pub(super) fn successful_work(&self) -> impl Iterator<Item = &Work> {
         let has_succeeded = |position: &usize| matches!(self.outcomes[*position], Some(Ok(_)));
@@ -219,11 +208,11 @@ impl Items {
 
 #[cfg(test)]
 mod tests {
-    use super::super::rounds::TIME_SLICE;
     use super::*;
     use crate::audit::AuditPayload;
     use crate::service::Service;
     use crate::service::authorization::Authorizer;
+    use crate::service::batch::TIME_SLICE;
     use futures_util::FutureExt;
     use kms_proto::kms::v1;
     use std::sync::atomic::{AtomicUsize, Ordering};

@@ -9,41 +9,14 @@ use super::BatchRequest;
 use super::items::{Decision, Items, Outcome};
 use super::work::Output;
 use crate::errors::OperationError;
+use crate::service::batch::TimeSlice;
 use crate::service::{Call, DECISION_AGE_MAX, Service, TimedView};
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
-use std::time::Duration;
 use tokio::time::{Instant, timeout_at};
 
 /// The most items of one batch that wait for an HSM, an XKS proxy or the RSA threads at a time.
 const RUNNING_ITEMS_MAX: usize = 8;
-
-/// How long a batch computes before it lets the other tasks of its thread run.
-pub(super) const TIME_SLICE: Duration = Duration::from_micros(500);
-
-/// The time for which a batch may keep its thread.
-pub(super) struct TimeSlice {
-    ends_at: Instant,
-}
-
-impl TimeSlice {
-    pub(super) fn start() -> Self {
-        Self {
-            ends_at: Instant::now() + TIME_SLICE,
-        }
-    }
-
-    /// Yields to other tasks if the slice is used up. Returns the time.
-    pub(super) async fn yield_if_over(&mut self) -> Instant {
-        let mut now = Instant::now();
-        if now >= self.ends_at {
-            tokio::task::yield_now().await;
-            now = Instant::now();
-            self.ends_at = now + TIME_SLICE;
-        }
-        now
-    }
-}
 
 impl Items {
     /// Gives every admitted item an outcome.

@@ -1,0 +1,62 @@
+//! The actions that calls request.
+
+use kms_authz::Action;
+use kms_domain::Operation;
+
+/// The name of an operation that cannot be read from its request.
+pub const UNKNOWN_OPERATION: &str = "Unknown";
+
+/// The action of a call. Each API has its own type, which knows its operations.
+pub trait CallAction: Copy + Into<Action> {
+    /// Whether the action can change the state. The audit trail then records an intent before it runs.
+    fn is_change(self) -> bool;
+}
+
+/// An action that changes nothing, and has no type of its own.
+#[derive(Debug, Clone, Copy)]
+pub struct ReadOnly(pub Action);
+
+impl From<ReadOnly> for Action {
+    fn from(action: ReadOnly) -> Self {
+        action.0
+    }
+}
+
+impl CallAction for ReadOnly {
+    fn is_change(self) -> bool {
+        false
+    }
+}
+
+macro_rules! operations {
+    ($($method:ident $name:ident $kind:ident $request:ident -> $response:ident;)+) => {
+        impl CallAction for Operation {
+            fn is_change(self) -> bool {
+                match self {
+                    $(Self::$name => stringify!($kind) == "change",)+
+                }
+            }
+        }
+    };
+}
+
+kms_proto::every_kms_operation!(operations);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_operations_that_modify_state_are_changes() {
+        for change in [
+            Operation::EnableKey,
+            Operation::DisableKey,
+            Operation::UpdateAlias,
+        ] {
+            assert!(change.is_change(), "{change}");
+        }
+        for read_only in [Operation::Encrypt, Operation::ListKeys, Operation::ListGrants] {
+            assert!(!read_only.is_change(), "{read_only}");
+        }
+    }
+}
