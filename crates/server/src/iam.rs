@@ -35,7 +35,7 @@ mod tags;
 mod users;
 
 pub(crate) use act_for_caller::{SignatureClaims, SignedRequest};
-pub(crate) use caller_identity::CallerIdentity;
+pub(crate) use caller_identity::{CallerIdentity, get_caller_identity};
 pub(crate) use form::Form;
 pub(crate) use response::{ESCAPED, ResponseValue, percent_encoded};
 pub(crate) use sessions::{

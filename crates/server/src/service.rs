@@ -78,7 +78,7 @@ pub(crate) const DECISION_AGE_MAX: Duration = Duration::from_secs(1);
 /// A longer `User-Agent` header is truncated. The header is ASCII.
 const USER_AGENT_BYTES_MAX: usize = 512;
 
-/// The dependencies shared by all operations. Each operation is a method of this type.
+/// The dependencies shared by all operations.
 pub struct Service {
     node: Node,
     pub(crate) replication: kms_replication::Handle,

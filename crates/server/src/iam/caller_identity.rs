@@ -18,10 +18,13 @@ pub struct CallerIdentity {
     pub id: Option<String>,
 }
 
-impl Service {
-    /// Returns the caller's identity.
-    pub async fn get_caller_identity(&self, call: &Call<ReadOnly>) -> Result<CallerIdentity, OperationError> {
-        self.read(call, |authorizer| {
+/// Returns the caller's identity.
+pub(crate) async fn get_caller_identity(
+    service: &Service,
+    call: &Call<ReadOnly>,
+) -> Result<CallerIdentity, OperationError> {
+    service
+        .read(call, |authorizer| {
             let allowed = authorizer.caller()?;
             let caller = &allowed.ruling().caller;
             let id = match caller {
@@ -42,7 +45,6 @@ impl Service {
             })
         })
         .await
-    }
 }
 
 impl AuditPayload for CallerIdentity {

@@ -17,3 +17,16 @@ mod generate_data_key_without_plaintext;
 mod generate_random;
 mod loaded_key;
 mod re_encrypt;
+
+pub(crate) use batch_decrypt::batch_decrypt;
+pub(crate) use batch_encrypt::batch_encrypt;
+pub(crate) use batch_generate_data_key::batch_generate_data_key;
+pub(crate) use batch_re_encrypt::batch_re_encrypt;
+pub(crate) use decrypt::decrypt;
+pub(crate) use encrypt::encrypt;
+pub(crate) use generate_data_key::generate_data_key;
+pub(crate) use generate_data_key_pair::generate_data_key_pair;
+pub(crate) use generate_data_key_pair_without_plaintext::generate_data_key_pair_without_plaintext;
+pub(crate) use generate_data_key_without_plaintext::generate_data_key_without_plaintext;
+pub(crate) use generate_random::generate_random;
+pub(crate) use re_encrypt::re_encrypt;

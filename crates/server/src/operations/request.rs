@@ -1,5 +1,20 @@
 //! Connects the request of each KMS operation to the function that runs it.
 
+// The macros know each operation's name, but not its group.
+#![allow(clippy::wildcard_imports)]
+
+use super::aliases::*;
+use super::encryption::*;
+use super::grants::*;
+use super::import::*;
+use super::key_stores::*;
+use super::keys::*;
+use super::multi_region::*;
+use super::policies::*;
+use super::rotation::*;
+use super::shared_secrets::*;
+use super::signatures::*;
+use super::tags::*;
 use crate::errors::OperationError;
 use crate::secret_fields::{SecretFields, ZeroizingResponse};
 use crate::service::{Call, Service};
@@ -48,7 +63,7 @@ macro_rules! requests {
                     Err(_) => call,
                 };
                 let execute = move |call: Arc<Call>, request: Self| async move {
-                    service.$function(&call, request).await.map(ZeroizingResponse)
+                    $function(service, &call, request).await.map(ZeroizingResponse)
                 };
                 Box::pin(service.handle(call, request, execute))
             }
@@ -68,7 +83,7 @@ macro_rules! batches {
                 call: Call,
                 request: Result<Self, OperationError>,
             ) -> Running<'_, Self::Response> {
-                Box::pin(service.$function(call, request).map_ok(ZeroizingResponse))
+                Box::pin($function(service, call, request).map_ok(ZeroizingResponse))
             }
         }
 

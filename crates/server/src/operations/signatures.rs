@@ -7,3 +7,9 @@ mod sign;
 mod signing;
 mod verify;
 mod verify_mac;
+
+pub(crate) use generate_mac::generate_mac;
+pub(crate) use get_public_key::get_public_key;
+pub(crate) use sign::sign;
+pub(crate) use verify::verify;
+pub(crate) use verify_mac::verify_mac;

@@ -7,7 +7,8 @@ use crate::http::secret_buffer::SecretBuffer;
 use crate::http::sigv4::{AuthHeaders, AwsService, PresentedRequest, Signed};
 use crate::http::{query, request, sts};
 use crate::iam::{
-    Form, Iam, IamOperation, SessionRequest, begin_session, check_sts_parameters, sts_operation,
+    Form, Iam, IamOperation, SessionRequest, begin_session, check_sts_parameters, get_caller_identity,
+    sts_operation,
 };
 use crate::service::{Call, CallAction, ReadOnly, RequestId, UNKNOWN_OPERATION};
 use bytes::Bytes;
@@ -48,7 +49,7 @@ impl AwsApi {
             return Ok(SecretBuffer::from(xml).into());
         }
         let call = incoming.call(ReadOnly(Action::GetCallerIdentity), None);
-        let execute = async |call: Arc<Call<_>>, ()| self.service.get_caller_identity(&call).await;
+        let execute = async |call: Arc<Call<_>>, ()| get_caller_identity(&self.service, &call).await;
         let checked = check_sts_parameters(&parsed.action, &Form::new(parsed.parameters));
         let caller = self.service.handle(call, checked, execute).await?;
         let identity = sts::caller_identity(&caller);

@@ -7,19 +7,19 @@ use kms_domain::Command;
 use kms_domain::model::command::SetAlias;
 use kms_proto::kms::v1;
 
-impl Service {
-    /// Creates an alias for a key. The caller needs permission on both the alias and the key.
-    pub async fn create_alias(
-        &self,
-        call: &Call,
-        request: v1::CreateAliasRequest,
-    ) -> Result<v1::CreateAliasResponse, OperationError> {
-        let alias = alias_name(&request.alias_name)?;
-        if alias.is_reserved() {
-            return Err(OperationError::ReservedAlias);
-        }
-        let (member, target) = target_key(&request.target_key_id)?;
-        self.change(
+/// Creates an alias for a key. The caller needs permission on both the alias and the key.
+pub(crate) async fn create_alias(
+    service: &Service,
+    call: &Call,
+    request: v1::CreateAliasRequest,
+) -> Result<v1::CreateAliasResponse, OperationError> {
+    let alias = alias_name(&request.alias_name)?;
+    if alias.is_reserved() {
+        return Err(OperationError::ReservedAlias);
+    }
+    let (member, target) = target_key(&request.target_key_id)?;
+    service
+        .change(
             call,
             &request,
             |authorizer| {
@@ -34,6 +34,5 @@ impl Service {
             },
         )
         .await?;
-        Ok(v1::CreateAliasResponse {})
-    }
+    Ok(v1::CreateAliasResponse {})
 }

@@ -10,16 +10,16 @@ use kms_domain::vocabulary::AliasArn;
 use kms_domain::{Command, KmsError};
 use kms_proto::kms::v1;
 
-impl Service {
-    /// Deletes an alias without affecting its key. The caller needs permission on both.
-    pub async fn delete_alias(
-        &self,
-        call: &Call,
-        request: v1::DeleteAliasRequest,
-    ) -> Result<v1::DeleteAliasResponse, OperationError> {
-        let account = call.account();
-        let alias = alias_name(&request.alias_name)?;
-        self.change(
+/// Deletes an alias without affecting its key. The caller needs permission on both.
+pub(crate) async fn delete_alias(
+    service: &Service,
+    call: &Call,
+    request: v1::DeleteAliasRequest,
+) -> Result<v1::DeleteAliasResponse, OperationError> {
+    let account = call.account();
+    let alias = alias_name(&request.alias_name)?;
+    service
+        .change(
             call,
             &request,
             |authorizer| {
@@ -45,6 +45,5 @@ impl Service {
             },
         )
         .await?;
-        Ok(v1::DeleteAliasResponse {})
-    }
+    Ok(v1::DeleteAliasResponse {})
 }

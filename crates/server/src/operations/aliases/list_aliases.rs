@@ -10,24 +10,24 @@ use kms_domain::model::key::Alias;
 use kms_domain::vocabulary::{AliasArn, AliasName, RegionName};
 use kms_proto::kms::v1;
 
-impl Service {
-    /// Lists the account's aliases in this region, or those of one key, sorted by name.
-    pub async fn list_aliases(
-        &self,
-        call: &Call,
-        request: v1::ListAliasesRequest,
-    ) -> Result<v1::ListAliasesResponse, OperationError> {
-        let account = call.account();
-        let listing = Listing::new("ListAliases", account, request.limit, 50, 1_000)?;
-        let after: Option<AliasName> = self.position(&listing, request.marker.as_deref())?;
-        self.read(call, |authorizer| {
+/// Lists the account's aliases in this region, or those of one key, sorted by name.
+pub(crate) async fn list_aliases(
+    service: &Service,
+    call: &Call,
+    request: v1::ListAliasesRequest,
+) -> Result<v1::ListAliasesResponse, OperationError> {
+    let account = call.account();
+    let listing = Listing::new("ListAliases", account, request.limit, 50, 1_000)?;
+    let after: Option<AliasName> = service.position(&listing, request.marker.as_deref())?;
+    service
+        .read(call, |authorizer| {
             let allowed = authorizer.account()?;
             let state = allowed.state();
             let region = region_of(state)?;
             let position_of = |alias: &&std::sync::Arc<Alias>| alias.alias.to_string();
             let entry = |alias: &std::sync::Arc<Alias>| entry(alias, region);
             let page = match &request.key_id {
-                None => self.page(
+                None => service.page(
                     &listing,
                     state.aliases_of(account, after.as_ref()),
                     position_of,
@@ -40,7 +40,7 @@ impl Service {
                         .aliases_of_key(&name)
                         .filter(|name| after.as_ref().is_none_or(|after| *name > after))
                         .filter_map(|name| state.alias(account, name));
-                    self.page(&listing, rows, position_of, entry)
+                    service.page(&listing, rows, position_of, entry)
                 }
             }?;
             Ok(v1::ListAliasesResponse {
@@ -50,7 +50,6 @@ impl Service {
             })
         })
         .await
-    }
 }
 
 fn entry(alias: &Alias, region: &RegionName) -> v1::AliasListEntry {

@@ -7,17 +7,17 @@ use kms_domain::Command;
 use kms_domain::model::command::SetAlias;
 use kms_proto::kms::v1;
 
-impl Service {
-    /// Points an alias to another key of the same type and usage. The caller needs permission on the alias
-    /// and on both keys.
-    pub async fn update_alias(
-        &self,
-        call: &Call,
-        request: v1::UpdateAliasRequest,
-    ) -> Result<v1::UpdateAliasResponse, OperationError> {
-        let alias = alias_name(&request.alias_name)?;
-        let (member, target) = target_key(&request.target_key_id)?;
-        self.change(
+/// Points an alias to another key of the same type and usage. The caller needs permission on the alias
+/// and on both keys.
+pub(crate) async fn update_alias(
+    service: &Service,
+    call: &Call,
+    request: v1::UpdateAliasRequest,
+) -> Result<v1::UpdateAliasResponse, OperationError> {
+    let alias = alias_name(&request.alias_name)?;
+    let (member, target) = target_key(&request.target_key_id)?;
+    service
+        .change(
             call,
             &request,
             |authorizer| {
@@ -33,6 +33,5 @@ impl Service {
             },
         )
         .await?;
-        Ok(v1::UpdateAliasResponse {})
-    }
+    Ok(v1::UpdateAliasResponse {})
 }

@@ -59,47 +59,45 @@ pub(super) struct Results {
     pub(super) key_arn: Option<String>,
 }
 
-impl Service {
-    /// Runs the batch operation `name`, whose items have the action of `call`.
-    pub(super) async fn run_batch<Q: BatchRequest + Members>(
-        &self,
-        name: &'static str,
-        mut call: Call,
-        decoded: Result<Decoded<Q>, OperationError>,
-    ) -> Result<Results, OperationError> {
-        let Decoded {
-            mut request,
-            unreadable,
-        } = match decoded {
-            Ok(decoded) => decoded,
-            Err(error) => {
-                call.batch = Some(Batch { name, items: None });
-                return Err(self.reject(call, error).await);
-            }
-        };
-        let items = request.take_items();
-        let count = items.len();
-        // A request with too many items can occupy megabytes. This frees them before the audit write.
-        let checked = check_batch(&request, count).map(|()| (items, unreadable));
-        call.batch = Some(Batch {
-            name,
-            items: checked.is_ok().then_some(count),
-        });
-        let request = &request;
-        let execute = |call: Arc<Call>, _| async move {
-            let (items, unreadable) = checked?;
-            let mut items = Items::new(request, items, unreadable).await;
-            items.admit(|valid| self.admit_items(&call, valid));
-            items.run(self, &call, request).await?;
-            accounting::record_key_uses(self, &call, &items);
-            Ok(Finished::new(request, items).await)
-        };
-        let shared = SharedParameters(request.single_request(&Subject::default()));
-        let finished = self
-            .handle(call.with_request(request), Ok(shared), execute)
-            .await?;
-        Ok(finished.items.into_results())
-    }
+/// Runs the batch operation `name`, whose items have the action of `call`.
+pub(super) async fn run_batch<Q: BatchRequest + Members>(
+    service: &Service,
+    name: &'static str,
+    mut call: Call,
+    decoded: Result<Decoded<Q>, OperationError>,
+) -> Result<Results, OperationError> {
+    let Decoded {
+        mut request,
+        unreadable,
+    } = match decoded {
+        Ok(decoded) => decoded,
+        Err(error) => {
+            call.batch = Some(Batch { name, items: None });
+            return Err(service.reject(call, error).await);
+        }
+    };
+    let items = request.take_items();
+    let count = items.len();
+    // A request with too many items can occupy megabytes. This frees them before the audit write.
+    let checked = check_batch(&request, count).map(|()| (items, unreadable));
+    call.batch = Some(Batch {
+        name,
+        items: checked.is_ok().then_some(count),
+    });
+    let request = &request;
+    let execute = |call: Arc<Call>, _| async move {
+        let (items, unreadable) = checked?;
+        let mut items = Items::new(request, items, unreadable).await;
+        items.admit(|valid| service.admit_items(&call, valid));
+        items.run(service, &call, request).await?;
+        accounting::record_key_uses(service, &call, &items);
+        Ok(Finished::new(request, items).await)
+    };
+    let shared = SharedParameters(request.single_request(&Subject::default()));
+    let finished = service
+        .handle(call.with_request(request), Ok(shared), execute)
+        .await?;
+    Ok(finished.items.into_results())
 }
 
 /// Checks the number of items and the shared parameters.

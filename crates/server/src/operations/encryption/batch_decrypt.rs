@@ -1,7 +1,7 @@
 //! The BatchDecrypt operation.
 
-use super::batch::{BatchRequest, Item, MemberNames, Pairs, Shared, Subject, Work};
-use super::cipher::ciphertext_parameter;
+use super::batch::{BatchRequest, Item, MemberNames, Pairs, Shared, Subject, Work, run_batch};
+use super::cipher::{ciphertext_parameter, decryption_key};
 use crate::audit::AuditPayload;
 use crate::errors::OperationError;
 use crate::operations::Decoded;
@@ -11,24 +11,22 @@ use crate::service::{Call, Service};
 use kms_domain::KmsError;
 use kms_proto::kms::v1;
 
-impl Service {
-    /// Runs Decrypt for each item.
-    pub(crate) async fn batch_decrypt(
-        &self,
-        call: Call,
-        request: Result<Decoded<v1::BatchDecryptRequest>, OperationError>,
-    ) -> Result<v1::BatchDecryptResponse, OperationError> {
-        let batch = self.run_batch("BatchDecrypt", call, request).await?;
-        let results = batch.items.into_iter().map(|item| v1::BatchDecryptResult {
-            plaintext: item.plaintext,
-            key_id: item.source_key_arn,
-            error_code: item.error_code,
-            error_message: item.error_message,
-        });
-        Ok(v1::BatchDecryptResponse {
-            results: results.collect(),
-        })
-    }
+/// Runs Decrypt for each item.
+pub(crate) async fn batch_decrypt(
+    service: &Service,
+    call: Call,
+    request: Result<Decoded<v1::BatchDecryptRequest>, OperationError>,
+) -> Result<v1::BatchDecryptResponse, OperationError> {
+    let batch = run_batch(service, "BatchDecrypt", call, request).await?;
+    let results = batch.items.into_iter().map(|item| v1::BatchDecryptResult {
+        plaintext: item.plaintext,
+        key_id: item.source_key_arn,
+        error_code: item.error_code,
+        error_message: item.error_message,
+    });
+    Ok(v1::BatchDecryptResponse {
+        results: results.collect(),
+    })
 }
 
 impl BatchRequest for v1::BatchDecryptRequest {
@@ -61,7 +59,7 @@ impl BatchRequest for v1::BatchDecryptRequest {
         ciphertext: &[u8],
     ) -> Result<Work, OperationError> {
         let parameters = shared(self).for_decrypting(subject)?;
-        let key = service.decryption_key(authorizer, &parameters.input(ciphertext))?;
+        let key = decryption_key(service, authorizer, &parameters.input(ciphertext))?;
         Ok(Work::Decrypt(key, self.dry_run))
     }
 

@@ -1,7 +1,7 @@
 //! The BatchEncrypt operation.
 
-use super::batch::{BatchRequest, Item, MemberNames, Shared, Subject, Work};
-use super::cipher::plaintext_parameter;
+use super::batch::{BatchRequest, Item, MemberNames, Shared, Subject, Work, run_batch};
+use super::cipher::{plaintext_parameter, target_key};
 use crate::audit::AuditPayload;
 use crate::errors::OperationError;
 use crate::operations::Decoded;
@@ -11,24 +11,22 @@ use crate::service::{Call, Service};
 use kms_domain::KmsError;
 use kms_proto::kms::v1;
 
-impl Service {
-    /// Runs Encrypt for each item.
-    pub(crate) async fn batch_encrypt(
-        &self,
-        call: Call,
-        request: Result<Decoded<v1::BatchEncryptRequest>, OperationError>,
-    ) -> Result<v1::BatchEncryptResponse, OperationError> {
-        let batch = self.run_batch("BatchEncrypt", call, request).await?;
-        let results = batch.items.into_iter().map(|item| v1::BatchEncryptResult {
-            ciphertext_blob: item.ciphertext_blob,
-            error_code: item.error_code,
-            error_message: item.error_message,
-        });
-        Ok(v1::BatchEncryptResponse {
-            results: results.collect(),
-            key_id: batch.key_arn,
-        })
-    }
+/// Runs Encrypt for each item.
+pub(crate) async fn batch_encrypt(
+    service: &Service,
+    call: Call,
+    request: Result<Decoded<v1::BatchEncryptRequest>, OperationError>,
+) -> Result<v1::BatchEncryptResponse, OperationError> {
+    let batch = run_batch(service, "BatchEncrypt", call, request).await?;
+    let results = batch.items.into_iter().map(|item| v1::BatchEncryptResult {
+        ciphertext_blob: item.ciphertext_blob,
+        error_code: item.error_code,
+        error_message: item.error_message,
+    });
+    Ok(v1::BatchEncryptResponse {
+        results: results.collect(),
+        key_id: batch.key_arn,
+    })
 }
 
 impl BatchRequest for v1::BatchEncryptRequest {
@@ -60,7 +58,7 @@ impl BatchRequest for v1::BatchEncryptRequest {
         _: &[u8],
     ) -> Result<Work, OperationError> {
         let parameters = shared(self).for_encrypting(subject)?;
-        let key = service.target_key(authorizer, &parameters.target())?;
+        let key = target_key(service, authorizer, &parameters.target())?;
         Ok(Work::Encrypt(key, self.dry_run))
     }
 

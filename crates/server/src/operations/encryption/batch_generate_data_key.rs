@@ -1,7 +1,7 @@
 //! The BatchGenerateDataKey operation.
 
-use super::batch::{BatchRequest, Item, MemberNames, Shared, Subject, Work};
-use super::data_key::{DataKeyTarget, length};
+use super::batch::{BatchRequest, Item, MemberNames, Shared, Subject, Work, run_batch};
+use super::data_key::{DataKeyTarget, data_key_encryption_key, length};
 use crate::audit::AuditPayload;
 use crate::errors::OperationError;
 use crate::operations::Decoded;
@@ -11,28 +11,26 @@ use crate::service::{Call, Service};
 use kms_domain::KmsError;
 use kms_proto::kms::v1;
 
-impl Service {
-    /// Runs GenerateDataKey for each item.
-    pub(crate) async fn batch_generate_data_key(
-        &self,
-        call: Call,
-        request: Result<Decoded<v1::BatchGenerateDataKeyRequest>, OperationError>,
-    ) -> Result<v1::BatchGenerateDataKeyResponse, OperationError> {
-        let batch = self.run_batch("BatchGenerateDataKey", call, request).await?;
-        let results = batch
-            .items
-            .into_iter()
-            .map(|item| v1::BatchGenerateDataKeyResult {
-                ciphertext_blob: item.ciphertext_blob,
-                plaintext: item.plaintext,
-                error_code: item.error_code,
-                error_message: item.error_message,
-            });
-        Ok(v1::BatchGenerateDataKeyResponse {
-            results: results.collect(),
-            key_id: batch.key_arn,
-        })
-    }
+/// Runs GenerateDataKey for each item.
+pub(crate) async fn batch_generate_data_key(
+    service: &Service,
+    call: Call,
+    request: Result<Decoded<v1::BatchGenerateDataKeyRequest>, OperationError>,
+) -> Result<v1::BatchGenerateDataKeyResponse, OperationError> {
+    let batch = run_batch(service, "BatchGenerateDataKey", call, request).await?;
+    let results = batch
+        .items
+        .into_iter()
+        .map(|item| v1::BatchGenerateDataKeyResult {
+            ciphertext_blob: item.ciphertext_blob,
+            plaintext: item.plaintext,
+            error_code: item.error_code,
+            error_message: item.error_message,
+        });
+    Ok(v1::BatchGenerateDataKeyResponse {
+        results: results.collect(),
+        key_id: batch.key_arn,
+    })
 }
 
 impl BatchRequest for v1::BatchGenerateDataKeyRequest {
@@ -72,7 +70,7 @@ impl BatchRequest for v1::BatchGenerateDataKeyRequest {
             dry_run: self.dry_run,
         };
         let length = length(self.number_of_bytes, self.key_spec.as_deref())?;
-        let key = service.data_key_encryption_key(authorizer, &target)?;
+        let key = data_key_encryption_key(service, authorizer, &target)?;
         Ok(Work::GenerateDataKey(key, length))
     }
 

@@ -1,7 +1,8 @@
 //! The BatchReEncrypt operation.
 
-use super::batch::{BatchRequest, Item, MemberNames, Shared, Subject, Work};
+use super::batch::{BatchRequest, Item, MemberNames, Shared, Subject, Work, run_batch};
 use super::cipher::ciphertext_parameter;
+use super::re_encrypt::re_encryption_keys;
 use crate::audit::AuditPayload;
 use crate::errors::OperationError;
 use crate::operations::Decoded;
@@ -11,25 +12,23 @@ use crate::service::{Call, Service};
 use kms_domain::KmsError;
 use kms_proto::kms::v1;
 
-impl Service {
-    /// Runs ReEncrypt for each item.
-    pub(crate) async fn batch_re_encrypt(
-        &self,
-        call: Call,
-        request: Result<Decoded<v1::BatchReEncryptRequest>, OperationError>,
-    ) -> Result<v1::BatchReEncryptResponse, OperationError> {
-        let batch = self.run_batch("BatchReEncrypt", call, request).await?;
-        let results = batch.items.into_iter().map(|item| v1::BatchReEncryptResult {
-            ciphertext_blob: item.ciphertext_blob,
-            source_key_id: item.source_key_arn,
-            error_code: item.error_code,
-            error_message: item.error_message,
-        });
-        Ok(v1::BatchReEncryptResponse {
-            results: results.collect(),
-            key_id: batch.key_arn,
-        })
-    }
+/// Runs ReEncrypt for each item.
+pub(crate) async fn batch_re_encrypt(
+    service: &Service,
+    call: Call,
+    request: Result<Decoded<v1::BatchReEncryptRequest>, OperationError>,
+) -> Result<v1::BatchReEncryptResponse, OperationError> {
+    let batch = run_batch(service, "BatchReEncrypt", call, request).await?;
+    let results = batch.items.into_iter().map(|item| v1::BatchReEncryptResult {
+        ciphertext_blob: item.ciphertext_blob,
+        source_key_id: item.source_key_arn,
+        error_code: item.error_code,
+        error_message: item.error_message,
+    });
+    Ok(v1::BatchReEncryptResponse {
+        results: results.collect(),
+        key_id: batch.key_arn,
+    })
 }
 
 impl BatchRequest for v1::BatchReEncryptRequest {
@@ -71,7 +70,7 @@ impl BatchRequest for v1::BatchReEncryptRequest {
         let decrypting = source(self).for_decrypting(subject)?;
         let encrypting = destination(self).for_encrypting(subject)?;
         let (input, target) = (decrypting.input(ciphertext), encrypting.target());
-        let (from, to) = service.re_encryption_keys(authorizer, &input, &target)?;
+        let (from, to) = re_encryption_keys(service, authorizer, &input, &target)?;
         Ok(Work::ReEncrypt(from, to, self.dry_run))
     }
 

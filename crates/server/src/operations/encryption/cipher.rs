@@ -1,6 +1,6 @@
 //! Parameter checks and key lookup, shared by Encrypt, Decrypt, ReEncrypt and their batches.
 
-use super::loaded_key::{DecryptionKeyLookup, EncryptionKey};
+use super::loaded_key::{DecryptionKeyLookup, EncryptionKey, encryption_key, load_key};
 use crate::errors::OperationError;
 use crate::service::Service;
 use crate::service::authorization::{AuthorizedKey, Authorizer};
@@ -75,87 +75,91 @@ pub(super) fn ciphertext_parameter(blob: Option<&[u8]>) -> Result<&[u8], KmsErro
     Ok(blob)
 }
 
-impl Service {
-    /// Authorizes and loads the key in the request's `KeyId`, for encryption.
-    pub(super) fn target_key(
-        &self,
-        authorizer: &Authorizer<'_>,
-        target: &EncryptionTarget<'_>,
-    ) -> Result<EncryptionKey, OperationError> {
-        let key = authorizer
-            .with_encryption_context(target.context)
-            .usable_key(target.key_id, target.algorithm)?;
-        self.encryption_key(key, target.algorithm, target.context)
-    }
+/// Authorizes and loads the key in the request's `KeyId`, for encryption.
+pub(super) fn target_key(
+    service: &Service,
+    authorizer: &Authorizer<'_>,
+    target: &EncryptionTarget<'_>,
+) -> Result<EncryptionKey, OperationError> {
+    let key = authorizer
+        .with_encryption_context(target.context)
+        .usable_key(target.key_id, target.algorithm)?;
+    encryption_key(service, key, target.algorithm, target.context)
+}
 
-    /// Finds and authorizes the key that decrypts a ciphertext. Errors take precedence in this order:
-    /// parsing, authorization, IncorrectKeyException, key state.
-    ///
-    /// The items of a batch share the result, so it must depend on nothing of the ciphertext but its header.
-    pub(super) fn decryption_key(
-        &self,
-        authorizer: &Authorizer<'_>,
-        request: &DecryptionInput<'_>,
-    ) -> Result<DecryptionKeyLookup, OperationError> {
-        let authorizer = authorizer.with_encryption_context(request.context);
-        match request.algorithm {
-            EncryptionAlgorithm::SymmetricDefault => self.symmetric_decryption_key(&authorizer, request),
-            EncryptionAlgorithm::RsaesOaepSha1 | EncryptionAlgorithm::RsaesOaepSha256 => {
-                self.rsa_decryption_key(&authorizer, request).map(Ok)
-            }
+/// Finds and authorizes the key that decrypts a ciphertext. Errors take precedence in this order:
+/// parsing, authorization, IncorrectKeyException, key state.
+///
+/// The items of a batch share the result, so it must depend on nothing of the ciphertext but its header.
+pub(super) fn decryption_key(
+    service: &Service,
+    authorizer: &Authorizer<'_>,
+    request: &DecryptionInput<'_>,
+) -> Result<DecryptionKeyLookup, OperationError> {
+    let authorizer = authorizer.with_encryption_context(request.context);
+    match request.algorithm {
+        EncryptionAlgorithm::SymmetricDefault => symmetric_decryption_key(service, &authorizer, request),
+        EncryptionAlgorithm::RsaesOaepSha1 | EncryptionAlgorithm::RsaesOaepSha256 => {
+            rsa_decryption_key(service, &authorizer, request).map(Ok)
         }
     }
+}
 
-    fn symmetric_decryption_key(
-        &self,
-        authorizer: &Authorizer<'_>,
-        request: &DecryptionInput<'_>,
-    ) -> Result<DecryptionKeyLookup, OperationError> {
-        let named = request
-            .key_id
-            .map(|text| authorizer.key(request.key_member, text, KeyForms::Any))
-            .transpose()?;
-        let header = symmetric::CiphertextHeader::parse(request.ciphertext).ok();
-        let key = match (named, header) {
-            (Some(key), Some(header)) if key.name().key_id != header.key_id => {
-                // Material ids are random, so if the named key has this material, the key id in the header is
-                // corrupt.
-                return Err(match key.state().material(&key.name(), &header.material_id) {
-                    Some(_) => KmsError::InvalidCiphertext.into(),
-                    None => KmsError::IncorrectKey.into(),
-                });
-            }
-            (Some(key), _) => key,
-            (None, Some(header)) => named_by_ciphertext(authorizer, &header)?,
-            (None, None) => return Err(KmsError::InvalidCiphertext.into()),
-        };
-        // Probably an RSA ciphertext, for which the caller must specify the algorithm.
-        let needs_algorithm = header.is_none() && key.row().spec.is_rsa();
-        if needs_algorithm && key.row().usage == KeyUsage::EncryptDecrypt {
-            return Err(KmsError::InvalidCiphertext.into());
+fn symmetric_decryption_key(
+    service: &Service,
+    authorizer: &Authorizer<'_>,
+    request: &DecryptionInput<'_>,
+) -> Result<DecryptionKeyLookup, OperationError> {
+    let named = request
+        .key_id
+        .map(|text| authorizer.key(request.key_member, text, KeyForms::Any))
+        .transpose()?;
+    let header = symmetric::CiphertextHeader::parse(request.ciphertext).ok();
+    let key = match (named, header) {
+        (Some(key), Some(header)) if key.name().key_id != header.key_id => {
+            // Material ids are random, so if the named key has this material, the key id in the header is
+            // corrupt.
+            return Err(match key.state().material(&key.name(), &header.material_id) {
+                Some(_) => KmsError::InvalidCiphertext.into(),
+                None => KmsError::IncorrectKey.into(),
+            });
         }
-        let key = key.into_usable_with(request.algorithm)?;
-        let header = header.ok_or(KmsError::InvalidCiphertext)?;
-        self.load_key(key, request.algorithm, request.context, header.material_id)
+        (Some(key), _) => key,
+        (None, Some(header)) => named_by_ciphertext(authorizer, &header)?,
+        (None, None) => return Err(KmsError::InvalidCiphertext.into()),
+    };
+    // Probably an RSA ciphertext, for which the caller must specify the algorithm.
+    let needs_algorithm = header.is_none() && key.row().spec.is_rsa();
+    if needs_algorithm && key.row().usage == KeyUsage::EncryptDecrypt {
+        return Err(KmsError::InvalidCiphertext.into());
     }
+    let key = key.into_usable_with(request.algorithm)?;
+    let header = header.ok_or(KmsError::InvalidCiphertext)?;
+    load_key(
+        service,
+        key,
+        request.algorithm,
+        request.context,
+        header.material_id,
+    )
+}
 
-    /// An RSA ciphertext does not identify its key, so the request must.
-    fn rsa_decryption_key(
-        &self,
-        authorizer: &Authorizer<'_>,
-        request: &DecryptionInput<'_>,
-    ) -> Result<EncryptionKey, OperationError> {
-        let Some(text) = request.key_id else {
-            return Err(KmsError::Validation(format!(
-                "You must specify a key with the algorithm {}.",
-                request.algorithm
-            ))
-            .into());
-        };
-        let key = authorizer.key(request.key_member, text, KeyForms::Any)?;
-        let key = key.into_usable_with(request.algorithm)?;
-        self.encryption_key(key, request.algorithm, request.context)
-    }
+/// An RSA ciphertext does not identify its key, so the request must.
+fn rsa_decryption_key(
+    service: &Service,
+    authorizer: &Authorizer<'_>,
+    request: &DecryptionInput<'_>,
+) -> Result<EncryptionKey, OperationError> {
+    let Some(text) = request.key_id else {
+        return Err(KmsError::Validation(format!(
+            "You must specify a key with the algorithm {}.",
+            request.algorithm
+        ))
+        .into());
+    };
+    let key = authorizer.key(request.key_member, text, KeyForms::Any)?;
+    let key = key.into_usable_with(request.algorithm)?;
+    encryption_key(service, key, request.algorithm, request.context)
 }
 
 /// Returns a reference to the key in the header of a symmetric ciphertext.

@@ -1,8 +1,8 @@
 //! Code shared by the GenerateDataKey and GenerateDataKeyPair operations. A data key is encrypted under a KMS
 //! key and returned to the caller. It is never stored.
 
-use super::cipher::EncryptionTarget;
-use super::loaded_key::EncryptionKey;
+use super::cipher::{EncryptionTarget, target_key};
+use super::loaded_key::{EncryptionKey, encrypt_new_data_key, prepare_for_many};
 use crate::errors::OperationError;
 use crate::service::Service;
 use crate::service::authorization::Authorizer;
@@ -64,41 +64,39 @@ pub(super) fn number_of_random_bytes(number: i32) -> Result<NumberOfBytes, KmsEr
     NumberOfBytes::new(number).map_err(|e| KmsError::Internal(e.to_string()))
 }
 
-impl Service {
-    /// Generates a data key and returns it with its ciphertext.
-    pub(super) async fn data_key(
-        &self,
-        call: &Call,
-        target: &DataKeyTarget<'_>,
-        length: NumberOfBytes,
-    ) -> Result<(SecretBytes, Encrypted), OperationError> {
-        let generated = self.read_then_run(
-            call,
-            |authorizer| self.data_key_encryption_key(authorizer, target),
-            |mut key| async move {
-                // One system call then supplies both the data key and the salt.
-                self.prepare_for_many(&mut key, 1, length.get());
-                Ok((self.encrypt_new_data_key(call, &key, length).await?, key))
-            },
-        );
-        let ((data_key, ciphertext), key) = generated.await?;
-        self.record_key_use(call, key.key);
-        Ok((data_key, Encrypted::new(ciphertext, key)))
-    }
+/// Generates a data key and returns it with its ciphertext.
+pub(super) async fn data_key(
+    service: &Service,
+    call: &Call,
+    target: &DataKeyTarget<'_>,
+    length: NumberOfBytes,
+) -> Result<(SecretBytes, Encrypted), OperationError> {
+    let generated = service.read_then_run(
+        call,
+        |authorizer| data_key_encryption_key(service, authorizer, target),
+        |mut key| async move {
+            // One system call then supplies both the data key and the salt.
+            prepare_for_many(service, &mut key, 1, length.get());
+            Ok((encrypt_new_data_key(service, call, &key, length).await?, key))
+        },
+    );
+    let ((data_key, ciphertext), key) = generated.await?;
+    service.record_key_use(call, key.key);
+    Ok((data_key, Encrypted::new(ciphertext, key)))
+}
 
-    /// Authorizes and loads the KMS key that encrypts a data key. A dry run stops here.
-    pub(super) fn data_key_encryption_key(
-        &self,
-        authorizer: &Authorizer<'_>,
-        target: &DataKeyTarget<'_>,
-    ) -> Result<EncryptionKey, OperationError> {
-        let symmetric = EncryptionTarget {
-            key_id: target.key_id,
-            algorithm: EncryptionAlgorithm::SymmetricDefault,
-            context: target.context,
-        };
-        let key = self.target_key(authorizer, &symmetric)?;
-        stop_if_dry_run(target.dry_run)?;
-        Ok(key)
-    }
+/// Authorizes and loads the KMS key that encrypts a data key. A dry run stops here.
+pub(super) fn data_key_encryption_key(
+    service: &Service,
+    authorizer: &Authorizer<'_>,
+    target: &DataKeyTarget<'_>,
+) -> Result<EncryptionKey, OperationError> {
+    let symmetric = EncryptionTarget {
+        key_id: target.key_id,
+        algorithm: EncryptionAlgorithm::SymmetricDefault,
+        context: target.context,
+    };
+    let key = target_key(service, authorizer, &symmetric)?;
+    stop_if_dry_run(target.dry_run)?;
+    Ok(key)
 }

@@ -85,193 +85,201 @@ pub(super) struct UnknownMaterial {
     is_nowhere: OnceCell<bool>,
 }
 
-impl Service {
-    /// Loads the current material of a key that has been checked for use with `algorithm`.
-    pub(super) fn encryption_key(
-        &self,
-        key: CheckedKey,
-        algorithm: EncryptionAlgorithm,
-        context: &EncryptionContext,
-    ) -> Result<EncryptionKey, OperationError> {
-        if key.row().origin == KeyOrigin::AwsCloudHsm {
-            self.key_stores.hsm.check_may_encrypt(&key)?;
+/// Loads the current material of a key that has been checked for use with `algorithm`.
+pub(super) fn encryption_key(
+    service: &Service,
+    key: CheckedKey,
+    algorithm: EncryptionAlgorithm,
+    context: &EncryptionContext,
+) -> Result<EncryptionKey, OperationError> {
+    if key.row().origin == KeyOrigin::AwsCloudHsm {
+        service.key_stores.hsm.check_may_encrypt(&key)?;
+    }
+    let unavailable = |key: &CheckedKey| KmsError::KeyUnavailable(key.arn().clone());
+    let current = key.row().current_material.ok_or_else(|| unavailable(&key))?;
+    load_key(service, key, algorithm, context, current)?.map_err(|unknown| unavailable(&unknown.key).into())
+}
+
+/// Loads one material of a key. The key's origin decides where it is used, never the ciphertext.
+pub(super) fn load_key(
+    service: &Service,
+    key: CheckedKey,
+    algorithm: EncryptionAlgorithm,
+    context: &EncryptionContext,
+    id: MaterialId,
+) -> Result<DecryptionKeyLookup, OperationError> {
+    let unknown = |key| {
+        let is_nowhere = OnceCell::new();
+        Ok(Err(Box::new(UnknownMaterial { key, id, is_nowhere })))
+    };
+    let (key_name, key_arn, origin) = (key.name(), key.arn().to_text(), key.row().origin);
+    let (name, holder) = if origin == KeyOrigin::AwsCloudHsm {
+        let Some(row) = key.state().material(&key_name, &id) else {
+            return unknown(key);
+        };
+        let (name, in_hsm) = (material_name(row), service.key_stores.hsm.key(&key, row)?);
+        (name, Holder::Hsm(InStore::new(in_hsm, key, context)))
+    } else {
+        let found = service.material(&key, &id)?;
+        let Some((name, material)) = found.map(|(row, material)| (material_name(row), material)) else {
+            return unknown(key);
+        };
+        let cipher = (material.as_symmetric()).map(|material| Cipher::new(material, &name, context));
+        let holder = match (origin, cipher) {
+            (KeyOrigin::ExternalKeyStore, Some(inner)) => Holder::External(InStore::new(inner, key, context)),
+            (_, Some(cipher)) => Holder::Symmetric(Box::new(cipher)),
+            (_, None) => Holder::Rsa(material),
+        };
+        (name, holder)
+    };
+    Ok(Ok(EncryptionKey {
+        key: key_name,
+        key_arn,
+        name,
+        algorithm,
+        holder,
+        rng: None,
+    }))
+}
+
+/// Lets `count` encryptions with `key` share the system calls for their salts, and for data keys of
+/// `data_key_bytes` each. The encryptions must run in a fixed order, or the clones of a virtual machine
+/// could use one buffered salt for different plaintexts.
+pub(super) fn prepare_for_many(
+    service: &Service,
+    key: &mut EncryptionKey,
+    count: usize,
+    data_key_bytes: usize,
+) {
+    let draws_repeatedly = count > 1 || data_key_bytes > 0;
+    if draws_repeatedly && key.is_local_symmetric() {
+        let expected_bytes = count * (SALT_BYTES + data_key_bytes);
+        key.rng = Some(Mutex::new(service.keyring.buffered_rng(expected_bytes)));
+    }
+}
+
+fn with_rng_of<T>(service: &Service, key: &EncryptionKey, use_it: impl FnOnce(&mut dyn CryptoRng) -> T) -> T {
+    match &key.rng {
+        Some(rng) => use_it(&mut **rng.lock().unwrap_or_else(PoisonError::into_inner)),
+        None => service.keyring.with_rng(use_it),
+    }
+}
+
+/// Encrypts `plaintext`. A dry run checks its length, but never reaches a custom key store.
+pub(super) async fn encrypt_bytes(
+    service: &Service,
+    call: &Call,
+    key: &EncryptionKey,
+    plaintext: &[u8],
+    dry_run: Option<bool>,
+) -> Result<Vec<u8>, OperationError> {
+    let ciphertext = match &key.holder {
+        Holder::Symmetric(cipher) => with_rng_of(service, key, |rng| cipher.encrypt(plaintext, rng))?,
+        // This runs inline, because the RSA public key operation is fast.
+        Holder::Rsa(rsa) => {
+            rsa_oaep::encrypt(rsa, key.algorithm, plaintext).map_err(|e| oaep_error(key, rsa, e))?
         }
-        let unavailable = |key: &CheckedKey| KmsError::KeyUnavailable(key.arn().clone());
-        let current = key.row().current_material.ok_or_else(|| unavailable(&key))?;
-        self.load_key(key, algorithm, context, current)?
-            .map_err(|unknown| unavailable(&unknown.key).into())
-    }
-
-    /// Loads one material of a key. The key's origin decides where it is used, never the ciphertext.
-    pub(super) fn load_key(
-        &self,
-        key: CheckedKey,
-        algorithm: EncryptionAlgorithm,
-        context: &EncryptionContext,
-        id: MaterialId,
-    ) -> Result<DecryptionKeyLookup, OperationError> {
-        let unknown = |key| {
-            let is_nowhere = OnceCell::new();
-            Ok(Err(Box::new(UnknownMaterial { key, id, is_nowhere })))
-        };
-        let (key_name, key_arn, origin) = (key.name(), key.arn().to_text(), key.row().origin);
-        let (name, holder) = if origin == KeyOrigin::AwsCloudHsm {
-            let Some(row) = key.state().material(&key_name, &id) else {
-                return unknown(key);
-            };
-            let (name, in_hsm) = (material_name(row), self.key_stores.hsm.key(&key, row)?);
-            (name, Holder::Hsm(InStore::new(in_hsm, key, context)))
-        } else {
-            let found = self.material(&key, &id)?;
-            let Some((name, material)) = found.map(|(row, material)| (material_name(row), material)) else {
-                return unknown(key);
-            };
-            let cipher = (material.as_symmetric()).map(|material| Cipher::new(material, &name, context));
-            let holder = match (origin, cipher) {
-                (KeyOrigin::ExternalKeyStore, Some(inner)) => {
-                    Holder::External(InStore::new(inner, key, context))
-                }
-                (_, Some(cipher)) => Holder::Symmetric(Box::new(cipher)),
-                (_, None) => Holder::Rsa(material),
-            };
-            (name, holder)
-        };
-        Ok(Ok(EncryptionKey {
-            key: key_name,
-            key_arn,
-            name,
-            algorithm,
-            holder,
-            rng: None,
-        }))
-    }
-
-    /// Lets `count` encryptions with `key` share the system calls for their salts, and for data keys of
-    /// `data_key_bytes` each. The encryptions must run in a fixed order, or the clones of a virtual machine
-    /// could use one buffered salt for different plaintexts.
-    pub(super) fn prepare_for_many(&self, key: &mut EncryptionKey, count: usize, data_key_bytes: usize) {
-        let draws_repeatedly = count > 1 || data_key_bytes > 0;
-        if draws_repeatedly && key.is_local_symmetric() {
-            let expected_bytes = count * (SALT_BYTES + data_key_bytes);
-            key.rng = Some(Mutex::new(self.keyring.buffered_rng(expected_bytes)));
+        Holder::Hsm(stored) => {
+            stop_if_dry_run(dry_run)?;
+            let hsms = &service.key_stores.hsm;
+            // The earlier items of a batch may have used up the key's encryptions.
+            hsms.check_may_encrypt(&stored.checked)?;
+            Box::pin(hsms.encrypt(&stored.material, &stored.context, plaintext)).await?
         }
-    }
-
-    fn with_rng_of<T>(&self, key: &EncryptionKey, use_it: impl FnOnce(&mut dyn CryptoRng) -> T) -> T {
-        match &key.rng {
-            Some(rng) => use_it(&mut **rng.lock().unwrap_or_else(PoisonError::into_inner)),
-            None => self.keyring.with_rng(use_it),
+        Holder::External(stored) => {
+            stop_if_dry_run(dry_run)?;
+            let inner = with_rng_of(service, key, |rng| stored.material.encrypt(plaintext, rng))?;
+            let proxies = &service.key_stores.external;
+            Box::pin(proxies.encrypt(call, &stored.checked, &key.name, &stored.context, &inner)).await?
         }
-    }
+    };
+    stop_if_dry_run(dry_run)?;
+    Ok(ciphertext)
+}
 
-    /// Encrypts `plaintext`. A dry run checks its length, but never reaches a custom key store.
-    pub(super) async fn encrypt_bytes(
-        &self,
-        call: &Call,
-        key: &EncryptionKey,
-        plaintext: &[u8],
-        dry_run: Option<bool>,
-    ) -> Result<Vec<u8>, OperationError> {
-        let ciphertext = match &key.holder {
-            Holder::Symmetric(cipher) => self.with_rng_of(key, |rng| cipher.encrypt(plaintext, rng))?,
-            // This runs inline, because the RSA public key operation is fast.
-            Holder::Rsa(rsa) => {
-                rsa_oaep::encrypt(rsa, key.algorithm, plaintext).map_err(|e| oaep_error(key, rsa, e))?
-            }
-            Holder::Hsm(stored) => {
-                stop_if_dry_run(dry_run)?;
-                let hsms = &self.key_stores.hsm;
-                // The earlier items of a batch may have used up the key's encryptions.
-                hsms.check_may_encrypt(&stored.checked)?;
-                Box::pin(hsms.encrypt(&stored.material, &stored.context, plaintext)).await?
-            }
-            Holder::External(stored) => {
-                stop_if_dry_run(dry_run)?;
-                let inner = self.with_rng_of(key, |rng| stored.material.encrypt(plaintext, rng))?;
-                let proxies = &self.key_stores.external;
-                Box::pin(proxies.encrypt(call, &stored.checked, &key.name, &stored.context, &inner)).await?
-            }
-        };
-        stop_if_dry_run(dry_run)?;
-        Ok(ciphertext)
-    }
+/// Generates a data key and returns it with its ciphertext. For an HSM key, the HSM generates it.
+pub(super) async fn encrypt_new_data_key(
+    service: &Service,
+    call: &Call,
+    key: &EncryptionKey,
+    length: NumberOfBytes,
+) -> Result<(SecretBytes, Vec<u8>), OperationError> {
+    let data_key = match &key.holder {
+        Holder::Hsm(stored) => Box::pin(stored.material.generate_data_key(length.get())).await?,
+        _ => with_rng_of(service, key, |rng| generate_data_key(length, rng)),
+    };
+    let ciphertext = encrypt_bytes(service, call, key, data_key.expose(), None).await?;
+    Ok((data_key, ciphertext))
+}
 
-    /// Generates a data key and returns it with its ciphertext. For an HSM key, the HSM generates it.
-    pub(super) async fn encrypt_new_data_key(
-        &self,
-        call: &Call,
-        key: &EncryptionKey,
-        length: NumberOfBytes,
-    ) -> Result<(SecretBytes, Vec<u8>), OperationError> {
-        let data_key = match &key.holder {
-            Holder::Hsm(stored) => Box::pin(stored.material.generate_data_key(length.get())).await?,
-            _ => self.with_rng_of(key, |rng| generate_data_key(length, rng)),
-        };
-        let ciphertext = self.encrypt_bytes(call, key, data_key.expose(), None).await?;
-        Ok((data_key, ciphertext))
+/// Returns the error for missing material. The ciphertext is invalid only if no other region has the
+/// material either. If another region has it or does not respond, the error is KeyUnavailableException,
+/// so that the caller retries.
+pub(super) async fn missing_material(
+    service: &Service,
+    call: &Call,
+    unknown: &UnknownMaterial,
+) -> OperationError {
+    let UnknownMaterial { key, id, is_nowhere } = unknown;
+    let query = || async move {
+        let others = may_hold_more(key.state(), key.row());
+        let others: Vec<RegionName> = others.into_iter().cloned().collect();
+        // Wait at most half of the remaining time, so that the caller receives the error before its
+        // deadline.
+        let max_wait = call.deadline.saturating_duration_since(Instant::now()) / 2;
+        let name = key.name();
+        others.is_empty()
+            || (service
+                .replication
+                .all_lack_material(&others, &name, id, max_wait))
+            .await
+    };
+    // Box this rarely used future, which would otherwise enlarge the future of every decryption.
+    match *Box::pin(is_nowhere.get_or_init(query)).await {
+        true => KmsError::InvalidCiphertext.into(),
+        false => KmsError::KeyUnavailable(key.arn().clone()).into(),
     }
+}
 
-    /// Returns the error for missing material. The ciphertext is invalid only if no other region has the
-    /// material either. If another region has it or does not respond, the error is KeyUnavailableException,
-    /// so that the caller retries.
-    pub(super) async fn missing_material(&self, call: &Call, unknown: &UnknownMaterial) -> OperationError {
-        let UnknownMaterial { key, id, is_nowhere } = unknown;
-        let query = || async move {
-            let others = may_hold_more(key.state(), key.row());
-            let others: Vec<RegionName> = others.into_iter().cloned().collect();
-            // Wait at most half of the remaining time, so that the caller receives the error before its
-            // deadline.
-            let max_wait = call.deadline.saturating_duration_since(Instant::now()) / 2;
-            let name = key.name();
-            others.is_empty() || (self.replication.all_lack_material(&others, &name, id, max_wait)).await
-        };
-        // Box this rarely used future, which would otherwise enlarge the future of every decryption.
-        match *Box::pin(is_nowhere.get_or_init(query)).await {
-            true => KmsError::InvalidCiphertext.into(),
-            false => KmsError::KeyUnavailable(key.arn().clone()).into(),
+/// Returns the key from `lookup`, or the error of [`missing_material`].
+pub(super) async fn require_material(
+    service: &Service,
+    call: &Call,
+    lookup: DecryptionKeyLookup,
+) -> Result<EncryptionKey, OperationError> {
+    match lookup {
+        Ok(key) => Ok(key),
+        Err(unknown) => Err(missing_material(service, call, &unknown).await),
+    }
+}
+
+/// Decrypts the ciphertext. Every cryptographic failure becomes the same InvalidCiphertextException,
+/// except those that the XKS specification assigns another error.
+pub(super) async fn decrypt_bytes(
+    service: &Service,
+    call: &Call,
+    key: &EncryptionKey,
+    ciphertext: &[u8],
+) -> Result<SecretBytes, OperationError> {
+    let decrypted = match &key.holder {
+        Holder::Symmetric(cipher) => cipher.decrypt(ciphertext),
+        Holder::Rsa(material) => {
+            let (algorithm, ciphertext) = (key.algorithm, ciphertext.to_vec());
+            let decrypt = move |rsa: &KeyMaterial| rsa_oaep::decrypt(rsa, algorithm, &ciphertext);
+            Box::pin(service.private_operation(call, material, decrypt)).await?
         }
-    }
-
-    /// Returns the key from `lookup`, or the error of [`Self::missing_material`].
-    pub(super) async fn require_material(
-        &self,
-        call: &Call,
-        lookup: DecryptionKeyLookup,
-    ) -> Result<EncryptionKey, OperationError> {
-        match lookup {
-            Ok(key) => Ok(key),
-            Err(unknown) => Err(self.missing_material(call, &unknown).await),
+        Holder::Hsm(stored) => {
+            return Box::pin(stored.material.decrypt(&stored.context, ciphertext)).await;
         }
-    }
-
-    /// Decrypts the ciphertext. Every cryptographic failure becomes the same InvalidCiphertextException,
-    /// except those that the XKS specification assigns another error.
-    pub(super) async fn decrypt_bytes(
-        &self,
-        call: &Call,
-        key: &EncryptionKey,
-        ciphertext: &[u8],
-    ) -> Result<SecretBytes, OperationError> {
-        let decrypted = match &key.holder {
-            Holder::Symmetric(cipher) => cipher.decrypt(ciphertext),
-            Holder::Rsa(material) => {
-                let (algorithm, ciphertext) = (key.algorithm, ciphertext.to_vec());
-                let decrypt = move |rsa: &KeyMaterial| rsa_oaep::decrypt(rsa, algorithm, &ciphertext);
-                Box::pin(self.private_operation(call, material, decrypt)).await?
-            }
-            Holder::Hsm(stored) => {
-                return Box::pin(stored.material.decrypt(&stored.context, ciphertext)).await;
-            }
-            Holder::External(stored) => {
-                let (proxies, checked) = (&self.key_stores.external, &stored.checked);
-                let inner =
-                    Box::pin(proxies.decrypt(call, checked, &key.name, &stored.context, ciphertext)).await?;
-                let decrypted = stored.material.decrypt(&inner);
-                return decrypted.map_err(|_| proxies.invalid_inner_ciphertext(checked));
-            }
-        };
-        decrypted.map_err(|_: CryptoError| KmsError::InvalidCiphertext.into())
-    }
+        Holder::External(stored) => {
+            let (proxies, checked) = (&service.key_stores.external, &stored.checked);
+            let inner =
+                Box::pin(proxies.decrypt(call, checked, &key.name, &stored.context, ciphertext)).await?;
+            let decrypted = stored.material.decrypt(&inner);
+            return decrypted.map_err(|_| proxies.invalid_inner_ciphertext(checked));
+        }
+    };
+    decrypted.map_err(|_: CryptoError| KmsError::InvalidCiphertext.into())
 }
 
 /// Converts an RSA-OAEP error. As in AWS KMS, the message for an oversized plaintext gives the limit.

@@ -21,86 +21,84 @@ use std::collections::BTreeSet;
 /// the grant below the image's row limit of 90 KiB.
 const CONSTRAINT_BYTES_MAX: usize = 65_536;
 
-impl Service {
-    /// Creates a grant, which takes effect before the response is sent. If an identical grant with the same
-    /// name exists, returns that one.
-    pub async fn create_grant(
-        &self,
-        call: &Call,
-        request: v1::CreateGrantRequest,
-    ) -> Result<v1::CreateGrantResponse, OperationError> {
-        reject_service_member(
-            "GranteeServicePrincipal",
-            request.grantee_service_principal.as_ref(),
-        )?;
-        reject_service_member(
-            "RetiringServicePrincipal",
-            request.retiring_service_principal.as_ref(),
-        )?;
-        grant_tokens(&request.grant_tokens)?;
-        let operations = operations(&request.operations)?;
-        let limits = constraint_of(request.constraints.as_ref())?;
-        let name = request.name.clone().unwrap_or_default();
-        text_within(
-            "name",
-            &name,
-            usize::from(request.name.is_some()),
-            GRANT_NAME_CHARS_MAX,
-        )?;
-        let is_of_name = |character: char| character.is_ascii_alphanumeric() || ":/_-".contains(character);
-        if !name.chars().all(is_of_name) {
-            let limit = "Member must satisfy regular expression pattern: ^[a-zA-Z0-9:/_-]+$";
-            return Err(constraint("name", &name, limit).into());
-        }
-        let id = GrantId(self.keyring.random_bytes());
-        let now = self.clock.now();
-        // Set this key here as well, because no grant can be built to supply it if the grantee does not
-        // exist.
-        let mut parameters = call.parameters.clone();
-        if let Some(limits) = &limits {
-            parameters.add("kms:grantconstrainttype", Parameter::type_of(limits));
-        }
-        let grant_on = |state: &State, key| -> Result<Grant, OperationError> {
-            let retiring = request.retiring_principal.as_deref();
-            Ok(Grant {
-                key,
-                id,
-                name: name.clone(),
-                creation_date: now,
-                grantee: principal(state, &request.grantee_principal)?,
-                retiring: retiring.map(|arn| principal(state, arn)).transpose()?,
-                issuing_account: call.account(),
-                operations: operations.clone(),
-                constraint: limits.clone(),
-            })
-        };
-        let changed = self
-            .change(
-                call,
-                &request,
-                |authorizer| {
-                    authorizer
-                        .with_parameters(&parameters)
-                        .key_for_grant(("keyId", &request.key_id), grant_on)
-                },
-                |key| {
-                    key.check_state()?;
-                    check_operations(&operations, key.row().spec, key.row().usage)?;
-                    check_level(key.state(), &operations)?;
-                    stop_if_dry_run(request.dry_run)?;
-                    let grant = grant_on(key.state(), key.name())?;
-                    Ok(key.to_change(Command::CreateGrant(Box::new(grant))))
-                },
-            )
-            .await?;
-        let Reply::GrantCreated { id } = changed.reply else {
-            return Err(KmsError::Internal("unexpected reply to CreateGrant".into()).into());
-        };
-        Ok(v1::CreateGrantResponse {
-            grant_token: token_of(&self.markers()?, &changed.allowed.name(), &id),
-            grant_id: id.to_string(),
-        })
+/// Creates a grant, which takes effect before the response is sent. If an identical grant with the same
+/// name exists, returns that one.
+pub(crate) async fn create_grant(
+    service: &Service,
+    call: &Call,
+    request: v1::CreateGrantRequest,
+) -> Result<v1::CreateGrantResponse, OperationError> {
+    reject_service_member(
+        "GranteeServicePrincipal",
+        request.grantee_service_principal.as_ref(),
+    )?;
+    reject_service_member(
+        "RetiringServicePrincipal",
+        request.retiring_service_principal.as_ref(),
+    )?;
+    grant_tokens(&request.grant_tokens)?;
+    let operations = operations(&request.operations)?;
+    let limits = constraint_of(request.constraints.as_ref())?;
+    let name = request.name.clone().unwrap_or_default();
+    text_within(
+        "name",
+        &name,
+        usize::from(request.name.is_some()),
+        GRANT_NAME_CHARS_MAX,
+    )?;
+    let is_of_name = |character: char| character.is_ascii_alphanumeric() || ":/_-".contains(character);
+    if !name.chars().all(is_of_name) {
+        let limit = "Member must satisfy regular expression pattern: ^[a-zA-Z0-9:/_-]+$";
+        return Err(constraint("name", &name, limit).into());
     }
+    let id = GrantId(service.keyring.random_bytes());
+    let now = service.clock.now();
+    // Set this key here as well, because no grant can be built to supply it if the grantee does not
+    // exist.
+    let mut parameters = call.parameters.clone();
+    if let Some(limits) = &limits {
+        parameters.add("kms:grantconstrainttype", Parameter::type_of(limits));
+    }
+    let grant_on = |state: &State, key| -> Result<Grant, OperationError> {
+        let retiring = request.retiring_principal.as_deref();
+        Ok(Grant {
+            key,
+            id,
+            name: name.clone(),
+            creation_date: now,
+            grantee: principal(state, &request.grantee_principal)?,
+            retiring: retiring.map(|arn| principal(state, arn)).transpose()?,
+            issuing_account: call.account(),
+            operations: operations.clone(),
+            constraint: limits.clone(),
+        })
+    };
+    let changed = service
+        .change(
+            call,
+            &request,
+            |authorizer| {
+                authorizer
+                    .with_parameters(&parameters)
+                    .key_for_grant(("keyId", &request.key_id), grant_on)
+            },
+            |key| {
+                key.check_state()?;
+                check_operations(&operations, key.row().spec, key.row().usage)?;
+                check_level(key.state(), &operations)?;
+                stop_if_dry_run(request.dry_run)?;
+                let grant = grant_on(key.state(), key.name())?;
+                Ok(key.to_change(Command::CreateGrant(Box::new(grant))))
+            },
+        )
+        .await?;
+    let Reply::GrantCreated { id } = changed.reply else {
+        return Err(KmsError::Internal("unexpected reply to CreateGrant".into()).into());
+    };
+    Ok(v1::CreateGrantResponse {
+        grant_token: token_of(&service.markers()?, &changed.allowed.name(), &id),
+        grant_id: id.to_string(),
+    })
 }
 
 fn operations(texts: &[String]) -> Result<BTreeSet<GrantOperation>, KmsError> {

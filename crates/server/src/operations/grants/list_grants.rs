@@ -11,21 +11,21 @@ use kms_domain::vocabulary::GrantId;
 use kms_proto::kms::v1;
 use std::sync::Arc;
 
-impl Service {
-    /// Lists the grants on a key, optionally filtered by grantee or grant id.
-    pub async fn list_grants(
-        &self,
-        call: &Call,
-        request: v1::ListGrantsRequest,
-    ) -> Result<v1::ListGrantsResponse, OperationError> {
-        reject_service_member(
-            "GranteeServicePrincipal",
-            request.grantee_service_principal.as_ref(),
-        )?;
-        let listing = Listing::new("ListGrants", call.account(), request.limit, 50, 1_000)?;
-        let after: Option<GrantId> = self.position(&listing, request.marker.as_deref())?;
-        let wanted = request.grant_id.as_deref().map(grant_id).transpose()?;
-        self.read(call, |authorizer| {
+/// Lists the grants on a key, optionally filtered by grantee or grant id.
+pub(crate) async fn list_grants(
+    service: &Service,
+    call: &Call,
+    request: v1::ListGrantsRequest,
+) -> Result<v1::ListGrantsResponse, OperationError> {
+    reject_service_member(
+        "GranteeServicePrincipal",
+        request.grantee_service_principal.as_ref(),
+    )?;
+    let listing = Listing::new("ListGrants", call.account(), request.limit, 50, 1_000)?;
+    let after: Option<GrantId> = service.position(&listing, request.marker.as_deref())?;
+    let wanted = request.grant_id.as_deref().map(grant_id).transpose()?;
+    service
+        .read(call, |authorizer| {
             let key = authorizer.key("keyId", &request.key_id, KeyForms::IdOrArn)?;
             let (state, name) = (key.state(), key.name());
             let region = region_of(state)?;
@@ -37,7 +37,7 @@ impl Service {
                     && after.is_none_or(|after| grant.id > after)
                     && is_theirs
             };
-            let page = self.page(
+            let page = service.page(
                 &listing,
                 state.grants_on(name).filter(is_wanted),
                 |grant| grant.id.to_string(),
@@ -50,7 +50,6 @@ impl Service {
             })
         })
         .await
-    }
 }
 
 /// Parses a `GrantId` parameter.

@@ -12,23 +12,23 @@ use kms_policy::SessionArn;
 use kms_proto::kms::v1;
 use std::sync::Arc;
 
-impl Service {
-    /// Lists the grants with a given retiring principal, on keys of any account. The principal must belong to
-    /// the caller's account.
-    pub async fn list_retirable_grants(
-        &self,
-        call: &Call,
-        request: v1::ListRetirableGrantsRequest,
-    ) -> Result<v1::ListGrantsResponse, OperationError> {
-        reject_service_member(
-            "RetiringServicePrincipal",
-            request.retiring_service_principal.as_ref(),
-        )?;
-        let arn = &request.retiring_principal;
-        text_within("retiringPrincipal", arn, 1, 256)?;
-        let listing = Listing::new("ListRetirableGrants", call.account(), request.limit, 50, 1_000)?;
-        let after: Option<String> = self.position(&listing, request.marker.as_deref())?;
-        self.read(call, |authorizer| {
+/// Lists the grants with a given retiring principal, on keys of any account. The principal must belong to
+/// the caller's account.
+pub(crate) async fn list_retirable_grants(
+    service: &Service,
+    call: &Call,
+    request: v1::ListRetirableGrantsRequest,
+) -> Result<v1::ListGrantsResponse, OperationError> {
+    reject_service_member(
+        "RetiringServicePrincipal",
+        request.retiring_service_principal.as_ref(),
+    )?;
+    let arn = &request.retiring_principal;
+    text_within("retiringPrincipal", arn, 1, 256)?;
+    let listing = Listing::new("ListRetirableGrants", call.account(), request.limit, 50, 1_000)?;
+    let after: Option<String> = service.position(&listing, request.marker.as_deref())?;
+    service
+        .read(call, |authorizer| {
             let allowed = authorizer.account()?;
             let state = allowed.state();
             let region = region_of(state)?;
@@ -43,7 +43,7 @@ impl Service {
                 .or(session)
                 .unwrap_or_default();
             let position_of = |grant: &&Arc<Grant>| format!("{}/{}", grant.key, grant.id);
-            let page = self.page(
+            let page = service.page(
                 &listing,
                 state
                     .grants_retirable_by(&named)
@@ -58,5 +58,4 @@ impl Service {
             })
         })
         .await
-    }
 }

@@ -11,15 +11,15 @@ use kms_domain::vocabulary::{GrantId, KeyReference};
 use kms_domain::{Command, KmsError};
 use kms_proto::kms::v1;
 
-impl Service {
-    /// Deletes the grant identified by a grant token, or by a key ARN and a grant id.
-    pub async fn retire_grant(
-        &self,
-        call: &Call,
-        request: v1::RetireGrantRequest,
-    ) -> Result<v1::RetireGrantResponse, OperationError> {
-        let (key, id) = self.grant_to_retire(&request)?;
-        self.change(
+/// Deletes the grant identified by a grant token, or by a key ARN and a grant id.
+pub(crate) async fn retire_grant(
+    service: &Service,
+    call: &Call,
+    request: v1::RetireGrantRequest,
+) -> Result<v1::RetireGrantResponse, OperationError> {
+    let (key, id) = grant_to_retire(service, &request)?;
+    service
+        .change(
             call,
             &request,
             |authorizer| authorizer.key_of_grant(key, &id),
@@ -29,27 +29,26 @@ impl Service {
             },
         )
         .await?;
-        Ok(v1::RetireGrantResponse {})
-    }
+    Ok(v1::RetireGrantResponse {})
+}
 
-    fn grant_to_retire(
-        &self,
-        request: &v1::RetireGrantRequest,
-    ) -> Result<(KeyName, GrantId), OperationError> {
-        match (&request.grant_token, &request.key_id, &request.grant_id) {
-            (Some(token), None, None) => parse_token(&self.markers()?, token),
-            (None, Some(key), Some(id)) => match key.parse() {
-                Ok(KeyReference::KeyArn(arn)) => {
-                    let (account, key_id) = (arn.account, arn.key_id);
-                    Ok((KeyName { account, key_id }, grant_id(id)?))
-                }
-                Err(_) if key.starts_with("arn:") => Err(malformed_key_reference(key).into()),
-                _ => Err(KmsError::InvalidArn(key.chars().take(256).collect()).into()),
-            },
-            _ => Err(KmsError::Validation(
-                "RetireGrant requires either a GrantToken, or a key ARN and a GrantId.".into(),
-            )
-            .into()),
-        }
+fn grant_to_retire(
+    service: &Service,
+    request: &v1::RetireGrantRequest,
+) -> Result<(KeyName, GrantId), OperationError> {
+    match (&request.grant_token, &request.key_id, &request.grant_id) {
+        (Some(token), None, None) => parse_token(&service.markers()?, token),
+        (None, Some(key), Some(id)) => match key.parse() {
+            Ok(KeyReference::KeyArn(arn)) => {
+                let (account, key_id) = (arn.account, arn.key_id);
+                Ok((KeyName { account, key_id }, grant_id(id)?))
+            }
+            Err(_) if key.starts_with("arn:") => Err(malformed_key_reference(key).into()),
+            _ => Err(KmsError::InvalidArn(key.chars().take(256).collect()).into()),
+        },
+        _ => Err(KmsError::Validation(
+            "RetireGrant requires either a GrantToken, or a key ARN and a GrantId.".into(),
+        )
+        .into()),
     }
 }

@@ -8,15 +8,15 @@ use kms_domain::Command;
 use kms_domain::model::command::EndGrant;
 use kms_proto::kms::v1;
 
-impl Service {
-    /// Deletes a grant, with immediate effect.
-    pub async fn revoke_grant(
-        &self,
-        call: &Call,
-        request: v1::RevokeGrantRequest,
-    ) -> Result<v1::RevokeGrantResponse, OperationError> {
-        let id = grant_id(&request.grant_id)?;
-        self.change(
+/// Deletes a grant, with immediate effect.
+pub(crate) async fn revoke_grant(
+    service: &Service,
+    call: &Call,
+    request: v1::RevokeGrantRequest,
+) -> Result<v1::RevokeGrantResponse, OperationError> {
+    let id = grant_id(&request.grant_id)?;
+    service
+        .change(
             call,
             &request,
             |authorizer| authorizer.key("keyId", &request.key_id, KeyForms::IdOrArn),
@@ -27,6 +27,5 @@ impl Service {
             },
         )
         .await?;
-        Ok(v1::RevokeGrantResponse {})
-    }
+    Ok(v1::RevokeGrantResponse {})
 }

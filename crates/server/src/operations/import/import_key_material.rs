@@ -40,196 +40,194 @@ impl ImportOptions {
     }
 }
 
-impl Service {
-    /// Imports a key's first material, re-imports existing material, or imports material for the next
-    /// rotation.
-    pub async fn import_key_material(
-        &self,
-        call: &Call,
-        request: v1::ImportKeyMaterialRequest,
-    ) -> Result<v1::ImportKeyMaterialResponse, OperationError> {
-        blob_within("importToken", &request.import_token, 1, CIPHERTEXT_BYTES_MAX)?;
-        blob_within(
-            "encryptedKeyMaterial",
-            &request.encrypted_key_material,
-            1,
-            CIPHERTEXT_BYTES_MAX,
-        )?;
-        let options = self.parse_import(&request)?;
-        let new_id = MaterialId(self.keyring.random_bytes());
-        let authorize =
-            |authorizer: &Authorizer<'_>| authorizer.key("keyId", &request.key_id, KeyForms::IdOrArn);
-        // Unwrapping and validating the material is expensive, especially for RSA. Do it once, after
-        // authorization and outside the retry loop.
-        let found = self
-            .read(call, |authorizer| {
-                let key = authorize(authorizer)?;
-                options.check(&key)?;
-                let row = self.parameters_of(&key, &request.import_token, &options)?;
-                let pair = self.keyring.unwrap_import_key(key.state(), &row)?;
-                Ok((key.row().spec, pair, row))
-            })
-            .await?;
-        let material = self
-            .unwrap_import(call, found, &request.encrypted_key_material)
-            .await?;
-        let changed = self
-            .change(call, &request, authorize, |key| {
-                options.check(key)?;
-                let row = self.parameters_of(key, &request.import_token, &options)?;
-                self.decide_import(key, row.id, &material, new_id, &options)
-            })
-            .await?;
-        let key = &changed.allowed;
-        let Reply::KeyMaterialImported { material_id } = changed.reply else {
-            let text = "unexpected reply to ImportKeyMaterial";
-            return Err(KmsError::Internal(text.into()).into());
-        };
-        Ok(v1::ImportKeyMaterialResponse {
-            key_id: key.arn().to_string(),
-            key_material_id: visible_material_id(key, material_id),
+/// Imports a key's first material, re-imports existing material, or imports material for the next
+/// rotation.
+pub(crate) async fn import_key_material(
+    service: &Service,
+    call: &Call,
+    request: v1::ImportKeyMaterialRequest,
+) -> Result<v1::ImportKeyMaterialResponse, OperationError> {
+    blob_within("importToken", &request.import_token, 1, CIPHERTEXT_BYTES_MAX)?;
+    blob_within(
+        "encryptedKeyMaterial",
+        &request.encrypted_key_material,
+        1,
+        CIPHERTEXT_BYTES_MAX,
+    )?;
+    let options = parse_import(service, &request)?;
+    let new_id = MaterialId(service.keyring.random_bytes());
+    let authorize = |authorizer: &Authorizer<'_>| authorizer.key("keyId", &request.key_id, KeyForms::IdOrArn);
+    // Unwrapping and validating the material is expensive, especially for RSA. Do it once, after
+    // authorization and outside the retry loop.
+    let found = service
+        .read(call, |authorizer| {
+            let key = authorize(authorizer)?;
+            options.check(&key)?;
+            let row = parameters_of(service, &key, &request.import_token, &options)?;
+            let pair = service.keyring.unwrap_import_key(key.state(), &row)?;
+            Ok((key.row().spec, pair, row))
         })
-    }
-
-    fn parse_import(&self, request: &v1::ImportKeyMaterialRequest) -> Result<ImportOptions, KmsError> {
-        let import_type = request
-            .import_type
-            .as_deref()
-            .map(|text| one_of("importType", text, ImportType::ALL, ImportType::as_str))
-            .transpose()?;
-        let material_id = material_id(request.key_material_id.as_deref())?;
-        if import_type == Some(ImportType::New) && material_id.is_some() {
-            return Err(KmsError::Validation(
-                "You cannot specify a KeyMaterialId with the ImportType NEW_KEY_MATERIAL.".into(),
-            ));
-        }
-        if let Some(description) = &request.key_material_description {
-            check_material_description(description)?;
-        }
-        Ok(ImportOptions {
-            request_sha256: Sha256::digest(request.encode_to_vec()).into(),
-            expires: expiry(
-                request.expiration_model.as_deref(),
-                request.valid_to.as_ref(),
-                self.clock.now(),
-            )?,
-            import_type,
-            description: request.key_material_description.clone(),
-            material_id,
+        .await?;
+    let material = unwrap_import(service, call, found, &request.encrypted_key_material).await?;
+    let changed = service
+        .change(call, &request, authorize, |key| {
+            options.check(key)?;
+            let row = parameters_of(service, key, &request.import_token, &options)?;
+            decide_import(service, key, row.id, &material, new_id, &options)
         })
-    }
+        .await?;
+    let key = &changed.allowed;
+    let Reply::KeyMaterialImported { material_id } = changed.reply else {
+        let text = "unexpected reply to ImportKeyMaterial";
+        return Err(KmsError::Internal(text.into()).into());
+    };
+    Ok(v1::ImportKeyMaterialResponse {
+        key_id: key.arn().to_string(),
+        key_material_id: visible_material_id(key, material_id),
+    })
+}
 
-    /// Verifies an import token and returns its stored parameters. Fails if the token has expired, its
-    /// parameters were deleted, or a different request has used it.
-    fn parameters_of(
-        &self,
-        key: &AuthorizedKey,
-        token: &[u8],
-        options: &ImportOptions,
-    ) -> Result<Arc<ImportParameters>, OperationError> {
-        let state = key.state();
-        let region = state.region().ok_or(KmsError::InvalidImportToken)?;
-        let token = self.import_tokens()?.verify(region, &key.name(), token)?;
-        if token.expires <= self.clock.now().max(state.log_time()) {
-            return Err(KmsError::ExpiredImportToken.into());
-        }
-        let row = state.import_parameters(&key.name(), &token.id);
-        let row = row.ok_or(KmsError::InvalidImportToken)?;
-        let used = row.used.as_ref();
-        if used.is_some_and(|used| used.request_sha256 != options.request_sha256) {
-            return Err(KmsError::InvalidImportToken.into());
-        }
-        Ok(Arc::clone(row))
+fn parse_import(
+    service: &Service,
+    request: &v1::ImportKeyMaterialRequest,
+) -> Result<ImportOptions, KmsError> {
+    let import_type = request
+        .import_type
+        .as_deref()
+        .map(|text| one_of("importType", text, ImportType::ALL, ImportType::as_str))
+        .transpose()?;
+    let material_id = material_id(request.key_material_id.as_deref())?;
+    if import_type == Some(ImportType::New) && material_id.is_some() {
+        return Err(KmsError::Validation(
+            "You cannot specify a KeyMaterialId with the ImportType NEW_KEY_MATERIAL.".into(),
+        ));
     }
+    if let Some(description) = &request.key_material_description {
+        check_material_description(description)?;
+    }
+    Ok(ImportOptions {
+        request_sha256: Sha256::digest(request.encode_to_vec()).into(),
+        expires: expiry(
+            request.expiration_model.as_deref(),
+            request.valid_to.as_ref(),
+            service.clock.now(),
+        )?,
+        import_type,
+        description: request.key_material_description.clone(),
+        material_id,
+    })
+}
 
-    async fn unwrap_import(
-        &self,
-        call: &Call,
-        (spec, pair, row): (KeySpec, ImportKeyPair, Arc<ImportParameters>),
-        encrypted: &[u8],
-    ) -> Result<KeyMaterial, OperationError> {
-        let encrypted = encrypted.to_vec();
-        let unwrap = move || {
-            let bytes = pair.unwrap(row.algorithm, &encrypted)?;
-            KeyMaterial::import(spec, &bytes)
+/// Verifies an import token and returns its stored parameters. Fails if the token has expired, its
+/// parameters were deleted, or a different request has used it.
+fn parameters_of(
+    service: &Service,
+    key: &AuthorizedKey,
+    token: &[u8],
+    options: &ImportOptions,
+) -> Result<Arc<ImportParameters>, OperationError> {
+    let state = key.state();
+    let region = state.region().ok_or(KmsError::InvalidImportToken)?;
+    let token = service.import_tokens()?.verify(region, &key.name(), token)?;
+    if token.expires <= service.clock.now().max(state.log_time()) {
+        return Err(KmsError::ExpiredImportToken.into());
+    }
+    let row = state.import_parameters(&key.name(), &token.id);
+    let row = row.ok_or(KmsError::InvalidImportToken)?;
+    let used = row.used.as_ref();
+    if used.is_some_and(|used| used.request_sha256 != options.request_sha256) {
+        return Err(KmsError::InvalidImportToken.into());
+    }
+    Ok(Arc::clone(row))
+}
+
+async fn unwrap_import(
+    service: &Service,
+    call: &Call,
+    (spec, pair, row): (KeySpec, ImportKeyPair, Arc<ImportParameters>),
+    encrypted: &[u8],
+) -> Result<KeyMaterial, OperationError> {
+    let encrypted = encrypted.to_vec();
+    let unwrap = move || {
+        let bytes = pair.unwrap(row.algorithm, &encrypted)?;
+        KeyMaterial::import(spec, &bytes)
+    };
+    Ok(service.rsa.run(call, unwrap).await??)
+}
+
+fn decide_import(
+    service: &Service,
+    key: &AuthorizedKey,
+    token: ImportTokenId,
+    material: &KeyMaterial,
+    new_id: MaterialId,
+    options: &ImportOptions,
+) -> Result<AuthorizedChange, OperationError> {
+    let (state, row) = (key.state(), key.row());
+    let is_long = matches!(material, KeyMaterial::Hmac(hmac) if hmac.is_long());
+    if is_long && !state.has_level(LONG_HMAC_LEVEL) {
+        return Err(KmsError::UnsupportedOperation(format!(
+            "HMAC key material that is longer than its digest needs feature level {LONG_HMAC_LEVEL}. \
+             Upgrade all nodes of the region, then run `kmsctl region raise-feature-level`."
+        ))
+        .into());
+    }
+    let matched = find_matching_material(service, state, row, material)?;
+    if options.material_id.is_some() && options.material_id != matched {
+        return Err(KmsError::IncorrectKeyMaterial(
+            "The key material does not match the specified KeyMaterialId.".into(),
+        )
+        .into());
+    }
+    let material_id = matched.unwrap_or(new_id);
+    let name = material_name(row, material_id);
+    let wrapped = service
+        .keyring
+        .wrap_material(state, key.name(), material_id, row.origin, material)?;
+    let commitment = service
+        .keyring
+        .wrap_commitment(state, row, material_id, &material.commitment(&name))?;
+    let nothing_imported = state.materials_of(key.name(), 0).next().is_none();
+    let default = if nothing_imported {
+        ImportType::New
+    } else {
+        ImportType::Existing
+    };
+    let wrapping_key = wrapped.wrapping_key;
+    let command = ImportKeyMaterial {
+        key: key.name(),
+        token,
+        request_sha256: options.request_sha256,
+        import_type: options.import_type.unwrap_or(default),
+        matched,
+        material: NewMaterial { material_id, wrapped },
+        commitment,
+        expires: options.expires,
+        description: options.description.clone(),
+    };
+    let decided = key.to_change(Command::ImportKeyMaterial(Box::new(command)));
+    Ok(decided.wrapped_under(wrapping_key))
+}
+
+/// Finds the key's existing material with the same bytes, by comparing commitments.
+fn find_matching_material(
+    service: &Service,
+    state: &State,
+    key: &Key,
+    material: &KeyMaterial,
+) -> Result<Option<MaterialId>, OperationError> {
+    for row in state.materials_of(key.name, 0) {
+        let known = service.keyring.unwrap_commitment(state, key, row)?;
+        let same = |known: &_| {
+            material
+                .commitment(&material_name(key, row.material_id))
+                .ct_eq(known)
         };
-        Ok(self.rsa.run(call, unwrap).await??)
-    }
-
-    fn decide_import(
-        &self,
-        key: &AuthorizedKey,
-        token: ImportTokenId,
-        material: &KeyMaterial,
-        new_id: MaterialId,
-        options: &ImportOptions,
-    ) -> Result<AuthorizedChange, OperationError> {
-        let (state, row) = (key.state(), key.row());
-        let is_long = matches!(material, KeyMaterial::Hmac(hmac) if hmac.is_long());
-        if is_long && !state.has_level(LONG_HMAC_LEVEL) {
-            return Err(KmsError::UnsupportedOperation(format!(
-                "HMAC key material that is longer than its digest needs feature level {LONG_HMAC_LEVEL}. \
-                 Upgrade all nodes of the region, then run `kmsctl region raise-feature-level`."
-            ))
-            .into());
+        if known.as_ref().is_some_and(same) {
+            return Ok(Some(row.material_id));
         }
-        let matched = self.find_matching_material(state, row, material)?;
-        if options.material_id.is_some() && options.material_id != matched {
-            return Err(KmsError::IncorrectKeyMaterial(
-                "The key material does not match the specified KeyMaterialId.".into(),
-            )
-            .into());
-        }
-        let material_id = matched.unwrap_or(new_id);
-        let name = material_name(row, material_id);
-        let wrapped = self
-            .keyring
-            .wrap_material(state, key.name(), material_id, row.origin, material)?;
-        let commitment =
-            self.keyring
-                .wrap_commitment(state, row, material_id, &material.commitment(&name))?;
-        let nothing_imported = state.materials_of(key.name(), 0).next().is_none();
-        let default = if nothing_imported {
-            ImportType::New
-        } else {
-            ImportType::Existing
-        };
-        let wrapping_key = wrapped.wrapping_key;
-        let command = ImportKeyMaterial {
-            key: key.name(),
-            token,
-            request_sha256: options.request_sha256,
-            import_type: options.import_type.unwrap_or(default),
-            matched,
-            material: NewMaterial { material_id, wrapped },
-            commitment,
-            expires: options.expires,
-            description: options.description.clone(),
-        };
-        let decided = key.to_change(Command::ImportKeyMaterial(Box::new(command)));
-        Ok(decided.wrapped_under(wrapping_key))
     }
-
-    /// Finds the key's existing material with the same bytes, by comparing commitments.
-    fn find_matching_material(
-        &self,
-        state: &State,
-        key: &Key,
-        material: &KeyMaterial,
-    ) -> Result<Option<MaterialId>, OperationError> {
-        for row in state.materials_of(key.name, 0) {
-            let known = self.keyring.unwrap_commitment(state, key, row)?;
-            let same = |known: &_| {
-                material
-                    .commitment(&material_name(key, row.material_id))
-                    .ct_eq(known)
-            };
-            if known.as_ref().is_some_and(same) {
-                return Ok(Some(row.material_id));
-            }
-        }
-        Ok(None)
-    }
+    Ok(None)
 }
 
 fn material_name(key: &Key, material_id: MaterialId) -> MaterialName {

@@ -1,10 +1,10 @@
 //! The CreateCustomKeyStore operation.
 
-use super::check_acceptable;
 use super::parameters::{
     Secrets, check_cluster_id, check_connectivity, check_name, check_uri_endpoint, check_uri_path,
     reject_members, required,
 };
+use super::{check_acceptable, take_secrets};
 use crate::errors::OperationError;
 use crate::service::change::{AuthorizedChange, request_key};
 use crate::service::validation::{one_of, text_within};
@@ -16,71 +16,71 @@ use kms_domain::{Command, KmsError, Reply, State};
 use kms_proto::kms::v1;
 use kms_xks::Credential;
 
-impl Service {
-    /// Creates a disconnected key store. A proxy must pass a health check. No HSM is contacted, so that a wrong
-    /// password costs no login attempt.
-    pub async fn create_custom_key_store(
-        &self,
-        call: &Call,
-        mut request: v1::CreateCustomKeyStoreRequest,
-    ) -> Result<v1::CreateCustomKeyStoreResponse, OperationError> {
-        let secrets = self.take_secrets(
-            call,
-            request.key_store_password.as_mut(),
-            request.xks_proxy_authentication_credential.as_mut(),
-        )?;
-        let credential = secrets.credential()?;
-        let (backend, secret) = parse(&request, &secrets, credential.as_ref())?;
-        let (account, id) = (
-            call.account(),
-            KeyStoreId::from_random(self.keyring.random_bytes()),
-        );
-        let command = |state: &State| {
-            let secret = self
-                .keyring
-                .wrap_key_store_secret(state, account, id, secret.as_bytes())?;
-            Ok::<_, OperationError>(Command::CreateKeyStore(Box::new(CreateKeyStore {
-                id,
-                account,
-                name: request.custom_key_store_name.clone(),
-                backend: backend.clone(),
-                secret,
-            })))
-        };
-        let key = request_key(call, &request);
-        let is_new = self.read(call, |authorizer| {
-            let allowed = authorizer.account()?;
-            let state = allowed.state();
-            if state.cached_reply(call.principal(), &key).is_some() {
-                return Ok(false);
-            }
-            check_level(state)?;
-            // This comes first, so that an account learns nothing about a cluster that it may not use.
-            if let Backend::Hsm(hsm) = &backend {
-                self.key_stores
-                    .hsm
-                    .check_cluster(account, &hsm.cluster_id, &hsm.trust_anchor)?;
-            }
-            check_acceptable(state, command(state)?).map(|()| true)
-        });
-        if let (true, Backend::Proxy(proxy), Some(credential)) = (is_new.await?, &backend, &credential) {
-            let external = &self.key_stores.external;
-            external
-                .check_proxy(call, &proxy.uri_endpoint, &proxy.uri_path, credential)
-                .await?;
+/// Creates a disconnected key store. A proxy must pass a health check. No HSM is contacted, so that a wrong
+/// password costs no login attempt.
+pub(crate) async fn create_custom_key_store(
+    service: &Service,
+    call: &Call,
+    mut request: v1::CreateCustomKeyStoreRequest,
+) -> Result<v1::CreateCustomKeyStoreResponse, OperationError> {
+    let secrets = take_secrets(
+        service,
+        call,
+        request.key_store_password.as_mut(),
+        request.xks_proxy_authentication_credential.as_mut(),
+    )?;
+    let credential = secrets.credential()?;
+    let (backend, secret) = parse(&request, &secrets, credential.as_ref())?;
+    let (account, id) = (
+        call.account(),
+        KeyStoreId::from_random(service.keyring.random_bytes()),
+    );
+    let command = |state: &State| {
+        let secret = service
+            .keyring
+            .wrap_key_store_secret(state, account, id, secret.as_bytes())?;
+        Ok::<_, OperationError>(Command::CreateKeyStore(Box::new(CreateKeyStore {
+            id,
+            account,
+            name: request.custom_key_store_name.clone(),
+            backend: backend.clone(),
+            secret,
+        })))
+    };
+    let key = request_key(call, &request);
+    let is_new = service.read(call, |authorizer| {
+        let allowed = authorizer.account()?;
+        let state = allowed.state();
+        if state.cached_reply(call.principal(), &key).is_some() {
+            return Ok(false);
         }
-        let changed = self.change_as(
-            call,
-            key,
-            |authorizer| authorizer.account(),
-            |allowed| Ok(AuthorizedChange::new(allowed, command(allowed.state())?)),
-        );
-        match changed.await?.reply {
-            Reply::KeyStoreCreated { id } => Ok(v1::CreateCustomKeyStoreResponse {
-                custom_key_store_id: id.to_string(),
-            }),
-            _ => Err(KmsError::Internal("unexpected reply to CreateCustomKeyStore".into()).into()),
+        check_level(state)?;
+        // This comes first, so that an account learns nothing about a cluster that it may not use.
+        if let Backend::Hsm(hsm) = &backend {
+            service
+                .key_stores
+                .hsm
+                .check_cluster(account, &hsm.cluster_id, &hsm.trust_anchor)?;
         }
+        check_acceptable(state, command(state)?).map(|()| true)
+    });
+    if let (true, Backend::Proxy(proxy), Some(credential)) = (is_new.await?, &backend, &credential) {
+        let external = &service.key_stores.external;
+        external
+            .check_proxy(call, &proxy.uri_endpoint, &proxy.uri_path, credential)
+            .await?;
+    }
+    let changed = service.change_as(
+        call,
+        key,
+        |authorizer| authorizer.account(),
+        |allowed| Ok(AuthorizedChange::new(allowed, command(allowed.state())?)),
+    );
+    match changed.await?.reply {
+        Reply::KeyStoreCreated { id } => Ok(v1::CreateCustomKeyStoreResponse {
+            custom_key_store_id: id.to_string(),
+        }),
+        _ => Err(KmsError::Internal("unexpected reply to CreateCustomKeyStore".into()).into()),
     }
 }
 

@@ -10,25 +10,25 @@ use kms_domain::vocabulary::{KeyStoreException, KeyStoreId};
 use kms_domain::{KmsError, State};
 use kms_proto::kms::v1;
 
-impl Service {
-    /// Describes the account's key stores in order of id, or the one that the request names.
-    pub async fn describe_custom_key_stores(
-        &self,
-        call: &Call,
-        request: v1::DescribeCustomKeyStoresRequest,
-    ) -> Result<v1::DescribeCustomKeyStoresResponse, OperationError> {
-        let account = call.account();
-        let id = request.custom_key_store_id.as_deref();
-        let name = request.custom_key_store_name.as_deref();
-        id.map_or(Ok(()), check_id)?;
-        name.map_or(Ok(()), |name| check_name("customKeyStoreName", name))?;
-        if id.is_some() && name.is_some() {
-            let text = "You cannot specify CustomKeyStoreId and CustomKeyStoreName in the same request.";
-            return Err(KmsError::Validation(text.into()).into());
-        }
-        let listing = Listing::new("DescribeCustomKeyStores", account, request.limit, 100, 1_000)?;
-        let after: Option<KeyStoreId> = self.position(&listing, request.marker.as_deref())?;
-        self.read(call, |authorizer| {
+/// Describes the account's key stores in order of id, or the one that the request names.
+pub(crate) async fn describe_custom_key_stores(
+    service: &Service,
+    call: &Call,
+    request: v1::DescribeCustomKeyStoresRequest,
+) -> Result<v1::DescribeCustomKeyStoresResponse, OperationError> {
+    let account = call.account();
+    let id = request.custom_key_store_id.as_deref();
+    let name = request.custom_key_store_name.as_deref();
+    id.map_or(Ok(()), check_id)?;
+    name.map_or(Ok(()), |name| check_name("customKeyStoreName", name))?;
+    if id.is_some() && name.is_some() {
+        let text = "You cannot specify CustomKeyStoreId and CustomKeyStoreName in the same request.";
+        return Err(KmsError::Validation(text.into()).into());
+    }
+    let listing = Listing::new("DescribeCustomKeyStores", account, request.limit, 100, 1_000)?;
+    let after: Option<KeyStoreId> = service.position(&listing, request.marker.as_deref())?;
+    service
+        .read(call, |authorizer| {
             let allowed = authorizer.account()?;
             let state = allowed.state();
             let mut stores = state.key_stores_of(account);
@@ -41,7 +41,7 @@ impl Service {
                 ],
                 (None, None) => stores.collect(),
             };
-            let page = self.page(
+            let page = service.page(
                 &listing,
                 selected.into_iter().filter(|store| Some(store.id) > after),
                 |store| store.id.to_string(),
@@ -54,7 +54,6 @@ impl Service {
             })
         })
         .await
-    }
 }
 
 fn no_such_name(name: &str) -> KmsError {

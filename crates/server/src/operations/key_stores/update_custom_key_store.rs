@@ -1,10 +1,10 @@
 //! The UpdateCustomKeyStore operation.
 
-use super::check_acceptable;
 use super::parameters::{
     check_cluster_id, check_connectivity, check_id, check_name, check_uri_endpoint, check_uri_path,
     reject_members,
 };
+use super::{check_acceptable, take_secrets};
 use crate::errors::OperationError;
 use crate::service::change::{AuthorizedChange, request_key};
 use crate::service::{Call, Service};
@@ -22,108 +22,108 @@ struct Update<'a> {
     credential: Option<Credential>,
 }
 
-impl Service {
-    /// Changes a key store's name, settings or secret. A proxy must pass a health check with its new settings.
-    pub async fn update_custom_key_store(
-        &self,
-        call: &Call,
-        mut request: v1::UpdateCustomKeyStoreRequest,
-    ) -> Result<v1::UpdateCustomKeyStoreResponse, OperationError> {
-        let secrets = self.take_secrets(
-            call,
-            request.key_store_password.as_mut(),
-            request.xks_proxy_authentication_credential.as_mut(),
-        )?;
-        let update = Update {
-            request: &request,
-            password: secrets.password()?,
-            credential: secrets.credential()?,
+/// Changes a key store's name, settings or secret. A proxy must pass a health check with its new settings.
+pub(crate) async fn update_custom_key_store(
+    service: &Service,
+    call: &Call,
+    mut request: v1::UpdateCustomKeyStoreRequest,
+) -> Result<v1::UpdateCustomKeyStoreResponse, OperationError> {
+    let secrets = take_secrets(
+        service,
+        call,
+        request.key_store_password.as_mut(),
+        request.xks_proxy_authentication_credential.as_mut(),
+    )?;
+    let update = Update {
+        request: &request,
+        password: secrets.password()?,
+        credential: secrets.credential()?,
+    };
+    update.validate()?;
+    let key = request_key(call, &request);
+    let (state, store, is_repeated) = service
+        .read(call, |authorizer| {
+            let allowed = authorizer.account()?;
+            let state = allowed.state();
+            let store = state.resolve_key_store(call.account(), &request.custom_key_store_id)?;
+            let is_repeated = state.cached_reply(call.principal(), &key).is_some();
+            Ok((State::clone(state), Arc::clone(store), is_repeated))
+        })
+        .await?;
+    if !is_repeated {
+        check_update(service, call, &state, &store, &update).await?;
+    }
+    // The command names the revision that was checked, so a concurrent change is never overwritten.
+    let changed = service.change_as(
+        call,
+        key,
+        |authorizer| authorizer.account(),
+        |allowed| {
+            Ok(AuthorizedChange::new(
+                allowed,
+                update_command(service, allowed.state(), &store, &update)?,
+            ))
+        },
+    );
+    changed.await?;
+    Ok(v1::UpdateCustomKeyStoreResponse {})
+}
+
+/// Checks the update against the state, and then against the node's configuration or the proxy.
+async fn check_update(
+    service: &Service,
+    call: &Call,
+    state: &State,
+    store: &KeyStore,
+    update: &Update<'_>,
+) -> Result<(), OperationError> {
+    let backend = update.backend(store)?;
+    if let Backend::Hsm(hsm) = &backend
+        && backend != store.backend
+    {
+        let checked = service
+            .key_stores
+            .hsm
+            .check_cluster(store.account, &hsm.cluster_id, &hsm.trust_anchor);
+        checked.map_err(|error| unrelated_cluster(error, hsm))?;
+    }
+    check_acceptable(state, update_command(service, state, store, update)?)?;
+    if let Backend::Proxy(proxy) = &backend
+        && (backend != store.backend || update.credential.is_some())
+    {
+        let external = &service.key_stores.external;
+        let credential = match &update.credential {
+            Some(credential) => credential.clone(),
+            None => external.credential(state, store)?,
         };
-        update.validate()?;
-        let key = request_key(call, &request);
-        let (state, store, is_repeated) = self
-            .read(call, |authorizer| {
-                let allowed = authorizer.account()?;
-                let state = allowed.state();
-                let store = state.resolve_key_store(call.account(), &request.custom_key_store_id)?;
-                let is_repeated = state.cached_reply(call.principal(), &key).is_some();
-                Ok((State::clone(state), Arc::clone(store), is_repeated))
-            })
+        external
+            .check_proxy(call, &proxy.uri_endpoint, &proxy.uri_path, &credential)
             .await?;
-        if !is_repeated {
-            self.check_update(call, &state, &store, &update).await?;
-        }
-        // The command names the revision that was checked, so a concurrent change is never overwritten.
-        let changed = self.change_as(
-            call,
-            key,
-            |authorizer| authorizer.account(),
-            |allowed| {
-                Ok(AuthorizedChange::new(
-                    allowed,
-                    self.update_command(allowed.state(), &store, &update)?,
-                ))
-            },
-        );
-        changed.await?;
-        Ok(v1::UpdateCustomKeyStoreResponse {})
     }
+    Ok(())
+}
 
-    /// Checks the update against the state, and then against the node's configuration or the proxy.
-    async fn check_update(
-        &self,
-        call: &Call,
-        state: &State,
-        store: &KeyStore,
-        update: &Update<'_>,
-    ) -> Result<(), OperationError> {
-        let backend = update.backend(store)?;
-        if let Backend::Hsm(hsm) = &backend
-            && backend != store.backend
-        {
-            let checked =
-                self.key_stores
-                    .hsm
-                    .check_cluster(store.account, &hsm.cluster_id, &hsm.trust_anchor);
-            checked.map_err(|error| unrelated_cluster(error, hsm))?;
-        }
-        check_acceptable(state, self.update_command(state, store, update)?)?;
-        if let Backend::Proxy(proxy) = &backend
-            && (backend != store.backend || update.credential.is_some())
-        {
-            let external = &self.key_stores.external;
-            let credential = match &update.credential {
-                Some(credential) => credential.clone(),
-                None => external.credential(state, store)?,
-            };
-            external
-                .check_proxy(call, &proxy.uri_endpoint, &proxy.uri_path, &credential)
-                .await?;
-        }
-        Ok(())
-    }
-
-    fn update_command(
-        &self,
-        state: &State,
-        store: &KeyStore,
-        update: &Update<'_>,
-    ) -> Result<Command, OperationError> {
-        let secret = update
-            .password
-            .or(update.credential.as_ref().map(Credential::secret));
-        let wrap = |secret: &str| {
-            self.keyring
-                .wrap_key_store_secret(state, store.account, store.id, secret.as_bytes())
-        };
-        Ok(Command::UpdateKeyStore(Box::new(UpdateKeyStore {
-            id: store.id,
-            revision: store.revision,
-            name: update.request.new_custom_key_store_name.clone(),
-            backend: Some(update.backend(store)?).filter(|backend| *backend != store.backend),
-            secret: secret.map(wrap).transpose()?,
-        })))
-    }
+fn update_command(
+    service: &Service,
+    state: &State,
+    store: &KeyStore,
+    update: &Update<'_>,
+) -> Result<Command, OperationError> {
+    let secret = update
+        .password
+        .or(update.credential.as_ref().map(Credential::secret));
+    let wrap = |secret: &str| {
+        service
+            .keyring
+            .wrap_key_store_secret(state, store.account, store.id, secret.as_bytes())
+    };
+    Ok(Command::UpdateKeyStore(Box::new(UpdateKeyStore {
+        id: store.id,
+        revision: store.revision,
+        name: update.request.new_custom_key_store_name.clone(),
+        backend: Some(update.backend(store)?).filter(|backend| *backend != store.backend),
+        secret: secret.map(wrap).transpose()?,
+    })))
 }
 
 impl Update<'_> {

@@ -9,6 +9,7 @@ use crate::service::metadata::key_metadata;
 use crate::service::policies::{SubmittedPolicy, stored_or_default};
 use crate::service::validation::{one_of, tags, text_within};
 use crate::service::{Call, Service};
+use in_store::create_key_in_store;
 use kms_authz::{Authorized, Resource};
 use kms_crypto::KeyMaterial;
 use kms_domain::limits::DESCRIPTION_CHARS_MAX;
@@ -31,135 +32,134 @@ struct KeyOptions {
     multi_region: bool,
 }
 
-impl Service {
-    /// Creates a key and, unless it is to be imported, its first material.
-    pub async fn create_key(
-        &self,
-        call: &Call,
-        request: v1::CreateKeyRequest,
-    ) -> Result<v1::CreateKeyResponse, OperationError> {
-        let account = call.account();
-        let options = parse(&request, self.stores_sessions_by_id())?;
-        let random = self.keyring.random_bytes::<16>();
-        let key_id = if options.multi_region {
-            KeyId::multi_region(random)
-        } else {
-            KeyId::uuid(uuid_v4(random))
-        };
-        let name = KeyName { account, key_id };
-        let changed = match request.custom_key_store_id {
-            Some(_) => Box::pin(self.create_key_in_store(call, &request, name, &options)).await?,
-            None => self.create_ordinary_key(call, &request, name, &options).await?,
-        };
-        let Reply::KeyCreated { key_id } = changed.reply else {
-            return Err(KmsError::Internal("unexpected reply to CreateKey".into()).into());
-        };
-        let state = changed.state();
-        let arn = KeyArn {
-            region: region_of(state)?.clone(),
-            account,
-            key_id,
-        };
-        let key = state
-            .key(&KeyName { account, key_id })
-            .ok_or_else(|| KmsError::KeyNotFound(arn.clone()))?;
-        Ok(v1::CreateKeyResponse {
-            key_metadata: Some(key_metadata(state, key, &arn)),
-        })
-    }
+/// Creates a key and, unless it is to be imported, its first material.
+pub(crate) async fn create_key(
+    service: &Service,
+    call: &Call,
+    request: v1::CreateKeyRequest,
+) -> Result<v1::CreateKeyResponse, OperationError> {
+    let account = call.account();
+    let options = parse(&request, service.stores_sessions_by_id())?;
+    let random = service.keyring.random_bytes::<16>();
+    let key_id = if options.multi_region {
+        KeyId::multi_region(random)
+    } else {
+        KeyId::uuid(uuid_v4(random))
+    };
+    let name = KeyName { account, key_id };
+    let changed = match request.custom_key_store_id {
+        Some(_) => Box::pin(create_key_in_store(service, call, &request, name, &options)).await?,
+        None => create_ordinary_key(service, call, &request, name, &options).await?,
+    };
+    let Reply::KeyCreated { key_id } = changed.reply else {
+        return Err(KmsError::Internal("unexpected reply to CreateKey".into()).into());
+    };
+    let state = changed.state();
+    let arn = KeyArn {
+        region: region_of(state)?.clone(),
+        account,
+        key_id,
+    };
+    let key = state
+        .key(&KeyName { account, key_id })
+        .ok_or_else(|| KmsError::KeyNotFound(arn.clone()))?;
+    Ok(v1::CreateKeyResponse {
+        key_metadata: Some(key_metadata(state, key, &arn)),
+    })
+}
 
-    /// Commits a key that is not in a custom key store.
-    async fn create_ordinary_key(
-        &self,
-        call: &Call,
-        request: &v1::CreateKeyRequest,
-        name: KeyName,
-        options: &KeyOptions,
-    ) -> Result<AppliedChange<Authorized>, OperationError> {
-        let material = self.first_material(call, request, (name, options)).await?;
-        self.change(
+/// Commits a key that is not in a custom key store.
+async fn create_ordinary_key(
+    service: &Service,
+    call: &Call,
+    request: &v1::CreateKeyRequest,
+    name: KeyName,
+    options: &KeyOptions,
+) -> Result<AppliedChange<Authorized>, OperationError> {
+    let material = first_material(service, call, request, (name, options)).await?;
+    service
+        .change(
             call,
             request,
             |authorizer| authorize_with_policy(authorizer, request, name, options),
-            |allowed| self.decide_create_key(allowed, name, options, material.as_ref()),
+            |allowed| decide_create_key(service, allowed, name, options, material.as_ref()),
         )
         .await
-    }
+}
 
-    /// Generates the key's first material, or returns `None` for an imported key. RSA generation is
-    /// expensive, so it is preceded by an authorization check and skipped for a request that has already been
-    /// applied.
-    async fn first_material(
-        &self,
-        call: &Call,
-        request: &v1::CreateKeyRequest,
-        (name, options): (KeyName, &KeyOptions),
-    ) -> Result<Option<(MaterialId, KeyMaterial)>, OperationError> {
-        if options.origin != KeyOrigin::AwsKms {
+/// Generates the key's first material, or returns `None` for an imported key. RSA generation is
+/// expensive, so it is preceded by an authorization check and skipped for a request that has already been
+/// applied.
+async fn first_material(
+    service: &Service,
+    call: &Call,
+    request: &v1::CreateKeyRequest,
+    (name, options): (KeyName, &KeyOptions),
+) -> Result<Option<(MaterialId, KeyMaterial)>, OperationError> {
+    if options.origin != KeyOrigin::AwsKms {
+        return Ok(None);
+    }
+    if options.spec.is_rsa() {
+        let repeated = request_key(call, request);
+        let is_repeated = service
+            .read(call, |authorizer| {
+                let allowed = authorize_creation(authorizer, name, options)?;
+                let answer = allowed.state().cached_reply(call.principal(), &repeated);
+                Ok(answer.is_some())
+            })
+            .await?;
+        if is_repeated {
             return Ok(None);
         }
-        if options.spec.is_rsa() {
-            let repeated = request_key(call, request);
-            let is_repeated = self
-                .read(call, |authorizer| {
-                    let allowed = authorize_creation(authorizer, name, options)?;
-                    let answer = allowed.state().cached_reply(call.principal(), &repeated);
-                    Ok(answer.is_some())
-                })
-                .await?;
-            if is_repeated {
-                return Ok(None);
-            }
-        }
-        let material = self.generate_material(call, options.spec).await?;
-        Ok(Some((MaterialId(self.keyring.random_bytes()), material)))
     }
+    let material = service.generate_material(call, options.spec).await?;
+    Ok(Some((MaterialId(service.keyring.random_bytes()), material)))
+}
 
-    fn decide_create_key(
-        &self,
-        allowed: &Authorized,
-        name: KeyName,
-        options: &KeyOptions,
-        material: Option<&(MaterialId, KeyMaterial)>,
-    ) -> Result<AuthorizedChange, OperationError> {
-        let wrap = |(material_id, material): &(MaterialId, KeyMaterial)| {
-            let (material_id, origin) = (*material_id, options.origin);
-            self.keyring
-                .wrap_material(allowed.state(), name, material_id, origin, material)
-                .map(|wrapped| NewMaterial { material_id, wrapped })
-        };
-        let material = material.map(wrap).transpose()?;
-        let wrapping_key = material.as_ref().map(|material| material.wrapped.wrapping_key);
-        let command = self.create_key_command(allowed.state(), name, options, material)?;
-        let decided =
-            AuthorizedChange::new(allowed, Command::CreateKey(Box::new(command))).while_absent(name);
-        Ok(match wrapping_key {
-            Some(wrapping_key) => decided.wrapped_under(wrapping_key),
-            None => decided,
-        })
-    }
+fn decide_create_key(
+    service: &Service,
+    allowed: &Authorized,
+    name: KeyName,
+    options: &KeyOptions,
+    material: Option<&(MaterialId, KeyMaterial)>,
+) -> Result<AuthorizedChange, OperationError> {
+    let wrap = |(material_id, material): &(MaterialId, KeyMaterial)| {
+        let (material_id, origin) = (*material_id, options.origin);
+        service
+            .keyring
+            .wrap_material(allowed.state(), name, material_id, origin, material)
+            .map(|wrapped| NewMaterial { material_id, wrapped })
+    };
+    let material = material.map(wrap).transpose()?;
+    let wrapping_key = material.as_ref().map(|material| material.wrapped.wrapping_key);
+    let command = create_key_command(service, allowed.state(), name, options, material)?;
+    let decided = AuthorizedChange::new(allowed, Command::CreateKey(Box::new(command))).while_absent(name);
+    Ok(match wrapping_key {
+        Some(wrapping_key) => decided.wrapped_under(wrapping_key),
+        None => decided,
+    })
+}
 
-    fn create_key_command(
-        &self,
-        state: &State,
-        name: KeyName,
-        options: &KeyOptions,
-        material: Option<NewMaterial>,
-    ) -> Result<CreateKey, OperationError> {
-        Ok(CreateKey {
-            name,
-            spec: options.spec,
-            usage: options.usage,
-            origin: options.origin,
-            description: options.description.clone(),
-            policy: stored_or_default(options.policy.as_ref(), state, name.account)?,
-            tags: options.tags.clone(),
-            multi_region: options
-                .multi_region
-                .then(|| kms_domain::vocabulary::Incarnation(self.keyring.random_bytes::<16>())),
-            material,
-        })
-    }
+fn create_key_command(
+    service: &Service,
+    state: &State,
+    name: KeyName,
+    options: &KeyOptions,
+    material: Option<NewMaterial>,
+) -> Result<CreateKey, OperationError> {
+    Ok(CreateKey {
+        name,
+        spec: options.spec,
+        usage: options.usage,
+        origin: options.origin,
+        description: options.description.clone(),
+        policy: stored_or_default(options.policy.as_ref(), state, name.account)?,
+        tags: options.tags.clone(),
+        multi_region: options
+            .multi_region
+            .then(|| kms_domain::vocabulary::Incarnation(service.keyring.random_bytes::<16>())),
+        material,
+    })
 }
 
 /// Authorizes the creation, and checks that the key policy does not lock the caller out.

@@ -11,68 +11,71 @@ use kms_domain::model::key::KeyName;
 use kms_domain::vocabulary::{AliasName, KeyId, KeyReference};
 use kms_proto::kms::v1;
 
-impl Service {
-    /// Returns a key's metadata. As in AWS, describing the unused alias of a configured service creates its
-    /// key.
-    pub async fn describe_key(
-        &self,
-        call: &Call,
-        request: v1::DescribeKeyRequest,
-    ) -> Result<v1::DescribeKeyResponse, OperationError> {
-        grant_tokens(&request.grant_tokens)?;
-        let key_id = request.key_id.as_str();
-        let key_metadata = match self.service_alias(call, key_id) {
-            Some((service, alias))
-                if self
-                    .read(call, |authorizer| lacks_key(authorizer, call, &alias))
-                    .await? =>
-            {
-                Box::pin(self.create_service_key(call, service, key_id)).await?
-            }
-            _ => Some(self.read(call, |authorizer| describe(authorizer, key_id)).await?),
-        };
-        Ok(v1::DescribeKeyResponse { key_metadata })
-    }
+/// Returns a key's metadata. As in AWS, describing the unused alias of a configured service creates its
+/// key.
+pub(crate) async fn describe_key(
+    service: &Service,
+    call: &Call,
+    request: v1::DescribeKeyRequest,
+) -> Result<v1::DescribeKeyResponse, OperationError> {
+    grant_tokens(&request.grant_tokens)?;
+    let key_id = request.key_id.as_str();
+    let key_metadata = match service_alias(service, call, key_id) {
+        Some((name, alias))
+            if service
+                .read(call, |authorizer| lacks_key(authorizer, call, &alias))
+                .await? =>
+        {
+            Box::pin(create_service_key(service, call, name, key_id)).await?
+        }
+        _ => Some(
+            service
+                .read(call, |authorizer| describe(authorizer, key_id))
+                .await?,
+        ),
+    };
+    Ok(v1::DescribeKeyResponse { key_metadata })
+}
 
-    /// If `key_id` is the alias of a configured service in the caller's account, returns the service and the
-    /// alias.
-    fn service_alias(&self, call: &Call, key_id: &str) -> Option<(&str, AliasName)> {
-        let alias = match key_id.parse().ok()? {
-            KeyReference::Alias(alias) => alias,
-            KeyReference::AliasArn(arn) if arn.account == call.account() && arn.region == self.region => {
-                arn.alias
-            }
-            _ => return None,
-        };
-        let (service, _) = self
-            .services
-            .get_key_value(alias.as_str().strip_prefix("alias/aws/")?)?;
-        Some((service, alias))
-    }
+/// If `key_id` is the alias of a configured service in the caller's account, returns the service and the
+/// alias.
+fn service_alias<'a>(service: &'a Service, call: &Call, key_id: &str) -> Option<(&'a str, AliasName)> {
+    let alias = match key_id.parse().ok()? {
+        KeyReference::Alias(alias) => alias,
+        KeyReference::AliasArn(arn) if arn.account == call.account() && arn.region == service.region => {
+            arn.alias
+        }
+        _ => return None,
+    };
+    let (name, _) = service
+        .services
+        .get_key_value(alias.as_str().strip_prefix("alias/aws/")?)?;
+    Some((name, alias))
+}
 
-    /// Creates a service's key and describes it. The audit trail records this as a CreateKey call by the
-    /// caller.
-    async fn create_service_key(
-        &self,
-        call: &Call,
-        service: &str,
-        key_id: &str,
-    ) -> Result<Option<v1::KeyMetadata>, OperationError> {
-        let creation = Call::new(Operation::CreateKey, call.context.clone(), None, call.deadline);
-        let request = v1::CreateKeyRequest {
-            description: Some(format!("Created by DescribeKey on alias/aws/{service}")),
-            ..Default::default()
-        };
-        let created = self.handle(creation, Ok(request), |creation, _| async move {
-            ensure_service_key(self, &creation, service, call.account()).await?;
-            let key_metadata = Some(
-                self.read_latest(call, |authorizer| describe(authorizer, key_id))
-                    .await?,
-            );
-            Ok(v1::CreateKeyResponse { key_metadata })
-        });
-        Ok(created.await?.key_metadata)
-    }
+/// Creates a service's key and describes it. The audit trail records this as a CreateKey call by the
+/// caller.
+async fn create_service_key(
+    service: &Service,
+    call: &Call,
+    name: &str,
+    key_id: &str,
+) -> Result<Option<v1::KeyMetadata>, OperationError> {
+    let creation = Call::new(Operation::CreateKey, call.context.clone(), None, call.deadline);
+    let request = v1::CreateKeyRequest {
+        description: Some(format!("Created by DescribeKey on alias/aws/{name}")),
+        ..Default::default()
+    };
+    let created = service.handle(creation, Ok(request), |creation, _| async move {
+        ensure_service_key(service, &creation, name, call.account()).await?;
+        let key_metadata = Some(
+            service
+                .read_latest(call, |authorizer| describe(authorizer, key_id))
+                .await?,
+        );
+        Ok(v1::CreateKeyResponse { key_metadata })
+    });
+    Ok(created.await?.key_metadata)
 }
 
 fn describe(authorizer: &Authorizer<'_>, key_id: &str) -> Result<v1::KeyMetadata, OperationError> {

@@ -6,16 +6,16 @@ use crate::service::{Call, Service};
 use kms_domain::Command;
 use kms_proto::kms::v1;
 
-impl Service {
-    /// Disables a key in this region. Every request that reaches any node of the region after the response
-    /// sees the change.
-    pub async fn disable_key(
-        &self,
-        call: &Call,
-        request: v1::DisableKeyRequest,
-    ) -> Result<v1::DisableKeyResponse, OperationError> {
-        let parameters = self.with_unflushed_use(call, &request.key_id).await?;
-        self.change(
+/// Disables a key in this region. Every request that reaches any node of the region after the response
+/// sees the change.
+pub(crate) async fn disable_key(
+    service: &Service,
+    call: &Call,
+    request: v1::DisableKeyRequest,
+) -> Result<v1::DisableKeyResponse, OperationError> {
+    let parameters = service.with_unflushed_use(call, &request.key_id).await?;
+    service
+        .change(
             call,
             &request,
             |authorizer| {
@@ -26,6 +26,5 @@ impl Service {
             |key| Ok(key.to_change(Command::DisableKey(key.name()))),
         )
         .await?;
-        Ok(v1::DisableKeyResponse {})
-    }
+    Ok(v1::DisableKeyResponse {})
 }

@@ -5,16 +5,15 @@ use crate::service::{Call, Service};
 use kms_domain::Command;
 use kms_proto::kms::v1;
 
-impl Service {
-    /// Enables a key. Every request that reaches any node of the region after the response sees the change.
-    pub async fn enable_key(
-        &self,
-        call: &Call,
-        request: v1::EnableKeyRequest,
-    ) -> Result<v1::EnableKeyResponse, OperationError> {
-        let key = ("keyId", &*request.key_id);
-        self.change_key(call, &request, key, |key| Command::EnableKey(key.name()))
-            .await?;
-        Ok(v1::EnableKeyResponse {})
-    }
+/// Enables a key. Every request that reaches any node of the region after the response sees the change.
+pub(crate) async fn enable_key(
+    service: &Service,
+    call: &Call,
+    request: v1::EnableKeyRequest,
+) -> Result<v1::EnableKeyResponse, OperationError> {
+    let key = ("keyId", &*request.key_id);
+    service
+        .change_key(call, &request, key, |key| Command::EnableKey(key.name()))
+        .await?;
+    Ok(v1::EnableKeyResponse {})
 }

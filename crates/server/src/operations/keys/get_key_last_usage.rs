@@ -8,19 +8,18 @@ use crate::service::{Call, Service};
 use kms_domain::model::rows::KeyUsageRow;
 use kms_proto::kms::v1;
 
-impl Service {
-    /// Returns the key's last successful cryptographic use in this region, including uses that reachable
-    /// nodes have not flushed yet.
-    pub async fn get_key_last_usage(
-        &self,
-        call: &Call,
-        request: v1::GetKeyLastUsageRequest,
-    ) -> Result<v1::GetKeyLastUsageResponse, OperationError> {
-        let authorize =
-            |authorizer: &Authorizer<'_>| authorizer.key("keyId", &request.key_id, KeyForms::IdOrArn);
-        let name = self.read(call, authorize).await?.name();
-        let unflushed = self.unflushed_uses.newest(name, call.deadline).await;
-        self.read_latest(call, |authorizer| {
+/// Returns the key's last successful cryptographic use in this region, including uses that reachable
+/// nodes have not flushed yet.
+pub(crate) async fn get_key_last_usage(
+    service: &Service,
+    call: &Call,
+    request: v1::GetKeyLastUsageRequest,
+) -> Result<v1::GetKeyLastUsageResponse, OperationError> {
+    let authorize = |authorizer: &Authorizer<'_>| authorizer.key("keyId", &request.key_id, KeyForms::IdOrArn);
+    let name = service.read(call, authorize).await?.name();
+    let unflushed = service.unflushed_uses.newest(name, call.deadline).await;
+    service
+        .read_latest(call, |authorizer| {
             let key = authorize(authorizer)?;
             let known = key.state().key_usage(&key.name()).map(|row| (**row).clone());
             let newest = known
@@ -36,7 +35,6 @@ impl Service {
             })
         })
         .await
-    }
 }
 
 fn usage_entry(usage: KeyUsageRow) -> v1::KeyLastUsageData {

@@ -6,14 +6,14 @@ use crate::service::{Call, Service};
 use kms_authz::key_policy::{POLICY_NAME, display_policy};
 use kms_proto::kms::v1;
 
-impl Service {
-    /// Returns a key's policy, with principals shown as ARNs.
-    pub async fn get_key_policy(
-        &self,
-        call: &Call,
-        request: v1::GetKeyPolicyRequest,
-    ) -> Result<v1::GetKeyPolicyResponse, OperationError> {
-        self.read(call, |authorizer| {
+/// Returns a key's policy, with principals shown as ARNs.
+pub(crate) async fn get_key_policy(
+    service: &Service,
+    call: &Call,
+    request: v1::GetKeyPolicyRequest,
+) -> Result<v1::GetKeyPolicyResponse, OperationError> {
+    service
+        .read(call, |authorizer| {
             let key = authorizer.key("keyId", &request.key_id, KeyForms::IdOrArn)?;
             policy_name(request.policy_name.as_deref())?;
             Ok(v1::GetKeyPolicyResponse {
@@ -22,5 +22,4 @@ impl Service {
             })
         })
         .await
-    }
 }

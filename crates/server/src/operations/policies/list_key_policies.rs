@@ -7,17 +7,17 @@ use crate::service::{Call, Service};
 use kms_authz::key_policy::POLICY_NAME;
 use kms_proto::kms::v1;
 
-impl Service {
-    /// Lists the names of a key's policies. The only name is `default`.
-    pub async fn list_key_policies(
-        &self,
-        call: &Call,
-        request: v1::ListKeyPoliciesRequest,
-    ) -> Result<v1::ListKeyPoliciesResponse, OperationError> {
-        let listing = Listing::new("ListKeyPolicies", call.account(), request.limit, 100, 1_000)?;
-        // This listing never issues a marker, so this rejects any marker that the caller sends.
-        self.position::<String>(&listing, request.marker.as_deref())?;
-        self.read(call, |authorizer| {
+/// Lists the names of a key's policies. The only name is `default`.
+pub(crate) async fn list_key_policies(
+    service: &Service,
+    call: &Call,
+    request: v1::ListKeyPoliciesRequest,
+) -> Result<v1::ListKeyPoliciesResponse, OperationError> {
+    let listing = Listing::new("ListKeyPolicies", call.account(), request.limit, 100, 1_000)?;
+    // This listing never issues a marker, so this rejects any marker that the caller sends.
+    service.position::<String>(&listing, request.marker.as_deref())?;
+    service
+        .read(call, |authorizer| {
             authorizer.key("keyId", &request.key_id, KeyForms::IdOrArn)?;
             Ok(v1::ListKeyPoliciesResponse {
                 policy_names: vec![POLICY_NAME.to_owned()],
@@ -26,5 +26,4 @@ impl Service {
             })
         })
         .await
-    }
 }

@@ -8,17 +8,17 @@ use kms_domain::model::command::PutKeyPolicy;
 use kms_domain::{Command, KmsError};
 use kms_proto::kms::v1;
 
-impl Service {
-    /// Replaces a key's policy, subject to the policy lockout safety check.
-    pub async fn put_key_policy(
-        &self,
-        call: &Call,
-        request: v1::PutKeyPolicyRequest,
-    ) -> Result<v1::PutKeyPolicyResponse, OperationError> {
-        policy_name(request.policy_name.as_deref())?;
-        let given = SubmittedPolicy::read(Some(&request.policy), self.stores_sessions_by_id())?;
-        let given = given.ok_or_else(|| KmsError::Internal("the policy is missing after parsing".into()))?;
-        self.change(
+/// Replaces a key's policy, subject to the policy lockout safety check.
+pub(crate) async fn put_key_policy(
+    service: &Service,
+    call: &Call,
+    request: v1::PutKeyPolicyRequest,
+) -> Result<v1::PutKeyPolicyResponse, OperationError> {
+    policy_name(request.policy_name.as_deref())?;
+    let given = SubmittedPolicy::read(Some(&request.policy), service.stores_sessions_by_id())?;
+    let given = given.ok_or_else(|| KmsError::Internal("the policy is missing after parsing".into()))?;
+    service
+        .change(
             call,
             &request,
             |authorizer| {
@@ -36,6 +36,5 @@ impl Service {
             },
         )
         .await?;
-        Ok(v1::PutKeyPolicyResponse {})
-    }
+    Ok(v1::PutKeyPolicyResponse {})
 }

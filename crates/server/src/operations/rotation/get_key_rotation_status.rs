@@ -7,15 +7,15 @@ use crate::service::{Call, Service};
 use kms_domain::model::key::RotationKind;
 use kms_proto::kms::v1;
 
-impl Service {
-    /// Returns the rotation setting and the next rotation date. Rotation is reported as disabled for keys
-    /// that do not support it, and while a key is pending deletion.
-    pub async fn get_key_rotation_status(
-        &self,
-        call: &Call,
-        request: v1::GetKeyRotationStatusRequest,
-    ) -> Result<v1::GetKeyRotationStatusResponse, OperationError> {
-        self.read(call, |authorizer| {
+/// Returns the rotation setting and the next rotation date. Rotation is reported as disabled for keys
+/// that do not support it, and while a key is pending deletion.
+pub(crate) async fn get_key_rotation_status(
+    service: &Service,
+    call: &Call,
+    request: v1::GetKeyRotationStatusRequest,
+) -> Result<v1::GetKeyRotationStatusResponse, OperationError> {
+    service
+        .read(call, |authorizer| {
             let key = authorizer.key("keyId", &request.key_id, KeyForms::IdOrArn)?;
             let rotation = &key.row().rotation;
             let automatic = rotation.automatic && key.row().deletion.is_none();
@@ -33,5 +33,4 @@ impl Service {
             })
         })
         .await
-    }
 }

@@ -12,33 +12,33 @@ use kms_domain::vocabulary::KeySpec;
 use kms_domain::{KmsError, State};
 use kms_proto::kms::v1;
 
-impl Service {
-    /// Lists a key's rotations, oldest first. ALL_KEY_MATERIAL also includes the first and any pending
-    /// material.
-    pub async fn list_key_rotations(
-        &self,
-        call: &Call,
-        request: v1::ListKeyRotationsRequest,
-    ) -> Result<v1::ListKeyRotationsResponse, OperationError> {
-        let all = match request.include_key_material.as_deref() {
-            None | Some("ROTATIONS_ONLY") => false,
-            Some("ALL_KEY_MATERIAL") => true,
-            Some(other) => {
-                let set = "Member must satisfy enum value set: [ALL_KEY_MATERIAL, ROTATIONS_ONLY]";
-                return Err(constraint("includeKeyMaterial", other, set).into());
-            }
-        };
-        let listing = Listing::new("ListKeyRotations", call.account(), request.limit, 100, 1_000)?;
-        let after: Option<u64> = self.position(&listing, request.marker.as_deref())?;
-        let from = after.map_or(0, |sequence| sequence.saturating_add(1));
-        self.read(call, |authorizer| {
+/// Lists a key's rotations, oldest first. ALL_KEY_MATERIAL also includes the first and any pending
+/// material.
+pub(crate) async fn list_key_rotations(
+    service: &Service,
+    call: &Call,
+    request: v1::ListKeyRotationsRequest,
+) -> Result<v1::ListKeyRotationsResponse, OperationError> {
+    let all = match request.include_key_material.as_deref() {
+        None | Some("ROTATIONS_ONLY") => false,
+        Some("ALL_KEY_MATERIAL") => true,
+        Some(other) => {
+            let set = "Member must satisfy enum value set: [ALL_KEY_MATERIAL, ROTATIONS_ONLY]";
+            return Err(constraint("includeKeyMaterial", other, set).into());
+        }
+    };
+    let listing = Listing::new("ListKeyRotations", call.account(), request.limit, 100, 1_000)?;
+    let after: Option<u64> = service.position(&listing, request.marker.as_deref())?;
+    let from = after.map_or(0, |sequence| sequence.saturating_add(1));
+    service
+        .read(call, |authorizer| {
             let key = authorizer.key("keyId", &request.key_id, KeyForms::IdOrArn)?;
             key.check_state()?;
             if key.row().spec != KeySpec::SymmetricDefault {
                 // AWS KMS returns this error without a message for key specs that do not support rotation.
                 return Err(KmsError::UnsupportedOperation(String::new()).into());
             }
-            let page = self.page(
+            let page = service.page(
                 &listing,
                 key.state()
                     .materials_of(key.name(), from)
@@ -53,7 +53,6 @@ impl Service {
             })
         })
         .await
-    }
 }
 
 fn entry(key: &AuthorizedKey, material: &Material) -> v1::RotationsListEntry {

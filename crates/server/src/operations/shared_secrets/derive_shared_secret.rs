@@ -8,26 +8,26 @@ use kms_domain::limits::PUBLIC_KEY_BYTES_MAX;
 use kms_domain::vocabulary::KeyAgreementAlgorithm;
 use kms_proto::kms::v1;
 
-impl Service {
-    /// Performs ECDH with a KMS key and another party's public key. Returns the raw shared secret, from which
-    /// the caller must derive its keys.
-    pub async fn derive_shared_secret(
-        &self,
-        call: &Call,
-        request: v1::DeriveSharedSecretRequest,
-    ) -> Result<v1::DeriveSharedSecretResponse, OperationError> {
-        reject_recipient(request.recipient.as_ref())?;
-        grant_tokens(&request.grant_tokens)?;
-        blob_within("publicKey", &request.public_key, 1, PUBLIC_KEY_BYTES_MAX)?;
-        let algorithm = one_of(
-            "keyAgreementAlgorithm",
-            &request.key_agreement_algorithm,
-            KeyAgreementAlgorithm::ALL,
-            KeyAgreementAlgorithm::as_str,
-        )?;
-        self.use_key(call, |authorizer| {
+/// Performs ECDH with a KMS key and another party's public key. Returns the raw shared secret, from which
+/// the caller must derive its keys.
+pub(crate) async fn derive_shared_secret(
+    service: &Service,
+    call: &Call,
+    request: v1::DeriveSharedSecretRequest,
+) -> Result<v1::DeriveSharedSecretResponse, OperationError> {
+    reject_recipient(request.recipient.as_ref())?;
+    grant_tokens(&request.grant_tokens)?;
+    blob_within("publicKey", &request.public_key, 1, PUBLIC_KEY_BYTES_MAX)?;
+    let algorithm = one_of(
+        "keyAgreementAlgorithm",
+        &request.key_agreement_algorithm,
+        KeyAgreementAlgorithm::ALL,
+        KeyAgreementAlgorithm::as_str,
+    )?;
+    service
+        .use_key(call, |authorizer| {
             let key = authorizer.usable_key(&request.key_id, algorithm)?;
-            let (_, material) = self.current_material(&key)?;
+            let (_, material) = service.current_material(&key)?;
             let secret = key_agreement::derive_shared_secret(&material, &request.public_key)?;
             stop_if_dry_run(request.dry_run)?;
             let response = v1::DeriveSharedSecretResponse {
@@ -40,5 +40,4 @@ impl Service {
             Ok((response, key.name()))
         })
         .await
-    }
 }

@@ -7,18 +7,18 @@ use crate::service::{Call, Service};
 use kms_crypto::encapsulation;
 use kms_proto::kms::v1;
 
-impl Service {
-    /// Generates a shared secret and its ML-KEM ciphertext, which only the private key can decapsulate.
-    pub async fn encapsulate(
-        &self,
-        call: &Call,
-        request: v1::EncapsulateRequest,
-    ) -> Result<v1::EncapsulateResponse, OperationError> {
-        grant_tokens(&request.grant_tokens)?;
-        let parsed = EncapsulationRequest::parse(&request.key_id, &request.encapsulation_algorithm)?;
-        self.use_key(call, |authorizer| {
+/// Generates a shared secret and its ML-KEM ciphertext, which only the private key can decapsulate.
+pub(crate) async fn encapsulate(
+    service: &Service,
+    call: &Call,
+    request: v1::EncapsulateRequest,
+) -> Result<v1::EncapsulateResponse, OperationError> {
+    grant_tokens(&request.grant_tokens)?;
+    let parsed = EncapsulationRequest::parse(&request.key_id, &request.encapsulation_algorithm)?;
+    service
+        .use_key(call, |authorizer| {
             let key = parsed.key(authorizer)?;
-            let (_, material) = self.current_material(&key)?;
+            let (_, material) = service.current_material(&key)?;
             stop_if_dry_run(request.dry_run)?;
             let encapsulated = encapsulation::encapsulate(&material)?;
             let response = v1::EncapsulateResponse {
@@ -30,5 +30,4 @@ impl Service {
             Ok((response, key.name()))
         })
         .await
-    }
 }

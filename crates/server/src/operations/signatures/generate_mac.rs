@@ -8,19 +8,19 @@ use kms_crypto::mac;
 use kms_proto::kms::v1;
 use zeroize::Zeroizing;
 
-impl Service {
-    /// Computes the HMAC of a message.
-    pub async fn generate_mac(
-        &self,
-        call: &Call,
-        request: v1::GenerateMacRequest,
-    ) -> Result<v1::GenerateMacResponse, OperationError> {
-        let message = Zeroizing::new(request.message);
-        grant_tokens(&request.grant_tokens)?;
-        let parsed = MacRequest::parse(&request.key_id, &message, &request.mac_algorithm)?;
-        self.use_key(call, |authorizer| {
+/// Computes the HMAC of a message.
+pub(crate) async fn generate_mac(
+    service: &Service,
+    call: &Call,
+    request: v1::GenerateMacRequest,
+) -> Result<v1::GenerateMacResponse, OperationError> {
+    let message = Zeroizing::new(request.message);
+    grant_tokens(&request.grant_tokens)?;
+    let parsed = MacRequest::parse(&request.key_id, &message, &request.mac_algorithm)?;
+    service
+        .use_key(call, |authorizer| {
             let key = parsed.key(authorizer)?;
-            let (_, material) = self.current_material(&key)?;
+            let (_, material) = service.current_material(&key)?;
             stop_if_dry_run(request.dry_run)?;
             let response = v1::GenerateMacResponse {
                 mac: mac::generate(&material, parsed.algorithm, parsed.message)?,
@@ -30,5 +30,4 @@ impl Service {
             Ok((response, key.name()))
         })
         .await
-    }
 }

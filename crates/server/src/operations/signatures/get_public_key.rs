@@ -7,15 +7,15 @@ use crate::service::{Call, Service};
 use kms_domain::KmsError;
 use kms_proto::kms::v1;
 
-impl Service {
-    /// Returns the public key of an asymmetric key, with its usage and supported algorithms.
-    pub async fn get_public_key(
-        &self,
-        call: &Call,
-        request: v1::GetPublicKeyRequest,
-    ) -> Result<v1::GetPublicKeyResponse, OperationError> {
-        grant_tokens(&request.grant_tokens)?;
-        self.read(call, |authorizer| {
+/// Returns the public key of an asymmetric key, with its usage and supported algorithms.
+pub(crate) async fn get_public_key(
+    service: &Service,
+    call: &Call,
+    request: v1::GetPublicKeyRequest,
+) -> Result<v1::GetPublicKeyResponse, OperationError> {
+    grant_tokens(&request.grant_tokens)?;
+    service
+        .read(call, |authorizer| {
             let key = authorizer.key("keyId", &request.key_id, KeyForms::Any)?;
             let key = key.into_usable()?;
             let (spec, usage) = (key.row().spec, key.row().usage);
@@ -26,7 +26,7 @@ impl Service {
                 ))
                 .into());
             }
-            let (_, material) = self.current_material(&key)?;
+            let (_, material) = service.current_material(&key)?;
             let public_key = material.public_key_der().unwrap_or_default().to_vec();
             Ok(v1::GetPublicKeyResponse {
                 key_id: key.arn().to_string(),
@@ -41,5 +41,4 @@ impl Service {
             })
         })
         .await
-    }
 }

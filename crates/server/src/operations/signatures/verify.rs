@@ -9,26 +9,26 @@ use kms_domain::limits::SIGNATURE_BYTES_MAX;
 use kms_proto::kms::v1;
 use zeroize::Zeroizing;
 
-impl Service {
-    /// Verifies a signature. As in AWS, an invalid signature gives an error, so `SignatureValid` is never
-    /// false.
-    pub async fn verify(
-        &self,
-        call: &Call,
-        request: v1::VerifyRequest,
-    ) -> Result<v1::VerifyResponse, OperationError> {
-        let message = Zeroizing::new(request.message);
-        grant_tokens(&request.grant_tokens)?;
-        blob_within("signature", &request.signature, 1, SIGNATURE_BYTES_MAX)?;
-        let parsed = SigningRequest::parse(
-            &request.key_id,
-            &message,
-            request.message_type.as_deref(),
-            &request.signing_algorithm,
-        )?;
-        self.use_key(call, |authorizer| {
+/// Verifies a signature. As in AWS, an invalid signature gives an error, so `SignatureValid` is never
+/// false.
+pub(crate) async fn verify(
+    service: &Service,
+    call: &Call,
+    request: v1::VerifyRequest,
+) -> Result<v1::VerifyResponse, OperationError> {
+    let message = Zeroizing::new(request.message);
+    grant_tokens(&request.grant_tokens)?;
+    blob_within("signature", &request.signature, 1, SIGNATURE_BYTES_MAX)?;
+    let parsed = SigningRequest::parse(
+        &request.key_id,
+        &message,
+        request.message_type.as_deref(),
+        &request.signing_algorithm,
+    )?;
+    service
+        .use_key(call, |authorizer| {
             let key = parsed.key(authorizer)?;
-            let (_, material) = self.current_material(&key)?;
+            let (_, material) = service.current_material(&key)?;
             signing::verify(
                 &material,
                 parsed.algorithm,
@@ -45,5 +45,4 @@ impl Service {
             Ok((response, key.name()))
         })
         .await
-    }
 }

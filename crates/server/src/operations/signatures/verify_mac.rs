@@ -9,20 +9,20 @@ use kms_domain::limits::SIGNATURE_BYTES_MAX;
 use kms_proto::kms::v1;
 use zeroize::Zeroizing;
 
-impl Service {
-    /// Verifies an HMAC. As in AWS, an invalid MAC gives an error, so `MacValid` is never false.
-    pub async fn verify_mac(
-        &self,
-        call: &Call,
-        request: v1::VerifyMacRequest,
-    ) -> Result<v1::VerifyMacResponse, OperationError> {
-        let message = Zeroizing::new(request.message);
-        grant_tokens(&request.grant_tokens)?;
-        blob_within("mac", &request.mac, 1, SIGNATURE_BYTES_MAX)?;
-        let parsed = MacRequest::parse(&request.key_id, &message, &request.mac_algorithm)?;
-        self.use_key(call, |authorizer| {
+/// Verifies an HMAC. As in AWS, an invalid MAC gives an error, so `MacValid` is never false.
+pub(crate) async fn verify_mac(
+    service: &Service,
+    call: &Call,
+    request: v1::VerifyMacRequest,
+) -> Result<v1::VerifyMacResponse, OperationError> {
+    let message = Zeroizing::new(request.message);
+    grant_tokens(&request.grant_tokens)?;
+    blob_within("mac", &request.mac, 1, SIGNATURE_BYTES_MAX)?;
+    let parsed = MacRequest::parse(&request.key_id, &message, &request.mac_algorithm)?;
+    service
+        .use_key(call, |authorizer| {
             let key = parsed.key(authorizer)?;
-            let (_, material) = self.current_material(&key)?;
+            let (_, material) = service.current_material(&key)?;
             mac::verify(&material, parsed.algorithm, parsed.message, &request.mac)?;
             stop_if_dry_run(request.dry_run)?;
             let response = v1::VerifyMacResponse {
@@ -33,5 +33,4 @@ impl Service {
             Ok((response, key.name()))
         })
         .await
-    }
 }

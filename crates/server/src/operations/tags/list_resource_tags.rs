@@ -7,19 +7,19 @@ use crate::service::{Call, Service};
 use kms_proto::kms::v1;
 use std::ops::Bound;
 
-impl Service {
-    /// Lists a key's tags, sorted by tag key.
-    pub async fn list_resource_tags(
-        &self,
-        call: &Call,
-        request: v1::ListResourceTagsRequest,
-    ) -> Result<v1::ListResourceTagsResponse, OperationError> {
-        let listing = Listing::new("ListResourceTags", call.account(), request.limit, 50, 1_000)?;
-        let after: Option<String> = self.position(&listing, request.marker.as_deref())?;
-        self.read(call, |authorizer| {
+/// Lists a key's tags, sorted by tag key.
+pub(crate) async fn list_resource_tags(
+    service: &Service,
+    call: &Call,
+    request: v1::ListResourceTagsRequest,
+) -> Result<v1::ListResourceTagsResponse, OperationError> {
+    let listing = Listing::new("ListResourceTags", call.account(), request.limit, 50, 1_000)?;
+    let after: Option<String> = service.position(&listing, request.marker.as_deref())?;
+    service
+        .read(call, |authorizer| {
             let key = authorizer.key("keyId", &request.key_id, KeyForms::IdOrArn)?;
             let from = after.as_deref().map_or(Bound::Unbounded, Bound::Excluded);
-            let page = self.page(
+            let page = service.page(
                 &listing,
                 key.row().tags.range::<str, _>((from, Bound::Unbounded)),
                 |(tag_key, _)| (*tag_key).clone(),
@@ -35,5 +35,4 @@ impl Service {
             })
         })
         .await
-    }
 }

@@ -7,16 +7,16 @@ use kms_domain::Command;
 use kms_domain::model::command::TagResource;
 use kms_proto::kms::v1;
 
-impl Service {
-    /// Adds tags to a key or replaces their values.
-    pub async fn tag_resource(
-        &self,
-        call: &Call,
-        request: v1::TagResourceRequest,
-    ) -> Result<v1::TagResourceResponse, OperationError> {
-        let tags = tags(request.tags.clone())?;
-        let requested_tags = tags.iter().cloned().collect();
-        self.change(
+/// Adds tags to a key or replaces their values.
+pub(crate) async fn tag_resource(
+    service: &Service,
+    call: &Call,
+    request: v1::TagResourceRequest,
+) -> Result<v1::TagResourceResponse, OperationError> {
+    let tags = tags(request.tags.clone())?;
+    let requested_tags = tags.iter().cloned().collect();
+    service
+        .change(
             call,
             &request,
             |authorizer| {
@@ -32,6 +32,5 @@ impl Service {
             },
         )
         .await?;
-        Ok(v1::TagResourceResponse {})
-    }
+    Ok(v1::TagResourceResponse {})
 }

@@ -2,6 +2,9 @@
 
 use super::super::loaded_key::{DecryptionKeyLookup, EncryptionKey};
 use crate::errors::OperationError;
+use crate::operations::encryption::loaded_key::{
+    decrypt_bytes, encrypt_bytes, encrypt_new_data_key, missing_material, prepare_for_many,
+};
 use crate::service::validation::stop_if_dry_run;
 use crate::service::{Call, Service};
 use kms_crypto::data_key::NumberOfBytes;
@@ -48,11 +51,11 @@ impl Work {
     /// Prepares for running `count` items.
     pub(super) fn prepare(&mut self, service: &Service, count: usize) {
         match self {
-            Self::Encrypt(key, _) => service.prepare_for_many(key, count, 0),
-            Self::GenerateDataKey(key, length) => service.prepare_for_many(key, count, length.get()),
+            Self::Encrypt(key, _) => prepare_for_many(service, key, count, 0),
+            Self::GenerateDataKey(key, length) => prepare_for_many(service, key, count, length.get()),
             // With any other source key, the decryptions finish in no fixed order.
             Self::ReEncrypt(Ok(source), key, _) if source.is_local_symmetric() => {
-                service.prepare_for_many(key, count, 0);
+                prepare_for_many(service, key, count, 0);
             }
             Self::ReEncrypt(..) | Self::Decrypt(..) => {}
         }
@@ -68,22 +71,22 @@ impl Work {
         let mut output = Output::default();
         match self {
             Self::Encrypt(key, dry_run) => {
-                output.ciphertext = Some(service.encrypt_bytes(call, key, data, *dry_run).await?);
+                output.ciphertext = Some(encrypt_bytes(service, call, key, data, *dry_run).await?);
             }
             Self::Decrypt(Err(unknown), _) | Self::ReEncrypt(Err(unknown), ..) => {
-                return Err(service.missing_material(call, unknown).await);
+                return Err(missing_material(service, call, unknown).await);
             }
             Self::Decrypt(Ok(source), dry_run) => {
-                output.plaintext = Some(service.decrypt_bytes(call, source, data).await?);
+                output.plaintext = Some(decrypt_bytes(service, call, source, data).await?);
                 stop_if_dry_run(*dry_run)?;
             }
             Self::ReEncrypt(Ok(source), destination, dry_run) => {
-                let plaintext = service.decrypt_bytes(call, source, data).await?;
-                let encrypted = service.encrypt_bytes(call, destination, plaintext.expose(), *dry_run);
+                let plaintext = decrypt_bytes(service, call, source, data).await?;
+                let encrypted = encrypt_bytes(service, call, destination, plaintext.expose(), *dry_run);
                 output.ciphertext = Some(encrypted.await?);
             }
             Self::GenerateDataKey(key, length) => {
-                let (data_key, ciphertext) = service.encrypt_new_data_key(call, key, *length).await?;
+                let (data_key, ciphertext) = encrypt_new_data_key(service, call, key, *length).await?;
                 (output.plaintext, output.ciphertext) = (Some(data_key), Some(ciphertext));
             }
         }

@@ -1,6 +1,6 @@
 //! CreateKey in a custom key store.
 
-use super::{KeyOptions, authorize_with_policy};
+use super::{KeyOptions, authorize_with_policy, create_key_command};
 use crate::errors::OperationError;
 use crate::operations::key_stores::check_acceptable;
 use crate::operations::key_stores::parameters::{check_id, check_xks_key_id};
@@ -39,89 +39,89 @@ pub(super) fn check_store_members(request: &v1::CreateKeyRequest, origin: KeyOri
     Ok(())
 }
 
-impl Service {
-    /// Creates the key in the HSMs or checks the external key, and then commits the key. Everything that can be
-    /// refused is checked first, because a failure after the HSMs have the key leaves orphaned objects there.
-    pub(super) async fn create_key_in_store(
-        &self,
-        call: &Call,
-        request: &v1::CreateKeyRequest,
-        name: KeyName,
-        options: &KeyOptions,
-    ) -> Result<AppliedChange<Authorized>, OperationError> {
-        let command = |state: &State, store: &KeyStore, hsm_copy: &[u8]| {
-            let material = self.store_material(state, name, options, hsm_copy)?;
-            Ok::<_, OperationError>(Command::CreateKeyInStore(Box::new(CreateKeyInStore {
-                key: self.create_key_command(state, name, options, Some(material))?,
-                store: StoreBinding {
-                    id: store.id,
-                    xks_key_id: request.xks_key_id.clone(),
-                },
-                store_revision: store.revision,
-            })))
-        };
-        let key = request_key(call, request);
-        let (state, store, is_repeated) = self
-            .read(call, |authorizer| {
-                let allowed = authorize_with_policy(authorizer, request, name, options)?;
-                let state = allowed.state();
-                let store = state.resolve_key_store(name.account, request.custom_key_store_id())?;
-                let is_repeated = state.cached_reply(call.principal(), &key).is_some();
-                if !is_repeated {
-                    check_acceptable(state, command(state, store, &[])?)?;
-                }
-                Ok((State::clone(state), Arc::clone(store), is_repeated))
-            })
-            .await?;
-        let mut hsm_copy = Vec::new();
-        match &request.xks_key_id {
-            _ if is_repeated => {}
-            Some(xks_key_id) => {
-                self.key_stores
-                    .external
-                    .check_key(call, &state, &store, xks_key_id)
-                    .await?
+/// Creates the key in the HSMs or checks the external key, and then commits the key. Everything that can be
+/// refused is checked first, because a failure after the HSMs have the key leaves orphaned objects there.
+pub(super) async fn create_key_in_store(
+    service: &Service,
+    call: &Call,
+    request: &v1::CreateKeyRequest,
+    name: KeyName,
+    options: &KeyOptions,
+) -> Result<AppliedChange<Authorized>, OperationError> {
+    let command = |state: &State, store: &KeyStore, hsm_copy: &[u8]| {
+        let material = store_material(service, state, name, options, hsm_copy)?;
+        Ok::<_, OperationError>(Command::CreateKeyInStore(Box::new(CreateKeyInStore {
+            key: create_key_command(service, state, name, options, Some(material))?,
+            store: StoreBinding {
+                id: store.id,
+                xks_key_id: request.xks_key_id.clone(),
+            },
+            store_revision: store.revision,
+        })))
+    };
+    let key = request_key(call, request);
+    let (state, store, is_repeated) = service
+        .read(call, |authorizer| {
+            let allowed = authorize_with_policy(authorizer, request, name, options)?;
+            let state = allowed.state();
+            let store = state.resolve_key_store(name.account, request.custom_key_store_id())?;
+            let is_repeated = state.cached_reply(call.principal(), &key).is_some();
+            if !is_repeated {
+                check_acceptable(state, command(state, store, &[])?)?;
             }
-            None => hsm_copy = self.key_stores.hsm.create_key(&store, name).await?,
+            Ok((State::clone(state), Arc::clone(store), is_repeated))
+        })
+        .await?;
+    let mut hsm_copy = Vec::new();
+    match &request.xks_key_id {
+        _ if is_repeated => {}
+        Some(xks_key_id) => {
+            service
+                .key_stores
+                .external
+                .check_key(call, &state, &store, xks_key_id)
+                .await?
         }
-        let decide = |allowed: &Authorized| {
-            // The stored reply has expired since it was read, and this call has not contacted the key store.
-            if is_repeated {
-                return Err(OperationError::Unavailable(
-                    "the request id has expired; try again".into(),
-                ));
-            }
-            let command = command(allowed.state(), &store, &hsm_copy)?;
-            Ok(AuthorizedChange::new(allowed, command).while_absent(name))
-        };
-        self.change_as(
+        None => hsm_copy = service.key_stores.hsm.create_key(&store, name).await?,
+    }
+    let decide = |allowed: &Authorized| {
+        // The stored reply has expired since it was read, and this call has not contacted the key store.
+        if is_repeated {
+            return Err(OperationError::Unavailable(
+                "the request id has expired; try again".into(),
+            ));
+        }
+        let command = command(allowed.state(), &store, &hsm_copy)?;
+        Ok(AuthorizedChange::new(allowed, command).while_absent(name))
+    };
+    service
+        .change_as(
             call,
             key,
             |authorizer| authorize_with_policy(authorizer, request, name, options),
             decide,
         )
         .await
-    }
+}
 
-    /// Wraps the HSMs' copy of the key, or generates the material of an external key's inner layer.
-    fn store_material(
-        &self,
-        state: &State,
-        name: KeyName,
-        options: &KeyOptions,
-        hsm_copy: &[u8],
-    ) -> Result<NewMaterial, OperationError> {
-        let (keyring, spec, origin) = (&self.keyring, options.spec, options.origin);
-        let (material_id, wrapped) = match origin {
-            KeyOrigin::AwsCloudHsm => {
-                let id = MaterialId(keyring.random_bytes());
-                (
-                    id,
-                    keyring.wrap_opaque_material(state, name, id, spec, origin, hsm_copy)?,
-                )
-            }
-            _ => keyring.generate_material(state, name, spec, origin)?,
-        };
-        Ok(NewMaterial { material_id, wrapped })
-    }
+/// Wraps the HSMs' copy of the key, or generates the material of an external key's inner layer.
+fn store_material(
+    service: &Service,
+    state: &State,
+    name: KeyName,
+    options: &KeyOptions,
+    hsm_copy: &[u8],
+) -> Result<NewMaterial, OperationError> {
+    let (keyring, spec, origin) = (&service.keyring, options.spec, options.origin);
+    let (material_id, wrapped) = match origin {
+        KeyOrigin::AwsCloudHsm => {
+            let id = MaterialId(keyring.random_bytes());
+            (
+                id,
+                keyring.wrap_opaque_material(state, name, id, spec, origin, hsm_copy)?,
+            )
+        }
+        _ => keyring.generate_material(state, name, spec, origin)?,
+    };
+    Ok(NewMaterial { material_id, wrapped })
 }
