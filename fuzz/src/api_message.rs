@@ -4,7 +4,7 @@ use crate::Seed;
 use bytes::Bytes;
 use kms_domain::vocabulary::context::ENCRYPTION_CONTEXT_BYTES_MAX;
 use kms_proto::{admin, kms};
-use kms_server::service::validation;
+use kms_service::validation;
 use prost::Message;
 use prost_reflect::{
     DescriptorPool, DynamicMessage, Kind, MapKey, MessageDescriptor, ServiceDescriptor, Value,

@@ -4,8 +4,10 @@ use crate::Seed;
 use crate::inputs::text;
 use crate::key_id::check_canonical_text;
 use kms_domain::vocabulary::{AliasName, KeyArn, KeyReference, Principal, RegionName};
-use kms_server::errors::OperationError;
-use kms_server::service::validation::{self, KeyForms};
+use kms_platform::errors::OperationError;
+use kms_service::validation::{
+    KeyForms, {self},
+};
 
 /// The size limit of an error message, which quotes at most 256 characters of the input.
 const ERROR_BYTES_MAX: usize = 256 * 4 + 512;

@@ -3,7 +3,7 @@
 //! `api_message` covers the gRPC messages of batches.
 
 use crate::Seed;
-use kms_server::http::parsers::batch_items;
+use kms_aws_api::parsers::batch_items;
 
 const OPERATIONS: [&str; 4] = [
     "BatchEncrypt",

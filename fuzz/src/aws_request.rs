@@ -1,8 +1,8 @@
 //! Fuzzes the parsers of AWS request bodies: JSON for KMS and forms for STS.
 
 use crate::Seed;
+use kms_aws_api::parsers::{is_get_caller_identity, round_trips};
 use kms_domain::Operation;
-use kms_server::http::parsers::{is_get_caller_identity, round_trips};
 
 /// Parses the body as a form, and as JSON for the operation that the first byte selects. Checks that parsed
 /// JSON round-trips.

@@ -3,8 +3,8 @@
 use crate::Seed;
 use crate::inputs::text;
 use http::{HeaderMap, HeaderName, HeaderValue};
+use kms_aws_api::parsers::claimed_key;
 use kms_domain::vocabulary::Timestamp;
-use kms_server::http::parsers::claimed_key;
 
 /// 2015-08-30T12:36:00Z
 const NOW: Timestamp = Timestamp(1_440_938_160_000);

@@ -1,7 +1,7 @@
 //! Fuzzes the parser of peer certificates (X.509 in DER).
 
 use crate::Seed;
-use kms_server::identity;
+use kms_platform::identity;
 use rcgen::{CertificateParams, KeyPair, SanType};
 use rustls_pki_types::CertificateDer;
 

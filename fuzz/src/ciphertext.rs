@@ -3,7 +3,9 @@
 use crate::Seed;
 use crate::fixed_rng::FixedRng;
 use crate::inputs::mutate;
-use kms_crypto::symmetric::{self, CIPHERTEXT_BYTES_MAX, CiphertextHeader, external, hsm};
+use kms_crypto::symmetric::{
+    CIPHERTEXT_BYTES_MAX, CiphertextHeader, external, hsm, {self},
+};
 use kms_crypto::{KeyMaterial, MaterialName, SecretBytes};
 use kms_domain::vocabulary::{EncryptionContext, KeyId, KeySpec, MaterialId};
 use std::sync::LazyLock;

@@ -4,7 +4,7 @@ use crate::Seed;
 use crate::inputs::{mutate, text};
 use kms_domain::KmsError;
 use kms_domain::vocabulary::AccountId;
-use kms_server::service::marker::Markers;
+use kms_service::marker::Markers;
 use std::sync::LazyLock;
 
 static MARKERS: LazyLock<Markers> = LazyLock::new(|| Markers::new(&[7; 32]));

@@ -2,7 +2,9 @@
 
 use crate::Seed;
 use crate::fixed_rng::FixedRng;
-use kms_crypto::xks_proxy::{self, ProxyCiphertext};
+use kms_crypto::xks_proxy::{
+    ProxyCiphertext, {self},
+};
 use kms_crypto::{KeyMaterial, MaterialName, SecretBytes, SymmetricMaterial};
 use kms_domain::vocabulary::{KeyId, KeySpec, MaterialId};
 use kms_xks::ErrorName;

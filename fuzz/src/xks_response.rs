@@ -3,8 +3,11 @@
 use crate::Seed;
 use bytes::Bytes;
 use kms_crypto::MaterialName;
-use kms_crypto::symmetric::external::{self, Parts};
-use kms_domain::vocabulary::{KeyId, MaterialId, ids::KeyIdKind};
+use kms_crypto::symmetric::external::{
+    Parts, {self},
+};
+use kms_domain::vocabulary::ids::KeyIdKind;
+use kms_domain::vocabulary::{KeyId, MaterialId};
 use kms_xks::client::CallError;
 use kms_xks::client::response::Response;
 

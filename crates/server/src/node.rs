@@ -24,20 +24,20 @@ pub use error::NodeError;
 pub use run::run;
 pub use signals::defer_hangup;
 
-use crate::audit::Audit;
-use crate::clock::Clock;
-use crate::config::Config;
-use crate::hierarchy::Hierarchy;
-use crate::key_stores::KeyStores;
-use crate::keyring::Keyring;
-use crate::readiness::{Readiness, ReadinessStatus};
-use crate::seal::manager::SealManager;
-use crate::service::cache::MaterialCache;
-use crate::service::last_uses::PendingUses;
-use crate::service::usage::KeyUsages;
-use crate::tls::{ListenerTls, NodeDialler};
-use crate::web_identity::Fetcher;
+use kms_iam::web_identity::Fetcher;
+use kms_keyring::Keyring;
+use kms_keyring::seal::manager::SealManager;
+use kms_platform::clock::Clock;
+use kms_platform::config::Config;
+use kms_platform::readiness::{Readiness, ReadinessStatus};
+use kms_platform::tls::{ListenerTls, NodeDialler};
+use kms_service::audit::Audit;
+use kms_service::cache::MaterialCache;
+use kms_service::key_stores::KeyStores;
+use kms_service::last_uses::PendingUses;
+use kms_service::usage::KeyUsages;
 use kms_storage::DataFolder;
+use kms_tasks::hierarchy::Hierarchy;
 use std::sync::Arc;
 use std::time::Instant;
 
@@ -65,9 +65,9 @@ pub(crate) struct Running {
     /// Uses of access keys and roles that are not yet recorded in every region.
     pub(crate) pending_uses: Arc<PendingUses>,
     /// The region's scheduled backups, if they are configured.
-    pub(crate) backups: Option<Arc<crate::backup::Backups>>,
+    pub(crate) backups: Option<Arc<kms_tasks::backup::Backups>>,
     /// The object stores that background tasks cannot use.
-    pub(crate) store_health: crate::object_stores::StoreHealth,
+    pub(crate) store_health: kms_platform::object_stores::StoreHealth,
     /// The wall clock.
     pub clock: Clock,
     /// This node's audit trail.

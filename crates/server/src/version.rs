@@ -4,7 +4,7 @@
 /// it, so that tests can imitate another build.
 pub(crate) fn commit() -> &'static str {
     #[cfg(feature = "faults")]
-    if let Some(commit) = crate::faults::commit() {
+    if let Some(commit) = kms_platform::faults::commit() {
         return commit;
     }
     kms_version::COMMIT

@@ -1,9 +1,10 @@
 //! Enforces which crates may depend on which.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
 use std::process::Command;
 
-/// The allowed dependencies of each crate, as ARCHITECTURE.md shows them.
+/// The allowed dependencies of each crate outside the server, as ARCHITECTURE.md shows them.
 const ALLOWED: &[(&str, &[&str])] = &[
     ("kms-domain", &["kms-policy"]),
     ("kms-policy", &[]),
@@ -18,10 +19,11 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("kms-encoding", &["kms-domain", "kms-proto"]),
     ("kms-storage", &[]),
     ("kms-hsm", &[]),
-    ("kms-xks", &[]),
-    ("kms-seal", &["kms-crypto", "kms-hsm", "kms-text"]),
+    ("kms-client", &["kms-text"]),
+    ("kms-xks", &["kms-client", "kms-text"]),
+    ("kms-seal", &["kms-client", "kms-crypto", "kms-hsm", "kms-text"]),
     ("kms-backup", &["kms-crypto"]),
-    ("kms-object-store", &["kms-seal", "kms-text"]),
+    ("kms-object-store", &["kms-client", "kms-text"]),
     ("kms-trail", &["kms-crypto", "kms-object-store"]),
     (
         "kms-raft",
@@ -31,31 +33,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
         "kms-replication",
         &["kms-domain", "kms-crypto", "kms-raft", "kms-proto"],
     ),
-    (
-        "kms-server",
-        &[
-            "kms-backup",
-            "kms-object-store",
-            "kms-domain",
-            "kms-policy",
-            "kms-authz",
-            "kms-crypto",
-            "kms-proto",
-            "kms-memory",
-            "kms-storage",
-            "kms-raft",
-            "kms-replication",
-            "kms-text",
-            "kms-trail",
-            "kms-local-cluster",
-            "kms-console",
-            "kms-hsm",
-            "kms-seal",
-            "kms-version",
-            "kms-xks",
-        ],
-    ),
-    ("kms-kubernetes-plugin", &["kms-crypto", "kms-seal"]),
+    ("kms-kubernetes-plugin", &["kms-client", "kms-crypto"]),
     ("kms-setup", &["kms-object-store", "kms-seal", "kms-text"]),
     (
         "kms-cli",
@@ -76,12 +54,51 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("kms-local-cluster", &["kms-proto", "kms-setup"]),
 ];
 
+/// The server's crates. Each may use the listed ones and whatever those may use. All may use the crates in
+/// [`ALLOWED`], except [`NOT_FOR_SERVER`].
+const SERVER_LAYERS: &[(&str, &[&str])] = &[
+    ("kms-platform", &[]),
+    ("kms-keyring", &["kms-platform"]),
+    ("kms-service", &["kms-keyring"]),
+    ("kms-operations", &["kms-service"]),
+    ("kms-iam", &["kms-service"]),
+    ("kms-tasks", &["kms-service"]),
+    ("kms-aws-api", &["kms-operations", "kms-iam"]),
+    ("kms-grpc-api", &["kms-operations", "kms-iam"]),
+    ("kms-xks-proxy", &["kms-service"]),
+    ("kms-admin", &["kms-tasks"]),
+    (
+        "kms-server",
+        &[
+            "kms-aws-api",
+            "kms-grpc-api",
+            "kms-xks-proxy",
+            "kms-admin",
+            "kms-local-cluster",
+        ],
+    ),
+];
+
+/// The crates that the server may use only where [`SERVER_LAYERS`] says so.
+const NOT_FOR_SERVER: &[&str] = &[
+    "kms-cli",
+    "kms-diagnosis",
+    "kms-encoding",
+    "kms-kubernetes-plugin",
+    "kms-local-cluster",
+    "kms-setup",
+];
+
+/// The most lines of Rust in one of the server's crates, including its tests.
+const LAYER_LINES_MAX: usize = 12_000;
+
 /// Third-party crates that only the listed members may depend on.
 const ONLY_IN: &[(&str, &[&str])] = &[
     ("openraft", &["kms-raft"]),
     ("object_store", &["kms-object-store"]),
     ("sled", &["kms-storage"]),
     ("redb", &["kms-storage"]),
+    ("scratchstack-aws-signature", &[FEATURES_PACKAGE]),
     ("cryptoki", &["kms-hsm"]),
 ];
 
@@ -127,6 +144,7 @@ fn crate_dependencies_match_the_architecture() {
     let members: BTreeSet<&str> = dependencies.keys().map(String::as_str).collect();
     let known: BTreeSet<&str> = ALLOWED
         .iter()
+        .chain(SERVER_LAYERS)
         .map(|(name, _)| *name)
         .chain(["kms-tests", "kms-fuzz", "kms-faulty-pkcs11", FEATURES_PACKAGE])
         .collect();
@@ -143,6 +161,54 @@ fn crate_dependencies_match_the_architecture() {
         let allowed: BTreeSet<&str> = allowed.iter().copied().collect();
         let forbidden: Vec<_> = edges.difference(&allowed).collect();
         assert!(forbidden.is_empty(), "{name} must not use {forbidden:?}");
+    }
+}
+
+fn is_below(lower: &str, layer: &str) -> bool {
+    SERVER_LAYERS
+        .iter()
+        .filter(|(name, _)| *name == layer)
+        .flat_map(|(_, used)| *used)
+        .any(|used| *used == lower || is_below(lower, used))
+}
+
+#[test]
+fn server_crates_use_only_lower_layers() {
+    let dependencies = dependencies(&metadata());
+    for (layer, _) in SERVER_LAYERS {
+        for used in dependencies[*layer]
+            .iter()
+            .filter(|used| used.starts_with("kms-"))
+        {
+            let is_library =
+                ALLOWED.iter().any(|(name, _)| name == used) && !NOT_FOR_SERVER.contains(&used.as_str());
+            assert!(is_library || is_below(used, layer), "{layer} must not use {used}");
+        }
+    }
+}
+
+fn lines_of_rust(path: &Path) -> usize {
+    if path.is_dir() {
+        path.read_dir()
+            .unwrap()
+            .map(|entry| lines_of_rust(&entry.unwrap().path()))
+            .sum()
+    } else if path.extension().is_some_and(|extension| extension == "rs") {
+        std::fs::read_to_string(path).unwrap().lines().count()
+    } else {
+        0
+    }
+}
+
+#[test]
+fn server_crates_stay_small() {
+    let crates = Path::new(env!("CARGO_MANIFEST_DIR")).join("../crates");
+    for (layer, _) in SERVER_LAYERS {
+        let lines = lines_of_rust(&crates.join(layer.trim_start_matches("kms-")));
+        assert!(
+            (1..=LAYER_LINES_MAX).contains(&lines),
+            "{layer} has {lines} lines"
+        );
     }
 }
 

@@ -15,8 +15,9 @@ mod seal;
 
 use anyhow::Context;
 use clap::{CommandFactory, Parser, Subcommand};
-use kms_server::config::{Config, Memory, Mode};
-use kms_server::{logging, memory, node};
+use kms_platform::config::{Config, Memory, Mode};
+use kms_platform::{logging, memory};
+use kms_server::node;
 use std::io::Write;
 use std::path::PathBuf;
 use std::process::ExitCode;

@@ -1,9 +1,9 @@
 //! Checks whether a node could start, for `kmsd check-config --files`.
 
-use crate::config::{Config, Findings};
-use crate::data_folder::owner;
-use crate::keyring::Keyring;
-use crate::seal::offline;
+use kms_keyring::Keyring;
+use kms_keyring::seal::offline;
+use kms_platform::config::{Config, Findings};
+use kms_platform::data_folder::owner;
 use kms_storage::{DataFolder, LogOptions, StorageError};
 
 /// Checks the configured files, the seals and the data folder. To test the root key, it opens the data folder

@@ -1,11 +1,11 @@
 //! Errors that prevent a node from starting, or force it to stop.
 
-use crate::audit::TrailOpenError;
-use crate::memory::MemoryError;
-use crate::tls::TlsError;
 use kms_crypto::CryptoError;
+use kms_platform::memory::MemoryError;
+use kms_platform::tls::TlsError;
 use kms_raft::StartError;
 use kms_seal::SealError;
+use kms_service::audit::TrailOpenError;
 use kms_storage::StorageError;
 use std::io;
 use std::net::SocketAddr;

@@ -1,8 +1,8 @@
 //! Publishes the node's readiness through the standard gRPC health service.
 
-use crate::readiness::{Readiness, ReadinessStatus};
 use futures_util::stream::BoxStream;
 use futures_util::{StreamExt, stream};
+use kms_platform::readiness::{Readiness, ReadinessStatus};
 use tonic::{Request, Response, Status};
 use tonic_health::pb::health_check_response::ServingStatus;
 use tonic_health::pb::health_server::Health;

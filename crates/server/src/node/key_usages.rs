@@ -1,10 +1,10 @@
 //! Writes the last use of each key to the log, in batches.
 
-use crate::clock::Clock;
-use crate::service::usage::{FLUSH_INTERVAL, KeyUsages};
 use kms_domain::model::command::NoteKeyUsage;
 use kms_domain::{Command, Proposal};
+use kms_platform::clock::Clock;
 use kms_raft::Node;
+use kms_service::usage::{FLUSH_INTERVAL, KeyUsages};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, MissedTickBehavior, interval_at};

@@ -3,16 +3,16 @@
 //! A node that crashes loses up to [`FLUSH_INTERVAL`] of uses. Reports for an unreachable region are retried
 //! for as long as the node runs.
 
-use crate::clock::Clock;
-use crate::service::last_uses::{PendingUses, UseQueue};
-use crate::service::usage::FLUSH_INTERVAL;
 use futures_util::future::join_all;
 use kms_domain::feature_level::LAST_USE_LEVEL;
 use kms_domain::model::command::RecordLastUses;
 use kms_domain::model::last_use::{LAST_USES_PER_COMMAND_MAX, LastUse};
 use kms_domain::vocabulary::RegionName;
 use kms_domain::{Command, Proposal};
+use kms_platform::clock::Clock;
 use kms_raft::Node;
+use kms_service::last_uses::{PendingUses, UseQueue};
+use kms_service::usage::FLUSH_INTERVAL;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, MissedTickBehavior, interval_at, timeout};

@@ -3,21 +3,27 @@
 use super::health::HealthService;
 use super::start::replication_limits;
 use super::{NodeError, Readiness, Running};
-use crate::admin::{AdminParts, AdminService};
-use crate::audit::{Audit, TrailService};
-use crate::config::HttpListener;
-use crate::grpc::{self, Handler, KmsService, MessageLimits, Router};
-use crate::hierarchy::TransferService;
-use crate::http::{Authenticator, AwsApi, BodyLimits, HttpServer, RegionForwarder, WithConsole};
-use crate::identity::{self, IdentityError, Peer};
-use crate::keyring::Keyring;
-use crate::service::unflushed_uses::UsageService;
-use crate::service::{Service, ServiceParts};
-use crate::tls::{Identify, ReloadingTls, incoming};
-use crate::web_identity::WebIdentities;
-use crate::xks_proxy::XksProxy;
+use kms_admin::{AdminParts, AdminService};
+use kms_aws_api::{Authenticator, AwsApi, RegionForwarder, WithConsole};
+use kms_grpc_api::KmsService;
+use kms_iam::web_identity::WebIdentities;
+use kms_keyring::Keyring;
+use kms_platform::config::HttpListener;
+use kms_platform::grpc::{
+    Handler, MessageLimits, Router, {self},
+};
+use kms_platform::http::{BodyLimits, HttpServer};
+use kms_platform::identity::{
+    IdentityError, Peer, {self},
+};
+use kms_platform::tls::{Identify, ReloadingTls, incoming};
 use kms_raft::CallingNode;
 use kms_replication::{CallingRegion, ForwardedRequestHandler, ReceiverOptions};
+use kms_service::audit::{Audit, TrailService};
+use kms_service::unflushed_uses::UsageService;
+use kms_service::{Service, ServiceParts};
+use kms_tasks::hierarchy::TransferService;
+use kms_xks_proxy::XksProxy;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use tokio::net::TcpListener;
@@ -181,7 +187,8 @@ async fn xks(
         return Ok(None);
     };
     let proxy = XksProxy::new(
-        (config, xks),
+        config,
+        xks,
         Arc::clone(service),
         running.raft.clone(),
         running.readiness.clone(),

@@ -3,7 +3,7 @@
 //! A flood of connections must never leave the log or a snapshot without a descriptor, because a failed write
 //! stops the node.
 
-use crate::config::Config;
+use kms_platform::config::Config;
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
 
 /// The descriptors reserved for storage, outgoing connections, metrics, probes and the runtime.

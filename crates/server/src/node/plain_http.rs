@@ -2,12 +2,12 @@
 
 use super::NodeError;
 use super::listeners::bind;
-use crate::config::Limits;
-use crate::http::{HandledRequest, HttpServer, RequestHandler};
 use axum::Router;
 use http::Request;
 use http_body_util::{BodyExt, Full};
 use hyper::body::Incoming;
+use kms_platform::config::Limits;
+use kms_platform::http::{HandledRequest, HttpServer, RequestHandler};
 use std::net::SocketAddr;
 use tokio_util::sync::CancellationToken;
 use tower::ServiceExt;

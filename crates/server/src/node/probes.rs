@@ -4,11 +4,11 @@
 //! seal. Anyone can connect, so the responses omit the reason why a node is not ready.
 
 use super::{NodeError, Readiness, ReadinessStatus, plain_http};
-use crate::config::Config;
 use axum::Router;
 use axum::extract::State;
 use axum::routing::get;
 use http::StatusCode;
+use kms_platform::config::Config;
 use tokio_util::sync::CancellationToken;
 
 /// Serves the probes in the background until the process exits, if they are configured.

@@ -2,20 +2,20 @@
 //! state are set at each scrape.
 
 use super::{ListenerTls, NodeError, Readiness, ReadinessStatus, Running, plain_http};
-use crate::admin::is_split_brain;
-use crate::audit::Audit;
-use crate::clock::Clock;
-use crate::config::Config;
-use crate::logging;
 use axum::Router;
 use axum::extract::State;
 use axum::http::header::CONTENT_TYPE;
 use axum::response::IntoResponse;
 use axum::routing::get;
+use kms_admin::is_split_brain;
 use kms_domain::model::multi_region::RecordId;
 use kms_domain::multi_region::describe;
 use kms_domain::vocabulary::Timestamp;
+use kms_platform::clock::Clock;
+use kms_platform::config::Config;
+use kms_platform::logging;
 use kms_raft::Role;
+use kms_service::audit::Audit;
 use kms_storage::DataFolder;
 use metrics::{counter, describe_gauge, gauge};
 use metrics_exporter_prometheus::{Matcher, PrometheusBuilder, PrometheusHandle};

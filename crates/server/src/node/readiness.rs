@@ -3,11 +3,11 @@
 //! A node is ready when a call would succeed: its linearizable reads succeed, its disks complete writes, it has
 //! caught up with peer regions, it has the region's root key, and it is not shutting down.
 
-use crate::audit::Audit;
-use crate::keyring::Keyring;
-use crate::readiness::{Readiness, ReadinessStatus, not_serving};
 use kms_domain::State;
+use kms_keyring::Keyring;
+use kms_platform::readiness::{Readiness, ReadinessStatus, not_serving};
 use kms_raft::{Node, ReadHealth};
+use kms_service::audit::Audit;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -112,7 +112,7 @@ fn evaluate(conditions: Conditions, state: &State, root_key_check: Result<(), St
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::bootstrapped_state;
+    use kms_keyring::testing::bootstrapped_state;
 
     fn reason(status: ReadinessStatus) -> String {
         match status {

@@ -1,7 +1,7 @@
 //! Compares this node's clock with the clocks of the other nodes in the region.
 
-use crate::clock::{CLOCK_OFFSET_MS_MAX, Clock};
 use kms_domain::vocabulary::{NodeId, Timestamp};
+use kms_platform::clock::{CLOCK_OFFSET_MS_MAX, Clock};
 use kms_raft::Node;
 use std::time::{Duration, Instant};
 use tokio::time::{MissedTickBehavior, interval};

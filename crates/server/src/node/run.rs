@@ -7,13 +7,15 @@ use super::{
     NodeError, Readiness, key_usages, listeners, open_files, probes, prometheus, readiness, region_time,
     sealed, shutdown, systemd,
 };
-use crate::backup::BackupCreator;
-use crate::config::Config;
-use crate::leader::{self, Leader};
-use crate::tls::reload_periodically;
+use kms_platform::config::Config;
+use kms_platform::tls::reload_periodically;
+use kms_tasks::backup::BackupCreator;
+use kms_tasks::leader::{
+    Leader, {self},
+};
 use std::sync::Arc;
 
-/// Runs a node until SIGTERM, SIGINT or a fatal error. Call [`crate::memory::protect`] first.
+/// Runs a node until SIGTERM, SIGINT or a fatal error. Call [`kms_platform::memory::protect`] first.
 ///
 /// # Errors
 /// Returns the reason why the node did not start or had to stop.

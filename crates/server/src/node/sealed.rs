@@ -8,13 +8,13 @@ mod service;
 
 use super::start::open_disk;
 use super::{ListenerTls, NodeError, Readiness, ReadinessStatus, systemd};
-use crate::audit::SealedCalls;
-use crate::config::Config;
-use crate::keyring::Keyring;
-use crate::seal::manager::SealManager;
-use crate::seal::offline::keyring_of;
 use kms_crypto::wrap::RootKey;
+use kms_keyring::Keyring;
+use kms_keyring::seal::manager::SealManager;
+use kms_keyring::seal::offline::keyring_of;
+use kms_platform::config::Config;
 use kms_seal::{Provider, Seal};
+use kms_service::audit::SealedCalls;
 use kms_storage::{DataFolder, StorageError};
 use listeners::SealedListeners;
 use metrics_exporter_prometheus::PrometheusHandle;

@@ -1,5 +1,5 @@
 // Explains the reasons that audit records and simulations give for a decision. They come from
-// crates/server/src/audit/decisions.rs. A reason that is not recognized here is shown as it is.
+// crates/service/src/audit/decisions.rs. A reason that is not recognized here is shown as it is.
 
 import { h } from "../../shared/dom.js";
 import { iam, kms, xmlText } from "../api.js";

@@ -3,8 +3,8 @@
 use anyhow::Context;
 use clap::{Args, Subcommand};
 use kms_hsm::{ClusterConfig, OfficerPins, PrepareOptions, Prepared, WorkerCommand};
-use kms_server::config::{Config, Mode};
-use kms_server::memory;
+use kms_platform::config::{Config, Mode};
+use kms_platform::memory;
 use std::io::Write;
 use std::path::{Path, PathBuf};
 use zeroize::Zeroizing;

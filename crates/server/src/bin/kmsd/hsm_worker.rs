@@ -2,12 +2,14 @@
 
 use anyhow::Context;
 use clap::Args;
-use kms_server::config::Mode;
-use kms_server::memory;
+use kms_platform::config::Mode;
+use kms_platform::memory;
 use nix::sys::signal::{SigSet, Signal, raise};
 use nix::unistd::{dup2_stdin, dup2_stdout};
 use std::fs::File;
-use std::io::{self, IsTerminal, Write};
+use std::io::{
+    IsTerminal, Write, {self},
+};
 use std::os::fd::AsFd;
 
 /// The module, the token and the PIN arrive on standard input.

@@ -1,14 +1,16 @@
-//! `kmsd restore`, `kmsd verify-backup` and `kmsd list-backups`. `kms_server::backup` does the work.
+//! `kmsd restore`, `kmsd verify-backup` and `kmsd list-backups`. `kms_tasks::backup` does the work.
 
 use anyhow::Context;
 use clap::Args;
+use kms_keyring::seal::offline::read_secret;
 use kms_object_store::Location;
+use kms_platform::clock::Clock;
+use kms_platform::config::Config;
+use kms_platform::memory;
 use kms_seal::{Provider, Secret, Settings};
-use kms_server::backup::{self, BackupStore, Restored, Source};
-use kms_server::clock::Clock;
-use kms_server::config::Config;
-use kms_server::memory;
-use kms_server::seal::offline::read_secret;
+use kms_tasks::backup::{
+    BackupStore, Restored, Source, {self},
+};
 use kms_text::count;
 use std::io::Write;
 use std::path::PathBuf;

@@ -2,13 +2,13 @@
 
 use anyhow::{Context, ensure};
 use clap::{Args, Subcommand};
+use kms_keyring::seal::offline::seals_of;
+use kms_platform::config::{Config, Memory, Mode};
+use kms_platform::memory;
 use kms_seal::{
     ENCODED_BYTES_MAX, Passphrase, Provider, Quorum, RootKey, Seal, SealConfig, SealError, SealName, Seals,
     Settings, Share, create_root_key_file, decode_seals, input,
 };
-use kms_server::config::{Config, Memory, Mode};
-use kms_server::memory;
-use kms_server::seal::offline::seals_of;
 use rand::rand_core::UnwrapErr;
 use rand::rngs::SysRng;
 use std::fs::File;
@@ -331,7 +331,7 @@ fn import(config: &Config, file: Option<&Path>, share_files: &[PathBuf]) -> anyh
 
 fn read_seals(file: &Path) -> anyhow::Result<Vec<Seal>> {
     match kms_backup::Reader::open(File::open(file)?) {
-        Ok(backup) => Ok(kms_server::backup::seals_in(backup.head())?),
+        Ok(backup) => Ok(kms_tasks::backup::seals_in(backup.head())?),
         Err(kms_backup::Damage::NotABackup) => {
             let mut bytes = Vec::new();
             File::open(file)?

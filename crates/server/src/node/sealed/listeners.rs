@@ -1,15 +1,17 @@
 //! The two listeners of a sealed node: the admin API with its health service, and the metrics.
 
 use super::service::SealedService;
-use crate::config::Config;
-use crate::grpc;
-use crate::identity::{self, Peer};
 use crate::node::listeners::{bind, standard_routes};
 use crate::node::{ListenerTls, NodeError, Readiness, plain_http};
-use crate::tls::{Identify, incoming};
 use axum::Router;
 use axum::http::header::CONTENT_TYPE;
 use axum::routing::get;
+use kms_platform::config::Config;
+use kms_platform::grpc;
+use kms_platform::identity::{
+    Peer, {self},
+};
+use kms_platform::tls::{Identify, incoming};
 use kms_proto::admin::FILE_DESCRIPTOR_SET;
 use kms_proto::admin::v1::admin_server::SERVICE_NAME;
 use metrics_exporter_prometheus::PrometheusHandle;

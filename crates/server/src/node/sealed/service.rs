@@ -1,16 +1,16 @@
 //! The admin API of a sealed node. It implements four calls, and rejects the others with the reason.
 
-use crate::admin::{PATH_PREFIX, log_outcome, respond};
-use crate::audit::SealedCalls;
-use crate::config::Config;
-use crate::errors::{OperationError, status};
-use crate::grpc::{Handler, PendingResponse, RequestBody, Router, with_message};
-use crate::identity::{Operator, Peer};
-use crate::seal::manager::{SealManager, refusal, secret};
-use crate::secret_fields::SecretFields;
 use http::Request;
+use kms_admin::{PATH_PREFIX, log_outcome, respond};
 use kms_domain::KmsError;
+use kms_keyring::seal::manager::{SealManager, refusal, secret};
+use kms_platform::config::Config;
+use kms_platform::errors::{OperationError, status};
+use kms_platform::grpc::{Handler, PendingResponse, RequestBody, Router, with_message};
+use kms_platform::identity::{Operator, Peer};
 use kms_proto::admin::v1;
+use kms_service::audit::SealedCalls;
+use kms_service::secret_fields::SecretFields;
 use prost::Message;
 use serde::Serialize;
 use std::future::ready;
@@ -42,7 +42,7 @@ impl SealedService {
             node_id: config.node_id,
             software_version: kms_version::VERSION.to_owned(),
             software_commit: crate::version::commit().to_owned(),
-            newest_feature_level: crate::feature_level::known(&config.data_dir),
+            newest_feature_level: kms_platform::feature_level::known(&config.data_dir),
             ..Default::default()
         };
         Self {

@@ -1,0 +1,124 @@
+//! BlockIdentity, UnblockIdentity, ListBlocks: the region's deny list. A block takes effect in this region
+//! immediately, whatever the identity's home region says.
+
+use crate::call::AdminCall;
+use crate::convert::time;
+use kms_authz::Authorized;
+use kms_authz::key_policy::find_principal;
+use kms_domain::model::identity::{Block, IdentityId};
+use kms_domain::{Command, KmsError, State};
+use kms_platform::errors::OperationError;
+use kms_proto::admin::v1;
+use kms_service::change::AuthorizedChange;
+use std::time::Duration;
+
+/// How long a response waits for peer regions to update their copy. The change is in force before that.
+const COPY_TIMEOUT: Duration = Duration::from_secs(2);
+
+impl AdminCall {
+    /// Blocks an account, access key, user or role in this region.
+    pub(crate) async fn block_identity(
+        &self,
+        request: v1::BlockIdentityRequest,
+    ) -> Result<v1::BlockIdentityResponse, OperationError> {
+        let reason = request.reason.trim();
+        if reason.is_empty() {
+            return Err(KmsError::Validation(
+                "reason: must not be empty; it is written to the audit trail".into(),
+            )
+            .into());
+        }
+        let (operator, since) = (self.operator(), self.clock.now());
+        let decide = |allowed: &Authorized| {
+            let block = Block {
+                of: resolve_identity(allowed.state(), &request.who)?,
+                reason: reason.to_owned(),
+                operator: operator.to_owned(),
+                since,
+            };
+            Ok(AuthorizedChange::new(
+                allowed,
+                Command::BlockIdentity(Box::new(block)),
+            ))
+        };
+        self.change(&request, decide).await?;
+        tracing::warn!(
+            operator,
+            who = request.who,
+            reason,
+            "blocked an identity in this region"
+        );
+        let missing = self.replication.copy_blocks_to_peers(COPY_TIMEOUT).await;
+        Ok(v1::BlockIdentityResponse {
+            peers_without_copy: missing.iter().map(ToString::to_string).collect(),
+        })
+    }
+
+    /// Removes a block.
+    pub(crate) async fn unblock_identity(
+        &self,
+        request: v1::UnblockIdentityRequest,
+    ) -> Result<v1::UnblockIdentityResponse, OperationError> {
+        let decide = |allowed: &Authorized| {
+            let of = resolve_identity(allowed.state(), &request.who)?;
+            Ok(AuthorizedChange::new(allowed, Command::UnblockIdentity(of)))
+        };
+        self.change(&request, decide).await?;
+        tracing::warn!(
+            operator = self.operator(),
+            who = request.who,
+            "unblocked an identity in this region"
+        );
+        self.replication.copy_blocks_to_peers(COPY_TIMEOUT).await;
+        Ok(v1::UnblockIdentityResponse {})
+    }
+
+    pub(crate) async fn list_blocks(
+        &self,
+        _: v1::ListBlocksRequest,
+    ) -> Result<v1::ListBlocksResponse, OperationError> {
+        let view = self.view().await?;
+        let blocks = view.state.blocks().map(|block| v1::Block {
+            who: display_name(&view.state, block.of),
+            reason: block.reason.clone(),
+            operator: block.operator.clone(),
+            since: Some(time(block.since)),
+        });
+        Ok(v1::ListBlocksResponse {
+            blocks: blocks.collect(),
+        })
+    }
+}
+
+/// Resolves an account id, an access key id, or the ARN or unique id of a user or role.
+fn resolve_identity(state: &State, who: &str) -> Result<IdentityId, OperationError> {
+    let user_or_role = || {
+        find_principal(state, who)
+            .map(|row| row.id)
+            .or_else(|| who.parse().ok())
+    };
+    let named = who
+        .parse()
+        .map(IdentityId::Account)
+        .or_else(|_| who.parse().map(IdentityId::AccessKey))
+        .ok()
+        .or_else(|| user_or_role().map(IdentityId::IamResource));
+    named.ok_or_else(|| {
+        let who: String = who.chars().take(256).collect();
+        let text = format!(
+            "{who:?} is not an account id, an access key id, or the ARN of a user or role in this region"
+        );
+        KmsError::Validation(text).into()
+    })
+}
+
+fn display_name(state: &State, of: IdentityId) -> String {
+    match of {
+        IdentityId::Account(id) => id.to_string(),
+        IdentityId::AccessKey(id) => id.to_string(),
+        IdentityId::IamResource(id) => match state.iam_resource(&id).filter(|row| !row.deleted) {
+            Some(row) => row.arn(),
+            None => id.to_string(),
+        },
+    }
+}

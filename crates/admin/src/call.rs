@@ -1,0 +1,111 @@
+//! The context of one admin call: authorization, linearizable reads and proposals.
+
+use crate::AdminParts;
+use kms_authz::{Action, Authorized};
+use kms_domain::Command;
+use kms_platform::errors::OperationError;
+use kms_raft::View;
+use kms_service::Call;
+use kms_service::authorization::Authorizer;
+use kms_service::change::{
+    AppliedChange, AuthorizedChange, ChangeRequest, commit_change, request_key, unique_request_key,
+};
+use prost::Message;
+use std::ops::Deref;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// The timeout for a step that needs a quorum.
+pub(crate) const QUORUM_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The name of an admin call, used as the action to authorize.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct OperatorCall(pub(crate) &'static str);
+
+impl From<OperatorCall> for Action {
+    fn from(call: OperatorCall) -> Self {
+        Self::Operate(call.0)
+    }
+}
+
+/// An authorized admin call in progress. Every admin handler is a method of this type, which dereferences to
+/// `AdminParts`.
+pub(crate) struct AdminCall {
+    parts: Arc<AdminParts>,
+    call: Arc<Call<OperatorCall>>,
+}
+
+impl AdminCall {
+    /// Authorizes the call. An operator's permission does not depend on the replicated state, so this also
+    /// works before bootstrap and without a quorum.
+    pub(crate) fn begin(
+        parts: Arc<AdminParts>,
+        call: Arc<Call<OperatorCall>>,
+    ) -> Result<Self, OperationError> {
+        Authorizer::new(&call, &parts.raft.view().state).region()?;
+        Ok(Self { parts, call })
+    }
+
+    /// Returns the operator's name from the client certificate.
+    pub(crate) fn operator(&self) -> &str {
+        let arn = self.call.principal().arn();
+        arn.split_once('/').map_or(arn, |(_, name)| name)
+    }
+
+    /// Returns a linearizable view of the region's state.
+    pub(crate) async fn view(&self) -> Result<Arc<View>, OperationError> {
+        Ok(self.raft.read(Instant::now() + QUORUM_TIMEOUT).await?)
+    }
+
+    /// Proposes the command that `decide` builds from the current state, and decides again if its guard is
+    /// stale. Repeating a request with the same request id and parameters applies it only once.
+    pub(crate) async fn change(
+        &self,
+        parameters: &impl Message,
+        decide: impl Fn(&Authorized) -> Result<AuthorizedChange, OperationError>,
+    ) -> Result<AppliedChange<Authorized>, OperationError> {
+        let change = ChangeRequest {
+            call: &*self.call,
+            request: request_key(&self.call, parameters),
+            deadline: Instant::now() + QUORUM_TIMEOUT,
+            now: &|| self.clock.now(),
+        };
+        commit_change(&self.raft, &change, |authorizer| authorizer.region(), decide).await
+    }
+
+    /// Like [`AdminCall::change`], for one of several proposals in a call. Steps are not deduplicated by the
+    /// caller's request id, so each must be safe to repeat.
+    pub(crate) async fn step(
+        &self,
+        decide: impl Fn(&Authorized) -> Result<AuthorizedChange, OperationError>,
+    ) -> Result<AppliedChange<Authorized>, OperationError> {
+        let change = ChangeRequest {
+            call: &*self.call,
+            request: unique_request_key(&self.call, &()),
+            deadline: Instant::now() + QUORUM_TIMEOUT,
+            now: &|| self.clock.now(),
+        };
+        commit_change(&self.raft, &change, |authorizer| authorizer.region(), decide).await
+    }
+
+    /// Like [`AdminCall::change`], for a command that does not depend on the state.
+    pub(crate) async fn command(
+        &self,
+        parameters: &impl Message,
+        command: Command,
+    ) -> Result<AppliedChange<Authorized>, OperationError> {
+        self.change(parameters, |allowed| {
+            Ok(AuthorizedChange::new(allowed, command.clone()))
+        })
+        .await
+    }
+}
+
+impl Deref for AdminCall {
+    type Target = AdminParts;
+
+    fn deref(&self) -> &AdminParts {
+        &self.parts
+    }
+}

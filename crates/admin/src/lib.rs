@@ -1,0 +1,247 @@
+//! The admin gRPC service: bootstrap, membership, pairing, the council, recovery, identities and status.
+//!
+//! Each file implements one call or a few related calls. A response omits values that the node does not know.
+
+#![forbid(unsafe_code)]
+#![cfg_attr(test, allow(clippy::unwrap_used))]
+
+mod access_keys;
+mod accounts;
+mod audit_archive;
+mod audit_trail;
+mod blocks;
+mod bootstrap;
+mod bulk_change;
+mod call;
+mod convert;
+mod council;
+mod create_backup;
+mod describe_replication;
+mod identities;
+mod key_hierarchy;
+mod key_overrides;
+mod key_stores;
+mod link_key;
+mod list_wrapping_keys;
+mod membership;
+mod proxy_stores;
+mod raise_feature_level;
+mod recovery;
+mod region_identity;
+mod region_pairs;
+mod region_status;
+mod seals;
+mod trigger_snapshot;
+
+pub use region_status::is_split_brain;
+
+use call::{AdminCall, OperatorCall};
+use http::{HeaderMap, Request, Response};
+use kms_authz::{Caller, Context};
+use kms_domain::KmsError;
+use kms_domain::vocabulary::AccountId;
+use kms_keyring::Keyring;
+use kms_keyring::seal::manager::SealManager;
+use kms_platform::clock::Clock;
+use kms_platform::config::Config;
+use kms_platform::errors::{OperationError, status};
+use kms_platform::grpc::{
+    Handler, PendingResponse, RequestBody, Router, {self},
+};
+use kms_platform::identity::{Operator, Peer};
+use kms_platform::readiness::Readiness;
+use kms_platform::tls::ListenerTls;
+use kms_proto::admin::v1;
+use kms_service::audit::{Audit, AuditPayload, Unaudited};
+use kms_service::call::request_id;
+use kms_service::key_stores::KeyStores;
+use kms_service::secret_fields::{SecretFields, ZeroizingResponse};
+use kms_service::{Call, CallAction, RequestId, Service};
+use kms_storage::DataFolder;
+use prost::Message;
+use std::future::Future;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::Instant;
+use tonic::Status;
+use tonic::body::Body;
+
+/// The start of the path of every admin call.
+pub const PATH_PREFIX: &str = "/concord.kms.admin.v1.Admin/";
+
+/// The timeout for calls that move data, such as bootstrapping a region or writing a snapshot.
+const TRANSFER_TIMEOUT: Duration = Duration::from_secs(120);
+
+/// The deadline of an admin call: the longest timeout within it, plus time to report that timeout.
+const CALL_DURATION_MAX: Duration = Duration::from_secs(130);
+
+/// Tools poll this call every few seconds, so its successes are not logged.
+const UNLOGGED_CALL: &str = "RegionStatus";
+
+/// The parts of the node that operator calls use.
+pub struct AdminParts {
+    /// The node's configuration.
+    pub config: Config,
+    /// This node's member of the region's Raft group.
+    pub raft: kms_raft::Node,
+    /// The driver that replicates to other regions.
+    pub replication: kms_replication::Handle,
+    /// The open data folder.
+    pub disk: Arc<DataFolder>,
+    /// The root key, and the region's keys that it protects.
+    pub keyring: Arc<Keyring>,
+    /// The seals of the root key.
+    pub seals: Arc<SealManager>,
+    /// The connections to HSMs and external key store proxies.
+    pub key_stores: Arc<KeyStores>,
+    /// The wall clock.
+    pub clock: Clock,
+    /// This node's audit trail.
+    pub audit: Arc<Audit>,
+    /// The scheduled backups, if they are configured.
+    pub backups: Option<Arc<kms_tasks::backup::Backups>>,
+    /// The object stores that background tasks cannot use.
+    pub store_health: kms_platform::object_stores::StoreHealth,
+    /// Whether the node is serving.
+    pub readiness: Readiness,
+    /// The listeners' certificates.
+    pub tls: ListenerTls,
+    /// The commit that the node reports.
+    pub commit: &'static str,
+    /// When the node started.
+    pub started_at: std::time::Instant,
+}
+
+/// Implements `concord.kms.admin.v1.Admin` on one node.
+pub struct AdminService {
+    service: Arc<Service>,
+    parts: Arc<AdminParts>,
+    others: Router,
+}
+
+impl AdminService {
+    /// Creates the service. `others` receives all other calls.
+    pub fn new(service: Arc<Service>, parts: AdminParts, others: Router) -> Self {
+        Self {
+            service,
+            parts: Arc::new(parts),
+            others,
+        }
+    }
+
+    /// Authorizes, audits and runs one call, and logs the operator and the outcome.
+    fn run<Q, R, F>(
+        &self,
+        name: &'static str,
+        (operator, request): (&Peer<Operator>, Request<RequestBody>),
+        handler: impl FnOnce(AdminCall, Q) -> F + Send + 'static,
+        respond: fn(R) -> Result<Response<Body>, Status>,
+    ) -> PendingResponse
+    where
+        Q: AuditPayload + Message + Default + 'static,
+        R: AuditPayload + Send + 'static,
+        F: Future<Output = Result<R, OperationError>> + Send + 'static,
+    {
+        let service = Arc::clone(&self.service);
+        let parts = Arc::clone(&self.parts);
+        let operator = operator.clone();
+        let run = move |headers: HeaderMap, mut request: Result<Q, OperationError>| async move {
+            let request_id = request_id(&headers, &mut request);
+            let call = parts.call(name, &operator, request_id, &headers);
+            let execute = move |call, request| async move {
+                let node = AdminCall::begin(parts, call)?;
+                handler(node, request).await
+            };
+            let result = match call {
+                Ok(call) => service.handle(call, request, execute).await,
+                Err(error) => Err(error),
+            };
+            log_outcome(name, &operator.identity, result.as_ref().err());
+            respond(result.map_err(|error| status(&error))?)
+        };
+        grpc::in_own_task(grpc::with_message(request, run))
+    }
+}
+
+/// Logs an operator's call, with its error if it has failed.
+pub fn log_outcome(call: &'static str, operator: &Operator, error: Option<&OperationError>) {
+    let operator = &operator.name;
+    match error {
+        None if call == UNLOGGED_CALL => {}
+        None => tracing::info!(call, %operator, "operator call"),
+        Some(error) => tracing::info!(call, %operator, %error, "operator call refused"),
+    }
+}
+
+/// Builds the response to an admin call. Operators may request responses of any size.
+pub fn respond(response: impl Message + SecretFields) -> Result<Response<Body>, Status> {
+    let response = ZeroizingResponse(response);
+    grpc::respond(&response.0, usize::MAX)
+}
+
+impl AdminParts {
+    fn call(
+        &self,
+        name: &'static str,
+        operator: &Peer<Operator>,
+        request_id: Option<RequestId>,
+        headers: &HeaderMap,
+    ) -> Result<Call<OperatorCall>, OperationError> {
+        // Operators belong to no account, so their ARN uses the reserved account 000000000000.
+        let principal = format!(
+            "arn:aws:iam::{}:operator/{}",
+            AccountId::FIRST,
+            operator.identity.name
+        );
+        let principal = principal
+            .parse()
+            .map_err(|_| KmsError::Internal("the operator's name cannot be used in an ARN".to_owned()))?;
+        let context = Context {
+            caller: Caller::Operator(principal),
+            source: operator.address.ip(),
+            time: self.clock.now(),
+            region: self.config.region.clone(),
+            is_secure: true,
+            user_agent: grpc::user_agent(headers).map(Into::into),
+            services: Default::default(),
+        };
+        let deadline = Instant::now() + CALL_DURATION_MAX;
+        Ok(Call::new(OperatorCall(name), context, request_id, deadline))
+    }
+}
+
+macro_rules! calls {
+    ($($method:ident $name:ident $kind:ident $request:ident -> $response:ident;)+) => {
+        impl CallAction for OperatorCall {
+            fn is_change(self) -> bool {
+                match self.0 {
+                    $(stringify!($name) => stringify!($kind) == "change",)+
+                    _ => false,
+                }
+            }
+        }
+
+        impl Handler<Peer<Operator>> for AdminService {
+            fn handle(&self, operator: &Peer<Operator>, request: Request<RequestBody>) -> PendingResponse {
+                match request.uri().path().strip_prefix(PATH_PREFIX) {
+                    $(Some(stringify!($name)) => {
+                        let handler = |node: AdminCall, request: v1::$request| async move {
+                            node.$method(request).await
+                        };
+                        self.run(stringify!($name), (operator, request), handler, respond)
+                    })+
+                    Some("CreateBackup") => {
+                        let handler = |node: AdminCall, request: v1::CreateBackupRequest| async move {
+                            node.create_backup(request).await.map(Unaudited)
+                        };
+                        let respond = |Unaudited(pieces)| Ok(grpc::respond_with_stream(pieces));
+                        self.run("CreateBackup", (operator, request), handler, respond)
+                    }
+                    _ => self.others.handle(operator, request),
+                }
+            }
+        }
+    };
+}
+
+kms_proto::every_admin_operation!(calls);

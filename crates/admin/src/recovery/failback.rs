@@ -1,0 +1,153 @@
+//! Failback: returns the primary roles that this region took over to their original region, using planned
+//! moves.
+
+use crate::call::AdminCall;
+use crate::council::region_name;
+use crate::identities::parse_field;
+use futures_util::{StreamExt, stream};
+use kms_domain::model::command::UpdatePrimaryRegion;
+use kms_domain::model::key::{Key, KeyName};
+use kms_domain::vocabulary::RegionName;
+use kms_domain::{Command, KmsError, State};
+use kms_platform::errors::OperationError;
+use kms_proto::admin::v1;
+use kms_raft::View;
+use kms_service::change::AuthorizedChange;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// The most moves that one call starts.
+const KEYS_PER_CALL: usize = 500;
+
+/// The most proposals in flight at once.
+const CONCURRENT_MOVES_MAX: usize = 16;
+
+/// How long a call waits for the outcome of its moves.
+const MOVES_TIMEOUT: Duration = Duration::from_secs(20);
+
+impl AdminCall {
+    /// Moves one page of keys, and reports how many moved, are unfinished or were refused.
+    pub(crate) async fn give_back_keys(
+        &self,
+        request: v1::GiveBackKeysRequest,
+    ) -> Result<v1::GiveBackKeysResponse, OperationError> {
+        let region = region_name(&request.region)?;
+        let after = request.marker.as_deref();
+        let after: Option<KeyName> = after.map(|marker| parse_field("marker", marker)).transpose()?;
+        let view = self.view_after_first_heartbeats().await?;
+        if view.state.peer(&region).is_none() {
+            return Err(KmsError::RegionNotPaired(region).into());
+        }
+        if view.state.is_lost(&region) && !self.is_reachable(&region) {
+            let text =
+                format!("{region} has not returned, so no key can move to it: see `kmsctl disaster status`");
+            return Err(KmsError::IdentityConflict(text).into());
+        }
+        let keys = view
+            .state
+            .keys()
+            .filter(|key| came_from(&view.state, key, &region));
+        let keys = keys
+            .map(|key| key.name)
+            .filter(|name| after.is_none_or(|after| *name > after));
+        let keys: Vec<KeyName> = keys.take(KEYS_PER_CALL).collect();
+        let next_marker = (keys.len() == KEYS_PER_CALL).then(|| keys.last().map(ToString::to_string));
+        let mut response = v1::GiveBackKeysResponse {
+            next_marker: next_marker.flatten(),
+            ..Default::default()
+        };
+        let (earlier, new): (Vec<KeyName>, Vec<KeyName>) = keys
+            .into_iter()
+            .partition(|key| is_moving(&view.state, key, &region));
+        let moves = new.clone().into_iter().map(|key| self.begin_move(key, &region));
+        let refusals: Vec<Option<v1::KeyRefusal>> =
+            stream::iter(moves).buffered(CONCURRENT_MOVES_MAX).collect().await;
+        let mut awaited = earlier.clone();
+        for (key, refusal) in new.into_iter().zip(refusals) {
+            match refusal {
+                Some(refusal) => response.refused.push(refusal),
+                None => awaited.push(key),
+            }
+        }
+        let view = self.await_moves(&awaited, &region).await;
+        for key in &awaited {
+            if is_moving(&view.state, key, &region) {
+                response.unfinished += 1;
+            } else if let Some(reason) = reason_not_moved(&view.state, key, &region) {
+                response.declined += 1;
+                response.refused.push(v1::KeyRefusal {
+                    key: key.to_string(),
+                    reason,
+                });
+                continue;
+            }
+            response.moving += u64::from(!earlier.contains(key));
+        }
+        response.moved = Some(awaited.len() as u64 - response.unfinished - response.declined);
+        Ok(response)
+    }
+
+    /// Waits up to `MOVES_TIMEOUT` for the target to accept or decline each move, and returns the latest
+    /// view.
+    async fn await_moves(&self, keys: &[KeyName], target: &RegionName) -> Arc<View> {
+        let mut views = self.raft.watch_views();
+        let finished = views.wait_for(|view| !keys.iter().any(|key| is_moving(&view.state, key, target)));
+        drop(tokio::time::timeout(MOVES_TIMEOUT, finished).await);
+        self.raft.view()
+    }
+
+    /// Starts moving one key's primary role to `target`. Returns the reason if that fails.
+    async fn begin_move(&self, name: KeyName, target: &RegionName) -> Option<v1::KeyRefusal> {
+        let begun = self.step(|allowed| {
+            let state = allowed.state();
+            let (key, arn) = state.existing_key(&name)?;
+            let (from, to) = state.next_epoch(key, &arn, target)?;
+            let command = UpdatePrimaryRegion {
+                key: name,
+                target: target.clone(),
+                proof: self.keyring.sign_handover(state, &name, from, to)?,
+            };
+            Ok(AuthorizedChange::new(
+                allowed,
+                Command::UpdatePrimaryRegion(command),
+            ))
+        });
+        let refusal = begun.await.err()?;
+        Some(v1::KeyRefusal {
+            key: name.to_string(),
+            reason: refusal.to_string(),
+        })
+    }
+}
+
+/// Whether a failback to `region` would move the key's primary role.
+pub(crate) fn came_from(state: &State, key: &Arc<Key>, region: &RegionName) -> bool {
+    let copy = key.multi_region.as_ref();
+    copy.is_some_and(|copy| copy.lost_home.as_ref() == Some(region))
+        && !key.is_replica()
+        && (state.is_active_primary(key) || is_moving(state, &key.name, region))
+}
+
+fn is_moving(state: &State, key: &KeyName, target: &RegionName) -> bool {
+    let handover = state
+        .key(key)
+        .and_then(|key| key.multi_region.as_ref()?.handover.as_ref());
+    handover.is_some_and(|handover| handover.target == *target)
+}
+
+/// Returns why the primary role is still here after a move has ended, or `None` if it has moved.
+fn reason_not_moved(state: &State, key: &KeyName, target: &RegionName) -> Option<String> {
+    let copy = state
+        .key(key)
+        .filter(|key| !key.is_replica())?
+        .multi_region
+        .as_ref()?;
+    let declined = copy
+        .replicas
+        .get(target)
+        .and_then(|replica| replica.declined.as_ref());
+    Some(match declined {
+        Some(reason) => format!("{target} declined the primary role: {}", reason.as_str()),
+        None => format!("{target} has no replica that can take the primary role"),
+    })
+}

@@ -1,0 +1,132 @@
+//! Builds `NodeHealth`, the input of `kmsctl status`.
+
+use crate::call::AdminCall;
+use crate::convert::time;
+use kms_domain::State;
+use kms_domain::model::identity::AccountStatus;
+use kms_domain::model::rows::PeerRegion;
+use kms_domain::recovery::FenceReason;
+use kms_domain::vocabulary::{RegionName, Timestamp};
+use kms_proto::admin::v1;
+use kms_raft::View;
+use kms_replication::PeerHeartbeat;
+use std::sync::Arc;
+use std::time::{Duration, UNIX_EPOCH};
+
+/// The longest wait for counts that scan the state. A late response would make a large, healthy region look
+/// unreachable, so it is sent without them instead.
+const SCAN_TIMEOUT: Duration = Duration::from_millis(500);
+
+impl AdminCall {
+    /// Reports the node's health without contacting any other node.
+    pub(super) async fn health(&self, view: &Arc<View>) -> v1::NodeHealth {
+        let (state, disk) = (&view.state, self.disk.space());
+        let backup = self.config.backup.as_ref();
+        let backup_age_s = self.backups.as_ref().and_then(|backups| backups.age_s());
+        let backup_age = backup_age_s.and_then(|age_s| Duration::try_from_secs_f64(age_s).ok());
+        let certificates = self.tls.all().map(|tls| {
+            let since_epoch = tls.expires_at().duration_since(UNIX_EPOCH).unwrap_or_default();
+            v1::CertificateExpiry {
+                listener: tls.name().to_owned(),
+                expires_at: Some(time(Timestamp(milliseconds(since_epoch)))),
+            }
+        });
+        let certificates = certificates.collect();
+        let health = v1::NodeHealth {
+            has_quorum: self.raft.has_quorum(),
+            disk_free_bytes: disk.free_bytes,
+            disk_full: disk.refuses_changes,
+            audit_free_bytes: self.audit.space().free_bytes,
+            audit_files_damaged: self.audit.status().files_damaged,
+            backup_interval_s: backup.map(|backup| u64::from(backup.every_h) * 3_600),
+            backup_age_s: backup_age.map(|age| age.as_secs()),
+            backup_missing: backup_age_s.is_some_and(f64::is_infinite),
+            certificates,
+            fence_cause: fence_cause(state).map(str::to_owned),
+            council_resolution: state.newest_resolution().map_or(0, |newest| newest.number),
+            loss_resolution: state.generation(),
+            break_glass: state.newest_loss().is_some_and(|loss| {
+                loss.motion.is_break_glass() && !loss.motion.lost.contains(&self.config.region)
+            }),
+            key_stores: self.key_stores.health(state),
+            object_store_failures: self.store_health.report(),
+            keys_without_primary: None,
+            keys_with_rolled_back_changes: None,
+            peers: state.peers().map(|peer| self.peer_health(state, peer)).collect(),
+        };
+        let (view, now, partial) = (Arc::clone(view), self.clock.now(), health.clone());
+        let scan = tokio::task::spawn_blocking(move || with_counts(partial, &view.state, now));
+        match tokio::time::timeout(SCAN_TIMEOUT, scan).await {
+            Ok(Ok(complete)) => complete,
+            _ => health,
+        }
+    }
+
+    fn peer_health(&self, state: &State, peer: &PeerRegion) -> v1::PeerHealth {
+        let heartbeat = self.replication.heartbeat(&peer.name);
+        let heartbeat = heartbeat.as_ref();
+        v1::PeerHealth {
+            region: peer.name.to_string(),
+            incarnation: peer.incarnation.to_string(),
+            last_heard_ms: heartbeat.map(|heartbeat| milliseconds(heartbeat.silent_for)),
+            problem: heartbeat.and_then(|heartbeat| heartbeat.problem.clone()),
+            clock_offset_ms: heartbeat.and_then(|heartbeat| Some(heartbeat.response?.clock_offset_ms)),
+            council_member: state.is_member(&peer.name),
+            lost: state.is_lost(&peer.name),
+            split_brain: heartbeat.is_some_and(|heartbeat| is_split_brain(state, &peer.name, heartbeat)),
+            lag_ms: None,
+            primary_keys: None,
+            home_accounts: None,
+        }
+    }
+}
+
+fn fence_cause(state: &State) -> Option<&'static str> {
+    state.region().filter(|region| region.fenced)?;
+    Some(match state.fence_reason() {
+        Some(FenceReason::NewIncarnation) => "ROLLED_BACK",
+        Some(FenceReason::NoPeers) => "NO_PEERS",
+        Some(FenceReason::Readmission) => "NOT_READMITTED",
+        Some(FenceReason::Keys(_) | FenceReason::Homes(_)) | None => "CATCHING_UP",
+    })
+}
+
+/// Fills in the fields whose cost grows with the state. In a healthy region, all that it scans is empty.
+fn with_counts(mut health: v1::NodeHealth, state: &State, now: Timestamp) -> v1::NodeHealth {
+    health.keys_without_primary = Some(state.orphans().count() as u64);
+    health.keys_with_rolled_back_changes = Some(state.rolled_back_changes().count() as u64);
+    for (report, peer) in health.peers.iter_mut().zip(state.peers()) {
+        let oldest = state.outbox_of(&peer.name, None).map(|row| row.since).min();
+        report.lag_ms = Some(oldest.map_or(0, |since| now.since_ms(since)));
+        if report.problem.is_some() && !report.lost {
+            let copies = state.keys().filter_map(|key| key.multi_region.as_ref());
+            let keys = copies.filter(|copy| copy.epoch.region == peer.name);
+            let accounts = state
+                .accounts()
+                .filter(|account| account.home == peer.name && account.status != AccountStatus::Deleted);
+            report.primary_keys = Some(keys.count() as u64);
+            report.home_accounts = Some(accounts.count() as u64);
+        }
+    }
+    health
+}
+
+fn milliseconds(duration: Duration) -> u64 {
+    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
+}
+
+/// Whether the last heartbeat of `peer` shows a split brain: the peer holds conflicting resolutions, or it is
+/// running and has not adopted the break-glass resolution that declared it lost.
+pub fn is_split_brain(state: &State, peer: &RegionName, heartbeat: &PeerHeartbeat) -> bool {
+    let Some(response) = heartbeat
+        .response
+        .filter(|_| state.is_member(peer) && heartbeat.problem.is_none())
+    else {
+        return false;
+    };
+    let is_break_glass = state
+        .newest_loss()
+        .is_some_and(|loss| loss.motion.is_break_glass());
+    let ignores_loss = state.is_lost(peer) && response.newest_resolution < state.generation();
+    response.disagrees(state) || (is_break_glass && ignores_loss)
+}

@@ -1,0 +1,508 @@
+//! Handles one HTTP request: selects the protocol, authenticates the caller, runs the operation and encodes
+//! the response.
+
+mod deactivated_keys;
+mod query_calls;
+mod unsigned;
+
+use crate::authenticate::{Authenticated, Authenticator, UnverifiedKey};
+use crate::failed_tokens::FailedTokens;
+use crate::forwarding::{PeerRegion, RegionForwarder};
+use crate::kms::PendingResponse;
+use crate::refusal::Refusal;
+use crate::sigv4::{
+    AuthHeaders, AwsService, ReplayGuard, Signed, {self},
+};
+use crate::{batch, json, kms, query, request};
+use bytes::Bytes;
+use futures_util::FutureExt;
+use http::header::{AUTHORIZATION, CACHE_CONTROL, CONTENT_TYPE, USER_AGENT};
+use http::request::Parts;
+use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, Response, StatusCode};
+use http_body::Body;
+use http_body_util::Full;
+use hyper::body::Incoming;
+use kms_authz::Context;
+use kms_domain::vocabulary::{RegionName, Timestamp};
+use kms_iam::web_identity::WebIdentities;
+use kms_platform::http::{BodyError, BodyLimits, HandledRequest, ReadBody, RequestHandler};
+use kms_service::call::CALL_DURATION_MAX;
+use kms_service::{Call, CallAction, RequestId, Service, TimedView};
+use std::net::SocketAddr;
+use std::pin::pin;
+use std::sync::Arc;
+use tokio::time::Instant;
+use tracing::Instrument;
+
+/// The response header with the request id, which callers can quote when they report a problem.
+const REQUEST_ID: HeaderName = HeaderName::from_static("x-amzn-requestid");
+const JSON: HeaderValue = HeaderValue::from_static("application/x-amz-json-1.1");
+const XML: HeaderValue = HeaderValue::from_static("text/xml");
+
+/// The region that AWS clients sign for when they call a global service such as IAM.
+const GLOBAL_REGION: &str = "us-east-1";
+
+/// Serves the AWS protocols for one node.
+pub struct AwsApi {
+    pub(crate) service: Arc<Service>,
+    authenticator: Authenticator,
+    web_identities: WebIdentities,
+    replays: ReplayGuard,
+    bodies: BodyLimits,
+    unauthenticated_bodies: BodyLimits,
+    forwarder: Option<RegionForwarder>,
+    failed_tokens: FailedTokens,
+    is_secure: bool,
+}
+
+/// The result of a request: a body produced by this region, or a peer region's complete response.
+enum Outcome {
+    Local(Bytes),
+    Forwarded(Response<Full<Bytes>>),
+}
+
+/// A region other than this one for which a request may be signed.
+enum OtherScope {
+    /// A paired region, to which the request is forwarded.
+    Peer(Arc<PeerRegion>),
+    /// A region that clients sign for when they call IAM. The request runs here.
+    Global(Box<Authenticator>),
+}
+
+impl OtherScope {
+    fn authenticator(&self) -> &Authenticator {
+        match self {
+            Self::Peer(region) => &region.authenticator,
+            Self::Global(authenticator) => authenticator,
+        }
+    }
+}
+
+/// How a forwarded request reached the region that forwarded it.
+#[derive(Clone, Copy)]
+pub(crate) struct ForwardedOrigin {
+    pub(crate) is_secure: Option<bool>,
+}
+
+impl AwsApi {
+    /// Creates the API. `is_secure` is whether clients connect over TLS. Without a `forwarder`, requests
+    /// signed for another region are rejected.
+    pub fn new(
+        service: Arc<Service>,
+        authenticator: Authenticator,
+        web_identities: WebIdentities,
+        bodies: BodyLimits,
+        forwarder: Option<RegionForwarder>,
+        is_secure: bool,
+    ) -> Self {
+        Self {
+            failed_tokens: FailedTokens::new(service.rate_clock.clone()),
+            service,
+            authenticator,
+            web_identities,
+            replays: ReplayGuard::default(),
+            unauthenticated_bodies: bodies.for_unauthenticated(),
+            bodies,
+            forwarder,
+            is_secure,
+        }
+    }
+
+    /// Returns the response to a request. `forwarded` is set if a peer region forwarded the request, which is
+    /// then never forwarded again.
+    pub(crate) async fn respond<B>(
+        &self,
+        request: Request<B>,
+        from: SocketAddr,
+        forwarded: Option<ForwardedOrigin>,
+    ) -> HandledRequest
+    where
+        B: Body<Data = Bytes>,
+    {
+        if request::is_grpc(request.headers()) {
+            let text = "this is the listener for AWS clients; connect gRPC clients to the node's gRPC port";
+            return HandledRequest {
+                response: tonic::Status::unimplemented(text).into_http(),
+                is_authenticated: false,
+            };
+        }
+        let (mut parts, body) = request.into_parts();
+        let request_id = request_id_of(&parts.headers);
+        let protocol = request::protocol(&parts.headers, parts.uri.query());
+        let is_get = parts.method == Method::GET;
+        let mut is_authenticated = false;
+        let forwarder = self.forwarder.as_ref().filter(|_| forwarded.is_none());
+        let is_secure = forwarded
+            .and_then(|origin| origin.is_secure)
+            .unwrap_or(self.is_secure);
+        let outcome = self
+            .execute(
+                (&request_id, from, is_secure),
+                forwarder,
+                protocol,
+                &mut parts,
+                body,
+                &mut is_authenticated,
+            )
+            .instrument(tracing::debug_span!("http", request_id))
+            .await;
+        let mut response = match outcome {
+            Ok(Outcome::Local(body)) => response(StatusCode::OK, protocol, request_id, parts.headers, body),
+            Ok(Outcome::Forwarded(response)) => response,
+            Err(refusal) => error_response(&refusal, protocol, &request_id),
+        };
+        if is_get {
+            // Proxies may cache the response to a GET, and it can hold credentials.
+            response
+                .headers_mut()
+                .insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
+        }
+        HandledRequest {
+            response,
+            is_authenticated,
+        }
+    }
+
+    /// Authenticates a request and runs or forwards it. Sets `is_authenticated` once the signature is
+    /// verified, even if the operation then fails.
+    ///
+    /// The futures of all paths except that of a local KMS call are boxed, to keep this future small.
+    async fn execute<B>(
+        &self,
+        (request_id, from, is_secure): (&str, SocketAddr, bool),
+        forwarder: Option<&RegionForwarder>,
+        protocol: AwsService,
+        parts: &mut Parts,
+        body: B,
+        is_authenticated: &mut bool,
+    ) -> Result<Outcome, Refusal>
+    where
+        B: Body<Data = Bytes>,
+    {
+        if protocol == AwsService::Sts && !parts.headers.contains_key(AUTHORIZATION) {
+            let session = Box::pin(self.assume_with_web_identity((request_id, from), parts, body)).await?;
+            *is_authenticated = true;
+            return Ok(Outcome::Local(session));
+        }
+        let (auth, scope) = self.parse_head(parts, protocol, forwarder)?;
+        let authenticator = scope
+            .as_ref()
+            .map_or(&self.authenticator, OtherScope::authenticator);
+        let deadline = Instant::now() + CALL_DURATION_MAX;
+        self.service.await_ready(deadline).await?;
+        // Look up the key before reading the body, so that a client without a valid access key id cannot use
+        // the memory for authenticated bodies.
+        let mut key = match authenticator.find_key(&auth, deadline).await {
+            Err(Refusal::UnknownClient) => {
+                let arrival = (request_id, from, is_secure);
+                Box::pin(self.record_deactivated_key(arrival, (authenticator, &auth), parts, body)).await;
+                return Err(Refusal::UnknownClient);
+            }
+            key => key?,
+        };
+        let mut body = self.read_body(&parts.headers, body, &mut key).await?;
+        let deadline = Instant::now() + CALL_DURATION_MAX;
+        let authenticated =
+            authenticator.verify_caller(parts, std::mem::take(&mut body.bytes), &auth, key)?;
+        *is_authenticated = true;
+        if let (Some(forwarder), Some(OtherScope::Peer(region))) = (forwarder, &scope) {
+            let forwarding = forwarder.forward(region, &authenticated.signed, (from, is_secure));
+            return Box::pin(forwarding).await.map(Outcome::Forwarded);
+        }
+        let Authenticated {
+            caller,
+            signed,
+            timed_view,
+        } = authenticated;
+        let incoming = AuthenticatedRequest {
+            context: self
+                .service
+                .context(caller, (from, is_secure), user_agent(&signed.parts.headers)),
+            request_id,
+            deadline,
+            read_at: timed_view.as_ref().map(|view| view.read_at),
+            timed_view,
+        };
+        self.service.record_use_by(&incoming.context, protocol.as_str());
+        let response = match protocol {
+            AwsService::Kms => {
+                let running = self.start_kms(&auth, incoming, signed)?;
+                // The values keep the connection's read buffer alive, so free them before waiting.
+                parts.headers.clear();
+                running.await
+            }
+            AwsService::Sts => Box::pin(self.call_sts(incoming, &signed)).await,
+            AwsService::Iam => Box::pin(self.call_iam(&auth, incoming, &signed)).await,
+            AwsService::CloudTrail => Box::pin(self.look_up_events(incoming, &signed)).await,
+        };
+        response.map(Outcome::Local)
+    }
+
+    /// Parses the head of a request. Also returns the region that it is signed for, unless that is this one.
+    fn parse_head(
+        &self,
+        parts: &mut Parts,
+        protocol: AwsService,
+        forwarder: Option<&RegionForwarder>,
+    ) -> Result<(AuthHeaders, Option<OtherScope>), Refusal> {
+        let own = &self.authenticator;
+        let now = own.clock().now();
+        let refusal = match parse_request_head(parts, protocol, own.region(), now) {
+            Ok(auth) => return Ok((auth, None)),
+            Err(refusal) => refusal,
+        };
+        let peer = forwarder.and_then(|forwarder| forwarder.peer_in_scope(own, &parts.headers, protocol));
+        let global = || {
+            self.global_iam_authenticator(&parts.headers, protocol)
+                .map(Box::new)
+        };
+        let scope = (peer.map(OtherScope::Peer))
+            .or_else(|| global().map(OtherScope::Global))
+            .ok_or(refusal)?;
+        let auth = parse_request_head(parts, protocol, scope.authenticator().region(), now)?;
+        Ok((auth, Some(scope)))
+    }
+
+    /// Returns an authenticator for an IAM request that is signed for `us-east-1` or for a paired region.
+    ///
+    /// In AWS, IAM has one global endpoint, and clients sign either for `us-east-1` or for their own region.
+    /// Every region therefore accepts all of these scopes.
+    fn global_iam_authenticator(&self, headers: &HeaderMap, protocol: AwsService) -> Option<Authenticator> {
+        let region = sigv4::scope_region(headers).filter(|_| protocol == AwsService::Iam)?;
+        let region: RegionName = region.parse().ok()?;
+        let is_known = region.as_str() == GLOBAL_REGION || self.authenticator.is_paired_with(&region);
+        let is_other = region != *self.authenticator.region();
+        (is_known && is_other).then(|| self.authenticator.for_region(region))
+    }
+
+    /// Reads the body. If it has not fully arrived, first releases the state view held by `key`, so that a
+    /// slow client cannot keep an old state in memory.
+    async fn read_body<B>(
+        &self,
+        headers: &HeaderMap,
+        body: B,
+        key: &mut UnverifiedKey,
+    ) -> Result<ReadBody, BodyError>
+    where
+        B: Body<Data = Bytes>,
+    {
+        let mut reading = pin!(self.bodies.read(headers, body));
+        if let Some(read) = reading.as_mut().now_or_never() {
+            return read;
+        }
+        key.release_view();
+        reading.await
+    }
+
+    /// Decodes a KMS request and returns the future that runs it.
+    fn start_kms(
+        &self,
+        auth: &AuthHeaders,
+        mut incoming: AuthenticatedRequest<'_>,
+        signed: Signed<'_>,
+    ) -> Result<PendingResponse<'_>, Refusal> {
+        let operation = request::operation(&signed.parts.headers)?;
+        let invocation = signed.parts.headers.get(&request::INVOCATION_ID);
+        let is_change = operation.is_change();
+        let account = incoming.context.caller.principal().account();
+        if is_change {
+            // The view used for authentication dates from the request's arrival. A change must be decided on
+            // the newest state.
+            incoming.timed_view = None;
+        }
+        let service = &*self.service;
+        let call = match RequestId::from_header(invocation.map(HeaderValue::as_bytes)) {
+            Ok(request_id) => incoming.call(operation, request_id),
+            Err(error) => {
+                let rejecting = service.reject(incoming.call(operation, None), error.into());
+                return Ok(rejecting.map(|error| Err(error.into())).boxed());
+            }
+        };
+        if is_change {
+            let request_id = call.request_id.as_ref();
+            let now = self.authenticator.clock().now();
+            self.replays
+                .admit(auth, account, request_id.map(RequestId::as_str), now)?;
+        }
+        Ok(match batch::named(&signed.parts.headers) {
+            Some(name) => async move { batch::execute(service, name, call, &signed.body).await }.boxed(),
+            None => kms::start(service, operation, call, &signed.body),
+        })
+    }
+}
+
+/// An authenticated request whose operation is not yet known.
+pub(crate) struct AuthenticatedRequest<'a> {
+    context: Context,
+    /// The id that the response will carry.
+    request_id: &'a str,
+    deadline: Instant,
+    timed_view: Option<TimedView>,
+    /// When `timed_view` was read. A change keeps this, but not the view.
+    read_at: Option<Instant>,
+}
+
+impl AuthenticatedRequest<'_> {
+    pub(crate) fn call<A: CallAction>(self, action: A, request_id: Option<RequestId>) -> Call<A> {
+        let mut call = Call::new(action, self.context, request_id, self.deadline);
+        call.timed_view = self.timed_view;
+        call.read_at = self.read_at;
+        call.response_id = Some(self.request_id.to_owned());
+        call
+    }
+}
+
+fn user_agent(headers: &HeaderMap) -> Option<&str> {
+    headers.get(USER_AGENT).and_then(|agent| agent.to_str().ok())
+}
+
+/// Returns the request id shared by the response, the log and the key's last-usage record.
+///
+/// This is the invocation id that AWS SDKs send with a request and its retries. Clients rely on it being a
+/// UUID, so a new one is generated if the header is missing or has another format.
+fn request_id_of(headers: &HeaderMap) -> String {
+    let given = headers
+        .get(&request::INVOCATION_ID)
+        .and_then(|id| id.to_str().ok());
+    let given = given.filter(|id| uuid::Uuid::parse_str(id).is_ok());
+    given.map_or_else(|| uuid::Uuid::new_v4().to_string(), str::to_owned)
+}
+
+/// Validates the request line and parses the authentication headers, without reading the body or the state.
+///
+/// # Errors
+/// If the method or URI is wrong, or the headers cannot belong to a valid signature.
+pub(crate) fn parse_request_head(
+    parts: &mut Parts,
+    protocol: AwsService,
+    region: &RegionName,
+    now: Timestamp,
+) -> Result<AuthHeaders, Refusal> {
+    request::check_method_and_uri(parts, protocol)?;
+    request::fill_host_header(parts)?;
+    sigv4::parse_auth_headers(&parts.headers, protocol, region, now)
+}
+
+impl RequestHandler for AwsApi {
+    fn handle(
+        &self,
+        request: Request<Incoming>,
+        from: SocketAddr,
+    ) -> impl Future<Output = HandledRequest> + Send {
+        self.respond(request, from, None)
+    }
+}
+
+/// Builds a response. It reuses the memory of `headers`, but none of their contents.
+fn response(
+    status: StatusCode,
+    protocol: AwsService,
+    request_id: String,
+    mut headers: HeaderMap,
+    body: Bytes,
+) -> Response<Full<Bytes>> {
+    headers.clear();
+    headers.insert(CONTENT_TYPE, if protocol.is_json() { JSON } else { XML });
+    // A UUID is always a valid header value.
+    if let Ok(id) = HeaderValue::try_from(request_id) {
+        headers.insert(REQUEST_ID, id);
+    }
+    let mut response = Response::new(Full::new(body));
+    *response.status_mut() = status;
+    *response.headers_mut() = headers;
+    response
+}
+
+fn error_response(refusal: &Refusal, protocol: AwsService, request_id: &str) -> Response<Full<Bytes>> {
+    // Errors from operations are counted in the operations' own metrics.
+    if !matches!(refusal, Refusal::Operation(_)) {
+        metrics::counter!("kms_http_refused_total", "reason" => refusal.reason()).increment(1);
+    }
+    let (error, body) = match protocol {
+        AwsService::Kms | AwsService::CloudTrail => {
+            let error = refusal.to_json_error();
+            let body = json::error(error.code, error.message.as_deref());
+            (error, body)
+        }
+        AwsService::Sts | AwsService::Iam => {
+            let error = refusal.to_query_error();
+            let body = query::error(protocol, &error, request_id).into();
+            (error, body)
+        }
+    };
+    tracing::debug!(code = error.code, request_id, "rejected a request");
+    response(
+        error.status,
+        protocol,
+        request_id.to_owned(),
+        HeaderMap::new(),
+        body,
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use http_body_util::BodyExt;
+    use kms_platform::errors::OperationError;
+
+    async fn text_of(response: Response<Full<Bytes>>) -> String {
+        let bytes = response.into_body().collect().await.unwrap().to_bytes();
+        String::from_utf8(bytes.to_vec()).unwrap()
+    }
+
+    #[test]
+    fn response_has_none_of_the_headers_of_its_request() {
+        let sent = HeaderMap::from_iter([
+            (AUTHORIZATION, HeaderValue::from_static("a")),
+            (CONTENT_TYPE, XML),
+        ]);
+        let built = response(
+            StatusCode::OK,
+            AwsService::Kms,
+            "r".to_owned(),
+            sent,
+            Bytes::new(),
+        );
+        let expected = [(CONTENT_TYPE, JSON), (REQUEST_ID, HeaderValue::from_static("r"))];
+        assert_eq!(*built.headers(), HeaderMap::from_iter(expected));
+    }
+
+    #[tokio::test]
+    async fn errors_use_the_protocol_and_id_of_the_request() {
+        let json = error_response(&Refusal::UnknownClient, AwsService::Kms, "r-1");
+        assert_eq!(json.status(), 400);
+        assert_eq!(json.headers()[REQUEST_ID], "r-1");
+        assert_eq!(json.headers()[CONTENT_TYPE], "application/x-amz-json-1.1");
+        assert_eq!(
+            text_of(json).await,
+            "{\"__type\":\"UnrecognizedClientException\",\"message\":\"The security token included in the request is \
+             invalid.\"}"
+        );
+        let xml = error_response(&Refusal::UnknownClient, AwsService::Sts, "r-2");
+        assert_eq!(xml.status(), 403);
+        assert_eq!(xml.headers()[REQUEST_ID], "r-2");
+        assert_eq!(xml.headers()[CONTENT_TYPE], "text/xml");
+        let text = text_of(xml).await;
+        assert!(text.contains("<Code>InvalidClientTokenId</Code>"), "{text}");
+        assert!(text.contains("<RequestId>r-2</RequestId>"), "{text}");
+    }
+
+    #[tokio::test]
+    async fn errors_without_a_message_in_aws_have_none_here() {
+        for (refusal, exception) in [
+            (
+                kms_domain::KmsError::InvalidCiphertext,
+                "InvalidCiphertextException",
+            ),
+            (
+                kms_domain::KmsError::InvalidSignature,
+                "KMSInvalidSignatureException",
+            ),
+            (kms_domain::KmsError::InvalidMac, "KMSInvalidMacException"),
+        ] {
+            let error = error_response(&OperationError::from(refusal).into(), AwsService::Kms, "r");
+            assert_eq!(text_of(error).await, format!("{{\"__type\":\"{exception}\"}}"));
+        }
+    }
+}

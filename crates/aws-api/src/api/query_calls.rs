@@ -1,0 +1,120 @@
+//! Runs authenticated requests of the query protocol: STS and IAM.
+
+use super::{AuthenticatedRequest, AwsApi};
+use crate::refusal::Refusal;
+use crate::sigv4::{AuthHeaders, AwsService, PresentedRequest, Signed};
+use crate::{query, request, sts};
+use bytes::Bytes;
+use http::HeaderValue;
+use kms_authz::Action;
+use kms_iam::{
+    Form, Iam, IamOperation, SessionRequest, begin_session, check_sts_parameters, get_caller_identity,
+    sts_operation,
+};
+use kms_platform::errors::OperationError;
+use kms_platform::http::SecretBuffer;
+use kms_service::{Call, CallAction, ReadOnly, RequestId, UNKNOWN_OPERATION};
+use std::sync::Arc;
+
+impl AwsApi {
+    /// Runs an STS operation and returns its XML response.
+    pub(super) async fn call_sts(
+        &self,
+        incoming: AuthenticatedRequest<'_>,
+        signed: &Signed<'_>,
+    ) -> Result<Bytes, Refusal> {
+        let (protocol, request_id) = (AwsService::Sts, incoming.request_id);
+        let parsed = match request::parameters(protocol, signed.parts, &signed.body) {
+            Ok(parsed) => parsed,
+            Err(refusal) => {
+                return Err(self
+                    .reject_form(incoming, Action::Sts(UNKNOWN_OPERATION), refusal)
+                    .await);
+            }
+        };
+        if parsed.action != sts::GET_CALLER_IDENTITY {
+            let operation = sts_operation(&parsed.action)
+                .ok_or_else(|| query::unknown_action(protocol, parsed.action.clone()))?;
+            let request = SessionRequest::new(
+                operation.0,
+                Form::new(parsed.parameters),
+                &incoming.context.caller,
+            );
+            let call = incoming.call(operation, None);
+            let begin = async |call: Arc<Call<_>>, request: SessionRequest| {
+                begin_session::<PresentedRequest<'_>>(&self.service, &call, &request.form).await
+            };
+            let session = self.service.handle(call, Ok(request), begin).await?;
+            let xml = query::response(protocol, &parsed.action, &session, request_id);
+            return Ok(SecretBuffer::from(xml).into());
+        }
+        let call = incoming.call(ReadOnly(Action::GetCallerIdentity), None);
+        let execute = async |call: Arc<Call<_>>, ()| get_caller_identity(&self.service, &call).await;
+        let checked = check_sts_parameters(&parsed.action, &Form::new(parsed.parameters));
+        let caller = self.service.handle(call, checked, execute).await?;
+        let identity = sts::caller_identity(&caller);
+        let identity = query::response(protocol, &parsed.action, &identity, request_id);
+        Ok(identity.into())
+    }
+
+    /// Runs an IAM operation and returns its XML response.
+    pub(super) async fn call_iam(
+        &self,
+        auth: &AuthHeaders,
+        mut incoming: AuthenticatedRequest<'_>,
+        signed: &Signed<'_>,
+    ) -> Result<Bytes, Refusal> {
+        let parsed = match request::parameters(AwsService::Iam, signed.parts, &signed.body) {
+            Ok(parsed) => parsed,
+            Err(refusal) => {
+                return Err(self
+                    .reject_form(incoming, Action::Iam(UNKNOWN_OPERATION), refusal)
+                    .await);
+            }
+        };
+        let request_id = incoming.request_id;
+        let operation = IamOperation::named(&parsed.action)
+            .ok_or_else(|| query::unknown_action(AwsService::Iam, parsed.action.clone()))?;
+        let invocation = signed.parts.headers.get(&request::INVOCATION_ID);
+        let invocation = match RequestId::from_header(invocation.map(HeaderValue::as_bytes)) {
+            Ok(invocation) => invocation,
+            Err(error) => {
+                let call = incoming.call(operation, None);
+                return Err(self.service.reject(call, error.into()).await.into());
+            }
+        };
+        if operation.is_change() {
+            incoming.timed_view = None;
+            let account = incoming.context.caller.principal().account();
+            let now = self.authenticator.clock().now();
+            self.replays
+                .admit(auth, account, invocation.as_ref().map(RequestId::as_str), now)?;
+        }
+        let call = incoming.call(operation, invocation);
+        let execute = async |call, form| Iam::execute(Arc::clone(&self.service), call, form).await;
+        let output = self
+            .service
+            .handle(call, Ok(Form::new(parsed.parameters)), execute)
+            .await?;
+        let xml = query::response(AwsService::Iam, &parsed.action, &output, request_id);
+        // Zeroize the response after sending, because it may contain the secret of a new access key.
+        Ok(SecretBuffer::from(xml).into())
+    }
+
+    /// Audits a form that cannot be decoded, and returns the error for the caller.
+    async fn reject_form(
+        &self,
+        incoming: AuthenticatedRequest<'_>,
+        action: Action,
+        refusal: Refusal,
+    ) -> Refusal {
+        let Refusal::Serialization(text) = refusal else {
+            return refusal;
+        };
+        let error = OperationError::Unreadable(text);
+        self.service
+            .reject(incoming.call(ReadOnly(action), None), error)
+            .await
+            .into()
+    }
+}

@@ -1,0 +1,50 @@
+//! STS GetCallerIdentity, which many tools call first. The operations that start sessions are in
+//! `iam/sessions.rs`.
+
+use kms_iam::{CallerIdentity, ResponseValue};
+use sha2::{Digest, Sha256};
+
+/// The operation's name.
+pub(crate) const GET_CALLER_IDENTITY: &str = "GetCallerIdentity";
+
+/// Builds the response to GetCallerIdentity.
+pub(crate) fn caller_identity(caller: &CallerIdentity) -> ResponseValue {
+    let principal = &caller.principal;
+    let id = caller.id.clone();
+    ResponseValue::one("Arn", principal.to_string())
+        .with("UserId", id.unwrap_or_else(|| derived_id(principal.arn())))
+        .with("Account", principal.account().to_string())
+}
+
+/// Derives an id in AWS's format for a caller that is not an IAM user: `AIDA` and 17 characters from the hash
+/// of its ARN.
+fn derived_id(arn: &str) -> String {
+    const BASE32: &[u8; 32] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZ234567";
+    let hash = Sha256::digest(arn);
+    let digits = hash
+        .iter()
+        .take(17)
+        .map(|byte| char::from(BASE32[usize::from(byte & 31)]));
+    "AIDA".chars().chain(digits).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn identity_has_arn_account_and_a_stable_id() {
+        let caller = |name: &str| CallerIdentity {
+            principal: format!("arn:aws:iam::111122223333:user/{name}").parse().unwrap(),
+            id: None,
+        };
+        let shown = caller_identity(&caller("alice")).to_json();
+        assert_eq!(shown["Arn"], "arn:aws:iam::111122223333:user/alice");
+        assert_eq!(shown["Account"], "111122223333");
+        assert_eq!(shown["UserId"].as_str().map(str::len), Some(21));
+        assert_ne!(
+            shown["UserId"],
+            caller_identity(&caller("bob")).to_json()["UserId"]
+        );
+    }
+}

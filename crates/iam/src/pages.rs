@@ -1,0 +1,121 @@
+//! Pagination with `MaxItems`, `Marker` and `IsTruncated`.
+
+use crate::{Iam, IamOperation, ResponseValue};
+use kms_domain::State;
+use kms_domain::model::iam::IamResource;
+use kms_domain::vocabulary::IamKind;
+use kms_platform::errors::OperationError;
+use kms_service::authorization::Authorizer;
+use std::sync::Arc;
+
+/// The default for `MaxItems`.
+const PAGE_ITEMS: u32 = 100;
+
+/// The default for listings that earlier releases returned whole, so that their callers need not page.
+pub(crate) const ALL_ITEMS: u32 = u32::MAX;
+
+impl ResponseValue {
+    /// Adds `IsTruncated`, and the `Marker` of the next page if there is one.
+    pub fn with_marker(self, marker: Option<String>) -> Self {
+        self.with("IsTruncated", marker.is_some())
+            .with_some("Marker", marker)
+    }
+}
+
+impl Iam {
+    /// Returns one page of `rows`, which must be ordered by their sort keys. The marker is bound to the
+    /// operation and the account, so it is invalid elsewhere.
+    pub fn page<R>(
+        &self,
+        member: &'static str,
+        rows: impl Iterator<Item = R>,
+        sort_key_of: impl Fn(&R) -> String,
+        entry: impl Fn(R) -> ResponseValue,
+    ) -> Result<ResponseValue, OperationError> {
+        let (entries, marker) = self.paginate(rows, sort_key_of, entry)?;
+        Ok(ResponseValue::one(member, entries).with_marker(marker))
+    }
+
+    /// Returns one page of entries whose order depends only on the request. Without `MaxItems`, the page
+    /// holds all of them.
+    pub fn page_in_order(
+        &self,
+        member: &'static str,
+        entries: Vec<ResponseValue>,
+    ) -> Result<ResponseValue, OperationError> {
+        let rows = entries.into_iter().enumerate();
+        let (entries, marker) = self.paginate_with_default(
+            ALL_ITEMS,
+            rows,
+            |(sort_key, _)| format!("{sort_key:010}"),
+            |(_, entry)| entry,
+        )?;
+        Ok(ResponseValue::one(member, entries).with_marker(marker))
+    }
+
+    /// Returns the entries of one page, and the marker of the next page if there is one.
+    pub fn paginate<R, E>(
+        &self,
+        rows: impl Iterator<Item = R>,
+        sort_key_of: impl Fn(&R) -> String,
+        entry: impl Fn(R) -> E,
+    ) -> Result<(Vec<E>, Option<String>), OperationError> {
+        self.paginate_with_default(PAGE_ITEMS, rows, sort_key_of, entry)
+    }
+
+    /// [`Iam::paginate`] with another default for `MaxItems`.
+    pub fn paginate_with_default<R, E>(
+        &self,
+        default_items: u32,
+        rows: impl Iterator<Item = R>,
+        sort_key_of: impl Fn(&R) -> String,
+        entry: impl Fn(R) -> E,
+    ) -> Result<(Vec<E>, Option<String>), OperationError> {
+        let (name, account) = (self.call.action.name, self.account());
+        let items = self.form.number("MaxItems", (1, 1_000), default_items)?;
+        let (after, markers) = (self.form.get("Marker"), self.service.markers()?);
+        let after = after
+            .map(|marker| markers.verify(name, account, marker))
+            .transpose()?;
+        let mut rows = rows
+            .filter(|row| after.as_ref().is_none_or(|after| sort_key_of(row) > *after))
+            .peekable();
+        let mut last = None;
+        let mut entries = Vec::new();
+        while entries.len() < items as usize
+            && let Some(row) = rows.next()
+        {
+            last = Some(sort_key_of(&row));
+            entries.push(entry(row));
+        }
+        let marker = last.filter(|_| rows.peek().is_some());
+        let marker = marker.map(|sort_key| markers.sign(name, account, &sort_key));
+        Ok((entries, marker))
+    }
+
+    /// Returns one page of the resources of a kind whose path starts with `PathPrefix`.
+    pub async fn list_all(
+        &self,
+        kind: IamKind,
+        member: &'static str,
+        entry: impl Fn(&State, &IamResource) -> ResponseValue,
+    ) -> Result<ResponseValue, OperationError> {
+        let prefix = self.form.path_prefix()?;
+        let account = self.account();
+        let list = |authorizer: &Authorizer<'_, IamOperation>| {
+            let all = format!("arn:aws:iam::{account}:{}{prefix}", kind.as_str());
+            let allowed = authorizer.iam(account, |_| all)?;
+            let state = allowed.state();
+            let rows = state
+                .iam_of(account, kind)
+                .filter(|row| row.path.starts_with(prefix));
+            self.page(member, rows, sort_key, |row| entry(state, row))
+        };
+        self.service.read(&self.call, list).await
+    }
+}
+
+/// Returns the key that orders resources of one kind: the name in lower case, then the id.
+pub(crate) fn sort_key(row: &&Arc<IamResource>) -> String {
+    format!("{} {}", row.name.to_ascii_lowercase(), row.id)
+}

@@ -1,0 +1,217 @@
+//! SimulatePrincipalPolicy with a `KeyId`, which AWS does not have. It evaluates calls on a real key, with
+//! its policy, grants, tags and aliases, and with this region's blocks.
+
+use crate::{Iam, ResponseValue};
+use kms_authz::{
+    Action, Caller, Context, Parameter, Parameters, Reason, Request, Resource, Session, Verdict,
+    condition_parameters, evaluate,
+};
+use kms_domain::model::iam::IamResource;
+use kms_domain::model::identity::{AccessKeyStatus, IdentityId};
+use kms_domain::vocabulary::tags::Tags;
+use kms_domain::vocabulary::{AccessKeyId, EncryptionContext, IamKind, Malformed, Timestamp};
+use kms_domain::{Operation, State};
+use kms_platform::errors::{OperationError, invalid};
+use kms_service::audit::reasons;
+use kms_service::validation::{KeyForms, key_reference};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+/// The most actions, and the most context entries, in one request.
+const LISTED_MAX: usize = 64;
+
+/// The prefix of the condition keys that hold the encryption context.
+const ENCRYPTION_CONTEXT_PREFIX: &str = "kms:EncryptionContext:";
+
+/// The name of the simulated session.
+const SESSION_NAME: &str = "simulated";
+
+/// Parameters that substitute hypothetical inputs for the stored ones. They cannot be combined with `KeyId`.
+const HYPOTHETICAL_PARAMETERS: [&str; 6] = [
+    "CallerArn",
+    "PolicyInputList",
+    "PermissionsBoundaryPolicyInputList",
+    "ResourceArns",
+    "ResourceOwner",
+    "ResourcePolicy",
+];
+
+pub(crate) async fn simulate(iam: &Iam, key: &str) -> Result<ResponseValue, OperationError> {
+    let form = &iam.form;
+    if let Some(name) = HYPOTHETICAL_PARAMETERS
+        .iter()
+        .find(|name| form.get(name).is_some() || !form.list(name).is_empty())
+    {
+        return Err(invalid(format!("{name} cannot be given with KeyId")));
+    }
+    let actions = form.list("ActionNames");
+    if actions.len().max(form.structures("ContextEntries").count()) > LISTED_MAX {
+        return Err(invalid(format!(
+            "at most {LISTED_MAX} actions and context entries can be simulated on a key"
+        )));
+    }
+    let actions: Vec<Action> = actions.into_iter().map(action_named).collect::<Result<_, _>>()?;
+    let is_about_grant = |action: &&Action| {
+        matches!(
+            action,
+            Action::Kms(Operation::CreateGrant | Operation::RetireGrant)
+        )
+    };
+    if let Some(action) = actions.iter().find(is_about_grant) {
+        return Err(invalid(format!(
+            "{action} cannot be simulated because it depends on the grant; call it with DryRun instead"
+        )));
+    }
+    let reference = key_reference("keyId", key, KeyForms::Any)?;
+    let (mut given, pairs) = context_entries(iam)?;
+    let reads_last_use = [Operation::DisableKey, Operation::ScheduleKeyDeletion].map(Action::Kms);
+    if actions.iter().any(|action| reads_last_use.contains(action))
+        && let Resource::Key(key) = iam
+            .service
+            .read(&iam.call, |authorizer| authorizer.key_to_explain(&reference))
+            .await?
+    {
+        let newest = iam
+            .service
+            .unflushed_uses
+            .newest(key.name(), iam.call.deadline)
+            .await;
+        given.unflushed_use = newest.map(|usage| usage.at);
+    }
+    iam.read_principal(|authorizer, state, principal| {
+        if principal.kind() == IamKind::Group {
+            return Err(invalid(
+                "with KeyId, PolicySourceArn must name a user or role, because a group cannot make calls",
+            ));
+        }
+        let key = authorizer.key_to_explain(&reference)?;
+        let context = Context {
+            caller: caller_as(state, principal, iam.call.context.time).map_err(invalid)?,
+            ..iam.call.context.clone()
+        };
+        let results = actions.iter().map(|action| {
+            let request = Request {
+                context: &context,
+                action: *action,
+                resources: vec![key.clone()],
+                encryption_context: has_context(*action).then_some(&pairs),
+                tags: None,
+                parameters: &with_defaults(&given, *action),
+                grant: None,
+            };
+            let decision = evaluate(state, &request);
+            let verdict = match (decision.verdict, decision.reasons.as_slice()) {
+                (Verdict::Allow, _) => "allowed",
+                (_, [Reason::Policies(kms_policy::Reason::Denied(_)) | Reason::Blocked]) => "explicitDeny",
+                _ => "implicitDeny",
+            };
+            ResponseValue::one("EvalActionName", action.to_string())
+                .with("EvalResourceName", key.arn(&context.region))
+                .with("EvalDecision", verdict)
+                .with(
+                    "DecidedBy",
+                    reasons(&decision, &context.caller, state).collect::<String>(),
+                )
+        });
+        iam.page_in_order("EvaluationResults", results.collect())
+    })
+    .await
+}
+
+fn action_named(name: &str) -> Result<Action, OperationError> {
+    use Operation as O;
+    use kms_domain::key_states::{KeyState, verdict};
+    let is_on_key = |operation: &Operation| {
+        let has_key_states = verdict(*operation, KeyState::Enabled).is_some();
+        has_key_states && !matches!(operation, O::ReEncrypt | O::ListAliases)
+    };
+    let operations = Operation::ALL.iter().copied().filter(is_on_key).map(Action::Kms);
+    let mut all = operations.chain([Action::ReEncryptFrom, Action::ReEncryptTo]);
+    all.find(|action| action.to_string().eq_ignore_ascii_case(name))
+        .ok_or_else(|| {
+            invalid(format!(
+                "{name:.64} is not an action on a key; use one such as kms:Decrypt or kms:ReEncryptFrom"
+            ))
+        })
+}
+
+/// Splits `ContextEntries` into condition keys and the encryption context.
+fn context_entries(iam: &Iam) -> Result<(Parameters, EncryptionContext), OperationError> {
+    let (mut parameters, mut pairs) = (Parameters::default(), BTreeMap::new());
+    for entry in iam.form.structures("ContextEntries") {
+        let name = entry.get("ContextKeyName").unwrap_or_default();
+        let values: Vec<String> = entry
+            .list("ContextKeyValues")
+            .into_iter()
+            .map(str::to_owned)
+            .collect();
+        let pair = name
+            .split_at_checked(ENCRYPTION_CONTEXT_PREFIX.len())
+            .filter(|(start, _)| start.eq_ignore_ascii_case(ENCRYPTION_CONTEXT_PREFIX));
+        match (pair, <[String; 1]>::try_from(values)) {
+            (Some((_, pair)), Ok([value])) => drop(pairs.insert(pair.to_owned(), value)),
+            (Some(_), Err(_)) => {
+                return Err(invalid("each encryption context key must have exactly one value"));
+            }
+            (None, Ok([value])) => parameters.add(name.to_lowercase(), Parameter::One(value.into())),
+            (None, Err(values)) => parameters.add(name.to_lowercase(), Parameter::Many(values)),
+        }
+    }
+    Ok((parameters, EncryptionContext::new(pairs).map_err(invalid)?))
+}
+
+/// Returns the operation that defines an action's condition keys. Both ReEncrypt actions use those of
+/// Encrypt.
+const fn operation_of(action: Action) -> Operation {
+    match action {
+        Action::Kms(operation) => operation,
+        _ => Operation::Encrypt,
+    }
+}
+
+fn has_context(action: Action) -> bool {
+    condition_parameters(operation_of(action))
+        .iter()
+        .any(|(key, ..)| *key == "kms:encryptionalgorithm")
+}
+
+/// Adds the default values of an action's condition keys. Values from the request take precedence.
+fn with_defaults(given: &Parameters, action: Action) -> Parameters {
+    let mut parameters = given.clone();
+    parameters.add_defaults_of(operation_of(action));
+    parameters
+}
+
+/// Returns the caller to simulate. A user calls with an active access key, preferably one that is not
+/// blocked. A role, or a user without such a key, calls in a session that starts now.
+fn caller_as(state: &State, principal: &IamResource, now: Timestamp) -> Result<Caller, Malformed> {
+    if let Some(key) = state
+        .access_keys_of_user(principal.id)
+        .filter(|key| key.status == AccessKeyStatus::Active)
+        .min_by_key(|key| state.block(&IdentityId::AccessKey(key.id)).is_some())
+    {
+        return Ok(Caller::AccessKey {
+            principal: state.principal_of(key),
+            id: key.id,
+            revision: key.revision,
+        });
+    }
+    let arn = match principal.kind() {
+        IamKind::Role => principal.session_arn(SESSION_NAME),
+        _ => principal.arn(),
+    };
+    Ok(Caller::Session(Arc::new(Session {
+        id: AccessKeyId::temporary([0; 10]),
+        principal: arn.parse()?,
+        of: principal.id,
+        name: SESSION_NAME.to_owned(),
+        policies: Vec::new(),
+        managed_policies: Vec::new(),
+        inherited: Default::default(),
+        tags: Tags::new(),
+        federated: None,
+        via: None,
+        issued_at: now,
+        expires_at: now.plus_days(1),
+    })))
+}

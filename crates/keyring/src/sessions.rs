@@ -1,0 +1,221 @@
+//! Encrypts and decrypts session tokens.
+//!
+//! A token holds the session encrypted under a per-session key, and a copy of that key for each region in
+//! which the session is valid. Only those regions can decrypt it, and they can do so while the issuing region
+//! is down.
+//!
+//! The layout is described under "Tokens" in docs/reference/formats.md.
+
+use crate::{Keyring, region_of};
+use aws_lc_rs::digest::{Digest, SHA256, digest};
+use kms_crypto::region::{HpkePublicKey, RegionVerifyingKey, SessionKey, SessionKeyContext, ShipmentHeader};
+use kms_crypto::wrap::WrappingKey;
+use kms_crypto::{CryptoError, Fields, SecretBytes};
+use kms_domain::model::rows::{PeerRegion, Region};
+use kms_domain::vocabulary::{AccessKeyId, RegionName};
+use kms_domain::{KmsError, State};
+use kms_platform::errors::OperationError;
+use kms_replication::{incarnation_of_peer, incarnation_of_region};
+use std::sync::Arc;
+use zeroize::Zeroizing;
+
+const PURPOSE: &str = "session-key";
+const PLACE_LABEL: &str = "concord.kms/session-key-place/v1";
+/// The token version of an ordinary session. A service session has its own version, so that older nodes
+/// reject it. They would otherwise give the service all of the caller's permissions.
+const VERSION: &[u8] = &[1];
+const SERVICE_SESSION_VERSION: &[u8] = &[2];
+
+/// The decrypted contents of a session token.
+pub struct DecryptedSession {
+    /// The region that issued the token.
+    pub source: RegionName,
+    /// The serialized session.
+    pub session: SecretBytes,
+    /// Whether a service uses the session on a caller's behalf.
+    pub is_service_session: bool,
+    /// The digest of the token without its encrypted session.
+    pub rest: Digest,
+}
+
+impl Keyring {
+    /// Builds the token for a temporary access key. This region can always decrypt it. With `everywhere`, so
+    /// can as many peer regions as fit in `bytes_max`.
+    ///
+    /// `session` serializes the session. It receives the digest of the rest of the token and must include it,
+    /// because each region authenticates only its own copy of the session key.
+    ///
+    /// # Errors
+    /// If the region is not bootstrapped or one of its keys cannot be unwrapped.
+    pub fn encrypt_session(
+        &self,
+        state: &State,
+        id: AccessKeyId,
+        mut session: impl FnMut(&[u8]) -> Result<Zeroizing<Vec<u8>>, OperationError>,
+        (everywhere, is_service_session, bytes_max): (bool, bool, usize),
+    ) -> Result<Vec<u8>, OperationError> {
+        let region = region_of(state)?;
+        let key = self.with_rng(|rng| SessionKey::generate(rng));
+        let wrapping_key = self.wrapping_key(state, region.wrapping_key)?;
+        let own =
+            self.with_rng(|rng| wrapping_key.wrap(PURPOSE, place(region, id).as_bytes(), key.bytes(), rng))?;
+        let mut encrypt_part = |rest: &[u8]| -> Result<Vec<u8>, OperationError> {
+            let (session, mut part) = (session(digest(&SHA256, rest).as_ref())?, Vec::new());
+            push(&mut part, &self.with_rng(|rng| key.encrypt(id, &session, rng))?);
+            Ok(part)
+        };
+        let bytes_max = bytes_max.saturating_sub(encrypt_part(&[])?.len());
+        let mut token = Vec::new();
+        let version = if is_service_session {
+            SERVICE_SESSION_VERSION
+        } else {
+            VERSION
+        };
+        for part in [version, region.name.as_str().as_bytes(), &own] {
+            push(&mut token, part);
+        }
+        let session_at = token.len();
+        let is_valid = |peer: &&Arc<PeerRegion>| state.log_time() <= peer.hpke_valid_until;
+        for peer in state.peers().filter(|_| everywhere).filter(is_valid) {
+            let (source, destination) = (incarnation_of_region(region), incarnation_of_peer(peer));
+            let place = SessionKeyContext {
+                cluster: &region.cluster,
+                source: &source,
+                destination: &destination,
+                id,
+            };
+            let recipient = HpkePublicKey::pinned(peer.hpke_key, &peer.hpke_public)?;
+            let signing_key = self.signing_key(state)?;
+            let frame = self.with_rng(|rng| key.encrypt_to(&place, &recipient, &signing_key, rng))?;
+            let before = token.len();
+            push(&mut token, peer.name.as_str().as_bytes());
+            push(&mut token, &frame);
+            if token.len() > bytes_max {
+                token.truncate(before);
+                break;
+            }
+        }
+        let ciphertext = encrypt_part(&token)?;
+        token.splice(session_at..session_at, ciphertext);
+        Ok(token)
+    }
+
+    /// Decrypts a token that [`Keyring::encrypt_session`] created for the same access key, in any region.
+    ///
+    /// # Errors
+    /// [`KmsError::AccessKeyEnded`] for every kind of invalid token.
+    pub fn decrypt_session(
+        &self,
+        state: &State,
+        id: AccessKeyId,
+        token: &[u8],
+    ) -> Result<DecryptedSession, OperationError> {
+        let invalid = || OperationError::from(KmsError::AccessKeyEnded);
+        let parts = parts(token).ok_or_else(invalid)?;
+        let [
+            version @ (VERSION | SERVICE_SESSION_VERSION),
+            source,
+            own,
+            ciphertext,
+            others @ ..,
+        ] = parts.as_slice()
+        else {
+            return Err(invalid());
+        };
+        let is_service_session = *version == SERVICE_SESSION_VERSION;
+        let mut rest = Vec::with_capacity(token.len());
+        for part in [version, source, own].into_iter().chain(others) {
+            push(&mut rest, part);
+        }
+        let source: RegionName = std::str::from_utf8(source)
+            .ok()
+            .and_then(|name| name.parse().ok())
+            .ok_or_else(invalid)?;
+        let region = region_of(state)?;
+        let key = if source == region.name {
+            let key_id = WrappingKey::id_of(own).map_err(|_| invalid())?;
+            if !state.accepts_sessions_of(key_id) {
+                return Err(invalid());
+            }
+            let wrapping_key = self.wrapping_key(state, key_id)?;
+            let opened = wrapping_key.unwrap(PURPOSE, place(region, id).as_bytes(), own);
+            opened.and_then(|key| SessionKey::from_bytes(&key)).map(Arc::new)
+        } else {
+            let peer = state.peer(&source).ok_or_else(invalid)?;
+            let mut frames = others.chunks_exact(2);
+            let frame = frames.find(|other| other[0] == region.name.as_str().as_bytes());
+            self.decrypt_session_key(state, peer, id, frame.ok_or_else(invalid)?[1])
+        };
+        let session = key
+            .and_then(|key| key.decrypt(id, ciphertext))
+            .map_err(|_| invalid())?;
+        Ok(DecryptedSession {
+            source,
+            session,
+            is_service_session,
+            rest: digest(&SHA256, &rest),
+        })
+    }
+
+    /// Decrypts the session key in a token from a peer region. This costs more than the rest of a request, so
+    /// the result is cached under a digest of all inputs to its verification.
+    fn decrypt_session_key(
+        &self,
+        state: &State,
+        peer: &PeerRegion,
+        id: AccessKeyId,
+        frame: &[u8],
+    ) -> Result<Arc<SessionKey>, CryptoError> {
+        let region = state.region().ok_or(CryptoError::PeerFrame)?;
+        let (source, destination) = (incarnation_of_peer(peer), incarnation_of_region(region));
+        let cache_fields = Fields::new(PLACE_LABEL)
+            .incarnation(&source.incarnation)
+            .incarnation(&destination.incarnation)
+            .bytes(&peer.signing_public)
+            .text(id.as_str())
+            .bytes(frame);
+        let mut cache_key = [0; 32];
+        cache_key.copy_from_slice(digest(&SHA256, cache_fields.as_bytes()).as_ref());
+        if let Some(key) = self.session_keys.get(&cache_key) {
+            return Ok(key);
+        }
+        let place = SessionKeyContext {
+            cluster: &region.cluster,
+            source: &source,
+            destination: &destination,
+            id,
+        };
+        let header = ShipmentHeader::parse(frame)?;
+        let row = state.hpke_key(header.hpke_key_id).ok_or(CryptoError::PeerFrame)?;
+        let pair = self.unwrap_hpke_key(region, row)?;
+        let signed_by = RegionVerifyingKey::from_bytes(peer.signing_public);
+        let key = Arc::new(SessionKey::decrypt_from(frame, &place, &pair, &signed_by)?);
+        self.session_keys.insert(cache_key, Arc::clone(&key));
+        Ok(key)
+    }
+}
+
+fn place(region: &Region, id: AccessKeyId) -> Fields {
+    Fields::new(PLACE_LABEL)
+        .text(&region.cluster)
+        .region(&region.name)
+        .text(id.as_str())
+}
+
+fn push(token: &mut Vec<u8>, part: &[u8]) {
+    let length = u16::try_from(part.len()).unwrap_or(u16::MAX);
+    token.extend_from_slice(&length.to_be_bytes());
+    token.extend_from_slice(&part[..usize::from(length)]);
+}
+
+/// Splits a token into its length-prefixed parts.
+fn parts(mut token: &[u8]) -> Option<Vec<&[u8]>> {
+    let mut parts = Vec::new();
+    while !token.is_empty() {
+        let (length, rest) = token.split_first_chunk()?;
+        let (part, rest) = rest.split_at_checked(usize::from(u16::from_be_bytes(*length)))?;
+        parts.push(part);
+        token = rest;
+    }
+    Some(parts)
+}

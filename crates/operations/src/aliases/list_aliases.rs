@@ -1,0 +1,68 @@
+//! The ListAliases operation.
+
+use kms_domain::model::key::Alias;
+use kms_domain::vocabulary::{AliasArn, AliasName, RegionName};
+use kms_platform::errors::OperationError;
+use kms_proto::kms::v1;
+use kms_service::authorization::region_of;
+use kms_service::metadata::timestamp;
+use kms_service::page::Listing;
+use kms_service::validation::KeyForms;
+use kms_service::{Call, Service};
+
+/// Lists the account's aliases in this region, or those of one key, sorted by name.
+pub(crate) async fn list_aliases(
+    service: &Service,
+    call: &Call,
+    request: v1::ListAliasesRequest,
+) -> Result<v1::ListAliasesResponse, OperationError> {
+    let account = call.account();
+    let listing = Listing::new("ListAliases", account, request.limit, 50, 1_000)?;
+    let after: Option<AliasName> = service.position(&listing, request.marker.as_deref())?;
+    service
+        .read(call, |authorizer| {
+            let allowed = authorizer.account()?;
+            let state = allowed.state();
+            let region = region_of(state)?;
+            let position_of = |alias: &&std::sync::Arc<Alias>| alias.alias.to_string();
+            let entry = |alias: &std::sync::Arc<Alias>| entry(alias, region);
+            let page = match &request.key_id {
+                None => service.page(
+                    &listing,
+                    state.aliases_of(account, after.as_ref()),
+                    position_of,
+                    entry,
+                ),
+                Some(key_id) => {
+                    let key = authorizer.key("keyId", key_id, KeyForms::IdOrArn)?;
+                    let name = key.name();
+                    let rows = state
+                        .aliases_of_key(&name)
+                        .filter(|name| after.as_ref().is_none_or(|after| *name > after))
+                        .filter_map(|name| state.alias(account, name));
+                    service.page(&listing, rows, position_of, entry)
+                }
+            }?;
+            Ok(v1::ListAliasesResponse {
+                truncated: page.next_marker.is_some(),
+                aliases: page.entries,
+                next_marker: page.next_marker,
+            })
+        })
+        .await
+}
+
+fn entry(alias: &Alias, region: &RegionName) -> v1::AliasListEntry {
+    let arn = AliasArn {
+        region: region.clone(),
+        account: alias.account,
+        alias: alias.alias.clone(),
+    };
+    v1::AliasListEntry {
+        alias_name: alias.alias.to_string(),
+        alias_arn: arn.to_string(),
+        target_key_id: Some(alias.key_id.to_string()),
+        creation_date: Some(timestamp(alias.creation_date)),
+        last_updated_date: Some(timestamp(alias.last_updated_date)),
+    }
+}

@@ -1,0 +1,61 @@
+//! The ListRetirableGrants operation.
+
+use super::format::entry;
+use kms_authz::key_policy::{find_principal, stored_session_arn};
+use kms_domain::model::grant::Grant;
+use kms_platform::errors::OperationError;
+use kms_policy::SessionArn;
+use kms_proto::kms::v1;
+use kms_service::authorization::region_of;
+use kms_service::page::Listing;
+use kms_service::validation::{reject_service_member, text_within};
+use kms_service::{Call, Service};
+use std::sync::Arc;
+
+/// Lists the grants with a given retiring principal, on keys of any account. The principal must belong to
+/// the caller's account.
+pub(crate) async fn list_retirable_grants(
+    service: &Service,
+    call: &Call,
+    request: v1::ListRetirableGrantsRequest,
+) -> Result<v1::ListGrantsResponse, OperationError> {
+    reject_service_member(
+        "RetiringServicePrincipal",
+        request.retiring_service_principal.as_ref(),
+    )?;
+    let arn = &request.retiring_principal;
+    text_within("retiringPrincipal", arn, 1, 256)?;
+    let listing = Listing::new("ListRetirableGrants", call.account(), request.limit, 50, 1_000)?;
+    let after: Option<String> = service.position(&listing, request.marker.as_deref())?;
+    service
+        .read(call, |authorizer| {
+            let allowed = authorizer.account()?;
+            let state = allowed.state();
+            let region = region_of(state)?;
+            let row = find_principal(state, arn).filter(|row| row.account == call.account());
+            let account = Some(format!("arn:aws:iam::{}:root", call.account())).filter(|root| root == arn);
+            let is_own_session =
+                SessionArn::of(arn).is_some_and(|session| session.account == call.account().as_str());
+            let session = stored_session_arn(state, arn).filter(|_| is_own_session);
+            let named = row
+                .map(|row| row.id.to_string())
+                .or(account)
+                .or(session)
+                .unwrap_or_default();
+            let position_of = |grant: &&Arc<Grant>| format!("{}/{}", grant.key, grant.id);
+            let page = service.page(
+                &listing,
+                state
+                    .grants_retirable_by(&named)
+                    .filter(|grant| after.as_ref().is_none_or(|after| position_of(grant) > *after)),
+                position_of,
+                |grant| entry(state, region, grant),
+            )?;
+            Ok(v1::ListGrantsResponse {
+                truncated: page.next_marker.is_some(),
+                grants: page.entries,
+                next_marker: page.next_marker,
+            })
+        })
+        .await
+}

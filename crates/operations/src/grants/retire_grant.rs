@@ -1,0 +1,54 @@
+//! The RetireGrant operation, with which a grantee or retiring principal deletes a grant.
+
+use super::format::parse_token;
+use super::list_grants::grant_id;
+use kms_domain::model::command::EndGrant;
+use kms_domain::model::key::KeyName;
+use kms_domain::vocabulary::{GrantId, KeyReference};
+use kms_domain::{Command, KmsError};
+use kms_platform::errors::OperationError;
+use kms_proto::kms::v1;
+use kms_service::validation::{malformed_key_reference, stop_if_dry_run};
+use kms_service::{Call, Service};
+
+/// Deletes the grant identified by a grant token, or by a key ARN and a grant id.
+pub(crate) async fn retire_grant(
+    service: &Service,
+    call: &Call,
+    request: v1::RetireGrantRequest,
+) -> Result<v1::RetireGrantResponse, OperationError> {
+    let (key, id) = grant_to_retire(service, &request)?;
+    service
+        .change(
+            call,
+            &request,
+            |authorizer| authorizer.key_of_grant(key, &id),
+            |allowed| {
+                stop_if_dry_run(request.dry_run)?;
+                Ok(allowed.to_change(Command::EndGrant(EndGrant { key, id })))
+            },
+        )
+        .await?;
+    Ok(v1::RetireGrantResponse {})
+}
+
+fn grant_to_retire(
+    service: &Service,
+    request: &v1::RetireGrantRequest,
+) -> Result<(KeyName, GrantId), OperationError> {
+    match (&request.grant_token, &request.key_id, &request.grant_id) {
+        (Some(token), None, None) => parse_token(&service.markers()?, token),
+        (None, Some(key), Some(id)) => match key.parse() {
+            Ok(KeyReference::KeyArn(arn)) => {
+                let (account, key_id) = (arn.account, arn.key_id);
+                Ok((KeyName { account, key_id }, grant_id(id)?))
+            }
+            Err(_) if key.starts_with("arn:") => Err(malformed_key_reference(key).into()),
+            _ => Err(KmsError::InvalidArn(key.chars().take(256).collect()).into()),
+        },
+        _ => Err(KmsError::Validation(
+            "RetireGrant requires either a GrantToken, or a key ARN and a GrantId.".into(),
+        )
+        .into()),
+    }
+}

@@ -1,0 +1,55 @@
+//! The ListKeys operation.
+
+use kms_domain::vocabulary::{KeyArn, KeyId};
+use kms_platform::errors::OperationError;
+use kms_proto::kms::v1;
+use kms_service::authorization::region_of;
+use kms_service::page::Listing;
+use kms_service::validation::constraint;
+use kms_service::{Call, Service};
+
+/// Lists the account's keys in this region, sorted by key id.
+pub(crate) async fn list_keys(
+    service: &Service,
+    call: &Call,
+    request: v1::ListKeysRequest,
+) -> Result<v1::ListKeysResponse, OperationError> {
+    let account = call.account();
+    for owner in &request.resource_owners {
+        if !matches!(owner.as_str(), "SELF" | "OTHER_ACCOUNTS_VIA_RAM") {
+            let set = "Member must satisfy enum value set: [SELF, OTHER_ACCOUNTS_VIA_RAM]";
+            return Err(constraint("resourceOwners", owner, set).into());
+        }
+    }
+    let own_keys = request.resource_owners.is_empty() || request.resource_owners.iter().any(|o| o == "SELF");
+    let listing = Listing::new("ListKeys", account, request.limit, 100, 1_000)?;
+    let after: Option<KeyId> = service.position(&listing, request.marker.as_deref())?;
+    service
+        .read(call, |authorizer| {
+            let allowed = authorizer.account()?;
+            let state = allowed.state();
+            let region = region_of(state)?;
+            let page = service.page(
+                &listing,
+                state.keys_of(account, after).filter(|_| own_keys),
+                |key| key.name.key_id.to_string(),
+                |key| {
+                    let arn = KeyArn {
+                        region: region.clone(),
+                        account,
+                        key_id: key.name.key_id,
+                    };
+                    v1::KeyListEntry {
+                        key_id: arn.key_id.to_string(),
+                        key_arn: arn.to_string(),
+                    }
+                },
+            )?;
+            Ok(v1::ListKeysResponse {
+                truncated: page.next_marker.is_some(),
+                keys: page.entries,
+                next_marker: page.next_marker,
+            })
+        })
+        .await
+}

@@ -1,0 +1,61 @@
+//! Checks the files that a configuration names. Start-up stops at the first problem, whereas this check
+//! reports all of them.
+
+use super::{Config, HttpListener};
+use crate::tls::{
+    TlsFiles, {self},
+};
+
+/// The result of checking the configured files.
+#[derive(Debug, Default)]
+pub struct Findings {
+    /// Problems that prevent the node from starting, or others from connecting to it.
+    pub problems: Vec<String>,
+    /// Conditions that do not stop the node, but that the operator may not intend.
+    pub warnings: Vec<String>,
+    /// Whether a running node has locked the data folder, so that the root key could not be tested against
+    /// it.
+    pub is_running: bool,
+}
+
+impl Config {
+    /// Checks the certificates, the PKCS#11 modules and the backup folder.
+    pub fn check_files(&self) -> Findings {
+        let mut found = Findings::default();
+        let http = self.http.as_ref().and_then(HttpListener::tls_files);
+        let listeners: [(_, Option<TlsFiles>); 6] = [
+            ("client", Some((&self.client).into())),
+            ("http", http),
+            ("xks", self.xks.as_ref().map(super::XksListener::tls_files)),
+            ("admin", Some((&self.admin).into())),
+            ("raft", Some(self.node_tls_files(&self.raft))),
+            (
+                "replication",
+                Some(self.node_tls_files(&self.replication.listener())),
+            ),
+        ];
+        for (listener, files) in listeners {
+            if let Some(files) = files
+                && let Err(error) = tls::check(&files, self.mode)
+            {
+                found.problems.push(format!("{listener}: {error}"));
+            }
+        }
+        if let Some(ca) = self
+            .web_identity
+            .as_ref()
+            .and_then(|providers| providers.ca.as_ref())
+            && let Err(error) = tls::certificates(ca)
+        {
+            found.problems.push(format!("web_identity: {error}"));
+        }
+        let endpoints = self.xks_endpoints.iter();
+        found
+            .problems
+            .extend(endpoints.filter_map(|endpoint| endpoint.load_tls().err()));
+        found.warnings.extend(self.rates.warnings());
+        self.check_hsm_files(&mut found);
+        self.check_backup_files(&mut found);
+        found
+    }
+}

@@ -1,0 +1,26 @@
+//! What every layer of the server needs: configuration, errors, clocks, logging, TLS, and the HTTP and gRPC
+//! servers. It knows nothing about operations.
+
+#![forbid(unsafe_code)]
+#![cfg_attr(test, allow(clippy::unwrap_used))]
+
+pub mod bucket;
+pub mod clock;
+pub mod config;
+pub mod data_folder;
+pub mod errors;
+#[cfg(feature = "faults")]
+pub mod faults;
+pub mod feature_level;
+pub mod file_system;
+pub mod grpc;
+pub mod http;
+pub mod identity;
+pub mod logging;
+pub mod memory;
+pub mod object_stores;
+pub mod rate_clock;
+pub mod readiness;
+#[cfg(test)]
+mod testing;
+pub mod tls;

@@ -1,0 +1,29 @@
+//! TLS for inbound and outbound connections.
+//!
+//! The server uses rustls with AWS-LC and supports TLS 1.2 and 1.3. Every listener requires a client
+//! certificate, except those for AWS clients and the XKS proxy, whose requests are signed. The standard verifiers
+//! check chains, validity periods and DNS names. [`crate::identity`] interprets the certificate's URI.
+
+mod accept;
+mod coalesce;
+mod common_name;
+mod credentials;
+mod dial;
+mod lifetime;
+mod listeners;
+mod reject;
+mod reload;
+mod revocation;
+#[cfg(test)]
+mod tests;
+
+pub(crate) use accept::Connection;
+pub use accept::{Identify, incoming};
+pub(crate) use credentials::certificates;
+pub use credentials::{
+    Clients, Credentials, DEVELOPMENT_CA_ORGANIZATION, TlsError, TlsFiles, authorities, is_development_ca,
+};
+pub use dial::{NodeDialler, RegionDialler};
+pub(crate) use lifetime::CertificateBoundStream;
+pub use listeners::ListenerTls;
+pub use reload::{ReloadingTls, check, reload_periodically};

@@ -1,0 +1,170 @@
+//! The node's audit trail. The outcome of each call is durable before the response is sent.
+//!
+//! The `kms-trail` crate stores the trail. This module connects it to the server:
+//!
+//! | Subject | Files |
+//! |---|---|
+//! | Opening the trail | `files.rs` |
+//! | Building the record of a call | `recording.rs`, `identity.rs`, `payload.rs`, `decisions.rs` |
+//! | Signing the trail, and witnessing other trails | `checkpoints.rs` |
+//! | Searching and reading across the region's nodes | `search.rs`, `peers.rs` |
+//! | Size limits of a record | `size.rs` |
+//! | Automatic key events | `automatic.rs` |
+//! | Calls to a sealed node | `unsealing.rs` |
+//! | Trails of former nodes | `copying.rs`, `restore.rs` |
+//! | Uploading to the audit archive | `archive.rs` |
+
+mod archive;
+mod automatic;
+mod checkpoints;
+mod copying;
+mod decisions;
+mod files;
+mod identity;
+mod payload;
+mod peers;
+mod recording;
+mod restore;
+mod search;
+mod size;
+mod unsealing;
+
+pub use decisions::reasons;
+pub use files::{TrailFiles, TrailOpenError};
+pub use payload::{AuditPayload, Unaudited, non_empty_json};
+pub use peers::TrailService;
+pub use restore::begin_after_restore;
+pub use search::Position;
+pub use unsealing::SealedCalls;
+
+use checkpoints::Heads;
+use kms_domain::feature_level::AUDIT_JOURNAL_LEVEL;
+use kms_keyring::Keyring;
+use kms_platform::clock::Clock;
+use kms_platform::config::{Config, Mode};
+use kms_platform::tls::NodeDialler;
+use kms_raft::Node;
+use kms_storage::{DataFolder, DiskMonitor, DiskSpace, ReservedSpace};
+use kms_trail::{Entry, FormerTrails, Trail, TrailStatus, WriteError};
+use peers::Peers;
+use serde_json::value::RawValue;
+use std::borrow::Cow;
+use std::pin::pin;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+/// How often a call that waits for its record checks whether the disk hangs.
+const HANG_CHECK_INTERVAL: Duration = Duration::from_millis(250);
+
+/// This node's audit trail, and everything needed to build, sign and search its records.
+pub struct Audit {
+    trail: Arc<Trail>,
+    archiver: Option<archive::Archiver>,
+    former: FormerTrails,
+    copies: Mutex<copying::Copies>,
+    keep_ms: u64,
+    /// Held while signing, so that checkpoints are written in order.
+    signing: tokio::sync::Mutex<()>,
+    reserve: Arc<ReservedSpace>,
+    monitor: Arc<DiskMonitor>,
+    node: Node,
+    disk: Arc<DataFolder>,
+    clock: Clock,
+    keyring: Arc<Keyring>,
+    cluster: String,
+    region: String,
+    heads: Mutex<Heads>,
+    peers: Peers,
+    /// Calls with this request id are not recorded, so that benchmarks can measure the cost of auditing. It
+    /// is set only with the `unrecorded` feature and in development mode.
+    unrecorded: Option<String>,
+}
+
+impl Audit {
+    /// Connects an open trail to the running node.
+    pub fn new(
+        config: &Config,
+        files: TrailFiles,
+        disk: Arc<DataFolder>,
+        (node, dialler): (Node, NodeDialler),
+        keyring: Arc<Keyring>,
+        clock: Clock,
+    ) -> Self {
+        Self {
+            archiver: (files.archive).map(|stored| archive::Archiver::new(config, stored, &files.trail)),
+            former: files.former,
+            copies: Mutex::default(),
+            keep_ms: files.keep_ms,
+            signing: tokio::sync::Mutex::default(),
+            trail: files.trail,
+            reserve: files.reserve,
+            monitor: files.monitor,
+            node,
+            disk,
+            clock,
+            keyring,
+            cluster: config.cluster.clone(),
+            region: config.region.to_string(),
+            heads: Mutex::default(),
+            peers: Peers::new(dialler),
+            unrecorded: (cfg!(feature = "unrecorded") && config.mode == Mode::Development)
+                .then(|| std::env::var("CONCORD_UNRECORDED_REQUEST_ID").ok())
+                .flatten(),
+        }
+    }
+
+    /// Enables the trail's journal once the region's feature level rules out releases that do not read it.
+    async fn enable_journal(&self) {
+        let mut views = self.node.watch_views();
+        let raised = views.wait_for(|view| view.state.has_level(AUDIT_JOURNAL_LEVEL));
+        if raised.await.is_ok() {
+            self.trail.enable_journal();
+        }
+    }
+
+    /// Returns the trail's size, head and current problem.
+    pub fn status(&self) -> TrailStatus {
+        let mut status = self.trail.status();
+        status.problem = status.problem.or_else(|| self.monitor.problem());
+        status
+    }
+
+    /// Writes the records of a call, and waits until they are durable or the disk hangs. In the latter case
+    /// they stay queued, and are written when the disk recovers.
+    async fn write(&self, entries: impl IntoIterator<Item = Entry>) -> Result<(), WriteError> {
+        let mut writing = pin!(self.trail.write_all(entries));
+        loop {
+            if let Ok(written) = tokio::time::timeout(HANG_CHECK_INTERVAL, &mut writing).await {
+                return written;
+            }
+            if let Some(problem) = self.monitor.problem() {
+                return Err(WriteError::Hung(problem));
+            }
+        }
+    }
+
+    /// Returns the free and reserved space on the trail's disk.
+    pub fn space(&self) -> DiskSpace {
+        self.reserve.space()
+    }
+
+    /// Limits parameters or a response to `bytes_max`, or to less while the disk is full.
+    fn shortened<'j>(&self, json: Option<&'j RawValue>, bytes_max: usize) -> Option<Cow<'j, RawValue>> {
+        let json = json?;
+        match json.get().len() > size::FULL_DISK_BYTES_MAX && self.reserve.is_in_use() {
+            true => size::shorten(json, size::FULL_DISK_BYTES_MAX, "the disk is full"),
+            false => size::shorten(json, bytes_max, "too large"),
+        }
+    }
+
+    fn is_member(&self, node: u64) -> bool {
+        let members = self.node.status().members;
+        members.iter().any(|member| member.node_id == node)
+    }
+
+    /// Returns the reason why the trail cannot be written, if any. The node refuses calls in that case.
+    pub fn problem(&self) -> Option<String> {
+        let problem = self.trail.problem()?;
+        Some(format!("the audit trail cannot be written: {problem}"))
+    }
+}

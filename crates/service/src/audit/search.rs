@@ -1,0 +1,387 @@
+//! Searches the audit trails of all nodes in the region. Pages list events newest first, without gaps or
+//! duplicates, even while new records are written.
+
+use super::Audit;
+use super::automatic::SERVICE;
+use kms_domain::vocabulary::Timestamp;
+use kms_proto::admin::v1::AuditFilter;
+use kms_proto::internal::trail::v1::{SearchRequest, SearchResponse, TrailLine};
+use kms_trail::{Event, Query, Term, has_all, node_of};
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+
+/// The most search rounds for one page. Later rounds refill the page after duplicates were dropped.
+const ROUNDS_MAX: usize = 4;
+
+/// The position at which a paginated search continues.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Position {
+    /// When the search began. This bounds the results of nodes that were unreachable then. Other nodes are
+    /// bounded by line number, because their clocks may have been ahead.
+    until_ms: u64,
+    /// For each node, the line number below which the search continues.
+    cursors: BTreeMap<u64, u64>,
+    /// The nodes that an earlier page has already reported as unreachable.
+    reported_unreachable: BTreeSet<u64>,
+}
+
+impl Position {
+    /// Returns the position for a search that starts at `now`.
+    pub fn now(now: Timestamp) -> Self {
+        Self {
+            until_ms: now.0,
+            ..Self::default()
+        }
+    }
+
+    /// Encodes the position for use in a pagination marker.
+    pub fn to_text(&self) -> String {
+        let cursors = self.cursors.iter().map(|(node, line)| format!(" {node}:{line}"));
+        let reported_unreachable = self.reported_unreachable.iter().map(|node| format!(" {node}!"));
+        std::iter::once(self.until_ms.to_string())
+            .chain(cursors)
+            .chain(reported_unreachable)
+            .collect()
+    }
+
+    /// Parses the output of [`Position::to_text`].
+    pub fn from_text(text: &str) -> Option<Self> {
+        let mut parts = text.split(' ');
+        let mut position = Self {
+            until_ms: parts.next()?.parse().ok()?,
+            ..Self::default()
+        };
+        for part in parts {
+            match part.strip_suffix('!') {
+                Some(node) => drop(position.reported_unreachable.insert(node.parse().ok()?)),
+                None => {
+                    let (node, line) = part.split_once(':')?;
+                    position.cursors.insert(node.parse().ok()?, line.parse().ok()?);
+                }
+            }
+        }
+        Some(position)
+    }
+}
+
+/// One page of search results.
+pub struct Page {
+    /// The events, newest first, each with the id of the node that recorded it.
+    pub events: Vec<(u64, TrailLine)>,
+    /// The position of the next page, or `None` on the last page.
+    pub next: Option<Position>,
+    /// The nodes that could not be searched, with the reason. Each is reported once, on the first page that
+    /// lacks its events.
+    pub silent: Vec<(u64, String)>,
+}
+
+/// A node whose records are searched, and the member that keeps them. They differ for a former node.
+#[derive(Debug, Clone, Copy)]
+struct Source {
+    node: u64,
+    holder: u64,
+}
+
+impl Source {
+    fn request(self, filter: AuditFilter, before: u64, limit: u32) -> (u64, SearchRequest) {
+        let request = SearchRequest {
+            filter: Some(filter),
+            before,
+            limit,
+            former_node: (self.node != self.holder).then_some(self.node),
+        };
+        (self.holder, request)
+    }
+}
+
+/// Returns the id of an automatic event, of which each node has a copy, and its key if it has one.
+fn automatic(line: &TrailLine) -> Option<(String, Option<String>)> {
+    let text = Some(&line.text).filter(|text| text.contains(SERVICE))?;
+    let event = serde_json::from_str::<Event<'_>>(text)
+        .ok()
+        .filter(Event::is_automatic)?;
+    Some((
+        event.event_id.to_string(),
+        event.resources.first().map(|key| key.arn.to_string()),
+    ))
+}
+
+/// Converts a filter to index terms.
+pub(crate) fn terms_of(filter: &AuditFilter) -> Vec<Term<'_>> {
+    let terms = [
+        filter.account_id.as_deref().map(Term::Account),
+        filter.user_name.as_deref().map(Term::UserName),
+        filter.access_key_id.as_deref().map(Term::AccessKey),
+        filter.resource.as_deref().map(Term::resource),
+        filter.resource_type.as_deref().map(Term::ResourceKind),
+        filter.event_name.as_deref().map(Term::Name),
+        filter.event_source.as_deref().map(Term::Source),
+        filter.read_only.map(Term::ReadOnly),
+        filter.event_id.as_deref().map(Term::Id),
+        filter.failed.map(Term::Failed),
+        filter.error_code.as_deref().map(Term::Error),
+        filter.request_id.as_deref().map(Term::Request),
+    ];
+    terms.into_iter().flatten().collect()
+}
+
+fn ms_of(time: Option<&prost_types::Timestamp>) -> Option<u64> {
+    let time = time?;
+    let ms = time
+        .seconds
+        .saturating_mul(1_000)
+        .saturating_add(i64::from(time.nanos / 1_000_000));
+    Some(u64::try_from(ms).unwrap_or(0))
+}
+
+/// Merges the nodes' lines by time, newest first. Each node's lines keep their order even if its clock went
+/// backwards, because the next page continues from that node's last returned line.
+fn newest_first(lines: Vec<(u64, TrailLine)>) -> Vec<(u64, TrailLine)> {
+    let mut earliest = BTreeMap::new();
+    let timed = lines.into_iter().map(|(node, line)| {
+        let ms = earliest.entry(node).or_insert(line.ms);
+        *ms = line.ms.min(*ms);
+        (std::cmp::Reverse(*ms), (node, line))
+    });
+    let mut timed: Vec<_> = timed.collect();
+    timed.sort_by_key(|(ms, _)| *ms);
+    timed.into_iter().map(|(_, line)| line).collect()
+}
+
+impl Audit {
+    /// Returns the page of at most `limit` events that starts at `position`.
+    pub async fn search_region(&self, filter: &AuditFilter, position: &Position, limit: u32) -> Page {
+        let mut page = self.next_lines(filter, position, limit).await;
+        for _ in 1..ROUNDS_MAX {
+            let remaining = limit.saturating_sub(u32::try_from(page.events.len()).unwrap_or(limit));
+            // Stop if a node is unreachable: each further round would wait for it again.
+            let Some(next) = page
+                .next
+                .as_ref()
+                .filter(|next| remaining > 0 && next.reported_unreachable.is_empty())
+            else {
+                break;
+            };
+            let more = self.next_lines(filter, next, remaining).await;
+            page.events.extend(more.events);
+            (page.next, page.silent) = (more.next, more.silent);
+        }
+        page
+    }
+
+    /// Searches the trails of all members, and then those of former nodes that the members keep.
+    async fn search_all(
+        &self,
+        build_request: impl Fn(Source) -> (u64, SearchRequest),
+    ) -> Vec<(Source, Result<SearchResponse, String>)> {
+        let own = self.node.node_id();
+        let others = self
+            .node
+            .status()
+            .members
+            .into_iter()
+            .map(|member| member.node_id);
+        // This node comes first: its search blocks, which must not count against the others' timeouts.
+        let members = std::iter::once(own).chain(others.filter(|node| *node != own));
+        let mut sources: Vec<Source> = members.map(|node| Source { node, holder: node }).collect();
+        let mut answers = self
+            .search_on(sources.iter().copied().map(&build_request).collect())
+            .await;
+        let mut longest: BTreeMap<u64, (u64, u64)> = BTreeMap::new();
+        for (source, answer) in sources.iter().zip(&answers) {
+            for (node, last) in answer.iter().flat_map(|answer| &answer.former_nodes) {
+                let copy = longest.entry(*node).or_default();
+                *copy = (*last, source.holder).max(*copy);
+            }
+        }
+        longest.retain(|node, _| sources.iter().all(|member| member.node != *node));
+        let former: Vec<Source> = longest
+            .into_iter()
+            .map(|(node, (_, holder))| Source { node, holder })
+            .collect();
+        answers.extend(
+            self.search_on(former.iter().copied().map(&build_request).collect())
+                .await,
+        );
+        sources.extend(former);
+        sources.into_iter().zip(answers).collect()
+    }
+
+    /// Keeps only the oldest copy of each automatic event, which may be on a later page. `unfinished` lists
+    /// the sources that have more lines, with the line number below which each continues.
+    async fn drop_duplicates(
+        &self,
+        events: &mut Vec<(u64, TrailLine)>,
+        filter: &AuditFilter,
+        unfinished: &[(Source, u64)],
+    ) {
+        let mut copies: BTreeMap<_, Vec<(usize, u64)>> = BTreeMap::new();
+        for (index, (node, line)) in events.iter().enumerate() {
+            if let Some(event) = automatic(line) {
+                copies.entry(event).or_default().push((index, *node));
+            }
+        }
+        let mut dropped = BTreeSet::new();
+        for ((id, arn), mut copies) in copies {
+            let filter = AuditFilter {
+                event_id: Some(id),
+                resource: arn.or_else(|| filter.resource.clone()),
+                read_only: Some(false),
+                ..filter.clone()
+            };
+            let lacking = unfinished
+                .iter()
+                .filter(|(source, _)| copies.iter().all(|(_, node)| *node != source.node));
+            let requests: Vec<_> = lacking
+                .map(|(source, before)| source.request(filter.clone(), *before, 1))
+                .collect();
+            let later = self.search_on(requests).await;
+            if later.iter().flatten().all(|answer| answer.lines.is_empty()) {
+                copies.pop();
+            }
+            dropped.extend(copies.into_iter().map(|(index, _)| index));
+        }
+        let mut indexes = 0..;
+        events.retain(|_| indexes.next().is_some_and(|index| !dropped.contains(&index)));
+    }
+
+    /// Fetches the next `limit` lines, and drops the duplicate events among them.
+    async fn next_lines(&self, filter: &AuditFilter, position: &Position, limit: u32) -> Page {
+        let until = ms_of(filter.to.as_ref())
+            .unwrap_or(u64::MAX)
+            .min(position.until_ms);
+        let seconds = i64::try_from(until / 1_000).unwrap_or(i64::MAX);
+        let mut up_to_start = filter.clone();
+        up_to_start.to = Some(prost_types::Timestamp {
+            seconds,
+            nanos: i32::try_from(until % 1_000 * 1_000_000).unwrap_or(0),
+        });
+        let build_request = |source: Source| {
+            let before = position.cursors.get(&source.node).copied();
+            let filter = match position.cursors.is_empty() || before.is_some() {
+                true => filter.clone(),
+                false => up_to_start.clone(),
+            };
+            source.request(filter, before.unwrap_or(u64::MAX), limit)
+        };
+        let answers = self.search_all(build_request).await;
+        let mut page = Page {
+            events: Vec::new(),
+            next: None,
+            silent: Vec::new(),
+        };
+        let mut next = position.clone();
+        let mut answered = Vec::new();
+        for (source, answer) in answers {
+            let node = source.node;
+            match answer {
+                Ok(SearchResponse { lines, .. }) => {
+                    let behind_newest = lines
+                        .first()
+                        .map_or(0, |newest| newest.sequence.saturating_add(1));
+                    next.cursors.insert(node, behind_newest);
+                    answered.push((source, lines.len()));
+                    page.events.extend(lines.into_iter().map(|line| (node, line)));
+                }
+                Err(problem) => {
+                    if next.reported_unreachable.insert(node) {
+                        page.silent.push((node, problem));
+                    }
+                }
+            }
+        }
+        page.events = newest_first(page.events);
+        page.events.truncate(limit as usize);
+        for (node, line) in &page.events {
+            let cursor = next.cursors.entry(*node).or_insert(line.sequence);
+            *cursor = line.sequence.min(*cursor);
+        }
+        let unfinished = answered.into_iter().filter_map(|(source, found)| {
+            let taken = page
+                .events
+                .iter()
+                .filter(|(node, _)| *node == source.node)
+                .count();
+            let before = *next.cursors.get(&source.node)?;
+            (found >= limit as usize || found > taken).then_some((source, before))
+        });
+        let unfinished: Vec<(Source, u64)> = unfinished.collect();
+        // Nodes of earlier releases ignore these criteria.
+        let mut terms = terms_of(filter);
+        terms.retain(|term| term.is_of_outcome());
+        page.events
+            .retain(|(_, line)| terms.is_empty() || has_all(&line.text, &terms));
+        self.drop_duplicates(&mut page.events, filter, &unfinished).await;
+        page.next = (!unfinished.is_empty()).then_some(next);
+        page
+    }
+
+    /// Searches this node's trail, or its copy of a former node's trail. Blocks on file reads.
+    pub(super) fn search(&self, request: &SearchRequest) -> io::Result<SearchResponse> {
+        let filter = request.filter.clone().unwrap_or_default();
+        let wanted = Query {
+            terms: terms_of(&filter),
+            from_ms: ms_of(filter.from.as_ref()).unwrap_or(0),
+            to_ms: ms_of(filter.to.as_ref()).unwrap_or(u64::MAX),
+            before: request.before,
+            limit: request.limit as usize,
+        };
+        let found = match request.former_node {
+            Some(node) => self.former.search(node, &wanted)?,
+            None => self.trail.search(&wanted)?,
+        };
+        let lines = found.into_iter().map(|line| TrailLine {
+            sequence: line.sequence,
+            ms: line.ms,
+            text: line.text,
+        });
+        let former = self
+            .former_trails()
+            .into_iter()
+            .filter(|trail| node_of(*trail) == *trail);
+        Ok(SearchResponse {
+            lines: lines.collect(),
+            former_nodes: former.map(|node| (node, self.former.last(node))).collect(),
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Position, TrailLine, newest_first};
+
+    #[test]
+    fn merge_keeps_each_nodes_order_when_its_clock_went_back() {
+        let lines = [(1, 9, 50), (1, 8, 90), (1, 7, 10), (2, 4, 70), (2, 3, 30)];
+        let lines = lines.map(|(node, sequence, ms)| {
+            (
+                node,
+                TrailLine {
+                    sequence,
+                    ms,
+                    text: String::new(),
+                },
+            )
+        });
+        let order: Vec<u64> = newest_first(lines.into())
+            .iter()
+            .map(|(_, line)| line.sequence)
+            .collect();
+        assert_eq!(order, [4, 9, 8, 3, 7]);
+    }
+
+    #[test]
+    fn position_round_trips_and_rejects_malformed_text() {
+        let position = Position {
+            until_ms: 1_766_000_000_000,
+            cursors: [(1, 70), (3, 9)].into(),
+            reported_unreachable: [2].into(),
+        };
+        let text = position.to_text();
+        assert_eq!(text, "1766000000000 1:70 3:9 2!");
+        assert_eq!(Position::from_text(&text), Some(position));
+        for hostile in ["", "x", "1 2", "1 2:", "1 :3", "1 !", "1 2:3:4"] {
+            assert_eq!(Position::from_text(hostile), None, "{hostile}");
+        }
+    }
+}

@@ -1,0 +1,425 @@
+//! The only path from a call to the state. Each method returns data together with proof that the caller may
+//! access it.
+
+use crate::CallAction;
+use crate::call::Call;
+use crate::change::AuthorizedChange;
+use crate::validation::{KeyForms, key_reference};
+use kms_authz::{Action, Authorized, Context, Denied, Parameters, Request, Resource};
+use kms_domain::key_states::check_state;
+use kms_domain::model::grant::Grant;
+use kms_domain::model::key::{Key, KeyName};
+use kms_domain::vocabulary::tags::Tags;
+use kms_domain::vocabulary::{
+    AccountId, AliasName, EncryptionContext, GrantId, KeyArn, KeyId, KeyReference, MaterialId, RegionName,
+};
+use kms_domain::{Command, KmsError, Operation, Resolved, State};
+use kms_platform::errors::OperationError;
+use kms_policy::Document;
+use std::sync::Arc;
+
+/// Authorizes one call against one snapshot of the state. An operation can reach the state only through the
+/// proof that an authorization method returns:
+///
+/// ```
+/// # use {kms_platform::errors::OperationError, kms_service::{Call, Service}};
+/// async fn keys(service: &Service, call: &Call) -> Result<usize, OperationError> {
+///     service.read(call, |authorizer| Ok(authorizer.account()?.state().key_count())).await
+/// }
+/// ```
+///
+/// An operation that skips authorization does not compile:
+///
+/// ```compile_fail,E0616
+/// # use {kms_platform::errors::OperationError, kms_service::{Call, Service}};
+/// async fn keys(service: &Service, call: &Call) -> Result<usize, OperationError> {
+///     service.read(call, |authorizer| Ok(authorizer.state.key_count())).await
+/// }
+/// ```
+pub struct Authorizer<'a, A = Operation> {
+    call: &'a Call<A>,
+    context: &'a Context,
+    state: &'a Arc<State>,
+    action: Action,
+    encryption_context: Option<&'a EncryptionContext>,
+    tags: Option<&'a Tags>,
+    parameters: &'a Parameters,
+}
+
+impl<'a, A: CallAction> Authorizer<'a, A> {
+    /// Creates an authorizer for code that already has the state. Operations receive theirs from the service.
+    pub fn new(call: &'a Call<A>, state: &'a Arc<State>) -> Self {
+        Self {
+            call,
+            context: &call.context,
+            state,
+            action: call.action.into(),
+            encryption_context: None,
+            tags: None,
+            parameters: &call.parameters,
+        }
+    }
+
+    /// Authorizes access to the caller's own identity, which every valid caller has.
+    pub fn caller(&self) -> Result<Authorized, OperationError> {
+        self.authorize(Resource::Caller)
+    }
+
+    /// Returns an authorizer whose checks include the tags that the request would set.
+    pub fn with_tags<'b>(&self, tags: &'b Tags) -> Authorizer<'b, A>
+    where
+        'a: 'b,
+    {
+        Authorizer {
+            tags: Some(tags),
+            ..*self
+        }
+    }
+
+    /// Returns an authorizer for another action, for operations that need several permissions.
+    pub fn for_action(&self, action: impl Into<Action>) -> Self {
+        Authorizer {
+            action: action.into(),
+            ..*self
+        }
+    }
+
+    /// Returns an authorizer whose checks use these condition key values instead of the call's.
+    pub fn with_parameters<'b>(&self, parameters: &'b Parameters) -> Authorizer<'b, A>
+    where
+        'a: 'b,
+    {
+        Authorizer { parameters, ..*self }
+    }
+
+    /// Returns an authorizer whose checks use another caller or region, as given by `context`.
+    pub fn with_call_context<'b>(&self, context: &'b Context) -> Authorizer<'b, A>
+    where
+        'a: 'b,
+    {
+        Authorizer { context, ..*self }
+    }
+
+    /// Authorizes the action on the caller's own account.
+    pub fn account(&self) -> Result<Authorized, OperationError> {
+        self.authorize(Resource::Account(self.call.account()))
+    }
+
+    /// Authorizes administration of this region.
+    pub fn region(&self) -> Result<Authorized, OperationError> {
+        self.authorize(Resource::Region)
+    }
+
+    /// Authorizes the action on the IAM resource whose ARN `arn` computes. The resource need not exist.
+    pub fn iam(
+        &self,
+        account: AccountId,
+        arn: impl FnOnce(&State) -> String,
+    ) -> Result<Authorized, OperationError> {
+        self.authorize(Resource::Iam(account, arn(self.state)))
+    }
+
+    /// Authorizes assuming a role, which its trust policy must allow. A missing role is denied like a
+    /// forbidden one.
+    pub fn role(&self, arn: &str) -> Result<Authorized, OperationError> {
+        let account = arn.split(':').nth(4).and_then(|account| account.parse().ok());
+        let account = account.unwrap_or(self.call.account());
+        self.authorize(Resource::Role(account, arn.to_owned()))
+    }
+
+    /// Resolves a key for a policy simulation or check. This requires `kms:GetKeyPolicy`, because the result
+    /// reveals the key's policy.
+    pub fn key_to_explain(&self, reference: &KeyReference) -> Result<Resource, OperationError> {
+        let found = self
+            .state
+            .resolve(self.call.account(), reference)
+            .map(Resource::Key);
+        let resource = found.clone().unwrap_or_else(|_| self.absent(reference));
+        self.for_action(Operation::GetKeyPolicy).authorize(resource)?;
+        Ok(found?)
+    }
+
+    fn absent(&self, reference: &KeyReference) -> Resource {
+        let account = self.call.account();
+        let (account, key_id) = match reference {
+            KeyReference::KeyId(key_id) => (account, *key_id),
+            KeyReference::KeyArn(arn) => (arn.account, arn.key_id),
+            KeyReference::Alias(alias) => return Resource::Alias(account, alias.clone()),
+            KeyReference::AliasArn(arn) => return Resource::Alias(arn.account, arn.alias.clone()),
+        };
+        Resource::AbsentKey(KeyName { account, key_id })
+    }
+
+    fn authorize(&self, resource: Resource) -> Result<Authorized, OperationError> {
+        self.authorize_with_grant(resource, None)
+    }
+
+    fn authorize_with_grant(
+        &self,
+        resource: Resource,
+        grant: Option<&Grant>,
+    ) -> Result<Authorized, OperationError> {
+        let decided = kms_authz::authorize(self.state, self.request(resource, grant));
+        self.call
+            .record_ruling(decided.as_ref().map_or_else(Denied::ruling, Authorized::ruling));
+        decided.map_err(|denied| KmsError::from(denied).into())
+    }
+
+    fn request<'r>(&'r self, resource: Resource, grant: Option<&'r Grant>) -> Request<'r> {
+        Request {
+            context: self.context,
+            action: self.action,
+            resources: vec![resource],
+            encryption_context: self.encryption_context,
+            tags: self.tags,
+            parameters: self.parameters,
+            grant,
+        }
+    }
+}
+
+impl<'a> Authorizer<'a> {
+    /// Returns an authorizer whose checks include this encryption context.
+    pub fn with_encryption_context<'b>(&self, context: &'b EncryptionContext) -> Authorizer<'b>
+    where
+        'a: 'b,
+    {
+        Authorizer {
+            encryption_context: Some(context),
+            ..*self
+        }
+    }
+
+    /// Whether two references resolve to the same existing key.
+    pub fn is_same_key(&self, one: &KeyReference, other: &KeyReference) -> bool {
+        let key = |reference| {
+            self.state
+                .resolve(self.call.account(), reference)
+                .ok()
+                .map(|found| found.name())
+        };
+        key(one).is_some_and(|one| key(other) == Some(one))
+    }
+
+    /// Returns a reference to the key with this id in any account, and whether the key is in the caller's
+    /// account.
+    pub fn key_with_id(&self, key_id: KeyId) -> (KeyReference, bool) {
+        let own = KeyReference::KeyId(key_id);
+        if self.state.resolve(self.call.account(), &own).is_ok() {
+            return (own, true);
+        }
+        let key = self.state.key_of_any_account(key_id);
+        let arn = key.and_then(|key| self.state.key_arn(&key.name));
+        (arn.map_or(own, KeyReference::KeyArn), false)
+    }
+
+    /// Whether one of `key_ids` is a key in the caller's account that has this material and allows the
+    /// action.
+    pub fn may_use_key_with_material(
+        &self,
+        mut key_ids: impl Iterator<Item = KeyId>,
+        material: &MaterialId,
+    ) -> bool {
+        let account = self.call.account();
+        let found = key_ids.find(|&key_id| {
+            self.state
+                .material(&KeyName { account, key_id }, material)
+                .is_some()
+        });
+        found.is_some_and(|key_id| self.reference(&KeyReference::KeyId(key_id)).is_ok())
+    }
+
+    /// Whether the caller would be allowed to call PutKeyPolicy if the key had `policy`.
+    pub(crate) fn could_put_policy(&self, on: &Resource, policy: &Document) -> bool {
+        let authorizer = self.for_action(Operation::PutKeyPolicy);
+        kms_authz::would_allow(self.state, &authorizer.request(on.clone(), None), policy)
+    }
+
+    /// Authorizes the action on a key that is about to be created.
+    pub fn new_key(&self, name: KeyName) -> Result<Authorized, OperationError> {
+        self.authorize(Resource::AbsentKey(name))
+    }
+
+    /// Authorizes the action on an alias itself, rather than on its key.
+    pub fn alias(&self, alias: &AliasName) -> Result<Authorized, OperationError> {
+        self.authorize(Resource::Alias(self.call.account(), alias.clone()))
+    }
+
+    /// Authorizes the action on the key that an alias currently points to, if any. Updating or deleting an
+    /// alias needs permission on that key.
+    pub fn key_of_alias(&self, alias: &AliasName) -> Result<(), OperationError> {
+        let found = self
+            .state
+            .resolve(self.call.account(), &KeyReference::Alias(alias.clone()));
+        found.map_or(Ok(()), |resolved| self.resolved(resolved, None).map(drop))
+    }
+
+    /// Parses a key identifier, resolves it and authorizes the action on the key. `member` is the name of the
+    /// request parameter, for error messages. An unauthorized caller cannot learn whether the key exists.
+    pub fn key(&self, member: &str, text: &str, forms: KeyForms) -> Result<AuthorizedKey, OperationError> {
+        let reference =
+            key_reference(member, text, forms).map_err(|error| map_invalid_arn(self.call.action, error))?;
+        self.reference(&reference)
+    }
+
+    /// Like [`Authorizer::key`], for a reference that is already parsed, such as the key in a ciphertext's
+    /// header.
+    pub fn reference(&self, reference: &KeyReference) -> Result<AuthorizedKey, OperationError> {
+        match self.state.resolve(self.call.account(), reference) {
+            Ok(resolved) => self.resolved(resolved, None),
+            Err(absent) => {
+                // Authorize first, so that an unauthorized caller gets the same error whether or not the key
+                // exists.
+                self.authorize(self.absent(reference))?;
+                Err(absent.into())
+            }
+        }
+    }
+
+    /// Authorizes CreateGrant on a key. The contents of the new grant, from `build_grant`, affect the
+    /// decision.
+    pub fn key_for_grant(
+        &self,
+        (member, text): (&str, &str),
+        build_grant: impl Fn(&State, KeyName) -> Result<Grant, OperationError>,
+    ) -> Result<AuthorizedKey, OperationError> {
+        let reference = key_reference(member, text, KeyForms::IdOrArn)?;
+        match self.state.resolve(self.call.account(), &reference) {
+            Ok(resolved) => match build_grant(self.state, resolved.name()) {
+                Ok(grant) => self.resolved(resolved, Some(&grant)),
+                // Report an invalid grant only to a caller that may create grants.
+                Err(refused) => self.resolved(resolved, None).and(Err(refused)),
+            },
+            Err(_) => self.reference(&reference),
+        }
+    }
+
+    /// Authorizes RetireGrant for a grant and returns its key.
+    pub fn key_of_grant(&self, key: KeyName, id: &GrantId) -> Result<AuthorizedKey, OperationError> {
+        let arn = self
+            .state
+            .key_arn(&key)
+            .ok_or_else(|| KmsError::Bootstrap("this region has not been bootstrapped".into()))?;
+        let resolved = self.state.resolve(key.account, &KeyReference::KeyArn(arn));
+        match (resolved, self.state.grant(&key, id)) {
+            (Ok(resolved), Some(grant)) => self.resolved(resolved, Some(grant)),
+            _ => {
+                self.authorize(Resource::AbsentKey(key))?;
+                Err(KmsError::NotFound(format!("Grant ID {id} not found")).into())
+            }
+        }
+    }
+
+    fn resolved(&self, resolved: Resolved, grant: Option<&Grant>) -> Result<AuthorizedKey, OperationError> {
+        Ok(AuthorizedKey {
+            allowed: self.authorize_with_grant(Resource::Key(resolved.clone()), grant)?,
+            operation: self.call.action,
+            resolved,
+        })
+    }
+}
+
+/// Converts InvalidArnException to NotFoundException for operations whose AWS service model does not list the
+/// former.
+fn map_invalid_arn(operation: Operation, error: OperationError) -> OperationError {
+    let without_invalid_arn = matches!(
+        operation,
+        Operation::CreateAlias
+            | Operation::UpdateAlias
+            | Operation::Encrypt
+            | Operation::Decrypt
+            | Operation::ReEncrypt
+            | Operation::GenerateDataKey
+            | Operation::GenerateDataKeyWithoutPlaintext
+            | Operation::GenerateDataKeyPair
+            | Operation::GenerateDataKeyPairWithoutPlaintext
+            | Operation::Sign
+            | Operation::Verify
+            | Operation::GenerateMac
+            | Operation::VerifyMac
+            | Operation::DeriveSharedSecret
+            | Operation::Encapsulate
+            | Operation::Decapsulate
+    );
+    match error {
+        OperationError::Kms(KmsError::InvalidArn(arn)) if without_invalid_arn => {
+            KmsError::ArnNotFound(arn).into()
+        }
+        other => other,
+    }
+}
+
+/// A key on which the caller is authorized to perform one operation. Only [`Authorizer`] can create one.
+#[derive(Debug)]
+pub struct AuthorizedKey {
+    allowed: Authorized,
+    operation: Operation,
+    resolved: Resolved,
+}
+
+impl AuthorizedKey {
+    /// The key's account and id.
+    pub fn name(&self) -> KeyName {
+        self.resolved.name()
+    }
+
+    /// The key as an authorization resource.
+    pub fn resource(&self) -> Resource {
+        Resource::Key(self.resolved.clone())
+    }
+
+    /// The key's ARN.
+    pub fn arn(&self) -> &KeyArn {
+        &self.resolved.arn
+    }
+
+    /// The key's stored row.
+    pub fn row(&self) -> &Key {
+        &self.resolved.key
+    }
+
+    /// The authorized operation.
+    pub fn operation(&self) -> Operation {
+        self.operation
+    }
+
+    /// The state that the key was read from.
+    pub fn state(&self) -> &State {
+        self.allowed.state()
+    }
+
+    /// Checks that the key state allows the operation.
+    pub fn check_state(&self) -> Result<(), KmsError> {
+        check_state(self.state(), self.row(), self.operation, self.arn())
+    }
+
+    /// Builds a change that carries `command` and the guard of this authorization.
+    pub fn to_change(&self, command: Command) -> AuthorizedChange {
+        AuthorizedChange::new(&self.allowed, command)
+    }
+}
+
+/// Returns this region's name, or an error if the region has not been bootstrapped.
+pub fn region_of(state: &State) -> Result<&RegionName, OperationError> {
+    let region = state.region().ok_or_else(|| {
+        OperationError::Unavailable(
+            "this region has not been bootstrapped: run `kmsctl region bootstrap`".into(),
+        )
+    })?;
+    Ok(&region.name)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn malformed_arn_maps_to_the_exception_in_the_service_model() {
+        let refused =
+            |operation| map_invalid_arn(operation, KmsError::InvalidArn("arn:".into()).into()).exception();
+        assert_eq!(refused(Operation::DescribeKey), "InvalidArnException");
+        assert_eq!(refused(Operation::Encrypt), "NotFoundException");
+        let other = OperationError::from(KmsError::InvalidKeyId("x".into()));
+        assert_eq!(map_invalid_arn(Operation::Encrypt, other.clone()), other);
+    }
+}

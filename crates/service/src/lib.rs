@@ -1,0 +1,462 @@
+//! The shared machinery of all operations. An operation either reads a linearizable view of the state or
+//! commits a change through the Raft log.
+
+#![forbid(unsafe_code)]
+#![cfg_attr(test, allow(clippy::unwrap_used))]
+
+mod action;
+pub mod audit;
+pub mod authorization;
+pub mod batch;
+pub mod cache;
+pub mod call;
+pub mod change;
+mod conditions;
+mod confirmation;
+mod handler;
+pub mod key_stores;
+pub mod last_uses;
+mod late_keys;
+pub mod marker;
+pub mod metadata;
+pub mod new_access_key;
+pub mod operation_metrics;
+pub mod page;
+pub mod policies;
+mod rates;
+mod ready;
+pub mod secret_fields;
+pub mod service_keys;
+pub mod sessions;
+mod spare_pairs;
+#[cfg(test)]
+mod testing;
+pub mod unflushed_uses;
+pub mod usable_key;
+pub mod usage;
+pub mod validation;
+mod work_pool;
+
+pub use action::{CallAction, ReadOnly, UNKNOWN_OPERATION};
+pub use call::{Call, RequestId, TimedView};
+
+use self::authorization::{AuthorizedKey, Authorizer};
+use self::cache::MaterialCache;
+use self::change::{AppliedChange, AuthorizedChange, ChangeRequest, commit_change, request_key};
+pub use self::conditions::Members;
+use self::rates::Rates;
+use self::spare_pairs::SparePairs;
+use self::unflushed_uses::UnflushedUses;
+use self::usage::KeyUsages;
+use self::validation::KeyForms;
+use self::work_pool::{GenerationPools, WorkPool};
+use crate::audit::Audit;
+use crate::key_stores::KeyStores;
+use confirmation::{ChangeTarget, TimedOutRegions};
+use kms_authz::{Caller, ConfiguredServices, Context};
+use kms_crypto::data_key_pair::DataKeyPair;
+use kms_crypto::{KeyMaterial, MaterialName};
+use kms_domain::model::error::StateProblem;
+use kms_domain::model::key::{Key, KeyName, Material, WrappedMaterial};
+use kms_domain::model::proposal::RequestKey;
+use kms_domain::vocabulary::{DataKeyPairSpec, KeySpec, MaterialId, RegionName};
+use kms_domain::{Command, KmsError, State};
+use kms_keyring::Keyring;
+use kms_platform::clock::Clock;
+use kms_platform::config::Config;
+use kms_platform::errors::OperationError;
+use kms_platform::rate_clock::RateClock;
+use kms_platform::tls::ReloadingTls;
+use kms_proto::kms::v1;
+use kms_raft::Node;
+use late_keys::LateKeys;
+use prost::Message;
+use std::collections::BTreeMap;
+use std::future::{Future, ready};
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::Instant;
+use usable_key::CheckedKey;
+
+/// If the authorization decision is older than this when the response is ready, the request is authorized and
+/// run again.
+pub const DECISION_AGE_MAX: Duration = Duration::from_secs(1);
+
+/// A longer `User-Agent` header is truncated. The header is ASCII.
+const USER_AGENT_BYTES_MAX: usize = 512;
+
+/// The dependencies shared by all operations.
+pub struct Service {
+    node: Node,
+    /// The driver that replicates to other regions.
+    pub replication: kms_replication::Handle,
+    /// The root key, and the region's keys that it protects.
+    pub keyring: Arc<Keyring>,
+    /// The connections to HSMs and external key store proxies.
+    pub key_stores: Arc<KeyStores>,
+    cache: Arc<MaterialCache>,
+    /// Key uses that are not yet recorded in the log.
+    pub usage: Arc<KeyUsages>,
+    pending_uses: Arc<last_uses::PendingUses>,
+    /// Queries the other nodes for key uses that are not yet in the log.
+    pub unflushed_uses: UnflushedUses,
+    /// Generates RSA keys.
+    pub generation: GenerationPools,
+    /// Runs RSA private key operations.
+    pub rsa: WorkPool,
+    /// RSA key pairs that were generated in advance.
+    pub spare_pairs: SparePairs,
+    late_keys: LateKeys<KeySpec, KeyMaterial>,
+    /// Data key pairs that were finished after their call's deadline, for its retry.
+    pub late_pairs: LateKeys<DataKeyPairSpec, DataKeyPair>,
+    /// The wall clock.
+    pub clock: Clock,
+    /// This node's audit trail.
+    pub audit: Arc<Audit>,
+    /// This node's region.
+    pub region: RegionName,
+    /// The services that may act on behalf of callers, by service name.
+    pub services: ConfiguredServices,
+    /// The clock of rate limits.
+    pub rate_clock: RateClock,
+    rates: Rates,
+    unresponsive: TimedOutRegions,
+    slow: TimedOutRegions,
+    /// The maximum number of on-demand rotations per key.
+    pub on_demand_rotations_max: u32,
+}
+
+/// The parts of the node that a [`Service`] is built from.
+pub struct ServiceParts<'a> {
+    /// The node's configuration.
+    pub config: &'a Config,
+    /// This node's member of the region's Raft group.
+    pub raft: &'a Node,
+    /// The driver that replicates to other regions.
+    pub replication: &'a kms_replication::Handle,
+    /// The root key, and the region's keys that it protects.
+    pub keyring: &'a Arc<Keyring>,
+    /// The connections to HSMs and external key store proxies.
+    pub key_stores: &'a Arc<KeyStores>,
+    /// The cache of unwrapped key material.
+    pub cache: &'a Arc<MaterialCache>,
+    /// Key uses that are not yet recorded in the log.
+    pub usage: &'a Arc<KeyUsages>,
+    /// Uses of access keys and roles that are not yet recorded in every region.
+    pub pending_uses: &'a Arc<last_uses::PendingUses>,
+    /// The wall clock.
+    pub clock: &'a Clock,
+    /// This node's audit trail.
+    pub audit: &'a Arc<Audit>,
+    /// The certificates for calls to the region's other nodes.
+    pub raft_tls: &'a Arc<ReloadingTls>,
+}
+
+impl Service {
+    /// Creates the service for a running node.
+    pub fn new(parts: &ServiceParts<'_>) -> Self {
+        let (node, keyring, clock) = (parts.raft, parts.keyring, parts.clock);
+        let rate_clock = RateClock::new(&parts.config.data_dir);
+        Self {
+            node: node.clone(),
+            replication: parts.replication.clone(),
+            keyring: Arc::clone(keyring),
+            key_stores: Arc::clone(parts.key_stores),
+            cache: Arc::clone(parts.cache),
+            usage: Arc::clone(parts.usage),
+            pending_uses: Arc::clone(parts.pending_uses),
+            unflushed_uses: UnflushedUses::new(parts),
+            generation: GenerationPools::default(),
+            rsa: WorkPool::new(work_pool::PRIVATE_OPERATIONS),
+            spare_pairs: SparePairs::default(),
+            late_keys: LateKeys::default(),
+            late_pairs: LateKeys::default(),
+            clock: clock.clone(),
+            audit: Arc::clone(parts.audit),
+            region: parts.config.region.clone(),
+            services: Arc::new(parts.config.services.clone()),
+            rates: Rates::new(parts.config.rates.clone(), rate_clock.clone()),
+            rate_clock,
+            unresponsive: TimedOutRegions::default(),
+            slow: TimedOutRegions::default(),
+            on_demand_rotations_max: parts.config.limits.on_demand_rotations_max,
+        }
+    }
+
+    /// Builds the context of a call that arrives now. The user agent is truncated to the length kept in audit
+    /// records.
+    pub fn context(
+        &self,
+        caller: Caller,
+        (source, is_secure): (SocketAddr, bool),
+        user_agent: Option<&str>,
+    ) -> Context {
+        Context {
+            caller,
+            source: source.ip(),
+            time: self.clock.now(),
+            region: self.region.clone(),
+            is_secure,
+            user_agent: user_agent.map(|agent| agent.get(..USER_AGENT_BYTES_MAX).unwrap_or(agent).into()),
+            services: Arc::clone(&self.services),
+        }
+    }
+
+    /// Runs a read-only operation on a linearizable view of the state. If it takes longer than one second, it
+    /// runs again on a new view, because the caller's permission may have been revoked in the meantime.
+    pub async fn read<A: CallAction, T>(
+        &self,
+        call: &Call<A>,
+        respond: impl Fn(&Authorizer<'_, A>) -> Result<T, OperationError>,
+    ) -> Result<T, OperationError> {
+        self.read_then_run(call, respond, |response| ready(Ok(response)))
+            .await
+    }
+
+    /// Like [`Service::read`], but follows the authorization step with asynchronous `work` that may wait in a
+    /// queue.
+    pub async fn read_then_run<A: CallAction, D, T, W>(
+        &self,
+        call: &Call<A>,
+        decide: impl Fn(&Authorizer<'_, A>) -> Result<D, OperationError>,
+        work: impl Fn(D) -> W,
+    ) -> Result<T, OperationError>
+    where
+        W: Future<Output = Result<T, OperationError>>,
+    {
+        self.rates.count(call)?;
+        let mut timed_view = call.timed_view.clone();
+        loop {
+            let TimedView { view, read_at } = match timed_view.take() {
+                Some(timed_view) => timed_view,
+                None => self.read_view(call.deadline).await?,
+            };
+            call.clear_rulings();
+            let decided = decide(&Authorizer::new(call, &view.state))?;
+            drop(view);
+            let result = work(decided).await?;
+            if read_at.elapsed() <= DECISION_AGE_MAX {
+                return Ok(result);
+            }
+            if Instant::now() >= call.deadline {
+                return Err(OperationError::Timeout(
+                    "the response was not ready before the request deadline; try again".into(),
+                ));
+            }
+        }
+    }
+
+    /// Like [`Service::read`], but always reads a new view, which includes changes made since the call
+    /// arrived.
+    pub async fn read_latest<T>(
+        &self,
+        call: &Call,
+        respond: impl Fn(&Authorizer<'_>) -> Result<T, OperationError>,
+    ) -> Result<T, OperationError> {
+        let timed_view = self.read_view(call.deadline).await?;
+        call.clear_rulings();
+        respond(&Authorizer::new(call, &timed_view.view.state))
+    }
+
+    /// Reads a linearizable view, once this node has caught up with peer regions.
+    pub async fn read_view(&self, deadline: Instant) -> Result<TimedView, OperationError> {
+        self.await_ready(deadline).await?;
+        let view = self.node.read(deadline).await?;
+        #[cfg(feature = "faults")]
+        let view = kms_platform::faults::read(view);
+        Ok(TimedView::now(view))
+    }
+
+    /// Runs a private key operation. RSA operations run on a dedicated pool, because many at once would
+    /// starve the async workers. P-256 and Ed25519 are fast enough to run inline.
+    pub async fn private_operation<T: Send + 'static>(
+        &self,
+        call: &Call,
+        material: &Arc<KeyMaterial>,
+        operation: impl FnOnce(&KeyMaterial) -> T + Send + 'static,
+    ) -> Result<T, OperationError> {
+        let spec = material.spec();
+        if matches!(spec, KeySpec::EccNistP256 | KeySpec::EccNistEdwards25519) {
+            return Ok(operation(material));
+        }
+        let material = Arc::clone(material);
+        let operation = move || operation(&material);
+        match spec.is_rsa() {
+            true => self.rsa.run_brief(call, operation).await,
+            false => handler::run_in_parallel(operation).await,
+        }
+    }
+
+    /// Commits a change: calls `authorize`, builds the command with `decide`, and proposes it. Retries if a
+    /// concurrent change makes the guard stale. Changes to multi-Region keys may then wait for confirmation
+    /// from other regions.
+    ///
+    /// `authorize` is a separate step so that a repeated request is authorized again before it receives the
+    /// stored response.
+    pub async fn change<T: ChangeTarget>(
+        &self,
+        call: &Call,
+        parameters: &impl Message,
+        authorize: impl Fn(&Authorizer<'_>) -> Result<T, OperationError>,
+        decide: impl Fn(&T) -> Result<AuthorizedChange, OperationError>,
+    ) -> Result<AppliedChange<T>, OperationError> {
+        self.change_as(call, request_key(call, parameters), authorize, decide)
+            .await
+    }
+
+    /// Like [`Service::change`], with an idempotency key chosen by the operation.
+    pub async fn change_as<T: ChangeTarget>(
+        &self,
+        call: &Call,
+        request: RequestKey,
+        authorize: impl Fn(&Authorizer<'_>) -> Result<T, OperationError>,
+        decide: impl Fn(&T) -> Result<AuthorizedChange, OperationError>,
+    ) -> Result<AppliedChange<T>, OperationError> {
+        self.rates.count(call)?;
+        self.await_ready(call.deadline).await?;
+        let change = ChangeRequest {
+            call,
+            request,
+            deadline: call.deadline,
+            now: &|| self.clock.now(),
+        };
+        let changed = commit_change(&self.node, &change, authorize, |allowed| {
+            self.check_confirmable(call, &self.node.view().state, allowed)?;
+            decide(allowed)
+        });
+        let changed = changed.await?;
+        self.confirm(call, &changed, decide).await?;
+        Ok(changed)
+    }
+
+    /// Like [`Service::change`], for IAM resources and access keys. `parameters` are hashed into the
+    /// idempotency key.
+    pub async fn change_iam<A: CallAction, T>(
+        &self,
+        call: &Call<A>,
+        parameters: &BTreeMap<String, String>,
+        authorize: impl Fn(&Authorizer<'_, A>) -> Result<T, OperationError>,
+        decide: impl Fn(&T) -> Result<AuthorizedChange, OperationError>,
+    ) -> Result<AppliedChange<T>, OperationError> {
+        self.rates.count(call)?;
+        self.await_ready(call.deadline).await?;
+        let parameters = v1::IamRequest {
+            action: String::new(),
+            parameters: parameters.clone(),
+        };
+        let change = ChangeRequest {
+            call,
+            request: request_key(call, &parameters),
+            deadline: call.deadline,
+            now: &|| self.clock.now(),
+        };
+        commit_change(&self.node, &change, authorize, decide).await
+    }
+
+    /// Like [`Service::change`], for the common case of one command on one key. `member` is the name of the
+    /// request parameter that holds `key_id`, for error messages.
+    pub async fn change_key(
+        &self,
+        call: &Call,
+        parameters: &impl Message,
+        (member, key_id): (&str, &str),
+        command: impl Fn(&AuthorizedKey) -> Command,
+    ) -> Result<AppliedChange<AuthorizedKey>, OperationError> {
+        self.change(
+            call,
+            parameters,
+            |authorizer| authorizer.key(member, key_id, KeyForms::IdOrArn),
+            |key| Ok(key.to_change(command(key))),
+        )
+        .await
+    }
+
+    /// Like [`Service::read`], for a cryptographic operation. On success, records it as the key's last use.
+    pub async fn use_key<T>(
+        &self,
+        call: &Call,
+        respond: impl Fn(&Authorizer<'_>) -> Result<(T, KeyName), OperationError>,
+    ) -> Result<T, OperationError> {
+        let (response, key) = self.read(call, respond).await?;
+        self.record_key_use(call, key);
+        Ok(response)
+    }
+
+    /// Records a successful cryptographic use of a key.
+    pub fn record_key_use(&self, call: &Call, key: KeyName) {
+        let request_id = call.request_id.as_ref().map(RequestId::as_str);
+        self.usage.record(key, call.action, self.clock.now(), request_id);
+    }
+
+    /// Generates key material. RSA keys are generated on a dedicated pool. One that is finished after the
+    /// call's deadline is kept for the retry.
+    pub async fn generate_material(&self, call: &Call, spec: KeySpec) -> Result<KeyMaterial, OperationError> {
+        let keyring = Arc::clone(&self.keyring);
+        let generate = move || keyring.with_rng(|rng| KeyMaterial::generate(spec, rng));
+        match spec.is_rsa() {
+            true => {
+                self.late_keys
+                    .take_or_generate(
+                        call,
+                        self.generation.select(spec == KeySpec::Rsa2048),
+                        spec,
+                        generate,
+                    )
+                    .await
+            }
+            false => Ok(generate()?),
+        }
+    }
+
+    /// Generates new material for `key` and wraps it under the region's wrapping key.
+    pub fn wrap_new_material(
+        &self,
+        state: &State,
+        key: &Key,
+    ) -> Result<(MaterialId, WrappedMaterial), OperationError> {
+        self.keyring
+            .generate_material(state, key.name, key.spec, key.origin)
+    }
+
+    /// Returns the row and the unwrapped bytes of the key's current material.
+    pub fn current_material<'k>(
+        &self,
+        key: &'k CheckedKey,
+    ) -> Result<(&'k Material, Arc<KeyMaterial>), OperationError> {
+        let unavailable = || OperationError::from(KmsError::KeyUnavailable(key.arn().clone()));
+        let current = key.row().current_material.ok_or_else(unavailable)?;
+        self.material(key, &current)?.ok_or_else(unavailable)
+    }
+
+    /// Returns the row and the unwrapped bytes of one of the key's materials, or `None` if this region has no
+    /// such material. Imported material that has expired by log time or by this node's clock is rejected,
+    /// even if no pulse has deleted it yet.
+    pub fn material<'k>(
+        &self,
+        key: &'k CheckedKey,
+        id: &MaterialId,
+    ) -> Result<Option<(&'k Material, Arc<KeyMaterial>)>, OperationError> {
+        let state = key.state();
+        let Some(row) = state.material(&key.name(), id) else {
+            return Ok(None);
+        };
+        let expires = row.imported.as_ref().and_then(|imported| imported.expires);
+        if expires.is_some_and(|at| at <= self.clock.now().max(state.log_time())) {
+            return Err(KmsError::InvalidState(key.arn().clone(), StateProblem::PendingImport).into());
+        }
+        let unwrapped = self
+            .cache
+            .get_or_unwrap(row, || self.keyring.unwrap_material(state, key.row(), row))?;
+        Ok(Some((row, unwrapped)))
+    }
+}
+
+/// The region-independent name of a key material.
+pub fn material_name(row: &Material) -> MaterialName {
+    MaterialName {
+        account: row.key.account,
+        key_id: row.key.key_id,
+        material_id: row.material_id,
+    }
+}

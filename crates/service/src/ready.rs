@@ -1,0 +1,33 @@
+//! Handles calls that arrive while the node is not ready: it turns them away during an outage, and delays them
+//! while it catches up with its peer regions after a start.
+
+use crate::Service;
+use kms_platform::errors::OperationError;
+use std::time::Duration;
+use tokio::time::{Instant, timeout};
+
+/// The time reserved before a call's deadline for running it or for returning an error.
+const MARGIN: Duration = Duration::from_millis(100);
+
+impl Service {
+    /// Waits until the region has received the changes that reachable peers had pending when this node
+    /// started. Call this before reading the state, which may lack revocations until then.
+    ///
+    /// # Errors
+    /// Fails immediately if the node has been unable to serve for longer than an election takes.
+    pub async fn await_ready(&self, deadline: Instant) -> Result<(), OperationError> {
+        if let Some(reason) = self.node.outage() {
+            return Err(OperationError::outage(&reason));
+        }
+        if self.replication.has_caught_up() {
+            return Ok(());
+        }
+        // Without a quorum, catch-up cannot start, so report the missing quorum instead.
+        self.node.read(deadline).await?;
+        let max_wait = deadline.saturating_duration_since(Instant::now() + MARGIN);
+        timeout(max_wait, self.replication.caught_up()).await.map_err(|_| {
+            let text = "this node has just started, and waits up to 5 s for changes from peer regions; try again";
+            OperationError::Unavailable(text.to_owned())
+        })
+    }
+}

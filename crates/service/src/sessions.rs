@@ -1,0 +1,333 @@
+//! Issues and verifies temporary credentials: an access key id, a secret and a session token.
+//!
+//! The token contains the whole session, so nothing is stored in the replicated state. Deleting a role or
+//! user invalidates its sessions.
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use kms_authz::{Federated, InheritedAttributes, Session, Via};
+use kms_crypto::SecretBytes;
+use kms_crypto::access_key::generate_access_key_secret;
+use kms_domain::model::iam::BuiltInPolicy;
+use kms_domain::model::identity::IdentityId;
+use kms_domain::vocabulary::{AccessKeyId, RegionName, Timestamp};
+use kms_domain::{KmsError, State};
+use kms_keyring::Keyring;
+use kms_platform::errors::OperationError;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use zeroize::{Zeroize, Zeroizing};
+
+/// The maximum size of a token before base64 encoding. The encoded token must fit in an HTTP header.
+const TOKEN_BYTES_MAX: usize = 7_500;
+/// The length of the longest session token, in base64.
+pub const TOKEN_CHARS_MAX: usize = TOKEN_BYTES_MAX * 4 / 3;
+
+/// The maximum size of the managed policy texts that a token carries for older versions, which ignore the
+/// policy ids. More would leave too little space for the keys of peer regions, so older versions get
+/// [`DENY_ALL`] instead.
+const MANAGED_BYTES_MAX: usize = 1_024;
+const DENY_ALL: &str = r#"{"Statement":{"Effect":"Deny","Action":"*","Resource":"*"}}"#;
+
+/// The maximum duration of any session (36 hours, for a user's session).
+pub const SESSION_SECONDS_MAX: u32 = 129_600;
+
+/// The JSON payload that is encrypted in a token. The member names are part of the token format.
+#[derive(Serialize, Deserialize)]
+struct TokenPayload {
+    principal: String,
+    of: String,
+    name: String,
+    secret: String,
+    policies: Vec<String>,
+    /// The ids of the managed session policies. The last entries of `policies` hold their texts, for older
+    /// versions.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    managed: Vec<String>,
+    tags: BTreeMap<String, String>,
+    /// The name and source ARN of the service that acts on the caller's behalf.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    via: Option<(String, Option<String>)>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    source_account: Option<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    source_identity: Option<String>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    transitive: Vec<String>,
+    /// The provider, subject, audience and authentication methods of the web identity that started the
+    /// session.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    federated: Option<(String, String, String, Vec<String>)>,
+    /// The ids in [`InheritedAttributes::origins`]. Tokens from earlier versions have none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    origins: Vec<String>,
+    #[serde(rename = "begun")]
+    issued_ms: u64,
+    #[serde(rename = "ends")]
+    expires_ms: u64,
+    /// The SHA-256 digest of the rest of the token, in base64. Tokens from earlier versions have none.
+    rest: Option<String>,
+}
+
+impl Drop for TokenPayload {
+    fn drop(&mut self) {
+        self.secret.zeroize();
+    }
+}
+
+/// The secret access key and session token returned to the caller.
+pub struct Credentials {
+    /// The secret access key.
+    pub secret: Zeroizing<String>,
+    /// The session token.
+    pub token: String,
+}
+
+/// Creates the credentials of a session. The token is padded to at least `token_chars_min` characters.
+///
+/// # Errors
+/// - [`OperationError::SessionTooLarge`] if the policies and tags make the token too long.
+/// - [`KmsError::Fenced`] in a fenced region. The caller's access may have been revoked since the backup, and
+///   the session would outlive the fence.
+pub fn credentials(
+    keyring: &Keyring,
+    state: &State,
+    session: &Session,
+    token_chars_min: usize,
+) -> Result<Credentials, OperationError> {
+    state.check_fence()?;
+    let secret = keyring.with_rng(|rng| generate_access_key_secret(rng))?;
+    let secret = String::from_utf8(secret.expose().to_vec());
+    let secret = Zeroizing::new(
+        secret.map_err(|_| KmsError::Internal("the generated secret is not valid UTF-8".into()))?,
+    );
+    let managed = session.managed_policies.iter().map(|id| {
+        let own = state.iam_resource(id).and_then(|row| Some(&**row.document()?));
+        own.or_else(|| Some(BuiltInPolicy::of(id)?.document))
+            .unwrap_or_default()
+    });
+    let fit = managed.clone().map(str::len).sum::<usize>() <= MANAGED_BYTES_MAX;
+    let managed = managed.map(|text| if fit { text } else { DENY_ALL });
+    let policies = session.policies.iter().map(|text| &**text).chain(managed);
+    let mut payload = TokenPayload {
+        principal: session.principal.to_string(),
+        of: session.of.to_string(),
+        name: session.name.clone(),
+        secret: secret.to_string(),
+        policies: policies.map(str::to_owned).collect(),
+        managed: session.managed_policies.iter().map(ToString::to_string).collect(),
+        tags: session.tags.clone(),
+        via: session
+            .via
+            .as_ref()
+            .map(|via| (via.service.clone(), via.source_arn.clone())),
+        source_account: session.via.as_ref().and_then(|via| via.source_account.clone()),
+        source_identity: session.inherited.source_identity.clone(),
+        transitive: session.inherited.tag_keys.clone(),
+        federated: session
+            .federated
+            .clone()
+            .map(|known| (known.provider, known.subject, known.audience, known.methods)),
+        origins: session
+            .inherited
+            .origins
+            .iter()
+            .map(IdentityId::bare_id)
+            .collect(),
+        issued_ms: session.issued_at.0,
+        expires_ms: session.expires_at.0,
+        rest: None,
+    };
+    // Other regions accept the token only if this region is the home of the role or user.
+    let home = state.iam_resource(&session.of).map(|row| &row.home);
+    let is_service_session = session.via.is_some();
+    let everywhere = !is_service_session
+        && home.is_some_and(|home| state.region().is_some_and(|region| region.name == *home));
+    let mut encode = |padding: usize| -> Result<String, OperationError> {
+        let json = |rest: &[u8]| {
+            payload.rest = Some(STANDARD.encode(rest));
+            // JSON may start with white space.
+            let mut json = Zeroizing::new(vec![b' '; padding]);
+            serde_json::to_writer(&mut *json, &payload)
+                .map_err(|_| KmsError::Internal("cannot serialize the session".into()))?;
+            Ok(json)
+        };
+        let scope = (everywhere, is_service_session, TOKEN_BYTES_MAX);
+        Ok(STANDARD.encode(keyring.encrypt_session(state, session.id, json, scope)?))
+    };
+    let mut token = encode(0)?;
+    if token.len() < token_chars_min {
+        // Base64 turns 3 bytes into 4 characters.
+        token = encode((token_chars_min - token.len()).div_ceil(4) * 3)?;
+    }
+    match token.len() > TOKEN_CHARS_MAX {
+        true => Err(OperationError::SessionTooLarge),
+        false => Ok(Credentials { secret, token }),
+    }
+}
+
+/// Decrypts and validates a token, and returns its session and secret access key.
+///
+/// # Errors
+/// - [`OperationError::SessionExpired`] if the token is valid but has expired.
+/// - [`KmsError::AccessKeyEnded`] if the token was altered, belongs to another access key, or was issued by a
+///   peer that is not the home region of its role or user.
+pub fn verify_token(
+    keyring: &Keyring,
+    state: &State,
+    (id, token): (AccessKeyId, &str),
+    now: Timestamp,
+) -> Result<(Session, SecretBytes), OperationError> {
+    let invalid = || OperationError::from(KmsError::AccessKeyEnded);
+    let token = Some(token)
+        .filter(|token| token.len() <= TOKEN_CHARS_MAX)
+        .ok_or_else(invalid)?;
+    let token = STANDARD.decode(token).map_err(|_| invalid())?;
+    let opened = keyring.decrypt_session(state, id, &token)?;
+    let mut payload: TokenPayload = serde_json::from_slice(opened.session.expose()).map_err(|_| invalid())?;
+    let own = payload.policies.len().saturating_sub(payload.managed.len());
+    let managed: Result<_, _> = payload.managed.iter().map(|id| id.parse()).collect();
+    let origins: Option<_> = payload
+        .origins
+        .iter()
+        .map(|id| IdentityId::from_bare_id(id))
+        .collect();
+    let session = Session {
+        id,
+        principal: payload.principal.parse().map_err(|_| invalid())?,
+        of: payload.of.parse().map_err(|_| invalid())?,
+        name: std::mem::take(&mut payload.name),
+        policies: payload.policies.drain(..own).map(Into::into).collect(),
+        managed_policies: managed.map_err(|_| invalid())?,
+        tags: std::mem::take(&mut payload.tags),
+        via: payload.via.take().map(|(service, source_arn)| Via {
+            service,
+            source_arn,
+            source_account: payload.source_account.take(),
+        }),
+        inherited: InheritedAttributes {
+            tag_keys: std::mem::take(&mut payload.transitive),
+            source_identity: payload.source_identity.take(),
+            origins: origins.ok_or_else(invalid)?,
+        },
+        federated: payload
+            .federated
+            .take()
+            .map(|(provider, subject, audience, methods)| Federated {
+                provider,
+                subject,
+                audience,
+                methods,
+            }),
+        issued_at: Timestamp(payload.issued_ms),
+        expires_at: Timestamp(payload.expires_ms),
+    };
+    let is_altered = payload
+        .rest
+        .as_ref()
+        .is_some_and(|rest| *rest != STANDARD.encode(opened.rest));
+    if is_altered || session.via.is_some() != opened.is_service_session {
+        return Err(invalid());
+    }
+    let is_own = state.region().is_some_and(|region| region.name == opened.source);
+    match is_own || may_issue_session(state, &opened.source, &session) {
+        true if session.expires_at <= now => Err(OperationError::SessionExpired),
+        true => Ok((session, SecretBytes::copy_of(payload.secret.as_bytes()))),
+        false => Err(invalid()),
+    }
+}
+
+/// Whether a peer region was entitled to issue this session: it is the home of the role or user, or it was
+/// the home when the session started and has since been declared lost. A lost region could forge the times,
+/// so its sessions must expire within the maximum session duration after the loss.
+fn may_issue_session(state: &State, region: &RegionName, session: &Session) -> bool {
+    let Some(row) = state.iam_resource(&session.of) else {
+        return false;
+    };
+    let longest_ms = u64::from(SESSION_SECONDS_MAX) * 1_000;
+    let was_before = |lost_at: Timestamp| {
+        session.issued_at <= lost_at && session.expires_at <= lost_at.plus_ms(longest_ms)
+    };
+    row.home == *region
+        || state
+            .taken_from(region, &row.home, row.revision)
+            .is_some_and(was_before)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use kms_keyring::testing::bootstrapped_state_with_keyring;
+
+    #[test]
+    fn token_is_rejected_if_altered_expired_or_for_another_key() {
+        let (state, keyring) = bootstrapped_state_with_keyring();
+        let session = Session {
+            id: AccessKeyId::temporary([1; 10]),
+            principal: "arn:aws:sts::111122223333:assumed-role/job/one".parse().unwrap(),
+            of: "AROAAAAAAAAAAAAAAAAAA".parse().unwrap(),
+            name: "one".into(),
+            policies: vec!["{}".into()],
+            managed_policies: Vec::new(),
+            inherited: InheritedAttributes {
+                origins: vec![
+                    IdentityId::Account("111122223333".parse().unwrap()),
+                    IdentityId::AccessKey(AccessKeyId::from_random([3; 10])),
+                    IdentityId::IamResource("AIDAAAAAAAAAAAAAAAAAA".parse().unwrap()),
+                ],
+                ..InheritedAttributes::default()
+            },
+            tags: BTreeMap::from([("a".into(), "b".into())]),
+            federated: Some(Federated {
+                provider: "arn:aws:iam::111122223333:oidc-provider/issuer.example".into(),
+                subject: "job".into(),
+                audience: "sts".into(),
+                methods: vec!["pwd".into()],
+            }),
+            via: None,
+            issued_at: Timestamp(1),
+            expires_at: Timestamp(10),
+        };
+        let fenced = state.restored_as(&keyring.generate_incarnation(&state, Timestamp(1)).ok().unwrap());
+        let refused = credentials(&keyring, &fenced.unwrap(), &session, 0)
+            .err()
+            .unwrap();
+        assert!(refused.to_string().contains("is fenced"), "{refused}");
+        let issued = credentials(&keyring, &state, &session, 0).ok().unwrap();
+        let opens = |id, token: &str, now| verify_token(&keyring, &state, (id, token), Timestamp(now)).ok();
+        let (opened, secret) = opens(session.id, &issued.token, 9).unwrap();
+        assert_eq!(
+            (opened, secret.expose()),
+            (session.clone(), issued.secret.as_bytes())
+        );
+        let late = verify_token(&keyring, &state, (session.id, &issued.token), Timestamp(10));
+        assert_eq!(late.err(), Some(OperationError::SessionExpired));
+        assert!(opens(AccessKeyId::temporary([2; 10]), &issued.token, 9).is_none());
+        let longer = [STANDARD.decode(&issued.token).unwrap(), vec![0, 1, 7]].concat();
+        assert!(opens(session.id, &STANDARD.encode(longer), 9).is_none());
+        for index in 0..issued.token.len() {
+            let mut altered = issued.token.clone().into_bytes();
+            altered[index] = if altered[index] == b'A' { b'B' } else { b'A' };
+            let altered = String::from_utf8(altered).unwrap();
+            assert!(opens(session.id, &altered, 9).is_none(), "{index}");
+        }
+    }
+
+    #[test]
+    fn token_in_the_oldest_format_is_accepted() {
+        let (state, keyring) = bootstrapped_state_with_keyring();
+        let id = AccessKeyId::temporary([1; 10]);
+        let json =
+            br#"{"principal":"arn:aws:sts::111122223333:assumed-role/job/one","of":"AROAAAAAAAAAAAAAAAAAA",
+            "name":"one","secret":"s","policies":["{}"],"tags":{},"begun":1,"ends":10}"#;
+        let payload = |_: &[u8]| Ok(Zeroizing::new(json.to_vec()));
+        let token = keyring.encrypt_session(&state, id, payload, (true, false, TOKEN_BYTES_MAX));
+        let opened = verify_token(
+            &keyring,
+            &state,
+            (id, &STANDARD.encode(token.unwrap())),
+            Timestamp(9),
+        );
+        assert_eq!(opened.ok().unwrap().0.policies, ["{}".into()]);
+    }
+}

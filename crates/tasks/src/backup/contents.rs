@@ -1,0 +1,203 @@
+//! Reads a backup with the region's root key, and verifies every frame, row and wrapped secret in it.
+
+use kms_backup::{Damage, Head, Reader, rows};
+use kms_crypto::CryptoError;
+use kms_crypto::wrap::{BackupId, BackupKey, RootKeyId};
+use kms_domain::State;
+use kms_domain::vocabulary::RegionName;
+use kms_keyring::Keyring;
+use kms_keyring::seal::offline::{Search, keyring_of, seals_of};
+use kms_object_store::{Download, Location};
+use kms_platform::config::Config;
+use kms_platform::errors::OperationError;
+use kms_raft::{FEATURE_LEVEL, decode_row, state_hash};
+use kms_seal::{Seal, SealError, Seals, Secret, decode_seals};
+use kms_storage::StorageError;
+use std::fs::File;
+use std::io::{BufReader, Read};
+use std::path::PathBuf;
+
+/// The data that a region is restored from.
+pub(super) struct Contents {
+    /// The index of the last log entry that the state includes.
+    pub(super) log_index: u64,
+    /// The region's state.
+    pub(super) state: State,
+    /// The region's Raft membership, encoded.
+    pub(super) members: Vec<u8>,
+    /// The keyring that opens the state.
+    pub(super) keyring: Keyring,
+    /// The seals that came with the state.
+    pub(super) seals: Vec<Seal>,
+}
+
+/// The reason why a backup or a surviving data folder cannot be read or restored.
+#[derive(Debug, thiserror::Error)]
+pub enum ContentsError {
+    /// A file or folder cannot be accessed.
+    #[error("{0}: {1}")]
+    File(PathBuf, std::io::Error),
+    /// The backup cannot be read from its bucket.
+    #[error(transparent)]
+    Bucket(#[from] kms_object_store::Error),
+    /// The backup file is damaged.
+    #[error("{0}: {1}")]
+    Damaged(Location, Damage),
+    /// The data belongs to another region or cluster.
+    #[error("it belongs to region {found} of cluster {cluster}, but the configuration is for {expected}")]
+    OtherRegion {
+        /// The region that the data belongs to.
+        found: String,
+        /// The cluster that the data belongs to.
+        cluster: String,
+        /// The configuration's region.
+        expected: RegionName,
+    },
+    /// No seal yields the root key. The message lists those that would.
+    #[error("cannot decrypt {0}: {1}")]
+    RootKey(PathBuf, String),
+    /// The data needs a feature level that this version does not support.
+    #[error("it needs feature level {0}, but this kmsd supports up to {FEATURE_LEVEL}: use a newer version")]
+    TooNew(u32),
+    /// The contents do not form a valid state.
+    #[error("its contents are inconsistent: {0}")]
+    Inconsistent(String),
+    /// A wrapped secret cannot be decrypted.
+    #[error("cannot decrypt {0}: {1}")]
+    Wrapped(String, OperationError),
+    /// Seals cannot be read or stored.
+    #[error(transparent)]
+    Seal(#[from] SealError),
+    /// A data folder cannot be read or written.
+    #[error(transparent)]
+    Storage(#[from] StorageError),
+    /// Any other failure, described by the message.
+    #[error("{0}")]
+    Refused(String),
+}
+
+impl From<CryptoError> for ContentsError {
+    fn from(error: CryptoError) -> Self {
+        Self::Refused(error.to_string())
+    }
+}
+
+/// Returns the seals that a backup carries.
+///
+/// # Errors
+/// If they are malformed, or have a newer format.
+pub fn seals_in(head: &Head) -> Result<Vec<Seal>, SealError> {
+    match head.seals.is_empty() {
+        true => Ok(Vec::new()),
+        false => decode_seals(&head.seals),
+    }
+}
+
+/// Fully verifies a backup of the configured region. Returns its state and the id of its root key. Without a
+/// `secret`, it tries the automatic seals and then prompts. The process's memory must already be protected.
+///
+/// # Errors
+/// See [`ContentsError`].
+pub async fn verify(
+    config: &Config,
+    backup: &Location,
+    secret: Option<&Secret>,
+) -> Result<(State, RootKeyId), ContentsError> {
+    let contents = read(backup, config, &seals_of(config), secret).await?;
+    Ok((contents.state, contents.keyring.root().id()))
+}
+
+/// Obtains a backup's root key, and reads and verifies the backup.
+pub(super) async fn read(
+    backup: &Location,
+    config: &Config,
+    node: &Seals,
+    secret: Option<&Secret>,
+) -> Result<Contents, ContentsError> {
+    let (cluster, region) = (config.cluster.as_str(), &config.region);
+    let file: Box<dyn Read + Send> = match backup {
+        Location::Folder(path) => {
+            Box::new(File::open(path).map_err(|error| ContentsError::File(path.clone(), error))?)
+        }
+        Location::Bucket { .. } => Box::new(Download::open(backup, config.object_store.as_ref()).await?),
+    };
+    let damaged = |damage| ContentsError::Damaged(backup.clone(), damage);
+    let mut reader = Reader::open(BufReader::new(file)).map_err(damaged)?;
+    let head = reader.head().clone();
+    if (head.cluster.as_str(), head.region.as_str()) != (cluster, region.as_str()) {
+        return Err(ContentsError::OtherRegion {
+            found: head.region,
+            cluster: head.cluster,
+            expected: region.clone(),
+        });
+    }
+    if head.feature_level > FEATURE_LEVEL {
+        return Err(ContentsError::TooNew(head.feature_level));
+    }
+    let inconsistent = |what: &str| ContentsError::Inconsistent(what.to_owned());
+    let id: BackupId = head
+        .id
+        .as_slice()
+        .try_into()
+        .map_err(|_| inconsistent("the backup id is malformed"))?;
+    let search = Search {
+        node,
+        // Shares and root key files need no seal, so unreadable seals do not rule out a restore.
+        seals: seals_in(&head).unwrap_or_default(),
+        wanted: Some(
+            head.root_key_id()
+                .ok_or_else(|| inconsistent("the backup's key is malformed"))?,
+        ),
+    };
+    let unsealed = search.run(secret).await;
+    let unsealed = unsealed.map_err(|problem| ContentsError::RootKey(backup.to_string().into(), problem))?;
+    let keyring = keyring_of(unsealed.keys)?;
+    let key = BackupKey::unwrap(&keyring.root(), cluster, region, id, &head.wrapped_key)
+        .map_err(|_| inconsistent("its root key does not decrypt the backup's key"))?;
+
+    let (mut members, mut found) = (None, Vec::new());
+    while let Some((number, encrypted)) = reader.next_frame().map_err(damaged)? {
+        let frame = key
+            .decrypt(number, &encrypted)
+            .map_err(|_| ContentsError::Inconsistent(format!("cannot decrypt frame {number}")))?;
+        if members.is_none() {
+            members = Some(frame.expose().to_vec());
+            continue;
+        }
+        for row in rows(frame.expose()) {
+            let row = row.ok_or_else(|| inconsistent("a row is truncated"))?;
+            found.push(decode_row(row).map_err(|error| ContentsError::Inconsistent(error.to_string()))?);
+        }
+    }
+    let state = State::from_rows(found);
+    if state_hash(&state).to_bytes() != head.state_hash[..] {
+        return Err(inconsistent("the rows do not match the state hash in the header"));
+    }
+    // The reader verified the signature with the key in the header. That proves something only if it is the
+    // region's key.
+    let signer = state
+        .region()
+        .map(|region| (region.incarnation.0.as_slice(), region.signing_public.as_slice()));
+    if signer != Some((&head.incarnation, &head.signing_public)) {
+        return Err(inconsistent("it is not signed by its region's key"));
+    }
+    verify_secrets(&state, &keyring)?;
+    Ok(Contents {
+        log_index: head.log_index,
+        state,
+        members: members.ok_or_else(|| inconsistent("the list of the region's nodes is missing"))?,
+        keyring,
+        seals: unsealed.seals,
+    })
+}
+
+/// Checks that the region's own keys and every wrapped secret can be decrypted. Discards the plaintexts.
+pub(super) fn verify_secrets(state: &State, keyring: &Keyring) -> Result<(), ContentsError> {
+    let verified = keyring.verify_region_keys(state);
+    verified.map_err(|error| ContentsError::Wrapped("the region's own keys".to_owned(), error))?;
+    for row in state.rows() {
+        let verified = keyring.verify_row(state, &row);
+        verified.map_err(|error| ContentsError::Wrapped(format!("the secret in {:?}", row.key()), error))?;
+    }
+    Ok(())
+}

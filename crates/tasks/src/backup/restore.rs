@@ -1,0 +1,147 @@
+//! Restores a region: writes its state to one node's empty data folder, as a new incarnation that starts
+//! fenced.
+
+use super::contents::{Contents, ContentsError, read};
+use super::survivor::read_survivor;
+use kms_crypto::wrap::RootKeyId;
+use kms_domain::State;
+use kms_domain::vocabulary::Timestamp;
+use kms_keyring::seal::offline::seals_of;
+use kms_object_store::Location;
+use kms_platform::config::Config;
+use kms_platform::data_folder::{log_options, owner};
+use kms_raft::{NodeId, first_free_node_id, member_ids, write_restored_state};
+use kms_seal::{Seal, Secret};
+use kms_service::audit;
+use kms_storage::DataFolder;
+use std::path::PathBuf;
+
+/// The source of the state to restore.
+#[derive(Debug)]
+pub enum Source {
+    /// A backup, in a file or in a bucket.
+    Backup(Location),
+    /// The data folder of a surviving node.
+    Survivor(PathBuf),
+}
+
+/// A summary of a completed restore.
+#[derive(Debug)]
+pub struct Restored {
+    /// The log time of the state.
+    pub as_of: Timestamp,
+    /// The number of keys in the state.
+    pub keys: usize,
+    /// The id of the restored region's first node.
+    pub node_id: NodeId,
+    /// Whether the region has peer regions from which it can catch up.
+    pub has_peers: bool,
+    /// A warning for the operator about restored access that may have been revoked since.
+    pub access_warning: String,
+    /// A description of which former nodes' audit trails were kept.
+    pub audit_trails: String,
+    /// The root key of the restored region.
+    pub root_key: RootKeyId,
+    /// The node's seals of that key.
+    pub seals: Vec<Seal>,
+}
+
+/// Restores the region's state into the configured data folder, which must be empty. `address` is the Raft
+/// address at which other nodes reach this node. Without a `secret`, it tries the automatic seals and then
+/// prompts. The process's memory must already be protected.
+///
+/// # Errors
+/// See [`ContentsError`]. An interrupted restore can be run again.
+pub async fn restore(
+    config: &Config,
+    from: &Source,
+    secret: Option<&Secret>,
+    address: &str,
+    now: Timestamp,
+) -> Result<Restored, ContentsError> {
+    let node = seals_of(config);
+    let contents = match from {
+        Source::Backup(backup) => read(backup, config, &node, secret).await?,
+        Source::Survivor(folder) => read_survivor(folder, config, &node, secret).await?,
+    };
+    let Contents {
+        log_index,
+        state,
+        members,
+        keyring,
+        seals,
+    } = contents;
+    let free = first_free_node_id(&members)?;
+    if config.node_id < free {
+        return Err(ContentsError::Refused(format!(
+            "node id {} may have been used before the restore: set node_id to {free} or higher, and issue \
+             certificates for that id",
+            config.node_id
+        )));
+    }
+    let former_key = keyring.signing_key(&state);
+    let former_key = former_key.map_err(|error| ContentsError::Refused(error.to_string()))?;
+    let former = (member_ids(&members)?, *former_key.verifying_key().as_bytes());
+    let incarnation = keyring.generate_incarnation(&state, now)?;
+    let state = state
+        .restored_as(&incarnation)
+        .ok_or_else(|| ContentsError::Inconsistent("the region was never bootstrapped".to_owned()))?;
+    let disk = DataFolder::begin_restore(
+        &config.data_dir,
+        &owner(config),
+        &keyring,
+        log_options(&config.data_dir),
+    )?;
+    // The seals are stored after the folder has proved to be empty, and before the state that needs them.
+    let root = keyring.root();
+    let is_of_root = |seal: &Seal| seal.root_key == root.id();
+    for seal in seals.into_iter().filter(is_of_root) {
+        node.store(seal, &root)?;
+    }
+    let survivor = match from {
+        Source::Survivor(folder) => Some(folder.as_path()),
+        Source::Backup(_) => None,
+    };
+    let audit_trails = audit::begin_after_restore(config, survivor, former, log_index, now.0).await;
+    let restored = Restored {
+        audit_trails: audit_trails
+            .map_err(|error| ContentsError::Refused(format!("cannot begin the audit trail: {error}")))?,
+        as_of: state.region().and_then(|region| region.as_of).unwrap_or_default(),
+        keys: state.key_count(),
+        node_id: config.node_id,
+        has_peers: state.peers().next().is_some(),
+        access_warning: access_warning(&state),
+        root_key: root.id(),
+        seals: node.list()?.into_iter().filter(is_of_root).collect(),
+    };
+    let address = address.to_owned();
+    let writing = tokio::task::spawn_blocking(move || {
+        write_restored_state(&disk, &state, log_index, &members, &address)?;
+        disk.end_restore()
+    });
+    writing
+        .await
+        .map_err(|error| ContentsError::Refused(error.to_string()))??;
+    Ok(restored)
+}
+
+fn access_warning(state: &State) -> String {
+    let mut lines =
+        vec!["Warning: access that was revoked after this state was saved is in force again.".to_owned()];
+    lines.extend(state.restored_access().iter().map(|access| {
+        let remedy = match access.corrected_by_peers {
+            true => "peer regions correct that at readmission",
+            false => "check manually",
+        };
+        format!(
+            "  {}: {}, which may have been {} since; {remedy}",
+            access.kind, access.count, access.risk
+        )
+    }));
+    let blocks = match state.peers().next() {
+        Some(_) => "Blocks that were added since return from the peer regions that have stored them.",
+        None => "Blocks that were added since are lost: add them again.",
+    };
+    lines.push(format!("{blocks} `kmsctl disaster review` lists all this again."));
+    lines.join("\n")
+}
