@@ -1,6 +1,7 @@
 //! Structured logging to standard output. Logs never contain key material, plaintext, ciphertext or
 //! credentials, because the types that hold them cannot be formatted.
 
+mod filter;
 mod lines;
 mod repetitions;
 
@@ -23,24 +24,13 @@ static LINES: Lines = Lines::new();
 #[error("log.filter: {0}")]
 pub struct LoggingError(String);
 
-/// Limits openraft to errors unless the filter mentions it. openraft logs every internal step at `info`, and
-/// each failed call several times at `warn`. `kms-raft` already logs those failures with the member and the
-/// reason.
-fn with_quiet_openraft(filter: &str) -> String {
-    match filter.contains("openraft") {
-        true => filter.to_owned(),
-        false => format!("{filter},openraft=error"),
-    }
-}
-
 /// Starts logging for the rest of the process. Logging never blocks on the output, so call [`flush`] before
 /// exiting.
 ///
 /// # Errors
 /// Fails if the filter is invalid, logging has already started, or a thread cannot be spawned.
 pub fn start(log: &Log) -> Result<(), LoggingError> {
-    let filter =
-        EnvFilter::try_new(with_quiet_openraft(&log.filter)).map_err(|e| LoggingError(e.to_string()))?;
+    let filter = EnvFilter::try_new(filter::expand(&log.filter)).map_err(|e| LoggingError(e.to_string()))?;
     let events = tracing_subscriber::fmt()
         .with_env_filter(filter)
         .with_writer(|| &LINES);
