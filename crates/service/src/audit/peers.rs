@@ -221,7 +221,7 @@ pub struct TrailService {
 }
 
 impl TrailService {
-    /// Creates the gRPC service, for the Raft listener.
+    /// Creates the service, for the Raft listener.
     pub fn server(audit: Arc<Audit>) -> TrailInternalServer<Self> {
         TrailInternalServer::new(Self { audit })
     }
