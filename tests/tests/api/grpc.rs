@@ -90,7 +90,24 @@ async fn undecodable_messages_and_invalid_request_ids_are_audited() -> anyhow::R
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn unfinished_oversized_and_expired_calls_get_their_status() -> anyhow::Result<()> {
+async fn oversized_message_is_resource_exhausted() -> anyhow::Result<()> {
+    let cluster = TestCluster::start("grpc-oversized", &[REGION], 1).await?;
+    for (endpoint, method) in [
+        (Endpoint::Client, LIST_KEYS),
+        (Endpoint::Client, "concord.kms.v1.Iam/Call"),
+        (Endpoint::Client, CHECK),
+        (Endpoint::Admin, "concord.kms.admin.v1.Admin/RegionStatus"),
+    ] {
+        let wire = Wire::open(&cluster, &NodeName::new(REGION, 1), endpoint).await?;
+        let oversized = wire.begin(post(method), b"\0\0\x04\0\x01").await?;
+        assert_eq!(oversized.grpc.code(), Code::ResourceExhausted, "{method}");
+        assert_eq!(exception(&oversized.grpc), "ValidationException", "{method}");
+    }
+    pass_unless_panicked(cluster)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn unfinished_and_expired_calls_get_their_status() -> anyhow::Result<()> {
     let cluster = TestCluster::make("grpc-limits", &[REGION], 1, |_| ()).await?;
     let node = NodeName::new(REGION, 1);
     let config = cluster.node(&node).config();
@@ -101,17 +118,14 @@ async fn unfinished_oversized_and_expired_calls_get_their_status() -> anyhow::Re
     cluster.bring_up().await?;
     let check = async |endpoint, method| {
         let wire = Wire::open(&cluster, &node, endpoint).await?;
-        let (empty, partial, unended, oversized) = tokio::try_join!(
+        let (empty, partial, unended) = tokio::try_join!(
             wire.begin(post(method), b""),
             wire.begin(post(method), b"\0\0\0\0\x09a"),
             wire.begin(post(method), b"\0\0\0\0\0"),
-            wire.begin(post(method), b"\0\0\x04\0\x01"),
         )?;
         for outcome in [empty, partial, unended] {
             assert_eq!(outcome.grpc.code(), Code::DeadlineExceeded, "{method}");
         }
-        assert_eq!(oversized.grpc.code(), Code::ResourceExhausted, "{method}");
-        assert_eq!(exception(&oversized.grpc), "ValidationException", "{method}");
         let watch = post("grpc.health.v1.Health/Watch").header("grpc-timeout", "50m");
         assert_eq!(wire.call(watch, &()).await?.grpc.code(), Code::DeadlineExceeded);
         anyhow::Ok(())

@@ -52,7 +52,7 @@ async fn expired_and_cancelled_calls_are_counted_and_audited() -> anyhow::Result
     let batch = numbered(&key, 3, 1);
     let body = json!({"KeyId": key, "NumberOfBytes": 32});
     // On a busy machine, a caller can give up before its call has begun.
-    let expired = until("the calls to be counted", SETTLED, || async {
+    until("the calls to be counted", SETTLED, || async {
         let head = post("concord.kms.v1.Kms/GenerateDataKey").header("grpc-timeout", "200m");
         let (expired, _, _) = tokio::join!(
             wire.call(head, &single),
@@ -62,16 +62,16 @@ async fn expired_and_cancelled_calls_are_counted_and_audited() -> anyhow::Result
             ),
             timeout(PATIENCE, http.kms(&user, OVER_HTTP, &body)),
         );
+        assert_eq!(expired?.grpc.code(), Code::DeadlineExceeded);
         let counts = [
             counted(cluster, "GenerateDataKey", "timeout")?,
             counted(cluster, "Encrypt", "cancelled")? / 3,
             counted(cluster, OVER_HTTP, "cancelled")?,
         ];
-        ensure!(!counts.contains(&0), "{counts:?} after {expired:?}");
-        expired
+        ensure!(!counts.contains(&0), "{counts:?}");
+        Ok(())
     })
     .await?;
-    assert_eq!(expired.grpc.code(), Code::DeadlineExceeded);
 
     let events = export(cluster, "trail", &[])?;
     for (name, error, items) in [
