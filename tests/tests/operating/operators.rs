@@ -72,6 +72,7 @@ fn refused(cluster: &Cluster, arguments: &[&str]) -> anyhow::Result<String> {
 /// Giving the client port instead of the Raft port is a common mistake. If the node that receives the command
 /// did not check its own address too, the mistake would stay hidden until the first leader change.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn wrong_raft_address_is_refused_and_moved_member_is_reached() -> anyhow::Result<()> {
     let mut cluster = TestCluster::make("addresses", &[REGION], 2, |_| ()).await?;
     cluster.start_all()?;

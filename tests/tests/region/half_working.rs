@@ -150,6 +150,7 @@ async fn leader_with_frozen_disk_is_replaced_and_unready() -> anyhow::Result<()>
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn leader_with_frozen_trail_or_crawling_disk_is_replaced() -> anyhow::Result<()> {
     isolated(3, async || {
         let region = FaultyRegion::start_with_disks("stalled-disk").await?;

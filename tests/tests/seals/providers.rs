@@ -37,6 +37,7 @@ impl Migration<'_> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn each_provider_opens_the_region_and_migration_fails_no_call() -> anyhow::Result<()> {
     let cluster = two_regions("seal-providers").await?;
     let mut region = Migration {

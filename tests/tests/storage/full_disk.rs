@@ -187,6 +187,7 @@ async fn is_full(folder: &Path) -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn backup_and_restore_fail_cleanly_on_a_full_disk() -> anyhow::Result<()> {
     if !available() {
         skipped(GUARANTEE, "they need root and loop devices");

@@ -88,6 +88,7 @@ async fn getting_started_examples_run_as_printed() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier"]
 async fn seed_and_fixed_key_are_idempotent_in_a_folder() -> anyhow::Result<()> {
     let ports = PortBlock::take()?;
     let mut scratch = Scratch::new("dev-seed")?;

@@ -128,6 +128,7 @@ async fn restore_from_backup_catches_up_with_peers() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn restore_from_stale_disk_catches_up_with_peers() -> anyhow::Result<()> {
     let survivor = async |cluster: &Cluster| {
         let (node, left) = (NodeName::new(LOST, 3), cluster.folder().join("left"));

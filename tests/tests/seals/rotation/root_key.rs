@@ -402,6 +402,7 @@ async fn nodes_join_during_a_rotation_and_old_backups_need_the_old_key() -> anyh
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn rotation_with_only_an_hsm_seal_needs_no_confirmation() -> anyhow::Result<()> {
     let Some(hsm) = SoftHsm::new("rotation") else {
         return Ok(());
