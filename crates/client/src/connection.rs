@@ -51,7 +51,7 @@ impl Connection {
         !self.sender.is_closed() && now < self.used_at + idle_max && now < self.opened_at + AGE_MAX
     }
 
-    /// Whether a request can be sent at once. A server can respond before it has read the previous one.
+    /// Whether a request can be sent now. A server can respond before it has read the previous one.
     pub(crate) fn is_ready(&self) -> bool {
         self.sender.is_ready()
     }

@@ -25,7 +25,7 @@ const AHEAD_MS: u64 = 5 * 60 * 1_000;
 
 const SOURCE_ARN_BYTES_MAX: usize = 2_048;
 
-/// What a presented request says about its signature, before that has been verified.
+/// The unverified signer, scope and time of a presented request.
 pub struct SignatureClaims<'a> {
     /// The access key named in the credential.
     pub access_key: AccessKeyId,

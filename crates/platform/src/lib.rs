@@ -1,5 +1,5 @@
-//! What every layer of the server needs: configuration, errors, clocks, logging, TLS, and the HTTP and gRPC
-//! servers. It knows nothing about operations.
+//! The lowest layer of the server: configuration, errors, clocks, logging, TLS, and the HTTP and gRPC servers.
+//! It has no operations.
 
 #![forbid(unsafe_code)]
 #![cfg_attr(test, allow(clippy::unwrap_used))]

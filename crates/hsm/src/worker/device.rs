@@ -118,7 +118,7 @@ impl Device {
             | RvError::ArgumentsBad => true,
             // This usually means a busy HSM, so a flag that an earlier login has set proves nothing.
             RvError::FunctionFailed => !had_failures && self.has_failed_logins(officer)?,
-            // SoftHSM returns the first of these when two processes log in at once.
+            // SoftHSM returns the first of these when two processes log in concurrently.
             RvError::GeneralError | RvError::UnknownErrorCode(_) | RvError::VendorDefined(_) => {
                 self.has_failed_logins(officer)?
             }

@@ -83,7 +83,7 @@ impl Protocols {
             .max_header_list_size(limits.header_bytes_max)
             .initial_stream_window_size(STREAM_WINDOW_BYTES)
             .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
-            // A client may cancel all its streams at once. Connections are unauthenticated, so more resets
+            // A client may cancel all its streams together. Connections are unauthenticated, so more resets
             // count as the rapid reset attack.
             .max_pending_accept_reset_streams(usize::try_from(limits.streams_per_connection_max).ok())
             .max_local_error_reset_streams(LOCAL_RESETS_MAX)

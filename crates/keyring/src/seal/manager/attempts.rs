@@ -33,7 +33,7 @@ pub(super) struct Attempts {
 }
 
 impl Attempts {
-    /// Schedules the next attempt at once, because the last one used other settings.
+    /// Schedules an immediate attempt, because the last one used other settings.
     pub(super) fn make_due(&mut self) {
         self.started_at = None;
     }
