@@ -1,7 +1,5 @@
 //! The contents of a line: a call in AWS CloudTrail's format, or a note about the trail itself.
 
-mod json;
-
 use crate::Digest;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
@@ -30,7 +28,6 @@ const VERSION: &str = "1.11";
 const USUAL_TERMS: usize = 16;
 
 /// An audit record without its position in the chain. Member names are CloudTrail's where it has one.
-/// `event/json.rs` must write every member.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct Event<'a> {
@@ -297,6 +294,16 @@ const UNDECIDED: [&str; 3] = [
 ];
 
 impl Event<'_> {
+    /// Serializes the event.
+    pub(crate) fn to_json(&self) -> Vec<u8> {
+        const USUAL_BYTES: usize = 1_024;
+        let mut json = Vec::with_capacity(USUAL_BYTES);
+        // Writing to memory cannot fail, and all of an event's keys are strings.
+        let written = serde_json::to_writer(&mut json, self);
+        debug_assert!(written.is_ok());
+        json
+    }
+
     /// Returns an event in which only the constant members are set.
     pub fn new() -> Self {
         Self {

@@ -62,7 +62,8 @@ impl Streams {
 }
 
 /// Polls `future` again at once if it is woken while it is being polled. A connection and its streams wake
-/// each other for every call, and tokio would requeue the task and wake an idle thread each time.
+/// each other for every call, and tokio would requeue the task and wake an idle thread each time. This
+/// matters for a single caller. With eight or more, it makes no measurable difference.
 async fn repoll_when_woken<T>(future: impl Future<Output = T>) -> T {
     let mut future = pin!(future);
     let wakeups = Arc::new(Wakeups::default());
