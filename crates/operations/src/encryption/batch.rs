@@ -14,7 +14,7 @@ pub(super) use parameters::{MemberNames, Shared};
 pub(super) use work::Work;
 
 use crate::Decoded;
-use accounting::{Finished, SharedParameters};
+use accounting::{Finished, SingleRequest};
 use items::Items;
 use kms_domain::KmsError;
 use kms_platform::errors::OperationError;
@@ -23,6 +23,7 @@ use kms_service::authorization::Authorizer;
 use kms_service::batch::{Batch, ITEMS_MAX};
 use kms_service::{Call, Members, Service};
 use std::sync::Arc;
+use tokio::time::timeout_at;
 
 /// The request of a batch operation.
 pub(super) trait BatchRequest: Send + Sync {
@@ -60,7 +61,7 @@ pub(super) struct Results {
 }
 
 /// Runs the batch operation `name`, whose items have the action of `call`.
-pub(super) async fn run_batch<Q: BatchRequest + Members>(
+pub(super) async fn run_batch<Q: BatchRequest + Members + 'static>(
     service: &Service,
     name: &'static str,
     mut call: Call,
@@ -84,20 +85,37 @@ pub(super) async fn run_batch<Q: BatchRequest + Members>(
         name,
         items: checked.is_ok().then_some(count),
     });
-    let request = &request;
+    let call = call.with_request(&request);
+    let request: Arc<dyn BatchRequest> = Arc::new(request);
+    let shared = SingleRequest {
+        batch: Arc::clone(&request),
+        subject: Subject::default(),
+    };
     let execute = |call: Arc<Call>, _| async move {
         let (items, unreadable) = checked?;
-        let mut items = Items::new(request, items, unreadable).await;
-        items.admit(|valid| service.admit_items(&call, valid));
-        items.run(service, &call, request).await?;
-        accounting::record_key_uses(service, &call, &items);
-        Ok(Finished::new(request, items).await)
+        let items = Items::new(&*request, items, unreadable).await;
+        Ok(run_items(service, &call, &request, items).await)
     };
-    let shared = SharedParameters(request.single_request(&Subject::default()));
-    let finished = service
-        .handle(call.with_request(request), Ok(shared), execute)
-        .await?;
-    Ok(finished.items.into_results())
+    let finished = service.handle(call, Ok(shared), execute).await?;
+    finished.result.map(Items::into_results)
+}
+
+/// Rate-limits and runs the items. If the batch fails or times out, it keeps the decisions for the audit trail.
+async fn run_items(
+    service: &Service,
+    call: &Call,
+    request: &Arc<dyn BatchRequest>,
+    mut items: Items,
+) -> Finished {
+    items.admit(|valid| service.admit_items(call, valid));
+    let outcome = timeout_at(call.deadline, items.run(service, call, &**request))
+        .await
+        .unwrap_or_else(|_| Err(OperationError::deadline_exceeded()));
+    if let Err(error) = &outcome {
+        items.withhold(error);
+    }
+    accounting::record_key_uses(service, call, &items);
+    Finished::new(request, items, outcome)
 }
 
 /// Checks the number of items and the shared parameters.

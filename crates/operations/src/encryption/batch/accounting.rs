@@ -5,7 +5,7 @@ use super::items::{Items, Outcome, Subject};
 use kms_authz::Ruling;
 use kms_platform::errors::OperationError;
 use kms_service::audit::AuditPayload;
-use kms_service::batch::{ItemGroup, TimeSlice};
+use kms_service::batch::ItemGroup;
 use kms_service::{Call, Service};
 use serde_json::value::RawValue;
 use std::collections::BTreeSet;
@@ -15,18 +15,23 @@ use std::sync::Arc;
 /// tokens, so the rate limits would not bound their records.
 const DETAILED_REJECTIONS_MAX: usize = 10;
 
-/// The parameters that all items share. They are recorded if the batch fails as a whole.
-pub(super) struct SharedParameters(pub(super) Box<dyn AuditPayload + Send + Sync>);
+/// The request of the single operation for a subject. It is built only while its record is, because a copy of
+/// the shared parameters for each of 1,000 groups could occupy many megabytes.
+pub(super) struct SingleRequest {
+    pub(super) batch: Arc<dyn BatchRequest>,
+    pub(super) subject: Subject,
+}
 
-impl AuditPayload for SharedParameters {
+impl AuditPayload for SingleRequest {
     fn audit_json(&self) -> Option<Box<RawValue>> {
-        self.0.audit_json()
+        self.batch.single_request(&self.subject).audit_json()
     }
 }
 
 /// A batch in which every item has an outcome.
 pub(super) struct Finished {
-    pub(super) items: Items,
+    /// The items, or the error for which the caller receives none of them.
+    pub(super) result: Result<Items, OperationError>,
     groups: Vec<ItemGroup>,
 }
 
@@ -43,7 +48,11 @@ impl AuditPayload for Finished {
 impl Finished {
     /// Prepares one audit record for each outcome of each group. Many rejected items share one record for each
     /// exception instead.
-    pub(super) async fn new(request: &dyn BatchRequest, items: Items) -> Self {
+    pub(super) fn new(
+        request: &Arc<dyn BatchRequest>,
+        items: Items,
+        outcome: Result<(), OperationError>,
+    ) -> Self {
         let mut groups = Vec::new();
         let rejected = items.groups.iter().flat_map(|group| &group.rejected);
         let rejected: Vec<usize> = rejected.copied().collect();
@@ -52,16 +61,17 @@ impl Finished {
             let outcomes = positions.iter().map(|position| &items.outcomes[*position]);
             for (error, count) in tally(outcomes, is_same) {
                 groups.push(ItemGroup {
-                    request: request.single_request(subject),
+                    request: Box::new(SingleRequest {
+                        batch: Arc::clone(request),
+                        subject: subject.clone(),
+                    }),
                     rulings: rulings.to_vec(),
                     error: error.cloned(),
                     count,
                 });
             }
         };
-        let mut slice = TimeSlice::start();
         for group in &items.groups {
-            slice.yield_if_over().await;
             add(
                 &group.subject,
                 &group.admitted,
@@ -77,7 +87,10 @@ impl Finished {
                 one.exception() == other.exception()
             });
         }
-        Self { items, groups }
+        Self {
+            result: outcome.map(|()| items),
+            groups,
+        }
     }
 }
 

@@ -16,7 +16,7 @@ use std::sync::Arc;
 pub(in super::super) type Pairs = BTreeMap<String, String>;
 
 /// Everything about an item on which its authorization and its keys can depend.
-#[derive(Default, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(in super::super) struct Subject {
     /// The item's own context for decrypting.
     pub(in super::super) source_context: Pairs,
@@ -166,6 +166,17 @@ impl Items {
         for group in &mut self.groups {
             let has_failed = |position: &mut usize| self.outcomes[*position].is_some();
             group.rejected = group.admitted.extract_if(.., has_failed).collect();
+        }
+    }
+
+    /// Replaces the outcome of every item that was admitted and not refused, because the batch has failed.
+    pub(super) fn withhold(&mut self, error: &OperationError) {
+        for group in &self.groups {
+            if !matches!(group.decision, Decision::Refused) {
+                for &position in &group.admitted {
+                    self.outcomes[position] = Some(Err(error.clone()));
+                }
+            }
         }
     }
 
