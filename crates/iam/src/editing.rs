@@ -24,7 +24,7 @@ pub struct Target<'t> {
 }
 
 /// The caller's authorization for a resource, and the resource's row if it exists.
-pub struct AuthorizedTarget {
+pub(crate) struct AuthorizedTarget {
     pub(crate) allowed: Authorized,
     pub(crate) row: Option<Arc<IamResource>>,
 }
@@ -35,7 +35,7 @@ impl Iam {
     }
 
     /// Reads the parameter that names a resource of this kind, such as `UserName`.
-    pub fn target(&self, kind: IamKind) -> Result<Target<'_>, OperationError> {
+    pub(crate) fn target(&self, kind: IamKind) -> Result<Target<'_>, OperationError> {
         let name = match kind {
             IamKind::User => self.form.required("UserName")?,
             IamKind::Group => self.form.required("GroupName")?,
@@ -77,7 +77,7 @@ impl Iam {
     }
 
     /// The error for a missing resource. For a policy, it names the ARN and any requested version.
-    pub fn not_found(&self, target: Target<'_>) -> OperationError {
+    pub(crate) fn not_found(&self, target: Target<'_>) -> OperationError {
         match (
             target.kind,
             self.form.get("PolicyArn"),
@@ -92,7 +92,7 @@ impl Iam {
     }
 
     /// Authorizes an operation that names no resource.
-    pub async fn authorize_on_account(&self) -> Result<(), OperationError> {
+    pub(crate) async fn authorize_on_account(&self) -> Result<(), OperationError> {
         let account = self.account();
         let authorize =
             |authorizer: &Authorizer<'_, IamOperation>| authorizer.iam(account, |_| "*".to_owned()).map(drop);
@@ -192,7 +192,7 @@ impl Iam {
     }
 
     /// Like [`Self::authorize_target`], but fails if the resource does not exist.
-    pub fn authorize_existing(
+    pub(crate) fn authorize_existing(
         &self,
         authorizer: &Authorizer<'_, IamOperation>,
         target: Target<'_>,
@@ -202,7 +202,7 @@ impl Iam {
     }
 
     /// Authorizes the call for an existing resource, and builds a response from its row.
-    pub async fn read_resource<T>(
+    pub(crate) async fn read_resource<T>(
         &self,
         target: Target<'_>,
         answer: impl Fn(&State, &IamResource) -> Result<T, OperationError>,
@@ -249,7 +249,7 @@ impl Iam {
     }
 
     /// Authorizes the call and applies `edit` to an existing resource.
-    pub async fn edit(
+    pub(crate) async fn edit(
         &self,
         target: Target<'_>,
         edit: impl Fn(&State, &mut IamResource) -> Result<(), OperationError>,

@@ -2,7 +2,7 @@
 //!
 //! Each operation is a function of the request's parameters and the state. It authorizes the caller for the
 //! ARN that it acts on, and returns a tree of values. The protocols encode that tree as XML or JSON.
-//! Constraints between rows are checked when the command is applied (`domain/commands/put_iam_resource.rs`).
+//! Constraints between rows are checked when the command is applied.
 
 #![forbid(unsafe_code)]
 #![cfg_attr(test, allow(clippy::unwrap_used))]

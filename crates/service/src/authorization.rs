@@ -18,7 +18,7 @@ use kms_platform::errors::OperationError;
 use kms_policy::Document;
 use std::sync::Arc;
 
-/// Authorizes one call against one snapshot of the state. An operation can reach the state only through the
+/// Authorizes one call against one snapshot of the state. It yields the state only through the
 /// proof that an authorization method returns:
 ///
 /// ```

@@ -28,7 +28,7 @@ pub(super) struct EncryptionKey {
     pub(super) name: MaterialName,
     algorithm: EncryptionAlgorithm,
     holder: Holder,
-    /// See [`Service::prepare_for_many`].
+    /// See [`prepare_for_many`].
     rng: Option<Mutex<Box<dyn CryptoRng + Send>>>,
 }
 
