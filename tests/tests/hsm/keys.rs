@@ -82,6 +82,7 @@ async fn key_is_in_both_hsms_or_in_none() -> anyhow::Result<()> {
 
 /// Three clusters stand for the nodes of a region, which all refill the same token.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier"]
 async fn wiped_hsm_is_refilled_before_it_serves() -> anyhow::Result<()> {
     let Some(pair) = HsmPair::new() else { return Ok(()) };
     let config = pair.config(&[]);

@@ -74,6 +74,7 @@ async fn vague_error_for_a_wrong_pin_counts_as_a_rejection() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier"]
 async fn each_connection_failure_has_its_cause() -> anyhow::Result<()> {
     let Some(pair) = HsmPair::unprepared() else {
         return Ok(());

@@ -122,6 +122,7 @@ async fn failing_node_exits_even_when_its_log_pipe_is_full() -> anyhow::Result<(
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn first_start_is_quiet_and_member_outage_is_logged_once() -> anyhow::Result<()> {
     let cluster = start_with_stable_leader("log-member", REGION).await?;
     let leader = wait_for_leader(&cluster, REGION).await?;

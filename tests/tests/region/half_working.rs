@@ -230,6 +230,7 @@ async fn connected_majority_serves_although_leader_has_a_quorum() -> anyhow::Res
 
 /// The followers hold their calls during the election, instead of failing fast.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn killed_leader_fails_no_call_on_the_other_nodes() -> anyhow::Result<()> {
     let cluster = TestCluster::start("no-failed-call", &[REGION], 3)
         .await?

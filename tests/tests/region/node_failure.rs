@@ -148,6 +148,7 @@ async fn refuses_every_call(kms: &Kms, key: &str, ciphertext: &[u8]) -> anyhow::
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn quorum_loss_fails_calls_and_loses_no_write() -> anyhow::Result<()> {
     let cluster = TestCluster::start("no-quorum", &[REGION], 3).await?;
     let mut writers = Writers::start(&cluster, REGION, 4).await?;

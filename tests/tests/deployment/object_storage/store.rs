@@ -16,6 +16,7 @@ use std::path::Path;
 const MIB: usize = 1 << 20;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn bucket_and_folder_keep_the_same_contract() -> anyhow::Result<()> {
     let options = Options {
         tls: true,

@@ -30,6 +30,7 @@ async fn follower_writes_no_scheduled_backup() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn missing_backup_folder_is_created_only_if_allowed() -> anyhow::Result<()> {
     let cluster = TestCluster::start("missing-folder", &[LOST], 1).await?;
     let node = cluster.nodes_of(LOST)[0].clone();
@@ -66,6 +67,7 @@ async fn missing_backup_folder_is_created_only_if_allowed() -> anyhow::Result<()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn scheduled_backups_delete_the_oldest_file() -> anyhow::Result<()> {
     let cluster = TestCluster::start("kept", &[LOST], 1).await?;
     let node = cluster.nodes_of(LOST)[0].clone();
