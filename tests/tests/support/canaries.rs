@@ -61,13 +61,14 @@ impl Canaries {
             bytes = &bytes[..bytes.len() - BLOCK_BYTES];
         }
         let build = || AhoCorasick::new(self.forms.iter().map(|form| &form.bytes)).unwrap();
-        self.searcher
+        let (at, form) = self
+            .searcher
             .get_or_init(build)
             .find_overlapping_iter(bytes)
-            .find_map(|found| {
-                let Form { kind, form, .. } = self.forms[found.pattern().as_usize()];
-                (Some(kind) != except_kind).then(|| format!("{kind}, {form}, at {}", found.start()))
-            })
+            .map(|found| (found.start(), &self.forms[found.pattern().as_usize()]))
+            .filter(|(_, form)| Some(form.kind) != except_kind)
+            .min_by_key(|(at, _)| *at)?;
+        Some(format!("{}, {}, at {at}", form.kind, form.form))
     }
 
     /// Counts the encodings of each kind of secret.
@@ -83,12 +84,10 @@ impl Canaries {
     pub(crate) fn assert_each_can_be_found(&self) {
         for form in &self.forms {
             let hidden = [&[0x5a; 1_001], form.bytes.as_slice(), b"and more"].concat();
-            assert!(
-                self.found_in(&hidden, None).is_some(),
-                "{}, {} is not found",
-                form.kind,
-                form.form
-            );
+            let found = self.found_in(&hidden, None);
+            let found = found.unwrap_or_else(|| panic!("{}, {} is not found", form.kind, form.form));
+            // Compare only the offset, because another encoding may start with the same bytes.
+            assert!(found.ends_with(", at 1001"), "{found}");
         }
     }
 }
@@ -152,7 +151,7 @@ fn every_encoding_of_a_secret_is_found_at_any_offset() {
 fn secret_among_zeros_is_found_across_a_block_boundary() {
     let (mut canaries, secret) = (Canaries::default(), b"\0\0\0canary-plaintext\0\0");
     canaries.add("a plaintext", secret);
-    for at in 2 * BLOCK_BYTES - secret.len()..=2 * BLOCK_BYTES {
+    for at in 2 * BLOCK_BYTES - secret.len()..2 * BLOCK_BYTES + 8 {
         let bytes = [&vec![0; at][..], secret, &[0; 2 * BLOCK_BYTES]].concat();
         assert_eq!(
             canaries.found_in(&bytes, None),
