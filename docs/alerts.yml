@@ -212,13 +212,29 @@ groups:
         annotations:
           summary: "The newest backup of {{ $labels.region }} is {{ $value | humanizeDuration }} old."
           runbook: "The leader's log gives the reason, such as a full disk or a missing folder: docs/operations/backups.md."
+      - alert: KmsBackupBehind
+        expr: max by (region) (kms_backup_lag_seconds < +Inf) > 60
+        for: 2m
+        labels: { severity: warning }
+        annotations:
+          summary: "The backup store of {{ $labels.region }} lacks the changes of up to {{ $value | humanizeDuration }}."
+          runbook: "They would be lost with the region's disks. `kmsctl status` gives the reason: docs/operations/backups.md."
+      - alert: KmsKeysAwaitBackup
+        expr: >-
+          min by (region) (kms_backup_waiting_materials) > 0
+          unless max by (region) (changes(kms_backup_covered_index[1m])) > 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "New keys in {{ $labels.region }} cannot be used, because the backup store lacks their material."
+          runbook: "Existing keys work. `kmsctl status` gives the reason: docs/operations/backups.md."
       - alert: KmsObjectStoreFailing
         expr: kms_object_store_failing == 1
         for: 10m
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} in {{ $labels.region }} cannot use its object store for {{ $labels.purpose }}."
-          runbook: "Callers are not affected. `kmsctl status` gives the reason: docs/operations/object-storage.md."
+          runbook: "Existing keys are not affected. `kmsctl status` gives the reason: docs/operations/object-storage.md."
       - alert: KmsBackupsNotConfigured
         expr: count by (region) (kms_region_fenced) unless count by (region) (kms_backup_age_seconds)
         for: 1h

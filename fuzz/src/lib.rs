@@ -43,6 +43,7 @@ pub mod row;
 pub mod seal_file;
 pub mod sealed_material;
 pub mod sealing_key;
+pub mod segment;
 pub mod share;
 pub mod shipment;
 pub mod snapshot_file;
@@ -94,6 +95,7 @@ pub const TARGETS: &[Target] = targets![
     aws_request,
     aws_signature,
     backup,
+    segment,
     call_metadata,
     certificate,
     ciphertext,

@@ -5,6 +5,7 @@
 //! not.
 
 pub mod audit;
+pub mod backup;
 pub mod ceilings;
 pub mod decisions;
 pub mod drain;

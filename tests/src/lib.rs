@@ -6,6 +6,7 @@
 pub mod bench;
 pub mod block_device;
 pub mod chaos;
+pub mod continuous_backup;
 pub mod disk_filling;
 pub mod fault_proxy;
 pub mod faulty_region;

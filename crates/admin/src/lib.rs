@@ -30,6 +30,7 @@ mod recovery;
 mod region_identity;
 mod region_pairs;
 mod region_status;
+mod require_backup;
 mod seals;
 mod trigger_snapshot;
 

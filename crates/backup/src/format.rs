@@ -5,6 +5,8 @@ use kms_crypto::wrap::{BackupId, RootKey, RootKeyId};
 use prost::Message;
 use sha2::{Digest, Sha256};
 
+use crate::SegmentHead;
+
 /// The format version that this crate writes, and the newest that it reads.
 pub const FORMAT_VERSION: u32 = 1;
 
@@ -12,6 +14,7 @@ pub const FORMAT_VERSION: u32 = 1;
 pub const FRAME_BYTES_MAX: usize = 9 << 20;
 
 pub(crate) const MAGIC: &[u8; 8] = b"CKMSBACK";
+pub(crate) const SEGMENT_MAGIC: &[u8; 8] = b"CKMSSEGM";
 pub(crate) const CHECK_BYTES: usize = 16;
 /// The size of a frame's kind, length and checksum.
 pub(crate) const FRAME_HEADER_BYTES: usize = 1 + 4 + CHECK_BYTES;
@@ -38,7 +41,7 @@ impl Kind {
     }
 }
 
-/// The unencrypted header of a backup. Never reuse a field number.
+/// The unencrypted header of a backup or a segment. Never reuse a field number.
 #[derive(Clone, PartialEq, Message)]
 pub struct Head {
     /// The backup's id, 16 random bytes.
@@ -81,9 +84,20 @@ pub struct Head {
     /// earlier releases have none.
     #[prost(bytes = "vec", tag = "13")]
     pub seals: Vec<u8>,
+    /// Set if and only if the file is a segment. The other fields then describe the state after its last entry.
+    #[prost(message, optional, tag = "14")]
+    pub segment: Option<SegmentHead>,
 }
 
 impl Head {
+    pub(crate) const fn magic(&self) -> &'static [u8; 8] {
+        if self.segment.is_some() {
+            SEGMENT_MAGIC
+        } else {
+            MAGIC
+        }
+    }
+
     /// Returns the id of the root key that the backup needs, or `None` if the header is malformed.
     pub fn root_key_id(&self) -> Option<RootKeyId> {
         RootKey::id_of(&self.wrapped_key).ok()

@@ -10,6 +10,8 @@
 //! check = first bytes of SHA-256(backup id | frame number u64be | kind | body)
 //! ```
 //!
+//! A segment of the archived log has the same layout, but starts with `CKMSSEGM`.
+//!
 //! This crate treats the rows inside the encrypted frames as opaque bytes.
 
 #![forbid(unsafe_code)]
@@ -19,12 +21,14 @@ mod format;
 mod periodic_sync;
 mod reader;
 mod rows;
+mod segment;
 mod writer;
 
 pub use format::{FORMAT_VERSION, FRAME_BYTES_MAX, Head};
 pub use periodic_sync::PeriodicSyncWriter;
 pub use reader::{Checked, Damage, Reader, check};
 pub use rows::{append_row, rows};
+pub use segment::{Entry, SegmentHead};
 pub use writer::Writer;
 
 #[cfg(test)]

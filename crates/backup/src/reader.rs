@@ -2,14 +2,15 @@
 
 use std::io::{self, Read};
 
+use kms_crypto::SecretBytes;
 use kms_crypto::region::{RegionVerifyingKey, Signature};
-use kms_crypto::wrap::BackupId;
+use kms_crypto::wrap::{BackupId, BackupKey};
 use prost::Message;
 use sha2::{Digest, Sha256};
 
 use crate::format::{
-    CHECK_BYTES, FORMAT_VERSION, FRAME_BYTES_MAX, FRAME_HEADER_BYTES, Head, Kind, MAGIC, Tail, check_of,
-    signed_fields,
+    CHECK_BYTES, FORMAT_VERSION, FRAME_BYTES_MAX, FRAME_HEADER_BYTES, Head, Kind, MAGIC, SEGMENT_MAGIC, Tail,
+    check_of, signed_fields,
 };
 
 /// The reason why a backup cannot be used.
@@ -21,6 +22,18 @@ pub enum Damage {
     /// The file is not a backup.
     #[error("the file is not a Concord KMS backup")]
     NotABackup,
+    /// The file is not a segment.
+    #[error("the file is not a Concord KMS log segment")]
+    NotASegment,
+    /// The header is not that of the segment that was expected.
+    #[error("the file contains another segment than its name says")]
+    OtherSegment,
+    /// A frame passes its checksum, but the file's key does not decrypt it.
+    #[error("frame {0} cannot be decrypted")]
+    Undecryptable(u64),
+    /// The entries of a segment are malformed, or are not those that its header names.
+    #[error("the segment's entries do not match its header")]
+    Entries,
     /// The backup has a newer format.
     #[error("the backup has format {0}, but this version reads formats up to {FORMAT_VERSION}: upgrade it")]
     Newer(u32),
@@ -90,15 +103,27 @@ impl<R: Read> Reader<R> {
     ///
     /// # Errors
     /// Fails if the file is not a readable backup, or if its header is damaged.
-    pub fn open(mut file: R) -> Result<Self, Damage> {
+    pub fn open(file: R) -> Result<Self, Damage> {
+        Self::open_as(file, *MAGIC, Damage::NotABackup)
+    }
+
+    /// Like [`Self::open`], for a segment.
+    ///
+    /// # Errors
+    /// Fails if the file is not a readable segment, or if its header is damaged.
+    pub fn open_segment(file: R) -> Result<Self, Damage> {
+        Self::open_as(file, *SEGMENT_MAGIC, Damage::NotASegment)
+    }
+
+    fn open_as(mut file: R, expected: [u8; 8], other_file: Damage) -> Result<Self, Damage> {
         let mut preamble = [0; MAGIC.len() + 4];
         match file.read_exact(&mut preamble) {
-            Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => return Err(Damage::NotABackup),
+            Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => return Err(other_file),
             read => read?,
         }
         let (magic, version) = preamble.split_at(MAGIC.len());
-        if magic != MAGIC {
-            return Err(Damage::NotABackup);
+        if magic != expected {
+            return Err(other_file);
         }
         match version.try_into().map_or(u32::MAX, u32::from_be_bytes) {
             1..=FORMAT_VERSION => {}
@@ -117,7 +142,9 @@ impl<R: Read> Reader<R> {
         reader.digest.update(preamble);
         let damaged = reader.damaged();
         let (kind, check, body) = reader.frame()?;
-        let head = Head::decode(body.as_slice()).ok().filter(|_| kind == Kind::Head);
+        let head = Head::decode(body.as_slice())
+            .ok()
+            .filter(|head| kind == Kind::Head && *head.magic() == expected);
         let head = head.and_then(|head| Some((<BackupId>::try_from(head.id.as_slice()).ok()?, head)));
         let Some((id, head)) = head.filter(|(id, _)| check_of(id, 0, kind, &body) == check) else {
             return Err(damaged);
@@ -129,6 +156,23 @@ impl<R: Read> Reader<R> {
     /// Returns the unencrypted header.
     pub const fn head(&self) -> &Head {
         &self.head
+    }
+
+    /// Returns the file's id.
+    pub const fn id(&self) -> BackupId {
+        self.id
+    }
+
+    /// Like [`Self::next_frame`], but decrypts the frame.
+    ///
+    /// # Errors
+    /// As [`Self::next_frame`], and if `key` does not decrypt the frame.
+    pub fn next_plaintext(&mut self, key: &BackupKey) -> Result<Option<SecretBytes>, Damage> {
+        let Some((number, encrypted)) = self.next_frame()? else {
+            return Ok(None);
+        };
+        let plaintext = key.decrypt(number, &encrypted);
+        plaintext.map(Some).map_err(|_| Damage::Undecryptable(number))
     }
 
     /// Returns the next encrypted frame and its number, or `None` at the end. The signature is checked only

@@ -6,9 +6,9 @@ use kms_crypto::wrap::BackupId;
 use prost::Message;
 use sha2::{Digest, Sha256};
 
-use crate::format::{FORMAT_VERSION, Head, Kind, MAGIC, Tail, check_of, signed_fields};
+use crate::format::{FORMAT_VERSION, Head, Kind, Tail, check_of, signed_fields};
 
-/// A backup that is being written.
+/// A backup or a segment that is being written.
 pub struct Writer {
     id: BackupId,
     next: u64,
@@ -25,7 +25,7 @@ impl Writer {
             rows: 0,
             digest: Sha256::new(),
         };
-        let mut piece = [&MAGIC[..], &FORMAT_VERSION.to_be_bytes()].concat();
+        let mut piece = [&head.magic()[..], &FORMAT_VERSION.to_be_bytes()].concat();
         writer.digest.update(&piece);
         piece.extend(writer.frame(Kind::Head, &head.encode_to_vec()));
         (writer, piece)

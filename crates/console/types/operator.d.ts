@@ -46,6 +46,8 @@ export interface Region {
   ReplicationLagMs: number | null;
   Backup: "ok" | "old" | "missing" | "not_configured" | null;
   BackupAgeS: number | null;
+  BackupLagMs: number | null;
+  BackupRequired: boolean | null;
   CertificateExpiresInS: number | null;
   Builds: { Version: string; Commit: string | null }[];
   /** The codes of the region's problems. The page adds them. */

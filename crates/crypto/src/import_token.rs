@@ -109,6 +109,9 @@ mod tests {
             rollback_reporters: Default::default(),
             as_of: None,
             restored_at: None,
+            backup_required: false,
+            covered_index: 0,
+            covered_at: None,
         }
     }
 

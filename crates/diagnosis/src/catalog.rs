@@ -117,6 +117,11 @@ catalog! {
     BackupMissing = "backup_missing", "kms_backup_age_seconds", "KmsBackupMissing", "operations/backups";
     /// The newest backup is older than two backup intervals.
     BackupOld = "backup_old", "kms_backup_age_seconds", "KmsBackupOld", "operations/backups";
+    /// The archived log lacks a change that is over a minute old.
+    BackupBehind = "backup_behind", "kms_backup_lag_seconds", "KmsBackupBehind", "operations/backups";
+    /// New key material cannot be used, because the backup store lacks it.
+    KeysAwaitBackup = "keys_await_backup",
+        "kms_backup_waiting_materials", "KmsKeysAwaitBackup", "operations/backups";
     /// A node's clock differs from those of the other nodes in its region.
     ClockSkew = "clock_skew", "kms_clock_offset_seconds", "KmsClockOff", "operations/monitoring";
     /// The clocks of two regions differ.

@@ -93,6 +93,12 @@ pub struct RegionSummary {
     pub backup: Option<BackupState>,
     /// The age of the newest backup that any node sees.
     pub backup_age_s: Option<u64>,
+    /// The recovery point: the age of the oldest change that the backup store lacks, or zero if it has all.
+    pub backup_lag_ms: Option<u64>,
+    /// The last log entry that a restore from the backup store would recover.
+    pub backup_covered_index: Option<u64>,
+    /// Whether new key material waits for the backup store.
+    pub backup_required: Option<bool>,
     /// The time until the first listener certificate expires; negative if it has expired.
     pub certificate_expires_in_s: Option<i64>,
     /// How far the least accurate node's clock is ahead of the region's time; negative if it is behind.

@@ -2,6 +2,7 @@
 //! region that is down has one problem, not one for each peer that cannot replicate to it.
 
 mod availability;
+mod backups;
 mod key_stores;
 mod nodes;
 mod object_stores;
@@ -10,7 +11,8 @@ mod replication;
 mod rotation;
 mod seals;
 
-pub(crate) use nodes::{backup_state, builds, first_certificate_expiry, worst_clock_offset_ms};
+pub(crate) use backups::{backup_state, continuous_backup};
+pub(crate) use nodes::{builds, first_certificate_expiry, worst_clock_offset_ms};
 pub(crate) use recovery::is_in_split_brain;
 
 use crate::topology::{Region, Topology};
@@ -21,6 +23,7 @@ pub(crate) fn find_problems(topology: &Topology<'_>) -> Vec<Problem> {
     for region in &topology.regions {
         problems.extend(availability::check(topology, region));
         problems.extend(nodes::check(topology, region));
+        problems.extend(backups::check(topology, region));
         problems.extend(object_stores::check(region));
         problems.extend(seals::check(topology, region));
         problems.extend(rotation::check(topology, region));

@@ -32,6 +32,7 @@ pub(crate) fn summarize(topology: &Topology<'_>, region: &Region<'_>, problems: 
     let lags: Option<Vec<u64>> = region.peers().map(|peer| peer.lag_ms).collect();
     let lags = lags.filter(|_| region.health.is_some());
     let backup = rules::backup_state(region);
+    let continuous = rules::continuous_backup(region);
     let builds = rules::builds(region);
     let versions: BTreeSet<String> = builds
         .iter()
@@ -60,6 +61,11 @@ pub(crate) fn summarize(topology: &Topology<'_>, region: &Region<'_>, problems: 
         replication_lag_ms: lags.map(|lags| lags.into_iter().max().unwrap_or(0)),
         backup: backup.map(|(state, _)| state),
         backup_age_s: backup.and_then(|(_, age_s)| age_s),
+        backup_lag_ms: continuous.and_then(|report| report.lag_ms),
+        backup_covered_index: continuous
+            .map(|report| report.covered_index)
+            .filter(|index| *index > 0),
+        backup_required: continuous.map(|report| report.required),
         certificate_expires_in_s: rules::first_certificate_expiry(topology, region),
         clock_offset_ms: rules::worst_clock_offset_ms(region),
         versions: versions.into_iter().collect(),

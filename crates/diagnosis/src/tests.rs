@@ -1,6 +1,7 @@
 //! Scenarios on three regions of three nodes. `tests/tests/operating/status` produces each problem for real.
 
 mod availability;
+mod backups;
 mod failover;
 mod versions;
 
@@ -376,39 +377,6 @@ fn certificate_warns_before_expiry_and_fails_after() {
         let mut world = World::healthy();
         world.health(US, |health| health.certificates.push(certificate(left_s)));
         world.expect(&[(Kind::CertificateExpiry, severity, US)]);
-    }
-}
-
-#[test]
-fn failing_backup_store_is_reported_instead_of_missing_backups() {
-    let mut world = World::healthy();
-    world.health(US, |health| {
-        (health.backup_age_s, health.backup_missing) = (None, true);
-        health.object_store_failures = vec![kms_proto::admin::v1::ObjectStoreFailure {
-            purpose: "backup".to_owned(),
-            ..Default::default()
-        }];
-    });
-    world.expect(&[(Kind::ObjectStoreFailing, Warning, US)]);
-}
-
-#[test]
-fn newest_backup_on_any_node_counts() {
-    let mut world = World::healthy();
-    world.health(US, |health| {
-        (health.backup_age_s, health.backup_missing) = (None, true)
-    });
-    world.expect(&[(Kind::BackupMissing, Warning, US)]);
-    for (age_s, expected) in [(7_200, &[][..]), (7_201, &[(Kind::BackupOld, Warning, US)])] {
-        world
-            .nodes(US)
-            .last()
-            .unwrap()
-            .health
-            .as_mut()
-            .unwrap()
-            .backup_age_s = Some(age_s);
-        world.expect(expected);
     }
 }
 

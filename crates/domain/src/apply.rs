@@ -15,6 +15,7 @@ use crate::model::key::{Key, KeyName};
 use crate::model::multi_region::MultiRegion;
 use crate::model::rows::{Answer, Row, RowKey};
 use crate::multi_region::keys::linking::keep_linked;
+use crate::rules::backup::track_waiting_materials;
 use crate::vocabulary::Principal;
 use crate::{Applied, Changes, Command, Guard, KmsError, Proposal, Reply, RequestKey, State};
 use std::sync::Arc;
@@ -148,6 +149,7 @@ impl State {
         let (reply, mut changes) = dispatch(self, proposal)?;
         keep_linked(self, &proposal.command, &mut changes)?;
         changes.start_authz_revisions_at(log_index, |key| self.key(key).is_none());
+        track_waiting_materials(self, log_index, &mut changes);
         if let Some((principal, request)) = caller {
             self.remember(&mut changes, log_index, principal, request, &reply);
         }

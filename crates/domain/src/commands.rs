@@ -2,6 +2,7 @@
 //! [`crate::State::apply`] writes them.
 
 mod aliases;
+mod backup;
 mod council;
 pub(crate) mod dispatch;
 mod grants;

@@ -183,3 +183,6 @@ pub const AUDIT_JOURNAL_LEVEL: u32 = 11;
 
 /// A grant can allow Encapsulate and Decapsulate. Older nodes could not decode such a grant.
 pub const ENCAPSULATION_GRANTS_LEVEL: u32 = 12;
+
+/// The leader archives its log in the backup store, and new key material can wait for that.
+pub const CONTINUOUS_BACKUP_LEVEL: u32 = 12;

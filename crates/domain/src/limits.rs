@@ -243,3 +243,6 @@ pub const BLOCKS_PER_COMMAND_MAX: usize = 128;
 
 /// Maximum number of keys or identities that one recovery command processes.
 pub const KEYS_PER_SETTLEMENT_MAX: usize = 100;
+
+/// Maximum number of waiting materials whose rows one report of backup progress removes.
+pub const RELEASES_PER_COMMAND_MAX: usize = 4_096;

@@ -3,6 +3,7 @@
 //! Nothing here reads the state or decides anything, so these modules import only each other and the
 //! vocabulary.
 
+pub mod backup;
 pub mod changes;
 pub mod command;
 mod command_table;

@@ -1,6 +1,7 @@
 //! Checks and row updates that several commands share. Nothing here sends anything to another region.
 
 pub(crate) mod aliases;
+pub(crate) mod backup;
 pub mod events;
 pub mod iam;
 pub(crate) mod identities;

@@ -5,6 +5,7 @@ mod any_command;
 mod any_identity;
 mod any_key_store;
 mod any_message;
+mod backup;
 mod deletion;
 mod endpoints;
 mod fit_to_state;

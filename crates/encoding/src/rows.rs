@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use kms_domain::model::backup::WaitingMaterial;
 use kms_domain::model::endpoints::PublishedEndpoints;
 use kms_domain::model::grant::{Grant, GrantConstraint, GrantPrincipal};
 use kms_domain::model::iam::{IamResource, PolicyVersion, Provider, ProviderKeys};
@@ -32,7 +33,8 @@ use super::wire::{Field, Wire, message_in_message, messages};
 messages! {
     Region => RegionRow {
         cluster, name, incarnation, feature_level, log_time, wrapping_key, hpke_key, signing_public,
-        signing_private_wrapped, alias_revision, fenced, as_of, restored_at,
+        signing_private_wrapped, alias_revision, fenced, as_of, restored_at, backup_required, covered_index,
+        covered_at,
     } renamed { rollback_reporters => doubted_by };
     WrappingKeyRow => WrappingKeyRow { id, root_key_id, wrapped, retired };
     HpkeKeyRow => HpkeKeyRow { id, public, private_wrapped, valid_until, signature };
@@ -41,6 +43,7 @@ messages! {
         pinned_only,
     };
     PublishedEndpoints => EndpointsRow { region, incarnation, version, members };
+    WaitingMaterial => WaitingMaterialRow { key, material_id, log_index, is_reimport };
     Key => KeyRow {
         name, spec, usage, origin, creation_date, description, policy, tags, enabled, deletion, rotation, current_material,
         next_material_sequence, multi_region, revisions, import, store,

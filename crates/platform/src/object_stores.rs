@@ -12,6 +12,8 @@ use std::time::Instant;
 pub enum Purpose {
     /// Scheduled backups.
     Backup,
+    /// The segments of the log, beside the backups.
+    LogArchive,
     /// The archive of the audit trails.
     AuditArchive,
 }
@@ -20,6 +22,7 @@ impl Purpose {
     const fn as_str(self) -> &'static str {
         match self {
             Self::Backup => "backup",
+            Self::LogArchive => "log_archive",
             Self::AuditArchive => "audit_archive",
         }
     }

@@ -13,6 +13,7 @@
 mod describe;
 mod encoding;
 mod error;
+mod replay;
 mod restore;
 // Public only so that the fuzzers can reach decoders that otherwise run inside a node.
 #[doc(hidden)]
@@ -41,7 +42,8 @@ pub use node::{
     Applied, Clock, Leadership, MemberLevel, MemberStatus, NewNode, Node, NodeOptions, NodeStatus,
     ReadHealth, Role, Started,
 };
-pub use restore::{first_free_node_id, member_ids, state_hash, surviving_state, write_restored_state};
+pub use replay::{Replay, ReplayEntry, surviving_state};
+pub use restore::{first_free_node_id, member_ids, state_hash, write_restored_state};
 pub use settings::RaftSettings;
 pub use state_machine::{AppliedId, DiscardEvents, EmittedEffect, EventRecorder, View};
 pub use type_config::NodeId;

@@ -10,12 +10,8 @@ use kms_domain::State;
 use kms_storage::{DataFolder, LogMark, SnapshotOptions, SnapshotStore, StateHash, StorageError};
 
 use crate::NodeId;
-use crate::state_machine::{decode_membership, encode_meta, encoded_row, meta_of, read_state};
-use crate::type_config::{Member, Membership, Payload, Removed, StoredMembership, log_id, removed_from};
-use crate::wire::decode_payload;
-
-/// Maximum payload bytes per read of the log.
-const READ_BYTES_MAX: usize = 4 << 20;
+use crate::state_machine::{decode_membership, encode_meta, encoded_row};
+use crate::type_config::{Member, Membership, Removed, StoredMembership, log_id, removed_from};
 
 /// Returns the id and store of every current and removed member.
 fn used_ids(members: &[u8]) -> Result<BTreeMap<NodeId, crate::StoreId>, StorageError> {
@@ -57,46 +53,6 @@ pub fn state_hash(state: &State) -> StateHash {
         hash.apply(&key, None, Some(&value));
     }
     hash
-}
-
-/// Rebuilds the state from a single node's disk. Returns the state, the index of the last log entry, and the
-/// encoded membership for [`write_restored_state`]. Blocks on disk I/O.
-///
-/// The whole log is applied, including entries not known to be committed, because no other node is left that
-/// could have a better log.
-///
-/// # Errors
-/// Storage errors, and [`StorageError::Corrupt`] for an entry that this binary cannot decode.
-pub fn surviving_state(disk: &DataFolder) -> Result<(State, u64, Bytes), StorageError> {
-    let snapshots = SnapshotStore::open(disk, SnapshotOptions::default())?;
-    let (mut state, mut last, mut membership) = (State::default(), None, StoredMembership::default());
-    if let Some(reader) = snapshots.read_current()? {
-        let meta = meta_of(reader.info()).map_err(|error| StorageError::Corrupt(error.to_string()))?;
-        (last, membership) = (meta.last_log_id.map(|id| id.index), meta.last_membership);
-        (state, _) = read_state(reader)?;
-    }
-    loop {
-        let next = last.map_or(0, |last| last + 1);
-        let records = disk.log().read_blocking(next..u64::MAX, READ_BYTES_MAX)?;
-        if records.is_empty() {
-            return Ok((state, last.unwrap_or(0), encode_meta(&membership)));
-        }
-        for record in records {
-            let (term, index) = (record.term, record.index);
-            let unreadable = |error: String| StorageError::Corrupt(format!("log entry {index}: {error}"));
-            match decode_payload(record.payload).map_err(|error| unreadable(error.to_string()))? {
-                Payload::Blank => {}
-                Payload::Membership(found) => {
-                    membership = StoredMembership::new(Some(log_id(term, index)), found);
-                }
-                Payload::Normal(proposal) => {
-                    let proposal = kms_encoding::decode_proposal(&proposal.0);
-                    state.apply(index, &proposal.map_err(|error| unreadable(error.to_string()))?);
-                }
-            }
-            last = Some(index);
-        }
-    }
 }
 
 /// Writes `state` to an empty data folder, as a snapshot at log entry `index`. Blocks on disk I/O.

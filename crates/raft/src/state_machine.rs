@@ -68,6 +68,7 @@ pub(crate) struct StateMachine {
     hash: StateHash,
     applied: Option<LogId>,
     term_began_at: Option<u64>,
+    last_change_index: u64,
     membership: StoredMembership,
     views: watch::Sender<Arc<View>>,
     snapshots: SnapshotStore,
@@ -99,6 +100,7 @@ impl StateMachine {
             hash,
             applied,
             term_began_at: None,
+            last_change_index: applied.map_or(0, |id| id.index),
             membership,
             views: watch::Sender::new(Arc::default()),
             snapshots,
@@ -130,6 +132,7 @@ impl StateMachine {
             state: Arc::new(self.state.clone()),
             applied,
             term_began_at: self.term_began_at,
+            last_change_index: self.last_change_index,
             hash: self.hash,
         };
         self.views.send_replace(Arc::new(view));
@@ -153,6 +156,7 @@ impl StateMachine {
         let reply = match entry.payload {
             Payload::Blank => None,
             Payload::Membership(membership) => {
+                self.last_change_index = index;
                 self.membership = StoredMembership::new(Some(entry.log_id), membership);
                 self.image.membership_changed(&self.membership);
                 None
@@ -163,6 +167,9 @@ impl StateMachine {
                     let text = format!("log entry {index} cannot be applied, so this node stops: {error}");
                     io::Error::new(io::ErrorKind::InvalidData, text)
                 })?;
+                if !proposal.command.is_bookkeeping() {
+                    self.last_change_index = index;
+                }
                 let applied = self.state.apply(index, &proposal);
                 check_level_supported(&self.state, self.feature_level).map_err(unsupported_level)?;
                 self.hash_and_encode_changes(&applied.changes, &mut unwritten.changes);
@@ -231,6 +238,7 @@ impl StateMachine {
         self.hash = hash;
         self.applied = found.last_log_id;
         self.term_began_at = None;
+        self.last_change_index = self.applied.map_or(0, |id| id.index);
         self.membership = found.last_membership;
         Ok(())
     }

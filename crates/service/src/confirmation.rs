@@ -134,7 +134,7 @@ impl Service {
         if !self.slow.contains(region) {
             let mut views = self.node.watch_views();
             let answered = views.wait_for(|view| has_responded(&view.state));
-            let (max_wait, is_conclusive) = wait_limit(call);
+            let (max_wait, is_conclusive) = wait_limit(call.deadline);
             if tokio::time::timeout(max_wait, answered).await.is_err() && is_conclusive {
                 self.slow.record(vec![region.clone()]);
             }
@@ -195,7 +195,7 @@ impl Service {
     ) -> Result<(), OperationError> {
         let mut views = self.node.watch_views();
         let settled = views.wait_for(|view| !matches!(confirmation(&view.state), Confirmation::Pending(..)));
-        let (max_wait, is_conclusive) = wait_limit(call);
+        let (max_wait, is_conclusive) = wait_limit(call.deadline);
         drop(tokio::time::timeout(max_wait, settled).await);
         let region = &self.region;
         match confirmation(&self.node.view().state) {
@@ -220,8 +220,8 @@ impl Service {
 
 /// Returns how long to wait for other regions, and whether that is long enough to mark them unresponsive. The
 /// wait is at most half of the remaining time, so that the caller receives the error before its deadline.
-fn wait_limit(call: &Call) -> (Duration, bool) {
-    let left = call.deadline.saturating_duration_since(Instant::now());
+pub(crate) fn wait_limit(deadline: Instant) -> (Duration, bool) {
+    let left = deadline.saturating_duration_since(Instant::now());
     let max_wait = WAIT_MAX.min(left / 2);
     (max_wait, max_wait * 2 >= WAIT_MAX)
 }

@@ -7,6 +7,7 @@
 mod action;
 pub mod audit;
 pub mod authorization;
+mod backup;
 pub mod batch;
 pub mod cache;
 pub mod call;
@@ -60,7 +61,7 @@ use kms_domain::model::error::StateProblem;
 use kms_domain::model::key::{Key, KeyName, Material, WrappedMaterial};
 use kms_domain::model::proposal::RequestKey;
 use kms_domain::vocabulary::{DataKeyPairSpec, KeySpec, MaterialId, RegionName};
-use kms_domain::{Command, KmsError, State};
+use kms_domain::{Command, KmsError, Operation, Reply, State};
 use kms_keyring::Keyring;
 use kms_platform::clock::Clock;
 use kms_platform::config::Config;
@@ -327,6 +328,17 @@ impl Service {
         });
         let changed = changed.await?;
         self.confirm(call, &changed, decide).await?;
+        let with_new_material = match (call.action, &changed.reply) {
+            (_, &Reply::KeyCreated { key_id }) => Some(KeyName {
+                account: call.principal().account(),
+                key_id,
+            }),
+            (Operation::ImportKeyMaterial | Operation::RotateKeyOnDemand, _) => changed.allowed.changed_key(),
+            _ => None,
+        };
+        if let Some(key) = with_new_material {
+            self.await_backup(key, call.deadline).await;
+        }
         Ok(changed)
     }
 
@@ -419,14 +431,14 @@ impl Service {
             .generate_material(state, key.name, key.spec, key.origin)
     }
 
-    /// Returns the row and the unwrapped bytes of the key's current material.
+    /// Returns the row and the unwrapped bytes of [`CheckedKey::material_in_use`].
     pub fn current_material<'k>(
         &self,
         key: &'k CheckedKey,
     ) -> Result<(&'k Material, Arc<KeyMaterial>), OperationError> {
         let unavailable = || OperationError::from(KmsError::KeyUnavailable(key.arn().clone()));
-        let current = key.row().current_material.ok_or_else(unavailable)?;
-        self.material(key, &current)?.ok_or_else(unavailable)
+        self.material(key, &key.material_in_use()?)?
+            .ok_or_else(unavailable)
     }
 
     /// Returns the row and the unwrapped bytes of one of the key's materials, or `None` if this region has no

@@ -288,7 +288,9 @@ mod tests {
             issued_at: Timestamp(1),
             expires_at: Timestamp(10),
         };
-        let fenced = state.restored_as(&keyring.generate_incarnation(&state, Timestamp(1)).ok().unwrap());
+        let fenced = state
+            .clone()
+            .restored_as(&keyring.generate_incarnation(&state, Timestamp(1)).ok().unwrap());
         let refused = credentials(&keyring, &fenced.unwrap(), &session, 0)
             .err()
             .unwrap();

@@ -13,6 +13,7 @@ mod rotation;
 pub use effects::apply_effects;
 
 use feature_level::LevelRaiser;
+use kms_domain::vocabulary::Timestamp;
 use kms_domain::{Command, Guard, Proposal};
 use kms_keyring::Keyring;
 use kms_platform::clock::Clock;
@@ -80,21 +81,26 @@ async fn run_duties(leader: Leader) {
 /// Proposes a command if this node is still the leader. These commands are idempotent, so after an unknown
 /// outcome the next poll can safely propose them again.
 async fn propose(leader: &Leader, guard: Guard, command: Command) {
+    propose_at(&leader.raft, leader.clock.now(), guard, command).await;
+}
+
+/// Like [`propose`], for other tasks. Returns whether the command is known to have succeeded.
+pub(crate) async fn propose_at(raft: &Node, time: Timestamp, guard: Guard, command: Command) -> bool {
     let proposal = Proposal {
-        time: leader.clock.now(),
+        time,
         principal: None,
         request: None,
         guard,
         command,
     };
-    let deadline = Instant::now() + PROPOSAL_TIMEOUT;
-    match leader.raft.propose_as_leader(&proposal, deadline).await {
-        Ok(applied) => {
-            if let Err(refusal) = applied.reply {
-                tracing::warn!(%refusal, "a periodic command of the leader was rejected");
-            }
-        }
+    let applied = raft
+        .propose_as_leader(&proposal, Instant::now() + PROPOSAL_TIMEOUT)
+        .await;
+    match applied.map(|applied| applied.reply) {
+        Ok(Ok(_)) => return true,
+        Ok(Err(refusal)) => tracing::warn!(%refusal, "a periodic command of the leader was rejected"),
         Err(ProposeError::NotLeader { .. }) => {}
         Err(error) => tracing::warn!(%error, "the outcome of a periodic command of the leader is unknown"),
     }
+    false
 }

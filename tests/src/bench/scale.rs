@@ -77,7 +77,10 @@ pub(super) async fn peak_during<T>(
 /// # Errors
 /// Fails if the node is not running or `/proc` cannot be read.
 pub fn memory(cluster: &Cluster, node: &NodeName) -> anyhow::Result<Memory> {
-    let pid = pid(cluster, node)?;
+    memory_of(pid(cluster, node)?)
+}
+
+pub(super) fn memory_of(pid: u32) -> anyhow::Result<Memory> {
     let status = std::fs::read_to_string(format!("/proc/{pid}/status"))?;
     let value = |name: &str| -> anyhow::Result<u64> {
         let line = status

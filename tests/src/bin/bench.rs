@@ -11,7 +11,7 @@ use kms_tests::bench::timing;
 use kms_tests::bench::usage::MachineTime;
 use kms_tests::bench::vault::chart::Results;
 use kms_tests::bench::{
-    audit, decisions, drain, hsm, http, partitions, profile, recovery, rotation, steady, vault,
+    audit, backup, decisions, drain, hsm, http, partitions, profile, recovery, rotation, steady, vault,
 };
 use kms_tests::cluster::Cluster;
 use kms_tests::namespace;
@@ -85,6 +85,8 @@ enum Part {
     Profile(profile::Options),
     /// Measure the cost of the audit record for Encrypt.
     Audit,
+    /// Measure the cost and the lag of continuous backup, and a replay of ten log entries for each of `--keys`.
+    Backup,
     /// Measure searches in a long audit trail. Ten million records need 3 GiB of disk.
     Search {
         /// Number of records to generate on one node, spread over a month.
@@ -248,6 +250,7 @@ async fn bench(arguments: &Arguments, settings: &Settings) -> anyhow::Result<Exi
     let began = MachineTime::now()?;
     // These parts start their own clusters.
     let figures = match &arguments.part {
+        Some(Part::Backup) => Some(Box::pin(backup::measure(settings)).await?),
         Some(Part::Recovery) => Some(Box::pin(recovery::measure(settings)).await?),
         Some(Part::Partitions(options)) => {
             Some(Box::pin(partitions::measure(options, settings, &mut out)).await?)

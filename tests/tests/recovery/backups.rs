@@ -1,6 +1,7 @@
 //! Backup and restore. A restored region is fenced until it has caught up, and then has the changes that its
 //! peers know of.
 
+mod continuous;
 mod creation;
 mod drill;
 mod fence;

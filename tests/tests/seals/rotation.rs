@@ -9,13 +9,11 @@ mod wrapping_key;
 use super::support::{REGION, files_in, text};
 use crate::compatibility::releases::aws_client::AwsClient;
 use crate::region::clocks::move_clock;
-use crate::support::imports::{USUAL_WRAPPING_KEY, get_parameters};
-use crate::support::{CALL, SETTLED, any_kms};
+use crate::support::imports::prepare_import;
+use crate::support::{CALL, SETTLED};
 use anyhow::{Context, ensure};
 use aws_credential_types::Credentials;
-use aws_lc_rs::rsa::{OAEP_SHA256_MGF1SHA256, OaepPublicEncryptingKey, PublicEncryptingKey};
 use kms_proto::admin::v1::{GetKeyHierarchyRequest, KeyHierarchy};
-use kms_proto::kms::v1::{CreateKeyRequest, ImportKeyMaterialRequest};
 use kms_tests::cluster::Cluster;
 use kms_tests::ledger::within;
 use kms_tests::replacement::wait_for_leader;
@@ -98,26 +96,6 @@ async fn administrator(cluster: &Cluster) -> anyhow::Result<Credentials> {
         created.secret_access_key,
         None,
     ))
-}
-
-/// Creates a key without material, and the request that imports `material` into it.
-async fn prepare_import(cluster: &Cluster, material: &[u8]) -> anyhow::Result<ImportKeyMaterialRequest> {
-    let mut kms = any_kms(cluster, REGION)?;
-    let request = CreateKeyRequest {
-        origin: Some("EXTERNAL".to_owned()),
-        ..Default::default()
-    };
-    let key = kms
-        .create_key(within(request, CALL))
-        .await?
-        .into_inner()
-        .key_metadata
-        .context("no metadata")?;
-    let parameters = get_parameters(&mut kms, &key.key_id, "RSAES_OAEP_SHA_256", USUAL_WRAPPING_KEY).await?;
-    let public = OaepPublicEncryptingKey::new(PublicEncryptingKey::from_der(&parameters.public_key)?)?;
-    let mut wrapped = vec![0; public.ciphertext_size()];
-    public.encrypt(&OAEP_SHA256_MGF1SHA256, material, &mut wrapped, None)?;
-    Ok(parameters.request_of(wrapped))
 }
 
 /// Where a root key rotation writes its new shares and its new file.

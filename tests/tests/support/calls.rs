@@ -14,8 +14,8 @@ const RSA_KEY_WITHIN: Duration = Duration::from_secs(90);
 /// The exception name and message of a failed call.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Refusal {
-    exception: String,
-    message: String,
+    pub(crate) exception: String,
+    pub(crate) message: String,
 }
 
 /// Builds the value to compare with the result of [`refusal`].

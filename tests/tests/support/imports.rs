@@ -4,6 +4,7 @@
 use crate::support::CALL;
 use crate::support::calls::retry_slow_rsa;
 use anyhow::Context;
+use aws_lc_rs::rsa::{OAEP_SHA256_MGF1SHA256, OaepPublicEncryptingKey, PublicEncryptingKey};
 use kms_proto::kms::v1::*;
 use kms_tests::client::Kms;
 use kms_tests::interop::Peer;
@@ -157,4 +158,26 @@ pub(crate) async fn rotate_now(kms: &mut Kms, key_id: &str) -> Result<(), Status
         key_id: key_id.to_owned(),
     };
     kms.rotate_key_on_demand(within(request, CALL)).await.map(drop)
+}
+
+/// Creates a key without material, and the request that imports `material` into it.
+pub(crate) async fn prepare_import(
+    mut kms: Kms,
+    material: &[u8],
+) -> anyhow::Result<ImportKeyMaterialRequest> {
+    let request = CreateKeyRequest {
+        origin: Some("EXTERNAL".to_owned()),
+        ..Default::default()
+    };
+    let key = kms
+        .create_key(within(request, CALL))
+        .await?
+        .into_inner()
+        .key_metadata
+        .context("no metadata")?;
+    let parameters = get_parameters(&mut kms, &key.key_id, "RSAES_OAEP_SHA_256", USUAL_WRAPPING_KEY).await?;
+    let public = OaepPublicEncryptingKey::new(PublicEncryptingKey::from_der(&parameters.public_key)?)?;
+    let mut wrapped = vec![0; public.ciphertext_size()];
+    public.encrypt(&OAEP_SHA256_MGF1SHA256, material, &mut wrapped, None)?;
+    Ok(parameters.request_of(wrapped))
 }

@@ -41,6 +41,7 @@ impl AdminCall {
             backup_interval_s: backup.map(|backup| u64::from(backup.every_h) * 3_600),
             backup_age_s: backup_age.map(|age| age.as_secs()),
             backup_missing: backup_age_s.is_some_and(f64::is_infinite),
+            continuous_backup: self.continuous_backup(view),
             certificates,
             fence_cause: fence_cause(state).map(str::to_owned),
             council_resolution: state.newest_resolution().map_or(0, |newest| newest.number),

@@ -169,6 +169,7 @@ impl Admin for Service {
         raise_feature_level: admin::RaiseFeatureLevelRequest => admin::RaiseFeatureLevelResponse,
         trigger_snapshot: admin::TriggerSnapshotRequest => admin::TriggerSnapshotResponse,
         store_backup: admin::StoreBackupRequest => admin::StoreBackupResponse,
+        require_backup: admin::RequireBackupRequest => admin::ContinuousBackup,
         get_key_hierarchy: admin::GetKeyHierarchyRequest => admin::KeyHierarchy,
         rotate_wrapping_key: admin::RotateWrappingKeyRequest => admin::KeyHierarchy,
         schedule_wrapping_key_rotation: admin::ScheduleWrappingKeyRotationRequest => admin::KeyHierarchy,

@@ -13,7 +13,8 @@ import { problemList } from "./parts/problems.js";
 import { backupView, bestNode, expiryView, isServing, regionName } from "./parts/regions.js";
 import { completeStatus } from "./status.js";
 
-const RELATED_PROBLEMS = /^(backup_|object_store_|seal|node_sealed|no_recovery_seal|certificate_|rotation_)/;
+const RELATED_PROBLEMS =
+  /^(backup_|keys_await_backup|object_store_|seal|node_sealed|no_recovery_seal|certificate_|rotation_)/;
 
 const PROVIDERS = new Map([
   ["file", "Root key file"],
@@ -40,7 +41,8 @@ export function backupsPage({ signal }) {
       return [
         outdatedNotice(status),
         problems.length > 0 && card({ title: "Needs attention", flush: true }, problemList(problems)),
-        h("div", { class: "columns" }, backupsCard(status), certificatesCard(status)),
+        backupsCard(status),
+        certificatesCard(status),
         sealsCard(status),
       ];
     }),
@@ -62,8 +64,19 @@ function backupsCard({ Regions }) {
     const intervals = region.Layout.Nodes.flatMap((node) => node.Health?.BackupIntervalS ?? []);
     return intervals.length > 0 ? `Every ${duration(Math.min(...intervals)).replace(/^1 /, "")}` : dash();
   };
+  const recoveryPoint = (/** @type {Region} */ region) => {
+    const lag = region.BackupLagMs;
+    if (lag === null) return backupView(region);
+    return lag < 1000 ? "Up to date" : `${duration(Math.round(lag / 1000))} ago`;
+  };
+  const newKeys = (/** @type {Region} */ { BackupRequired }) => {
+    if (BackupRequired === null) return dash();
+    return BackupRequired ? "Used once backed up" : "Used at once";
+  };
   const columns = [
     REGION,
+    { label: "Recovery point", class: "nowrap", cell: recoveryPoint },
+    { label: "New keys", class: "nowrap", cell: newKeys },
     { label: "Newest backup", class: "nowrap", cell: backupView },
     { label: "Schedule", class: "nowrap", cell: schedule },
   ];

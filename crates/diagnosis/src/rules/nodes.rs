@@ -1,4 +1,4 @@
-//! Problems within one region: its nodes, disks, audit trails, backups, certificates, clocks and versions.
+//! Problems within one region: its nodes, disks, audit trails, certificates, clocks and versions.
 //!
 //! The thresholds are those of `docs/alerts.yml`.
 
@@ -10,7 +10,7 @@ use kms_text::{count, plural};
 use super::seals::is_sealed;
 use crate::text::{duration, nodes, offset};
 use crate::topology::{Region, Topology, audit_problem};
-use crate::{BackupState, Build, Problem, ProblemKind};
+use crate::{Build, Problem, ProblemKind};
 
 const LOW_DISK_BYTES: u64 = 2_000_000_000;
 const CERTIFICATE_WARNING_S: i64 = 14 * 86_400;
@@ -29,7 +29,6 @@ const RULES: &[Rule] = &[
     audit_failing,
     audit_disk_low,
     audit_damaged,
-    backup,
     certificate_expiry,
     clock_skew,
     version_skew,
@@ -209,64 +208,6 @@ fn audit_damaged(topology: &Topology<'_>, region: &Region<'_>) -> Option<Problem
             "list the missing records",
             [topology.command(region, &["audit", "verify"])],
         );
-    Some(problem)
-}
-
-/// The state of the region's backups and the age of the newest one. Only the leader writes backups, and the
-/// nodes need not share a folder, so the newest backup that any node sees counts.
-pub(crate) fn backup_state(region: &Region<'_>) -> Option<(BackupState, Option<u64>)> {
-    let reports = || region.node_health().map(|(_, health)| health);
-    let interval_s = reports().filter_map(|health| health.backup_interval_s).max();
-    let age_s = reports().filter_map(|health| health.backup_age_s).min();
-    // An older node may hold backups that it does not report.
-    let all_report = region.best_node().is_some() && reports().count() == region.nodes.len();
-    let state = match (interval_s, age_s) {
-        (Some(interval_s), Some(age_s)) if age_s <= interval_s.saturating_mul(2) => BackupState::Ok,
-        _ if !all_report => return None,
-        (None, _) => BackupState::NotConfigured,
-        (Some(_), Some(_)) => BackupState::Old,
-        (Some(_), None) if reports().any(|health| health.backup_missing) => BackupState::Missing,
-        (Some(_), None) => return None,
-    };
-    Some((state, age_s))
-}
-
-fn backup(topology: &Topology<'_>, region: &Region<'_>) -> Option<Problem> {
-    // Scheduled backups are paused in these states, which are reported separately.
-    if region.is_fenced() || !region.has_quorum() {
-        return None;
-    }
-    let name = &region.name;
-    let effect = "Callers are not affected. If the region loses its disks, keys that have no replica and \
-                  are in no backup are lost.";
-    let (kind, summary) = match backup_state(region)? {
-        (BackupState::Ok, _) => return None,
-        (BackupState::NotConfigured, _) => {
-            let summary = format!("No node of {name} is configured to write backups.");
-            let problem = Problem::warning(ProblemKind::BackupNotConfigured, region, summary)
-                .effect(effect)
-                .advice("Add a [backup] section to kmsd.toml on every node, and restart them one at a time.");
-            return Some(problem);
-        }
-        (BackupState::Missing, _) if super::object_stores::is_backup_store_failing(region) => return None,
-        (BackupState::Missing, _) => (
-            ProblemKind::BackupMissing,
-            format!("No node of {name} finds a backup in its backup folder or bucket."),
-        ),
-        (BackupState::Old, age_s) => (
-            ProblemKind::BackupOld,
-            format!("The newest backup of {name} is {} old.", duration(age_s?)),
-        ),
-    };
-    let file = format!("{name}-{}.backup", topology.observations.now_s);
-    let command = topology.command(region, &["backup", "create", "--out", &file]);
-    let problem = Problem::warning(kind, region, summary)
-        .effect(effect)
-        .advice(
-            "A new or restored region writes its first backup within seconds. Otherwise check that the \
-             backup folder is mounted and has space. The leader's log gives the reason.",
-        )
-        .run("save a backup on this machine now", [command]);
     Some(problem)
 }
 

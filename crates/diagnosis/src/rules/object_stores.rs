@@ -6,11 +6,16 @@ use crate::{Problem, ProblemKind};
 use kms_proto::admin::v1::ObjectStoreFailure;
 
 /// Each purpose as nodes report it, the name of its store, and what its failure puts at risk.
-const PURPOSES: [(&str, &str, &str); 2] = [
+const PURPOSES: [(&str, &str, &str); 3] = [
     (
         BACKUP,
         "the backup store",
-        "Changes since the last stored backup would be lost with the region's disks.",
+        "Changes that it lacks would be lost with the region's disks.",
+    ),
+    (
+        "log_archive",
+        "continuous backup",
+        "If backups are required, new keys cannot be used.",
     ),
     (
         "audit_archive",
@@ -23,7 +28,7 @@ const BACKUP: &str = "backup";
 
 /// Reports one problem for all purposes, because they usually share a server and so a cause.
 pub(super) fn check(region: &Region<'_>) -> Option<Problem> {
-    let (mut sentences, mut effects) = (Vec::new(), vec!["Callers are not affected."]);
+    let (mut sentences, mut effects) = (Vec::new(), vec!["Calls on existing keys are not affected."]);
     for (purpose, store, effect) in PURPOSES {
         let (ids, failures): (Vec<u64>, Vec<_>) = failures(region, purpose).unzip();
         if let Some(longest) = failures.into_iter().max_by_key(|failure| failure.failing_s) {

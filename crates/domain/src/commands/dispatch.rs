@@ -2,6 +2,7 @@
 
 use super::Outcome;
 use super::aliases::{create_alias, delete_alias, update_alias};
+use super::backup;
 use super::council::{adopt_resolution, ballots};
 use super::grants::{create_grant, end_grant};
 use super::identities::{

@@ -3,7 +3,8 @@
 
 use super::effect::Effect;
 use super::rows::{Row, RowKey};
-use crate::model::key::KeyName;
+use crate::model::key::{KeyName, Material};
+use crate::vocabulary::MaterialId;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -54,6 +55,16 @@ impl Changes {
                 Arc::make_mut(key).revisions.authz = log_index;
             }
         }
+    }
+
+    /// Lists the changed materials, with `None` for each that will be removed.
+    pub(crate) fn materials(&self) -> Vec<(KeyName, MaterialId, Option<Arc<Material>>)> {
+        let materials = self.rows.iter().filter_map(|change| match change {
+            (RowKey::Material(key, id), Some(Row::Material(row))) => Some((*key, *id, Some(Arc::clone(row)))),
+            (RowKey::Material(key, id), _) => Some((*key, *id, None)),
+            _ => None,
+        });
+        materials.collect()
     }
 
     pub(crate) fn into_parts(self) -> (BTreeMap<RowKey, Option<Row>>, Vec<Effect>) {

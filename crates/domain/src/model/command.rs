@@ -1,5 +1,6 @@
 //! The commands that the log can carry. A node that reads an unknown command stops.
 
+pub use super::backup::{RecordBackupProgress, RequireBackup};
 use super::council::{BallotId, Motion, Resolution};
 use super::endpoints::PublishedEndpoints;
 use super::grant::Grant;
@@ -41,6 +42,21 @@ macro_rules! commands {
 }
 
 crate::every_command!(commands);
+
+impl Command {
+    /// Whether the command only records time, usage or backup progress. A region logs such commands even if
+    /// no caller changes anything, and a restore can do without the newest ones.
+    pub const fn is_bookkeeping(&self) -> bool {
+        matches!(
+            self,
+            Self::Pulse(_)
+                | Self::NoteKeyUsage(_)
+                | Self::RecordLastUses(_)
+                | Self::CountEncryptions(_)
+                | Self::RecordBackupProgress(_)
+        )
+    }
+}
 
 /// Asks this region to promise a ballot: Paxos phase 1 (prepare).
 #[derive(Debug, Clone, PartialEq, Eq)]

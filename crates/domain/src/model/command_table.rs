@@ -212,6 +212,12 @@ macro_rules! every_command {
             11 CountEncryptions(CountEncryptions) { counts } by count_encryptions::handle();
             /// Stores a newer list of the endpoints of this region's members, or of a peer's.
             11 PutEndpoints(Box<PublishedEndpoints>) by put_endpoints::handle();
+            /// Advances the covered index, which releases the key material that waited for it.
+            12 RecordBackupProgress(RecordBackupProgress) {
+                covered_index, covered_at
+            } by backup::record_progress();
+            /// Sets whether new key material waits for the backup store.
+            12 RequireBackup(RequireBackup) { required } by backup::require();
         }
     };
 }

@@ -70,6 +70,8 @@ macro_rules! every_row_kind {
             130 KeyHierarchy(number: u64) $crate::model::key_hierarchy::KeyHierarchy in key_hierarchy wraps [wrapped_parts];
             /// The replication endpoints that this region or a peer has published.
             180 Endpoints(region: RegionName) $crate::model::endpoints::PublishedEndpoints in endpoints wraps [];
+            /// Key material that is neither in the backup store nor in another region yet.
+            190 WaitingMaterial(key: KeyName, material_id: MaterialId) $crate::model::backup::WaitingMaterial in waiting_materials wraps [];
         }
     };
 }

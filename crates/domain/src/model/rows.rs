@@ -120,6 +120,12 @@ pub struct Region {
     pub as_of: Option<Timestamp>,
     /// For a restored region, the time of the restore. Anything created later did not come from the backup.
     pub restored_at: Option<Timestamp>,
+    /// Whether new key material is used only once the backup store or another region has it.
+    pub backup_required: bool,
+    /// The last log entry that a restore from the backup store would recover. It never decreases.
+    pub covered_index: u64,
+    /// When that entry was the last applied one. `None` until this incarnation has been backed up.
+    pub covered_at: Option<Timestamp>,
 }
 
 /// A key that wraps stored secrets such as key material, and is itself wrapped by the root key.

@@ -11,7 +11,7 @@
 use crate::feature_level::{IAM_LEVEL, RESTORE_TIME_LEVEL};
 use crate::model::key::{Deletion, DeletionDeadline, Key};
 use crate::model::multi_region::RecordId;
-use crate::model::rows::{HpkeKeyRow, Region, Row};
+use crate::model::rows::{HpkeKeyRow, Region, Row, RowKey};
 use crate::multi_region::identities::legacy_users::give_access_keys_users;
 use crate::vocabulary::{Incarnation, Timestamp};
 use crate::{Changes, State};
@@ -40,9 +40,9 @@ impl State {
     ///
     /// The waiting periods of scheduled deletions restart. The time since the backup would otherwise end them
     /// at once, although a deletion may have been cancelled since.
-    pub fn restored_as(&self, fresh: &NewIncarnation) -> Option<Self> {
+    pub fn restored_as(mut self, fresh: &NewIncarnation) -> Option<Self> {
         let region = self.region()?;
-        let name = &region.name;
+        let name = region.name.clone();
         let feature_level = fresh.feature_level.max(region.feature_level);
         let region = Region {
             incarnation: fresh.incarnation,
@@ -59,6 +59,7 @@ impl State {
                 .filter(|_| region.fenced && region.rollback_reporters.is_empty())
                 .or(Some(region.log_time)),
             restored_at: (feature_level >= RESTORE_TIME_LEVEL).then(|| fresh.time.max(region.log_time)),
+            covered_at: None,
             ..region.as_ref().clone()
         };
         let is_claim = |record: &RecordId| match record {
@@ -68,31 +69,57 @@ impl State {
             }
             RecordId::Identity(_) => false,
         };
-        let rows = self.rows().filter_map(|row| match row {
-            // The old keys are replaced, and the old incarnation's Paxos promises do not bind the new one.
-            Row::Region(_) | Row::HpkeKey(_) | Row::Ballot(_) => None,
-            // The new incarnation has other members.
-            Row::Endpoints(list) if list.region == *name => None,
-            // Drop the old incarnation's claims. Every copy claims again after readmission.
-            Row::Outbox(row) if is_claim(&row.record) => None,
-            Row::Key(key) => Some(Row::Key(Arc::new(restored_key(&key, fresh.time)))),
-            Row::KeyStore(store) => Some(Row::KeyStore(Arc::new(store.after_restore()))),
-            Row::KeyHierarchy(row) => Some(Row::KeyHierarchy(Arc::new(row.after_restore()))),
-            other => Some(other),
-        });
-        let own = [
+        // The state is changed in place, because a second copy would double the memory of a restore.
+        let (mut removed, mut changed): (Vec<RowKey>, Vec<RowKey>) = Default::default();
+        for row in self.rows() {
+            match &row {
+                // The old keys are replaced, and the old incarnation's Paxos promises do not bind the new one.
+                Row::HpkeKey(_) | Row::Ballot(_) => removed.push(row.key()),
+                // The new incarnation has other members.
+                Row::Endpoints(list) if list.region == name => removed.push(row.key()),
+                // Drop the old incarnation's claims. Every copy claims again after readmission.
+                Row::Outbox(entry) if is_claim(&entry.record) => removed.push(row.key()),
+                _ => changed.extend(restored_row(&row, fresh.time).map(|row| row.key())),
+            }
+        }
+        for key in removed {
+            self.write_row(key, None);
+        }
+        for key in changed {
+            let row = self.row(&key).and_then(|row| restored_row(&row, fresh.time));
+            self.write_row(key, row);
+        }
+        for row in [
             Row::Region(Arc::new(region)),
             Row::HpkeKey(Arc::new(fresh.hpke_key.clone())),
-        ];
-        let mut state = Self::from_rows(own.into_iter().chain(rows));
+        ] {
+            self.write_row(row.key(), Some(row));
+        }
         // The backup may predate IAM users. If there are other regions, the successor region creates the
         // users when it takes over the accounts.
-        if state.has_level(IAM_LEVEL) && state.peers().next().is_none() {
+        if self.has_level(IAM_LEVEL) && self.peers().next().is_none() {
             let mut changes = Changes::none();
-            give_access_keys_users(&state, &mut changes, name);
-            state.write(changes.into_parts().0);
+            give_access_keys_users(&self, &mut changes, &name);
+            self.write(changes.into_parts().0);
         }
-        Some(state)
+        Some(self)
+    }
+
+    /// Releases all waiting materials, for a state that was read from a backup and so proves that they are in it.
+    pub fn release_waiting_materials(&mut self) {
+        self.waiting_materials.clear();
+    }
+}
+
+/// Returns the row as a restored region has it, or `None` if a restore does not change it.
+fn restored_row(row: &Row, time: Timestamp) -> Option<Row> {
+    match row {
+        Row::Key(key) if key.deletion.is_some() || key.multi_region.is_some() => {
+            Some(Row::Key(Arc::new(restored_key(key, time))))
+        }
+        Row::KeyStore(store) => Some(Row::KeyStore(Arc::new(store.after_restore()))),
+        Row::KeyHierarchy(row) => Some(Row::KeyHierarchy(Arc::new(row.after_restore()))),
+        _ => None,
     }
 }
 

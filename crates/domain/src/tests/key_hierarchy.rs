@@ -276,7 +276,7 @@ fn destruction_needs_a_root_key_generated_after_retirement() {
 fn restore_drops_a_root_key_rotation_without_cancelling_it() {
     let mut region = region();
     region.prepare_root(NEW);
-    let restored = region.state.restored_as(&NewIncarnation {
+    let restored = region.state.clone().restored_as(&NewIncarnation {
         incarnation: Incarnation([4; 16]),
         signing_public: [4; 32],
         signing_private_wrapped: [4; 8].into(),

@@ -523,3 +523,14 @@ fn replica_over_quota_is_refused_permanently_from_level_5() {
     let incarnation = Incarnation([9; 16]);
     assert_eq!(response(5), (AcceptOutcome::Gone { incarnation }, true));
 }
+
+#[test]
+fn material_that_a_replica_holds_does_not_wait_for_the_backup_store() {
+    let mut home = Home::new();
+    home.region.require_backup(true);
+    home.key = home.region.create_with(8, make_multi_region);
+    home.send(replicate(home.key, FRANKFURT, 1)).expect("requested");
+    assert_eq!(home.region.material_in_use(home.key), None);
+    home.apply_receipt(home.complete_receipt(1));
+    assert_eq!(home.region.material_in_use(home.key), Some(8));
+}

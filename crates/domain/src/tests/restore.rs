@@ -29,6 +29,7 @@ pub(super) fn restore(region: &mut TestRegion) {
     };
     region.state = region
         .state
+        .clone()
         .restored_as(&incarnation)
         .expect("it was bootstrapped");
 }

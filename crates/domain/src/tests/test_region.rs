@@ -23,7 +23,7 @@ pub(crate) const DAY_MS: u64 = crate::vocabulary::time::DAY_MS;
 pub(crate) struct TestRegion {
     pub(crate) state: State,
     pub(crate) now: Timestamp,
-    log_index: u64,
+    pub(crate) log_index: u64,
 }
 
 impl TestRegion {

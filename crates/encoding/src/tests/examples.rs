@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use kms_domain::model::backup::{RecordBackupProgress, RequireBackup, WaitingMaterial};
 use kms_domain::model::command::{
     Bootstrap, CreateKey, CreateServiceKey, DeleteAlias, EnableKeyRotation, LinkKey, NewMaterial, Pulse,
     PutKeyPolicy, RaiseFeatureLevel, RenewPeerHpkeKey, ReplicateKey, RotateKey, ScheduleKeyDeletion,
@@ -311,6 +312,15 @@ pub(super) fn proposals() -> Vec<(&'static str, Proposal)> {
         "linked-record",
         Command::AcceptShipment(Box::new(linked_shipment())),
     ));
+    let progress = RecordBackupProgress {
+        covered_index: 4_211,
+        covered_at: Timestamp(1_767_225_600_000),
+    };
+    commands.push(("record-backup-progress", Command::RecordBackupProgress(progress)));
+    commands.push((
+        "require-backup",
+        Command::RequireBackup(RequireBackup { required: true }),
+    ));
     let mut proposals: Vec<_> = commands
         .into_iter()
         .map(|(name, command)| (name, proposal(command)))
@@ -360,6 +370,9 @@ fn region_row() -> Region {
         rollback_reporters: BTreeSet::new(),
         as_of: None,
         restored_at: None,
+        backup_required: false,
+        covered_index: 0,
+        covered_at: None,
     }
 }
 
@@ -432,6 +445,13 @@ pub(super) fn rows() -> Vec<(&'static str, Row)> {
     rows.extend(key_store_rows());
     rows.push(proxy_store_row());
     rows.push(("endpoints", Row::Endpoints(Arc::new(published_endpoints()))));
+    let waiting = WaitingMaterial {
+        key: key(),
+        material_id: material_id(),
+        log_index: 4_212,
+        is_reimport: false,
+    };
+    rows.push(("waiting-material", Row::WaitingMaterial(Arc::new(waiting))));
     rows
 }
 

@@ -5,10 +5,10 @@ use kms_domain::model::command::{
     AbandonReplicas, Bootstrap, CreateAccessKey, CreateAccount, CreateKey, CreateServiceKey, DeleteAlias,
     DeleteImportedKeyMaterial, EnableKeyRotation, EndGrant, ExcludeReplicas, ImportKeyMaterial, JoinCouncil,
     LiftFence, LinkKey, NewMaterial, NoteKeyUsage, PledgeBallot, Pulse, PutKeyPolicy, RaiseFeatureLevel,
-    RecordLastUses, RemakeReplicas, RenewPeerHpkeKey, ReplicateKey, RestoreBlocks, RotateKey,
-    ScheduleKeyDeletion, SetAccessKeyStatus, SetAccountStatus, SetAlias, SettleAside, SettleLoss,
-    TagResource, TakeHomes, UntagResource, UpdateKeyDescription, UpdatePeerBlocks, UpdatePrimaryRegion,
-    VoteForMotion,
+    RecordBackupProgress, RecordLastUses, RemakeReplicas, RenewPeerHpkeKey, ReplicateKey, RequireBackup,
+    RestoreBlocks, RotateKey, ScheduleKeyDeletion, SetAccessKeyStatus, SetAccountStatus, SetAlias,
+    SettleAside, SettleLoss, TagResource, TakeHomes, UntagResource, UpdateKeyDescription, UpdatePeerBlocks,
+    UpdatePrimaryRegion, VoteForMotion,
 };
 use kms_domain::model::multi_region::{
     AccessKeyRecord, AccountRecord, IdentityReceipt, IdentityRecord, IdentityShipment, KnownMaterial, Link,
@@ -29,6 +29,8 @@ sampled! {
     }
     RenewPeerHpkeKey { peer, incarnation, hpke_key, hpke_public, hpke_valid_until }
     Pulse { readings }
+    RecordBackupProgress { covered_index, covered_at }
+    RequireBackup { required }
     RaiseFeatureLevel { level }
     NewMaterial { material_id, wrapped }
     CreateServiceKey { key, alias }
@@ -185,7 +187,7 @@ impl<M: Sample> Sample for AccessKeyRecord<M> {
 }
 
 /// The number of `Command` variants.
-pub(super) const COMMAND_KINDS: usize = 84;
+pub(super) const COMMAND_KINDS: usize = 86;
 
 /// The number of a command's kind, below [`COMMAND_KINDS`].
 pub(super) const fn command_kind(command: &Command) -> usize {
@@ -274,6 +276,8 @@ pub(super) const fn command_kind(command: &Command) -> usize {
         Command::ChangeKeyHierarchy(_) => 81,
         Command::RewrapSecrets(_) => 82,
         Command::PutEndpoints(_) => 83,
+        Command::RecordBackupProgress(_) => 84,
+        Command::RequireBackup(_) => 85,
     }
 }
 
@@ -363,6 +367,8 @@ impl Sample for Command {
             81 => Self::ChangeKeyHierarchy(source.draw()),
             82 => Self::RewrapSecrets(source.draw()),
             83 => Self::PutEndpoints(source.draw()),
+            84 => Self::RecordBackupProgress(source.draw()),
+            85 => Self::RequireBackup(source.draw()),
             _ => Self::RecordLastUses(source.draw()),
         }
     }

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use kms_domain::model::backup::WaitingMaterial;
 use kms_domain::model::council::{
     BallotId, BallotResponse, BallotRow, CouncilMember, Motion, Resolution, Vote, VotedFor,
 };
@@ -34,9 +35,11 @@ use kms_domain::{KmsError, Reply, Row};
 use super::sample::{Sample, Source, sampled};
 
 sampled! {
+    WaitingMaterial { key, material_id, log_index, is_reimport }
     Region {
         cluster, name, incarnation, feature_level, log_time, wrapping_key, hpke_key, signing_public,
         signing_private_wrapped, alias_revision, fenced, rollback_reporters, as_of, restored_at,
+        backup_required, covered_index, covered_at,
     }
     WrappingKeyRow { id, root_key_id, wrapped, retired }
     HpkeKeyRow { id, public, private_wrapped, valid_until, signature }
@@ -223,7 +226,7 @@ impl Sample for StateProblem {
 }
 
 /// The number of `Row` variants.
-pub(super) const ROW_KINDS: usize = 30;
+pub(super) const ROW_KINDS: usize = 31;
 
 /// The number of a row's kind, below [`ROW_KINDS`].
 pub(super) const fn row_kind(row: &Row) -> usize {
@@ -258,6 +261,7 @@ pub(super) const fn row_kind(row: &Row) -> usize {
         Row::ProxyStore(_) => 27,
         Row::KeyHierarchy(_) => 28,
         Row::Endpoints(_) => 29,
+        Row::WaitingMaterial(_) => 30,
     }
 }
 
@@ -293,6 +297,7 @@ impl Sample for Row {
             27 => Self::ProxyStore(Arc::new(source.draw())),
             28 => Self::KeyHierarchy(Arc::new(source.draw())),
             29 => Self::Endpoints(Arc::new(source.draw())),
+            30 => Self::WaitingMaterial(Arc::new(source.draw())),
             _ => Self::LastUse(Arc::new(source.draw())),
         }
     }

@@ -96,7 +96,7 @@ pub(super) fn encryption_key(
         service.key_stores.hsm.check_may_encrypt(&key)?;
     }
     let unavailable = |key: &CheckedKey| KmsError::KeyUnavailable(key.arn().clone());
-    let current = key.row().current_material.ok_or_else(|| unavailable(&key))?;
+    let current = key.material_in_use()?;
     load_key(service, key, algorithm, context, current)?.map_err(|unknown| unavailable(&unknown.key).into())
 }
 

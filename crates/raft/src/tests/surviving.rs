@@ -80,7 +80,9 @@ async fn surviving_disk_yields_its_whole_log_and_is_not_modified() {
             }
         }
     });
-    let ((state, index, members), folder) = read.await.unwrap();
+    let (replay, folder) = read.await.unwrap();
+    let (state, index, members) = (replay.state, replay.last.index, replay.members);
+    assert_eq!(state_hash(&state).to_bytes(), replay.hash.to_bytes());
     assert!(before == files(&folder), "the disk was changed");
     assert_eq!((state.key_count(), index), (52, end.index + 1));
     assert_eq!(first_free_node_id(&members).unwrap(), 4);

@@ -8,6 +8,8 @@ mod hsm;
 mod hsm_worker;
 #[path = "kmsd/install_dev_key.rs"]
 mod install_dev_key;
+#[path = "kmsd/replay.rs"]
+mod replay;
 #[path = "kmsd/restore.rs"]
 mod restore;
 #[path = "kmsd/seal.rs"]

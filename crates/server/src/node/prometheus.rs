@@ -47,7 +47,11 @@ kms_audit_oldest_timestamp_seconds Unix time of the oldest record in the node's 
 kms_audit_refuses_calls 1 if the node rejects all requests because it cannot write its audit trail, else 0.
 kms_audit_removed_early_total Audit records deleted before their retention ended, because of the size limit.
 kms_backup_age_seconds Age of the newest backup in the node's backup folder or bucket; infinite if there is none.
+kms_backup_covered_index The last log entry that a restore from the backup store would recover.
 kms_backup_interval_seconds Configured time between backups; absent if backups are not configured.
+kms_backup_lag_seconds On the leader, the age of the oldest change that the backup store lacks; 0 on other nodes.
+kms_backup_required 1 if new key material waits for the backup store, else 0.
+kms_backup_waiting_materials Key materials that cannot be used until the backup store has them.
 kms_build_info Always 1. The labels give the version and the commit of kmsd.
 kms_certificate_expires_timestamp_seconds Unix time at which a listener's certificate expires.
 kms_clock_offset_seconds How far the node's clock is ahead of its region's time.
@@ -242,6 +246,9 @@ fn read_gauges(node: &MetricSources) {
     let resolution = view.state.newest_resolution();
     gauge!("kms_council_resolution").set(number(resolution.map_or(0, |newest| newest.number)));
     gauge!("kms_newest_feature_level").set(node.raft.feature_level());
+    gauge!("kms_backup_covered_index").set(number(view.state.covered_index()));
+    gauge!("kms_backup_required").set(flag(view.state.is_backup_required()));
+    gauge!("kms_backup_waiting_materials").set(number(view.state.waiting_material_count() as u64));
     if let Some(every_h) = node.backup_every_h {
         gauge!("kms_backup_interval_seconds").set(f64::from(every_h) * 3_600.0);
     }

@@ -67,7 +67,7 @@ pub async fn run(mut config: Config) -> Result<(), NodeError> {
     tokio::spawn(region_time::follow(raft.clone(), clock.clone()));
     if let Some(backups) = running.backups.clone() {
         let creator = BackupCreator::new(raft, keyring, running.seals.store(), clock);
-        tokio::spawn(backups.run_schedule(creator, running.store_health.clone()));
+        tokio::spawn(backups.run(creator, running.store_health.clone()));
     }
     // This task outlives the leader's duties, because entries are applied until the node has shut down.
     tokio::spawn(leader::apply_effects(

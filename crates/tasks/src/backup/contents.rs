@@ -1,34 +1,69 @@
 //! Reads a backup with the region's root key, and verifies every frame, row and wrapped secret in it.
 
+use super::StoreError;
 use kms_backup::{Damage, Head, Reader, rows};
 use kms_crypto::CryptoError;
-use kms_crypto::wrap::{BackupId, BackupKey, RootKeyId};
+use kms_crypto::wrap::{BackupKey, RootKeyId};
 use kms_domain::State;
+use kms_domain::state::StateLoader;
 use kms_domain::vocabulary::RegionName;
 use kms_keyring::Keyring;
 use kms_keyring::seal::offline::{Search, keyring_of, seals_of};
 use kms_object_store::{Download, Location};
 use kms_platform::config::Config;
 use kms_platform::errors::OperationError;
-use kms_raft::{FEATURE_LEVEL, decode_row, state_hash};
-use kms_seal::{Seal, SealError, Seals, Secret, decode_seals};
+use kms_raft::{AppliedId, FEATURE_LEVEL, Replay, decode_row, state_hash};
+use kms_seal::{Seal, SealError, Secret, decode_seals};
 use kms_storage::StorageError;
 use std::fs::File;
 use std::io::{BufReader, Read};
 use std::path::PathBuf;
 
 /// The data that a region is restored from.
-pub(super) struct Contents {
-    /// The index of the last log entry that the state includes.
-    pub(super) log_index: u64,
-    /// The region's state.
-    pub(super) state: State,
-    /// The region's Raft membership, encoded.
-    pub(super) members: Vec<u8>,
+pub struct Contents {
+    /// The region's state and membership.
+    pub(super) replay: Replay,
+    pub(super) origin: Origin,
     /// The keyring that opens the state.
     pub(super) keyring: Keyring,
     /// The seals that came with the state.
     pub(super) seals: Vec<Seal>,
+}
+
+/// The source of [`Contents`].
+pub(super) enum Origin {
+    /// A backup with this header, and possibly the segments after it.
+    Backup(Box<Head>),
+    /// The data folder of a surviving node.
+    Survivor(PathBuf),
+}
+
+impl Contents {
+    /// The region's state.
+    pub const fn state(&self) -> &State {
+        &self.replay.state
+    }
+
+    /// The id of the root key that opens the state.
+    pub fn root_key(&self) -> RootKeyId {
+        self.keyring.root().id()
+    }
+
+    /// Checks that the region's own keys and every wrapped secret can be decrypted. Discards the plaintexts.
+    ///
+    /// # Errors
+    /// [`ContentsError::Wrapped`] for the first that cannot.
+    pub fn verify_secrets(&self) -> Result<(), ContentsError> {
+        let (state, keyring) = (self.state(), &self.keyring);
+        let verified = keyring.verify_region_keys(state);
+        verified.map_err(|error| ContentsError::Wrapped("the region's own keys".to_owned(), error))?;
+        for row in state.rows() {
+            let verified = keyring.verify_row(state, &row);
+            verified
+                .map_err(|error| ContentsError::Wrapped(format!("the secret in {:?}", row.key()), error))?;
+        }
+        Ok(())
+    }
 }
 
 /// The reason why a backup or a surviving data folder cannot be read or restored.
@@ -40,6 +75,12 @@ pub enum ContentsError {
     /// The backup cannot be read from its bucket.
     #[error(transparent)]
     Bucket(#[from] kms_object_store::Error),
+    /// The backup store cannot be listed.
+    #[error(transparent)]
+    Store(#[from] StoreError),
+    /// The archived log cannot be replayed after the entry with this index.
+    #[error("{1}. The last usable log index is {0}; to give up all later changes, pass --until-index {0}")]
+    BrokenLog(u64, String),
     /// The backup file is damaged.
     #[error("{0}: {1}")]
     Damaged(Location, Damage),
@@ -93,25 +134,14 @@ pub fn seals_in(head: &Head) -> Result<Vec<Seal>, SealError> {
     }
 }
 
-/// Fully verifies a backup of the configured region. Returns its state and the id of its root key. Without a
-/// `secret`, it tries the automatic seals and then prompts. The process's memory must already be protected.
+/// Reads and verifies a backup of the configured region. Without a `secret`, it tries the automatic seals and
+/// then prompts. The process's memory must already be protected.
 ///
 /// # Errors
 /// See [`ContentsError`].
-pub async fn verify(
+pub async fn read_backup(
     config: &Config,
     backup: &Location,
-    secret: Option<&Secret>,
-) -> Result<(State, RootKeyId), ContentsError> {
-    let contents = read(backup, config, &seals_of(config), secret).await?;
-    Ok((contents.state, contents.keyring.root().id()))
-}
-
-/// Obtains a backup's root key, and reads and verifies the backup.
-pub(super) async fn read(
-    backup: &Location,
-    config: &Config,
-    node: &Seals,
     secret: Option<&Secret>,
 ) -> Result<Contents, ContentsError> {
     let (cluster, region) = (config.cluster.as_str(), &config.region);
@@ -135,13 +165,8 @@ pub(super) async fn read(
         return Err(ContentsError::TooNew(head.feature_level));
     }
     let inconsistent = |what: &str| ContentsError::Inconsistent(what.to_owned());
-    let id: BackupId = head
-        .id
-        .as_slice()
-        .try_into()
-        .map_err(|_| inconsistent("the backup id is malformed"))?;
     let search = Search {
-        node,
+        node: &seals_of(config),
         // Shares and root key files need no seal, so unreadable seals do not rule out a restore.
         seals: seals_in(&head).unwrap_or_default(),
         wanted: Some(
@@ -152,25 +177,25 @@ pub(super) async fn read(
     let unsealed = search.run(secret).await;
     let unsealed = unsealed.map_err(|problem| ContentsError::RootKey(backup.to_string().into(), problem))?;
     let keyring = keyring_of(unsealed.keys)?;
-    let key = BackupKey::unwrap(&keyring.root(), cluster, region, id, &head.wrapped_key)
+    let key = BackupKey::unwrap(&keyring.root(), cluster, region, reader.id(), &head.wrapped_key)
         .map_err(|_| inconsistent("its root key does not decrypt the backup's key"))?;
 
-    let (mut members, mut found) = (None, Vec::new());
-    while let Some((number, encrypted)) = reader.next_frame().map_err(damaged)? {
-        let frame = key
-            .decrypt(number, &encrypted)
-            .map_err(|_| ContentsError::Inconsistent(format!("cannot decrypt frame {number}")))?;
+    let (mut members, mut loader) = (None, StateLoader::default());
+    while let Some(frame) = reader.next_plaintext(&key).map_err(damaged)? {
         if members.is_none() {
             members = Some(frame.expose().to_vec());
             continue;
         }
         for row in rows(frame.expose()) {
             let row = row.ok_or_else(|| inconsistent("a row is truncated"))?;
-            found.push(decode_row(row).map_err(|error| ContentsError::Inconsistent(error.to_string()))?);
+            loader.add(decode_row(row).map_err(|error| ContentsError::Inconsistent(error.to_string()))?);
         }
     }
-    let state = State::from_rows(found);
-    if state_hash(&state).to_bytes() != head.state_hash[..] {
+    let state = loader
+        .finish()
+        .ok_or_else(|| inconsistent("two rows have the same key"))?;
+    let hash = state_hash(&state);
+    if hash.to_bytes() != head.state_hash[..] {
         return Err(inconsistent("the rows do not match the state hash in the header"));
     }
     // The reader verified the signature with the key in the header. That proves something only if it is the
@@ -181,23 +206,19 @@ pub(super) async fn read(
     if signer != Some((&head.incarnation, &head.signing_public)) {
         return Err(inconsistent("it is not signed by its region's key"));
     }
-    verify_secrets(&state, &keyring)?;
+    let members = members.ok_or_else(|| inconsistent("the list of the region's nodes is missing"))?;
     Ok(Contents {
-        log_index: head.log_index,
-        state,
-        members: members.ok_or_else(|| inconsistent("the list of the region's nodes is missing"))?,
+        replay: Replay {
+            state,
+            hash,
+            last: AppliedId {
+                term: 0,
+                index: head.log_index,
+            },
+            members: members.into(),
+        },
+        origin: Origin::Backup(Box::new(head)),
         keyring,
         seals: unsealed.seals,
     })
-}
-
-/// Checks that the region's own keys and every wrapped secret can be decrypted. Discards the plaintexts.
-pub(super) fn verify_secrets(state: &State, keyring: &Keyring) -> Result<(), ContentsError> {
-    let verified = keyring.verify_region_keys(state);
-    verified.map_err(|error| ContentsError::Wrapped("the region's own keys".to_owned(), error))?;
-    for row in state.rows() {
-        let verified = keyring.verify_row(state, &row);
-        verified.map_err(|error| ContentsError::Wrapped(format!("the secret in {:?}", row.key()), error))?;
-    }
-    Ok(())
 }

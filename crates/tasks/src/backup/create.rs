@@ -3,10 +3,13 @@
 //! The backup is streamed in pieces at the reader's pace, so the state is never duplicated in memory. The
 //! work stops if the reader goes away.
 
+use super::store::timestamp;
 use bytes::Bytes;
 use kms_backup::{Head, Writer, append_row};
+use kms_crypto::region::RegionSigningKey;
 use kms_crypto::wrap::{BackupKey, RootKeyId};
 use kms_domain::KmsError;
+use kms_domain::feature_level::CONTINUOUS_BACKUP_LEVEL;
 use kms_domain::vocabulary::Timestamp;
 use kms_keyring::Keyring;
 use kms_platform::clock::Clock;
@@ -20,7 +23,7 @@ use tokio::time::Instant;
 
 /// The size limit of a frame's rows, unless a single row is larger. It is small because requests may be
 /// delayed while a frame is built, sent or written.
-const FRAME_BYTES: usize = 64 << 10;
+pub(super) const FRAME_BYTES: usize = 64 << 10;
 
 /// The pause after each frame, which leaves the CPU and the disk to requests.
 const PAUSE: Duration = Duration::from_millis(4);
@@ -38,7 +41,7 @@ pub(crate) type Pieces = Receiver<Result<Vec<u8>, String>>;
 #[derive(Clone)]
 pub struct BackupCreator {
     pub(super) raft: Node,
-    keyring: Arc<Keyring>,
+    pub(super) keyring: Arc<Keyring>,
     seals: Seals,
     pub(super) clock: Clock,
 }
@@ -62,6 +65,21 @@ impl BackupCreator {
             .state
             .region()
             .is_some_and(|region| !region.fenced)
+    }
+
+    /// Whether this node should write to the backup store.
+    pub(super) fn is_writer(&self) -> bool {
+        self.raft.is_leader() && self.is_state_current()
+    }
+
+    /// Whether this node should also archive its log there.
+    pub(super) fn is_archiver(&self) -> bool {
+        self.is_writer() && self.raft.view().state.has_level(CONTINUOUS_BACKUP_LEVEL)
+    }
+
+    /// Returns the current time, which follows the region's time if this node's clock is wrong.
+    pub(super) fn now(&self) -> jiff::Timestamp {
+        timestamp(self.clock.now().0)
     }
 
     /// Returns this node's seals of the current root key, or none if they cannot be read. This reads files.
@@ -148,39 +166,18 @@ fn write_backup(
             .map_err(|_| Stopped::ReceiverDropped)
     };
     let state = &view.state;
-    let region = state
-        .region()
-        .ok_or_else(|| KmsError::Bootstrap("the region is not bootstrapped".into()))?;
-    let key = keyring.with_rng(|rng| BackupKey::generate(rng));
-    let root = keyring.root_of(state)?;
-    let wrapped = keyring.with_rng(|rng| key.wrap(&root, &region.cluster, &region.name, rng))?;
     let head = Head {
-        id: key.id().to_vec(),
-        cluster: region.cluster.clone(),
-        region: region.name.to_string(),
-        incarnation: region.incarnation.0.to_vec(),
-        signing_public: region.signing_public.to_vec(),
-        log_index: view.applied_index().unwrap_or(0),
-        made_at_ms: now.0,
-        feature_level: region.feature_level,
-        state_hash: view.hash.to_bytes().to_vec(),
-        wrapped_key: wrapped,
-        software_version: env!("CARGO_PKG_VERSION").to_owned(),
-        keys: state.key_count() as u64,
-        seals: encoded_seals(seals, root.id()),
+        seals: encoded_seals(seals, keyring.root_of(state)?.id()),
+        ..Head::default()
     };
-    let (mut writer, piece) = Writer::begin(*key.id(), &head);
+    let (mut writer, piece) = EncryptingWriter::begin(keyring, view, now, head)?;
     send(piece)?;
-    let send_frame = |writer: &mut Writer, rows: u64, plaintext: &[u8]| {
-        let encrypted = keyring.with_rng(|rng| key.encrypt(writer.next_frame(), plaintext, rng))?;
-        send(writer.encrypted_frame(rows, &encrypted))
-    };
-    send_frame(&mut writer, 0, members)?;
+    send(writer.frame(0, members)?)?;
     let (mut frame, mut rows) = (Vec::with_capacity(FRAME_BYTES), 0);
     for row in state.rows() {
         let row = encode_row(&row);
         if rows > 0 && frame.len() + row.len() > FRAME_BYTES {
-            send_frame(&mut writer, rows, &frame)?;
+            send(writer.frame(rows, &frame)?)?;
             std::thread::sleep(PAUSE);
             frame.clear();
             rows = 0;
@@ -188,7 +185,71 @@ fn write_backup(
         append_row(&mut frame, &row);
         rows += 1;
     }
-    send_frame(&mut writer, rows, &frame)?;
-    let signing = keyring.signing_key(state)?;
-    send(writer.end(|fields| signing.sign(fields))?)
+    send(writer.frame(rows, &frame)?)?;
+    send(writer.end()?)
+}
+
+/// Encrypts and signs the pieces of a backup or a segment.
+pub(super) struct EncryptingWriter<'a> {
+    keyring: &'a Keyring,
+    key: BackupKey,
+    signing: Arc<RegionSigningKey>,
+    writer: Writer,
+}
+
+impl<'a> EncryptingWriter<'a> {
+    /// Starts a file that ends at `view`, and returns its first piece. `head` supplies the fields that only
+    /// backups or only segments have.
+    pub(super) fn begin(
+        keyring: &'a Keyring,
+        view: &View,
+        now: Timestamp,
+        head: Head,
+    ) -> Result<(Self, Vec<u8>), OperationError> {
+        let state = &view.state;
+        let region = state
+            .region()
+            .ok_or_else(|| KmsError::Bootstrap("the region is not bootstrapped".into()))?;
+        let key = keyring.with_rng(|rng| BackupKey::generate(rng));
+        let (root, signing) = (keyring.root_of(state)?, keyring.signing_key(state)?);
+        let head = Head {
+            id: key.id().to_vec(),
+            cluster: region.cluster.clone(),
+            region: region.name.to_string(),
+            incarnation: region.incarnation.0.to_vec(),
+            signing_public: region.signing_public.to_vec(),
+            log_index: view.applied_index().unwrap_or(0),
+            made_at_ms: now.0,
+            feature_level: region.feature_level,
+            state_hash: view.hash.to_bytes().to_vec(),
+            wrapped_key: keyring.with_rng(|rng| key.wrap(&root, &region.cluster, &region.name, rng))?,
+            software_version: env!("CARGO_PKG_VERSION").to_owned(),
+            keys: state.key_count() as u64,
+            ..head
+        };
+        let (writer, piece) = Writer::begin(*key.id(), &head);
+        Ok((
+            Self {
+                keyring,
+                key,
+                signing,
+                writer,
+            },
+            piece,
+        ))
+    }
+
+    /// Returns the piece for a frame that holds `rows` rows.
+    pub(super) fn frame(&mut self, rows: u64, plaintext: &[u8]) -> Result<Vec<u8>, OperationError> {
+        let number = self.writer.next_frame();
+        let encrypted = self
+            .keyring
+            .with_rng(|rng| self.key.encrypt(number, plaintext, rng))?;
+        Ok(self.writer.encrypted_frame(rows, &encrypted))
+    }
+
+    /// Returns the last piece.
+    pub(super) fn end(self) -> Result<Vec<u8>, OperationError> {
+        Ok(self.writer.end(|fields| self.signing.sign(fields))?)
+    }
 }

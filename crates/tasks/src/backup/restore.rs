@@ -1,29 +1,17 @@
 //! Restores a region: writes its state to one node's empty data folder, as a new incarnation that starts
 //! fenced.
 
-use super::contents::{Contents, ContentsError, read};
-use super::survivor::read_survivor;
+use super::contents::{Contents, ContentsError, Origin};
 use kms_crypto::wrap::RootKeyId;
 use kms_domain::State;
 use kms_domain::vocabulary::Timestamp;
 use kms_keyring::seal::offline::seals_of;
-use kms_object_store::Location;
 use kms_platform::config::Config;
 use kms_platform::data_folder::{log_options, owner};
 use kms_raft::{NodeId, first_free_node_id, member_ids, write_restored_state};
-use kms_seal::{Seal, Secret};
+use kms_seal::Seal;
 use kms_service::audit;
 use kms_storage::DataFolder;
-use std::path::PathBuf;
-
-/// The source of the state to restore.
-#[derive(Debug)]
-pub enum Source {
-    /// A backup, in a file or in a bucket.
-    Backup(Location),
-    /// The data folder of a surviving node.
-    Survivor(PathBuf),
-}
 
 /// A summary of a completed restore.
 #[derive(Debug)]
@@ -47,30 +35,32 @@ pub struct Restored {
 }
 
 /// Restores the region's state into the configured data folder, which must be empty. `address` is the Raft
-/// address at which other nodes reach this node. Without a `secret`, it tries the automatic seals and then
-/// prompts. The process's memory must already be protected.
+/// address at which other nodes reach this node.
 ///
 /// # Errors
 /// See [`ContentsError`]. An interrupted restore can be run again.
 pub async fn restore(
     config: &Config,
-    from: &Source,
-    secret: Option<&Secret>,
+    contents: Contents,
     address: &str,
     now: Timestamp,
 ) -> Result<Restored, ContentsError> {
     let node = seals_of(config);
-    let contents = match from {
-        Source::Backup(backup) => read(backup, config, &node, secret).await?,
-        Source::Survivor(folder) => read_survivor(folder, config, &node, secret).await?,
-    };
+    contents.verify_secrets()?;
     let Contents {
-        log_index,
-        state,
-        members,
+        replay,
+        origin,
         keyring,
         seals,
     } = contents;
+    let (mut state, log_index, members) = (replay.state, replay.last.index, replay.members);
+    let survivor = match &origin {
+        Origin::Survivor(folder) => Some(folder.as_path()),
+        Origin::Backup(_) => {
+            state.release_waiting_materials();
+            None
+        }
+    };
     let free = first_free_node_id(&members)?;
     if config.node_id < free {
         return Err(ContentsError::Refused(format!(
@@ -98,10 +88,6 @@ pub async fn restore(
     for seal in seals.into_iter().filter(is_of_root) {
         node.store(seal, &root)?;
     }
-    let survivor = match from {
-        Source::Survivor(folder) => Some(folder.as_path()),
-        Source::Backup(_) => None,
-    };
     let audit_trails = audit::begin_after_restore(config, survivor, former, log_index, now.0).await;
     let restored = Restored {
         audit_trails: audit_trails

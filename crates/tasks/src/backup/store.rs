@@ -3,11 +3,19 @@
 //! A backup is named `CLUSTER-REGION-TIME.backup`, so regions can share a location, and the time of each
 //! backup is known from a listing.
 
+mod segments;
+
+pub(super) use segments::{SEGMENTS_PER_PAGE_MAX, Segment};
+
+use super::Until;
 use super::create::Pieces;
 use jiff::{SignedDuration, Timestamp};
 use kms_backup::{Damage, Head, Reader};
 use kms_object_store::{Location, Store};
 use kms_platform::config::Config;
+use kms_platform::errors::OperationError;
+use kms_storage::StorageError;
+use std::time::Duration;
 
 const EXTENSION: &str = ".backup";
 
@@ -29,9 +37,18 @@ pub enum StoreError {
     /// The folder or the bucket cannot be used.
     #[error(transparent)]
     Store(#[from] kms_object_store::Error),
-    /// A backup's header is damaged.
+    /// A file's header is damaged.
     #[error("{0}: {1}")]
     Damaged(Location, Damage),
+    /// The store has changes that this region's log lacks, so writing to it could hide them from a restore.
+    #[error("{0}. Nothing is written to the store until that is resolved: see docs/operations/backups.md")]
+    Conflict(String),
+    /// The node cannot read or encrypt its state.
+    #[error(transparent)]
+    Node(#[from] OperationError),
+    /// The node cannot read its log.
+    #[error(transparent)]
+    Log(#[from] StorageError),
     /// Any other failure, described by the message.
     #[error("{0}")]
     Other(String),
@@ -76,6 +93,19 @@ impl BackupStore {
         self.store.location()
     }
 
+    /// Checks that the store is suitable for required backups.
+    ///
+    /// # Errors
+    /// Fails for a folder that may be on the node's own disk.
+    pub fn check_outlives_node(&self) -> Result<(), StoreError> {
+        if self.location().is_bucket() || !self.creates_folder {
+            return Ok(());
+        }
+        let reason = "the node may have created its backup folder on its own disk: mount a shared folder and set \
+                      backup.create_folder = false, or use a bucket";
+        Err(StoreError::Other(reason.to_owned()))
+    }
+
     /// Lists this region's backups, oldest first.
     ///
     /// # Errors
@@ -94,14 +124,22 @@ impl BackupStore {
         Ok(backups.collect())
     }
 
-    /// Finds the newest backup for a restore. It never falls back to an older one, because that would lose
-    /// changes without the operator's consent.
+    /// Finds the newest backup for a restore that stops at `until`. It never falls back to an older one,
+    /// because that could lose changes without the operator's consent.
     ///
     /// # Errors
     /// Fails if there is no backup, or if the last one by name may not be the newest.
-    pub async fn newest_to_restore(&self, now: Timestamp) -> Result<Location, StoreError> {
+    pub async fn newest_to_restore(
+        &self,
+        now: Timestamp,
+        until: Option<Until>,
+    ) -> Result<Location, StoreError> {
         let refused = |text: String| Err(StoreError::Other(text));
-        let Some(StoredBackup { time, location, .. }) = self.list().await?.pop() else {
+        let mut backups = self.list().await?;
+        if let Some(until) = until {
+            self.drop_later(&mut backups, until).await?;
+        }
+        let Some(StoredBackup { time, location, .. }) = backups.pop() else {
             let pattern = format!("{}*{EXTENSION}", self.prefix);
             return refused(format!("{} has no backup named {pattern}", self.location()));
         };
@@ -119,9 +157,44 @@ impl BackupStore {
         Ok(location)
     }
 
+    /// Removes the backups that were taken after `until` from a listing.
+    async fn drop_later(&self, backups: &mut Vec<StoredBackup>, until: Until) -> Result<(), StoreError> {
+        let mut newest_incarnation = None;
+        while let Some(backup) = backups.last() {
+            let head = self.head(backup.time).await?;
+            let incarnation = newest_incarnation.get_or_insert_with(|| head.incarnation.clone());
+            if matches!(until, Until::Index(_)) && *incarnation != head.incarnation {
+                return Err(StoreError::Other(format!(
+                    "{until} is ambiguous, because the region was restored after {}: name a backup",
+                    backup.location
+                )));
+            }
+            if !until.is_before_backup(&head) {
+                return Ok(());
+            }
+            backups.pop();
+        }
+        Err(StoreError::Other(format!(
+            "{} has no backup from before {until}",
+            self.location()
+        )))
+    }
+
+    /// Returns the time of the newest backup until `now`.
+    ///
+    /// # Errors
+    /// Fails if the folder or the bucket cannot be read.
+    pub async fn newest_time(&self, now: Timestamp) -> Result<Option<Timestamp>, StoreError> {
+        // A missing folder has no backups. The next one creates it, or reports why it cannot.
+        if self.store.is_missing_folder().await? {
+            return Ok(None);
+        }
+        Ok(self.times_until(now).await?.pop())
+    }
+
     /// Returns the times of the backups, oldest first. It omits those after `now`, which a wrong clock
     /// produced.
-    pub(super) async fn times_until(&self, now: Timestamp) -> Result<Vec<Timestamp>, StoreError> {
+    async fn times_until(&self, now: Timestamp) -> Result<Vec<Timestamp>, StoreError> {
         let times = self.list().await?.into_iter().map(|backup| backup.time);
         Ok(times.filter(|time| *time <= now).collect())
     }
@@ -158,10 +231,17 @@ impl BackupStore {
         })
     }
 
-    /// Deletes all but the newest `keep` of the backups until `now`, oldest first.
-    pub(super) async fn prune(&self, now: Timestamp, keep: usize) -> Result<(), StoreError> {
+    /// Deletes the backups that are neither among the newest `keep` nor younger than `retention`, oldest first.
+    /// Without the second condition, a series of unscheduled backups would erase the history.
+    pub(super) async fn prune(
+        &self,
+        now: Timestamp,
+        keep: usize,
+        retention: Duration,
+    ) -> Result<(), StoreError> {
         let times = self.times_until(now).await?;
-        for time in &times[..times.len().saturating_sub(keep)] {
+        let displaced = times[..times.len().saturating_sub(keep)].iter();
+        for time in displaced.filter(|time| now.duration_since(**time).unsigned_abs() >= retention) {
             self.store.delete(&self.name(*time)).await?;
         }
         Ok(())

@@ -1,26 +1,28 @@
 //! Reads a region's state from a surviving node's data folder, including every log entry that the node
 //! received.
 
-use super::contents::{Contents, ContentsError, verify_secrets};
+use super::contents::{Contents, ContentsError, Origin};
 use kms_crypto::SecretKey256;
 use kms_crypto::seal::key_of;
 use kms_crypto::wrap::RootKey;
-use kms_keyring::seal::offline::{Search, keyring_of, seals_in};
+use kms_keyring::seal::offline::{Search, keyring_of, seals_in, seals_of};
 use kms_platform::config::Config;
 use kms_raft::{FEATURE_LEVEL, surviving_state};
-use kms_seal::{Seals, Secret, decode_seals, encode_seals};
+use kms_seal::{Secret, decode_seals, encode_seals};
 use kms_storage::{DataFolder, LogOptions};
 use std::path::Path;
 
 /// The subfolder of the new data folder that holds a temporary copy of the surviving one.
 const COPY: &str = "survivor";
 
-/// Reads and verifies the state in the data folder of any node of the region. It works on a copy, so the
+/// Reads the state in the data folder of any node of the region. It works on a copy, so the
 /// folder is not modified.
-pub(super) async fn read_survivor(
-    folder: &Path,
+///
+/// # Errors
+/// See [`ContentsError`].
+pub async fn read_survivor(
     config: &Config,
-    node: &Seals,
+    folder: &Path,
     secret: Option<&Secret>,
 ) -> Result<Contents, ContentsError> {
     let real = |path: &Path| path.canonicalize().ok();
@@ -33,7 +35,7 @@ pub(super) async fn read_survivor(
         ));
     }
     let copy = config.data_dir.join(COPY);
-    let read = read(folder, &copy, config, node, secret).await;
+    let read = read(folder, &copy, config, secret).await;
     if copy.exists() {
         let removed = std::fs::remove_dir_all(&copy);
         removed.map_err(|error| ContentsError::File(copy, error))?;
@@ -45,13 +47,12 @@ async fn read(
     folder: &Path,
     copy: &Path,
     config: &Config,
-    node: &Seals,
     secret: Option<&Secret>,
 ) -> Result<Contents, ContentsError> {
     // Shares and root key files need no seal, so a damaged seal file does not rule out a restore.
     let found = seals_in(config, folder).list().unwrap_or_default();
     let search = Search {
-        node,
+        node: &seals_of(config),
         // This omits the file seals, and the results of the surviving node's tests.
         seals: decode_seals(&encode_seals(&found))?,
         wanted: None,
@@ -72,13 +73,13 @@ async fn read(
     let read = reading
         .await
         .map_err(|error| ContentsError::Refused(error.to_string()))?;
-    let (state, log_index, members) = read?;
-    let level = state.region().map_or(0, |region| region.feature_level);
+    let replay = read?;
+    let level = replay.state.region().map_or(0, |region| region.feature_level);
     if level > FEATURE_LEVEL {
         return Err(ContentsError::TooNew(level));
     }
     // A folder that was in the middle of a rotation opens with two root keys. The restored region keeps one.
-    let root = keyring.root_of(&state);
+    let root = keyring.root_of(&replay.state);
     let root = root.map_err(|error| ContentsError::RootKey(folder.to_owned(), error.to_string()))?;
     let key = SecretKey256::copy_of(key_of(&root).expose());
     let keyring = keyring_of(
@@ -86,11 +87,9 @@ async fn read(
             .into_iter()
             .collect(),
     )?;
-    verify_secrets(&state, &keyring)?;
     Ok(Contents {
-        log_index,
-        state,
-        members: members.to_vec(),
+        replay,
+        origin: Origin::Survivor(folder.to_owned()),
         keyring,
         seals: unsealed.seals,
     })

@@ -79,7 +79,7 @@ async fn history_outlives_every_disk_of_the_region() -> anyhow::Result<()> {
     // The first revocation is in the backup, although it is later than the backup's log time.
     kmsctl(&cluster, &["keys", "disable", &early])?;
     let back_up = || async { kmsctl(&cluster, &["backup", "create", "--to-store"]) };
-    until("a newer backup", SETTLED, back_up).await?;
+    let stored = until("a newer backup", SETTLED, back_up).await?;
     kmsctl(&cluster, &["keys", "disable", &late])?;
     kmsctl(&cluster, &["grants", "revoke", &used, grant])?;
     assert!(kmsctl(&cluster, &["grants", "revoke", &used, grant]).is_err());
@@ -145,7 +145,11 @@ async fn history_outlives_every_disk_of_the_region() -> anyhow::Result<()> {
             &config,
             "--raft-address",
             &address,
-            "--from-newest",
+            // Without the archived log, the later revocations are lost.
+            "--from",
+            stored["Backup"]["Location"]
+                .as_str()
+                .context("the backup has no location")?,
         ],
     )?;
     cluster.start(&first)?;

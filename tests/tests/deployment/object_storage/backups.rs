@@ -70,7 +70,9 @@ async fn bucket_keeps_backups_through_outages_and_restores_the_region() -> anyho
 
     Box::pin(check_policy(&server, &config)).await?;
 
-    // Requested backups displace the oldest.
+    // Requested backups displace an old backup, but no recent one.
+    let old = "test-us-east-1-20200101T000000Z.backup";
+    bucket.put(old, bucket.get(&scheduled[0], 1 << 20).await?).await?;
     run(
         &cluster,
         &PAGE.replace("/etc/concord/kmsd.toml", &config),
@@ -79,8 +81,8 @@ async fn bucket_keeps_backups_through_outages_and_restores_the_region() -> anyho
     .await?;
     let stored = store_backup(&cluster)?;
     let kept = names(&bucket).await?;
-    assert!(kept.len() == 2 && kept[0] > scheduled[0], "{kept:?} {stored}");
-    assert_eq!(stored["Location"], server.url(&format!("backups/{}", kept[1])));
+    assert!(kept.len() == 3 && kept[0] == scheduled[0], "{kept:?} {stored}");
+    assert_eq!(stored["Location"], server.url(&format!("backups/{}", kept[2])));
 
     Box::pin(serve_while_the_store_hangs(&cluster, &node, &server, &key)).await?;
     let log = fs::read_to_string(cluster.node(&node).log())?;
@@ -94,7 +96,7 @@ async fn bucket_keeps_backups_through_outages_and_restores_the_region() -> anyho
     let runbook = RUNBOOK
         .replace("/etc/concord/kmsd.toml", &config)
         .replace("us-1.example.com:7103", &raft_address(&cluster, &first));
-    run(&cluster, &runbook, "### From a bucket").await?;
+    run(&cluster, &runbook, "### From the backup store").await?;
     cluster.start(&first)?;
     cluster.region_ready(REGION).await?;
     assert!(

@@ -71,6 +71,8 @@ const SYNTHETIC: &[(&str, &str)] = &[
     ("KmsRotationWaiting", "kms_rotation_waiting 1\n"),
     ("KmsKeysWithoutPrimary", "kms_keys_without_primary 2\n"),
     ("KmsChangesUndone", "kms_undone_changes 2\n"),
+    ("KmsBackupBehind", "kms_backup_lag_seconds 300\n"),
+    ("KmsKeysAwaitBackup", "kms_backup_waiting_materials 2\n"),
     ("KmsBackupOld", "kms_backup_age_seconds 200000\n"),
     ("KmsRegionFenced", "kms_region_fenced 1\n"),
     ("KmsDiskFills", "kms_disk_free_bytes 1000000\n"),

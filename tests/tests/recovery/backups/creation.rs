@@ -74,6 +74,7 @@ async fn scheduled_backups_delete_the_oldest_file() -> anyhow::Result<()> {
     let folder = keep_backups(&cluster, &node, "every_h = 1\nkeep = 2")?;
     let found = || -> anyhow::Result<BTreeSet<PathBuf>> {
         Ok(std::fs::read_dir(&folder)?
+            .filter(|entry| !entry.as_ref().is_ok_and(|entry| entry.path().is_dir()))
             .map(|entry| Ok(entry?.path()))
             .collect::<std::io::Result<_>>()?)
     };

@@ -22,12 +22,8 @@ async fn runbook_restores_a_single_region_from_a_backup() -> anyhow::Result<()> 
 
     cluster.kill_all(&cluster.nodes())?;
     let first = plan_first(&mut cluster, LOST)?;
-    let mut page = runbook_for(&cluster, &first).replace(
-        "/mnt/backups/prod-us-east-1-20270131T060000Z.backup",
-        "us-east-1.backup",
-    );
-    run(&cluster, &page, "## 2. Choose the source").await?;
-    run(&cluster, &page, "### From a backup").await?;
+    let mut page = runbook_for(&cluster, &first);
+    run(&cluster, &page, "### From a backup file").await?;
     cluster.start(&first)?;
     cluster.region_ready(LOST).await?;
     for example in ["us-2.example.com:7103", "us-3.example.com:7103"] {

@@ -81,9 +81,12 @@ async fn destroyed_material_cannot_be_recovered_from_the_disks_with_the_root_key
         create_key(&mut kms, false).await?,
         create_key(&mut kms, false).await?,
     );
-    let imported = import(&mut kms, prepare_import(&cluster, &IMPORTED).await?)
-        .await?
-        .key_id;
+    let imported = import(
+        &mut kms,
+        prepare_import(any_kms(&cluster, REGION)?, &IMPORTED).await?,
+    )
+    .await?
+    .key_id;
     let kept = Target::of(&cluster, &kept).await?;
     let deleted = [
         Target::of(&cluster, &generated).await?,

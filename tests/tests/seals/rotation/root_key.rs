@@ -178,7 +178,7 @@ async fn both_keys_rotate_under_load_with_the_leader_killed_at_each_step() -> an
     );
     let (session, import_request) = (
         session(&cluster, &user, 0).await?,
-        prepare_import(&cluster, &[7; 32]).await?,
+        prepare_import(any_kms(&cluster, REGION)?, &[7; 32]).await?,
     );
     let (grant_token, kms) = (grant_token(&cluster).await?, any_kms(&cluster, REGION)?);
     let create = |_| {

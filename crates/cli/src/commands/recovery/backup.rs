@@ -1,4 +1,4 @@
-//! `kmsctl backup`: creates and verifies backups.
+//! `kmsctl backup`: creates, verifies and requires backups.
 
 use std::fs::File;
 use std::io::{self, BufReader, Write};
@@ -9,12 +9,13 @@ use clap::Subcommand;
 use kms_backup::{Checked, Damage, FRAME_BYTES_MAX, check};
 use kms_object_store::{Download, Location, Settings};
 use kms_proto::admin::v1::admin_client::AdminClient;
-use kms_proto::admin::v1::{BackupPiece, CreateBackupRequest, StoreBackupRequest};
+use kms_proto::admin::v1::{BackupPiece, CreateBackupRequest, RequireBackupRequest, StoreBackupRequest};
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 use tonic::Streaming;
 
 use crate::atomic_file::{AtomicFile, cannot_write};
+use crate::confirm::confirm;
 use crate::connection::Repeat;
 use crate::exit_code::ExitCode;
 use crate::failure::Failure;
@@ -22,7 +23,7 @@ use crate::output::Column;
 use crate::session::Session;
 use crate::{json as message, output};
 
-/// The time limit for the backup stream to start.
+/// The time limit for the backup stream to start, and for changing whether backups are required.
 const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The time limit for a node to store a backup. The node itself responds after two minutes at most.
@@ -43,10 +44,21 @@ Examples:
         /// File to create; it must not exist, and appears only when it is complete
         #[arg(long, value_name = "FILE", required_unless_present = "to_store")]
         out: Option<PathBuf>,
-        /// Let a node write it to the folder or bucket of the scheduled backups, where it counts towards
-        /// backup.keep
+        /// Let a node write it to the folder or bucket of the scheduled backups
         #[arg(long, conflicts_with = "out")]
         to_store: bool,
+    },
+    /// Set whether new key material is used only once the backup store or another region has it
+    #[command(after_help = "\
+With `on`, no key that was ever used is lost with the region's disks. While the store is down, existing keys keep
+working and new keys wait. It needs a bucket, or a shared folder with backup.create_folder = false.")]
+    Require {
+        /// The new setting
+        #[arg(value_parser = ["on", "off"])]
+        setting: String,
+        /// Do not ask for confirmation
+        #[arg(long)]
+        yes: bool,
     },
     /// Verify that a backup is complete and signed by its region
     #[command(after_help = "\
@@ -81,12 +93,18 @@ const STORED: &[Column] = &[
     ("written by node", "/NodeId"),
 ];
 
+const REQUIRED: &[Column] = &[
+    ("backups required", "/Required"),
+    ("covered index", "/CoveredIndex"),
+];
+
 impl BackupCommand {
-    /// Runs the command. Only `create` contacts the region.
+    /// Runs the command. `verify` does not contact the region.
     pub(crate) async fn run(&self, session: &Session) -> Result<(), Failure> {
         let checked = match self {
             Self::Create { out: Some(out), .. } => create(session, out).await?,
             Self::Create { out: None, .. } => return store(session).await,
+            Self::Require { setting, yes } => return require(session, setting == "on", *yes).await,
             Self::Verify { backup, object_store } => verify(backup, object_store.as_deref()).await?,
         };
         let value = summary_json(&checked);
@@ -137,6 +155,20 @@ async fn store(session: &Session) -> Result<(), Failure> {
             .map(|warning| format!("\nWarning: {warning}"));
         output::record(&value, STORED) + &warning.collect::<String>()
     })
+}
+
+async fn require(session: &Session, required: bool, yes: bool) -> Result<(), Failure> {
+    let question =
+        "New keys will be used before they are backed up, and can be lost with the region's disks.";
+    confirm(question, yes || required)?;
+    let send = async |channel, request| AdminClient::new(channel).require_backup(request).await;
+    let connection = session.admin(TIMEOUT)?;
+    let value = message::of(
+        &connection
+            .call(Repeat::Safe, RequireBackupRequest { required }, send)
+            .await?,
+    );
+    output::print(session.format(), &value, || output::record(&value, REQUIRED))
 }
 
 async fn verify(backup: &Location, object_store: Option<&Path>) -> Result<Checked, Failure> {

@@ -101,7 +101,12 @@ fn row(region: &RegionSummary, shows_cluster: bool) -> [String; 12] {
         AuditState::Failing => "FAIL",
     };
     let backup = region.backup.and_then(|state| match state {
-        BackupState::Ok | BackupState::Old => region.backup_age_s.map(short_duration),
+        // Without an archived log, the newest backup is the recovery point.
+        BackupState::Ok | BackupState::Old => region
+            .backup_lag_ms
+            .map(|ms| ms / 1_000)
+            .or(region.backup_age_s)
+            .map(short_duration),
         BackupState::Missing => Some("NONE".to_owned()),
         BackupState::NotConfigured => Some("OFF".to_owned()),
     });

@@ -37,6 +37,9 @@ pub(crate) fn handle(state: &State, command: &Bootstrap) -> Outcome {
         rollback_reporters: Default::default(),
         as_of: None,
         restored_at: None,
+        backup_required: false,
+        covered_index: 0,
+        covered_at: None,
     })));
     changes.put(Row::WrappingKey(Arc::new(command.wrapping_key.clone())));
     changes.put(Row::HpkeKey(Arc::new(command.hpke_key.clone())));

@@ -32,7 +32,7 @@ impl World {
             time: Timestamp(self.now_ms),
         };
         let region = &mut self.regions[here];
-        region.state = backup.restored_as(&incarnation).unwrap();
+        region.state = backup.clone().restored_as(&incarnation).unwrap();
         region.restores.insert(region.log.len(), region.state.clone());
         region.signing_public = incarnation.signing_public;
         region.queue.clear();

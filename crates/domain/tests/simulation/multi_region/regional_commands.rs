@@ -13,8 +13,8 @@ use crate::simulation::harness::network::NetworkQuality;
 use crate::simulation::harness::world::World;
 use crate::simulation::seeds;
 use kms_domain::model::command::{
-    CreateKey, CreateServiceKey, DeleteAlias, EndGrant, NoteKeyUsage, PutKeyPolicy, RemakeReplicas,
-    RenewPeerHpkeKey, SetAlias, TagResource, UntagResource,
+    CreateKey, CreateServiceKey, DeleteAlias, EndGrant, NoteKeyUsage, PutKeyPolicy, RecordBackupProgress,
+    RemakeReplicas, RenewPeerHpkeKey, RequireBackup, SetAlias, TagResource, UntagResource,
 };
 use kms_domain::model::grant::{Grant, GrantPrincipal};
 use kms_domain::model::iam::{IamResource, Provider, ProviderKeys};
@@ -65,6 +65,29 @@ fn regions_converge_while_wrapping_and_root_keys_rotate() {
             _ => None,
         },
         &["a wrapping key retired", "deleted material was destroyed"],
+    );
+}
+
+#[test]
+fn regions_converge_while_material_waits_for_backups() {
+    run(
+        |world, here| {
+            let region = &world.regions[here];
+            let waiting = region.state.materials_covered_by(u64::MAX).next();
+            let progress = waiting.map(|row| RecordBackupProgress {
+                covered_index: row.log_index,
+                covered_at: region.clock(world.now_ms),
+            });
+            if progress.is_some() {
+                world.event_counts.count("material waited for a backup");
+            }
+            match world.prng.below(20) {
+                choice @ 0..=3 => Some(Command::RequireBackup(RequireBackup { required: choice > 0 })),
+                4 => progress.map(Command::RecordBackupProgress),
+                _ => None,
+            }
+        },
+        &["material waited for a backup"],
     );
 }
 

@@ -1,5 +1,6 @@
 //! `kmsd restore`, `kmsd verify-backup` and `kmsd list-backups`. `kms_tasks::backup` does the work.
 
+use crate::replay::{ReplayOptions, confirm_discarding, newer_changes};
 use anyhow::Context;
 use clap::Args;
 use kms_keyring::seal::offline::read_secret;
@@ -8,9 +9,7 @@ use kms_platform::clock::Clock;
 use kms_platform::config::Config;
 use kms_platform::memory;
 use kms_seal::{Provider, Secret, Settings};
-use kms_tasks::backup::{
-    BackupStore, Restored, Source, {self},
-};
+use kms_tasks::backup::{self, BackupStore, Contents, Restored};
 use kms_text::count;
 use std::io::Write;
 use std::path::PathBuf;
@@ -40,6 +39,14 @@ pub(crate) struct Restore {
     config: PathBuf,
     #[command(flatten)]
     source: RestoreSource,
+    #[command(flatten)]
+    replay: ReplayOptions,
+    /// Discard the changes after --until or --until-index without asking
+    #[arg(long, requires = "stop")]
+    yes: bool,
+    /// Restore from the surviving disk even if the backup store has changes that it lacks
+    #[arg(long, conflicts_with_all = ["from", "from_newest"])]
+    although_behind: bool,
     /// The address at which other nodes reach this node's Raft listener [default: raft.listen]
     #[arg(long, value_name = "HOST:PORT")]
     raft_address: Option<String>,
@@ -53,12 +60,12 @@ struct RestoreSource {
     /// The backup: a file, or s3://BUCKET/PREFIX/NAME on the server of `[object_store]`
     #[arg(long, value_name = "BACKUP")]
     from: Option<Location>,
-    /// Use the region's newest backup in backup.folder or backup.url
+    /// Use the region's newest backup in backup.folder or backup.url, and the archived log after it
     #[arg(long)]
     from_newest: bool,
     /// The data folder of a stopped node of the region, which is only read. Choose the node that was in
     /// contact with the others most recently
-    #[arg(long, value_name = "FOLDER")]
+    #[arg(long, value_name = "FOLDER", conflicts_with = "replay_options")]
     from_survivor: Option<PathBuf>,
 }
 
@@ -74,30 +81,57 @@ impl Restore {
             ),
             None => listens.to_string(),
         };
-        let source = match (&self.source.from, &self.source.from_survivor) {
-            (_, Some(folder)) => Source::Survivor(folder.clone()),
-            (Some(backup), None) => Source::Backup(backup.clone()),
-            (None, None) => {
-                let newest = newest_backup(&config).context("nothing was restored")?;
-                writeln!(std::io::stdout(), "The newest backup is {newest}.")?;
-                Source::Backup(newest)
+        let restored = crate::runtime()?.block_on(Box::pin(async {
+            let contents = self.read(&config).await?;
+            let now = Clock::new(&config.data_dir).own();
+            anyhow::Ok(backup::restore(&config, contents, &address, now).await?)
+        }));
+        report(&config, restored.context("nothing was restored")?)
+    }
+
+    /// Reads the state to restore, and tells the operator which changes it lacks.
+    async fn read(&self, config: &Config) -> anyhow::Result<Contents> {
+        let (secret, mut out) = (self.secret.read()?, std::io::stdout());
+        if let Some(folder) = &self.source.from_survivor {
+            let contents = backup::read_survivor(config, folder, secret.as_ref()).await?;
+            if !self.although_behind
+                && let Some(time) = newer_changes(config, &contents).await?
+            {
+                anyhow::bail!(
+                    "the backup store has changes up to {time:.0} that this disk lacks: use --from-newest, or add \
+                     --although-behind to give them up"
+                );
+            }
+            return Ok(contents);
+        }
+        let location = match &self.source.from {
+            Some(location) => location.clone(),
+            None => {
+                let newest = self.replay.newest_backup(config).await?;
+                let before = self.replay.until().map(|until| format!(" up to {until}"));
+                writeln!(
+                    out,
+                    "The newest backup{} is {newest}.",
+                    before.unwrap_or_default()
+                )?;
+                newest
             }
         };
-        let secret = self.secret.read().context("nothing was restored")?;
-        let now = Clock::new(&config.data_dir).own();
-        let restoring = Box::pin(backup::restore(&config, &source, secret.as_ref(), &address, now));
-        let restored = crate::runtime()?
-            .block_on(restoring)
-            .context("nothing was restored")?;
-        report(&config, restored)
+        let mut contents = backup::read_backup(config, &location, secret.as_ref()).await?;
+        if self.source.from_newest || self.replay.is_requested() {
+            writeln!(out, "{}", self.replay.apply(config, &mut contents).await?)?;
+        } else if let Some(time) = newer_changes(config, &contents).await? {
+            writeln!(
+                out,
+                "Warning: the backup store has newer changes, up to {time:.0}. To recover them, empty the data \
+                 folder and restore again with --from-newest or --replay."
+            )?;
+        }
+        if self.replay.until().is_some() && !self.yes {
+            confirm_discarding()?;
+        }
+        Ok(contents)
     }
-}
-
-fn newest_backup(config: &Config) -> anyhow::Result<Location> {
-    let store = BackupStore::open(config)?;
-    let finding = Box::pin(store.newest_to_restore(jiff::Timestamp::now()));
-    let found = crate::runtime()?.block_on(finding);
-    found.context("cannot choose the newest backup (`kmsd list-backups` shows all)")
 }
 
 fn report(config: &Config, restored: Restored) -> anyhow::Result<()> {
@@ -156,9 +190,11 @@ pub(crate) struct VerifyBackup {
     /// Use only this root key file, such as one from before a rotation
     #[arg(long, value_name = "FILE", conflicts_with = "secret")]
     root_key_file: Option<PathBuf>,
-    /// Verify the region's newest backup in backup.folder or backup.url
-    #[arg(long, conflicts_with = "backup")]
+    /// Verify the region's newest backup in backup.folder or backup.url, and the archived log after it
+    #[arg(long, alias = "from-newest", conflicts_with = "backup")]
     newest: bool,
+    #[command(flatten)]
+    replay: ReplayOptions,
     /// The backup: a file, or s3://BUCKET/PREFIX/NAME on the server of `[object_store]`
     #[arg(required_unless_present = "newest")]
     backup: Option<Location>,
@@ -171,13 +207,24 @@ impl VerifyBackup {
         if let Some(path) = self.root_key_file.clone() {
             config.seal.entries = [(Provider::File.into(), Settings::File { path })].into();
         }
-        let location = self.backup.clone().map_or_else(|| newest_backup(&config), Ok)?;
-        let secret = self.secret.read()?;
-        let verifying = Box::pin(backup::verify(&config, &location, secret.as_ref()));
-        let (state, root_key) = crate::runtime()?.block_on(verifying)?;
+        crate::runtime()?.block_on(Box::pin(self.verify(&config)))
+    }
+
+    async fn verify(&self, config: &Config) -> anyhow::Result<()> {
+        let location = match &self.backup {
+            Some(location) => location.clone(),
+            None => self.replay.newest_backup(config).await?,
+        };
+        let mut contents = backup::read_backup(config, &location, self.secret.read()?.as_ref()).await?;
+        let replayed = match self.newest || self.replay.is_requested() {
+            true => format!("\n{}", self.replay.apply(config, &mut contents).await?),
+            false => String::new(),
+        };
+        contents.verify_secrets()?;
+        let (state, root_key) = (contents.state(), contents.root_key());
         writeln!(
             std::io::stdout(),
-            "{location} is intact: decrypted {} and {} with root key {root_key}",
+            "{location} is intact: decrypted {} and {} with root key {root_key}{replayed}",
             count(state.key_count(), "key"),
             count(state.access_key_count(), "access key")
         )?;

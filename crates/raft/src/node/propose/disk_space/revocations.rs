@@ -97,6 +97,9 @@ fn may_use_reserve(state: &State, command: &Command) -> bool {
         | Command::DeleteProxyStore(_)
         | Command::WithdrawKey(_)
         | Command::RemoveProxyCredential(_)
+        // Key material that is already stored may wait for these.
+        | Command::RecordBackupProgress(_)
+        | Command::RequireBackup(_)
         // Revocations reach a peer region only while its endpoints are known.
         | Command::PutEndpoints(_)
         // The provider may have withdrawn a signing key.

@@ -1,0 +1,79 @@
+//! Continuous backup: the archived log, restores that replay it, and key material that waits for it.
+
+mod disaster;
+mod outage;
+mod replay;
+
+use super::{LOST, kmsd, plan_first};
+use crate::support::SETTLED;
+use kms_tests::cluster::Cluster;
+use kms_tests::continuous_backup::{configure, wait_until_covered};
+use kms_tests::test_cluster::TestCluster;
+use kms_tests::wait::until;
+use serde_json::Value;
+use std::process::Command;
+
+const PAGE: &str = include_str!("../../../../docs/operations/backups.md");
+
+/// Starts the region with these configuration sections, and requires backups as the manual says.
+async fn start_requiring(cluster: &Cluster, sections: &str) -> anyhow::Result<()> {
+    configure(cluster, sections)?;
+    cluster.bring_up().await?;
+    wait_until_covered(cluster, LOST).await?;
+    super::run(cluster, PAGE, "## Never losing a key").await.map(drop)
+}
+
+/// Kills all nodes at once, deletes their disks, and plans the first node of the restored region.
+fn lose_all_disks(cluster: &mut TestCluster, sections: &str) -> anyhow::Result<()> {
+    cluster.kill_all(&cluster.nodes())?;
+    for node in cluster.nodes() {
+        std::fs::remove_dir_all(cluster.node(&node).data())?;
+    }
+    plan_first(cluster, LOST)?;
+    configure(cluster, sections)
+}
+
+/// Runs an offline command of `kmsd` with the configuration of the first node.
+fn offline(cluster: &Cluster, command: &str, arguments: &[&str]) -> anyhow::Result<String> {
+    let config = cluster.node(&cluster.nodes()[0]).config().display().to_string();
+    kmsd(cluster, &[&[command, "--config", &config], arguments].concat())
+}
+
+async fn start_restored(cluster: &Cluster) -> anyhow::Result<()> {
+    cluster.start_all()?;
+    cluster.region_ready(LOST).await?;
+    cluster.kmsctl(&["region", "unfence", "--yes"]).map(drop)
+}
+
+/// Waits until `kmsctl status` reports a problem whose summary contains `words`, and returns the report.
+async fn reported(cluster: &Cluster, code: &str, words: &str) -> anyhow::Result<Value> {
+    until(code, SETTLED, || async {
+        let mut command = Command::new(&cluster.binaries().kmsctl);
+        command
+            .arg("--config")
+            .arg(cluster.kmsctl_config())
+            .args(["status", "--output", "json"]);
+        let report: Value = serde_json::from_slice(&command.output()?.stdout)?;
+        let is_expected =
+            |problem: &Value| problem["Code"] == code && problem["Summary"].to_string().contains(words);
+        anyhow::ensure!(
+            report["Problems"]
+                .as_array()
+                .into_iter()
+                .flatten()
+                .any(is_expected),
+            "{report:#}"
+        );
+        Ok(report)
+    })
+    .await
+}
+
+#[track_caller]
+fn assert_fails(outcome: anyhow::Result<String>, words: &[&str]) {
+    let error = outcome.unwrap_err().to_string();
+    assert!(
+        words.iter().all(|word| error.contains(word)),
+        "{words:?}: {error}"
+    );
+}
