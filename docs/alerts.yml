@@ -256,6 +256,13 @@ groups:
         annotations:
           summary: "The {{ $labels.listener }} listener of {{ $labels.instance }} is rejecting client certificates."
           runbook: "The node's log gives the client's address and the reason: the certificate has expired, or belongs to another CA, cluster or listener."
+      - alert: KmsStandingIn
+        expr: max by (region) (kms_standing_in) > 0
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.region }} is serving the callers of another region, who cannot use single-Region keys."
+          runbook: "Run `kmsctl status`. If no region is down, check the load balancer: docs/guides/one-endpoint.md."
       - alert: KmsSignaturesRefused
         expr: sum by (region, instance) (increase(kms_http_refused_total{reason="signature"}[10m])) > 10
         for: 1m

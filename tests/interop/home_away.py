@@ -140,8 +140,8 @@ def away() -> None:
         for caller in (kept["session"], kept["app"], assume("job", region)):
             expect(ALLOWED, caller, region)
             refused(DENIED, profile(region).client("kms", config=CLIENT, **caller).list_keys)
-        assert HOME in refused("UnmodifiableEntity", iam(region).create_user, UserName="new")
-        assert HOME in refused("UnmodifiableEntity", iam(region).put_user_policy, UserName="app", **ENCRYPTS)
+        assert HOME in refused("ServiceUnavailable", iam(region).create_user, UserName="new")
+        assert HOME in refused("ServiceUnavailable", iam(region).put_user_policy, UserName="app", **ENCRYPTS)
 
 
 def lost() -> None:
@@ -154,7 +154,7 @@ def lost() -> None:
     kept.update(new=make_user("new", HEIR), session=assume("job", HEIR))
     for caller in ("new", "session"):
         soon(ALLOWED, kept[caller], HEIR, THIRD)
-    assert HEIR in refused("UnmodifiableEntity", iam(THIRD).create_user, UserName="newer")
+    expect(ALLOWED, make_user("newer", THIRD), HEIR, THIRD)
 
 
 def returned() -> None:
@@ -170,7 +170,7 @@ def returned() -> None:
     expect(ALLOWED, late, HOME)
     expect(NOBODY, late, HEIR, THIRD)
     expect(NOBODY, kept["thief"], HEIR)
-    assert HEIR in refused("UnmodifiableEntity", iam(HOME).create_user, UserName="newer")
+    expect(ALLOWED, make_user("newest", HOME), HEIR, HOME)
 
 
 KEPT.touch(mode=0o600)

@@ -344,8 +344,9 @@ def other_regions_decide_by_the_same_policies():
     until("the user", lambda: client.encrypt(KeyId=key, Plaintext=b"x"), REFUSAL)
     refused(DENIED, client.list_keys)
     elsewhere = there.client("iam", config=CLIENT)
-    message = refused("UnmodifiableEntity", elsewhere.create_user, UserName="elsewhere")
-    assert HERE in message, message
+    forwarded = elsewhere.create_user(UserName="elsewhere")["User"]["UserId"]
+    assert {iam.get_user(UserName="elsewhere")["User"]["UserId"] for iam in (IAM, elsewhere)} == {forwarded}
+    elsewhere.delete_user(UserName="elsewhere")
     assert elsewhere.get_user(UserName="app-four")["User"]["UserName"] == "app-four"
     IAM.delete_user_policy(UserName="app-four", PolicyName="own")
 

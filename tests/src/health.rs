@@ -31,9 +31,19 @@ impl Probe {
 
     /// Returns whether the node is ready, or `None` if it does not respond in time.
     pub async fn is_ready(self, within: Duration) -> Option<bool> {
+        self.succeeds("/readyz", within).await
+    }
+
+    /// Like [`Self::is_ready`], for `/readyz/keys`.
+    pub async fn serves_keys(self, within: Duration) -> Option<bool> {
+        self.succeeds("/readyz/keys", within).await
+    }
+
+    async fn succeeds(self, path: &str, within: Duration) -> Option<bool> {
+        let request = format!("GET {path} HTTP/1.0\r\n\r\n");
         let query = async {
             let mut stream = TcpStream::connect((Ipv4Addr::LOCALHOST, self.port)).await.ok()?;
-            stream.write_all(b"GET /readyz HTTP/1.0\r\n\r\n").await.ok()?;
+            stream.write_all(request.as_bytes()).await.ok()?;
             let mut response = String::new();
             stream.read_to_string(&mut response).await.ok()?;
             Some(response.split(' ').nth(1)? == "200")

@@ -5,3 +5,4 @@ pub(crate) mod cross_region_decrypt;
 pub(crate) mod heartbeats;
 pub(crate) mod latency;
 pub(crate) mod region_links;
+pub(crate) mod stand_in;

@@ -138,6 +138,7 @@ fn denial_detail(ruling: &Ruling, region: &RegionName) -> String {
     let denial = outcomes.into_iter().find(|(_, reason)| !reason.allows());
     let (resource, reason) = match denial {
         Some((resource, Reason::Policies(reason))) => (resource, reason),
+        Some((_, Reason::NotAllowedForGuest)) => return GUEST_DETAIL.to_owned(),
         Some((role @ Resource::Role(..), _)) => return format!("resource: {}", role.arn(region)),
         Some((_, Reason::OtherAccount)) => return CROSS_ACCOUNT_DETAIL.to_owned(),
         _ => return "this resource".to_owned(),
@@ -171,6 +172,9 @@ fn denial_detail(ruling: &Ruling, region: &RegionName) -> String {
         _ => format!("resource: {arn}"),
     }
 }
+
+const GUEST_DETAIL: &str = "this resource because another Region issued the session, which may only use \
+                            multi-Region keys that it shares with this one; start a new session in this Region";
 
 /// AWS's message for a cross-account denial. It does not reveal whether the resource exists.
 const CROSS_ACCOUNT_DETAIL: &str = "this resource because the resource does not exist in this Region, no resource-based policies \

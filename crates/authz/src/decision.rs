@@ -29,6 +29,8 @@ pub enum Reason {
     UserSessionCallsIam,
     /// Denied: a service that acts on a caller's behalf may only use and describe keys.
     NotAllowedForService,
+    /// Denied: a guest session may only use and describe keys whose material its issuer holds.
+    NotAllowedForGuest,
     /// Denied: the caller is on this region's deny list.
     Blocked,
     /// Denied: the caller's account is disabled or deleted.

@@ -3,10 +3,11 @@
 
 use crate::facts::{FactCache, RequestFacts};
 use crate::grants::find_grantee;
+use crate::guests::is_allowed_for_guests;
 use crate::identity::Identity;
 use crate::key_policy::{find_iam_resource, find_principal};
 use crate::services::ServicePrincipals;
-use crate::{Action, Caller, Decision, Reason, Request, Resource, Verdict};
+use crate::{Action, Caller, Decision, Issuer, Reason, Request, Resource, Verdict};
 use kms_domain::model::iam::IamResource;
 use kms_domain::model::identity::IdentityId;
 use kms_domain::model::identity::{AccessKeyStatus, AccountStatus};
@@ -200,6 +201,12 @@ impl Evaluation<'_> {
     /// Decides the cases that need no policy evaluation, which include almost all requests of administrators.
     fn decide_without_policies(&self, identity: &Identity<'_>, resource: &Resource) -> Option<Reason> {
         let caller = &self.request.context.caller;
+        if let Caller::Session(session) = caller
+            && let Issuer::Guest(issuer) = &session.issuer
+            && !is_allowed_for_guests(issuer, self.request.action, resource)
+        {
+            return Some(Reason::NotAllowedForGuest);
+        }
         let owner = resource.account();
         let has_policy = match resource {
             Resource::Key(resolved) => !resolved.key.policy.is_empty(),

@@ -27,6 +27,7 @@ mod decision;
 mod evaluator;
 mod facts;
 mod grants;
+mod guests;
 mod identity;
 pub mod key_policy;
 mod parameters;
@@ -43,12 +44,13 @@ pub use authorized::{Authorized, Denied, Ruling, authorize};
 pub use condition_keys::TRAILING_DAYS;
 pub use decision::{Decision, Reason, Verdict};
 pub use evaluator::{evaluate, reads_condition_key, would_allow};
+pub use guests::{has_copy_in, stand_in_serves};
 pub use parameters::{
     ConditionParameter, Parameter, Parameters, condition_parameters, iam_condition_parameter,
 };
 pub use policy_check::PolicyChecker;
 pub use request::{Action, Caller, Context, Request, Resource};
 pub use services::ConfiguredServices;
-pub use session::{Federated, InheritedAttributes, Session, Via};
+pub use session::{Federated, InheritedAttributes, Issuer, Session, Via};
 pub use simulation::{PrincipalPolicies, SimulatedRequest};
 pub use web_identity::WebIdentity;

@@ -4,7 +4,7 @@ use crate::Caller;
 use kms_domain::model::identity::IdentityId;
 use kms_domain::model::policy_text::PolicyText;
 use kms_domain::vocabulary::tags::Tags;
-use kms_domain::vocabulary::{AccessKeyId, IamId, Principal, Timestamp};
+use kms_domain::vocabulary::{AccessKeyId, IamId, Principal, RegionName, Timestamp};
 use kms_domain::{Guard, State};
 use kms_policy::Fact;
 
@@ -111,6 +111,18 @@ impl InheritedAttributes {
     }
 }
 
+/// The region that issued a session, as seen by the region that accepts it.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub enum Issuer {
+    /// The accepting region itself.
+    #[default]
+    ThisRegion,
+    /// A peer that is the home of the role or user, or was at the time.
+    Home,
+    /// Another peer, which makes it a guest session.
+    Guest(RegionName),
+}
+
 /// A session, as decoded from its token. It is valid only while its role or user exists.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Session {
@@ -134,6 +146,8 @@ pub struct Session {
     pub federated: Option<Federated>,
     /// The service that uses this session on the caller's behalf, if any.
     pub via: Option<Via>,
+    /// The region that issued the session.
+    pub issuer: Issuer,
     /// When the session was issued.
     pub issued_at: Timestamp,
     /// When the session expires.

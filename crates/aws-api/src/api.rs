@@ -1,9 +1,12 @@
 //! Handles one HTTP request: selects the protocol, authenticates the caller, runs the operation and encodes
 //! the response.
 
+mod balancing;
 mod deactivated_keys;
 mod query_calls;
 mod unsigned;
+
+pub use balancing::Balancing;
 
 use crate::authenticate::{Authenticated, Authenticator, UnverifiedKey};
 use crate::failed_tokens::FailedTokens;
@@ -45,7 +48,7 @@ const GLOBAL_REGION: &str = "us-east-1";
 /// Serves the AWS protocols for one node.
 pub struct AwsApi {
     pub(crate) service: Arc<Service>,
-    authenticator: Authenticator,
+    pub(crate) authenticator: Authenticator,
     web_identities: WebIdentities,
     replays: ReplayGuard,
     bodies: BodyLimits,
@@ -53,6 +56,7 @@ pub struct AwsApi {
     forwarder: Option<RegionForwarder>,
     failed_tokens: FailedTokens,
     is_secure: bool,
+    balancing: Balancing,
 }
 
 /// The result of a request: a body produced by this region, or a peer region's complete response.
@@ -63,7 +67,7 @@ enum Outcome {
 
 /// A region other than this one for which a request may be signed.
 enum OtherScope {
-    /// A paired region, to which the request is forwarded.
+    /// A paired region, to which the request is forwarded unless this region stands in for it.
     Peer(Arc<PeerRegion>),
     /// A region that clients sign for when they call IAM. The request runs here.
     Global(Box<Authenticator>),
@@ -94,6 +98,7 @@ impl AwsApi {
         bodies: BodyLimits,
         forwarder: Option<RegionForwarder>,
         is_secure: bool,
+        balancing: Balancing,
     ) -> Self {
         Self {
             failed_tokens: FailedTokens::new(service.rate_clock.clone()),
@@ -105,6 +110,7 @@ impl AwsApi {
             bodies,
             forwarder,
             is_secure,
+            balancing,
         }
     }
 
@@ -135,6 +141,7 @@ impl AwsApi {
         let is_secure = forwarded
             .and_then(|origin| origin.is_secure)
             .unwrap_or(self.is_secure);
+        let balanced_at = (self.balancing.has_balancer && forwarded.is_none()).then(Instant::now);
         let outcome = self
             .execute(
                 (&request_id, from, is_secure),
@@ -149,7 +156,21 @@ impl AwsApi {
         let mut response = match outcome {
             Ok(Outcome::Local(body)) => response(StatusCode::OK, protocol, request_id, parts.headers, body),
             Ok(Outcome::Forwarded(response)) => response,
-            Err(refusal) => error_response(&refusal, protocol, &request_id),
+            Err(refusal) => {
+                let refusal = self.retryable_if_fenced(refusal, protocol);
+                let mut response = error_response(&refusal, protocol, &request_id);
+                if let Some(arrived_at) = balanced_at
+                    && balancing::is_outage(&refusal)
+                {
+                    Box::pin(balancing::await_balancer(
+                        arrived_at,
+                        parts.version,
+                        response.headers_mut(),
+                    ))
+                    .await;
+                }
+                response
+            }
         };
         if is_get {
             // Proxies may cache the response to a GET, and it can hold credentials.
@@ -192,7 +213,10 @@ impl AwsApi {
         self.service.await_ready(deadline).await?;
         // Look up the key before reading the body, so that a client without a valid access key id cannot use
         // the memory for authenticated bodies.
-        let mut key = match authenticator.find_key(&auth, deadline).await {
+        let mut key = match authenticator
+            .find_key(&auth, self.service.stand_in.guest_regions(), deadline)
+            .await
+        {
             Err(Refusal::UnknownClient) => {
                 let arrival = (request_id, from, is_secure);
                 Box::pin(self.record_deactivated_key(arrival, (authenticator, &auth), parts, body)).await;
@@ -205,9 +229,20 @@ impl AwsApi {
         let authenticated =
             authenticator.verify_caller(parts, std::mem::take(&mut body.bytes), &auth, key)?;
         *is_authenticated = true;
+        let mut addressed_region = None;
         if let (Some(forwarder), Some(OtherScope::Peer(region))) = (forwarder, &scope) {
-            let forwarding = forwarder.forward(region, &authenticated.signed, (from, is_secure));
-            return Box::pin(forwarding).await.map(Outcome::Forwarded);
+            let forwarding = forwarder.forward_unless_standing_in(
+                region,
+                protocol,
+                &authenticated.signed,
+                (from, is_secure),
+            );
+            if let Some(response) = Box::pin(forwarding).await? {
+                return Ok(Outcome::Forwarded(response));
+            }
+            let region = region.authenticator.region();
+            self.balancing.readiness.record_standing_in(region);
+            addressed_region = Some(region);
         }
         let Authenticated {
             caller,
@@ -220,6 +255,7 @@ impl AwsApi {
                 .context(caller, (from, is_secure), user_agent(&signed.parts.headers)),
             request_id,
             deadline,
+            addressed_region,
             read_at: timed_view.as_ref().map(|view| view.read_at),
             timed_view,
         };
@@ -232,10 +268,15 @@ impl AwsApi {
                 running.await
             }
             AwsService::Sts => Box::pin(self.call_sts(incoming, &signed)).await,
-            AwsService::Iam => Box::pin(self.call_iam(&auth, incoming, &signed)).await,
+            AwsService::Iam => {
+                return Box::pin(self.call_iam(&auth, incoming, &signed, forwarder, from)).await;
+            }
             AwsService::CloudTrail => Box::pin(self.look_up_events(incoming, &signed)).await,
         };
-        response.map(Outcome::Local)
+        response.map(Outcome::Local).map_err(|refusal| match refusal {
+            Refusal::Operation(error) => self.service.error_for_caller(addressed_region, error).into(),
+            other => other,
+        })
     }
 
     /// Parses the head of a request. Also returns the region that it is signed for, unless that is this one.
@@ -340,12 +381,15 @@ pub(crate) struct AuthenticatedRequest<'a> {
     timed_view: Option<TimedView>,
     /// When `timed_view` was read. A change keeps this, but not the view.
     read_at: Option<Instant>,
+    /// See [`Call::addressed_region`].
+    addressed_region: Option<&'a RegionName>,
 }
 
 impl AuthenticatedRequest<'_> {
     pub(crate) fn call<A: CallAction>(self, action: A, request_id: Option<RequestId>) -> Call<A> {
         let mut call = Call::new(action, self.context, request_id, self.deadline);
         call.timed_view = self.timed_view;
+        call.addressed_region = self.addressed_region.cloned();
         call.read_at = self.read_at;
         call.response_id = Some(self.request_id.to_owned());
         call
@@ -441,68 +485,4 @@ fn error_response(refusal: &Refusal, protocol: AwsService, request_id: &str) -> 
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use http_body_util::BodyExt;
-    use kms_platform::errors::OperationError;
-
-    async fn text_of(response: Response<Full<Bytes>>) -> String {
-        let bytes = response.into_body().collect().await.unwrap().to_bytes();
-        String::from_utf8(bytes.to_vec()).unwrap()
-    }
-
-    #[test]
-    fn response_has_none_of_the_headers_of_its_request() {
-        let sent = HeaderMap::from_iter([
-            (AUTHORIZATION, HeaderValue::from_static("a")),
-            (CONTENT_TYPE, XML),
-        ]);
-        let built = response(
-            StatusCode::OK,
-            AwsService::Kms,
-            "r".to_owned(),
-            sent,
-            Bytes::new(),
-        );
-        let expected = [(CONTENT_TYPE, JSON), (REQUEST_ID, HeaderValue::from_static("r"))];
-        assert_eq!(*built.headers(), HeaderMap::from_iter(expected));
-    }
-
-    #[tokio::test]
-    async fn errors_use_the_protocol_and_id_of_the_request() {
-        let json = error_response(&Refusal::UnknownClient, AwsService::Kms, "r-1");
-        assert_eq!(json.status(), 400);
-        assert_eq!(json.headers()[REQUEST_ID], "r-1");
-        assert_eq!(json.headers()[CONTENT_TYPE], "application/x-amz-json-1.1");
-        assert_eq!(
-            text_of(json).await,
-            "{\"__type\":\"UnrecognizedClientException\",\"message\":\"The security token included in the request is \
-             invalid.\"}"
-        );
-        let xml = error_response(&Refusal::UnknownClient, AwsService::Sts, "r-2");
-        assert_eq!(xml.status(), 403);
-        assert_eq!(xml.headers()[REQUEST_ID], "r-2");
-        assert_eq!(xml.headers()[CONTENT_TYPE], "text/xml");
-        let text = text_of(xml).await;
-        assert!(text.contains("<Code>InvalidClientTokenId</Code>"), "{text}");
-        assert!(text.contains("<RequestId>r-2</RequestId>"), "{text}");
-    }
-
-    #[tokio::test]
-    async fn errors_without_a_message_in_aws_have_none_here() {
-        for (refusal, exception) in [
-            (
-                kms_domain::KmsError::InvalidCiphertext,
-                "InvalidCiphertextException",
-            ),
-            (
-                kms_domain::KmsError::InvalidSignature,
-                "KMSInvalidSignatureException",
-            ),
-            (kms_domain::KmsError::InvalidMac, "KMSInvalidMacException"),
-        ] {
-            let error = error_response(&OperationError::from(refusal).into(), AwsService::Kms, "r");
-            assert_eq!(text_of(error).await, format!("{{\"__type\":\"{exception}\"}}"));
-        }
-    }
-}
+mod tests;

@@ -83,6 +83,10 @@ impl Authenticator {
         &self.region
     }
 
+    pub(crate) fn node(&self) -> &Node {
+        &self.node
+    }
+
     pub(crate) fn clock(&self) -> &Clock {
         &self.clock
     }
@@ -94,6 +98,7 @@ impl Authenticator {
     pub(crate) async fn find_key(
         &self,
         auth: &AuthHeaders,
+        guest_regions: &[RegionName],
         deadline: Instant,
     ) -> Result<UnverifiedKey, Refusal> {
         let timed_view = TimedView::now(self.node.read(deadline).await.map_err(OperationError::from)?);
@@ -101,7 +106,7 @@ impl Authenticator {
         if let Some(token) = &auth.session_token {
             let now = self.clock.now();
             let (session, secret) =
-                sessions::verify_token(&self.keyring, state, (auth.access_key, token), now)?;
+                sessions::verify_token(&self.keyring, state, (auth.access_key, token), now, guest_regions)?;
             return Ok(UnverifiedKey {
                 signing_key: self.signing_key(auth, 0, || Ok(secret))?,
                 caller: Caller::Session(Arc::new(session)),

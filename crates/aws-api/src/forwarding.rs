@@ -1,4 +1,4 @@
-//! Forwards KMS requests that are signed for a paired region.
+//! Forwards KMS requests that are signed for a paired region, and IAM changes to the account's home region.
 //!
 //! Tools with one endpoint for all regions send such requests, as do clients that manage a replica key
 //! through the primary's endpoint. Only operations without plaintext are forwarded, and only for one hop. The
@@ -7,11 +7,12 @@
 use crate::api::{AwsApi, ForwardedOrigin};
 use crate::authenticate::Authenticator;
 use crate::refusal::Refusal;
-use crate::request;
 use crate::sigv4::{AwsService, Signed, scope_region};
+use crate::{home_region, request};
 use bytes::Bytes;
-use http::{HeaderMap, HeaderName, HeaderValue, Request, Response, StatusCode};
+use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, Response, StatusCode, Uri};
 use http_body_util::{BodyExt, Full};
+use kms_authz::stand_in_serves;
 use kms_domain::Operation;
 use kms_domain::vocabulary::RegionName;
 use kms_platform::errors::OperationError;
@@ -23,10 +24,16 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, PoisonError};
-use tokio::sync::Semaphore;
+use std::time::Duration;
+use tokio::sync::{Semaphore, SemaphorePermit};
+use tokio::time::{Instant, timeout};
+use zeroize::Zeroizing;
 
 /// The most requests that may wait for one peer region at a time.
 const IN_FLIGHT_MAX: usize = 16;
+
+/// How long a stand-in waits for the addressed region, before it serves a read from its own copy of the key.
+const STAND_IN_AFTER: Duration = Duration::from_secs(1);
 
 /// The headers of a peer region's response that are passed on to the client.
 const HEADERS_PASSED: [&str; 2] = ["content-type", "x-amzn-requestid"];
@@ -34,7 +41,9 @@ const HEADERS_PASSED: [&str; 2] = ["content-type", "x-amzn-requestid"];
 /// Forwards requests to paired regions.
 pub struct RegionForwarder {
     replication: kms_replication::Handle,
-    /// Holds at most one entry for each paired region.
+    /// The regions for which this one stands in.
+    stand_in_for: Vec<RegionName>,
+    /// Holds at most one entry for each known region.
     regions: Mutex<BTreeMap<RegionName, Arc<PeerRegion>>>,
 }
 
@@ -45,16 +54,26 @@ pub(crate) struct PeerRegion {
     permits: Semaphore,
 }
 
+impl PeerRegion {
+    fn permit(&self) -> Result<SemaphorePermit<'_>, OperationError> {
+        let region = self.authenticator.region();
+        self.permits.try_acquire().map_err(|_| {
+            OperationError::Throttled(format!("too many requests are waiting for {region}; try again"))
+        })
+    }
+}
+
 impl RegionForwarder {
     /// Creates a forwarder that uses the connections of the replication driver.
-    pub fn new(replication: kms_replication::Handle) -> Self {
+    pub fn new(replication: kms_replication::Handle, stand_in_for: Vec<RegionName>) -> Self {
         Self {
             replication,
+            stand_in_for,
             regions: Mutex::default(),
         }
     }
 
-    /// Returns the paired region that a KMS request is signed for, or `None` if it must be handled locally.
+    /// Returns the other region that a request is signed for, if this one may forward it or stand in.
     pub(crate) fn peer_in_scope(
         &self,
         own: &Authenticator,
@@ -62,39 +81,99 @@ impl RegionForwarder {
         protocol: AwsService,
     ) -> Option<Arc<PeerRegion>> {
         let region = scope_region(headers).filter(|region| *region != own.region().as_str())?;
-        let region: RegionName = region.parse().ok().filter(|_| protocol == AwsService::Kms)?;
-        if !own.is_paired_with(&region) {
-            return None;
-        }
+        let region: RegionName = region.parse().ok()?;
+        let is_accepted = match protocol {
+            AwsService::Kms => self.knows(own, &region),
+            AwsService::Sts => self.stand_in_for.contains(&region),
+            AwsService::Iam | AwsService::CloudTrail => false,
+        };
+        is_accepted.then(|| self.peer(own, region))
+    }
+
+    /// A node that is starting may not know its peers yet. It must not report an invalid signature to the callers
+    /// of a region for which it stands in, because they would not retry.
+    fn knows(&self, own: &Authenticator, region: &RegionName) -> bool {
+        self.stand_in_for.contains(region) || own.is_paired_with(region)
+    }
+
+    fn peer(&self, own: &Authenticator, region: RegionName) -> Arc<PeerRegion> {
         let mut known = self.regions.lock().unwrap_or_else(PoisonError::into_inner);
-        known.retain(|region, _| own.is_paired_with(region));
+        known.retain(|region, _| self.knows(own, region));
         let peer = known.entry(region.clone()).or_insert_with(|| {
             Arc::new(PeerRegion {
                 authenticator: own.for_region(region),
                 permits: Semaphore::new(IN_FLIGHT_MAX),
             })
         });
-        Some(Arc::clone(peer))
+        Arc::clone(peer)
     }
 
-    /// Sends a verified request to a peer region and returns that region's response.
-    pub(crate) async fn forward(
+    /// Sends a verified request to the region that it is signed for, and returns that region's response.
+    /// Returns `None` if this region must serve the request as a stand-in.
+    pub(crate) async fn forward_unless_standing_in(
         &self,
         to: &PeerRegion,
+        protocol: AwsService,
         signed: &Signed<'_>,
-        (from, is_secure): (SocketAddr, bool),
-    ) -> Result<Response<Full<Bytes>>, Refusal> {
+        origin: (SocketAddr, bool),
+    ) -> Result<Option<Response<Full<Bytes>>>, Refusal> {
+        if protocol == AwsService::Sts {
+            return Ok(None);
+        }
         let region = to.authenticator.region();
         let operation = request::operation(&signed.parts.headers)?;
+        let may_stand_in = stand_in_serves(operation) && self.stand_in_for.contains(region);
         if stays_in_its_region(operation) {
+            if may_stand_in {
+                return Ok(None);
+            }
             return Err(Refusal::Mismatch(format!(
                 "Credential should be scoped to a valid region, not '{region}': {operation} must be sent to that \
                  region's own endpoint."
             )));
         }
-        let _permit = to.permits.try_acquire().map_err(|_| {
-            OperationError::Throttled(format!("too many requests are waiting for {region}; try again"))
-        })?;
+        if !may_stand_in {
+            let sending = self.send(to, to.permit()?, signed, origin, operation.is_change());
+            return Ok(Some(response_of(sending.await?)));
+        }
+        // A full queue is no sign of an outage, so the request waits for its turn.
+        let queued = async {
+            let permit = to.permits.acquire().await.ok()?;
+            self.send(to, permit, signed, origin, operation.is_change())
+                .await
+                .ok()
+        };
+        let reply = timeout(STAND_IN_AFTER, queued).await.ok().flatten();
+        Ok(reply
+            .map(response_of)
+            .filter(|response| !response.status().is_server_error()))
+    }
+
+    /// Sends a verified IAM change to its account's home, and returns the response once the change is visible
+    /// in this region.
+    pub(crate) async fn forward_to_home(
+        &self,
+        own: &Authenticator,
+        home: RegionName,
+        signed: &Signed<'_>,
+        origin: (SocketAddr, bool),
+        deadline: Instant,
+    ) -> Result<Response<Full<Bytes>>, Refusal> {
+        let home = self.peer(own, home);
+        let reply = self.send(&home, home.permit()?, signed, origin, true).await?;
+        home_region::await_identities(own.node(), &reply.pending_identities, deadline).await;
+        Ok(response_of(reply))
+    }
+
+    async fn send(
+        &self,
+        to: &PeerRegion,
+        _permit: SemaphorePermit<'_>,
+        signed: &Signed<'_>,
+        (from, is_secure): (SocketAddr, bool),
+        is_change: bool,
+    ) -> Result<HandOnResponse, OperationError> {
+        let region = to.authenticator.region();
         let headers = signed.parts.headers.iter().map(|(name, value)| HttpHeader {
             name: name.to_string(),
             value: value.as_bytes().to_vec(),
@@ -104,25 +183,31 @@ impl RegionForwarder {
             body: signed.body.to_vec(),
             source: from.to_string(),
             secure: Some(is_secure),
+            query: signed.parts.uri.query().map(str::to_owned),
+            is_get: signed.parts.method == Method::GET,
             ..Default::default()
         };
         // A change with a request id is applied once, however often it is sent.
-        let repeatable = signed.parts.headers.contains_key(REQUEST_ID_HEADER) || !operation.is_change();
+        let repeatable = signed.parts.headers.contains_key(REQUEST_ID_HEADER) || !is_change;
         let reply = self.replication.forward(region, request, repeatable).await;
-        let reply = reply.map_err(|error| {
+        reply.map_err(|error| {
             OperationError::Timeout(format!(
-                "the request is signed for {region}, which did not respond: {error}"
+                "the request was forwarded to {region}, which did not respond: {error}"
             ))
-        })?;
-        let mut response = Response::new(Full::new(Bytes::from(reply.body)));
-        let status = u16::try_from(reply.status).ok();
-        let status = status.and_then(|status| StatusCode::from_u16(status).ok());
-        *response.status_mut() = status.unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
-        let mut headers = reply.headers;
-        headers.retain(|header| HEADERS_PASSED.contains(&header.name.as_str()));
-        *response.headers_mut() = header_map(headers);
-        Ok(response)
+        })
     }
+}
+
+fn response_of(reply: HandOnResponse) -> Response<Full<Bytes>> {
+    // The body may contain the secret of a new access key.
+    let mut response = Response::new(Full::new(Bytes::from_owner(Zeroizing::new(reply.body))));
+    let status = u16::try_from(reply.status).ok();
+    let status = status.and_then(|status| StatusCode::from_u16(status).ok());
+    *response.status_mut() = status.unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
+    let mut headers = reply.headers;
+    headers.retain(|header| HEADERS_PASSED.contains(&header.name.as_str()));
+    *response.headers_mut() = header_map(headers);
+    response
 }
 
 /// Whether an operation must not be forwarded. No region may see the data that another one encrypts,
@@ -157,8 +242,17 @@ impl ForwardedRequestHandler for AwsApi {
                     ..Default::default()
                 };
             }
+            let protocol = request::protocol(&headers, forwarded.query.as_deref());
             let mut request = Request::new(Full::new(Bytes::from(forwarded.body)));
-            *request.method_mut() = http::Method::POST;
+            *request.method_mut() = if forwarded.is_get {
+                Method::GET
+            } else {
+                Method::POST
+            };
+            if let Some(query) = &forwarded.query {
+                // Without its query string, a request fails the signature check.
+                *request.uri_mut() = format!("/?{query}").parse::<Uri>().unwrap_or_default();
+            }
             *request.headers_mut() = headers;
             let source = forwarded.source.parse();
             let source = source.unwrap_or_else(|_| SocketAddr::from(([0, 0, 0, 0], 0)));
@@ -181,10 +275,20 @@ impl ForwardedRequestHandler for AwsApi {
                 Ok(body) => body.to_bytes().to_vec(),
                 Err(never) => match never {},
             };
+            let sender = forwarded
+                .from
+                .and_then(|from| from.region.parse::<RegionName>().ok());
+            let pending_identities = match sender {
+                Some(sender) if protocol == AwsService::Iam && parts.status.is_success() => {
+                    home_region::pending_identities(&self.authenticator.node().view().state, &sender)
+                }
+                _ => Vec::new(),
+            };
             HandOnResponse {
                 status: u32::from(parts.status.as_u16()),
                 headers: headers.collect(),
                 body,
+                pending_identities,
             }
         })
     }

@@ -28,6 +28,7 @@ mod cloudtrail;
 mod console;
 mod failed_tokens;
 mod forwarding;
+mod home_region;
 mod json;
 mod kms;
 #[doc(hidden)]
@@ -38,7 +39,7 @@ mod request;
 mod sigv4;
 mod sts;
 
-pub use api::AwsApi;
+pub use api::{AwsApi, Balancing};
 pub use authenticate::Authenticator;
 pub use console::WithConsole;
 pub use forwarding::RegionForwarder;

@@ -62,6 +62,8 @@ catalog! {
         "kms_peer_region_silent_seconds", "KmsPeerRegionSilent", "operations/monitoring";
     /// The council has declared the region lost, and it has not returned.
     FailedOver = "failed_over", "kms_lost_regions", "KmsRegionFailedOver", "runbooks/lost-region";
+    /// The region serves requests that are signed for another region.
+    StandingIn = "standing_in", "kms_standing_in", "KmsStandingIn", "guides/one-endpoint";
     /// A node cannot write its audit trail.
     AuditFailing = "audit_failing", "kms_audit_refuses_calls", "KmsAuditRefusesCalls", "operations/audit";
     /// A node's data disk has only its reserved space left.

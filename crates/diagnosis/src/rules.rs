@@ -10,6 +10,7 @@ mod recovery;
 mod replication;
 mod rotation;
 mod seals;
+mod stand_in;
 
 pub(crate) use backups::{backup_state, continuous_backup};
 pub(crate) use nodes::{builds, first_certificate_expiry, worst_clock_offset_ms};
@@ -29,6 +30,7 @@ pub(crate) fn find_problems(topology: &Topology<'_>) -> Vec<Problem> {
         problems.extend(rotation::check(topology, region));
         problems.extend(key_stores::check(topology, region));
         problems.extend(recovery::check(topology, region));
+        problems.extend(stand_in::check(region));
         problems.extend(replication::check(topology, region));
     }
     problems

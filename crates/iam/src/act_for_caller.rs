@@ -5,7 +5,7 @@
 
 use crate::sessions::{StsOperation, issue};
 use crate::{Form, ResponseValue};
-use kms_authz::{Caller, Context, InheritedAttributes, Session, Via};
+use kms_authz::{Caller, Context, InheritedAttributes, Issuer, Session, Via};
 use kms_crypto::SecretBytes;
 use kms_domain::model::identity::{AccessKeyStatus, IdentityId};
 use kms_domain::vocabulary::{AccessKeyId, AccountId, Timestamp};
@@ -168,7 +168,8 @@ fn claimed_signer(
 ) -> Result<(Session, SecretBytes), OperationError> {
     let id = request.access_key;
     if let Some(token) = request.token {
-        let (session, secret) = sessions::verify_token(&service.keyring, state, (id, token), now)
+        // A guest session is not accepted, because the new session would not have its limits.
+        let (session, secret) = sessions::verify_token(&service.keyring, state, (id, token), now, &[])
             .map_err(|_| invalid_signed_request())?;
         // Credentials that a service obtained with ActForCaller cannot be delegated again.
         return match session.via {
@@ -195,6 +196,7 @@ fn claimed_signer(
         tags: Default::default(),
         federated: None,
         via: None,
+        issuer: Issuer::ThisRegion,
         issued_at: now,
         expires_at: Timestamp(u64::MAX),
     };

@@ -204,6 +204,7 @@ impl Account<'_> {
                 tags: BTreeMap::new(),
                 federated: None,
                 via: None,
+                issuer: Default::default(),
                 issued_at: Timestamp(1),
                 expires_at: Timestamp(u64::MAX),
             })),

@@ -11,7 +11,7 @@ use crate::attached_policies::policy_with_arn;
 use crate::editing::no_policy;
 use crate::{Form, ResponseValue, SignedRequest};
 use kms_authz::key_policy::{find_principal, read_policy};
-use kms_authz::{Action, Caller, InheritedAttributes, Parameter, Parameters, Session};
+use kms_authz::{Action, Caller, InheritedAttributes, Issuer, Parameter, Parameters, Session};
 use kms_domain::model::iam::IamResource;
 use kms_domain::model::identity::IdentityId;
 use kms_domain::model::policy_text::PolicyText;
@@ -174,6 +174,7 @@ async fn assume_role(
                 _ => None,
             },
             via: None,
+            issuer: Issuer::ThisRegion,
             issued_at: call.context.time,
             expires_at: call.context.time.plus_ms(u64::from(seconds) * 1_000),
         };
@@ -270,6 +271,7 @@ async fn get_session_token(
             tags: Default::default(),
             federated: None,
             via: None,
+            issuer: Issuer::ThisRegion,
             issued_at: call.context.time,
             expires_at: call.context.time.plus_ms(u64::from(seconds) * 1_000),
         };
@@ -292,7 +294,13 @@ pub(crate) fn issue(
     session: &Session,
     token_chars_min: usize,
 ) -> Result<Issued, OperationError> {
-    let created = credentials(&service.keyring, state, session, token_chars_min)?;
+    let created = credentials(
+        &service.keyring,
+        state,
+        session,
+        token_chars_min,
+        &service.stand_in,
+    )?;
     let token_chars = created.token.len();
     let token_percent = (token_chars * 100).div_ceil(TOKEN_CHARS_MAX);
     let credentials = ResponseValue::one("AccessKeyId", session.id.to_string())

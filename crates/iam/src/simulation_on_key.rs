@@ -3,7 +3,7 @@
 
 use crate::{Iam, ResponseValue};
 use kms_authz::{
-    Action, Caller, Context, Parameter, Parameters, Reason, Request, Resource, Session, Verdict,
+    Action, Caller, Context, Issuer, Parameter, Parameters, Reason, Request, Resource, Session, Verdict,
     condition_parameters, evaluate,
 };
 use kms_domain::model::iam::IamResource;
@@ -211,6 +211,7 @@ fn caller_as(state: &State, principal: &IamResource, now: Timestamp) -> Result<C
         tags: Tags::new(),
         federated: None,
         via: None,
+        issuer: Issuer::ThisRegion,
         issued_at: now,
         expires_at: now.plus_days(1),
     })))

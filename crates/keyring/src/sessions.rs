@@ -39,8 +39,8 @@ pub struct DecryptedSession {
 }
 
 impl Keyring {
-    /// Builds the token for a temporary access key. This region can always decrypt it. With `everywhere`, so
-    /// can as many peer regions as fit in `bytes_max`.
+    /// Builds the token for a temporary access key. This region can always decrypt it. So can as many of
+    /// `peers`, in order, as fit in `bytes_max`.
     ///
     /// `session` serializes the session. It receives the digest of the rest of the token and must include it,
     /// because each region authenticates only its own copy of the session key.
@@ -52,7 +52,7 @@ impl Keyring {
         state: &State,
         id: AccessKeyId,
         mut session: impl FnMut(&[u8]) -> Result<Zeroizing<Vec<u8>>, OperationError>,
-        (everywhere, is_service_session, bytes_max): (bool, bool, usize),
+        (peers, is_service_session, bytes_max): (&[&Arc<PeerRegion>], bool, usize),
     ) -> Result<Vec<u8>, OperationError> {
         let region = region_of(state)?;
         let key = self.with_rng(|rng| SessionKey::generate(rng));
@@ -76,7 +76,7 @@ impl Keyring {
         }
         let session_at = token.len();
         let is_valid = |peer: &&Arc<PeerRegion>| state.log_time() <= peer.hpke_valid_until;
-        for peer in state.peers().filter(|_| everywhere).filter(is_valid) {
+        for peer in peers.iter().copied().filter(is_valid) {
             let (source, destination) = (incarnation_of_region(region), incarnation_of_peer(peer));
             let place = SessionKeyContext {
                 cluster: &region.cluster,

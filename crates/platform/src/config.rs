@@ -5,10 +5,12 @@
 //! `docs/reference/configuration.md` describes every setting.
 
 mod backup;
+mod client_listener;
 mod console;
 mod files;
 mod hsm_clusters;
 mod limits;
+mod stand_in;
 mod validate;
 mod xks_endpoints;
 mod xks_listener;
@@ -17,13 +19,16 @@ mod xks_listener;
 mod tests;
 
 pub use backup::Backup;
+pub use client_listener::ClientListener;
 pub use console::{Console, Origin, SingleSignOn};
 pub use files::Findings;
 pub use hsm_clusters::read_trust_anchor;
 pub use limits::{Consensus, Limits};
+pub use stand_in::StandIn;
 pub use xks_endpoints::XksEndpoint;
 pub use xks_listener::XksListener;
 
+use crate::proxy_protocol::Balancers;
 use crate::tls::TlsFiles;
 use kms_domain::vocabulary::{NodeId, RegionName};
 use serde::{Deserialize, Deserializer};
@@ -91,11 +96,13 @@ pub struct Config {
     #[serde(default)]
     pub seal: kms_seal::SealConfig,
     /// The listener for the gRPC API.
-    pub client: Listener,
+    pub client: ClientListener,
     /// The listener for the AWS-compatible API. It is disabled if absent.
     pub http: Option<HttpListener>,
     /// The web console on that listener. It is disabled if absent.
     pub console: Option<Console>,
+    /// The regions whose AWS clients this node also serves.
+    pub stand_in: Option<StandIn>,
     /// The listener for the XKS proxy API. It is disabled if absent.
     pub xks: Option<XksListener>,
     /// The listener for the admin API.
@@ -299,6 +306,9 @@ pub struct HttpListener {
     /// Whether to forward requests that are signed for a paired region, if they expose no plaintext.
     #[serde(default = "yes")]
     pub hand_on: bool,
+    /// The load balancers that must send a PROXY protocol header.
+    #[serde(default)]
+    pub proxy_protocol_from: Balancers,
 }
 
 fn yes() -> bool {
@@ -359,7 +369,7 @@ pub struct Metrics {
     pub beyond_loopback: bool,
 }
 
-/// The listener for `/livez` and `/readyz`: plain HTTP without authentication.
+/// The listener for `/livez`, `/readyz` and `/readyz/keys`: plain HTTP without authentication.
 #[derive(Debug, Clone, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Probes {

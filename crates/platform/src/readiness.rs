@@ -1,8 +1,14 @@
-//! Whether the node is serving, for the listeners that report it.
+//! Whether the node is serving, and for which other regions, for the listeners that report it.
 
-use std::sync::Arc;
+use kms_domain::vocabulary::RegionName;
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::{Duration, Instant};
 use tokio::sync::watch;
+
+/// A node counts as standing in for a region for this long after a request.
+const STANDING_IN_WINDOW: Duration = Duration::from_secs(60);
 
 /// Whether the node is serving requests.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -18,6 +24,9 @@ pub enum ReadinessStatus {
 pub struct Readiness {
     status: Arc<watch::Sender<ReadinessStatus>>,
     closing: Arc<AtomicBool>,
+    fenced: Arc<AtomicBool>,
+    /// The time of the last request for each region in `stand_in.regions`.
+    stood_in_at: Arc<Mutex<BTreeMap<RegionName, Instant>>>,
 }
 
 impl Default for Readiness {
@@ -26,6 +35,8 @@ impl Default for Readiness {
         Self {
             status: Arc::new(status),
             closing: Arc::default(),
+            fenced: Arc::default(),
+            stood_in_at: Arc::default(),
         }
     }
 }
@@ -34,6 +45,38 @@ impl Readiness {
     /// Returns the current status.
     pub fn status(&self) -> ReadinessStatus {
         self.status.borrow().clone()
+    }
+
+    /// Whether callers can use keys here. A node of a fenced region is serving, but rejects such calls.
+    pub fn serves_keys(&self) -> bool {
+        *self.status.borrow() == ReadinessStatus::Serving && !self.fenced.load(Ordering::SeqCst)
+    }
+
+    /// Records whether the region is fenced.
+    pub fn set_fenced(&self, is_fenced: bool) {
+        self.fenced.store(is_fenced, Ordering::SeqCst);
+    }
+
+    /// Records that the node serves a request that is signed for `region`.
+    pub fn record_standing_in(&self, region: &RegionName) {
+        metrics::counter!("kms_stand_in_requests_total", "addressed_region" => region.to_string())
+            .increment(1);
+        let mut times = self.stood_in_at.lock().unwrap_or_else(PoisonError::into_inner);
+        let previous = times.insert(region.clone(), Instant::now());
+        drop(times);
+        if previous.is_none_or(|at| at.elapsed() >= STANDING_IN_WINDOW) {
+            tracing::warn!(addressed_region = %region, "standing in for another region");
+        }
+    }
+
+    /// Returns the names of the regions for which the node has stood in during the last minute.
+    pub fn standing_in_for(&self) -> Vec<String> {
+        let times = self.stood_in_at.lock().unwrap_or_else(PoisonError::into_inner);
+        times
+            .iter()
+            .filter(|(_, at)| at.elapsed() < STANDING_IN_WINDOW)
+            .map(|(region, _)| region.to_string())
+            .collect()
     }
 
     /// Subscribes to changes of the status.

@@ -1,4 +1,4 @@
-//! Forwards AWS requests that arrive in one region but are signed for another. They are passed on unchanged,
+//! Forwards AWS requests that arrive in one region but must run in another. They are passed on unchanged,
 //! and the target region authenticates and handles them.
 
 use std::error::Error;

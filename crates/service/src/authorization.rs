@@ -4,6 +4,7 @@
 use crate::CallAction;
 use crate::call::Call;
 use crate::change::AuthorizedChange;
+use crate::stand_in::{check_shared, local_reference};
 use crate::validation::{KeyForms, key_reference};
 use kms_authz::{Action, Authorized, Context, Denied, Parameters, Request, Resource};
 use kms_domain::key_states::check_state;
@@ -192,9 +193,11 @@ impl<'a> Authorizer<'a> {
 
     /// Whether two references resolve to the same existing key.
     pub fn is_same_key(&self, one: &KeyReference, other: &KeyReference) -> bool {
-        let key = |reference| {
+        let key = |reference: &KeyReference| {
+            // A reference that comes from a ciphertext is already local.
+            let local = self.localize(reference.clone()).ok();
             self.state
-                .resolve(self.call.account(), reference)
+                .resolve(self.call.account(), local.as_ref().unwrap_or(reference))
                 .ok()
                 .map(|found| found.name())
         };
@@ -259,7 +262,15 @@ impl<'a> Authorizer<'a> {
     pub fn key(&self, member: &str, text: &str, forms: KeyForms) -> Result<AuthorizedKey, OperationError> {
         let reference =
             key_reference(member, text, forms).map_err(|error| map_invalid_arn(self.call.action, error))?;
-        self.reference(&reference)
+        self.reference(&self.localize(reference)?)
+    }
+
+    /// Translates a caller's reference if this region stands in for another.
+    fn localize(&self, reference: KeyReference) -> Result<KeyReference, KmsError> {
+        match &self.call.addressed_region {
+            Some(addressed) => local_reference(reference, addressed, &self.context.region),
+            None => Ok(reference),
+        }
     }
 
     /// Like [`Authorizer::key`], for a reference that is already parsed, such as the key in a ciphertext's
@@ -311,8 +322,18 @@ impl<'a> Authorizer<'a> {
     }
 
     fn resolved(&self, resolved: Resolved, grant: Option<&Grant>) -> Result<AuthorizedKey, OperationError> {
+        let allowed = self.authorize_with_grant(Resource::Key(resolved.clone()), grant)?;
+        let mut addressed_arn = None;
+        if let Some(addressed) = &self.call.addressed_region {
+            check_shared(&resolved, addressed)?;
+            addressed_arn = Some(Box::new(KeyArn {
+                region: addressed.clone(),
+                ..resolved.arn
+            }));
+        }
         Ok(AuthorizedKey {
-            allowed: self.authorize_with_grant(Resource::Key(resolved.clone()), grant)?,
+            allowed,
+            addressed_arn,
             operation: self.call.action,
             resolved,
         })
@@ -355,6 +376,7 @@ pub struct AuthorizedKey {
     allowed: Authorized,
     operation: Operation,
     resolved: Resolved,
+    addressed_arn: Option<Box<KeyArn>>,
 }
 
 impl AuthorizedKey {
@@ -368,9 +390,10 @@ impl AuthorizedKey {
         Resource::Key(self.resolved.clone())
     }
 
-    /// The key's ARN.
+    /// The key's ARN for responses. At a stand-in it names the addressed region, because the Encryption SDK
+    /// stores it in messages and compares it later.
     pub fn arn(&self) -> &KeyArn {
-        &self.resolved.arn
+        self.addressed_arn.as_deref().unwrap_or(&self.resolved.arn)
     }
 
     /// The key's stored row.
@@ -390,7 +413,7 @@ impl AuthorizedKey {
 
     /// Checks that the key state allows the operation.
     pub fn check_state(&self) -> Result<(), KmsError> {
-        check_state(self.state(), self.row(), self.operation, self.arn())
+        check_state(self.state(), self.row(), self.operation, &self.resolved.arn)
     }
 
     /// Builds a change that carries `command` and the guard of this authorization.

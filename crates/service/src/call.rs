@@ -6,7 +6,7 @@ use crate::conditions::{Members, parameters_of};
 use http::{HeaderMap, HeaderName};
 use kms_authz::{Context, Parameters, Ruling};
 use kms_domain::limits::REQUEST_ID_BYTES_MAX;
-use kms_domain::vocabulary::{AccountId, Principal};
+use kms_domain::vocabulary::{AccountId, Principal, RegionName};
 use kms_domain::{KmsError, Operation};
 use kms_platform::errors::OperationError;
 use kms_raft::View;
@@ -32,6 +32,9 @@ pub struct Call<A = Operation> {
     pub action: A,
     /// The caller, its address and the arrival time.
     pub context: Context,
+    /// The region that the request is signed for, if this region stands in for it. It is not part of
+    /// `context`, so it cannot affect the evaluation of policies.
+    pub addressed_region: Option<RegionName>,
     /// The caller's id for this request, which stays the same across retries.
     pub request_id: Option<RequestId>,
     /// The request id returned to the caller and written to the audit record, if it differs from
@@ -139,6 +142,7 @@ impl<A: CallAction> Call<A> {
             context,
             request_id,
             response_id: None,
+            addressed_region: None,
             began: Instant::now(),
             deadline,
             timed_view: None,

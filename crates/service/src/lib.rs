@@ -30,6 +30,7 @@ pub mod secret_fields;
 pub mod service_keys;
 pub mod sessions;
 mod spare_pairs;
+pub mod stand_in;
 #[cfg(test)]
 mod testing;
 pub mod unflushed_uses;
@@ -64,7 +65,7 @@ use kms_domain::vocabulary::{DataKeyPairSpec, KeySpec, MaterialId, RegionName};
 use kms_domain::{Command, KmsError, Operation, Reply, State};
 use kms_keyring::Keyring;
 use kms_platform::clock::Clock;
-use kms_platform::config::Config;
+use kms_platform::config::{Config, StandIn};
 use kms_platform::errors::OperationError;
 use kms_platform::rate_clock::RateClock;
 use kms_platform::tls::ReloadingTls;
@@ -119,6 +120,8 @@ pub struct Service {
     pub region: RegionName,
     /// The services that may act on behalf of callers, by service name.
     pub services: ConfiguredServices,
+    /// The regions for which this node stands in.
+    pub stand_in: StandIn,
     /// The clock of rate limits.
     pub rate_clock: RateClock,
     rates: Rates,
@@ -177,6 +180,7 @@ impl Service {
             audit: Arc::clone(parts.audit),
             region: parts.config.region.clone(),
             services: Arc::new(parts.config.services.clone()),
+            stand_in: parts.config.stand_in.clone().unwrap_or_default(),
             rates: Rates::new(parts.config.rates.clone(), rate_clock.clone()),
             rate_clock,
             unresponsive: TimedOutRegions::default(),

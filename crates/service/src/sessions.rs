@@ -5,17 +5,20 @@
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use kms_authz::{Federated, InheritedAttributes, Session, Via};
+use kms_authz::{Federated, InheritedAttributes, Issuer, Session, Via};
 use kms_crypto::SecretBytes;
 use kms_crypto::access_key::generate_access_key_secret;
 use kms_domain::model::iam::BuiltInPolicy;
-use kms_domain::model::identity::IdentityId;
+use kms_domain::model::identity::{AccessKeyStatus, IdentityId};
+use kms_domain::model::rows::PeerRegion;
 use kms_domain::vocabulary::{AccessKeyId, RegionName, Timestamp};
 use kms_domain::{KmsError, State};
 use kms_keyring::Keyring;
+use kms_platform::config::StandIn;
 use kms_platform::errors::OperationError;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use zeroize::{Zeroize, Zeroizing};
 
 /// The maximum size of a token before base64 encoding. The encoded token must fit in an HTTP header.
@@ -31,6 +34,11 @@ const DENY_ALL: &str = r#"{"Statement":{"Effect":"Deny","Action":"*","Resource":
 
 /// The maximum duration of any session (36 hours, for a user's session).
 pub const SESSION_SECONDS_MAX: u32 = 129_600;
+
+/// How long a guest session is accepted after it was issued.
+const GUEST_SESSION_MS_MAX: u64 = 3_600_000;
+/// How far the clock of a guest session's issuer may be ahead.
+const ISSUER_AHEAD_MS_MAX: u64 = 300_000;
 
 /// The JSON payload that is encrypted in a token. The member names are part of the token format.
 #[derive(Serialize, Deserialize)]
@@ -94,6 +102,7 @@ pub fn credentials(
     state: &State,
     session: &Session,
     token_chars_min: usize,
+    stand_in: &StandIn,
 ) -> Result<Credentials, OperationError> {
     state.check_fence()?;
     let secret = keyring.with_rng(|rng| generate_access_key_secret(rng))?;
@@ -138,11 +147,7 @@ pub fn credentials(
         expires_ms: session.expires_at.0,
         rest: None,
     };
-    // Other regions accept the token only if this region is the home of the role or user.
-    let home = state.iam_resource(&session.of).map(|row| &row.home);
-    let is_service_session = session.via.is_some();
-    let everywhere = !is_service_session
-        && home.is_some_and(|home| state.region().is_some_and(|region| region.name == *home));
+    let peers = accepting_peers(state, session, stand_in);
     let mut encode = |padding: usize| -> Result<String, OperationError> {
         let json = |rest: &[u8]| {
             payload.rest = Some(STANDARD.encode(rest));
@@ -152,7 +157,7 @@ pub fn credentials(
                 .map_err(|_| KmsError::Internal("cannot serialize the session".into()))?;
             Ok(json)
         };
-        let scope = (everywhere, is_service_session, TOKEN_BYTES_MAX);
+        let scope = (peers.as_slice(), session.via.is_some(), TOKEN_BYTES_MAX);
         Ok(STANDARD.encode(keyring.encrypt_session(state, session.id, json, scope)?))
     };
     let mut token = encode(0)?;
@@ -166,17 +171,35 @@ pub fn credentials(
     }
 }
 
+/// Returns the peers that would accept a new session. Stand-ins come first, because a token has space for only
+/// a few regions.
+fn accepting_peers<'s>(state: &'s State, session: &Session, stand_in: &StandIn) -> Vec<&'s Arc<PeerRegion>> {
+    if session.via.is_some() {
+        return Vec::new();
+    }
+    let home = state.iam_resource(&session.of).map(|row| &row.home);
+    let is_home = state.region().is_some_and(|region| home == Some(&region.name));
+    let mut peers: Vec<_> = state
+        .peers()
+        .filter(|peer| is_home || stand_in.guest_regions().contains(&peer.name))
+        .collect();
+    peers.sort_by_key(|peer| !stand_in.regions.contains(&peer.name));
+    peers
+}
+
 /// Decrypts and validates a token, and returns its session and secret access key.
 ///
 /// # Errors
 /// - [`OperationError::SessionExpired`] if the token is valid but has expired.
 /// - [`KmsError::AccessKeyEnded`] if the token was altered, belongs to another access key, or was issued by a
-///   peer that is not the home region of its role or user.
+///   peer that is not the home region of its role or user, unless it is a valid guest session from one of
+///   `guest_regions`.
 pub fn verify_token(
     keyring: &Keyring,
     state: &State,
     (id, token): (AccessKeyId, &str),
     now: Timestamp,
+    guest_regions: &[RegionName],
 ) -> Result<(Session, SecretBytes), OperationError> {
     let invalid = || OperationError::from(KmsError::AccessKeyEnded);
     let token = Some(token)
@@ -192,7 +215,7 @@ pub fn verify_token(
         .iter()
         .map(|id| IdentityId::from_bare_id(id))
         .collect();
-    let session = Session {
+    let mut session = Session {
         id,
         principal: payload.principal.parse().map_err(|_| invalid())?,
         of: payload.of.parse().map_err(|_| invalid())?,
@@ -219,6 +242,7 @@ pub fn verify_token(
                 audience,
                 methods,
             }),
+        issuer: Issuer::ThisRegion,
         issued_at: Timestamp(payload.issued_ms),
         expires_at: Timestamp(payload.expires_ms),
     };
@@ -230,17 +254,47 @@ pub fn verify_token(
         return Err(invalid());
     }
     let is_own = state.region().is_some_and(|region| region.name == opened.source);
-    match is_own || may_issue_session(state, &opened.source, &session) {
-        true if session.expires_at <= now => Err(OperationError::SessionExpired),
-        true => Ok((session, SecretBytes::copy_of(payload.secret.as_bytes()))),
-        false => Err(invalid()),
+    session.issuer = if is_own {
+        Issuer::ThisRegion
+    } else if may_issue_session(state, &opened.source, &session) {
+        Issuer::Home
+    } else if guest_regions.contains(&opened.source) {
+        session.expires_at = guest_expiry(state, &opened.source, &session, now).ok_or_else(invalid)?;
+        Issuer::Guest(opened.source.clone())
+    } else {
+        return Err(invalid());
+    };
+    if session.expires_at <= now {
+        return Err(OperationError::SessionExpired);
     }
+    Ok((session, SecretBytes::copy_of(payload.secret.as_bytes())))
 }
 
-/// Whether a peer region was entitled to issue this session: it is the home of the role or user, or it was
+/// Returns when a guest session expires here, or `None` if it is not acceptable. An issuer that is cut off
+/// does not learn of revocations, so the access key that started the session must be active in this region.
+fn guest_expiry(state: &State, issuer: &RegionName, session: &Session, now: Timestamp) -> Option<Timestamp> {
+    let issued_at_max = match state.loss(issuer).filter(|loss| loss.is_lost) {
+        Some(loss) => state.resolution(*loss.resolutions.last()?)?.motion.time,
+        None => now.plus_ms(ISSUER_AHEAD_MS_MAX),
+    };
+    let has_active_keys = session.inherited.origins.iter().all(|origin| match origin {
+        IdentityId::AccessKey(id) => state
+            .access_key(id)
+            .is_some_and(|row| row.status == AccessKeyStatus::Active),
+        IdentityId::Account(_) | IdentityId::IamResource(_) => true,
+    });
+    let is_acceptable = has_active_keys && session.via.is_none() && session.issued_at <= issued_at_max;
+    is_acceptable.then(|| {
+        session
+            .expires_at
+            .min(session.issued_at.plus_ms(GUEST_SESSION_MS_MAX))
+    })
+}
+
+/// Whether other regions fully accept a session from `region`: it is the home of the role or user, or it was
 /// the home when the session started and has since been declared lost. A lost region could forge the times,
 /// so its sessions must expire within the maximum session duration after the loss.
-fn may_issue_session(state: &State, region: &RegionName, session: &Session) -> bool {
+pub fn may_issue_session(state: &State, region: &RegionName, session: &Session) -> bool {
     let Some(row) = state.iam_resource(&session.of) else {
         return false;
     };
@@ -259,10 +313,8 @@ mod tests {
     use super::*;
     use kms_keyring::testing::bootstrapped_state_with_keyring;
 
-    #[test]
-    fn token_is_rejected_if_altered_expired_or_for_another_key() {
-        let (state, keyring) = bootstrapped_state_with_keyring();
-        let session = Session {
+    fn session() -> Session {
+        Session {
             id: AccessKeyId::temporary([1; 10]),
             principal: "arn:aws:sts::111122223333:assumed-role/job/one".parse().unwrap(),
             of: "AROAAAAAAAAAAAAAAAAAA".parse().unwrap(),
@@ -285,24 +337,49 @@ mod tests {
                 methods: vec!["pwd".into()],
             }),
             via: None,
+            issuer: Issuer::ThisRegion,
             issued_at: Timestamp(1),
             expires_at: Timestamp(10),
-        };
+        }
+    }
+
+    #[test]
+    fn guest_session_lasts_an_hour_and_needs_its_access_key() {
+        let (state, _) = bootstrapped_state_with_keyring();
+        let issuer: RegionName = "eu-west-1".parse().unwrap();
+        let expiry = |session: &Session| guest_expiry(&state, &issuer, session, Timestamp(5));
+        let mut guest = session();
+        assert_eq!(expiry(&guest), None, "its access key is unknown");
+        guest.inherited.origins.truncate(1);
+        assert_eq!(expiry(&guest), Some(Timestamp(10)));
+        guest.expires_at = Timestamp(u64::MAX);
+        assert_eq!(expiry(&guest), Some(Timestamp(3_600_001)));
+        guest.issued_at = Timestamp(3_600_000);
+        assert_eq!(expiry(&guest), None, "it is postdated");
+    }
+
+    #[test]
+    fn token_is_rejected_if_altered_expired_or_for_another_key() {
+        let (state, keyring) = bootstrapped_state_with_keyring();
+        let session = session();
         let fenced = state
             .clone()
             .restored_as(&keyring.generate_incarnation(&state, Timestamp(1)).ok().unwrap());
-        let refused = credentials(&keyring, &fenced.unwrap(), &session, 0)
+        let refused = credentials(&keyring, &fenced.unwrap(), &session, 0, &StandIn::default())
             .err()
             .unwrap();
         assert!(refused.to_string().contains("is fenced"), "{refused}");
-        let issued = credentials(&keyring, &state, &session, 0).ok().unwrap();
-        let opens = |id, token: &str, now| verify_token(&keyring, &state, (id, token), Timestamp(now)).ok();
+        let issued = credentials(&keyring, &state, &session, 0, &StandIn::default())
+            .ok()
+            .unwrap();
+        let opens =
+            |id, token: &str, now| verify_token(&keyring, &state, (id, token), Timestamp(now), &[]).ok();
         let (opened, secret) = opens(session.id, &issued.token, 9).unwrap();
         assert_eq!(
             (opened, secret.expose()),
             (session.clone(), issued.secret.as_bytes())
         );
-        let late = verify_token(&keyring, &state, (session.id, &issued.token), Timestamp(10));
+        let late = verify_token(&keyring, &state, (session.id, &issued.token), Timestamp(10), &[]);
         assert_eq!(late.err(), Some(OperationError::SessionExpired));
         assert!(opens(AccessKeyId::temporary([2; 10]), &issued.token, 9).is_none());
         let longer = [STANDARD.decode(&issued.token).unwrap(), vec![0, 1, 7]].concat();
@@ -323,12 +400,13 @@ mod tests {
             br#"{"principal":"arn:aws:sts::111122223333:assumed-role/job/one","of":"AROAAAAAAAAAAAAAAAAAA",
             "name":"one","secret":"s","policies":["{}"],"tags":{},"begun":1,"ends":10}"#;
         let payload = |_: &[u8]| Ok(Zeroizing::new(json.to_vec()));
-        let token = keyring.encrypt_session(&state, id, payload, (true, false, TOKEN_BYTES_MAX));
+        let token = keyring.encrypt_session(&state, id, payload, (&[][..], false, TOKEN_BYTES_MAX));
         let opened = verify_token(
             &keyring,
             &state,
             (id, &STANDARD.encode(token.unwrap())),
             Timestamp(9),
+            &[],
         );
         assert_eq!(opened.ok().unwrap().0.policies, ["{}".into()]);
     }

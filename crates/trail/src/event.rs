@@ -102,6 +102,9 @@ pub struct Event<'a> {
 pub struct Additional {
     /// The policy statements, grants and rules that allowed or denied the call.
     pub decided_by: Vec<String>,
+    /// The region that the request was signed for, if this region stood in for it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub addressed_region: Option<String>,
     /// The index of the log entry that made the change. It shows whether a backup contains the change.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub log_index: Option<u64>,

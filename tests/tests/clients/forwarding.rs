@@ -20,12 +20,17 @@ const CALLS: usize = 1_000;
 
 /// A client that signs for `region` and calls the endpoint of `at`.
 pub(crate) fn client(
-    cluster: &TestCluster,
+    cluster: &kms_tests::cluster::Cluster,
     region: &str,
     at: &str,
     signer: &AwsCredentials,
 ) -> anyhow::Result<Client> {
     let endpoint = cluster.http_endpoint(at).context("a region has an endpoint")?;
+    Ok(client_at(endpoint, region, signer))
+}
+
+/// A client that signs for `region` and calls the URL `endpoint`.
+pub(crate) fn client_at(endpoint: String, region: &str, signer: &AwsCredentials) -> Client {
     let credentials = Credentials::from_keys(
         signer.access_key_id.clone(),
         signer.secret_access_key.clone(),
@@ -39,7 +44,7 @@ pub(crate) fn client(
         .retry_config(RetryConfig::disabled())
         .http_client(aws_smithy_http_client::Builder::new().build_http())
         .build();
-    Ok(Client::from_conf(config))
+    Client::from_conf(config)
 }
 
 /// If the account is at its key quota in the other region, ReplicateKey reports that and leaves no pending

@@ -38,6 +38,7 @@ async fn node_is_always_live_but_ready_only_while_it_serves() -> anyhow::Result<
     )?;
     let expect = async |ready| {
         wait_for_status(&probes, "/readyz", ready).await?;
+        wait_for_status(&probes, "/readyz/keys", ready).await?;
         wait_for_status(&probes, "/livez", 200).await
     };
 

@@ -49,6 +49,7 @@ impl AdminCall {
             break_glass: state.newest_loss().is_some_and(|loss| {
                 loss.motion.is_break_glass() && !loss.motion.lost.contains(&self.config.region)
             }),
+            standing_in_for: self.readiness.standing_in_for(),
             key_stores: self.key_stores.health(state),
             object_store_failures: self.store_health.report(),
             keys_without_primary: None,

@@ -300,6 +300,7 @@ fn session_of(role: &IamResource, name: &str) -> Session {
         tags: BTreeMap::new(),
         federated: None,
         via: None,
+        issuer: Default::default(),
         issued_at: Timestamp(1),
         expires_at: Timestamp(2),
     }

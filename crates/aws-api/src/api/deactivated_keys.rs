@@ -52,6 +52,7 @@ impl AwsApi {
             deadline: Instant::now() + CALL_DURATION_MAX,
             timed_view: None,
             read_at: None,
+            addressed_region: None,
         };
         match auth.service {
             AwsService::Kms => {

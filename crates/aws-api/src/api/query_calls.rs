@@ -1,12 +1,14 @@
 //! Runs authenticated requests of the query protocol: STS and IAM.
 
-use super::{AuthenticatedRequest, AwsApi};
+use super::{AuthenticatedRequest, AwsApi, Outcome};
+use crate::forwarding::RegionForwarder;
 use crate::refusal::Refusal;
 use crate::sigv4::{AuthHeaders, AwsService, PresentedRequest, Signed};
-use crate::{query, request, sts};
+use crate::{home_region, query, request, sts};
 use bytes::Bytes;
 use http::HeaderValue;
 use kms_authz::Action;
+use kms_domain::KmsError;
 use kms_iam::{
     Form, Iam, IamOperation, SessionRequest, begin_session, check_sts_parameters, get_caller_identity,
     sts_operation,
@@ -14,6 +16,7 @@ use kms_iam::{
 use kms_platform::errors::OperationError;
 use kms_platform::http::SecretBuffer;
 use kms_service::{Call, CallAction, ReadOnly, RequestId, UNKNOWN_OPERATION};
+use std::net::SocketAddr;
 use std::sync::Arc;
 
 impl AwsApi {
@@ -41,6 +44,14 @@ impl AwsApi {
                 &incoming.context.caller,
             );
             let call = incoming.call(operation, None);
+            if call.addressed_region.is_some() && operation.is_change() {
+                let text = format!("A stand-in does not serve {}.", operation.0);
+                return Err(self
+                    .service
+                    .reject(call, KmsError::UnsupportedOperation(text).into())
+                    .await
+                    .into());
+            }
             let begin = async |call: Arc<Call<_>>, request: SessionRequest| {
                 begin_session::<PresentedRequest<'_>>(&self.service, &call, &request.form).await
             };
@@ -57,13 +68,15 @@ impl AwsApi {
         Ok(identity.into())
     }
 
-    /// Runs an IAM operation and returns its XML response.
+    /// Runs an IAM operation, or forwards it to the account's home region.
     pub(super) async fn call_iam(
         &self,
         auth: &AuthHeaders,
         mut incoming: AuthenticatedRequest<'_>,
         signed: &Signed<'_>,
-    ) -> Result<Bytes, Refusal> {
+        forwarder: Option<&RegionForwarder>,
+        from: SocketAddr,
+    ) -> Result<Outcome, Refusal> {
         let parsed = match request::parameters(AwsService::Iam, signed.parts, &signed.body) {
             Ok(parsed) => parsed,
             Err(refusal) => {
@@ -91,6 +104,14 @@ impl AwsApi {
                 .admit(auth, account, invocation.as_ref().map(RequestId::as_str), now)?;
         }
         let call = incoming.call(operation, invocation);
+        let home = home_region::destination(&self.authenticator.node().view().state, &call);
+        if let Some((forwarder, home)) = forwarder.zip(home) {
+            let origin = (from, call.context.is_secure);
+            return forwarder
+                .forward_to_home(&self.authenticator, home, signed, origin, call.deadline)
+                .await
+                .map(Outcome::Forwarded);
+        }
         let execute = async |call, form| Iam::execute(Arc::clone(&self.service), call, form).await;
         let output = self
             .service
@@ -98,7 +119,7 @@ impl AwsApi {
             .await?;
         let xml = query::response(AwsService::Iam, &parsed.action, &output, request_id);
         // Zeroize the response after sending, because it may contain the secret of a new access key.
-        Ok(SecretBuffer::from(xml).into())
+        Ok(Outcome::Local(SecretBuffer::from(xml).into()))
     }
 
     /// Audits a form that cannot be decoded, and returns the error for the caller.

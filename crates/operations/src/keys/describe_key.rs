@@ -20,7 +20,7 @@ pub(crate) async fn describe_key(
 ) -> Result<v1::DescribeKeyResponse, OperationError> {
     grant_tokens(&request.grant_tokens)?;
     let key_id = request.key_id.as_str();
-    let key_metadata = match service_alias(service, call, key_id) {
+    let mut key_metadata = match service_alias(service, call, key_id) {
         Some((name, alias))
             if service
                 .read(call, |authorizer| lacks_key(authorizer, call, &alias))
@@ -34,12 +34,26 @@ pub(crate) async fn describe_key(
                 .await?,
         ),
     };
+    if let Some(addressed) = &call.addressed_region
+        && let Some(metadata) = &mut key_metadata
+        && let Some(copies) = &mut metadata.multi_region_configuration
+    {
+        let is_primary = copies
+            .primary_key
+            .as_ref()
+            .is_some_and(|key| key.region == addressed.as_str());
+        copies.multi_region_key_type = if is_primary { "PRIMARY" } else { "REPLICA" }.to_owned();
+    }
     Ok(v1::DescribeKeyResponse { key_metadata })
 }
 
 /// If `key_id` is the alias of a configured service in the caller's account, returns the service and the
 /// alias.
 fn service_alias<'a>(service: &'a Service, call: &Call, key_id: &str) -> Option<(&'a str, AliasName)> {
+    // A stand-in must not create a key for another region.
+    if call.addressed_region.is_some() {
+        return None;
+    }
     let alias = match key_id.parse().ok()? {
         KeyReference::Alias(alias) => alias,
         KeyReference::AliasArn(arn) if arn.account == call.account() && arn.region == service.region => {

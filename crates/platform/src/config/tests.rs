@@ -240,3 +240,20 @@ fn relative_paths_start_at_the_files_folder() {
     let files: Vec<_> = config.seal.files().map(|(_, path)| path).collect();
     assert_eq!(files, [Path::new("/etc/concord/root.key")]);
 }
+
+#[test]
+fn stand_in_needs_another_region_and_forwarding() {
+    let with_regions = |regions: &str| load(&format!("{EXAMPLE}\n[stand_in]\nregions = [{regions}]\n"));
+    let mut config = with_regions("'us-east-1', 'eu-west-1'").unwrap();
+    assert!(config.stand_in.as_ref().unwrap().guest_regions().is_empty());
+    for regions in [
+        String::new(),
+        format!("'{}'", config.region),
+        "'EU West'".to_owned(),
+    ] {
+        let error = with_regions(&regions).unwrap_err().to_string();
+        assert!(error.contains("regions"), "{error}");
+    }
+    config.http.as_mut().unwrap().hand_on = false;
+    assert_eq!(config.first_problem().unwrap().0, "stand_in");
+}

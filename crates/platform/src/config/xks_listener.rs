@@ -1,5 +1,6 @@
 //! The optional `[xks]` section: the listener of the XKS proxy.
 
+use crate::proxy_protocol::Balancers;
 use crate::tls::{Clients, TlsFiles};
 use serde::Deserialize;
 use std::net::SocketAddr;
@@ -25,6 +26,9 @@ pub struct XksListener {
     /// How long a request waits for a quorum, in milliseconds.
     #[serde(default = "XksListener::quorum_ms_max")]
     pub quorum_ms_max: u64,
+    /// The load balancers that must send a PROXY protocol header.
+    #[serde(default)]
+    pub proxy_protocol_from: Balancers,
 }
 
 impl XksListener {

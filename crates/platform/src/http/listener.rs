@@ -3,6 +3,7 @@
 use super::connection::{Protocols, RequestHandler};
 use super::open_connections::OpenConnections;
 use crate::config::Limits;
+use crate::proxy_protocol::Balancers;
 use crate::tls::{CertificateBoundStream, ReloadingTls};
 use futures_util::FutureExt;
 use std::net::SocketAddr;
@@ -24,6 +25,7 @@ pub struct HttpServer<A> {
     protocols: Protocols,
     connections: Arc<OpenConnections>,
     handshake_time: Duration,
+    balancers: Balancers,
 }
 
 impl<A: RequestHandler> HttpServer<A> {
@@ -36,7 +38,14 @@ impl<A: RequestHandler> HttpServer<A> {
             protocols: Protocols::new(limits),
             connections: OpenConnections::new(name, limits.connections_max),
             handshake_time: limits.handshake(),
+            balancers: Balancers::default(),
         }
+    }
+
+    /// Requires a PROXY protocol header on connections from `balancers`.
+    #[must_use]
+    pub fn behind(self, balancers: Balancers) -> Self {
+        Self { balancers, ..self }
     }
 
     /// Accepts connections until `stop` is cancelled, then waits for all of them to close.
@@ -72,16 +81,23 @@ impl<A: RequestHandler> HttpServer<A> {
         while connections.join_next().await.is_some() {}
     }
 
-    /// Performs the TLS handshake, if any, and serves the connection.
+    /// Determines the client's address, performs the TLS handshake, if any, and serves the connection.
     async fn serve_connection(
         self: Arc<Self>,
-        socket: TcpStream,
-        address: SocketAddr,
+        mut socket: TcpStream,
+        peer: SocketAddr,
         stop: CancellationToken,
     ) {
         let open = self.connections.register();
         // A failure here only costs latency.
         let _ = socket.set_nodelay(true);
+        let address = tokio::select! {
+            address = self.balancers.client_address(self.name, &mut socket, peer, self.handshake_time) => address,
+            () = open.evicted() => None,
+        };
+        let Some(address) = address else {
+            return;
+        };
         let api = Arc::clone(&self.api);
         let Some(tls) = &self.tls else {
             return self.protocols.serve((socket, address), api, open, stop).await;

@@ -6,6 +6,7 @@ use super::reject::{CONCURRENT_REJECTIONS_MAX, serve_rejection};
 use super::reload::ReloadingTls;
 use crate::config::Limits;
 use crate::identity::IdentityError;
+use crate::proxy_protocol::Balancers;
 use rustls_pki_types::CertificateDer;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -42,6 +43,7 @@ struct Acceptor<I> {
     handshakes: Arc<Semaphore>,
     rejections: Arc<Semaphore>,
     handshake_time: Duration,
+    balancers: Balancers,
     admitted: mpsc::Sender<Connection<I>>,
 }
 
@@ -52,6 +54,7 @@ pub fn incoming<I>(
     tls: Arc<ReloadingTls>,
     identify: Identify<I>,
     limits: &Limits,
+    balancers: Balancers,
 ) -> mpsc::Receiver<Connection<I>>
 where
     I: Clone + Send + Sync + 'static,
@@ -65,6 +68,7 @@ where
         handshakes: Arc::new(Semaphore::new(limits.handshakes_max)),
         rejections: Arc::new(Semaphore::new(CONCURRENT_REJECTIONS_MAX)),
         handshake_time: limits.handshake(),
+        balancers,
         admitted,
     });
     tokio::spawn(acceptor.accept_all(listener));
@@ -89,7 +93,7 @@ impl<I: Clone + Send + Sync + 'static> Acceptor<I> {
     }
 
     /// Starts a handshake, or closes the socket immediately if the connection or handshake limit is reached.
-    fn start_handshake(self: &Arc<Self>, socket: TcpStream, address: SocketAddr) {
+    fn start_handshake(self: &Arc<Self>, mut socket: TcpStream, peer: SocketAddr) {
         let permit = Arc::clone(&self.connections).try_acquire_owned();
         let handshake = Arc::clone(&self.handshakes).try_acquire_owned();
         let (Ok(permit), Ok(handshake)) = (permit, handshake) else {
@@ -99,6 +103,13 @@ impl<I: Clone + Send + Sync + 'static> Acceptor<I> {
         };
         let acceptor = Arc::clone(self);
         tokio::spawn(async move {
+            let address = acceptor
+                .balancers
+                .client_address(acceptor.name, &mut socket, peer, acceptor.handshake_time)
+                .await;
+            let Some(address) = address else {
+                return;
+            };
             match acceptor.admit(socket, address, permit).await {
                 Ok(connection) => {
                     drop(handshake);

@@ -51,7 +51,7 @@ async fn serve_with_handshake_timeout(tls: Arc<ReloadingTls>, handshake_ms_max: 
         handshake_ms_max,
         ..Limits::default()
     };
-    let connections = incoming("test", listener, tls, identify, &limits);
+    let connections = incoming("test", listener, tls, identify, &limits, Default::default());
     let (reporter, health) = tonic_health::server::health_reporter();
     reporter
         .set_service_status("", tonic_health::ServingStatus::Serving)

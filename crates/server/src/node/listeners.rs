@@ -4,7 +4,7 @@ use super::health::HealthService;
 use super::start::replication_limits;
 use super::{NodeError, Readiness, Running};
 use kms_admin::{AdminParts, AdminService};
-use kms_aws_api::{Authenticator, AwsApi, RegionForwarder, WithConsole};
+use kms_aws_api::{Authenticator, AwsApi, Balancing, RegionForwarder, WithConsole};
 use kms_grpc_api::KmsService;
 use kms_iam::web_identity::WebIdentities;
 use kms_keyring::Keyring;
@@ -16,6 +16,7 @@ use kms_platform::http::{BodyLimits, HttpServer};
 use kms_platform::identity::{
     IdentityError, Peer, {self},
 };
+use kms_platform::proxy_protocol::Balancers;
 use kms_platform::tls::{Identify, ReloadingTls, incoming};
 use kms_raft::CallingNode;
 use kms_replication::{CallingRegion, ForwardedRequestHandler, ReceiverOptions};
@@ -145,7 +146,7 @@ fn aws_api(running: &Running, http: &HttpListener, service: Arc<Service>) -> Aws
     let bodies = BodyLimits::new(limits.request_bytes_max, limits.http_body());
     let other_regions = http
         .hand_on
-        .then(|| RegionForwarder::new(running.replication.clone()));
+        .then(|| RegionForwarder::new(running.replication.clone(), service.stand_in.regions.clone()));
     AwsApi::new(
         service,
         authenticator,
@@ -157,6 +158,10 @@ fn aws_api(running: &Running, http: &HttpListener, service: Arc<Service>) -> Aws
         bodies,
         other_regions,
         running.tls.http.is_some(),
+        Balancing {
+            has_balancer: running.config.stand_in.is_some() || !http.proxy_protocol_from.is_empty(),
+            readiness: running.readiness.clone(),
+        },
     )
 }
 
@@ -172,7 +177,8 @@ async fn aws_clients(
         tracing::warn!(address = %http.listen, "serving the AWS API in plain HTTP, without TLS");
     }
     let listener = bind("http", http.listen).await?;
-    let listening = HttpServer::new("http", WithConsole::new(api, &running.config), tls, limits);
+    let listening = HttpServer::new("http", WithConsole::new(api, &running.config), tls, limits)
+        .behind(http.proxy_protocol_from.clone());
     Ok(tokio::spawn(listening.serve(listener, stop)))
 }
 
@@ -194,7 +200,8 @@ async fn xks(
         running.readiness.clone(),
     );
     let listener = bind("xks", xks.listen).await?;
-    let listening = HttpServer::new("xks", proxy, Some(tls), &config.limits);
+    let listening =
+        HttpServer::new("xks", proxy, Some(tls), &config.limits).behind(xks.proxy_protocol_from.clone());
     Ok(Some(tokio::spawn(listening.serve(listener, stop))))
 }
 
@@ -213,6 +220,7 @@ async fn client(
         name: "client",
         address: running.config.client.listen,
         tls: &running.tls.client,
+        balancers: running.config.client.proxy_protocol_from.clone(),
         messages: MessageLimits::public(&running.config.limits),
     };
     serve(
@@ -257,6 +265,7 @@ async fn admin(
         name: "admin",
         address: running.config.admin.listen,
         tls: &running.tls.admin,
+        balancers: Balancers::default(),
         messages: MessageLimits::public(&running.config.limits),
     };
     serve(
@@ -295,6 +304,7 @@ async fn raft(running: &Running, stop: CancellationToken) -> Result<JoinHandle<(
         name: "raft",
         address: running.config.raft.listen,
         tls: &running.tls.raft,
+        balancers: Balancers::default(),
         messages: MessageLimits::internal(),
     };
     serve(
@@ -345,6 +355,7 @@ async fn replication(
         name: "replication",
         address: running.config.replication.listen,
         tls: &running.tls.replication,
+        balancers: Balancers::default(),
         messages: MessageLimits::internal(),
     };
     serve(listener, identify, Router::new(routes), running, stop).await
@@ -382,6 +393,7 @@ struct GrpcListener<'a> {
     name: &'static str,
     address: SocketAddr,
     tls: &'a Arc<ReloadingTls>,
+    balancers: Balancers,
     messages: MessageLimits,
 }
 
@@ -397,7 +409,14 @@ where
 {
     let limits = &running.config.limits;
     let socket = bind(listener.name, listener.address).await?;
-    let connections = incoming(listener.name, socket, Arc::clone(listener.tls), identify, limits);
+    let connections = incoming(
+        listener.name,
+        socket,
+        Arc::clone(listener.tls),
+        identify,
+        limits,
+        listener.balancers,
+    );
     let serving = grpc::serve(connections, Arc::new(handler), limits, listener.messages, stop);
     Ok(tokio::spawn(serving))
 }

@@ -115,6 +115,8 @@ kms_secrets_to_rewrap Secrets that a replaced wrapping key still wraps.
 kms_serving 1 if the node serves callers, else 0.
 kms_snapshot_bytes Size of the node's newest snapshot.
 kms_split_brain_peers Reachable peer regions whose failover decisions conflict with this region's.
+kms_stand_in_requests_total Requests that the node handled in place of the region that they were signed for.
+kms_standing_in Regions for which the node has stood in during the last minute.
 kms_undone_changes Keys with changes that a failover rolled back, and that were not adopted or discarded yet.
 kms_uptime_seconds Time since the node started.
 kms_wrapping_keys_retiring Wrapping keys that have been replaced, but not erased yet.
@@ -228,6 +230,7 @@ fn read_gauges(node: &MetricSources) {
     let view = node.raft.view();
     let serving = node.readiness.status() == ReadinessStatus::Serving;
     gauge!("kms_serving").set(flag(serving));
+    gauge!("kms_standing_in").set(number(node.readiness.standing_in_for().len() as u64));
     gauge!("kms_raft_term").set(number(status.term));
     gauge!("kms_raft_leads").set(flag(status.role == Role::Leader && node.raft.has_quorum()));
     gauge!("kms_raft_unreachable_members").set(number(node.raft.unreachable_members().len() as u64));

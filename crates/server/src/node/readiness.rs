@@ -45,8 +45,9 @@ pub(super) async fn follow(
             caught_up,
             audit_problem: audit.problem(),
         };
+        readiness.set_fenced(view.state.check_fence().is_err());
         readiness.set(evaluate(conditions, &view.state, root_key_check));
-        // After the root key is verified, new views cannot change the result.
+        // After the root key is verified, only the fence depends on the view, and polling notices that.
         let changed = tokio::select! {
             () = &mut catching_up, if !caught_up => {
                 caught_up = true;

@@ -38,6 +38,9 @@ fn describe(reason: &Reason) -> String {
         Reason::NotAllowedForService => {
             "refused: a service that acts for somebody uses keys, and nothing else".into()
         }
+        Reason::NotAllowedForGuest => {
+            "refused: a guest session may only use keys that its issuer holds".into()
+        }
         Reason::Blocked => "refused: blocked in this region".into(),
         Reason::AccountNotActive => "refused: the account is disabled or deleted".into(),
         Reason::OperatesRegion => "operators run the region".into(),

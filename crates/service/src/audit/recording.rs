@@ -244,6 +244,7 @@ impl<'a, A: CallAction> Recording<'a, A> {
         let (code, message) = error.unzip();
         let additional = Additional {
             decided_by,
+            addressed_region: call.addressed_region.as_ref().map(ToString::to_string),
             log_index: call.log_index().filter(|_| code.is_none() && self.is_change),
             item_count: call.batch.and_then(|batch| batch.items).map(|items| items as u64),
         };

@@ -74,6 +74,7 @@ const SYNTHETIC: &[(&str, &str)] = &[
     ("KmsBackupBehind", "kms_backup_lag_seconds 300\n"),
     ("KmsKeysAwaitBackup", "kms_backup_waiting_materials 2\n"),
     ("KmsBackupOld", "kms_backup_age_seconds 200000\n"),
+    ("KmsStandingIn", "kms_standing_in 1\n"),
     ("KmsRegionFenced", "kms_region_fenced 1\n"),
     ("KmsDiskFills", "kms_disk_free_bytes 1000000\n"),
     ("KmsDiskSlow", "kms_disk_latency_seconds 2\n"),

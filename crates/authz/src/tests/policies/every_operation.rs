@@ -276,6 +276,7 @@ fn session_is_limited_by_role_and_session_policy() {
             tags: BTreeMap::new(),
             federated: None,
             via: None,
+            issuer: Default::default(),
             issued_at: Timestamp(1),
             expires_at: Timestamp(2),
         }))

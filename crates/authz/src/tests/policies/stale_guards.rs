@@ -271,6 +271,7 @@ fn session_guard_goes_stale_when_role_or_origin_changes() {
         tags: BTreeMap::new(),
         federated: None,
         via: None,
+        issuer: Default::default(),
         issued_at: Timestamp(1),
         expires_at: Timestamp(9),
     }));

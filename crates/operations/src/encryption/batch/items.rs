@@ -190,14 +190,12 @@ impl Items {
     }
 
     /// Converts the outcomes for the response.
-    pub(super) fn into_results(self) -> Results {
+    pub(super) fn into_results(self, for_caller: impl Fn(OperationError) -> OperationError) -> Results {
         // Every allowed group was last decided on the same view, so an alias has named one key.
         let key_arn = (self.successful_work().find_map(Work::destination)).map(|key| key.key_arn.clone());
         let unfinished = || Err(KmsError::Internal("the item did not run".into()).into());
-        let items = self
-            .outcomes
-            .into_iter()
-            .map(|outcome| match outcome.unwrap_or_else(unfinished) {
+        let items = self.outcomes.into_iter().map(|outcome| {
+            match outcome.unwrap_or_else(unfinished).map_err(&for_caller) {
                 Ok(output) => ItemResult {
                     ciphertext_blob: output.ciphertext,
                     plaintext: output.plaintext.map(SecretBytes::into_vec),
@@ -209,7 +207,8 @@ impl Items {
                     error_message: error.message(),
                     ..ItemResult::default()
                 },
-            });
+            }
+        });
         Results {
             items: items.collect(),
             key_arn,

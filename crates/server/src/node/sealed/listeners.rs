@@ -59,6 +59,7 @@ impl SealedListeners {
             Arc::clone(&tls.admin),
             identify,
             &config.limits,
+            Default::default(),
         );
         let messages = grpc::MessageLimits::public(&config.limits);
         tasks.spawn(grpc::serve(

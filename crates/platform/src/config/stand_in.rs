@@ -1,0 +1,54 @@
+//! The optional `[stand_in]` section: the regions that serve each other's callers.
+
+use super::Config;
+use kms_domain::vocabulary::RegionName;
+use serde::{Deserialize, Deserializer};
+
+/// The regions for which this node stands in. The default lists none.
+#[derive(Debug, Clone, Default, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct StandIn {
+    /// The regions, which may include the node's own.
+    #[serde(deserialize_with = "region_names")]
+    pub regions: Vec<RegionName>,
+    /// Whether these regions accept each other's sessions for accounts whose home is elsewhere.
+    #[serde(default)]
+    pub guest_sessions: bool,
+}
+
+impl StandIn {
+    /// The regions with which this one exchanges guest sessions.
+    pub fn guest_regions(&self) -> &[RegionName] {
+        if self.guest_sessions {
+            self.regions.as_slice()
+        } else {
+            &[]
+        }
+    }
+}
+
+fn region_names<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<RegionName>, D::Error> {
+    Vec::<String>::deserialize(deserializer)?
+        .iter()
+        .map(|name| name.parse::<RegionName>().map_err(serde::de::Error::custom))
+        .collect()
+}
+
+impl Config {
+    pub(super) fn stand_in_problem(&self) -> Option<(&'static str, String)> {
+        let stand_in = self.stand_in.as_ref()?;
+        if stand_in.regions.iter().all(|region| *region == self.region) {
+            return Some((
+                "stand_in.regions",
+                format!("must list a region other than {}", self.region),
+            ));
+        }
+        let forwards = self.http.as_ref().is_some_and(|http| http.hand_on);
+        (!forwards).then(|| {
+            (
+                "stand_in",
+                "requires an [http] section with hand_on = true".to_owned(),
+            )
+        })
+    }
+}

@@ -1,0 +1,88 @@
+//! The rules for calls that this region serves in place of the **addressed region**, for which they are signed.
+//!
+//! Such a call is authorized as a direct call on this region's copy of the key. These rules only translate
+//! ARNs, reject further keys and replace errors.
+
+use crate::Service;
+use kms_authz::has_copy_in;
+use kms_domain::vocabulary::{KeyReference, RegionName};
+use kms_domain::{KmsError, Resolved};
+use kms_platform::errors::OperationError;
+
+/// Translates an ARN of the addressed region to `own`. As there, the ARNs of all other regions are rejected.
+pub(crate) fn local_reference(
+    mut reference: KeyReference,
+    addressed: &RegionName,
+    own: &RegionName,
+) -> Result<KeyReference, KmsError> {
+    let region = match &mut reference {
+        KeyReference::KeyArn(arn) => &mut arn.region,
+        KeyReference::AliasArn(arn) => &mut arn.region,
+        KeyReference::KeyId(_) | KeyReference::Alias(_) => return Ok(reference),
+    };
+    if *region != *addressed {
+        return Err(KmsError::NotFound(format!(
+            "The ARN names {region}, but the request is signed for {addressed}."
+        )));
+    }
+    region.clone_from(own);
+    Ok(reference)
+}
+
+/// Checks that the addressed region would have used the same key, so that it can decrypt the result later.
+///
+/// # Errors
+/// If the key has no copy there, or was named by an alias that is not linked.
+pub fn check_shared(resolved: &Resolved, addressed: &RegionName) -> Result<(), KmsError> {
+    if !has_copy_in(&resolved.key, addressed) {
+        return Err(KmsError::NotFound(format!(
+            "{} has no copy in {addressed}.",
+            resolved.arn
+        )));
+    }
+    let link = resolved.key.link_in_force();
+    match &resolved.alias {
+        Some(row) if !link.is_some_and(|link| link.aliases.contains(&row.alias)) => {
+            Err(KmsError::NotFound(format!(
+                "{} is not linked, so it may name another key in {addressed}.",
+                row.alias
+            )))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Whether an error might result from this region's keys and identities, and so might not occur in another
+/// region. The other errors concern the request itself, or this node's ability to serve.
+pub const fn depends_on_region(error: &OperationError) -> bool {
+    !matches!(
+        error,
+        OperationError::Kms(
+            KmsError::Validation(_)
+                | KmsError::DryRun
+                | KmsError::InvalidCiphertext
+                | KmsError::InvalidSignature
+                | KmsError::InvalidMac
+                | KmsError::Fenced(_)
+        ) | OperationError::Unreadable(_)
+            | OperationError::InvalidParameterValue(_)
+            | OperationError::SessionTooLarge
+            | OperationError::Throttled(_)
+            | OperationError::Unavailable(_)
+    )
+}
+
+impl Service {
+    /// Returns the error to send once the real one has been audited. A stand-in cannot know how the
+    /// `addressed` region would have responded, and an application might discard data whose key is "not found".
+    pub fn error_for_caller(&self, addressed: Option<&RegionName>, error: OperationError) -> OperationError {
+        match addressed {
+            Some(addressed) if depends_on_region(&error) => OperationError::Timeout(format!(
+                "{own} is standing in for {addressed} and cannot serve this request; try again later. The \
+                 audit trail of {own} has the reason.",
+                own = self.region
+            )),
+            _ => error,
+        }
+    }
+}
