@@ -111,6 +111,13 @@ groups:
         annotations:
           summary: "The nodes of {{ $labels.region }} run different versions."
           runbook: "Finish the rolling upgrade: docs/operations/upgrades.md."
+      - alert: KmsApprovalsDiffer
+        expr: min by (job, region) (kms_approvals_required) == 0 and on (job) kms_approvals_required == 1
+        for: 1h
+        labels: { severity: warning }
+        annotations:
+          summary: "Two-person approval is off on a node of {{ $labels.region }}, but other nodes require it."
+          runbook: "Set admin.approvals on every node: docs/operations/operators.md."
       - alert: KmsCallsFail
         expr: sum by (region, instance) (increase(kms_operations_total{outcome=~"timeout|unavailable|unknown|internal"}[5m])) > 0
         for: 2m

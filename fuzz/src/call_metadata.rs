@@ -61,7 +61,7 @@ fn uri(identity: &Identity) -> String {
                 .expect("a user's ARN has a name");
             format!("account/{}/user/{name}", principal.account())
         }
-        Subject::Operator { name } => format!("operator/{name}"),
+        Subject::Operator { name, role } => format!("{role}/{name}"),
     };
     format!("spiffe://{}/{path}", identity.cluster)
 }

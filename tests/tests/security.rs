@@ -6,4 +6,5 @@ pub(crate) mod hostile_http;
 pub(crate) mod http_fuzz;
 pub(crate) mod malformed_messages;
 pub(crate) mod no_plaintext;
+pub(crate) mod operators;
 pub(crate) mod without_faults;

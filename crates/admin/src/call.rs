@@ -37,7 +37,7 @@ pub(crate) struct AdminCall {
 }
 
 impl AdminCall {
-    /// Authorizes the call. An operator's permission does not depend on the replicated state, so this also
+    /// Authorizes a call that has passed its rule. This does not depend on the replicated state, so it also
     /// works before bootstrap and without a quorum.
     pub(crate) fn begin(
         parts: Arc<AdminParts>,

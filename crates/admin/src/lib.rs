@@ -5,6 +5,7 @@
 #![forbid(unsafe_code)]
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
+mod access;
 mod access_keys;
 mod accounts;
 mod audit_archive;
@@ -34,18 +35,19 @@ mod require_backup;
 mod seals;
 mod trigger_snapshot;
 
+pub use access::{error_status, role_denial};
 pub use region_status::is_split_brain;
 
+use access::{AuditedRequest, Rule, rules};
 use call::{AdminCall, OperatorCall};
 use http::{HeaderMap, Request, Response};
 use kms_authz::{Caller, Context};
 use kms_domain::KmsError;
-use kms_domain::vocabulary::AccountId;
 use kms_keyring::Keyring;
 use kms_keyring::seal::manager::SealManager;
 use kms_platform::clock::Clock;
 use kms_platform::config::Config;
-use kms_platform::errors::{OperationError, status};
+use kms_platform::errors::OperationError;
 use kms_platform::grpc::{
     Handler, PendingResponse, RequestBody, Router, {self},
 };
@@ -60,6 +62,7 @@ use kms_service::secret_fields::{SecretFields, ZeroizingResponse};
 use kms_service::{Call, CallAction, RequestId, Service};
 use kms_storage::DataFolder;
 use prost::Message;
+use serde::Serialize;
 use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
@@ -133,23 +136,40 @@ impl AdminService {
     /// Authorizes, audits and runs one call, and logs the operator and the outcome.
     fn run<Q, R, F>(
         &self,
-        name: &'static str,
+        rule: Rule<Q>,
         (operator, request): (&Peer<Operator>, Request<RequestBody>),
         handler: impl FnOnce(AdminCall, Q) -> F + Send + 'static,
         respond: fn(R) -> Result<Response<Body>, Status>,
     ) -> PendingResponse
     where
-        Q: AuditPayload + Message + Default + 'static,
+        Q: Serialize + SecretFields + Message + Default + 'static,
         R: AuditPayload + Send + 'static,
         F: Future<Output = Result<R, OperationError>> + Send + 'static,
     {
         let service = Arc::clone(&self.service);
         let parts = Arc::clone(&self.parts);
         let operator = operator.clone();
+        let name = rule.name;
         let run = move |headers: HeaderMap, mut request: Result<Q, OperationError>| async move {
             let request_id = request_id(&headers, &mut request);
             let call = parts.call(name, &operator, request_id, &headers);
-            let execute = move |call, request| async move {
+            // The intent record names the approver, so the check comes first. Its refusal is audited below.
+            let checked = match &request {
+                Ok(request) => rule.check(&parts, &operator.identity, request, &headers),
+                Err(unreadable) => Err(Box::new(unreadable.clone().into())),
+            };
+            let request_code = checked
+                .as_ref()
+                .err()
+                .and_then(|refusal| refusal.request_code.clone());
+            let approved_by = checked.as_ref().ok().cloned().flatten();
+            let request = request.map(|request| AuditedRequest { approved_by, request });
+            let execute = move |call, audited: AuditedRequest<Q>| async move {
+                let mut request = audited.request;
+                if let Err(refusal) = checked {
+                    request.zeroize_secrets();
+                    return Err(refusal.error);
+                }
                 let node = AdminCall::begin(parts, call)?;
                 handler(node, request).await
             };
@@ -158,7 +178,7 @@ impl AdminService {
                 Err(error) => Err(error),
             };
             log_outcome(name, &operator.identity, result.as_ref().err());
-            respond(result.map_err(|error| status(&error))?)
+            respond(result.map_err(|error| error_status(&error, request_code))?)
         };
         grpc::in_own_task(grpc::with_message(request, run))
     }
@@ -188,13 +208,9 @@ impl AdminParts {
         request_id: Option<RequestId>,
         headers: &HeaderMap,
     ) -> Result<Call<OperatorCall>, OperationError> {
-        // Operators belong to no account, so their ARN uses the reserved account 000000000000.
-        let principal = format!(
-            "arn:aws:iam::{}:operator/{}",
-            AccountId::FIRST,
-            operator.identity.name
-        );
-        let principal = principal
+        let principal = operator
+            .identity
+            .arn()
             .parse()
             .map_err(|_| KmsError::Internal("the operator's name cannot be used in an ARN".to_owned()))?;
         let context = Context {
@@ -229,14 +245,14 @@ macro_rules! calls {
                         let handler = |node: AdminCall, request: v1::$request| async move {
                             node.$method(request).await
                         };
-                        self.run(stringify!($name), (operator, request), handler, respond)
+                        self.run(rules::$name, (operator, request), handler, respond)
                     })+
                     Some("CreateBackup") => {
                         let handler = |node: AdminCall, request: v1::CreateBackupRequest| async move {
                             node.create_backup(request).await.map(Unaudited)
                         };
                         let respond = |Unaudited(pieces)| Ok(grpc::respond_with_stream(pieces));
-                        self.run("CreateBackup", (operator, request), handler, respond)
+                        self.run(rules::CreateBackup, (operator, request), handler, respond)
                     }
                     _ => self.others.handle(operator, request),
                 }

@@ -187,7 +187,7 @@ impl AdminCall {
 }
 
 /// Resolves a reference in the store's account. A plain id need not exist, because an offer can outlive its key.
-fn key_id_in(state: &State, store: &ProxyStore, key: &KeyReference) -> Result<KeyId, KmsError> {
+pub(crate) fn key_id_in(state: &State, store: &ProxyStore, key: &KeyReference) -> Result<KeyId, KmsError> {
     if let KeyReference::KeyId(key_id) = key {
         return Ok(*key_id);
     }

@@ -13,6 +13,7 @@ use crate::commands::access::blocks::BlocksCommand;
 use crate::commands::access::grants::GrantsCommand;
 use crate::commands::access::iam::Iam;
 use crate::commands::access::policy::PolicyCommand;
+use crate::commands::approve::Approve;
 use crate::commands::audit::AuditCommand;
 use crate::commands::console::Console;
 use crate::commands::crypto::batch::{self, BatchCommand};
@@ -73,6 +74,8 @@ pub(crate) enum Command {
     Status(Status),
     /// Open the operator console, which shows all regions in a browser and guides a failover
     Console(Console),
+    /// Approve another operator's request
+    Approve(Approve),
     /// Create, list, describe, enable, disable and delete keys
     #[command(subcommand, visible_alias = "key")]
     Keys(KeysCommand),
@@ -311,6 +314,8 @@ mod tests {
             "keys create --replica eu-west-1 --replica sa-east-1 --description x",
             "blocks add AKIAAAAAAAAAAAAAAAAA --reason x",
             "blocks list",
+            "blocks remove 111122223333 --approval a --approval b",
+            "approve CODE CODE --yes",
             "replication abandon sa-east-1 111122223333/K --although-it-answers --yes",
             "accounts create 111122223333 --name Payroll",
             "accounts list --limit 10 --marker 111122223333",
@@ -351,6 +356,8 @@ mod tests {
             "batch encrypt K --dry-run --out f",
             "batch decrypt --from-line 0",
             "random 0",
+            "approve",
+            "blocks remove 111122223333 --approval us-east-1.request.code",
             "sign K",
             "verify K --algorithm ECDSA_SHA_256",
             "mac verify K --algorithm HMAC_SHA_256",

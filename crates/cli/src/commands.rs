@@ -1,6 +1,7 @@
 //! The commands, grouped by subject.
 
 pub(crate) mod access;
+pub(crate) mod approve;
 pub(crate) mod audit;
 pub(crate) mod console;
 pub(crate) mod crypto;
@@ -40,6 +41,7 @@ async fn dispatch(session: &Session, command: &Command) -> Result<(), Failure> {
     match command {
         Command::Status(command) => command.run(session).await,
         Command::Console(command) => command.run(session).await,
+        Command::Approve(command) => Box::pin(command.run(session)).await,
         Command::Keys(command) => command.run(session).await,
         Command::Aliases(command) => command.run(session).await,
         Command::Tags(command) => command.run(session).await,

@@ -10,7 +10,7 @@ use crate::failure::Failure;
 use crate::parse;
 
 /// The contents of kmsctl.toml.
-#[derive(Debug, Deserialize)]
+#[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Config {
     /// The context used without `--context`.
@@ -36,10 +36,10 @@ pub(crate) struct Context {
     pub(crate) http_server_ca: Option<PathBuf>,
     /// PEM file: the CA that signed the client listeners' certificates.
     pub(crate) server_ca: PathBuf,
-    /// PEM file: the caller's certificate, and its chain.
-    pub(crate) certificate: PathBuf,
+    /// PEM file: the caller's certificate, and its chain. Operator commands do not need it.
+    pub(crate) certificate: Option<PathBuf>,
     /// PEM file: the caller's private key.
-    pub(crate) key: PathBuf,
+    pub(crate) key: Option<PathBuf>,
     /// PEM file: the CA that signed the admin listeners' certificates.
     pub(crate) admin_server_ca: Option<PathBuf>,
     /// PEM file: the operator's certificate, and its chain.
@@ -124,6 +124,9 @@ impl Context {
         if let Some(endpoint) = &self.http_endpoint {
             parse::http_endpoint(endpoint).map_err(|error| format!("http_endpoint {endpoint}: {error}"))?;
         }
+        if self.certificate.is_some() != self.key.is_some() {
+            return Err("set both certificate and key, or neither".to_owned());
+        }
         let operator = [&self.admin_server_ca, &self.admin_certificate, &self.admin_key];
         if !self.admin_endpoints.is_empty() && operator.iter().any(|file| file.is_none()) {
             return Err("admin_endpoints needs admin_server_ca, admin_certificate and admin_key".to_owned());
@@ -133,10 +136,10 @@ impl Context {
 
     /// Resolves relative paths against `folder`.
     fn resolve(&mut self, folder: &Path) {
-        for file in [&mut self.server_ca, &mut self.certificate, &mut self.key] {
-            *file = folder.join(&*file);
-        }
+        self.server_ca = folder.join(&self.server_ca);
         let optional = [
+            &mut self.certificate,
+            &mut self.key,
             &mut self.http_server_ca,
             &mut self.admin_server_ca,
             &mut self.admin_certificate,
@@ -224,12 +227,12 @@ key = "client-key.pem"
         std::fs::write(&path, TWO).unwrap();
         let config = Config::read(&path).unwrap();
         let (_, context) = config.context(None).unwrap();
-        assert_eq!(context.certificate, folder.path().join("client.pem"));
+        assert_eq!(context.certificate, Some(folder.path().join("client.pem")));
         assert_eq!(
             context.admin_key.as_deref(),
             Some(folder.path().join("admin-key.pem").as_path())
         );
-        assert_eq!(context.key.to_str(), Some("/keys/client-key.pem"));
+        assert_eq!(context.key, Some("/keys/client-key.pem".into()));
     }
 
     #[test]

@@ -6,8 +6,10 @@ use std::error::Error;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use kms_proto::admin_access::APPROVAL_HEADER;
 use tokio::sync::OnceCell;
 use tokio::time::{Instant, sleep, timeout};
+use tonic::metadata::AsciiMetadataValue;
 use tonic::transport::{Certificate, Channel, ClientTlsConfig, Endpoint, Identity};
 use tonic::{Code, Request, Response, Status, TimeoutExpired};
 
@@ -61,6 +63,8 @@ struct Node {
     /// Whether the node has rejected the client's certificate. The rejection arrives after the handshake, and
     /// a later attempt may see only a closed connection, so it is remembered across attempts.
     certificate_refused: Cell<bool>,
+    /// The approvals that every call carries.
+    approvals: Vec<AsciiMetadataValue>,
 }
 
 /// The reason why one attempt of a call failed.
@@ -127,6 +131,7 @@ impl Connection {
                 server_ca: files.server_ca.to_owned(),
                 certificate: files.certificate.to_owned(),
                 certificate_refused: Cell::new(false),
+                approvals: Vec::new(),
             });
         }
         Ok(Self {
@@ -135,6 +140,14 @@ impl Connection {
             timeout,
             invocation_id,
         })
+    }
+
+    /// Sends `approvals` with every call. A node ignores those that a call does not need.
+    pub(crate) fn with_approvals(mut self, approvals: &[AsciiMetadataValue]) -> Self {
+        for node in &mut self.nodes {
+            node.approvals = approvals.to_vec();
+        }
+        self
     }
 
     /// Splits the connection into one for each node, paired with the node's URL, so that every node can be
@@ -330,6 +343,9 @@ impl Node {
             .parse()
             .expect("request ids are checked to be visible ASCII when they are parsed");
         request.metadata_mut().insert(INVOCATION_ID, id);
+        for approval in &self.approvals {
+            request.metadata_mut().append(APPROVAL_HEADER, approval.clone());
+        }
         match timeout(left, send(channel, request)).await {
             Ok(Ok(response)) => Ok(response.into_inner()),
             Ok(Err(status)) => Err(self.with_earlier_rejection(Attempt::from_status(status))),

@@ -3,12 +3,14 @@
 
 use std::io;
 
+use kms_proto::admin_access::{CAUSE_ADMIN_ACCESS, REQUEST_CODE_KEY};
 use kms_proto::protocol_text::{CAUSE_KEY, is_unconfirmed_change};
 use serde_json::{Value, json};
 use thiserror::Error;
 use tonic::{Code, Status};
 use tonic_types::StatusExt;
 
+use crate::approval::{self, ApprovalRequest};
 use crate::connection::Repeat;
 use crate::exit_code::ExitCode;
 
@@ -39,6 +41,9 @@ pub(crate) enum Failure {
         /// Whether the call could change something.
         repeat: Repeat,
     },
+    /// These calls need the approval of a second operator.
+    #[error("{}", approval::describe(.0))]
+    ApprovalRequired(Vec<ApprovalRequest>),
     /// No node could be reached.
     #[error("cannot reach any node of context {context}\n{}", attempts.join("\n"))]
     Unreachable {
@@ -131,6 +136,12 @@ impl Failure {
     /// Converts the error status that the node at `endpoint` returned.
     pub(crate) fn from_status(status: &Status, endpoint: &str, invocation_id: &str, repeat: Repeat) -> Self {
         let info = status.get_details_error_info();
+        if let Some(code) = info.as_ref().and_then(|info| info.metadata.get(REQUEST_CODE_KEY)) {
+            return Self::ApprovalRequired(vec![ApprovalRequest {
+                message: status.message().to_owned(),
+                code: code.clone(),
+            }]);
+        }
         let cause = info
             .as_ref()
             .and_then(|info| info.metadata.get(CAUSE_KEY).cloned());
@@ -165,6 +176,7 @@ impl Failure {
                 certificate_refused: true,
                 ..
             }
+            | Self::ApprovalRequired(_)
             | Self::SetupUntrusted(_) => ExitCode::Denied,
             Self::Unreachable { .. }
             | Self::NoResponse { .. }
@@ -198,6 +210,10 @@ impl Failure {
     /// Returns advice for the user, if there is any for this failure.
     fn next_step(&self) -> Option<String> {
         match self {
+            Self::ApprovalRequired(_) => Some("repeat the command with the `--approval` options that the second operator receives".to_owned()),
+            Self::Service { cause: Some(cause), .. } if cause == CAUSE_ADMIN_ACCESS => {
+                Some("docs/operations/operators.md describes roles and approvals".to_owned())
+            }
             Self::Service {
                 exception,
                 invocation_id,
@@ -307,6 +323,12 @@ impl Failure {
             error["Message"] = json!(message);
             error["Endpoint"] = json!(endpoint);
             error["RequestId"] = json!(invocation_id);
+        }
+        if let Self::ApprovalRequired(requests) = self {
+            let messages: Vec<&str> = requests.iter().map(|request| request.message.as_str()).collect();
+            error["Code"] = json!("AccessDeniedException");
+            error["Message"] = json!(messages.join("; "));
+            error["RequestCodes"] = requests.iter().map(|request| json!(request.code)).collect();
         }
         if let Self::NoResponse { invocation_id, .. } = self {
             error["RequestId"] = json!(invocation_id);

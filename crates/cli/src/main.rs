@@ -2,6 +2,7 @@
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
+mod approval;
 mod arguments;
 mod atomic_file;
 mod aws_profiles;

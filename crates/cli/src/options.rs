@@ -4,9 +4,10 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
+use tonic::metadata::AsciiMetadataValue;
 
 use crate::output::Format;
-use crate::parse;
+use crate::{approval, parse};
 
 /// The options that every command accepts.
 #[derive(Args, Clone, Debug)]
@@ -39,4 +40,7 @@ pub(crate) struct Options {
     /// Request ID for safe retries: a change that is repeated with the same ID is applied at most once
     #[arg(long, global = true, value_parser = parse::invocation_id, value_name = "ID")]
     pub(crate) invocation_id: Option<String>,
+    /// Approval from a second operator's `kmsctl approve`; repeat it if the command needs several
+    #[arg(long = "approval", global = true, value_parser = approval::parse, value_name = "TOKEN")]
+    pub(crate) approvals: Vec<AsciiMetadataValue>,
 }

@@ -3,6 +3,8 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use tonic::metadata::AsciiMetadataValue;
+
 use crate::config::{self, Config, Context};
 use crate::connection::{Connection, TlsFiles};
 use crate::failure::Failure;
@@ -20,6 +22,7 @@ pub(crate) fn block_on(command: impl Future<Output = Result<(), Failure>>) -> Re
 }
 
 /// The options and the configuration that a command runs with.
+#[derive(Clone)]
 pub(crate) struct Session {
     options: Options,
     config_path: PathBuf,
@@ -39,6 +42,13 @@ impl Session {
             config_path,
             config,
         })
+    }
+
+    /// Returns a copy whose admin calls also carry `approval`.
+    pub(crate) fn with_approval(&self, approval: AsciiMetadataValue) -> Self {
+        let mut session = self.clone();
+        session.options.approvals.push(approval);
+        session
     }
 
     /// The output format.
@@ -118,10 +128,16 @@ impl Session {
         context: &Context,
         endpoint: Option<&String>,
     ) -> Result<Connection, Failure> {
+        let (Some(certificate), Some(key)) = (&context.certificate, &context.key) else {
+            return Err(Failure::Usage(format!(
+                "context {name} has no caller certificate, which this command needs: set certificate and key \
+                 in kmsctl.toml"
+            )));
+        };
         let files = TlsFiles {
             server_ca: &context.server_ca,
-            certificate: &context.certificate,
-            key: &context.key,
+            certificate,
+            key,
         };
         let urls = endpoint.map_or(context.endpoints.as_slice(), std::slice::from_ref);
         self.connection(name, urls, &files, TIMEOUT)
@@ -156,6 +172,7 @@ impl Session {
             },
             timeout,
         )
+        .map(|connection| connection.with_approvals(&self.options.approvals))
     }
 
     fn connection(

@@ -3,6 +3,7 @@
 
 export interface Settings {
   CanConfirm: boolean;
+  Role: "viewer" | "auditor" | "operator";
   PreferredContext: string | null;
   ConfigArgument: string | null;
 }
@@ -279,6 +280,8 @@ export interface Failure {
   Message: string;
   RequestId?: string;
   ExitCode?: number;
+  /** Present if a second operator must approve the change. */
+  RequestCodes?: string[];
 }
 
 export interface Progress {

@@ -131,6 +131,8 @@ catalog! {
         "kms_peer_region_clock_offset_seconds", "KmsRegionClockOff", "operations/monitoring";
     /// The nodes of a region run different versions.
     VersionSkew = "version_skew", "kms_newest_feature_level", "KmsVersionsDiffer", "operations/upgrades";
+    /// Some nodes of the cluster require two-person approval, and others do not.
+    ApprovalsDiffer = "approvals_differ", "kms_approvals_required", "KmsApprovalsDiffer", "operations/operators";
     /// A rotation of the root key or the wrapping key, or a destruction, has not finished.
     RotationWaiting = "rotation_waiting", "kms_rotation_waiting", "KmsRotationWaiting", "operations/rotation";
 }

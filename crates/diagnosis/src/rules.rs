@@ -1,6 +1,7 @@
 //! The rules that detect problems. Each rule reports a cause and stays silent about what follows from it: a
 //! region that is down has one problem, not one for each peer that cannot replicate to it.
 
+mod approvals;
 mod availability;
 mod backups;
 mod key_stores;
@@ -27,6 +28,7 @@ pub(crate) fn find_problems(topology: &Topology<'_>) -> Vec<Problem> {
         problems.extend(backups::check(topology, region));
         problems.extend(object_stores::check(region));
         problems.extend(seals::check(topology, region));
+        problems.extend(approvals::check(topology, region));
         problems.extend(rotation::check(topology, region));
         problems.extend(key_stores::check(topology, region));
         problems.extend(recovery::check(topology, region));

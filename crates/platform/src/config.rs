@@ -4,6 +4,7 @@
 //! layers or environment overrides, so the file alone shows how a node is configured.
 //! `docs/reference/configuration.md` describes every setting.
 
+mod admin_listener;
 mod backup;
 mod client_listener;
 mod console;
@@ -18,6 +19,7 @@ mod xks_listener;
 #[cfg(test)]
 mod tests;
 
+pub use admin_listener::AdminListener;
 pub use backup::Backup;
 pub use client_listener::ClientListener;
 pub use console::{Console, Origin, SingleSignOn};
@@ -106,7 +108,7 @@ pub struct Config {
     /// The listener for the XKS proxy API. It is disabled if absent.
     pub xks: Option<XksListener>,
     /// The listener for the admin API.
-    pub admin: Listener,
+    pub admin: AdminListener,
     /// The listener for the other nodes of the region.
     pub raft: Listener,
     /// The listener for the nodes of other regions.

@@ -6,6 +6,7 @@
 use kms_domain::model::proxy_store::ProxyStore;
 use kms_domain::vocabulary::{AccountId, NodeId, Principal, RegionName};
 use rustls_pki_types::CertificateDer;
+use std::fmt;
 use std::net::SocketAddr;
 use std::str::FromStr;
 use std::sync::Arc;
@@ -64,10 +65,12 @@ pub enum Subject {
         /// The caller, as `arn:aws:iam::<account>:user/<name>`.
         principal: Principal,
     },
-    /// `/operator/<name>`.
+    /// `/operator/<name>`, `/auditor/<name>` or `/viewer/<name>`.
     Operator {
         /// The operator's name.
         name: String,
+        /// The first segment of the path.
+        role: Role,
     },
 }
 
@@ -81,11 +84,50 @@ pub struct Peer<I> {
     pub address: SocketAddr,
 }
 
-/// An authenticated operator.
+/// An authenticated client of the admin API.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Operator {
     /// The name in the certificate.
     pub name: Arc<str>,
+    /// The role in the certificate.
+    pub role: Role,
+}
+
+impl Operator {
+    /// Returns the ARN for audit records. Operators belong to no account, so it has the reserved account
+    /// 000000000000.
+    pub fn arn(&self) -> String {
+        format!("arn:aws:iam::{}:{}/{}", AccountId::FIRST, self.role, self.name)
+    }
+}
+
+/// The rights of a client of the admin API. Each role includes the lower ones.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Role {
+    /// May read the status and the listings.
+    Viewer,
+    /// May also read the audit trail.
+    Auditor,
+    /// May make every call.
+    Operator,
+}
+
+impl Role {
+    const ALL: [Self; 3] = [Self::Viewer, Self::Auditor, Self::Operator];
+
+    const fn as_str(self) -> &'static str {
+        match self {
+            Self::Viewer => "viewer",
+            Self::Auditor => "auditor",
+            Self::Operator => "operator",
+        }
+    }
+}
+
+impl fmt::Display for Role {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str(self.as_str())
+    }
 }
 
 impl FromStr for Identity {
@@ -114,9 +156,13 @@ impl FromStr for Identity {
                     .map_err(|_| malformed())?;
                 (cluster, Subject::User { principal })
             }
-            [cluster, "operator", name] if name_fits(name) => {
+            [cluster, role, name] if name_fits(name) => {
+                let role = Role::ALL
+                    .into_iter()
+                    .find(|known| known.as_str() == *role)
+                    .ok_or_else(malformed)?;
                 let name = (*name).to_owned();
-                (cluster, Subject::Operator { name })
+                (cluster, Subject::Operator { name, role })
             }
             _ => return Err(malformed()),
         };
@@ -176,18 +222,21 @@ pub fn caller(cluster: &str, chain: &[CertificateDer<'_>]) -> Result<Principal, 
     }
 }
 
-/// Identifies an operator of `cluster`, for the admin listener.
+/// Identifies an operator, auditor or viewer of `cluster`, for the admin listener.
 ///
 /// # Errors
-/// If the certificate does not identify an operator of this cluster.
+/// If the certificate does not identify one of these in this cluster.
 pub fn operator(cluster: &str, chain: &[CertificateDer<'_>]) -> Result<Operator, IdentityError> {
     let uri = uri_of(chain)?;
     let identity: Identity = uri.parse()?;
     match identity.subject {
-        Subject::Operator { name } if identity.cluster == cluster => Ok(Operator { name: name.into() }),
+        Subject::Operator { name, role } if identity.cluster == cluster => Ok(Operator {
+            name: name.into(),
+            role,
+        }),
         _ => Err(IdentityError::NotAdmitted {
             uri,
-            admitted: format!("spiffe://{cluster}/operator/NAME"),
+            admitted: format!("spiffe://{cluster}/operator/NAME, /auditor/NAME and /viewer/NAME"),
         }),
     }
 }

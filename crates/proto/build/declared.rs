@@ -15,8 +15,15 @@ const OWN_FIELDS_FROM: u32 = 1_000;
 /// The prefix of the operations that run another operation for each of many items.
 const BATCH: &str = "Batch";
 
-/// Fields left out of audit records although they are not marked secret: grant tokens and pagination markers.
-const TOKENS: [&str; 4] = ["grant_token", "grant_tokens", "marker", "next_marker"];
+/// Fields left out of audit records although they are not marked secret: tokens and pagination markers.
+const TOKENS: [&str; 6] = [
+    "approval_token",
+    "request_code",
+    "grant_token",
+    "grant_tokens",
+    "marker",
+    "next_marker",
+];
 
 /// Derives `Serialize` on the public API messages for audit records. It uses CloudTrail's field names and
 /// omits bytes, secrets and tokens.

@@ -2,6 +2,7 @@
 
 use super::browser::{Browser, assets_folder, describe, start_cluster, start_configured};
 use crate::recovery::failover::add_operator;
+use crate::security::operators::{Person, require_approvals};
 use crate::support::{SETTLED, any_kms, create_key, replicate};
 use anyhow::Context;
 use kms_tests::cluster::{ACCOUNT, Cluster};
@@ -359,6 +360,29 @@ async fn two_operators_fail_over_without_a_majority() -> anyhow::Result<()> {
         None => respond(&cluster, &request),
     };
     browser.run_with("operator-break-glass.js", input, serve).await?;
+    cluster.passed();
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
+async fn pages_follow_the_role_and_ask_for_approvals() -> anyhow::Result<()> {
+    let Some(browser) = find_browser("roles and approvals in the operator console")? else {
+        return Ok(());
+    };
+    let cluster = start_cluster("operator-roles", &[US], 1).await?;
+    let node = NodeName::new(US, 1);
+    require_approvals(&cluster, &node)?;
+    cluster.kill(&node)?;
+    cluster.start(&node)?;
+    cluster.region_ready(US).await?;
+    cluster.kmsctl(&["blocks", "add", ACCOUNT, "--reason", "INC-1"])?;
+    let mut input = input(&cluster)?;
+    for (role, name) in [("viewer", "vera"), ("auditor", "audrey"), ("operator", "alice")] {
+        input["configs"][role] = json!(Person::new(&cluster, role, name)?.config);
+    }
+    let serve = async |request: Value| respond(&cluster, &request);
+    browser.run_with("operator-roles.js", input, serve).await?;
     cluster.passed();
     Ok(())
 }

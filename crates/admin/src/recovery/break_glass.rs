@@ -2,6 +2,7 @@
 //!
 //! The first operator's call returns an approval token. The second operator repeats the call with that token.
 
+use crate::access::approval::{APPROVAL_MS, is_same_person, signer};
 use crate::call::AdminCall;
 use crate::council::refuse;
 use kms_domain::State;
@@ -14,9 +15,6 @@ use kms_service::marker::Markers;
 /// The label that approval tokens are bound to. It is authenticated, so changing it invalidates issued
 /// tokens.
 const APPROVAL: &str = "a decision without a majority";
-
-/// How long an approval is valid.
-const APPROVAL_MS: u64 = 15 * 60 * 1_000;
 
 /// The stage of the two-operator procedure that a call is in.
 pub(crate) enum BreakGlass {
@@ -78,7 +76,7 @@ impl AdminCall {
         }
         let newest = state.newest_resolution().map_or(0, |newest| newest.number);
         let subject = format!("{newest}/{subject}");
-        let markers = match Markers::for_operators(&self.keyring) {
+        let markers = match signer(&self.keyring, state) {
             Ok(markers) => markers,
             Err(error) => return refuse(error.to_string()),
         };
@@ -97,7 +95,7 @@ impl AdminCall {
                     .into(),
             );
         };
-        if approval.operator == self.operator() {
+        if is_same_person(&approval.operator, self.operator()) {
             return refuse(format!(
                 "{} requested this approval: a second operator must run the command",
                 approval.operator

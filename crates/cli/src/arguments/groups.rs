@@ -57,6 +57,7 @@ pub(super) const GROUPS: &[Group] = &[
         commands: &[
             "status",
             "console",
+            "approve",
             "setup",
             "region",
             "seal",

@@ -9,6 +9,7 @@ mod changes;
 mod confirmation;
 mod monitor;
 mod reads;
+mod role;
 mod server;
 mod sign_in;
 mod terminal;
@@ -142,6 +143,9 @@ fn open_sessions(session: &Session) -> Result<BTreeMap<String, Rc<Session>>, Fai
     }
     if session.options().invocation_id.is_some() {
         return usage("every change in the console needs its own request ID: omit --invocation-id");
+    }
+    if !session.options().approvals.is_empty() {
+        return usage("the console asks for an approval when a change needs one: omit --approval");
     }
     if session.selects_context_or_node() {
         session.context()?;

@@ -100,6 +100,7 @@ fn reject_unused(options: &Options) -> Result<(), Failure> {
         ("--endpoint", options.endpoint.is_some()),
         ("--timeout", options.timeout.is_some()),
         ("--invocation-id", options.invocation_id.is_some()),
+        ("--approval", !options.approvals.is_empty()),
     ];
     match given.iter().find(|(_, is_given)| *is_given) {
         None => Ok(()),

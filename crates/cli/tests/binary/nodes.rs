@@ -201,6 +201,8 @@ impl Admin for Service {
             regions: vec![admin::LostRegion { region: "us-east-1".to_owned(), resolution: 7, returned: true }],
         },
         link_key: admin::LinkKeyRequest => admin::LinkKeyResponse,
+        approve: admin::ApproveRequest => admin::ApproveResponse,
+        check_approval: admin::CheckApprovalRequest => admin::CheckApprovalResponse,
         create_proxy_store: admin::CreateProxyStoreRequest => admin::CreateProxyStoreResponse,
         list_proxy_stores: admin::ListProxyStoresRequest => admin::ListProxyStoresResponse,
         describe_proxy_store: admin::DescribeProxyStoreRequest => admin::DescribeProxyStoreResponse,

@@ -14,6 +14,7 @@ import { blockDialog } from "./blocks.js";
 import { change, readOnlyNotice } from "./change.js";
 import { withCode } from "./parts/problems.js";
 import { regionToAsk, servingRegions } from "./parts/regions.js";
+import { isOperator } from "./role.js";
 import { completeStatus } from "./status.js";
 
 /** @type {Page} */
@@ -130,7 +131,7 @@ function accountsCard(region) {
     },
     { label: "Name", class: "wide", cell: (account) => account.Name },
     ...IDENTITY_COLUMNS,
-    { label: "Actions", class: "actions", cell: accountActions },
+    ...(isOperator() ? [{ label: "Actions", class: "actions", cell: accountActions }] : []),
   ];
   const list = pagedTable({
     label: "Accounts",
@@ -182,7 +183,7 @@ function accessKeysCard(region, account, onFilter) {
       ],
     },
     ...IDENTITY_COLUMNS,
-    { label: "Actions", class: "actions", cell: keyActions },
+    ...(isOperator() ? [{ label: "Actions", class: "actions", cell: keyActions }] : []),
   ];
   const list = pagedTable({
     label: "Access keys",

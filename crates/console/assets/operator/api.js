@@ -8,7 +8,7 @@ import { shellQuote } from "../shared/format.js";
 const TOKEN_KEY = "concord-operator-token";
 
 /** @type {Settings} */
-export const settings = { CanConfirm: false, PreferredContext: null, ConfigArgument: null };
+export const settings = { CanConfirm: false, Role: "viewer", PreferredContext: null, ConfigArgument: null };
 
 /**
  * Exchanges a code for a token if there is one, and loads the settings.

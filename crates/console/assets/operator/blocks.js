@@ -12,6 +12,7 @@ import { button, card, command, empty, load, notice, page, time, toast } from ".
 import { kmsctl, read } from "./api.js";
 import { change, readOnlyNotice } from "./change.js";
 import { servingRegions } from "./parts/regions.js";
+import { isOperator } from "./role.js";
 import { completeStatus } from "./status.js";
 
 /** @typedef {Block & { region: Region }} Row */
@@ -29,7 +30,7 @@ export function blocksPage() {
     {
       title: "Blocks",
       subtitle,
-      actions: button("Block an identity", add, { kind: "primary", icon: "plus" }),
+      actions: isOperator() && button("Block an identity", add, { kind: "primary", icon: "plus" }),
     },
     readOnlyNotice(),
     list,
@@ -68,12 +69,14 @@ async function blocksView(reload) {
     { label: "Reason", class: "wide", cell: (row) => row.Reason },
     { label: "Operator", class: "nowrap", cell: (row) => row.Operator },
     { label: "Since", class: "nowrap", cell: (row) => time(row.Since, { relative: true }) },
-    {
+  ];
+  if (isOperator()) {
+    columns.push({
       label: "Actions",
       class: "actions",
       cell: (row) => button(label(row), () => remove(row), { small: true }),
-    },
-  ];
+    });
+  }
   const none = empty({
     icon: "lock",
     title: "No identity is blocked",

@@ -1,11 +1,14 @@
 // Requests a change, and follows it while the operator confirms it in the terminal.
 
 /** @import { Changes, Progress, Region } from "../../types/operator.js" */
-import { infoDialog } from "../shared/dialog.js";
+import { formDialog, infoDialog } from "../shared/dialog.js";
 import { fill, h } from "../shared/dom.js";
 import { ApiError } from "../shared/errors.js";
-import { command, notice } from "../shared/ui.js";
+import { shellQuote } from "../shared/format.js";
+import { field, input as textInput } from "../shared/forms.js";
+import { codeBlock, command, notice } from "../shared/ui.js";
 import { call, contextOf, settings, toError } from "./api.js";
+import { isOperator } from "./role.js";
 
 const POLL_MS = 300;
 
@@ -25,11 +28,14 @@ const STAGE_TEXTS = new Map([
  * @param {Name} name
  * @param {Changes[Name][0]} input
  * @param {string} commandLine The equivalent command.
+ * @param {string} [approval] A second operator's approval.
  * @returns {Promise<Changes[Name][1]>}
  */
-export async function change(region, name, input, commandLine) {
+export async function change(region, name, input, commandLine, approval) {
   /** @type {Progress} */
-  let progress = await call({ RequestChange: { Context: contextOf(region), Change: { [name]: input } } });
+  let progress = await call({
+    RequestChange: { Context: contextOf(region), Change: { [name]: input }, Approval: approval },
+  });
   const stage = h("span", {}, STAGE_TEXTS.get(progress.Stage));
   const closed = infoDialog(
     { title: "Confirm in your terminal" },
@@ -55,6 +61,10 @@ export async function change(region, name, input, commandLine) {
     await closed;
   }
   if (progress.Stage === "done") return /** @type {Changes[Name][1]} */ (progress.Result);
+  if (progress.Error?.RequestCodes) {
+    const given = await askForApproval(progress.Error.Message, progress.Error.RequestCodes);
+    return change(region, name, input, commandLine, given);
+  }
   if (progress.Error?.ExitCode === EXIT_UNAVAILABLE) {
     const Message = `${progress.Error.Message}. The change may have been applied, so check before you repeat it.`;
     throw toError({ ...progress.Error, Message });
@@ -63,6 +73,32 @@ export async function change(region, name, input, commandLine) {
   throw progress.Stage === "declined"
     ? new ApiError("DeclinedInTheTerminal", "Nothing was changed.")
     : new ApiError("ConfirmedTooLate", "The request was more than 10 minutes old. Nothing was changed.");
+}
+
+/**
+ * Shows the command for a second operator, and returns the approval that the user then enters.
+ * @param {string} reason
+ * @param {string[]} codes
+ */
+async function askForApproval(reason, codes) {
+  const control = textInput({ required: true });
+  let approval = "";
+  const onSubmit = () => {
+    approval = control.value.trim().replace(/^--approval\s+/, "");
+    if (!/^[\w+-]+$/.test(approval)) throw new Error("Enter the approval that the second operator received.");
+  };
+  const isEntered = await formDialog(
+    { title: "A second operator must approve", submit: "Continue", onSubmit },
+    h("p", {}, `${reason}. Nothing has changed yet. Ask another operator to run:`),
+    codeBlock(["kmsctl", "approve", ...codes].map(shellQuote).join(" "), {
+      label: "command for the approver",
+    }),
+    field("Approval", control, {
+      hint: "It is valid for 15 minutes. You confirm the change again in the terminal.",
+    }),
+  );
+  if (!isEntered) throw new ApiError("NotApproved", "Nothing was changed.");
+  return approval;
 }
 
 /** @param {Progress["Description"]} description */
@@ -81,5 +117,7 @@ function promptView({ Title, Facts, Effect }) {
 export function readOnlyNotice() {
   const text =
     "kmsctl console runs without a terminal, so no change can be confirmed. Start it in a terminal.";
-  return !settings.CanConfirm && notice("info", "This console is read-only", h("p", {}, text));
+  return (
+    isOperator() && !settings.CanConfirm && notice("info", "This console is read-only", h("p", {}, text))
+  );
 }

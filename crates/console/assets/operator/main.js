@@ -7,10 +7,11 @@ import { ApiError, messageOf } from "../shared/errors.js";
 import { select } from "../shared/forms.js";
 import { refresh, replaceAddress } from "../shared/router.js";
 import { barePage, startShell } from "../shared/shell.js";
-import { badge } from "../shared/ui.js";
+import { badge, notice, page } from "../shared/ui.js";
 import { settings, signIn } from "./api.js";
 import { live } from "./parts/live.js";
 import { verdictOf } from "./parts/regions.js";
+import { isOperator, mayOpen } from "./role.js";
 import { clusters, connectionError, selectCluster, selectedCluster, startPolling } from "./status.js";
 
 /** @type {Route[]} */
@@ -62,6 +63,14 @@ const NAVIGATION = [
   },
 ];
 
+function deniedPage() {
+  const text = h("p", {}, "This page makes calls that the role does not allow.");
+  return page(
+    { title: "Not available" },
+    notice("info", `Your certificate has the role ${settings.Role}`, text),
+  );
+}
+
 /** The header's controls: the cluster, whether changes are possible, and the cluster's health. */
 function tools() {
   const view = live(new AbortController().signal, (status) => {
@@ -74,7 +83,9 @@ function tools() {
     const verdict = verdictOf(status);
     return [
       all.length > 1 && select(options, { "aria-label": "Cluster", value: selectedCluster(), onchange }),
-      !settings.CanConfirm && badge("Read-only", "neutral"),
+      isOperator()
+        ? !settings.CanConfirm && badge("Read-only", "neutral")
+        : badge(`Read-only ${settings.Role}`, "neutral"),
       h(
         "a",
         { href: "#/overview", class: "health" },
@@ -131,9 +142,9 @@ try {
   startShell({
     product: "Operator console",
     home: "/overview",
-    navigation: NAVIGATION,
+    navigation: NAVIGATION.filter(({ links }) => links.every(({ path }) => mayOpen(path))),
     tools: tools(),
-    routes: ROUTES,
+    routes: ROUTES.map((route) => (mayOpen(route.path) ? route : { ...route, load: async () => deniedPage })),
   });
 } catch (error) {
   showSignedOut(error);

@@ -294,7 +294,8 @@ fn certificate_uri_parses_as_node_user_or_operator() {
     assert_eq!(
         operator.subject,
         Subject::Operator {
-            name: "olga".to_owned()
+            name: "olga".to_owned(),
+            role: crate::identity::Role::Operator,
         }
     );
 }

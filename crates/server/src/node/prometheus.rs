@@ -36,6 +36,7 @@ const UPKEEP_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The help text of each metric, sorted by name. Each line has the name, a space and the text.
 const HELP: &str = "\
+kms_approvals_required 1 if the node requires two-person approval, else 0.
 kms_audit_archive_backlog_records Audit records that wait for their upload to the archive.
 kms_audit_archive_lag_seconds Time since the archive last had all of the node's records; 0 without a backlog.
 kms_audit_archive_lost_records_total Audit records that the size limit deleted before they were archived.

@@ -52,6 +52,7 @@ pub(super) async fn unseal(
     tls: &ListenerTls,
     recorder: &PrometheusHandle,
 ) -> Result<Unsealed, NodeError> {
+    metrics::gauge!("kms_approvals_required").set(f64::from(config.admin.approvals));
     let node = Sealed {
         config,
         tls,

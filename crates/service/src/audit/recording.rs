@@ -336,7 +336,7 @@ const fn source_of(action: Action) -> &'static str {
 }
 
 /// Returns the error code that CloudTrail records. For IAM and STS that is the name of their own exception.
-fn code_of(action: Action, error: &OperationError) -> String {
+pub(super) fn code_of(action: Action, error: &OperationError) -> String {
     let code = match action {
         Action::Iam(_) | Action::Sts(_) | Action::GetCallerIdentity
             if *error != OperationError::Cancelled =>

@@ -2,8 +2,9 @@
 
 use super::Audit;
 use super::automatic::SERVICE;
-use super::recording::event_id;
+use super::recording::{code_of, event_id};
 use super::size::clip;
+use kms_authz::Action;
 use kms_domain::vocabulary::AccountId;
 use kms_platform::errors::OperationError;
 use kms_platform::identity::{Operator, Peer};
@@ -91,13 +92,13 @@ impl Audit {
             event_time: Some(format!("{:.0}", call.time).into()),
             user_identity: Some(Identity {
                 kind: "Operator".into(),
-                arn: Some(format!("arn:aws:iam::{}:operator/{name}", AccountId::FIRST).into()),
+                arn: Some(call.operator.identity.arn().into()),
                 account_id: AccountId::FIRST.to_string().into(),
                 user_name: Some(name.to_string().into()),
                 ..Identity::default()
             }),
             source_ip_address: Some(call.operator.address.ip().to_canonical().to_string().into()),
-            error_code: error.map(|error| error.exception().into()),
+            error_code: error.map(|error| code_of(Action::Operate(call.name), error).into()),
             error_message: error.map(|error| clip(&error.to_string()).to_owned().into()),
             response_elements: call
                 .outcome
@@ -131,7 +132,10 @@ mod tests {
     #[test]
     fn flood_of_failures_cannot_displace_the_successful_call() {
         let operator = Peer {
-            identity: Operator { name: "alice".into() },
+            identity: Operator {
+                name: "alice".into(),
+                role: kms_platform::identity::Role::Operator,
+            },
             address: ([127, 0, 0, 1], 1).into(),
         };
         let calls = SealedCalls::default();

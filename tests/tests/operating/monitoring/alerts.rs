@@ -69,6 +69,10 @@ const SYNTHETIC: &[(&str, &str)] = &[
         "kms_sealed{node=\"b\"} 0\nkms_seals{node=\"b\"} 1\n",
     ),
     ("KmsRotationWaiting", "kms_rotation_waiting 1\n"),
+    (
+        "KmsApprovalsDiffer",
+        "kms_approvals_required{node=\"a\"} 0\nkms_approvals_required{node=\"b\"} 1\n",
+    ),
     ("KmsKeysWithoutPrimary", "kms_keys_without_primary 2\n"),
     ("KmsChangesUndone", "kms_undone_changes 2\n"),
     ("KmsBackupBehind", "kms_backup_lag_seconds 300\n"),

@@ -136,6 +136,9 @@ impl Confirmations {
             let result = Box::pin(prompt.change.apply(&prompt.session)).await;
             let text = match &result {
                 Ok(_) => "Done. The browser shows the result.".to_owned(),
+                Err(Failure::ApprovalRequired(_)) => {
+                    "A second operator must approve this. Continue in the browser.".to_owned()
+                }
                 Err(failure) => format!("Failed: {}", failure.to_string().replace(char::is_control, " ")),
             };
             (Stage::Ended(result), text)

@@ -20,10 +20,11 @@ use tokio::sync::Semaphore;
 use tokio::task::spawn_local;
 use tokio::time::{sleep, timeout};
 
-use super::State;
 use super::changes::Change;
 use super::confirmation::Refusal;
 use super::reads::Read;
+use super::{State, role};
+use crate::approval;
 use crate::failure::Failure;
 
 const CONNECTIONS_MAX: usize = 128;
@@ -48,9 +49,18 @@ struct SignInRequest {
 enum Call {
     Settings {},
     Status {},
-    Read { context: String, read: Read },
-    RequestChange { context: String, change: Change },
-    ChangeProgress { id: u64 },
+    Read {
+        context: String,
+        read: Read,
+    },
+    RequestChange {
+        context: String,
+        change: Change,
+        approval: Option<String>,
+    },
+    ChangeProgress {
+        id: u64,
+    },
 }
 
 /// An error response. Its body has the form of the errors of `kmsctl --output json`.
@@ -198,14 +208,22 @@ async fn run(state: &State, call: Call) -> Result<Value, Rejection> {
             let session = state.monitor.session();
             Ok(json!({
                 "CanConfirm": state.confirmations.has_terminal(),
+                "Role": role::highest(session.config()),
                 "PreferredContext": session.context_name().ok(),
                 "ConfigArgument": session.config_argument().map(|path| path.display().to_string()),
             }))
         }
         Call::Status {} => Ok(state.monitor.status().await),
         Call::Read { context, read } => Ok(Box::pin(read.run(state.session(&context)?)).await?),
-        Call::RequestChange { context, change } => {
-            let session = Rc::clone(state.session(&context)?);
+        Call::RequestChange {
+            context,
+            change,
+            approval,
+        } => {
+            let mut session = Rc::clone(state.session(&context)?);
+            if let Some(text) = approval {
+                session = Rc::new(session.with_approval(approval::parse(&text).map_err(Failure::Usage)?));
+            }
             change.validate()?;
             let requested = state.confirmations.request(&context, session, change);
             requested.map_err(|refusal| match refusal {

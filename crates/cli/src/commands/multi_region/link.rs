@@ -4,10 +4,13 @@
 use std::time::Duration;
 
 use kms_proto::admin::v1::admin_client::AdminClient;
-use kms_proto::admin::v1::{DescribeReplicationRequest, KeyReplication, LinkKeyRequest};
+use kms_proto::admin::v1::{
+    CheckApprovalRequest, DescribeReplicationRequest, KeyReplication, LinkKeyRequest,
+};
 use serde_json::json;
 
 use super::wait::until;
+use crate::commands::approve;
 use crate::confirm::confirm;
 use crate::connection::{Connection, Repeat};
 use crate::failure::Failure;
@@ -42,6 +45,16 @@ pub(crate) async fn link(session: &Session, key: &str, yes: bool) -> Result<(), 
         regions.join(", ")
     );
     confirm(&question, yes)?;
+    let check = CheckApprovalRequest {
+        pair_region: None,
+        link_key: Some(link_request(&primary, false)?),
+    };
+    let calls = replicas
+        .iter()
+        .chain([&here])
+        .map(|region| (region, check.clone()))
+        .collect();
+    Box::pin(approve::check_all(calls)).await?;
     for region in replicas.iter().chain([&here]) {
         set_link(region, &primary, false).await?;
     }
@@ -88,12 +101,16 @@ async fn describe_copy(region: &Connection, key: &str) -> Result<KeyReplication,
     copy.ok_or_else(|| Failure::Usage(format!("{key} is not a multi-Region key in this region")))
 }
 
-async fn set_link(region: &Connection, copy: &KeyReplication, unlink: bool) -> Result<(), Failure> {
+fn link_request(copy: &KeyReplication, unlink: bool) -> Result<LinkKeyRequest, Failure> {
     let account = copy.arn.split(':').nth(4).ok_or(Failure::Incomplete("Arn"))?;
     let key = format!("{account}/{}", copy.key_id);
+    Ok(LinkKeyRequest { key, unlink })
+}
+
+async fn set_link(region: &Connection, copy: &KeyReplication, unlink: bool) -> Result<(), Failure> {
     let send = async |channel, request| AdminClient::new(channel).link_key(request).await;
     region
-        .call(Repeat::Safe, LinkKeyRequest { key, unlink }, send)
+        .call(Repeat::Safe, link_request(copy, unlink)?, send)
         .await
         .map(drop)
 }

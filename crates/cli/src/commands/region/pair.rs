@@ -5,13 +5,14 @@ use std::fmt::Write as _;
 
 use kms_proto::admin::v1::admin_client::AdminClient;
 use kms_proto::admin::v1::{
-    GetRegionIdentityRequest, GetRegionIdentityResponse, ListRegionPairsRequest, PairRegionRequest,
-    PairRegionResponse, RegionGreeting, RegionIdentity, UnpairRegionRequest,
+    CheckApprovalRequest, GetRegionIdentityRequest, GetRegionIdentityResponse, ListRegionPairsRequest,
+    PairRegionRequest, PairRegionResponse, RegionGreeting, RegionIdentity, UnpairRegionRequest,
 };
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 
 use super::narrow;
+use crate::commands::approve;
 use crate::confirm::confirm;
 use crate::connection::{Connection, Repeat};
 use crate::failure::Failure;
@@ -45,6 +46,14 @@ pub(super) async fn pair(
     confirm(&question, yes)?;
     if yes {
         output::print_stderr(&question);
+    }
+    if let Some(own_identity) = &own_identity {
+        let check = |peer: &GetRegionIdentityResponse| CheckApprovalRequest {
+            pair_region: Some(pair_request(peer, pinned_only)),
+            link_key: None,
+        };
+        let calls = vec![(&here, check(&their_identity)), (&there, check(own_identity))];
+        Box::pin(approve::check_all(calls)).await?;
     }
     let pinned_here = pin(&here, &their_identity, pinned_only).await?;
     let mut pairs = vec![message::of(&pinned_here)["Pair"].take()];
@@ -139,16 +148,20 @@ async fn fetch_identity(connection: &Connection) -> Result<GetRegionIdentityResp
         .await
 }
 
+fn pair_request(peer: &GetRegionIdentityResponse, pinned_only: bool) -> PairRegionRequest {
+    PairRegionRequest {
+        identity: peer.identity.clone(),
+        endpoints: peer.endpoints.clone(),
+        pinned_only,
+    }
+}
+
 async fn pin(
     connection: &Connection,
     response: &GetRegionIdentityResponse,
     pinned_only: bool,
 ) -> Result<PairRegionResponse, Failure> {
-    let request = PairRegionRequest {
-        identity: response.identity.clone(),
-        endpoints: response.endpoints.clone(),
-        pinned_only,
-    };
+    let request = pair_request(response, pinned_only);
     let send = async |channel, request| AdminClient::new(channel).pair_region(request).await;
     let paired = connection.call(Repeat::Safe, request, send).await?;
     if pinned_only && paired.pair.as_ref().is_none_or(|pair| !pair.pinned_only) {

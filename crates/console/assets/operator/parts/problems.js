@@ -5,6 +5,7 @@ import { h } from "../../shared/dom.js";
 import { icon } from "../../shared/icons.js";
 import { href } from "../../shared/router.js";
 import { codeBlock, linkButton } from "../../shared/ui.js";
+import { mayOpen } from "../role.js";
 import { keyed } from "./live.js";
 
 /** The page that helps with a problem: the label of its link, and its address. */
@@ -24,6 +25,7 @@ const PAGES = /** @type {const} */ ([
 export function problemLink(problem) {
   const [, label, path] = PAGES.find(([pattern]) => pattern.test(problem.Code)) ?? [];
   if (!path || location.hash.split("?")[0] === href([...path])) return undefined;
+  if (!mayOpen(`/${path[0]}`)) return undefined;
   return linkButton(label, href([...path]), {
     small: true,
     kind: problem.Severity === "failing" ? "primary" : undefined,

@@ -1,7 +1,7 @@
 //! The admin API of a sealed node. It implements four calls, and rejects the others with the reason.
 
 use http::Request;
-use kms_admin::{PATH_PREFIX, log_outcome, respond};
+use kms_admin::{PATH_PREFIX, error_status, log_outcome, respond, role_denial};
 use kms_domain::KmsError;
 use kms_keyring::seal::manager::{SealManager, refusal, secret};
 use kms_platform::config::Config;
@@ -43,6 +43,7 @@ impl SealedService {
             software_version: kms_version::VERSION.to_owned(),
             software_commit: crate::version::commit().to_owned(),
             newest_feature_level: kms_platform::feature_level::known(&config.data_dir),
+            approvals: config.admin.approvals,
             ..Default::default()
         };
         Self {
@@ -101,7 +102,14 @@ impl SealedService {
 
 impl Handler<Peer<Operator>> for SealedService {
     fn handle(&self, operator: &Peer<Operator>, request: Request<RequestBody>) -> PendingResponse {
-        let response = match request.uri().path().strip_prefix(PATH_PREFIX) {
+        let call = request.uri().path().strip_prefix(PATH_PREFIX);
+        if let Some((name, error)) = call.and_then(|call| role_denial(call, &operator.identity)) {
+            log_outcome(name, &operator.identity, Some(&error));
+            let denial = error_status(&error, None);
+            self.calls.add(name, operator.clone(), Err(error));
+            return with_message(request, move |_, _: Result<(), _>| ready(Err(denial)));
+        }
+        let response = match call {
             Some("Unseal") => return self.run("Unseal", (operator, request), unseal),
             Some("ExportSeals") => return self.run("ExportSeals", (operator, request), export_seals),
             Some("InstallSeals") => return self.run("InstallSeals", (operator, request), install_seals),

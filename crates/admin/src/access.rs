@@ -1,0 +1,141 @@
+//! Decides whether an admin call may run, from the caller's role and from a second operator's approval.
+
+pub(crate) mod approval;
+pub(crate) mod rules;
+mod subjects;
+
+use crate::AdminParts;
+use http::HeaderMap;
+use kms_domain::{KmsError, State};
+use kms_platform::errors::{ERROR_DOMAIN, OperationError, status};
+use kms_platform::identity::{Operator, Role};
+use kms_proto::admin_access::{CAUSE_ADMIN_ACCESS, REQUEST_CODE_KEY};
+use kms_proto::protocol_text::CAUSE_KEY;
+use kms_service::audit::{AuditPayload, non_empty_json};
+use serde::Serialize;
+use serde_json::value::RawValue;
+use std::collections::HashMap;
+use tonic::Status;
+use tonic_types::{ErrorDetails, StatusExt};
+
+/// The text that a second operator must approve, or `None` if the request needs no approval.
+type Subject = Result<Option<String>, OperationError>;
+
+/// What a caller needs for one admin call, whose request has the type `Q`.
+pub(crate) struct Rule<Q> {
+    pub(crate) name: &'static str,
+    role: Role,
+    subject: Option<fn(&Q, &State) -> Subject>,
+}
+
+/// The reason why a call may not run.
+pub(crate) struct Refusal {
+    pub(crate) error: OperationError,
+    /// Present if an approval would let the call run.
+    pub(crate) request_code: Option<String>,
+}
+
+impl From<OperationError> for Refusal {
+    fn from(error: OperationError) -> Self {
+        Self {
+            error,
+            request_code: None,
+        }
+    }
+}
+
+impl<Q> Rule<Q> {
+    const fn new(name: &'static str, role: Role) -> Self {
+        Self {
+            name,
+            role,
+            subject: None,
+        }
+    }
+
+    const fn with_subject(mut self, subject: fn(&Q, &State) -> Subject) -> Self {
+        self.subject = Some(subject);
+        self
+    }
+
+    /// Checks the caller's role and the approvals in `headers`, without needing a quorum. Returns the name of
+    /// the approver, if the call needs one.
+    pub(crate) fn check(
+        &self,
+        node: &AdminParts,
+        caller: &Operator,
+        request: &Q,
+        headers: &HeaderMap,
+    ) -> Result<Option<String>, Box<Refusal>> {
+        let refuse = |error: OperationError| Box::new(Refusal::from(error));
+        check_role(self.name, self.role, caller).map_err(refuse)?;
+        let view = node.raft.view();
+        let subject = match self.subject {
+            Some(describe) if node.config.admin.approvals => {
+                describe(request, &view.state).map_err(refuse)?
+            }
+            _ => None,
+        };
+        let Some(subject) = subject else {
+            return Ok(None);
+        };
+        let tokens = approval::Tokens::new(&node.keyring, &view.state, subject).map_err(refuse)?;
+        match tokens.find_approver(&caller.name, headers, node.clock.now()) {
+            Ok(approver) => Ok(Some(approver)),
+            Err(problem) => Err(Box::new(Refusal {
+                error: denied(format!(
+                    "{} needs the approval of a second operator{problem}",
+                    node.config.region
+                )),
+                request_code: Some(tokens.request_code(&caller.name)),
+            })),
+        }
+    }
+}
+
+/// Returns the name of `call` and the error for `caller`, if the caller's role does not allow that call.
+pub fn role_denial(call: &str, caller: &Operator) -> Option<(&'static str, OperationError)> {
+    let (name, role) = *rules::ROLES.iter().find(|(name, _)| *name == call)?;
+    Some((name, check_role(name, role, caller).err()?))
+}
+
+fn check_role(call: &str, required: Role, caller: &Operator) -> Result<(), OperationError> {
+    if caller.role >= required {
+        return Ok(());
+    }
+    Err(denied(format!(
+        "{call} needs the role {required}, but the certificate of {} has the role {}",
+        caller.name, caller.role
+    )))
+}
+
+fn denied(message: String) -> OperationError {
+    KmsError::AccessDenied(message).into()
+}
+
+/// Converts the error of an admin call to a gRPC status. A denial carries its cause and any request code.
+pub fn error_status(error: &OperationError, request_code: Option<String>) -> Status {
+    if !matches!(error, OperationError::Kms(KmsError::AccessDenied(_))) {
+        return status(error);
+    }
+    let mut metadata = HashMap::from([(CAUSE_KEY.to_owned(), CAUSE_ADMIN_ACCESS.to_owned())]);
+    metadata.extend(request_code.map(|code| (REQUEST_CODE_KEY.to_owned(), code)));
+    let details = ErrorDetails::with_error_info(error.exception(), ERROR_DOMAIN, metadata);
+    Status::with_error_details(error.code(), error.to_string(), details)
+}
+
+/// A request and its approver, as the audit trail records them.
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct AuditedRequest<Q> {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) approved_by: Option<String>,
+    #[serde(flatten)]
+    pub(crate) request: Q,
+}
+
+impl<Q: Serialize> AuditPayload for AuditedRequest<Q> {
+    fn audit_json(&self) -> Option<Box<RawValue>> {
+        non_empty_json(self)
+    }
+}

@@ -1,0 +1,138 @@
+//! The table of admin calls: the lowest role that may make each, and the subject that a second operator must
+//! approve. The service dispatches a call through its entry, so a call without one does not compile.
+
+use super::Rule;
+use super::subjects::{self, always, only_if};
+use kms_platform::identity::Role;
+
+/// The request type of each call, under the call's name.
+mod requests {
+    use kms_proto::admin::v1;
+
+    macro_rules! aliases {
+        ($($method:ident $name:ident $kind:ident $request:ident -> $response:ident;)+) => {
+            $(pub(crate) type $name = v1::$request;)+
+        };
+    }
+
+    kms_proto::every_admin_operation!(aliases);
+    pub(crate) type CreateBackup = v1::CreateBackupRequest;
+}
+
+macro_rules! rules {
+    ($($name:ident: $role:ident $(, $subject:expr)?;)+) => {
+        $(
+            #[allow(non_upper_case_globals)]
+            pub(crate) const $name: Rule<requests::$name> =
+                Rule::<requests::$name>::new(stringify!($name), Role::$role)$(.with_subject($subject))?;
+        )+
+
+        pub(super) const ROLES: &[(&str, Role)] = &[$((stringify!($name), Role::$role)),+];
+    };
+}
+
+rules! {
+    DescribeProxyStore: Viewer;
+    DescribeReplication: Viewer;
+    GetCouncil: Viewer;
+    GetKeyHierarchy: Viewer;
+    GetLosses: Viewer;
+    GetRegionIdentity: Viewer;
+    ListAccessKeys: Viewer;
+    ListAccounts: Viewer;
+    ListBlocks: Viewer;
+    ListOrphanedObjects: Viewer;
+    ListProxyStores: Viewer;
+    ListRegionPairs: Viewer;
+    ListRestoredHsmKeys: Viewer;
+    ListUndoneChanges: Viewer;
+    ListWrappingKeys: Viewer;
+    RegionStatus: Viewer;
+
+    ListAuditArchive: Auditor;
+    ReadAuditArchive: Auditor;
+    ReadAuditTrail: Auditor;
+    SearchAuditTrail: Auditor;
+
+    // These change nothing, but their results allow guessing a passphrase offline.
+    CreateBackup: Operator;
+    ExportSeals: Operator;
+
+    // A node needs a certificate from the Raft CA and the root key before it can read anything.
+    AddNode: Operator;
+    Bootstrap: Operator;
+    RemoveNode: Operator;
+    SetNodeAddress: Operator;
+
+    // These return no secret. Automatic seals come only from the node's configuration.
+    AddSeal: Operator;
+    ConfirmRootKeyRotation: Operator;
+    InstallSeals: Operator;
+    TestSeal: Operator;
+    Unseal: Operator;
+
+    // A new account or store has no credentials.
+    CreateAccount: Operator;
+    CreateProxyStore: Operator;
+
+    // Revocations must never wait.
+    BlockIdentity: Operator;
+    DeleteAccessKey: Operator;
+    EndSessions: Operator;
+    RemoveProxyCredential: Operator;
+    WithdrawKey: Operator;
+
+    // Where these override other regions, break-glass takes two operators.
+    LiftFence: Operator;
+    PromoteAfterLoss: Operator;
+    RefoundCouncil: Operator;
+
+    // These give nobody access to a key.
+    AdmitToCouncil: Operator;
+    Approve: Operator;
+    CancelRootKeyRotation: Operator;
+    CopyAuditTrail: Operator;
+    ExcludeReplicas: Operator;
+    FormCouncil: Operator;
+    GiveBackKeys: Operator;
+    RaiseFeatureLevel: Operator;
+    ReprieveKey: Operator;
+    RotateWrappingKey: Operator;
+    ScheduleWrappingKeyRotation: Operator;
+    SettleLoss: Operator;
+    SettleUndoneChanges: Operator;
+    StoreBackup: Operator;
+    TransferLeader: Operator;
+    TriggerSnapshot: Operator;
+
+    // These can need approval. docs/operations/operators.md lists them too.
+    AbandonReplicas: Operator, subjects::abandon_replicas;
+    AcknowledgeAuditTrailLoss: Operator, subjects::acknowledge_audit_trail_loss;
+    AddProxyCredential: Operator, subjects::add_proxy_credential;
+    BeginRootKeyRotation: Operator, subjects::begin_root_key_rotation;
+    CheckApproval: Operator, subjects::check_approval;
+    CreateAccessKey: Operator, subjects::create_access_key;
+    CreateSeal: Operator, subjects::create_seal;
+    DeleteAccount: Operator,
+        |call, _| always(format!("Delete account {:?}.", call.account_id));
+    DeleteProxyStore: Operator,
+        |call, _| always(format!("Delete the proxy store {:?}.", call.store));
+    DismissFromCouncil: Operator, subjects::dismiss_from_council;
+    LinkKey: Operator, subjects::link_key;
+    OfferKey: Operator, subjects::offer_key;
+    PairRegion: Operator, subjects::pair_region;
+    RemakeReplicas: Operator, subjects::remake_replicas;
+    RemoveSeal: Operator,
+        |call, _| only_if(!call.dry_run, format!("Remove the seal {:?}.", call.name));
+    RequireBackup: Operator,
+        |call, _| only_if(!call.required, "Use new keys before they are backed up.".to_owned());
+    ResetKeyPolicy: Operator, subjects::reset_key_policy;
+    SetAccessKeyStatus: Operator,
+        |call, _| only_if(call.enabled, format!("Enable access key {:?}.", call.access_key_id));
+    SetAccountStatus: Operator,
+        |call, _| only_if(call.enabled, format!("Enable account {:?}.", call.account_id));
+    UnblockIdentity: Operator,
+        |call, _| always(format!("Remove the block of {:?}.", call.who));
+    UnpairRegion: Operator,
+        |call, _| always(format!("Stop trusting region {:?}.", call.region));
+}

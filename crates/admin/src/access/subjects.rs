@@ -1,0 +1,171 @@
+//! The text that a second operator approves for each call.
+//!
+//! An approval is valid for every request with the same subject. Each subject must therefore start with words
+//! of its own, and name every significant parameter but no secret. Text from the request is quoted and escaped
+//! with `{:?}`, so that it cannot imitate the rest of the subject.
+
+use super::Subject;
+use crate::identities::parse_field;
+use crate::proxy_stores::key_id_in;
+use kms_domain::State;
+use kms_proto::admin::v1;
+use kms_text::count;
+use sha2::{Digest, Sha256};
+
+pub(super) fn always(text: String) -> Subject {
+    Ok(Some(text))
+}
+
+pub(super) fn only_if(needs_approval: bool, text: String) -> Subject {
+    Ok(needs_approval.then_some(text))
+}
+
+pub(super) fn create_seal(request: &v1::CreateSealRequest, _: &State) -> Subject {
+    let secret = match (request.threshold, request.share_count) {
+        (Some(threshold), Some(shares)) => {
+            format!("receives all {shares} shares, of which {threshold} open it")
+        }
+        _ => "chooses its passphrase".to_owned(),
+    };
+    always(format!(
+        "Create the seal {:?}. The requester {secret}, and so obtains the root key.",
+        request.name
+    ))
+}
+
+/// The warning does not depend on the current seals, because the requester could add one after the approval.
+pub(super) fn begin_root_key_rotation(_: &v1::BeginRootKeyRotationRequest, _: &State) -> Subject {
+    always(
+        "Replace the root key. The requester can obtain the new key, unless every node has \
+         seal.allow_new_secrets = false."
+            .to_owned(),
+    )
+}
+
+/// Both forms of the request share a subject, because `kmsctl` can send one after the other.
+pub(super) fn create_access_key(request: &v1::CreateAccessKeyRequest, _: &State) -> Subject {
+    let user = request.existing_user.as_ref().unwrap_or(&request.principal);
+    always(format!(
+        "Create an access key for {user:?}. The requester receives its secret. A user that does not exist \
+         becomes an administrator of the account."
+    ))
+}
+
+pub(super) fn reset_key_policy(request: &v1::ResetKeyPolicyRequest, _: &State) -> Subject {
+    let v1::ResetKeyPolicyRequest { key_arn, reason } = request;
+    always(format!(
+        "Reset the policy of key {key_arn:?}, so that the account's administrators control it. Reason: {reason:?}."
+    ))
+}
+
+/// Names the key itself and its account, because the requester chooses what a store's name stands for.
+pub(super) fn offer_key(request: &v1::OfferKeyRequest, state: &State) -> Subject {
+    let store = state.existing_proxy_store(&request.store)?;
+    let reference = parse_field("key", &request.key)?;
+    let key_id = key_id_in(state, store, &reference)?;
+    always(format!(
+        "Offer key {key_id} of account {} through the proxy store {:?} (encrypt: {}, decrypt: {}). Everyone \
+         who has a credential of that store can use the key.",
+        store.account, store.name, request.encrypt, request.decrypt
+    ))
+}
+
+pub(super) fn add_proxy_credential(request: &v1::AddProxyCredentialRequest, state: &State) -> Subject {
+    let store = state.existing_proxy_store(&request.store)?;
+    always(format!(
+        "Add a credential to the proxy store {:?}, which offers {} of account {}. The requester receives its \
+         secret.",
+        store.name,
+        count(store.keys.len(), "key"),
+        store.account
+    ))
+}
+
+pub(super) fn link_key(request: &v1::LinkKeyRequest, _: &State) -> Subject {
+    let text = format!(
+        "Link this region's copy of key {:?}. Linked replicas take the primary's policy and enabled state.",
+        request.key
+    );
+    only_if(!request.unlink, text)
+}
+
+/// The signing key stands for the HPKE key too, which must carry its signature.
+pub(super) fn pair_region(request: &v1::PairRegionRequest, _: &State) -> Subject {
+    let identity = request.identity.clone().unwrap_or_default();
+    always(format!(
+        "Pair with region {:?}. Whoever holds its root key obtains the secrets of all access keys.\n\
+         incarnation: {:?}\n\
+         signing key (SHA-256): {}\n\
+         issuing CA (SPKI SHA-256): {}\n\
+         endpoints: {:?}\n\
+         pinned only: {}",
+        identity.name,
+        identity.incarnation,
+        hex_pairs(&Sha256::digest(&identity.signing_public_key)),
+        hex_pairs(&identity.issuing_ca_spki_sha256),
+        request.endpoints,
+        request.pinned_only
+    ))
+}
+
+/// Formats a fingerprint as `kmsctl region identity` does.
+fn hex_pairs(bytes: &[u8]) -> String {
+    let pairs: Vec<String> = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
+    pairs.join(":")
+}
+
+pub(super) fn remake_replicas(request: &v1::RemakeReplicasRequest, _: &State) -> Subject {
+    let state = if request.as_primary {
+        "enabled if its primary is"
+    } else {
+        "disabled"
+    };
+    always(format!(
+        "Recreate the lost replicas in region {:?}. Each has its primary's policy, and starts {state}.",
+        request.region
+    ))
+}
+
+pub(super) fn abandon_replicas(request: &v1::AbandonReplicasRequest, _: &State) -> Subject {
+    let replicas = match &request.key {
+        Some(key) => format!("the replica of key {key:?}"),
+        None => "all replicas".to_owned(),
+    };
+    let condition = if request.although_it_answers {
+        "even if"
+    } else {
+        "unless"
+    };
+    always(format!(
+        "Abandon {replicas} in region {:?}, {condition} that region responds.",
+        request.region
+    ))
+}
+
+/// Break-glass already takes two operators.
+pub(super) fn dismiss_from_council(request: &v1::DismissFromCouncilRequest, _: &State) -> Subject {
+    let text = format!(
+        "Dismiss region {:?} from the council. Reason: {:?}.",
+        request.region, request.reason
+    );
+    only_if(request.break_glass.is_none(), text)
+}
+
+pub(super) fn acknowledge_audit_trail_loss(
+    request: &v1::AcknowledgeAuditTrailLossRequest,
+    _: &State,
+) -> Subject {
+    always(format!(
+        "Accept the loss of the audit trail of node {}. Reason: {:?}.",
+        request.node_id, request.reason
+    ))
+}
+
+pub(super) fn check_approval(request: &v1::CheckApprovalRequest, state: &State) -> Subject {
+    match (&request.pair_region, &request.link_key) {
+        (Some(request), None) => pair_region(request, state),
+        (None, Some(request)) => link_key(request, state),
+        // The handler rejects such a request.
+        _ => Ok(None),
+    }
+}

@@ -1,0 +1,16 @@
+// What the role in the user's certificate allows. The nodes enforce it, and the pages only hide the rest.
+
+import { settings } from "./api.js";
+
+export function isOperator() {
+  return settings.Role === "operator";
+}
+
+/**
+ * Whether the role may use a page.
+ * @param {string} path
+ */
+export function mayOpen(path) {
+  if (/^\/(failover|failback)/.test(path)) return isOperator();
+  return settings.Role !== "viewer" || !/^\/(audit|verification)/.test(path);
+}

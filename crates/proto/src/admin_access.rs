@@ -1,0 +1,15 @@
+//! The metadata with which the admin API reports missing rights and receives approvals.
+
+/// The gRPC metadata key of an approval. A request may have several.
+pub const APPROVAL_HEADER: &str = "concord-approval";
+
+/// The key in `google.rpc.ErrorInfo.metadata` of the request code, which a second operator must approve.
+pub const REQUEST_CODE_KEY: &str = "request_code";
+
+/// The cause of an AccessDeniedException from the admin API, where policies and grants play no part.
+pub const CAUSE_ADMIN_ACCESS: &str = "ADMIN_ACCESS";
+
+/// Returns the region that issued a request code, which is the text before its first period.
+pub fn region_of_request_code(code: &str) -> Option<&str> {
+    code.split_once('.').map(|(region, _)| region)
+}
