@@ -3,6 +3,7 @@
 
 pub mod certificates;
 pub mod files;
+mod haproxy;
 mod node_config;
 pub mod record;
 mod root_key;

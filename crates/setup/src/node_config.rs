@@ -1,11 +1,25 @@
 //! Generates a node's `kmsd.toml`. Its paths are relative to the node's folder.
 
-use crate::topology::{Listener, Node, Topology};
+use crate::topology::{Listener, Node, Topology, merge};
 use std::collections::BTreeMap;
 use std::net::Ipv6Addr;
 
+const HEADER: &str = "# Written by `kmsctl setup`. Put your own settings under [settings] in the topology.\n\
+                      # docs/reference/configuration.md describes every setting.\n";
+
 /// Returns the configuration of `node`.
 pub(crate) fn node_config(topology: &Topology, node: &Node) -> anyhow::Result<String> {
+    let basic = basic_config(topology, node)?;
+    let overlay = topology.node_overlay(node)?;
+    if overlay.is_empty() {
+        return Ok(format!("{HEADER}{basic}"));
+    }
+    let mut settings: toml::Table = toml::from_str(&basic)?;
+    merge(&mut settings, &overlay);
+    Ok(format!("{HEADER}{}", toml::to_string(&settings)?))
+}
+
+fn basic_config(topology: &Topology, node: &Node) -> anyhow::Result<String> {
     // `kmsd` accepts only loopback addresses in development mode.
     let any = match node.host.parse::<Ipv6Addr>() {
         Ok(_) if topology.is_development() => "[::1]",
@@ -18,8 +32,7 @@ pub(crate) fn node_config(topology: &Topology, node: &Node) -> anyhow::Result<St
         None => "[seal]\nprovider = \"file\"\npath = \"root.key\"\n".to_owned(),
     };
     let mut text = format!(
-        "# Written by `kmsctl setup`. docs/reference/configuration.md describes every setting.\n\
-         cluster = \"{}\"\nregion = \"{}\"\nnode_id = {}\nmode = \"{}\"\ndata_dir = {}\n\n{seal}\n",
+        "cluster = \"{}\"\nregion = \"{}\"\nnode_id = {}\nmode = \"{}\"\ndata_dir = {}\n\n{seal}\n",
         topology.cluster,
         node.region,
         node.id,
@@ -48,6 +61,9 @@ pub(crate) fn node_config(topology: &Topology, node: &Node) -> anyhow::Result<St
         node.port(Listener::Http),
         node.port(Listener::Metrics)
     );
+    if topology.serves_shared_host(&node.region) {
+        text += &format!("\n[probes]\nlisten = \"{any}:{}\"\n", node.port(Listener::Probes));
+    }
     text += &console_section(topology, node)?;
     match &topology.backup {
         Some(backup) => text += &format!("\n[backup]\n{}", toml::to_string(backup)?),
@@ -67,17 +83,16 @@ pub(crate) fn node_config(topology: &Topology, node: &Node) -> anyhow::Result<St
     Ok(text)
 }
 
-/// Returns the `[console]` section. It links to the first node of each other region.
+/// Returns the `[console]` section, with a link to each other region.
 fn console_section(topology: &Topology, node: &Node) -> anyhow::Result<String> {
-    let mut text = format!(
-        "\n# The web console, at /console/. Add the address of any load balancer to other_urls.\n\
-         [console]\nurl = \"{}\"\n\n[console.regions]\n",
-        node.url(Listener::Http)
-    );
+    let own = node.url(Listener::Http);
+    let urls = match topology.endpoints.get(&node.region) {
+        Some(endpoint) => format!("url = \"{}\"\nother_urls = [\"{own}\"]", endpoint.url()),
+        None => format!("url = \"{own}\""),
+    };
+    let mut text = format!("\n# The web console, at /console/.\n[console]\n{urls}\n\n[console.regions]\n");
     for region in topology.regions.keys().filter(|region| **region != node.region) {
-        if let Some(first) = topology.nodes_of(region)?.first() {
-            text += &format!("{region} = \"{}\"\n", first.url(Listener::Http));
-        }
+        text += &format!("{region} = \"{}\"\n", topology.aws_endpoint_of(region)?);
     }
     Ok(text)
 }

@@ -1,13 +1,17 @@
 //! The topology file, which lists the regions, nodes and operators of an installation.
 
+mod endpoints;
 mod kubernetes;
+mod settings;
 mod storage;
 mod validate;
 
 #[cfg(test)]
 mod tests;
 
+pub(crate) use endpoints::{Balancer, Endpoint};
 pub use kubernetes::{Kubernetes, Pod};
+pub(crate) use settings::merge;
 
 use crate::files::read_toml;
 use anyhow::Context;
@@ -19,13 +23,19 @@ use std::path::Path;
 /// The base port of a node whose address has no port.
 const PORT_BASE: u16 = 7_100;
 
-/// The highest base port that leaves a port for every listener.
+/// The highest base port that leaves a port for every listener but the optional probes.
 const PORT_BASE_MAX: u16 = u16::MAX - Listener::Http as u16;
+
+/// The role that may make every admin call, as certificates name it.
+pub(crate) const OPERATOR: &str = "operator";
 
 /// A valid topology that describes every field. The help prints it.
 pub const EXAMPLE: &str = r#"cluster = "prod"                # Name of the installation: 1 to 63 of a-z, 0-9 and hyphen
 account = "111122223333"        # Id of the first account: 12 digits
 operators = ["alice", "bob"]    # Each operator gets certificates and a kmsctl.toml
+viewers = []                    # Optional: people who may only read the status
+auditors = []                   # Optional: viewers who may also read the audit trail
+approvals = false               # Optional: true makes dangerous calls need a second operator
 home_region = "us-east-1"       # Optional: manages the first account [default: first region by name]
 mode = "production"             # Optional: "development" listens on loopback only [default: production]
 data_dir = "/var/lib/concord"   # Optional: each node's data folder [default: /var/lib/concord]
@@ -43,6 +53,25 @@ create_folder = false           # Optional: false fails while the folder is miss
 # credentials_file = "/etc/concord/s3-credentials"
 # [audit]                       # Optional: the nodes copy their audit records to this bucket or folder
 # archive = "s3://BUCKET/PREFIX"
+
+# [endpoints.us-east-1]         # Optional: the host name that a region's nodes share
+# host = "kms.us.example.com"
+# port = 7106                   # Optional: for AWS clients and the console [default: 7106]
+# grpc_port = 7101              # Optional: HAProxy's port for gRPC callers [default: 7101]
+# bind = "0.0.0.0"              # Optional: the address on which HAProxy listens [default: all]
+# [balancer]                    # Optional: writes REGION/haproxy.cfg for each endpoint
+# networks = ["10.0.9.0/28"]    # Connections from these networks must use the PROXY protocol
+# source = "10.0.9.1"           # Optional: the address from which HAProxy connects
+# [stand_in]                    # Optional: these regions serve each other's endpoints during an outage
+# regions = ["us-east-1", "eu-west-1"]
+# guest_sessions = false        # Optional: true makes them accept each other's sessions
+
+# [settings]                    # Optional: your own settings for every kmsd.toml
+# log.format = "json"
+# [region_settings.us-east-1]   # Optional: the same for one region
+# audit.keep_days = 400
+# [node_settings.us-east-1.1]   # Optional: the same for one node
+# log.filter = "debug"
 
 # [seal.hsm]                    # Optional: the [seal] section of every kmsd.toml. With it, `kmsd seal init`
 # provider = "pkcs11"           # creates the root key on a node, and setup writes no root key file
@@ -77,10 +106,19 @@ port_forward = 17100              # Optional: operators use local ports from her
 pub struct Topology {
     /// The name of the installation: 1 to 63 characters of a-z, 0-9 and hyphen.
     pub cluster: String,
-    /// The id of the first account, 12 digits. Each operator also gets a caller certificate for it.
+    /// The id of the first account, 12 digits. Without approvals, operators get caller certificates for it.
     pub account: String,
     /// The names of the operators.
     pub operators: Vec<String>,
+    /// The names of the people who may only read the status.
+    #[serde(default)]
+    viewers: Vec<String>,
+    /// The names of the people who may also read the audit trail.
+    #[serde(default)]
+    auditors: Vec<String>,
+    /// Whether dangerous admin calls need a second operator's approval.
+    #[serde(default)]
+    pub approvals: bool,
     /// See [`Topology::home_region`].
     home_region: Option<String>,
     /// The data folder of every node. A relative path starts at the node's `kmsd.toml`.
@@ -103,6 +141,22 @@ pub struct Topology {
     /// The `[seal]` sections of individual regions.
     #[serde(default)]
     region_seal: BTreeMap<String, toml::Table>,
+    /// The shared host names, by region.
+    #[serde(default)]
+    pub(crate) endpoints: BTreeMap<String, Endpoint>,
+    /// The load balancers behind those names, if they use the PROXY protocol.
+    pub(crate) balancer: Option<Balancer>,
+    /// The regions that stand in for each other, if any.
+    stand_in: Option<endpoints::StandIn>,
+    /// The operator's own settings for every `kmsd.toml`.
+    #[serde(default)]
+    settings: toml::Table,
+    /// Settings that override those, by region.
+    #[serde(default)]
+    region_settings: BTreeMap<String, toml::Table>,
+    /// Settings that override both, by region and then by node id.
+    #[serde(default)]
+    node_settings: BTreeMap<String, BTreeMap<String, toml::Table>>,
     /// The regions that run on Kubernetes.
     #[serde(default)]
     pub kubernetes: BTreeMap<String, Kubernetes>,
@@ -142,7 +196,7 @@ pub struct Node {
     pub id: u64,
     /// The DNS name or IP address at which clients and other nodes reach it, without brackets.
     pub host: String,
-    /// The base port. The listeners use the six ports above it.
+    /// The base port. The listeners use the ports above it.
     pub port_base: u16,
     /// The node's pod, if its region runs on Kubernetes.
     pub pod: Option<Pod>,
@@ -163,6 +217,8 @@ pub enum Listener {
     Metrics = 5,
     /// AWS clients.
     Http = 6,
+    /// Health checks. On machines, only nodes that serve a shared host name have this listener.
+    Probes = 7,
 }
 
 impl Node {
@@ -231,7 +287,7 @@ fn without_brackets(host: &str) -> String {
     parse_ipv6(host).map_or_else(|| host.to_owned(), |address| address.to_canonical().to_string())
 }
 
-fn host_and_port(host: &str, port: u16) -> String {
+pub(crate) fn host_and_port(host: &str, port: u16) -> String {
     match host.parse::<Ipv6Addr>() {
         Ok(address) => format!("[{address}]:{port}"),
         Err(_) => format!("{host}:{port}"),
@@ -265,6 +321,18 @@ impl Topology {
     pub fn home_region(&self) -> &str {
         let first = self.regions.keys().next();
         self.home_region.as_ref().or(first).map_or("", String::as_str)
+    }
+
+    /// Returns the role and the name of everyone who gets a certificate for the admin API.
+    pub fn people(&self) -> Vec<(&'static str, &str)> {
+        [
+            (OPERATOR, &self.operators),
+            ("auditor", &self.auditors),
+            ("viewer", &self.viewers),
+        ]
+        .into_iter()
+        .flat_map(|(role, names)| names.iter().map(move |name| (role, name.as_str())))
+        .collect()
     }
 
     /// Returns whether the nodes run in development mode.
@@ -320,6 +388,17 @@ impl Topology {
         let mut nodes = self.nodes_of(region)?;
         nodes.sort_by_key(|node| node.pod.as_ref().map(|pod| pod.ordinal));
         Ok(nodes)
+    }
+
+    /// Reconstructs a node that the topology no longer lists from its Raft address. Returns `None` if no
+    /// topology could have given it that address.
+    pub fn former_node(&self, region: &str, id: u64, raft_address: &str) -> Option<Node> {
+        if let Some(section) = self.kubernetes.get(region) {
+            return section.node(region, id, raft_address.split_once('.')?.0).ok();
+        }
+        let (host, port) = raft_address.rsplit_once(':')?;
+        let port_base = port.parse::<u16>().ok()?.checked_sub(Listener::Raft as u16)?;
+        Node::parse(region, id, &format!("{host}:{port_base}")).ok()
     }
 
     /// Returns all nodes, ordered by region and id.

@@ -4,22 +4,27 @@
 //! AUTHORITIES/<name>-ca.pem, -ca-key.pem   the CAs of callers and operators, and two for each region
 //! OUT/<region>/root.key                    the region's root key, unless the topology configures its seals
 //! OUT/<region>/node-<id>/                  one node's kmsd.toml, root.key and tls/
-//! OUT/operators/<name>/                    one operator's kmsctl.toml and certificates
+//! OUT/<region>/haproxy.cfg                 the load balancer of the region's shared host name
+//! OUT/<role>s/<name>/                      the kmsctl.toml and certificates of an operator, auditor or viewer
 //! ```
 //!
 //! A region on Kubernetes gets the files of `kubernetes.rs` instead of each node's `kmsd.toml` and `root.key`.
 
+mod configs;
 mod kubernetes;
+mod people;
+
+pub use people::{leftover_certificates, operator_folder};
 
 use crate::certificates::{
     Authority, CertificateFiles, Subject, expiry_if_issued_to, has_authority_key_identifier,
 };
 use crate::files::{private_folder, write_private, write_public};
+use crate::haproxy::haproxy_config;
 use crate::node_config::node_config;
 use crate::root_key::generate_root_key;
-use crate::topology::{Listener, Node, Topology};
+use crate::topology::{Node, Topology};
 use anyhow::Context;
-use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 use zeroize::Zeroizing;
@@ -39,13 +44,8 @@ pub struct Paths {
     pub out: PathBuf,
     /// The folder of the CAs' private keys, which never goes to a node.
     pub authorities: PathBuf,
-    /// The binary that generates root keys.
+    /// The binary that generates root keys and checks settings.
     pub kmsd: PathBuf,
-}
-
-/// Returns the folder with an operator's certificates and `kmsctl.toml`.
-pub fn operator_folder(out: &Path, operator: &str) -> PathBuf {
-    out.join("operators").join(operator)
 }
 
 struct Writer<'a> {
@@ -57,7 +57,7 @@ struct Writer<'a> {
 /// Writes the files that are missing, outdated or about to expire, and returns their paths.
 ///
 /// # Errors
-/// If an existing region's root key or CA key is missing, a file cannot be written, or `kmsd` fails.
+/// If an existing region's folder or CA key is missing, a file cannot be written, or `kmsd` fails.
 pub fn write(topology: &Topology, paths: &Paths) -> anyhow::Result<Vec<PathBuf>> {
     private_folder(&paths.out)?;
     let mut writer = Writer {
@@ -68,11 +68,14 @@ pub fn write(topology: &Topology, paths: &Paths) -> anyhow::Result<Vec<PathBuf>>
     for region in topology.regions.keys() {
         writer.check_secrets_are_present(region)?;
     }
+    for node in topology.nodes()? {
+        writer.check_config(&node)?;
+    }
     for region in topology.regions.keys() {
         writer.region(region)?;
     }
-    for operator in &topology.operators {
-        writer.operator(operator)?;
+    for (role, name) in topology.people() {
+        writer.person(role, name)?;
     }
     Ok(writer.written)
 }
@@ -82,8 +85,17 @@ impl Writer<'_> {
         Authority::open_or_create_with_lifetime(&self.paths.authorities, name, MARK, AUTHORITY_VALID_FOR)
     }
 
-    /// Fails if an existing region's CA keys or root key are missing. With new CAs its nodes would reject
-    /// each other, and with a new root key they could not decrypt their data.
+    /// Returns whether an earlier run has generated a region's files. Such a region never gets a new root key,
+    /// which could not decrypt its data.
+    fn is_generated(&self, region: &str) -> bool {
+        self.paths
+            .authorities
+            .join(format!("{region}-raft-ca-key.pem"))
+            .exists()
+    }
+
+    /// Fails if an existing region's CA keys are missing, because its nodes would reject new CAs. Its root key
+    /// may be kept elsewhere, unless the region's whole folder has to be written again.
     fn check_secrets_are_present(&self, region: &str) -> anyhow::Result<()> {
         let folder = self.paths.out.join(region);
         let has_key = |authority: &str| {
@@ -110,7 +122,7 @@ impl Writer<'_> {
         }
         let root_key = folder.join("root.key");
         anyhow::ensure!(
-            root_key.exists() || !has_key(&own("raft")) || self.topology.seal_section(region).is_some(),
+            folder.exists() || !self.is_generated(region) || self.topology.seal_section(region).is_some(),
             "the root key of {region} is missing from {}. Copy root.key from one of the region's nodes: a new \
              key could not decrypt the region's data. If the region now uses other seals, describe them in the \
              topology's [seal] section",
@@ -124,10 +136,19 @@ impl Writer<'_> {
         let folder = self.paths.out.join(region);
         private_folder(&folder)?;
         let kubernetes = self.topology.kubernetes.get(region);
-        if self.topology.seal_section(region).is_none() {
+        if self.topology.seal_section(region).is_none()
+            && (folder.join("root.key").exists() || !self.is_generated(region))
+        {
             self.root_key_files(&folder, if kubernetes.is_some() { &[] } else { &nodes })?;
         }
         nodes.iter().try_for_each(|node| self.node(node))?;
+        let haproxy = folder.join("haproxy.cfg");
+        if let Some(endpoint) = self.topology.endpoints.get(region)
+            && let Some(balancer) = &self.topology.balancer
+        {
+            let text = haproxy_config(self.topology, region, endpoint, balancer)?;
+            self.write_if_changed(&haproxy, &text)?;
+        }
         kubernetes.map_or(Ok(()), |section| self.release(region, section))
     }
 
@@ -177,6 +198,11 @@ impl Writer<'_> {
             admin_names.extend(pod.forwarded_base.map(|_| "localhost".to_owned()));
             client_names = [admin_names.clone(), section.client_names(&pod.release)].concat();
         }
+        for host in self.topology.shared_hosts_of(name) {
+            if !client_names.contains(&host) {
+                client_names.push(host);
+            }
+        }
         for (listener, authority, names) in [
             ("client", "client".to_owned(), client_names),
             ("admin", "admin".to_owned(), admin_names),
@@ -197,20 +223,6 @@ impl Writer<'_> {
         match node.pod {
             Some(_) => Ok(()),
             None => self.write_config(&folder, "kmsd.toml", &node_config(self.topology, node)?),
-        }
-    }
-
-    /// Writes a configuration file. The operator may have edited an existing one, so different settings go to
-    /// `<name>.new` instead.
-    fn write_config(&mut self, folder: &Path, name: &str, text: &str) -> anyhow::Result<()> {
-        let path = folder.join(name);
-        match std::fs::read(&path) {
-            Ok(existing) if !has_same_settings(&existing, text) => {
-                self.write_if_changed(&folder.join(format!("{name}.new")), text)
-            }
-            Ok(_) => Ok(()),
-            Err(error) if error.kind() == std::io::ErrorKind::NotFound => self.write_if_changed(&path, text),
-            Err(error) => anyhow::bail!("cannot read {}: {error}", path.display()),
         }
     }
 
@@ -244,7 +256,15 @@ impl Writer<'_> {
         // Only the client listeners face strict verifiers. Other certificates are not replaced early, because
         // revoking one requires its file.
         let is_verifiable = name != "client" || has_authority_key_identifier(&files.certificate);
-        if files.key.exists() && is_verifiable && names.iter().all(is_valid_for) {
+        // With approvals, private keys are deleted here once their owners have them. Only the Secrets of
+        // Kubernetes are built from them again.
+        let is_in_secret = self
+            .topology
+            .kubernetes
+            .keys()
+            .any(|region| folder.starts_with(self.paths.out.join(region)));
+        let has_key = files.key.exists() || (self.topology.approvals && !is_in_secret);
+        if has_key && is_verifiable && names.iter().all(is_valid_for) {
             return Ok(());
         }
         let (dns, aliases) = names.split_first().context("a certificate needs a name")?;
@@ -276,46 +296,4 @@ impl Writer<'_> {
         self.written.push(path.to_owned());
         Ok(())
     }
-
-    fn operator(&mut self, name: &str) -> anyhow::Result<()> {
-        let folder = operator_folder(&self.paths.out, name);
-        private_folder(&folder)?;
-        let (cluster, account) = (&self.topology.cluster, &self.topology.account);
-        let operator = format!("spiffe://{cluster}/operator/{name}");
-        let caller = format!("spiffe://{cluster}/account/{account}/user/{name}");
-        for (authority, file, uri) in [("admin", "operator", operator), ("client", "caller", caller)] {
-            self.issue(authority, &folder, file, &["localhost".to_owned()], &uri)?;
-            let trusted = kms_text::read(self.authority(authority)?.certificate())?;
-            self.write_if_changed(&folder.join(format!("{authority}-ca.pem")), &trusted)?;
-        }
-        let mut text = "# Written by `kmsctl setup`. Each context is one region.\n".to_owned();
-        writeln!(text, "default_context = \"{}\"", self.topology.home_region())?;
-        for region in self.topology.regions.keys() {
-            let nodes = self.topology.nodes_by_pod(region)?;
-            let list = |listener| {
-                let addresses = nodes.iter().map(|node| format!("\"{}\"", node.url(listener)));
-                addresses.collect::<Vec<_>>().join(", ")
-            };
-            let http = nodes
-                .first()
-                .map(|node| node.url(Listener::Http))
-                .unwrap_or_default();
-            write!(
-                text,
-                "\n[contexts.{region}]\nendpoints = [{}]\nadmin_endpoints = [{}]\nhttp_endpoint = \"{http}\"\n\
-                 http_server_ca = \"client-ca.pem\"\nserver_ca = \"client-ca.pem\"\ncertificate = \"caller.pem\"\nkey = \
-                 \"caller-key.pem\"\nadmin_server_ca = \"admin-ca.pem\"\nadmin_certificate = \"operator.pem\"\nadmin_key = \
-                 \"operator-key.pem\"\n",
-                list(Listener::Client),
-                list(Listener::Admin),
-            )?;
-        }
-        self.write_config(&folder, "kmsctl.toml", &text)
-    }
-}
-
-/// Compares two TOML files, ignoring comments, layout and encoding.
-fn has_same_settings(existing: &[u8], generated: &str) -> bool {
-    let parse = |text: &str| toml::from_str::<toml::Table>(text).ok();
-    kms_text::decode(existing).is_ok_and(|existing| parse(&existing) == parse(generated))
 }

@@ -78,6 +78,8 @@ metrics:
 clientService:
   type: ClusterIP
   annotations: {}
+  # Also serves the probes (7107) to `clientsFrom`, for a load balancer in front of this Service.
+  probes: false
 
 # The Service RELEASE-replication, for other regions (7104).
 replicationService:

@@ -2,7 +2,9 @@
 
 mod apply;
 mod certificates;
+mod generated;
 pub(super) mod manual;
+mod runbooks;
 mod seals;
 
 use anyhow::Context;
@@ -141,9 +143,10 @@ async fn region_grows_and_lost_secrets_are_never_regenerated() -> anyhow::Result
     })
     .await?;
 
+    drop(nodes);
     for (lost, remedy) in [
         (out.join("authorities"), "--authorities"),
-        (out.join("us-east-1/root.key"), "Copy root.key from"),
+        (out.join("us-east-1"), "Copy root.key from"),
     ] {
         let elsewhere = scratch.path().join("elsewhere");
         std::fs::rename(&lost, &elsewhere)?;
@@ -154,6 +157,8 @@ async fn region_grows_and_lost_secrets_are_never_regenerated() -> anyhow::Result
 
     let root_key = out.join("us-east-1/root.key");
     let original = std::fs::read(&root_key)?;
+    std::fs::remove_file(&root_key)?;
+    assert!(kmsctl(&setup)?.contains("\"Written\": []") && !root_key.exists());
     std::fs::write(&root_key, "another")?;
     let error = kmsctl(&setup).unwrap_err().to_string();
     assert!(error.contains("differs from the region's root key"), "{error}");

@@ -16,7 +16,7 @@ const LOST_QUORUM: &str = include_str!("../../../docs/runbooks/lost-quorum.md");
 const LOST_NODE: &str = include_str!("../../../docs/runbooks/lost-node.md");
 const LEAKED_CREDENTIAL: &str = include_str!("../../../docs/runbooks/leaked-credential.md");
 
-/// Nodes 2 and 3 fail. Node 3 returns, and node 2 is replaced.
+/// Nodes 2 and 3 fail. Node 3 returns, and node 2 is replaced without `kmsctl setup apply`.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn runbooks_regain_the_quorum_and_replace_a_node() -> anyhow::Result<()> {
     let mut cluster = TestCluster::start("page-node", &[REGION], 3).await?;
@@ -31,12 +31,11 @@ async fn runbooks_regain_the_quorum_and_replace_a_node() -> anyhow::Result<()> {
     cluster.start(&nodes[2])?;
     run(&cluster, LOST_QUORUM, "## Verify").await?;
 
-    run(&cluster, LOST_NODE, "## 1. Find out whether the node can return").await?;
-    run(&cluster, LOST_NODE, "## 2. Remove the old node").await?;
+    run(&cluster, LOST_NODE, "## Before you start").await?;
     cluster.forget_node(&nodes[1])?;
     let new_node = start_new_node(&mut cluster, REGION).await?;
     let page = LOST_NODE.replace("us-4.example.com:7103", &raft_address(&cluster, &new_node));
-    run(&cluster, &page, "## 4. Add the new node").await?;
+    run(&cluster, &page, "## If other nodes are down").await?;
     run(&cluster, &page, "## 5. Acknowledge the lost audit trail").await?;
     let status = run(&cluster, &page, "## Verify").await?;
     assert!(status.contains("3/3"), "{status}");

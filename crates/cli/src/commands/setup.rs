@@ -8,6 +8,7 @@ mod council;
 mod guards;
 mod installation;
 mod kubernetes;
+mod membership;
 mod regions;
 mod report;
 mod seals;
@@ -18,7 +19,7 @@ use std::path::{Path, PathBuf};
 use clap::{Args, Subcommand};
 use kms_setup::record::RegionRecord;
 use kms_setup::topology::{EXAMPLE, KUBERNETES_EXAMPLE, Topology};
-use kms_setup::write::{Paths, write};
+use kms_setup::write::{Paths, leftover_certificates, write};
 use serde_json::json;
 
 use self::apply::Apply;
@@ -48,7 +49,7 @@ pub(crate) struct Setup {
     /// Folder for the private keys of the certificate authorities [default: OUT/authorities]
     #[arg(long, value_name = "FOLDER")]
     authorities: Option<PathBuf>,
-    /// The kmsd binary, which generates the root keys [default: kmsd beside kmsctl, or in PATH]
+    /// The kmsd binary, which generates root keys and checks settings [default: kmsd beside kmsctl, or in PATH]
     #[arg(long, value_name = "FILE")]
     kmsd: Option<PathBuf>,
     /// Write Helm values and Secret manifests for the regions that have a [kubernetes.REGION] section
@@ -60,7 +61,7 @@ pub(crate) struct Setup {
 
 #[derive(Debug, Subcommand)]
 enum SetupCommand {
-    /// Bootstrap and pair the started regions, form the council, and create the first account and access key
+    /// Bootstrap and pair the started regions, add and remove nodes, and create the first account and access key
     Apply(Apply),
 }
 
@@ -70,7 +71,7 @@ impl Setup {
         let format = options.output;
         match (&self.command, &self.plan, &self.out) {
             (Some(SetupCommand::Apply(apply)), _, _) => {
-                reject_target_options(options).and_then(|()| apply.run(format))
+                reject_target_options(options).and_then(|()| apply.run(options))
             }
             (None, Some(plan), Some(out)) => self.generate(format, plan, out),
             (None, _, _) => Err(Failure::Usage("PLAN and --out are required".to_owned())),
@@ -92,7 +93,13 @@ impl Setup {
         let written = write(&topology, &paths).map_err(usage)?;
         let written: Vec<String> = written.iter().map(|path| path.display().to_string()).collect();
         let next = next_steps(&topology, &absolute(plan)?, &paths, &written)?;
-        let warnings = [topology.warnings(), seals::leftover_files(&topology, &paths.out)].concat();
+        let warnings = [
+            topology.warnings(),
+            seals::leftover_files(&topology, &paths.out),
+            seals::missing_files(&topology, &paths.out, &written),
+            leftover_certificates(&topology, &paths.out),
+        ]
+        .concat();
         let value = json!({ "Written": written, "Next": next, "Warnings": warnings });
         output::print(format, &value, || {
             let mut text = match written.is_empty() {
@@ -115,7 +122,18 @@ fn next_steps(
 ) -> Result<String, Failure> {
     let mut text = String::new();
     for current in written.iter().filter_map(|path| path.strip_suffix(".new")) {
-        text += &format!("{current} differs from the topology and was kept. Merge {current}.new into it.\n");
+        text += &format!(
+            "{current} may have been edited, so it was kept. Replace it with {current}.new. To keep your settings \
+             of a kmsd.toml, first put them under [settings] in the topology and run this command again.\n"
+        );
+    }
+    let is_applied = |region: &String| RegionRecord::path(&paths.out, region).exists();
+    if !written.is_empty() && topology.regions.keys().any(is_applied) {
+        text += "Install the files that were written. A running node reloads its certificates, and reads its \
+                 kmsd.toml when it next starts.\n";
+    }
+    for path in written.iter().filter(|path| path.ends_with("/haproxy.cfg")) {
+        text += &format!("Install {path} on the load balancers (docs/operations/load-balancer.md).\n");
     }
     if !topology.kubernetes.is_empty() {
         text += &kubernetes::next_steps(topology, &paths.out, written)?;
@@ -156,7 +174,7 @@ fn steps_on_machines(topology: &Topology, out: &Path, apply: &str) -> String {
         ),
     };
     format!(
-        "To restore a region or replace a node, continue with its runbook instead of these steps.\n\
+        "To restore a region, continue with its runbook instead of these steps.\n\
          1. Copy each new folder REGION/node-N to its machine and start the node there:\n   \
          kmsd run --config kmsd.toml\n{init}\
          2. When all nodes are running, finish the installation:\n   {apply}\n"

@@ -115,15 +115,12 @@ impl Kubernetes {
             "namespace {:?} must be 1 to {LABEL_CHARS_MAX} characters of a-z, 0-9 and hyphen",
             self.namespace
         );
-        let is_name = |name: &str| name.split('.').all(|label| is_label(label, LABEL_CHARS_MAX));
         ensure!(
             is_name(&self.cluster_domain),
             "cluster_domain must be a DNS name in lower case, without a scheme or port"
         );
         ensure!(
-            self.client_host
-                .as_deref()
-                .is_none_or(|host| is_name(host) || parse_ipv6(host).is_some()),
+            self.client_host.as_deref().is_none_or(is_host),
             "client_host must be a DNS name in lower case, an IPv4 address or an IPv6 address in brackets, \
              without a scheme or port"
         );
@@ -197,15 +194,35 @@ impl Topology {
         Ok(pod.with_context(|| format!("{region} has no pods"))?.release)
     }
 
+    /// Returns the most widely valid name of the client Service, if the node runs on Kubernetes.
+    pub(crate) fn service_host_of(&self, node: &Node) -> Option<String> {
+        let section = self.kubernetes.get(&node.region)?;
+        section
+            .client_names(&node.pod.as_ref()?.release)
+            .into_iter()
+            .next()
+    }
+
     /// Returns the URL at which browsers and AWS clients reach a region.
     pub(crate) fn http_url_of(&self, region: &str) -> anyhow::Result<String> {
+        if let Some(endpoint) = self.endpoints.get(region) {
+            return Ok(endpoint.url());
+        }
         let nodes = self.nodes_of(region)?;
         let first = nodes.first().with_context(|| format!("{region} has no nodes"))?;
-        let service = self.kubernetes.get(region).zip(first.pod.as_ref());
-        let host = service.and_then(|(section, pod)| section.client_names(&pod.release).into_iter().next());
+        let host = self.service_host_of(first);
         let address = host_and_port(host.as_ref().unwrap_or(&first.host), first.port(Listener::Http));
         Ok(format!("https://{address}"))
     }
+}
+
+/// Returns whether `text` is a DNS name in lower case, an IPv4 address, or an IPv6 address in brackets.
+pub(super) fn is_host(text: &str) -> bool {
+    is_name(text) || parse_ipv6(text).is_some()
+}
+
+fn is_name(text: &str) -> bool {
+    text.split('.').all(|label| is_label(label, LABEL_CHARS_MAX))
 }
 
 /// Returns whether `text` is a DNS label in lower case.

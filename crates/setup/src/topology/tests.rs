@@ -202,3 +202,32 @@ fn ipv6_addresses_have_brackets_except_in_certificates() {
         "https://[2001:db8::2]:7106"
     );
 }
+
+#[test]
+fn invalid_endpoints_roles_and_settings_are_rejected_by_name() {
+    let sections = &EXAMPLE[EXAMPLE.find("\n# [endpoints").unwrap()..EXAMPLE.find("# [seal").unwrap()];
+    let text = format!(
+        "{EXAMPLE}{}[regions.eu-west-1]\n1 = \"b\"\n",
+        sections.replace("\n# ", "\n")
+    )
+    .replace("approvals = false", "approvals = true");
+    read(&text).unwrap();
+    for (valid, invalid, message) in [
+        ("endpoints.us-east-1", "endpoints.x", "endpoints.x has no"),
+        ("kms.us.example.com", "kms:443", "host must be"),
+        ("grpc_port = 7101", "grpc_port = 7106", "is used twice"),
+        ("10.0.9.0/28", "10.0.9.0", "must be a network"),
+        ("10.0.9.0/28", "0.0.0.0/0", "forge"),
+        ("10.0.9.1", "10.0.8.1", "balancer.source"),
+        (", \"eu-west-1\"", "", "at least two regions"),
+        ("\"eu-west-1\"", "\"x\"", "in stand_in.regions"),
+        ("\"b\"", "\"kms-1.example.com:7106\"", "7 apart"),
+        ("viewers = []", "viewers = ['bob']", "Choose one role"),
+        ("\"bob\"", "\"alice\"", "at least two operators"),
+        ("log.format", "admin.approvals", "cannot set admin.approvals"),
+        ("us-east-1.1]", "us-east-1.9]", "names no node"),
+    ] {
+        let error = read(&text.replace(valid, invalid)).unwrap_err();
+        assert!(error.contains(message), "{invalid}: {error}");
+    }
+}

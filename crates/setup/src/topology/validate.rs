@@ -3,6 +3,7 @@
 use super::{Listener, Node, Topology, host_and_port};
 use anyhow::Context;
 use kms_seal::SealConfig;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 /// `kmsd` advertises at most this many replication endpoints per region.
@@ -20,9 +21,7 @@ impl Topology {
             !self.operators.is_empty(),
             "operators must list at least one name"
         );
-        for operator in &self.operators {
-            check_name("operator", operator, 63)?;
-        }
+        self.validate_people()?;
         anyhow::ensure!(
             ["production", "development"].contains(&self.mode.as_str()),
             "mode {:?} must be \"production\" or \"development\"",
@@ -49,7 +48,32 @@ impl Topology {
         );
         self.validate_seals()?;
         self.validate_kubernetes()?;
-        pairs(&self.nodes()?).try_for_each(|(first, second)| check_distinct(first, second))
+        self.validate_endpoints()?;
+        self.validate_settings()?;
+        let nodes = self.nodes()?;
+        pairs(&nodes).try_for_each(|(first, second)| check_distinct(first, second))?;
+        for node in nodes.iter().filter(|node| self.serves_shared_host(&node.region)) {
+            check_probes_port(node, &nodes)?;
+        }
+        Ok(())
+    }
+
+    fn validate_people(&self) -> anyhow::Result<()> {
+        let mut roles = BTreeMap::new();
+        for (role, name) in self.people() {
+            check_name(role, name, 63)?;
+            if let Some(other) = roles.insert(name, role) {
+                anyhow::ensure!(
+                    other == role,
+                    "{name} is in both {other}s and {role}s. Choose one role"
+                );
+            }
+        }
+        anyhow::ensure!(
+            !self.approvals || BTreeSet::from_iter(&self.operators).len() >= 2,
+            "approvals needs at least two operators, because an operator cannot approve their own request"
+        );
+        Ok(())
     }
 
     fn validate_seals(&self) -> anyhow::Result<()> {
@@ -147,6 +171,22 @@ fn check_distinct(first: &Node, second: &Node) -> anyhow::Result<()> {
             &second.host,
             first.port(Listener::Client).max(second.port(Listener::Client))
         )
+    );
+    Ok(())
+}
+
+fn check_probes_port(node: &Node, nodes: &[Node]) -> anyhow::Result<()> {
+    let is_free = |port: u16| {
+        !nodes
+            .iter()
+            .any(|other| is_same_host(node, other) && other.port(Listener::Client) == port)
+    };
+    anyhow::ensure!(
+        node.port_base
+            .checked_add(Listener::Probes as u16)
+            .is_some_and(is_free),
+        "{node} serves a shared host name, so its probes need the seventh port above its base port, which is not \
+         available. Give the nodes of one host base ports that are at least 7 apart"
     );
     Ok(())
 }

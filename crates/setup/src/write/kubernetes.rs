@@ -11,7 +11,7 @@
 use super::{DAY, Writer};
 use crate::certificates::Subject;
 use crate::files::{private_folder, write_executable, write_private};
-use crate::topology::{Kubernetes, Listener, Node};
+use crate::topology::{Kubernetes, Listener, Node, merge};
 use anyhow::Context;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -57,7 +57,7 @@ impl Writer<'_> {
         };
         private_folder(&release.folder.join("secrets"))?;
         self.secret(&release, "certificates", &certificate_files(&release))?;
-        if self.topology.seal_section(region).is_none() {
+        if self.topology.seal_section(region).is_none() && release.folder.join("root.key").exists() {
             let files = [("root.key".to_owned(), release.folder.join("root.key"))];
             self.secret(&release, "root-key", &files.into())?;
         }
@@ -121,6 +121,7 @@ impl Writer<'_> {
         let account = Some(topology.account.as_str()).filter(|_| topology.home_region() == region);
         let mut config = topology.shared_sections(region)?;
         config.insert("console".to_owned(), self.console(release)?.into());
+        merge(&mut config, &topology.region_overlay(region)?);
         let mut text = "# Written by `kmsctl setup --kubernetes`, which overwrites it. Keep your values in another file.\n"
             .to_owned();
         // JSON is also YAML.
@@ -136,6 +137,9 @@ impl Writer<'_> {
             ("bootstrap", json!({ "account": account.unwrap_or_default() })),
         ] {
             writeln!(text, "{key}: {value}")?;
+        }
+        if topology.serves_shared_host(region) {
+            text += "clientService: {\"probes\":true}\n";
         }
         text += "config:\n";
         for (key, section) in config {

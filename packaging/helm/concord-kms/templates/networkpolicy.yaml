@@ -22,7 +22,7 @@ spec:
     {{- /* A rule with an empty `from` would admit everybody. */}}
     {{- with .clientsFrom }}
     - from: {{ toJson . }}
-      ports: [{ port: 7101 }, { port: 7106 }]
+      ports: [{ port: 7101 }, { port: 7106 }{{ if $.Values.clientService.probes }}, { port: 7107 }{{ end }}]
     {{- end }}
     {{- with .operatorsFrom }}
     - from: {{ toJson . }}

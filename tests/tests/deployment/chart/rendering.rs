@@ -148,6 +148,45 @@ async fn rendered_configurations_are_valid() -> anyhow::Result<()> {
 }
 
 #[tokio::test]
+async fn balancer_and_own_settings_reach_the_pods() -> anyhow::Result<()> {
+    let Some(helm) = program_or_skip(TOPIC, "helm") else {
+        return Ok(());
+    };
+    let mut scratch = generate("chart-balancer").await?;
+    let folder = scratch.path();
+    let topology = format!(
+        "approvals = true\nsettings.log.format = 'json'\nendpoints.us-east-1.host = 'kms.example.com'\n\
+         balancer.networks = ['10.0.9.0/28']\nstand_in.regions = ['us-east-1', 'eu-west-1']\n\
+         {}[regions.eu-west-1]\n1 = 'eu-1.example.com'\n",
+        fs::read_to_string(folder.join("topology.toml"))?
+    );
+    fs::write(folder.join("topology.toml"), topology)?;
+    fs::remove_file(folder.join("prod/us-east-1/root.key"))?;
+    run(folder, &binaries()?.kmsctl, SETUP).await?;
+    let rendered = render(folder, &helm, "", "").await?;
+    for expected in [
+        "approvals = true",
+        "format = \"json\"",
+        "url = \"https://kms.example.com:7106\"",
+        "proxy_protocol_from = [\"10.0.9.0/28\"]",
+        "[stand_in]",
+        "{ port: 7106 }, { port: 7107 }",
+        "targetPort: https }\n    - { name: probes",
+    ] {
+        ensure!(rendered.contains(expected), "{expected} is not in:\n{rendered}");
+    }
+    save_config(folder, &rendered)?;
+    run(folder, &binaries()?.kmsd, "check-config --config kmsd.toml").await?;
+    let haproxy = fs::read_to_string(folder.join("prod/us-east-1/haproxy.cfg"))?;
+    ensure!(
+        haproxy.contains("server us-east-1 kms.us.example.com:7106 port 7107"),
+        "{haproxy}"
+    );
+    scratch.passed();
+    Ok(())
+}
+
+#[tokio::test]
 async fn wrong_values_are_refused_by_name() -> anyhow::Result<()> {
     let Some(helm) = program_or_skip(TOPIC, "helm") else {
         return Ok(());

@@ -1,6 +1,7 @@
 //! Runs the `sh` blocks of docs/operations/setup.md as printed. Only the topology is adapted: each region
 //! keeps its first node, on loopback.
 
+use super::runbooks::ADD_REGION;
 use super::{Nodes, WITHIN};
 use anyhow::Context;
 use kms_tests::interop::python;
@@ -52,7 +53,8 @@ async fn manual_sets_up_three_regions_and_adds_a_fourth() -> anyhow::Result<()> 
     let mut nodes = Nodes::default();
     let mut topology = "mode = \"development\"\ndata_dir = \"data\"\n".to_owned();
     let (mut port, mut exports, mut output, mut commands) = (ports.base(), String::new(), String::new(), 0);
-    for (language, text) in code_blocks(PAGE) {
+    let (first, rest) = PAGE.split_once("## Root keys").context("no such heading")?;
+    for (language, text) in [first, ADD_REGION, rest].into_iter().flat_map(code_blocks) {
         match language {
             "toml" => {
                 assert!(commands <= 4, "three regions took {commands} commands");

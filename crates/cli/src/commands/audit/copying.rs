@@ -12,7 +12,6 @@ use super::TIMEOUT;
 use crate::connection::{Connection, Repeat};
 use crate::failure::Failure;
 use crate::output;
-use crate::session::Session;
 
 /// The wait between two polls. The server also waits, up to a second.
 const PAUSE: Duration = Duration::from_millis(200);
@@ -32,8 +31,7 @@ impl TrailCopy {
     ///
     /// # Errors
     /// When the trail is readable, but no member can store it.
-    pub(crate) async fn start(session: &Session, node_id: u64) -> Result<Option<Self>, Failure> {
-        let connection = session.admin(TIMEOUT)?;
+    pub(crate) async fn start(connection: Connection, node_id: u64) -> Result<Option<Self>, Failure> {
         let send = async |channel, request| AdminClient::new(channel).region_status(request).await;
         let status = connection
             .call(Repeat::Reads, RegionStatusRequest {}, send)

@@ -13,7 +13,7 @@ use tonic::Code;
 
 use super::LONG_TIMEOUT;
 use super::{narrow, status};
-use crate::commands::audit::copying::TrailCopy;
+use crate::commands::audit::{self, copying::TrailCopy};
 use crate::confirm::confirm;
 use crate::connection::Repeat;
 use crate::failure::Failure;
@@ -91,7 +91,7 @@ pub(super) async fn remove(session: &Session, node_id: u64, yes: bool) -> Result
         yes,
     )?;
     require_serving_node(session).await?;
-    let copy = TrailCopy::start(session, node_id).await?;
+    let copy = TrailCopy::start(session.admin(audit::TIMEOUT)?, node_id).await?;
     let request = RemoveNodeRequest { node_id };
     let send = async |channel, request| AdminClient::new(channel).remove_node(request).await;
     let value = message::of(

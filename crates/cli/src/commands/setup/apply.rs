@@ -11,9 +11,9 @@ use kms_setup::topology::Topology;
 
 use super::installation::Installation;
 use super::report::Report;
-use super::{absolute, account, council, guards, regions, seals, survey, usage};
+use super::{absolute, account, council, guards, membership, regions, seals, survey, usage};
 use crate::failure::Failure;
-use crate::output::Format;
+use crate::options::Options;
 use crate::parse;
 
 /// Arguments of `kmsctl setup apply`.
@@ -21,6 +21,8 @@ use crate::parse;
 #[command(after_help = "\
 The command does only what is missing, and is safe to interrupt and to run again. It uses the addresses in
 PLAN and the certificates in --out, not kmsctl.toml. It writes AWS profiles to OUT/aws.
+
+It asks before it adds or removes nodes of an existing region. Without a terminal or --yes, it only warns.
 
 It never bootstraps a region that existed before and never replaces a pinned identity: it exits with status 5
 and points to docs/runbooks/lost-disks.md. It exits with status 6 if a node is not ready in time.")]
@@ -36,17 +38,26 @@ pub(super) struct Apply {
     /// How long to wait for the nodes, and for each later step
     #[arg(long, value_name = "TIME", default_value = "60s", value_parser = parse::duration)]
     wait: Duration,
+    /// Add and remove nodes without asking for confirmation
+    #[arg(long)]
+    yes: bool,
 }
 
 impl Apply {
-    pub(super) fn run(&self, format: Format) -> Result<(), Failure> {
+    pub(super) fn run(&self, options: &Options) -> Result<(), Failure> {
         let topology = Topology::read(&self.plan).map_err(usage)?;
         let out = absolute(&self.out)?;
-        let installation = Installation::open(topology, out, self.operator.as_deref(), self.wait)?;
+        let installation = Installation::open(
+            topology,
+            out,
+            self.operator.as_deref(),
+            self.wait,
+            options.approvals.clone(),
+        )?;
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
         let runtime = runtime.map_err(Failure::local("cannot start the runtime"))?;
-        let mut report = Report::new(format, installation.topology.warnings());
-        let steps = Box::pin(run_steps(&installation, &mut report));
+        let mut report = Report::new(options.output, installation.topology.warnings());
+        let steps = Box::pin(run_steps(&installation, self.yes, &mut report));
         let result = tokio::task::LocalSet::new().block_on(&runtime, steps);
         let printed = report.finish(result.is_ok().then_some(&installation));
         result
@@ -55,7 +66,7 @@ impl Apply {
     }
 }
 
-async fn run_steps(installation: &Installation, report: &mut Report) -> Result<(), Failure> {
+async fn run_steps(installation: &Installation, yes: bool, report: &mut Report) -> Result<(), Failure> {
     seals::distribute(installation, report).await?;
     let mut all = survey::survey(installation).await?;
     guards::check(installation, &all)?;
@@ -63,6 +74,7 @@ async fn run_steps(installation: &Installation, report: &mut Report) -> Result<(
         seals::check_root_keys(installation, region, report);
     }
     for region in &mut all {
+        Box::pin(membership::reconcile(installation, region, yes, report)).await?;
         regions::bootstrap(installation, region, report).await?;
     }
     regions::pair(installation, &mut all, report).await?;

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use kms_setup::files::{private_folder, read_text, write_durable};
-use kms_setup::topology::Listener;
+use kms_setup::topology::{Listener, Node};
 use zeroize::Zeroizing;
 
 use super::file_error;
@@ -67,7 +67,8 @@ impl<'a> AwsFiles<'a> {
         }))
     }
 
-    /// Adds the profiles that are missing from either file. Returns whether it added any.
+    /// Adds the profiles that are missing from either file, and updates their endpoints. Returns whether it
+    /// changed a profile.
     pub(super) fn add_profiles(&self, credentials: &Credentials) -> Result<bool, Failure> {
         let topology = &self.installation.topology;
         let secrets = Zeroizing::new(format!(
@@ -81,7 +82,8 @@ impl<'a> AwsFiles<'a> {
             .map_err(file_error)?
             .chunk_by(|a, b| a.region == b.region)
         {
-            let (region, endpoint) = (&nodes[0].region, nodes[0].url(Listener::Http));
+            let region = &nodes[0].region;
+            let endpoint = topology.aws_endpoint_of(region).map_err(file_error)?;
             let profile = self.profile(region);
             let settings = format!(
                 "region = {region}\nendpoint_url = {endpoint}\nca_bundle = {}\n",
@@ -89,7 +91,38 @@ impl<'a> AwsFiles<'a> {
             );
             changed |= add_section(&self.credentials, &format!("[{profile}]"), &secrets)?;
             changed |= add_section(&self.config, &format!("[profile {profile}]"), &settings)?;
+            changed |= self.update_endpoint(&nodes[0], &endpoint)?;
         }
+        Ok(changed)
+    }
+
+    /// Points the profile of the region of `first` to `endpoint`, unless an operator has edited it. A hidden
+    /// file records the generated endpoint. Earlier releases wrote none, and used the region's first node.
+    fn update_endpoint(&self, first: &Node, endpoint: &str) -> Result<bool, Failure> {
+        let region = &first.region;
+        let record = self.folder.join(format!(".endpoint-{region}"));
+        let recorded = read_or_empty(&record)?;
+        if recorded.as_str() == endpoint {
+            return Ok(false);
+        }
+        let start = |url: &str| {
+            format!(
+                "[profile {}]\nregion = {region}\nendpoint_url = {url}\n",
+                self.profile(region)
+            )
+        };
+        let previous = if recorded.is_empty() {
+            start(&first.url(Listener::Http))
+        } else {
+            start(recorded.as_str())
+        };
+        let existing = read_or_empty(&self.config)?;
+        let updated = existing.replace(&previous, &start(endpoint));
+        let changed = updated != *existing;
+        if changed {
+            write_durable(&self.config, updated.as_bytes()).map_err(file_error)?;
+        }
+        write_durable(&record, endpoint.as_bytes()).map_err(file_error)?;
         Ok(changed)
     }
 }

@@ -7,6 +7,7 @@ use std::time::Duration;
 use kms_setup::topology::{Listener, Node, Topology};
 use kms_setup::write::operator_folder;
 use tokio::time::{Instant, sleep};
+use tonic::metadata::AsciiMetadataValue;
 
 use crate::connection::{Connection, TlsFiles};
 use crate::exit_code::ExitCode;
@@ -40,6 +41,8 @@ pub(super) struct Installation {
     pub(super) operator: PathBuf,
     /// The time limit of each step.
     pub(super) wait: Duration,
+    /// The values of `--approval`.
+    approvals: Vec<AsciiMetadataValue>,
     /// Excludes a concurrent run, which could delete this run's access key.
     _lock: File,
 }
@@ -51,6 +54,7 @@ impl Installation {
         out: PathBuf,
         operator: Option<&str>,
         wait: Duration,
+        approvals: Vec<AsciiMetadataValue>,
     ) -> Result<Self, Failure> {
         if let Some(name) =
             operator.filter(|name| !topology.operators.iter().any(|known| known.as_str() == *name))
@@ -84,6 +88,7 @@ impl Installation {
             out,
             operator,
             wait,
+            approvals,
             _lock: lock,
         })
     }
@@ -101,7 +106,7 @@ impl Installation {
             certificate: &self.operator.join("operator.pem"),
             key: &self.operator.join("operator-key.pem"),
         };
-        Connection::new(region, &urls, &files, timeout, None)
+        Ok(Connection::new(region, &urls, &files, timeout, None)?.with_approvals(&self.approvals))
     }
 
     /// Repeats an idempotent `attempt` while it fails as unavailable, for at most `--wait`.

@@ -2,13 +2,14 @@
 
 use std::collections::BTreeSet;
 
-use kms_proto::admin::v1::{BootstrapRequest, NodeAddress, PairRegionRequest};
+use kms_proto::admin::v1::{BootstrapRequest, CheckApprovalRequest, NodeAddress, PairRegionRequest};
 use kms_setup::record::RegionRecord;
 use kms_setup::topology::{Listener, Node};
 
 use super::installation::{Installation, admin_call, ready_if};
 use super::report::{Report, Step};
 use super::survey::{CALL_TIMEOUT, LiveRegion, Region, query_nodes};
+use crate::commands::approve;
 use crate::exit_code::ExitCode;
 use crate::failure::Failure;
 
@@ -100,15 +101,9 @@ async fn send_bootstrap(installation: &Installation, region: &Region) -> Result<
 }
 
 /// Returns the nodes that are Raft members, and warns where the membership differs from the topology.
-/// Membership is never changed here, because adding or removing a node changes the quorum.
 fn check_membership(region: &Region, report: &mut Report) -> Vec<Node> {
     let name = &region.name;
-    let newest = region
-        .nodes
-        .iter()
-        .map(|(_, status)| status)
-        .max_by_key(|status| status.applied_index);
-    let members = newest.map_or(&[][..], |status| &status.members);
+    let members = super::membership::members(&region.nodes);
     let mut serving = Vec::new();
     for (node, status) in &region.nodes {
         match members.iter().find(|member| member.node_id == node.id) {
@@ -141,6 +136,7 @@ pub(super) async fn pair(
     regions: &mut [Region],
     report: &mut Report,
 ) -> Result<(), Failure> {
+    check_approvals(installation, regions).await?;
     for first in 0..regions.len() {
         for second in first + 1..regions.len() {
             let mut changed = false;
@@ -160,6 +156,35 @@ pub(super) async fn pair(
         }
     }
     Ok(())
+}
+
+/// Requests the approvals of all missing pins together, so that a second operator is needed only once.
+async fn check_approvals(installation: &Installation, regions: &[Region]) -> Result<(), Failure> {
+    let mut calls = Vec::new();
+    for region in regions {
+        let live = region.live()?;
+        for peer in regions {
+            if peer.name != region.name && live.pin_of(&peer.name).is_none() {
+                let request = CheckApprovalRequest {
+                    pair_region: Some(pair_request(peer.live()?)),
+                    ..CheckApprovalRequest::default()
+                };
+                calls.push((&live.admin, request));
+            }
+        }
+    }
+    let attempt = async || approve::check_all(calls.clone()).await;
+    installation
+        .retry("the regions to check for approvals", attempt)
+        .await
+}
+
+fn pair_request(peer: &LiveRegion) -> PairRegionRequest {
+    PairRegionRequest {
+        identity: Some(peer.identity.clone()),
+        endpoints: peer.endpoints.clone(),
+        pinned_only: false,
+    }
 }
 
 /// Pins `peer` in `region` unless it is pinned already. Returns whether it added the pin.
@@ -186,11 +211,7 @@ async fn pin(
         }
         return Ok(false);
     }
-    let request = PairRegionRequest {
-        identity: Some(peer.identity.clone()),
-        endpoints: peer.endpoints.clone(),
-        pinned_only: false,
-    };
+    let request = pair_request(peer);
     let attempt = async || admin_call!(region.admin, Safe, pair_region, request.clone()).await;
     installation
         .retry(&format!("{name} to pair with {peer_name}"), attempt)

@@ -12,6 +12,7 @@ use crate::output::{self, Format};
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Step {
     Seals,
+    Membership,
     Bootstrap,
     Pair,
     Council,

@@ -213,6 +213,24 @@ pub(super) fn check_root_keys(installation: &Installation, region: &Region, repo
     }
 }
 
+/// Returns a warning for each new node whose folder lacks the root key file, because that is kept elsewhere.
+pub(super) fn missing_files(topology: &Topology, out: &Path, written: &[String]) -> Vec<String> {
+    let mut warnings = Vec::new();
+    for node in topology.nodes().unwrap_or_default() {
+        let folder = out.join(&node.region).join(format!("node-{}", node.id));
+        let is_new = written.contains(&folder.join("tls/raft-ca.pem").display().to_string());
+        let needs_file = node.pod.is_none() && topology.seal_section(&node.region).is_none();
+        if is_new && needs_file && !folder.join("root.key").exists() {
+            warnings.push(format!(
+                "{} has no root key. Copy root.key from one of the region's nodes, or from your own copy, to the \
+                 machine of {node}.",
+                folder.display()
+            ));
+        }
+    }
+    warnings
+}
+
 /// Returns a warning for each region that has moved to other seals, but whose generated root key file
 /// remains.
 pub(super) fn leftover_files(topology: &Topology, out: &Path) -> Vec<String> {

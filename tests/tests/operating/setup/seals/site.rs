@@ -102,7 +102,7 @@ impl Site {
         until(line, WITHIN, || async { self.run(line) }).await
     }
 
-    /// Runs `kmsctl setup` for these nodes, and adopts the configurations that it generates.
+    /// Runs `kmsctl setup` for these nodes.
     pub(super) fn generate(&mut self, ids: &[u16]) -> anyhow::Result<String> {
         self.ids = ids.to_vec();
         let mut topology = format!("{}{}\n[regions.us-east-1]\n", self.header, self.section);
@@ -111,10 +111,6 @@ impl Site {
         }
         self.write("topology.toml", &topology)?;
         let printed = self.run("kmsctl setup topology.toml --out out")?;
-        let operator = self.path("out/operators/alice/kmsctl.toml");
-        if operator.with_extension("toml.new").exists() {
-            fs::rename(operator.with_extension("toml.new"), operator)?;
-        }
         // Production nodes listen on every interface, which a test must not.
         for path in ids.iter().map(|id| self.path(&config(*id))) {
             fs::write(&path, fs::read_to_string(&path)?.replace("0.0.0.0", "127.0.0.1"))?;

@@ -1,0 +1,246 @@
+//! The step that adds and removes nodes until a region's Raft membership matches the topology.
+//!
+//! A removal is permanent and the topology may be outdated, so the step needs confirmation. In a script without
+//! `--yes`, it only warns.
+
+use std::time::Duration;
+
+use kms_proto::admin::v1::{AddNodeRequest, Member, NodeAddress, RemoveNodeRequest};
+use kms_setup::topology::{Listener, Node};
+
+use super::installation::{Installation, admin_call, ready_if};
+use super::report::{Report, Step};
+use super::survey::{LiveRegion, NodeStatus, Region, query_nodes};
+use crate::commands::audit::{self, copying::TrailCopy};
+use crate::confirm::{confirm, is_interactive};
+use crate::failure::Failure;
+
+/// The time limit of a membership change. A node gives up after 50 s, with an error that shows the progress.
+const CHANGE_TIMEOUT: Duration = Duration::from_secs(60);
+
+enum Change {
+    Add(NodeAddress),
+    Remove(Member),
+}
+
+impl std::fmt::Display for Change {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Self::Add(node) => write!(f, "add node {} at {}", node.node_id, node.raft_address),
+            Self::Remove(member) => write!(f, "remove node {} permanently", member.node_id),
+        }
+    }
+}
+
+/// Returns the members that the most up-to-date node knows.
+pub(super) fn members(nodes: &[NodeStatus]) -> &[Member] {
+    let newest = nodes.iter().max_by_key(|(_, status)| status.applied_index);
+    newest.map_or(&[][..], |(_, status)| status.members.as_slice())
+}
+
+/// Returns the changes in order. Additions come first, so that a node that cannot join costs no member. Only a
+/// member whose address a new node has taken is removed before them.
+fn plan(nodes: &[NodeStatus]) -> Vec<Change> {
+    let members = members(nodes);
+    let additions: Vec<NodeAddress> = nodes
+        .iter()
+        .filter(|(node, _)| {
+            !members
+                .iter()
+                .any(|member| member.node_id == node.id && member.voter)
+        })
+        .map(|(node, status)| NodeAddress {
+            node_id: node.id,
+            raft_address: node.address(Listener::Raft),
+            store_id: Some(status.store_id.clone()),
+        })
+        .collect();
+    let (displaced, retired): (Vec<Member>, Vec<Member>) = members
+        .iter()
+        .filter(|member| nodes.iter().all(|(node, _)| node.id != member.node_id))
+        .cloned()
+        .partition(|member| {
+            additions
+                .iter()
+                .any(|new| new.raft_address == member.raft_address)
+        });
+    displaced
+        .into_iter()
+        .map(Change::Remove)
+        .chain(additions.into_iter().map(Change::Add))
+        .chain(retired.into_iter().map(Change::Remove))
+        .collect()
+}
+
+/// Changes the membership of a bootstrapped region, and then reads the region's state again.
+pub(super) async fn reconcile(
+    installation: &Installation,
+    region: &mut Region,
+    yes: bool,
+    report: &mut Report,
+) -> Result<(), Failure> {
+    let changes = plan(&region.nodes);
+    if region.live.is_none() || changes.is_empty() {
+        return Ok(());
+    }
+    let name = region.name.clone();
+    let summary = changes
+        .iter()
+        .map(Change::to_string)
+        .collect::<Vec<_>>()
+        .join(", then ");
+    if !yes && !is_interactive(yes) {
+        report.warn(format!(
+            "the membership of {name} was not changed. Pass --yes to {summary}."
+        ));
+        return Ok(());
+    }
+    confirm(&format!("In {name}, this will {summary}."), yes)?;
+
+    let listed: Vec<Node> = region.nodes.iter().map(|(node, _)| node.clone()).collect();
+    for change in changes {
+        let admins = member_nodes(installation, &name, &listed).await?;
+        let message = match change {
+            Change::Add(node) => {
+                let id = node.node_id;
+                let admin = installation.connect(&name, &admins, CHANGE_TIMEOUT)?;
+                let request = AddNodeRequest { node: Some(node) };
+                let attempt = async || admin_call!(admin, Unsafe, add_node, request.clone()).await;
+                installation
+                    .retry(&format!("node {id} to join {name}"), attempt)
+                    .await?;
+                format!("added node {id} to {name}")
+            }
+            Change::Remove(Member { node_id, .. }) => {
+                let copy =
+                    TrailCopy::start(installation.connect(&name, &admins, audit::TIMEOUT)?, node_id).await?;
+                remove(installation, &name, &admins, &listed, node_id).await?;
+                match copy {
+                    Some(copy) => copy.finish().await,
+                    None => report.warn(format!(
+                        "the audit trail of node {node_id} in {name} was not copied. If it is lost, run: kmsctl \
+                         --context {name} audit acknowledge-loss {node_id} --reason TEXT"
+                    )),
+                }
+                format!("removed node {node_id} from {name}")
+            }
+        };
+        report.done(Step::Membership, &message)?;
+    }
+
+    let attempt = async || {
+        let nodes = query_nodes(installation, &listed).await?;
+        ready_if(plan(&nodes).is_empty(), || {
+            "its nodes report other members".to_owned()
+        })?;
+        Ok(nodes)
+    };
+    region.nodes = installation
+        .retry(&format!("{name} to match the topology"), attempt)
+        .await?;
+    region.live = Some(LiveRegion::read(installation, region).await?);
+    Ok(())
+}
+
+/// Returns the current members. Those that the topology no longer lists come last: one of them may be the
+/// leader, but they are more often down.
+async fn member_nodes(
+    installation: &Installation,
+    region: &str,
+    listed: &[Node],
+) -> Result<Vec<Node>, Failure> {
+    let attempt = async || query_nodes(installation, listed).await;
+    let statuses = installation
+        .retry(&format!("the nodes of {region} to respond"), attempt)
+        .await?;
+    let mut nodes = Vec::new();
+    let mut unlisted: Vec<Node> = Vec::new();
+    for member in members(&statuses) {
+        match listed.iter().find(|node| node.id == member.node_id) {
+            Some(node) => nodes.push(node.clone()),
+            None => unlisted.extend(installation.topology.former_node(
+                region,
+                member.node_id,
+                &member.raft_address,
+            )),
+        }
+    }
+    // A new node may have taken a former one's address.
+    unlisted.retain(|former| {
+        listed
+            .iter()
+            .all(|node| node.url(Listener::Admin) != former.url(Listener::Admin))
+    });
+    Ok([nodes, unlisted].concat())
+}
+
+async fn remove(
+    installation: &Installation,
+    region: &str,
+    admins: &[Node],
+    listed: &[Node],
+    node_id: u64,
+) -> Result<(), Failure> {
+    let admin = installation.connect(region, admins, CHANGE_TIMEOUT)?;
+    let attempt = async || {
+        let result = admin_call!(admin, Unsafe, remove_node, RemoveNodeRequest { node_id }).await;
+        let Err(failure) = result else {
+            return Ok(());
+        };
+        // An earlier attempt may have succeeded without a response.
+        let statuses = query_nodes(installation, listed).await?;
+        if members(&statuses).iter().any(|member| member.node_id == node_id) {
+            return Err(failure);
+        }
+        Ok(())
+    };
+    installation
+        .retry(&format!("node {node_id} to leave {region}"), attempt)
+        .await
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Change, Member, Node, plan};
+    use kms_proto::admin::v1::RegionStatusResponse;
+
+    #[test]
+    fn only_a_displaced_member_leaves_before_the_additions() {
+        let member = |node_id, voter| Member {
+            node_id,
+            raft_address: format!("host-{node_id}:7103"),
+            voter,
+            ..Member::default()
+        };
+        // An interrupted run has left node 4 as a learner. Node 5 runs on the machine of node 3.
+        let status = RegionStatusResponse {
+            members: vec![
+                member(1, true),
+                member(2, true),
+                member(3, true),
+                member(4, false),
+            ],
+            ..RegionStatusResponse::default()
+        };
+        let nodes = [(1, "host-1"), (4, "host-4"), (5, "host-3")].map(|(id, host)| {
+            let node = Node {
+                region: "us-east-1".to_owned(),
+                id,
+                host: host.to_owned(),
+                port_base: 7_100,
+                pod: None,
+            };
+            (node, status.clone())
+        });
+        let changes: Vec<String> = plan(&nodes).iter().map(Change::to_string).collect();
+        assert_eq!(
+            changes,
+            [
+                "remove node 3 permanently",
+                "add node 4 at host-4:7103",
+                "add node 5 at host-3:7103",
+                "remove node 2 permanently"
+            ]
+        );
+    }
+}

@@ -1,0 +1,179 @@
+//! The regions' shared host names, the regions that stand in for each other, and the load balancers.
+
+use super::kubernetes::is_host;
+use super::{Listener, PORT_BASE, Topology, host_and_port, without_brackets};
+use anyhow::{Context, ensure};
+use ipnet::IpNet;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+
+/// An `[endpoints.REGION]` section: the address that all nodes of a region share.
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct Endpoint {
+    host: String,
+    port: Option<u16>,
+    grpc_port: Option<u16>,
+    /// The local address on which HAProxy listens.
+    pub(crate) bind: Option<IpAddr>,
+}
+
+/// The `[stand_in]` section, which is copied into the configuration of the listed regions' nodes.
+#[derive(Debug, Deserialize, Serialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct StandIn {
+    regions: Vec<String>,
+    #[serde(default)]
+    guest_sessions: bool,
+}
+
+/// The `[balancer]` section.
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct Balancer {
+    /// The networks whose connections must start with a PROXY header.
+    pub(crate) networks: Vec<String>,
+    /// The local address from which HAProxy connects to the nodes.
+    pub(crate) source: Option<IpAddr>,
+}
+
+impl Endpoint {
+    /// Returns the host as certificates name it.
+    pub(crate) fn host(&self) -> String {
+        without_brackets(&self.host)
+    }
+
+    pub(crate) fn port(&self) -> u16 {
+        self.port.unwrap_or(PORT_BASE + Listener::Http as u16)
+    }
+
+    pub(crate) fn grpc_port(&self) -> u16 {
+        self.grpc_port.unwrap_or(PORT_BASE + Listener::Client as u16)
+    }
+
+    pub(crate) fn url(&self) -> String {
+        format!("https://{}", host_and_port(&self.host(), self.port()))
+    }
+}
+
+impl Balancer {
+    fn validate(&self) -> anyhow::Result<()> {
+        ensure!(
+            !self.networks.is_empty(),
+            "balancer.networks must list at least one network"
+        );
+        let mut networks = Vec::new();
+        for text in &self.networks {
+            let network: IpNet = text.parse().with_context(|| {
+                format!("{text:?} in balancer.networks must be a network, such as 10.0.0.0/24 or 10.0.0.5/32")
+            })?;
+            ensure!(
+                network.prefix_len() > 0,
+                "{text} in balancer.networks would let every caller forge its address. List only the balancers"
+            );
+            networks.push(network);
+        }
+        ensure!(
+            self.source
+                .is_none_or(|source| networks.iter().any(|network| network.contains(&source))),
+            "balancer.source must be in balancer.networks, or the nodes would reject the balancer's connections"
+        );
+        Ok(())
+    }
+}
+
+impl Topology {
+    pub(super) fn validate_endpoints(&self) -> anyhow::Result<()> {
+        let mut addresses = BTreeSet::new();
+        for (region, endpoint) in &self.endpoints {
+            ensure!(
+                self.regions.contains_key(region),
+                "endpoints.{region} has no [regions.NAME] section"
+            );
+            ensure!(
+                is_host(&endpoint.host),
+                "endpoints.{region}.host must be a DNS name in lower case, an IPv4 address or an IPv6 address in \
+                 brackets, without a scheme or port"
+            );
+            ensure!(
+                self.balancer.is_some() || (endpoint.bind.is_none() && endpoint.grpc_port.is_none()),
+                "bind and grpc_port in endpoints.{region} have no effect without a [balancer] section"
+            );
+            let grpc_port = self.balancer.as_ref().map(|_| endpoint.grpc_port());
+            for port in [endpoint.port()].into_iter().chain(grpc_port) {
+                ensure!(port > 0, "the ports in endpoints.{region} must not be 0");
+                let address = host_and_port(&endpoint.host(), port);
+                ensure!(
+                    addresses.insert(address.clone()),
+                    "{address} is used twice. Give endpoints.{region} another host, port or grpc_port"
+                );
+            }
+            let service = self
+                .kubernetes
+                .get(region)
+                .and_then(|section| section.client_host.as_ref());
+            ensure!(
+                self.balancer.is_none() || service != Some(&endpoint.host),
+                "the balancer at endpoints.{region}.host connects to kubernetes.{region}.client_host, so they \
+                 must differ"
+            );
+        }
+        if let Some(StandIn { regions, .. }) = &self.stand_in {
+            ensure!(
+                regions.len() >= 2 && BTreeSet::from_iter(regions).len() == regions.len(),
+                "stand_in.regions must list at least two regions, each of them once"
+            );
+            for region in regions {
+                ensure!(
+                    self.regions.contains_key(region),
+                    "{region:?} in stand_in.regions has no [regions.NAME] section"
+                );
+            }
+        }
+        ensure!(
+            self.balancer.is_none() || !self.endpoints.is_empty(),
+            "[balancer] has no effect without an [endpoints.REGION] section"
+        );
+        self.balancer.as_ref().map_or(Ok(()), Balancer::validate)
+    }
+
+    /// Returns the other regions that stand in for a region. It also stands in for each of them.
+    pub(crate) fn stand_ins_of(&self, region: &str) -> Vec<&str> {
+        match &self.stand_in {
+            Some(StandIn { regions, .. }) if regions.iter().any(|listed| listed == region) => regions
+                .iter()
+                .map(String::as_str)
+                .filter(|other| *other != region)
+                .collect(),
+            _ => Vec::new(),
+        }
+    }
+
+    /// Returns the shared host names at which callers may reach a region's nodes.
+    pub(crate) fn shared_hosts_of(&self, region: &str) -> Vec<String> {
+        std::iter::once(region)
+            .chain(self.stand_ins_of(region))
+            .filter_map(|served| self.endpoints.get(served))
+            .map(Endpoint::host)
+            .collect()
+    }
+
+    /// Returns whether a region's nodes serve a shared host name, and therefore need the probes listener.
+    pub(crate) fn serves_shared_host(&self, region: &str) -> bool {
+        !self.shared_hosts_of(region).is_empty()
+    }
+
+    /// Returns the URL for operators' AWS clients: the region's shared host name, or else its first node.
+    ///
+    /// # Errors
+    /// If the topology has no such region.
+    pub fn aws_endpoint_of(&self, region: &str) -> anyhow::Result<String> {
+        if let Some(endpoint) = self.endpoints.get(region) {
+            return Ok(endpoint.url());
+        }
+        let nodes = self.nodes_by_pod(region)?;
+        let first = nodes.first().with_context(|| format!("{region} has no nodes"))?;
+        Ok(first.url(Listener::Http))
+    }
+}

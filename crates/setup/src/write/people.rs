@@ -1,0 +1,103 @@
+//! Generates the certificates and the `kmsctl.toml` of operators, auditors and viewers.
+
+use super::Writer;
+use crate::files::private_folder;
+use crate::topology::{Listener, OPERATOR, Topology};
+use std::fmt::Write as _;
+use std::path::{Path, PathBuf};
+
+/// Returns the folder with an operator's certificates and `kmsctl.toml`.
+pub fn operator_folder(out: &Path, operator: &str) -> PathBuf {
+    person_folder(out, OPERATOR, operator)
+}
+
+fn person_folder(out: &Path, role: &str, name: &str) -> PathBuf {
+    out.join(format!("{role}s")).join(name)
+}
+
+/// A caller certificate administers the first account, so it would bypass both roles and approvals.
+fn gets_caller_certificate(topology: &Topology, role: &str) -> bool {
+    role == OPERATOR && !topology.approvals
+}
+
+/// Returns a warning for each certificate of an earlier run that grants a person more than the topology does.
+pub fn leftover_certificates(topology: &Topology, out: &Path) -> Vec<String> {
+    let mut files = Vec::new();
+    for (role, name) in topology.people() {
+        if !gets_caller_certificate(topology, role) {
+            files.push(operator_folder(out, name).join("caller.pem"));
+        }
+        for stronger in [OPERATOR, "auditor"]
+            .into_iter()
+            .take_while(|other| *other != role)
+        {
+            files.push(person_folder(out, stronger, name).join(format!("{stronger}.pem")));
+        }
+    }
+    files
+        .iter()
+        .filter(|file| file.exists())
+        .map(|file| {
+            format!(
+                "{} grants more than the topology now allows. Revoke it (docs/operations/certificates.md), and \
+                 then delete it.",
+                file.display()
+            )
+        })
+        .collect()
+}
+
+impl Writer<'_> {
+    pub(super) fn person(&mut self, role: &str, name: &str) -> anyhow::Result<()> {
+        let topology = self.topology;
+        let cluster = &topology.cluster;
+        let folder = person_folder(&self.paths.out, role, name);
+        private_folder(&folder)?;
+        let names = ["localhost".to_owned()];
+        self.issue(
+            "admin",
+            &folder,
+            role,
+            &names,
+            &format!("spiffe://{cluster}/{role}/{name}"),
+        )?;
+        if gets_caller_certificate(topology, role) {
+            let uri = format!("spiffe://{cluster}/account/{}/user/{name}", topology.account);
+            self.issue("client", &folder, "caller", &names, &uri)?;
+        }
+        for authority in ["admin", "client"] {
+            let trusted = kms_text::read(self.authority(authority)?.certificate())?;
+            self.write_if_changed(&folder.join(format!("{authority}-ca.pem")), &trusted)?;
+        }
+        self.write_config(&folder, "kmsctl.toml", &contexts(topology, role)?)
+    }
+}
+
+/// Returns a `kmsctl.toml`. It lists every node, so that `kmsctl` does not depend on a load balancer.
+fn contexts(topology: &Topology, role: &str) -> anyhow::Result<String> {
+    let caller = if gets_caller_certificate(topology, role) {
+        "certificate = \"caller.pem\"\nkey = \"caller-key.pem\"\n"
+    } else {
+        ""
+    };
+    let mut text = "# Written by `kmsctl setup`. Each context is one region.\n".to_owned();
+    writeln!(text, "default_context = \"{}\"", topology.home_region())?;
+    for region in topology.regions.keys() {
+        let nodes = topology.nodes_by_pod(region)?;
+        let list = |listener| {
+            let addresses = nodes.iter().map(|node| format!("\"{}\"", node.url(listener)));
+            addresses.collect::<Vec<_>>().join(", ")
+        };
+        write!(
+            text,
+            "\n[contexts.{region}]\nendpoints = [{}]\nadmin_endpoints = [{}]\nhttp_endpoint = \"{}\"\n\
+             http_server_ca = \"client-ca.pem\"\nserver_ca = \"client-ca.pem\"\n{caller}\
+             admin_server_ca = \"admin-ca.pem\"\nadmin_certificate = \"{role}.pem\"\n\
+             admin_key = \"{role}-key.pem\"\n",
+            list(Listener::Client),
+            list(Listener::Admin),
+            topology.aws_endpoint_of(region)?,
+        )?;
+    }
+    Ok(text)
+}

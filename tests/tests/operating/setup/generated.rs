@@ -1,0 +1,125 @@
+//! The files that `kmsctl setup` generates for optional features. No node is started.
+
+use super::HEADER;
+use super::manual::shell;
+use kms_tests::certificates::expiry_if_issued_to;
+use kms_tests::scratch::Scratch;
+use kms_tests::summary::skipped;
+use std::fs;
+use std::path::Path;
+
+const REGIONS: &str = "regions.us-east-1.1 = '127.0.0.1:7110'\nregions.eu-west-1.1 = '127.0.0.1:7120'\n";
+const US_CONFIG: &str = "us-east-1/node-1/kmsd.toml";
+const EU_CONFIG: &str = "eu-west-1/node-1/kmsd.toml";
+
+async fn set_up(folder: &Path, fields: &str) -> anyhow::Result<String> {
+    fs::write(folder.join("plan.toml"), format!("{HEADER}{REGIONS}{fields}\n"))?;
+    shell(folder, "kmsctl setup plan.toml --out out").await
+}
+
+#[track_caller]
+fn assert_contains(folder: &Path, file: &str, expected: &str) {
+    let text = fs::read_to_string(folder.join("out").join(file)).expect(file);
+    assert!(text.contains(expected), "{file} lacks {expected}:\n{text}");
+}
+
+#[tokio::test]
+async fn shared_host_reaches_certificates_configurations_and_haproxy() -> anyhow::Result<()> {
+    let mut scratch = Scratch::new("setup-endpoint")?;
+    let folder = scratch.path();
+    set_up(folder, "").await?;
+    let fields = "endpoints.us-east-1 = { host = 'kms.test', port = 8443 }
+        balancer = { networks = ['127.0.0.2/32'], source = '127.0.0.2' }
+        stand_in.regions = ['us-east-1', 'eu-west-1']";
+    set_up(folder, fields).await?;
+    for region in ["us-east-1", "eu-west-1"] {
+        let file = folder.join(format!("out/{region}/node-1/tls/client.pem"));
+        let uri = format!("spiffe://paper/region/{region}/node/1");
+        assert!(expiry_if_issued_to(&file, "kms.test", &uri).is_some(), "{region}");
+    }
+    for file in [US_CONFIG, EU_CONFIG] {
+        for expected in ["https://kms.test:8443", "[probes]", "[stand_in]", "127.0.0.2/32"] {
+            assert_contains(folder, file, expected);
+        }
+    }
+    assert_contains(folder, "operators/bob/kmsctl.toml", "https://kms.test:8443");
+    assert_contains(folder, "us-east-1/haproxy.cfg", "127.0.0.1:7126 port 7127 backup");
+    let haproxy = fs::read_to_string(folder.join("out/us-east-1/haproxy.cfg"))?;
+    assert!(
+        !haproxy.contains(":7121"),
+        "gRPC reaches the stand-in:\n{haproxy}"
+    );
+    if let Ok(program) = std::env::var("CONCORD_HAPROXY") {
+        shell(
+            folder,
+            &format!("'{program}' -c -dW -f out/us-east-1/haproxy.cfg"),
+        )
+        .await?;
+    } else {
+        skipped("the HAProxy configuration", "CONCORD_HAPROXY is not set");
+    }
+    scratch.passed();
+    Ok(())
+}
+
+#[tokio::test]
+async fn own_settings_are_checked_and_edited_files_are_kept() -> anyhow::Result<()> {
+    let mut scratch = Scratch::new("setup-settings")?;
+    let folder = scratch.path();
+    let fields = "settings.audit = { keep_days = 100, reserve_mib = 8 }
+        region_settings.us-east-1.audit.keep_days = 200
+        node_settings.eu-west-1.1.audit.keep_days = 300";
+    set_up(folder, fields).await?;
+    let error = set_up(folder, "settings.audit.kept = 1").await.unwrap_err();
+    assert!(error.to_string().contains("unknown field `kept`"), "{error}");
+    assert_contains(folder, US_CONFIG, "keep_days = 200\nreserve_mib = 8");
+    assert_contains(folder, EU_CONFIG, "keep_days = 300\nreserve_mib = 8");
+
+    let edits = "echo '[rates]' >> out/us-east-1/node-1/kmsd.toml
+        kmsctl --config out/operators/bob/kmsctl.toml context use us-east-1";
+    shell(folder, edits).await?;
+    set_up(folder, "regions.sa-east-1.1 = '127.0.0.1:7130'").await?;
+    assert_contains(folder, US_CONFIG, "[rates]");
+    for file in [
+        EU_CONFIG,
+        "us-east-1/node-1/kmsd.toml.new",
+        "operators/bob/kmsctl.toml",
+    ] {
+        assert_contains(folder, file, "sa-east-1");
+    }
+    assert_contains(
+        folder,
+        "operators/bob/kmsctl.toml",
+        "default_context = \"us-east-1\"",
+    );
+    scratch.passed();
+    Ok(())
+}
+
+#[tokio::test]
+async fn roles_and_approvals_withhold_caller_certificates() -> anyhow::Result<()> {
+    let mut scratch = Scratch::new("setup-roles")?;
+    let folder = scratch.path();
+    set_up(folder, "viewers = ['vera']\nauditors = ['aldo']").await?;
+    fs::remove_dir_all(folder.join("out/operators/bob"))?;
+    let printed = set_up(folder, "approvals = true").await?;
+    assert!(printed.contains("alice/caller.pem grants more"), "{printed}");
+    assert_contains(folder, US_CONFIG, "approvals = true");
+    for (role, name) in [("viewer", "vera"), ("auditor", "aldo"), ("operator", "bob")] {
+        let own = folder.join(format!("out/{role}s/{name}"));
+        let uri = format!("spiffe://paper/{role}/{name}");
+        assert!(
+            expiry_if_issued_to(&own.join(format!("{role}.pem")), "localhost", &uri).is_some(),
+            "{uri}"
+        );
+        assert!(!own.join("caller.pem").exists(), "{name} is a caller");
+        shell(&own, "kmsctl --config kmsctl.toml context list").await?;
+    }
+
+    // A private key that was handed over does not reappear.
+    fs::remove_file(folder.join("out/operators/bob/operator-key.pem"))?;
+    let printed = set_up(folder, "approvals = true").await?;
+    assert!(printed.starts_with("All files are up to date"), "{printed}");
+    scratch.passed();
+    Ok(())
+}

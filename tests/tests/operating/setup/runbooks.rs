@@ -1,0 +1,199 @@
+//! Runs the runbooks for a lost node and a new region as printed. The nodes run in their generated folders, on
+//! loopback, which takes the place of the `console` blocks.
+
+use super::manual::{code_blocks, shell};
+use super::{HEADER, Nodes, WITHIN};
+use anyhow::{Context, ensure};
+use kms_tests::ports::PortBlock;
+use kms_tests::process::NodeFiles;
+use kms_tests::scratch::Scratch;
+use kms_tests::test_cluster::binaries;
+use kms_tests::wait::until;
+use nix::sys::signal::Signal;
+use std::fs;
+
+pub(super) const ADD_REGION: &str = include_str!("../../../../docs/runbooks/add-region.md");
+const LOST_NODE: &str = include_str!("../../../../docs/runbooks/lost-node.md");
+
+const SETUP: &str = "kmsctl setup topology.toml --out prod";
+const APPLY: &str = "kmsctl setup apply topology.toml --out prod";
+const ONE_NODE: &str = "[regions.us-east-1]\n1 = \"us-1.example.com\"\n";
+
+struct Site {
+    nodes: Nodes,
+    scratch: Scratch,
+    ports: PortBlock,
+}
+
+impl Site {
+    async fn start(topology: &str) -> anyhow::Result<Self> {
+        let mut site = Self {
+            nodes: Nodes::default(),
+            scratch: Scratch::new("setup-runbook")?,
+            ports: PortBlock::take()?,
+        };
+        site.write_topology(topology)?;
+        site.run(SETUP).await?;
+        site.start_nodes()?;
+        Ok(site)
+    }
+
+    fn write_topology(&self, text: &str) -> anyhow::Result<()> {
+        let mut text = format!("{HEADER}home_region = 'us-east-1'\n{text}");
+        for (index, host) in (1..).zip(["us-1", "us-2", "us-3", "us-4", "sa-1", "sa-2", "sa-3"]) {
+            let address = format!("localhost:{}", self.ports.base() + 10 * index);
+            text = text.replace(&format!("{host}.example.com"), &address);
+        }
+        Ok(fs::write(self.scratch.path().join("topology.toml"), text)?)
+    }
+
+    fn start_nodes(&mut self) -> anyhow::Result<()> {
+        self.nodes
+            .start_all(&binaries()?, &self.scratch.path().join("prod"))
+    }
+
+    async fn run(&self, script: &str) -> anyhow::Result<String> {
+        let script = format!("export KMSCTL_CONFIG=$PWD/prod/operators/alice/kmsctl.toml\n{script}");
+        shell(self.scratch.path(), &script).await
+    }
+
+    async fn retry(&self, script: &str) -> anyhow::Result<String> {
+        until(script, WITHIN, || self.run(script)).await
+    }
+
+    /// Follows a runbook from its first step to its verification. `kept` is the rest of the topology.
+    async fn follow(&mut self, page: &str, kept: &str) -> anyhow::Result<()> {
+        let is_step = |section: &&str| section.starts_with(|first: char| first.is_ascii_digit());
+        let mut sections: Vec<&str> = page.split("\n## ").filter(is_step).collect();
+        ensure!((1..=5).contains(&sections.len()), "{} steps", sections.len());
+        let verify = page.split("\n## ").find(|section| section.starts_with("Verify"));
+        sections.push(verify.context("no verification")?);
+        let mut output = String::new();
+        for (language, text) in sections.into_iter().flat_map(code_blocks) {
+            match language {
+                "toml" => self.write_topology(&format!("{kept}{text}"))?,
+                "console" if text.contains("systemctl enable") => self.start_nodes()?,
+                // There is no terminal on which to confirm.
+                "sh" if text.trim() == APPLY => output = self.run(&format!("{APPLY} --yes")).await?,
+                "sh" => output = self.retry(text).await?,
+                "text" => {
+                    for part in text.lines().flat_map(|line| line.split("...")) {
+                        ensure!(output.contains(part), "{part:?} is not in:\n{output}");
+                    }
+                }
+                _ => {}
+            }
+        }
+        let unmerged = self
+            .run("find prod -name data -prune -o -name '*.new' -print")
+            .await?;
+        ensure!(unmerged.is_empty(), "{unmerged}");
+        Ok(())
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn lost_node_is_replaced_in_five_steps() -> anyhow::Result<()> {
+    let mut site = Site::start(&format!(
+        "{ONE_NODE}2 = 'us-2.example.com'\n3 = 'us-3.example.com'\n"
+    ))
+    .await?;
+    site.run(APPLY).await?;
+    // A trail counts as lost only if another node has witnessed it.
+    let create = format!(
+        "kmsctl --endpoint https://localhost:{} keys create",
+        site.ports.base() + 21
+    );
+    site.retry(&create).await?;
+    site.retry(r#"grep -q '"seen":.*"node":2' prod/us-east-1/node-1/data/audit/*.jsonl"#)
+        .await?;
+    let lost = NodeFiles {
+        folder: site.scratch.path().join("prod/us-east-1/node-2"),
+    };
+    lost.signal(Signal::SIGKILL)?;
+    lost.wait_gone(WITHIN)?;
+    fs::remove_dir_all(&lost.folder)?;
+
+    site.follow(LOST_NODE, "").await?;
+    site.retry("kmsctl status | grep 3/3").await?;
+    let again = site.run(&format!("{APPLY} --yes")).await?;
+    assert!(!again.contains("done  "), "{again}");
+    site.scratch.passed();
+    Ok(())
+}
+
+/// The node that leaves is the leader, and the output folder has no root key for the one that joins.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
+async fn running_leader_is_retired_only_after_confirmation() -> anyhow::Result<()> {
+    let mut site = Site::start(ONE_NODE).await?;
+    site.run(APPLY).await?;
+    site.write_topology(&format!("{ONE_NODE}2 = 'us-2.example.com'\n"))?;
+    let printed = site.run(&format!("rm prod/us-east-1/root.key\n{SETUP}")).await?;
+    assert!(printed.contains("node-2 has no root key"), "{printed}");
+    site.run("cp -p prod/us-east-1/node-{1,2}/root.key").await?;
+    site.start_nodes()?;
+    site.run(&format!("{APPLY} --yes")).await?;
+
+    site.write_topology("regions.us-east-1.2 = 'us-2.example.com'\n")?;
+    let printed = site.run(&format!("{SETUP}\n{APPLY}")).await?;
+    assert!(printed.contains("Pass --yes to remove node 1"), "{printed}");
+    let printed = site.run(&format!("{APPLY} --yes")).await?;
+    assert!(
+        printed.contains("removed node 1") && !printed.contains("not copied"),
+        "{printed}"
+    );
+    site.retry("kmsctl audit verify").await?;
+    let profiles = site.run("cat prod/aws/config").await?;
+    assert!(
+        profiles.contains(&format!("localhost:{}", site.ports.base() + 26)),
+        "{profiles}"
+    );
+    site.scratch.passed();
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn region_is_added_in_five_steps_without_other_root_keys() -> anyhow::Result<()> {
+    let kept = format!(
+        "settings.limits.certificate_reload_s = 1\nendpoints.us-east-1.host = 'kms.test'\n{ONE_NODE}"
+    );
+    let mut site = Site::start(&kept).await?;
+    site.run(&format!("{APPLY}\nrm prod/us-east-1/root.key")).await?;
+    site.follow(ADD_REGION, &kept).await?;
+    site.retry("kmsctl -c sa-east-1 keys create").await?;
+    assert!(!site.scratch.path().join("prod/us-east-1/root.key").exists());
+    let profiles = site.run("cat prod/aws/config").await?;
+    assert!(profiles.contains("https://kms.test:7106"), "{profiles}");
+    site.scratch.passed();
+    Ok(())
+}
+
+/// The first round approves both pairings, and the second the first access key.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
+async fn apply_with_approvals_needs_a_second_operator() -> anyhow::Result<()> {
+    let topology = format!(
+        "approvals = true\nviewers = ['vera']\n{ONE_NODE}[regions.sa-east-1]\n1 = 'sa-1.example.com'\n"
+    );
+    let mut site = Site::start(&topology).await?;
+    let mut apply = APPLY.to_owned();
+    for requests in [2, 1] {
+        let error = site.run(&apply).await.unwrap_err().to_string();
+        let codes = error
+            .lines()
+            .find_map(|line| line.trim().strip_prefix("kmsctl approve "))
+            .with_context(|| error.clone())?;
+        assert_eq!(codes.split(' ').count(), requests, "{error}");
+        let approve = format!("kmsctl --config prod/operators/bob/kmsctl.toml approve --yes {codes}");
+        let approved = site.run(&approve).await?;
+        let start = approved.find("--approval ").with_context(|| approved.clone())?;
+        apply = format!("{APPLY} {}", &approved[start..]);
+    }
+    let printed = site.run(&apply).await?;
+    assert!(printed.contains("created access key"), "{printed}");
+    site.retry("kmsctl --config prod/viewers/vera/kmsctl.toml status")
+        .await?;
+    site.scratch.passed();
+    Ok(())
+}
