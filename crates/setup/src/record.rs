@@ -17,6 +17,8 @@ pub struct RegionRecord {
     pub incarnation: Option<String>,
     /// The store ids of the disks that a bootstrap was sent to, while its outcome is unknown.
     pub bootstrap_stores: Vec<String>,
+    /// Whether the region is new, and backups are still to be required in it.
+    pub must_require_backup: bool,
     /// Whether this incarnation has been a council member.
     pub joined_council: bool,
     /// The incarnation of each peer that this region has pinned.

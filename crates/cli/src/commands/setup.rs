@@ -4,6 +4,7 @@
 pub(super) mod account;
 mod apply;
 mod aws_files;
+mod backups;
 mod council;
 mod guards;
 mod installation;

@@ -290,6 +290,7 @@ async fn root_key_files_follow_a_rotation() -> anyhow::Result<()> {
         let newest = fs::read_dir(site.path("backups"))?
             .flatten()
             .map(|entry| entry.path())
+            .filter(|path| path.is_file())
             .max();
         let shown = site.run(&format!(
             "kmsctl backup verify {}",
@@ -324,6 +325,34 @@ async fn root_key_files_follow_a_rotation() -> anyhow::Result<()> {
     fs::copy(site.path("old.key"), &generated)?;
     site.lose_nodes()?;
     site.restore("--from before.backup", "").await?;
+    site.passed();
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn apply_requires_backups_once_in_a_new_production_region() -> anyhow::Result<()> {
+    let mut site = Site::new("require-backup")?;
+    site.prefer_production()?;
+    site.section = kms_tests::continuous_backup::in_folder(&site.path("backups"))?;
+    site.generate(&[1])?;
+    site.start()?;
+    let applied = site.apply("").await?;
+    assert_eq!(
+        applied.contains("required backups in us-east-1"),
+        site.is_production(),
+        "{applied}"
+    );
+    let is_required = async || {
+        anyhow::Ok(
+            site.retry("kmsctl status --output json")
+                .await?
+                .contains("\"BackupRequired\": true"),
+        )
+    };
+    assert_eq!(is_required().await?, site.is_production());
+    site.run("kmsctl backup require off --yes")?;
+    site.apply("").await?;
+    assert!(!is_required().await?);
     site.passed();
     Ok(())
 }

@@ -11,7 +11,7 @@ use kms_setup::topology::Topology;
 
 use super::installation::Installation;
 use super::report::Report;
-use super::{absolute, account, council, guards, membership, regions, seals, survey, usage};
+use super::{absolute, account, backups, council, guards, membership, regions, seals, survey, usage};
 use crate::failure::Failure;
 use crate::options::Options;
 use crate::parse;
@@ -76,6 +76,7 @@ async fn run_steps(installation: &Installation, yes: bool, report: &mut Report) 
     for region in &mut all {
         Box::pin(membership::reconcile(installation, region, yes, report)).await?;
         regions::bootstrap(installation, region, report).await?;
+        Box::pin(backups::require(installation, region, report)).await?;
     }
     regions::pair(installation, &mut all, report).await?;
     council::complete(installation, &mut all, report).await?;

@@ -25,7 +25,11 @@ pub(super) async fn bootstrap(
         check_membership(region, report)
     } else {
         let stores = region.stores();
-        region.update_record(installation, |record| record.bootstrap_stores = stores)?;
+        let topology = &installation.topology;
+        region.update_record(installation, |record| {
+            record.bootstrap_stores = stores;
+            record.must_require_backup = topology.backup.is_some() && !topology.is_development();
+        })?;
         let result = send_bootstrap(installation, region).await;
         if result
             .as_ref()
@@ -61,6 +65,7 @@ pub(super) async fn bootstrap(
         if record.incarnation != incarnation {
             *record = RegionRecord {
                 incarnation,
+                must_require_backup: record.must_require_backup,
                 ..RegionRecord::default()
             };
         }

@@ -14,6 +14,7 @@ pub(super) enum Step {
     Seals,
     Membership,
     Bootstrap,
+    Backup,
     Pair,
     Council,
     Account,

@@ -52,6 +52,10 @@ impl Site {
         Ok(fs::remove_dir_all(self.path("out"))?)
     }
 
+    pub(super) fn is_production(&self) -> bool {
+        self.header != HEADER
+    }
+
     pub(super) fn path(&self, name: &str) -> PathBuf {
         self.scratch.path().join(name)
     }
