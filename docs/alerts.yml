@@ -278,12 +278,12 @@ groups:
           summary: "{{ $labels.instance }} of {{ $labels.region }} is rejecting the signatures of AWS clients."
           runbook: "Look for a wrong or deleted access key, a client that signs for another region, or a clock that is more than five minutes off."
       - alert: KmsCertificateExpires
-        expr: kms_certificate_expires_timestamp_seconds - time() < 14 * 86400
+        expr: kms_certificate_expires_timestamp_seconds - time() < 30 * 86400 or kms_ca_expires_timestamp_seconds - time() < 30 * 86400
         for: 10m
         labels: { severity: warning }
         annotations:
-          summary: "The certificate of the {{ $labels.listener }} listener of {{ $labels.instance }} expires within two weeks."
-          runbook: "Renew it and replace its files. The node reloads them without a restart: docs/operations/certificates.md."
+          summary: "The certificate of the {{ $labels.listener }} listener of {{ $labels.instance }}, or its CA, has expired or expires within 30 days."
+          runbook: "Run `kmsctl status` to see which, and renew it. No restart is needed: docs/operations/certificates.md."
       - alert: KmsXksCertificateExpires
         expr: min by (region, store) (kms_xks_certificate_expires_timestamp_seconds) - time() < 14 * 86400
         for: 10m

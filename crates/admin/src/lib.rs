@@ -14,6 +14,7 @@ mod blocks;
 mod bootstrap;
 mod bulk_change;
 mod call;
+mod certificates;
 mod convert;
 mod council;
 mod create_backup;
@@ -36,6 +37,7 @@ mod seals;
 mod trigger_snapshot;
 
 pub use access::{error_status, role_denial};
+pub use certificates::{get_certificates, install_certificates};
 pub use region_status::is_split_brain;
 
 use access::{AuditedRequest, Rule, rules};

@@ -15,6 +15,7 @@ use crate::commands::access::iam::Iam;
 use crate::commands::access::policy::PolicyCommand;
 use crate::commands::approve::Approve;
 use crate::commands::audit::AuditCommand;
+use crate::commands::certificates::CertificatesCommand;
 use crate::commands::console::Console;
 use crate::commands::crypto::batch::{self, BatchCommand};
 use crate::commands::crypto::data_key::DataKey;
@@ -174,8 +175,11 @@ pub(crate) enum Command {
     /// Export a profile for the AWS CLI and SDKs
     #[command(subcommand)]
     Profile(ProfileCommand),
-    /// Set up an installation from a topology file, or renew its certificates
+    /// Set up an installation from a topology file
     Setup(Setup),
+    /// List, renew, issue and revoke certificates
+    #[command(subcommand)]
+    Certificates(CertificatesCommand),
     /// List the configured contexts (regions) and choose the default
     #[command(subcommand)]
     Context(ContextCommand),

@@ -3,6 +3,7 @@
 pub(crate) mod access;
 pub(crate) mod approve;
 pub(crate) mod audit;
+pub(crate) mod certificates;
 pub(crate) mod console;
 pub(crate) mod crypto;
 pub(crate) mod key_management;
@@ -82,6 +83,7 @@ async fn dispatch(session: &Session, command: &Command) -> Result<(), Failure> {
         Command::Context(command) => command.run(session),
         Command::Completions(command) => command.run(),
         Command::ManPages(command) => command.run(),
+        Command::Certificates(command) => command.run(session.options()),
         Command::Setup(command) => command.run(session.options()),
         Command::KubernetesPlugin(command) => command.run(session.options()),
     }

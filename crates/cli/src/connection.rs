@@ -1,18 +1,25 @@
 //! Calls the nodes of one region over mutual TLS, and moves on to the next node when one is unavailable. All
 //! attempts of a call share one deadline and one request id, so that a change is applied at most once.
 
+mod errors;
+
+pub(crate) use errors::expiry_in_error;
+
 use std::cell::Cell;
 use std::error::Error;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use kms_proto::admin_access::APPROVAL_HEADER;
+use kms_setup::signer::TemporaryOperator;
 use tokio::sync::OnceCell;
 use tokio::time::{Instant, sleep, timeout};
 use tonic::metadata::AsciiMetadataValue;
 use tonic::transport::{Certificate, Channel, ClientTlsConfig, Endpoint, Identity};
 use tonic::{Code, Request, Response, Status, TimeoutExpired};
+use zeroize::Zeroizing;
 
+use self::errors::{chain, explain_tls_error, in_chain, is_certificate_error};
 use crate::failure::Failure;
 
 /// The gRPC metadata key of the request id.
@@ -97,17 +104,40 @@ impl Connection {
         timeout: Duration,
         invocation_id: Option<String>,
     ) -> Result<Self, Failure> {
-        let read = |path: &Path| {
-            let cannot_read = |reason| Failure::Usage(format!("cannot read {}: {reason}", path.display()));
-            match kms_text::read_pem(path) {
-                Ok(pem) if pem.is_empty() => Err(cannot_read("it contains no PEM section".to_owned())),
-                Ok(pem) => Ok(pem),
-                Err(error) => Err(cannot_read(error.to_string())),
-            }
-        };
         let tls = ClientTlsConfig::new()
             .ca_certificate(Certificate::from_pem(read(files.server_ca)?))
             .identity(Identity::from_pem(read(files.certificate)?, read(files.key)?));
+        Self::with_tls(context, urls, &tls, files, timeout, invocation_id)
+    }
+
+    /// Like [`Self::new`], for one node and credentials that have no files.
+    pub(crate) fn temporary(
+        context: &str,
+        url: String,
+        operator: &TemporaryOperator,
+        timeout: Duration,
+    ) -> Result<Self, Failure> {
+        let tls = ClientTlsConfig::new()
+            .ca_certificate(Certificate::from_pem(read(&operator.server_ca)?))
+            .identity(Identity::from_pem(&operator.certificate, operator.key.as_bytes()));
+        let label = Path::new("(temporary)");
+        let files = TlsFiles {
+            server_ca: &operator.server_ca,
+            certificate: label,
+            key: label,
+        };
+        Self::with_tls(context, &[url], &tls, &files, timeout, None)
+    }
+
+    /// Uses `files` only in error messages.
+    fn with_tls(
+        context: &str,
+        urls: &[String],
+        tls: &ClientTlsConfig,
+        files: &TlsFiles<'_>,
+        timeout: Duration,
+        invocation_id: Option<String>,
+    ) -> Result<Self, Failure> {
         let mut nodes = Vec::with_capacity(urls.len());
         for url in urls {
             let invalid_endpoint =
@@ -413,72 +443,11 @@ fn is_retryable(failure: &Failure) -> bool {
     }
 }
 
-/// Whether TLS failed because one side rejected the other's certificate. This matches the messages of rustls,
-/// because hyper turns its errors into text.
-fn is_certificate_error(error: &(dyn Error + 'static)) -> bool {
-    in_chain(error, |error| {
-        let text = error.to_string();
-        text.contains("received fatal alert") || text.contains("invalid peer certificate")
-    })
-}
-
-/// Adds to an error of rustls whose certificate was rejected, and which file to check. Returns any other
-/// `reason` unchanged.
-fn explain_tls_error(reason: &str, server_ca: &Path, certificate: &Path) -> String {
-    if let Some((_, detail)) = reason.rsplit_once("invalid peer certificate: ") {
-        let ca = server_ca.display();
-        format!("the node's certificate failed verification with the CA in {ca} ({detail})")
-    } else if let Some((_, alert)) = reason.rsplit_once("received fatal alert: ") {
-        let own = certificate.display();
-        format!("the node rejected your certificate {own} (TLS alert {alert})")
-    } else {
-        reason.to_owned()
-    }
-}
-
-/// Whether `predicate` holds for an error or for any of its sources.
-fn in_chain(error: &(dyn Error + 'static), predicate: impl Fn(&(dyn Error + 'static)) -> bool) -> bool {
-    let mut next = Some(error);
-    while let Some(error) = next {
-        if predicate(error) {
-            return true;
-        }
-        next = error.source();
-    }
-    false
-}
-
-/// Formats an error and its sources on one line, without repetitions.
-fn chain(error: &(dyn Error + 'static)) -> String {
-    let mut parts: Vec<String> = Vec::new();
-    let mut next = Some(error);
-    while let Some(error) = next {
-        let part = error.to_string();
-        if parts.last().is_none_or(|last| !last.contains(&part)) {
-            parts.push(part);
-        }
-        next = error.source();
-    }
-    parts.join(": ")
-}
-
-#[cfg(test)]
-mod tests {
-    use std::path::Path;
-
-    use super::explain_tls_error;
-
-    #[test]
-    fn tls_errors_say_whose_certificate_and_name_the_file() {
-        let explain = |reason: &str| explain_tls_error(reason, Path::new("ca.pem"), Path::new("me.pem"));
-        assert_eq!(
-            explain("transport error: invalid peer certificate: BadSignature"),
-            "the node's certificate failed verification with the CA in ca.pem (BadSignature)"
-        );
-        assert_eq!(
-            explain("transport error: received fatal alert: DecryptError"),
-            "the node rejected your certificate me.pem (TLS alert DecryptError)"
-        );
-        assert_eq!(explain("connection refused"), "connection refused");
+fn read(path: &Path) -> Result<Zeroizing<String>, Failure> {
+    let cannot_read = |reason| Failure::Usage(format!("cannot read {}: {reason}", path.display()));
+    match kms_text::read_pem(path) {
+        Ok(pem) if pem.is_empty() => Err(cannot_read("it contains no PEM section".to_owned())),
+        Ok(pem) => Ok(pem),
+        Err(error) => Err(cannot_read(error.to_string())),
     }
 }

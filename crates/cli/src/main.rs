@@ -52,6 +52,7 @@ fn main() -> process::ExitCode {
             .unwrap_or_else(|| run(options, &command)),
         Command::Completions(completions) => completions.run(),
         Command::ManPages(pages) => pages.run(),
+        Command::Certificates(certificates) => certificates.run(&options),
         Command::Setup(setup) => setup.run(&options),
         Command::KubernetesPlugin(plugin) => plugin.run(&options),
         command => run(options, &command),

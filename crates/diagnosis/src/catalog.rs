@@ -41,6 +41,9 @@ macro_rules! catalog {
 catalog! {
     /// Two regions both act as primary after a break-glass failover.
     SplitBrain = "split_brain", "kms_split_brain_peers", "KmsSplitBrain", "runbooks/split-brain";
+    /// The certificate of a listener, a CA or a person has expired or expires soon.
+    CertificateExpiry = "certificate_expiry",
+        "kms_certificate_expires_timestamp_seconds", "KmsCertificateExpires", "operations/certificates";
     /// Neither the observer nor any peer that was queried reaches the region.
     RegionUnreachable = "region_unreachable",
         "kms_peer_region_silent_seconds", "KmsPeerRegionSilent", "runbooks/lost-region";
@@ -68,9 +71,6 @@ catalog! {
     AuditFailing = "audit_failing", "kms_audit_refuses_calls", "KmsAuditRefusesCalls", "operations/audit";
     /// A node's data disk has only its reserved space left.
     DiskFull = "disk_full", "kms_disk_changes_refused", "KmsDiskFull", "operations/monitoring";
-    /// A listener's certificate has expired or expires soon.
-    CertificateExpiry = "certificate_expiry",
-        "kms_certificate_expires_timestamp_seconds", "KmsCertificateExpires", "operations/certificates";
     /// A node of a region that has quorum does not respond.
     NodeDown = "node_down", "up", "KmsNodeDown", "runbooks/lost-node";
     /// A node responds to operators, but rejects callers.

@@ -22,10 +22,13 @@ mod topology;
 
 pub use catalog::ProblemKind;
 pub use layout::{RegionLayout, layout};
-pub use observation::{ContextObservation, LegacyResponses, NodeError, NodeObservation, Observations};
+pub use observation::{
+    ContextObservation, LegacyResponses, NodeError, NodeObservation, Observations, OwnCertificate,
+};
 pub use report::{
     AuditState, BackupState, Build, DiskState, Problem, Reachability, RegionSummary, Report, Severity,
 };
+pub use rules::CERTIFICATE_WARNING_S;
 pub use topology::LinkState;
 
 /// Summarizes each region and lists its problems, the most severe first.

@@ -31,6 +31,23 @@ pub struct ContextObservation {
     pub nodes: Vec<NodeObservation>,
     /// Additional responses, if [`needs_legacy_responses`](Self::needs_legacy_responses).
     pub legacy: Option<LegacyResponses>,
+    /// The context's own admin and caller certificates.
+    pub own_certificates: Vec<OwnCertificate>,
+    /// The endpoints that presented an expired certificate, each with the Unix time of its expiry.
+    pub expired_endpoints: Vec<(String, i64)>,
+}
+
+/// A certificate with which the observer connects.
+#[derive(Clone, Debug)]
+pub struct OwnCertificate {
+    /// The path of its file.
+    pub path: String,
+    /// Its identity.
+    pub uri: String,
+    /// The Unix time at which it expires.
+    pub expires_at_s: i64,
+    /// The length of its whole validity period.
+    pub lifetime_s: i64,
 }
 
 /// The result of calling RegionStatus on one admin endpoint.

@@ -4,6 +4,7 @@
 mod approvals;
 mod availability;
 mod backups;
+mod certificates;
 mod key_stores;
 mod nodes;
 mod object_stores;
@@ -14,7 +15,9 @@ mod seals;
 mod stand_in;
 
 pub(crate) use backups::{backup_state, continuous_backup};
-pub(crate) use nodes::{builds, first_certificate_expiry, worst_clock_offset_ms};
+pub use certificates::CERTIFICATE_WARNING_S;
+pub(crate) use certificates::first_certificate_expiry;
+pub(crate) use nodes::{builds, worst_clock_offset_ms};
 pub(crate) use recovery::is_in_split_brain;
 
 use crate::topology::{Region, Topology};
@@ -25,6 +28,7 @@ pub(crate) fn find_problems(topology: &Topology<'_>) -> Vec<Problem> {
     for region in &topology.regions {
         problems.extend(availability::check(topology, region));
         problems.extend(nodes::check(topology, region));
+        problems.extend(certificates::check(topology, region));
         problems.extend(backups::check(topology, region));
         problems.extend(object_stores::check(region));
         problems.extend(seals::check(topology, region));

@@ -27,6 +27,7 @@ fn certificate(left_s: i64) -> CertificateExpiry {
     let mut certificate = CertificateExpiry {
         listener: "client".to_owned(),
         expires_at: None,
+        ca_expires_at: None,
     };
     certificate.expires_at.get_or_insert_default().seconds = NOW_S + left_s;
     certificate
@@ -373,11 +374,38 @@ fn member_that_no_context_lists_is_reported_down() {
 
 #[test]
 fn certificate_warns_before_expiry_and_fails_after() {
-    for (left_s, severity) in [(13 * DAY_S, Warning), (-1, Failing)] {
+    for (left_s, severity) in [(29 * DAY_S, Warning), (13 * DAY_S, Warning), (-1, Failing)] {
         let mut world = World::healthy();
         world.health(US, |health| health.certificates.push(certificate(left_s)));
         world.expect(&[(Kind::CertificateExpiry, severity, US)]);
     }
+}
+
+#[test]
+fn expiring_ca_is_named() {
+    let mut world = World::healthy();
+    world.health(US, |health| {
+        health.certificates[0].ca_expires_at = certificate(3 * DAY_S).expires_at
+    });
+    let report = world.expect(&[(Kind::CertificateExpiry, Warning, US)]);
+    assert_eq!(
+        report.problems[0].summary,
+        "The client CA of us-east-1 expires in 3 days."
+    );
+}
+
+#[test]
+fn operator_is_reported_once_until_any_node_sees_a_renewal() {
+    let bob = |days: i64| kms_proto::admin::v1::PersonalCertificate {
+        uri: "spiffe://prod/operator/bob".to_owned(),
+        expires_at: certificate(days * DAY_S).expires_at,
+    };
+    let mut world = World::healthy();
+    world.health(EU, |health| health.personal_certificates.push(bob(3)));
+    let report = world.expect(&[(Kind::CertificateExpiry, Warning, US)]);
+    assert!(report.problems[0].summary.contains("operator/bob expires"));
+    world.health(AP, |health| health.personal_certificates.push(bob(300)));
+    world.expect(&[]);
 }
 
 #[test]

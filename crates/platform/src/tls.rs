@@ -11,8 +11,10 @@ mod credentials;
 mod dial;
 mod lifetime;
 mod listeners;
+mod peers;
 mod reject;
 mod reload;
+mod renewal;
 mod revocation;
 #[cfg(test)]
 mod tests;
@@ -27,3 +29,4 @@ pub use dial::{NodeDialler, RegionDialler};
 pub(crate) use lifetime::CertificateBoundStream;
 pub use listeners::ListenerTls;
 pub use reload::{ReloadingTls, check, reload_periodically};
+pub use renewal::{RENEWED_FOLDER, RenewalError};

@@ -3,20 +3,32 @@
 //! Each purpose has its own CA, so that a certificate for one listener is useless on another. There is one CA
 //! for callers and one for operators, and each region has one for Raft and one for replication.
 
+mod parsed;
+mod revocation_list;
+
+pub use parsed::Certificate;
+pub(crate) use parsed::PublicKey;
+pub(crate) use revocation_list::RevocationList;
+
 use crate::files::{private_folder, write_private, write_public};
 use anyhow::Context;
 use rcgen::{
-    BasicConstraints, CertificateParams, CertificateRevocationListParams, DnType, ExtendedKeyUsagePurpose,
-    IsCa, Issuer, KeyIdMethod, KeyPair, KeyUsagePurpose, PKCS_ECDSA_P256_SHA256, RevokedCertParams, SanType,
-    SerialNumber,
+    BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyIdMethod, KeyPair,
+    KeyUsagePurpose, PKCS_ECDSA_P256_SHA256, PublicKeyData, SanType, SerialNumber,
 };
 use rustls_pki_types::CertificateDer;
 use rustls_pki_types::pem::PemObject;
-use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 use x509_parser::oid_registry::OID_X509_EXT_AUTHORITY_KEY_IDENTIFIER;
-use x509_parser::prelude::{FromDer, GeneralName, ParsedExtension, X509Certificate};
+use x509_parser::prelude::{FromDer, ParsedExtension, X509Certificate};
+use zeroize::Zeroizing;
+
+/// The organization name of setup's CAs. Unlike [`DEVELOPMENT_MARK`], production nodes accept it.
+pub(crate) const MARK: &str = "Concord KMS";
+
+/// The lifetime of those CAs, which must exceed that of the certificates they issue.
+pub(crate) const AUTHORITY_VALID_FOR: Duration = Duration::from_secs(10 * 365 * 86_400);
 
 /// The lifetime of the local cluster's certificates.
 pub const VALID_FOR: Duration = Duration::from_secs(90 * 86_400);
@@ -62,19 +74,12 @@ impl CertificateFiles {
 
 /// Returns when the certificate in `file` expires, or `None` if it is unreadable or lacks this name or URI.
 pub fn expiry_if_issued_to(file: &Path, dns: &str, uri: &str) -> Option<SystemTime> {
-    let der = read_certificate(file).ok()?;
-    let (_, certificate) = X509Certificate::from_der(&der).ok()?;
-    let names = certificate.subject_alternative_name().ok()??;
-    let address: Option<IpAddr> = dns.parse().ok();
-    let has = |is: &dyn Fn(&GeneralName<'_>) -> bool| names.value.general_names.iter().any(is);
-    let is_named = has(&|name| match (name, address) {
-        (GeneralName::DNSName(name), None) => *name == dns,
-        (GeneralName::IPAddress(bytes), Some(IpAddr::V4(address))) => *bytes == address.octets(),
-        (GeneralName::IPAddress(bytes), Some(IpAddr::V6(address))) => *bytes == address.octets(),
-        _ => false,
-    });
-    let is_identified = has(&|name| matches!(name, GeneralName::URI(actual) if *actual == uri));
-    (is_named && is_identified).then(|| not_after(&certificate))
+    let certificate = Certificate::read(file).ok()?;
+    if certificate.uri == uri && certificate.names.iter().any(|name| name == dns) {
+        expiry(file)
+    } else {
+        None
+    }
 }
 
 /// Returns when the certificate in `file` expires, or `None` if it is unreadable.
@@ -140,15 +145,9 @@ impl Authority {
         private_folder(folder)?;
         let certificate = folder.join(format!("{name}-ca.pem"));
         let key_file = folder.join(format!("{name}-ca-key.pem"));
-        let mut params = authority_params(name, mark, valid_for);
-        // Verifiers find the CA by this identifier, which another tool may have derived differently.
-        if let Some(identifier) = subject_key_identifier(&certificate) {
-            params.key_identifier_method = KeyIdMethod::PreSpecified(identifier);
-        }
+        let params = authority_params(&certificate, name, mark, valid_for);
         let key = if key_file.exists() {
-            let cannot_read = || format!("cannot read {}", key_file.display());
-            let pem = kms_text::read_pem(&key_file).with_context(cannot_read)?;
-            KeyPair::from_pem(&pem).with_context(cannot_read)?
+            read_key(&key_file)?
         } else {
             anyhow::ensure!(
                 !certificate.exists(),
@@ -169,6 +168,33 @@ impl Authority {
             key_identifier: params.key_identifier_method.clone(),
             issuer: Issuer::new(params, key),
         })
+    }
+
+    /// Opens one of setup's CAs without creating or changing a file.
+    pub(crate) fn open(folder: &Path, name: &str) -> anyhow::Result<Self> {
+        let files = CertificateFiles::in_folder(folder, &format!("{name}-ca"));
+        anyhow::ensure!(
+            !matches!(files.key.try_exists(), Ok(false)),
+            "the CA key {} does not exist. Pass its folder with --authorities",
+            files.key.display()
+        );
+        let params = authority_params(&files.certificate, name, MARK, AUTHORITY_VALID_FOR);
+        let authority = Self {
+            certificate: files.certificate,
+            key_identifier: params.key_identifier_method.clone(),
+            issuer: Issuer::new(params, read_key(&files.key)?),
+        };
+        anyhow::ensure!(
+            authority.has_signed(&Certificate::read(&authority.certificate)?),
+            "{} is not the key of {}",
+            files.key.display(),
+            authority.certificate.display()
+        );
+        Ok(authority)
+    }
+
+    pub(crate) fn has_signed(&self, certificate: &Certificate) -> bool {
+        certificate.is_signed_by(self.issuer.key().der_bytes())
     }
 
     /// Returns the path of the CA's certificate.
@@ -198,62 +224,74 @@ impl Authority {
         aliases: &[String],
     ) -> anyhow::Result<CertificateFiles> {
         private_folder(folder)?;
-        let mut params = CertificateParams::new([&[subject.dns.to_owned()], aliases].concat())?;
-        params
-            .subject_alt_names
-            .push(SanType::URI(subject.uri.clone().try_into()?));
-        params
-            .distinguished_name
-            .push(DnType::CommonName, subject.uri.clone());
-        params.extended_key_usages = vec![
-            ExtendedKeyUsagePurpose::ServerAuth,
-            ExtendedKeyUsagePurpose::ClientAuth,
-        ];
-        params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
-        // RFC 5280 asks for both key identifiers. rcgen writes the subject's only with basic constraints.
-        params.use_authority_key_identifier_extension = true;
-        params.is_ca = IsCa::ExplicitNoCa;
-        set_validity(&mut params, subject.valid_for);
-        let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?;
+        let names = [&[subject.dns.to_owned()], aliases].concat();
+        let (certificate, key) = self.generate(names, &subject.uri, subject.valid_for)?;
         let files = CertificateFiles::in_folder(folder, name);
-        write_private(&files.key, key.serialize_pem().as_bytes())?;
-        write_public(
-            &files.certificate,
-            params.signed_by(&key, &self.issuer)?.pem().as_bytes(),
-        )?;
+        write_private(&files.key, key.as_bytes())?;
+        write_public(&files.certificate, certificate.as_bytes())?;
         Ok(files)
     }
 
-    /// Replaces the revocation list at `list` with one that revokes exactly these certificates.
-    ///
-    /// # Errors
-    /// If a certificate cannot be read or the list cannot be written.
-    pub fn revoke(&self, revoked: &[&CertificateFiles], list: &Path) -> anyhow::Result<()> {
-        let now = SystemTime::now();
-        let revoked = revoked.iter().map(|files| {
-            let der = read_certificate(&files.certificate)?;
-            let (_, certificate) = X509Certificate::from_der(&der)?;
-            Ok(RevokedCertParams {
-                serial_number: SerialNumber::from_slice(certificate.raw_serial()),
-                revocation_time: now.into(),
-                reason_code: None,
-                invalidity_date: None,
-            })
-        });
-        let params = CertificateRevocationListParams {
-            this_update: now.into(),
-            next_update: (now + VALID_FOR).into(),
-            crl_number: SerialNumber::from(1),
-            issuing_distribution_point: None,
-            revoked_certs: revoked.collect::<anyhow::Result<_>>()?,
-            key_identifier_method: self.key_identifier.clone(),
-        };
-        write_public(list, params.signed_by(&self.issuer)?.pem()?.as_bytes())
+    /// Generates a key, and returns its first certificate and the key in PEM.
+    pub(crate) fn generate(
+        &self,
+        names: Vec<String>,
+        uri: &str,
+        valid_for: Duration,
+    ) -> anyhow::Result<(String, Zeroizing<String>)> {
+        let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?;
+        let certificate = leaf_params(names, uri, valid_for)?.signed_by(&key, &self.issuer)?;
+        Ok((certificate.pem(), Zeroizing::new(key.serialize_pem())))
+    }
+
+    /// Issues a certificate for an existing key.
+    pub(crate) fn certify(
+        &self,
+        key: &PublicKey,
+        names: Vec<String>,
+        uri: &str,
+        valid_for: Duration,
+    ) -> anyhow::Result<Certificate> {
+        // rcgen would derive the serial number from the key, but RFC 5280 forbids reusing one.
+        let mut serial = [0; 16];
+        aws_lc_rs::rand::fill(&mut serial)
+            .ok()
+            .context("cannot generate a serial number")?;
+        let mut params = leaf_params(names, uri, valid_for)?;
+        params.serial_number = Some(SerialNumber::from_slice(&serial));
+        let signed = params.signed_by(&key.to_subject_key()?, &self.issuer)?;
+        Certificate::parse(signed.der())
     }
 }
 
-fn authority_params(name: &str, mark: &str, valid_for: Duration) -> CertificateParams {
+fn read_key(path: &Path) -> anyhow::Result<KeyPair> {
+    let cannot_read = || format!("cannot read {}", path.display());
+    let pem = kms_text::read_pem(path).with_context(cannot_read)?;
+    KeyPair::from_pem(&pem).with_context(cannot_read)
+}
+
+fn leaf_params(names: Vec<String>, uri: &str, valid_for: Duration) -> anyhow::Result<CertificateParams> {
+    let mut params = CertificateParams::new(names)?;
+    params.subject_alt_names.push(SanType::URI(uri.try_into()?));
+    params.distinguished_name.push(DnType::CommonName, uri);
+    params.extended_key_usages = vec![
+        ExtendedKeyUsagePurpose::ServerAuth,
+        ExtendedKeyUsagePurpose::ClientAuth,
+    ];
+    params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
+    // RFC 5280 asks for both key identifiers. rcgen writes the subject's only with basic constraints.
+    params.use_authority_key_identifier_extension = true;
+    params.is_ca = IsCa::ExplicitNoCa;
+    set_validity(&mut params, valid_for);
+    Ok(params)
+}
+
+fn authority_params(existing: &Path, name: &str, mark: &str, valid_for: Duration) -> CertificateParams {
     let mut params = CertificateParams::default();
+    // Verifiers find the CA by this identifier, which another tool may have derived differently.
+    if let Some(identifier) = subject_key_identifier(existing) {
+        params.key_identifier_method = KeyIdMethod::PreSpecified(identifier);
+    }
     params.distinguished_name.push(DnType::OrganizationName, mark);
     params
         .distinguished_name

@@ -1,7 +1,7 @@
 //! Reads text files, and writes files atomically with a chosen mode.
 
 use anyhow::Context;
-use std::io::Write;
+use std::io::{ErrorKind, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 
@@ -81,4 +81,11 @@ pub fn read_text(path: &Path) -> anyhow::Result<String> {
 /// If the file is unreadable or does not match `T`. The error includes the path.
 pub fn read_toml<T: serde::de::DeserializeOwned>(path: &Path) -> anyhow::Result<T> {
     toml::from_str(&read_text(path)?).with_context(|| format!("{} is invalid", path.display()))
+}
+
+pub(crate) fn remove_if_present(path: &Path) -> anyhow::Result<()> {
+    match std::fs::remove_file(path) {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
+        result => result.with_context(|| format!("cannot remove {}", path.display())),
+    }
 }

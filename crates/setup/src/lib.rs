@@ -4,9 +4,12 @@
 pub mod certificates;
 pub mod files;
 mod haproxy;
+pub mod inventory;
 mod node_config;
 pub mod record;
+pub mod revocation;
 mod root_key;
+pub mod signer;
 pub mod topology;
 pub mod write;
 

@@ -7,9 +7,9 @@ use std::net::Ipv6Addr;
 const HEADER: &str = "# Written by `kmsctl setup`. Put your own settings under [settings] in the topology.\n\
                       # docs/reference/configuration.md describes every setting.\n";
 
-/// Returns the configuration of `node`.
-pub(crate) fn node_config(topology: &Topology, node: &Node) -> anyhow::Result<String> {
-    let basic = basic_config(topology, node)?;
+/// Returns the configuration of `node`. The listeners in `with_crl` have a revocation list.
+pub(crate) fn node_config(topology: &Topology, node: &Node, with_crl: &[&str]) -> anyhow::Result<String> {
+    let basic = basic_config(topology, node, with_crl)?;
     let overlay = topology.node_overlay(node)?;
     if overlay.is_empty() {
         return Ok(format!("{HEADER}{basic}"));
@@ -19,7 +19,7 @@ pub(crate) fn node_config(topology: &Topology, node: &Node) -> anyhow::Result<St
     Ok(format!("{HEADER}{}", toml::to_string(&settings)?))
 }
 
-fn basic_config(topology: &Topology, node: &Node) -> anyhow::Result<String> {
+fn basic_config(topology: &Topology, node: &Node, with_crl: &[&str]) -> anyhow::Result<String> {
     // `kmsd` accepts only loopback addresses in development mode.
     let any = match node.host.parse::<Ipv6Addr>() {
         Ok(_) if topology.is_development() => "[::1]",
@@ -50,6 +50,9 @@ fn basic_config(topology: &Topology, node: &Node) -> anyhow::Result<String> {
              \"tls/{name}-ca.pem\"\n",
             node.port(listener)
         );
+        if with_crl.contains(&name) {
+            text += &format!("crl = \"tls/{name}-crl.pem\"\n");
+        }
         if name == "replication" {
             text += &format!("advertise = \"https://{}\"\n", node.address(listener));
         }

@@ -127,9 +127,9 @@ pub struct Topology {
     /// `production` or `development`.
     #[serde(default = "default_mode")]
     pub mode: String,
-    /// The lifetime of node and operator certificates, in days.
+    /// The lifetime of node and operator certificates, in days. Development mode allows less than one.
     #[serde(default = "default_valid_days")]
-    pub valid_days: u16,
+    pub valid_days: f64,
     /// Scheduled backups, if any.
     pub backup: Option<Backup>,
     /// The `[object_store]` section of every node, if any.
@@ -183,8 +183,8 @@ fn default_mode() -> String {
     "production".to_owned()
 }
 
-const fn default_valid_days() -> u16 {
-    365
+const fn default_valid_days() -> f64 {
+    365.0
 }
 
 /// A node of the topology.

@@ -2,6 +2,7 @@
 //!
 //! ```text
 //! AUTHORITIES/<name>-ca.pem, -ca-key.pem   the CAs of callers and operators, and two for each region
+//! AUTHORITIES/<name>-crl.pem, issued/      their revocation lists, and copies of all that they have issued
 //! OUT/<region>/root.key                    the region's root key, unless the topology configures its seals
 //! OUT/<region>/node-<id>/                  one node's kmsd.toml, root.key and tls/
 //! OUT/<region>/haproxy.cfg                 the load balancer of the region's shared host name
@@ -14,28 +15,25 @@ mod configs;
 mod kubernetes;
 mod people;
 
-pub use people::{leftover_certificates, operator_folder};
+pub use people::{awaited_requests, leftover_certificates, operator_folder};
 
 use crate::certificates::{
-    Authority, CertificateFiles, Subject, expiry_if_issued_to, has_authority_key_identifier,
+    AUTHORITY_VALID_FOR, Authority, Certificate, MARK, RevocationList, Subject, expiry_if_issued_to,
+    has_authority_key_identifier,
 };
-use crate::files::{private_folder, write_private, write_public};
+use crate::files::{private_folder, read_text, remove_if_present, write_private, write_public};
 use crate::haproxy::haproxy_config;
+use crate::inventory::Profile;
 use crate::node_config::node_config;
 use crate::root_key::generate_root_key;
+use crate::signer::{Renewal, Signer, update_file};
 use crate::topology::{Node, Topology};
 use anyhow::Context;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 use zeroize::Zeroizing;
 
-/// The organization name of the CAs. Unlike `DEVELOPMENT_MARK`, production nodes accept it.
-const MARK: &str = "Concord KMS";
-
 const DAY: Duration = Duration::from_secs(86_400);
-
-/// The lifetime of a CA, which must exceed that of the certificates it issues.
-const AUTHORITY_VALID_FOR: Duration = Duration::from_secs(10 * 365 * 86_400);
 
 /// The output folders and the `kmsd` binary.
 #[derive(Debug)]
@@ -74,6 +72,9 @@ pub fn write(topology: &Topology, paths: &Paths) -> anyhow::Result<Vec<PathBuf>>
     for region in topology.regions.keys() {
         writer.region(region)?;
     }
+    for profile in topology.personal_profiles() {
+        writer.issue(&profile)?;
+    }
     for (role, name) in topology.people() {
         writer.person(role, name)?;
     }
@@ -102,15 +103,14 @@ impl Writer<'_> {
             let key = format!("{authority}-ca-key.pem");
             self.paths.authorities.join(key).exists()
         };
-        let own = |purpose: &str| format!("{region}-{purpose}");
         for node in self.topology.nodes_of(region)? {
             let tls = folder.join(format!("node-{}/tls", node.id));
-            for (listener, authority) in [
-                ("client", "client".to_owned()),
-                ("admin", "admin".to_owned()),
-                ("raft", own("raft")),
-                ("replication", own("replication")),
-            ] {
+            for Profile {
+                kind: listener,
+                authority,
+                ..
+            } in self.topology.node_profiles(&node)
+            {
                 anyhow::ensure!(
                     has_key(&authority) || !tls.join(format!("{listener}-ca.pem")).exists(),
                     "node {} in {region} trusts a CA whose private key, {authority}-ca-key.pem, is not in {}. Put it \
@@ -189,72 +189,53 @@ impl Writer<'_> {
             .join(format!("node-{}", node.id));
         let tls = folder.join("tls");
         private_folder(&tls)?;
-        let (cluster, name) = (&self.topology.cluster, &node.region);
-        let uri = format!("spiffe://{cluster}/region/{name}/node/{}", node.id);
-        let raft_dns = format!("node-{}.{name}.{cluster}.concord.internal", node.id);
-        let replication_dns = format!("{name}.{cluster}.concord.internal");
-        let (mut client_names, mut admin_names) = (vec![node.host.clone()], vec![node.host.clone()]);
-        if let Some((section, pod)) = self.topology.kubernetes.get(name).zip(node.pod.as_ref()) {
-            admin_names.extend(pod.forwarded_base.map(|_| "localhost".to_owned()));
-            client_names = [admin_names.clone(), section.client_names(&pod.release)].concat();
-        }
-        for host in self.topology.shared_hosts_of(name) {
-            if !client_names.contains(&host) {
-                client_names.push(host);
+        let mut with_crl = Vec::new();
+        for profile in self.topology.node_profiles(node) {
+            self.issue(&profile)?;
+            let mut trusted = String::new();
+            for authority in self.topology.trusted_by(&profile) {
+                trusted += &read_text(self.authority(&authority)?.certificate())?;
             }
-        }
-        for (listener, authority, names) in [
-            ("client", "client".to_owned(), client_names),
-            ("admin", "admin".to_owned(), admin_names),
-            ("raft", format!("{name}-raft"), vec![raft_dns]),
-            (
-                "replication",
-                format!("{name}-replication"),
-                vec![replication_dns],
-            ),
-        ] {
-            self.issue(&authority, &tls, listener, &names, &uri)?;
-            let trusted = match listener {
-                "replication" => self.replication_authorities()?,
-                _ => kms_text::read(self.authority(&authority)?.certificate())?,
-            };
-            self.write_if_changed(&tls.join(format!("{listener}-ca.pem")), &trusted)?;
+            self.write_if_changed(&tls.join(format!("{}-ca.pem", profile.kind)), &trusted)?;
+            let mut lists = String::new();
+            for authority in self.topology.trusted_by(&profile) {
+                let list = RevocationList::path(&self.paths.authorities, &authority);
+                if list.exists() {
+                    lists += &read_text(&list)?;
+                }
+            }
+            let crl = tls.join(format!("{}-crl.pem", profile.kind));
+            if !lists.is_empty() {
+                self.write_if_changed(&crl, &lists)?;
+            } else if profile.kind == "replication" {
+                // The list's region has left the topology, and nodes reject a list without its CA.
+                remove_if_present(&crl)?;
+            }
+            if crl.exists() {
+                with_crl.push(profile.kind);
+            }
         }
         match node.pod {
             Some(_) => Ok(()),
-            None => self.write_config(&folder, "kmsd.toml", &node_config(self.topology, node)?),
+            None => self.write_config(
+                &folder,
+                "kmsd.toml",
+                &node_config(self.topology, node, &with_crl)?,
+            ),
         }
     }
 
-    /// Returns the bundle of all regions' replication CAs. One bundle is safe, because each pinned identity
-    /// names the only CA that is accepted for that region.
-    fn replication_authorities(&self) -> anyhow::Result<String> {
-        let mut all = String::new();
-        for region in self.topology.regions.keys() {
-            let authority = self.authority(&format!("{region}-replication"))?;
-            all += &kms_text::read(authority.certificate())?;
-        }
-        Ok(all)
-    }
-
-    /// Issues a certificate, unless the existing one has all these names and over a third of its lifetime
-    /// left.
-    fn issue(
-        &mut self,
-        authority: &str,
-        folder: &Path,
-        name: &str,
-        names: &[String],
-        uri: &str,
-    ) -> anyhow::Result<()> {
-        let valid_for = DAY * u32::from(self.topology.valid_days);
-        let files = CertificateFiles::in_folder(folder, name);
+    /// Issues a certificate, unless the existing one has all its names and is not due for renewal.
+    fn issue(&mut self, profile: &Profile) -> anyhow::Result<()> {
+        let paths = self.paths;
+        let name = profile.kind;
+        let folder = paths.out.join(&profile.folder);
+        let files = profile.files(&paths.out);
         let is_valid_for = |dns: &String| {
-            expiry_if_issued_to(&files.certificate, dns, uri)
-                .is_some_and(|end| end > SystemTime::now() + valid_for / 3)
+            expiry_if_issued_to(&files.certificate, dns, &profile.uri)
+                .is_some_and(|end| end > SystemTime::now() + self.topology.renewal_window())
         };
-        // Only the client listeners face strict verifiers. Other certificates are not replaced early, because
-        // revoking one requires its file.
+        // Only the client listeners face strict verifiers.
         let is_verifiable = name != "client" || has_authority_key_identifier(&files.certificate);
         // With approvals, private keys are deleted here once their owners have them. Only the Secrets of
         // Kubernetes are built from them again.
@@ -263,18 +244,41 @@ impl Writer<'_> {
             .kubernetes
             .keys()
             .any(|region| folder.starts_with(self.paths.out.join(region)));
-        let has_key = files.key.exists() || (self.topology.approvals && !is_in_secret);
-        if has_key && is_verifiable && names.iter().all(is_valid_for) {
+        let is_requested = profile.request(&paths.out).exists();
+        let is_key_elsewhere =
+            is_requested || (self.topology.approvals && !is_in_secret && !files.key.exists());
+        if (is_key_elsewhere || files.key.exists()) && is_verifiable && profile.names.iter().all(is_valid_for)
+        {
             return Ok(());
         }
-        let (dns, aliases) = names.split_first().context("a certificate needs a name")?;
+        let signer = Signer {
+            topology: self.topology,
+            authorities: &paths.authorities,
+            keeps_copies: true,
+        };
+        if let Ok(current) = Certificate::read(&files.certificate) {
+            signer.record(&current)?;
+            if is_key_elsewhere && let Renewal::Renewed(renewed) = signer.renew(profile, &current, true)? {
+                update_file(&files.certificate, &renewed)?;
+                self.written.push(files.certificate);
+                return Ok(());
+            }
+        }
+        if is_requested {
+            return Ok(());
+        }
+        let (dns, aliases) = profile
+            .names
+            .split_first()
+            .context("a certificate needs a name")?;
         let subject = Subject {
             dns,
-            uri: uri.to_owned(),
-            valid_for,
+            uri: profile.uri.clone(),
+            valid_for: profile.valid_for,
         };
-        self.authority(authority)?
-            .issue_with_aliases(folder, name, &subject, aliases)?;
+        self.authority(&profile.authority)?
+            .issue_with_aliases(&folder, name, &subject, aliases)?;
+        signer.record(&Certificate::read(&files.certificate)?)?;
         self.written.push(files.certificate);
         Ok(())
     }

@@ -352,13 +352,22 @@ const FILE_SYSTEM_FOLDER: &str = "lost+found";
 /// The folder of the node's seals, which must exist before a restore can be unsealed.
 const SEAL_FOLDER: &str = "seal";
 
+/// The folder of renewed certificates, which a sealed node can receive before a restore.
+const CERTIFICATE_FOLDER: &str = "certificates";
+
 /// Checks that the folder is empty, or empties it if it holds an interrupted restore. Never deletes other
 /// data.
 fn prepare_for_restore(path: &Path, was_interrupted: bool) -> Result<(), StorageError> {
     let cannot = || format!("cannot empty {}", path.display());
     for entry in fs::read_dir(path).map_err(StorageError::io(cannot()))? {
         let entry = entry.map_err(StorageError::io(cannot()))?;
-        let preserved = [LOCK_FILE, RESTORING_FILE, FILE_SYSTEM_FOLDER, SEAL_FOLDER];
+        let preserved = [
+            LOCK_FILE,
+            RESTORING_FILE,
+            FILE_SYSTEM_FOLDER,
+            SEAL_FOLDER,
+            CERTIFICATE_FOLDER,
+        ];
         if preserved.iter().any(|name| entry.file_name() == *name) {
             continue;
         }

@@ -34,6 +34,12 @@ bootstrap:
   # The id of the first account, in the region that is to be its home. Quote it.
   account: ""
 
+renewal:
+  # Runs a CronJob that renews the nodes' certificates. It needs the CA keys in the Secret RELEASE-renewal, so
+  # whoever can read this namespace's Secrets can then act as any operator or caller in every region.
+  enabled: false
+  schedule: "@daily"
+
 upgradeCheck:
   # Refuses an upgrade unless every node is ready, because restarting another one would lose the quorum.
   requireReadyNodes: true

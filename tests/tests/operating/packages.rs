@@ -126,6 +126,8 @@ async fn archive_package_and_image_each_serve_a_region() -> anyhow::Result<()> {
     );
     for installed in [
         "usr/lib/systemd/system/kmsd.service",
+        "usr/lib/systemd/system/concord-renew.service",
+        "usr/lib/systemd/system/concord-renew.timer",
         "usr/share/man/man1/kmsctl-keys-create.1.gz",
         "usr/share/man/man1/kmsd.1.gz",
         "usr/share/bash-completion/completions/kmsctl",

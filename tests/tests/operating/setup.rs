@@ -4,6 +4,7 @@ mod apply;
 mod certificates;
 mod generated;
 pub(super) mod manual;
+mod renewal;
 mod runbooks;
 mod seals;
 

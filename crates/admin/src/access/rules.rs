@@ -34,6 +34,7 @@ macro_rules! rules {
 rules! {
     DescribeProxyStore: Viewer;
     DescribeReplication: Viewer;
+    GetCertificates: Viewer;
     GetCouncil: Viewer;
     GetKeyHierarchy: Viewer;
     GetLosses: Viewer;
@@ -95,6 +96,7 @@ rules! {
     ExcludeReplicas: Operator;
     FormCouncil: Operator;
     GiveBackKeys: Operator;
+    InstallCertificates: Operator;
     RaiseFeatureLevel: Operator;
     ReprieveKey: Operator;
     RotateWrappingKey: Operator;

@@ -1,7 +1,7 @@
 //! Builds `NodeHealth`, the input of `kmsctl status`.
 
 use crate::call::AdminCall;
-use crate::convert::time;
+use crate::certificates::{expiries, personal_expiries};
 use kms_domain::State;
 use kms_domain::model::identity::AccountStatus;
 use kms_domain::model::rows::PeerRegion;
@@ -11,7 +11,7 @@ use kms_proto::admin::v1;
 use kms_raft::View;
 use kms_replication::PeerHeartbeat;
 use std::sync::Arc;
-use std::time::{Duration, UNIX_EPOCH};
+use std::time::Duration;
 
 /// The longest wait for counts that scan the state. A late response would make a large, healthy region look
 /// unreachable, so it is sent without them instead.
@@ -24,14 +24,6 @@ impl AdminCall {
         let backup = self.config.backup.as_ref();
         let backup_age_s = self.backups.as_ref().and_then(|backups| backups.age_s());
         let backup_age = backup_age_s.and_then(|age_s| Duration::try_from_secs_f64(age_s).ok());
-        let certificates = self.tls.all().map(|tls| {
-            let since_epoch = tls.expires_at().duration_since(UNIX_EPOCH).unwrap_or_default();
-            v1::CertificateExpiry {
-                listener: tls.name().to_owned(),
-                expires_at: Some(time(Timestamp(milliseconds(since_epoch)))),
-            }
-        });
-        let certificates = certificates.collect();
         let health = v1::NodeHealth {
             has_quorum: self.raft.has_quorum(),
             disk_free_bytes: disk.free_bytes,
@@ -42,7 +34,8 @@ impl AdminCall {
             backup_age_s: backup_age.map(|age| age.as_secs()),
             backup_missing: backup_age_s.is_some_and(f64::is_infinite),
             continuous_backup: self.continuous_backup(view),
-            certificates,
+            certificates: expiries(&self.tls),
+            personal_certificates: personal_expiries(&self.tls),
             fence_cause: fence_cause(state).map(str::to_owned),
             council_resolution: state.newest_resolution().map_or(0, |newest| newest.number),
             loss_resolution: state.generation(),

@@ -59,6 +59,7 @@ pub(super) const GROUPS: &[Group] = &[
             "console",
             "approve",
             "setup",
+            "certificates",
             "region",
             "seal",
             "council",

@@ -7,7 +7,7 @@ mod aws_files;
 mod backups;
 mod council;
 mod guards;
-mod installation;
+pub(super) mod installation;
 mod kubernetes;
 mod membership;
 mod regions;
@@ -20,7 +20,7 @@ use std::path::{Path, PathBuf};
 use clap::{Args, Subcommand};
 use kms_setup::record::RegionRecord;
 use kms_setup::topology::{EXAMPLE, KUBERNETES_EXAMPLE, Topology};
-use kms_setup::write::{Paths, leftover_certificates, write};
+use kms_setup::write::{Paths, awaited_requests, leftover_certificates, write};
 use serde_json::json;
 
 use self::apply::Apply;
@@ -37,7 +37,7 @@ use crate::output::{self, Format};
     after_help = format!(
         "A topology file with every field:\n\n{EXAMPLE}\nWith --kubernetes, describe a region like this:\n\n\
          {KUBERNETES_EXAMPLE}\nRun the command again after changing the topology, or to \
-         renew certificates. Valid files are kept.\nSee docs/operations/setup.md and docs/operations/kubernetes.md."
+         replace expired certificates. Valid files are kept.\nSee docs/operations/setup.md and docs/operations/kubernetes.md."
     )
 )]
 pub(crate) struct Setup {
@@ -98,6 +98,7 @@ impl Setup {
             topology.warnings(),
             seals::leftover_files(&topology, &paths.out),
             seals::missing_files(&topology, &paths.out, &written),
+            awaited_requests(&topology, &paths.out),
             leftover_certificates(&topology, &paths.out),
         ]
         .concat();
@@ -187,11 +188,16 @@ fn shell_word(path: &Path) -> String {
     kms_text::shell_word(&path.to_string_lossy())
 }
 
-/// Rejects the global options that would seem to limit `setup apply`. A context from the environment is meant
-/// for other commands, so it is ignored.
-fn reject_target_options(options: &Options) -> Result<(), Failure> {
+/// Returns whether the options select a region or a node. A context from the environment is meant for other
+/// commands, so it is ignored.
+pub(super) fn has_target_options(options: &Options) -> bool {
     let has_context = options.context.is_some() && options.context != std::env::var("KMSCTL_CONTEXT").ok();
-    if has_context || options.endpoint.is_some() || options.timeout.is_some() {
+    has_context || options.endpoint.is_some()
+}
+
+/// Rejects the global options that would seem to limit `setup apply`.
+fn reject_target_options(options: &Options) -> Result<(), Failure> {
+    if has_target_options(options) || options.timeout.is_some() {
         return Err(usage(
             "setup apply acts on every region of the topology, so it takes no --context, --endpoint or \
              --timeout. Use --wait to change how long it waits",
@@ -206,7 +212,7 @@ fn absolute(path: &Path) -> Result<PathBuf, Failure> {
 }
 
 /// Reports an error of `kms_setup`, with its causes, as a usage error.
-fn usage(error: impl std::fmt::Display) -> Failure {
+pub(super) fn usage(error: impl std::fmt::Display) -> Failure {
     Failure::Usage(format!("{error:#}"))
 }
 

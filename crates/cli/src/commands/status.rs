@@ -34,7 +34,7 @@ Columns:
   SPLIT    whether the region is part of a split brain
   LAG      age of the oldest change that another region has not acknowledged
   BACKUP   age of the newest backup
-  CERT     time until the first certificate expires
+  CERT     time until the first certificate of a node expires
   CLOCK    largest offset of a node's clock
   VERSION  version of kmsd
 A ? means that the value is unknown. docs/operations/monitoring.md lists every problem.

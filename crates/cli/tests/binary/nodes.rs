@@ -168,6 +168,8 @@ impl Admin for Service {
         transfer_leader: admin::TransferLeaderRequest => admin::TransferLeaderResponse,
         raise_feature_level: admin::RaiseFeatureLevelRequest => admin::RaiseFeatureLevelResponse,
         trigger_snapshot: admin::TriggerSnapshotRequest => admin::TriggerSnapshotResponse,
+        get_certificates: admin::GetCertificatesRequest => admin::GetCertificatesResponse,
+        install_certificates: admin::InstallCertificatesRequest => admin::InstallCertificatesResponse,
         store_backup: admin::StoreBackupRequest => admin::StoreBackupResponse,
         require_backup: admin::RequireBackupRequest => admin::ContinuousBackup,
         get_key_hierarchy: admin::GetKeyHierarchyRequest => admin::KeyHierarchy,

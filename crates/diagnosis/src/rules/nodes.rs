@@ -1,19 +1,18 @@
-//! Problems within one region: its nodes, disks, audit trails, certificates, clocks and versions.
+//! Problems within one region: its nodes, disks, audit trails, clocks and versions.
 //!
 //! The thresholds are those of `docs/alerts.yml`.
 
 use std::collections::BTreeMap;
 
 use kms_proto::admin::v1::NodeHealth;
-use kms_text::{count, plural};
+use kms_text::count;
 
 use super::seals::is_sealed;
-use crate::text::{duration, nodes, offset};
+use crate::text::{nodes, offset};
 use crate::topology::{Region, Topology, audit_problem};
 use crate::{Build, Problem, ProblemKind};
 
 const LOW_DISK_BYTES: u64 = 2_000_000_000;
-const CERTIFICATE_WARNING_S: i64 = 14 * 86_400;
 const CLOCK_OFFSET_MAX_MS: u64 = 1_000;
 
 /// A member that has not responded to its leader for this long is down.
@@ -29,7 +28,6 @@ const RULES: &[Rule] = &[
     audit_failing,
     audit_disk_low,
     audit_damaged,
-    certificate_expiry,
     clock_skew,
     version_skew,
 ];
@@ -208,56 +206,6 @@ fn audit_damaged(topology: &Topology<'_>, region: &Region<'_>) -> Option<Problem
             "list the missing records",
             [topology.command(region, &["audit", "verify"])],
         );
-    Some(problem)
-}
-
-/// The seconds until expiry, the node and the listener of every certificate in the region.
-fn certificates<'a>(topology: &Topology<'_>, region: &Region<'a>) -> Vec<(i64, u64, &'a str)> {
-    let mut found = Vec::new();
-    for (id, health) in region.node_health() {
-        found.extend(health.certificates.iter().filter_map(|certificate| {
-            let left_s = certificate
-                .expires_at?
-                .seconds
-                .saturating_sub(topology.observations.now_s);
-            Some((left_s, id, certificate.listener.as_str()))
-        }));
-    }
-    found
-}
-
-/// The seconds until the region's first certificate expires.
-pub(crate) fn first_certificate_expiry(topology: &Topology<'_>, region: &Region<'_>) -> Option<i64> {
-    certificates(topology, region)
-        .into_iter()
-        .map(|(left_s, ..)| left_s)
-        .min()
-}
-
-fn certificate_expiry(topology: &Topology<'_>, region: &Region<'_>) -> Option<Problem> {
-    let mut expiring = certificates(topology, region);
-    expiring.retain(|(left_s, ..)| *left_s < CERTIFICATE_WARNING_S);
-    let (left_s, id, listener) = *expiring.iter().min()?;
-    let when = match duration(left_s.unsigned_abs()) {
-        time if left_s < 0 => format!("expired {time} ago"),
-        time => format!("expires in {time}"),
-    };
-    let others = match expiring.len() - 1 {
-        0 => String::new(),
-        more => format!(
-            " {} also {} renewal.",
-            count(more, "other certificate"),
-            plural(more, "needs", "need")
-        ),
-    };
-    let summary = format!(
-        "The {listener} certificate of node {id} of {} {when}.{others}",
-        region.name
-    );
-    let problem = Problem::warning(ProblemKind::CertificateExpiry, region, summary)
-        .failing_if(left_s < 0)
-        .effect("New connections to a listener fail once its certificate has expired.")
-        .advice("Renew the certificates and replace their files. The nodes reload them without a restart.");
     Some(problem)
 }
 

@@ -36,7 +36,7 @@ impl Config {
         ];
         for (listener, files) in listeners {
             if let Some(files) = files
-                && let Err(error) = tls::check(&files, self.mode)
+                && let Err(error) = tls::check(listener, &files, self.mode, &self.data_dir)
             {
                 found.problems.push(format!("{listener}: {error}"));
             }

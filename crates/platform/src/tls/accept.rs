@@ -157,6 +157,9 @@ impl<I: Clone + Send + Sync + 'static> Acceptor<I> {
                 return Err(reason);
             }
         };
+        if self.name == "admin" {
+            self.tls.remember_peer(&chain);
+        }
         let stream = CertificateBoundStream::new(stream, Arc::clone(&self.tls), chain);
         Ok(Connection {
             stream: CoalescingStream::new(stream),

@@ -1,6 +1,7 @@
 //! Loads and validates a listener's certificate files, and builds rustls configurations from them.
 
 use super::common_name::CommonNameVerifier;
+use super::renewal;
 use super::revocation::{
     RevocationList, {self},
 };
@@ -14,6 +15,7 @@ use rustls::{ClientConfig, RootCertStore, ServerConfig};
 use rustls_pki_types::pem::PemObject;
 use rustls_pki_types::{CertificateDer, CertificateRevocationListDer, PrivateKeyDer, UnixTime};
 use sha2::{Digest, Sha256};
+use std::collections::BTreeSet;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -52,6 +54,15 @@ struct Issuer {
     certificate: CertificateDer<'static>,
     spki_sha256: [u8; 32],
     verifier: Arc<dyn ClientCertVerifier>,
+    revoked_serials: BTreeSet<Vec<u8>>,
+}
+
+impl Issuer {
+    fn has_revoked_key_of(&self, certificate: &[u8]) -> bool {
+        !self.revoked_serials.is_empty()
+            && revocation::serial_of_key(certificate)
+                .is_some_and(|serial| self.revoked_serials.contains(&serial))
+    }
 }
 
 /// The paths of one listener's TLS files.
@@ -153,6 +164,42 @@ impl Credentials {
             issuers: issuers(files)?,
             files: files.clone(),
         })
+    }
+
+    /// Uses the certificate in `path` if it is a renewal of the configured one. Its signature was verified
+    /// when it was stored.
+    pub(super) fn prefer_renewal(&mut self, path: &Path) {
+        if let Ok(der) = std::fs::read(path)
+            && renewal::check_extends(self.certificate(), &der).is_ok()
+            && let Ok(renewed) = renewal::parse(&der)
+        {
+            self.validity = renewed.validity().clone();
+            self.chain[0] = der.clone().into();
+        }
+    }
+
+    /// The listener's own certificate in DER.
+    pub(super) fn certificate(&self) -> &[u8] {
+        &self.chain[0]
+    }
+
+    /// The trusted CAs and the intermediate CAs of the listener's own chain.
+    pub(super) fn authorities(&self) -> Vec<CertificateDer<'static>> {
+        self.issuers
+            .iter()
+            .map(|i| &i.certificate)
+            .chain(&self.chain[1..])
+            .cloned()
+            .collect()
+    }
+
+    /// When the CA of the listener's own certificate expires. A bundle may also have its earlier versions.
+    pub(super) fn ca_expires_at(&self) -> Option<SystemTime> {
+        self.authorities()
+            .into_iter()
+            .filter(|ca| renewal::is_signed_by(self.certificate(), ca))
+            .filter_map(|ca| expires_at(&[ca]))
+            .max()
     }
 
     /// Returns the certificate chain and its private key.
@@ -269,6 +316,7 @@ impl Credentials {
         self.issuers
             .iter()
             .find(|i| i.verifier.verify_client_cert(own, intermediates, now).is_ok())
+            .filter(|i| !i.has_revoked_key_of(own))
             .map(|i| i.spki_sha256)
     }
 
@@ -354,8 +402,12 @@ fn issuer(
     certificate: CertificateDer<'static>,
     lists: &[RevocationList],
 ) -> Result<Issuer, TlsError> {
+    let mut revoked_serials = BTreeSet::new();
     let (spki_sha256, lists) = {
         let authority = parsed(path, &certificate)?;
+        for list in lists.iter().filter(|list| list.is_signed_by(&authority)) {
+            revoked_serials.extend(list.serials());
+        }
         let lists = lists.iter().filter(|list| list.applies_to(&authority));
         let lists: Vec<_> = lists.map(|list| list.der.clone()).collect();
         (Sha256::digest(authority.public_key().raw).into(), lists)
@@ -363,6 +415,7 @@ fn issuer(
     let only = roots(std::iter::once(&certificate)).map_err(|e| file(path, e.to_string()))?;
     Ok(Issuer {
         spki_sha256,
+        revoked_serials,
         verifier: client_verifier(only, lists).map_err(|e| file(path, e))?,
         certificate,
     })

@@ -1,7 +1,8 @@
 //! The certificates of all of a node's listeners.
 
-use super::ReloadingTls;
+use super::{ReloadingTls, RenewalError};
 use std::sync::Arc;
+use std::time::SystemTime;
 
 /// The TLS certificates of each listener.
 #[derive(Clone)]
@@ -21,6 +22,28 @@ pub struct ListenerTls {
 }
 
 impl ListenerTls {
+    /// Installs a renewal of a listener's certificate. It blocks until the certificate is durable and in use.
+    ///
+    /// # Errors
+    /// If the certificate is not a valid renewal, or cannot be stored.
+    pub fn install(&self, listener: &str, der: &[u8]) -> Result<(), RenewalError> {
+        let tls = self
+            .all()
+            .find(|tls| tls.name() == listener)
+            .ok_or(RenewalError::Rejected("this node has no such listener with TLS"))?;
+        // The HTTP listener has no CAs of its own.
+        let authorities: Vec<_> = self.all().flat_map(|tls| tls.authorities()).collect();
+        tls.install(der, &authorities)
+    }
+
+    /// Returns the name of the client or HTTP listener if its certificate has expired.
+    pub fn expired_for_callers(&self) -> Option<&'static str> {
+        std::iter::once(&self.client)
+            .chain(&self.http)
+            .find(|tls| tls.expires_at() < SystemTime::now())
+            .map(|tls| tls.name())
+    }
+
     /// Returns the certificates of every listener that uses TLS.
     pub fn all(&self) -> impl Iterator<Item = &Arc<ReloadingTls>> {
         let always = [&self.client, &self.admin, &self.raft, &self.replication];

@@ -4,10 +4,13 @@
 //! as long as its peer's certificate is accepted (`lifetime.rs`).
 
 use super::credentials::{Credentials, TlsError, TlsFiles};
+use super::peers::Peers;
+use super::renewal::{self, RenewalError};
 use crate::config::Mode;
 use rustls::{ClientConfig, ServerConfig};
 use rustls_pki_types::{CertificateDer, UnixTime};
 use sha2::{Digest, Sha256};
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, SystemTime};
 use tokio::signal::unix::Signal;
@@ -16,21 +19,26 @@ use zeroize::Zeroizing;
 
 /// The SHA-256 of each file. Its time and size do not reveal every change: a renewed certificate often has
 /// the same size, and some deployment tools give all files a fixed time.
-type Stamp = [Option<[u8; 32]>; 4];
+type Stamp = [Option<[u8; 32]>; 5];
 
 struct Loaded {
     credentials: Credentials,
     server: Arc<ServerConfig>,
+    ca_expires_at: Option<SystemTime>,
 }
 
 /// One listener's TLS credentials, reloaded when its files change.
 pub struct ReloadingTls {
     name: &'static str,
     files: TlsFiles,
+    /// The file for a renewed certificate.
+    renewed: Option<PathBuf>,
     mode: Mode,
     loaded: watch::Sender<(Stamp, Arc<Loaded>)>,
-    /// The error of the last failed reload, so that each error is logged only once.
+    /// The error of the last failed reload, so that each error is logged only once. Its lock also orders
+    /// reloads and installations.
     last_error: Mutex<String>,
+    pub(super) peers: Peers,
 }
 
 impl ReloadingTls {
@@ -39,9 +47,30 @@ impl ReloadingTls {
     /// # Errors
     /// If the files are invalid or not allowed in `mode`.
     pub fn load(name: &'static str, files: impl Into<TlsFiles>, mode: Mode) -> Result<Self, TlsError> {
-        let files = files.into();
-        let stamp = stamp(&files);
-        let loaded = load(&files, mode)?;
+        Self::open(name, files.into(), None, mode)
+    }
+
+    /// Like [`Self::load`], for a listener that keeps its renewed certificate in `data_dir`.
+    ///
+    /// # Errors
+    /// As [`Self::load`].
+    pub fn load_renewable(
+        name: &'static str,
+        files: TlsFiles,
+        mode: Mode,
+        data_dir: &Path,
+    ) -> Result<Self, TlsError> {
+        Self::open(name, files, Some(renewal::path(data_dir, name)), mode)
+    }
+
+    fn open(
+        name: &'static str,
+        files: TlsFiles,
+        renewed: Option<PathBuf>,
+        mode: Mode,
+    ) -> Result<Self, TlsError> {
+        let stamp = stamp(&files, renewed.as_ref());
+        let loaded = load(&files, renewed.as_ref(), mode)?;
         // Only log this: there is no earlier certificate to fall back to, and the clock may be wrong.
         if let Err(error) = loaded.credentials.check_validity_period() {
             tracing::error!(listener = name, %error, "peers will reject this listener's certificate");
@@ -49,6 +78,8 @@ impl ReloadingTls {
         Ok(Self {
             name,
             files,
+            renewed,
+            peers: Peers::default(),
             mode,
             loaded: watch::Sender::new((stamp, Arc::new(loaded))),
             last_error: Mutex::default(),
@@ -89,15 +120,56 @@ impl ReloadingTls {
         self.current().credentials.expires_at()
     }
 
+    /// When the CA of that certificate expires, if the listener has that CA.
+    pub fn ca_expires_at(&self) -> Option<SystemTime> {
+        self.current().ca_expires_at
+    }
+
+    /// The listener's own certificate in DER.
+    pub fn certificate(&self) -> Vec<u8> {
+        self.current().credentials.certificate().to_vec()
+    }
+
+    pub(super) fn authorities(&self) -> Vec<CertificateDer<'static>> {
+        self.current().credentials.authorities()
+    }
+
+    /// Stores and uses a renewal from one of `authorities`. Installing the current certificate succeeds.
+    pub(super) fn install(&self, der: &[u8], authorities: &[CertificateDer<'_>]) -> Result<(), RenewalError> {
+        let path = self
+            .renewed
+            .as_ref()
+            .ok_or(RenewalError::Rejected("this listener takes no renewals"))?;
+        let mut last_error = self.last_error.lock().unwrap_or_else(PoisonError::into_inner);
+        self.reload_locked(&mut last_error);
+        if self.certificate() == der {
+            return Ok(());
+        }
+        renewal::check(&self.certificate(), der, authorities)?;
+        renewal::store(path, der)
+            .map_err(|error| RenewalError::Files(format!("cannot write {}: {error}", path.display())))?;
+        self.reload_locked(&mut last_error);
+        if self.certificate() == der {
+            return Ok(());
+        }
+        Err(RenewalError::Files(format!(
+            "the configured files prevent its use: {last_error}"
+        )))
+    }
+
     /// Reloads the files if they have changed. If they are invalid, logs the error once and keeps the
     /// previous credentials.
     pub fn reload(&self) {
-        let stamp = stamp(&self.files);
+        let mut last_error = self.last_error.lock().unwrap_or_else(PoisonError::into_inner);
+        self.reload_locked(&mut last_error);
+    }
+
+    fn reload_locked(&self, last_error: &mut String) {
+        let stamp = stamp(&self.files, self.renewed.as_ref());
         if self.loaded.borrow().0 == stamp {
             return;
         }
-        let mut last_error = self.last_error.lock().unwrap_or_else(PoisonError::into_inner);
-        match load_valid(&self.files, self.mode) {
+        match load_valid(&self.files, self.renewed.as_ref(), self.mode) {
             Ok(loaded) => {
                 self.loaded.send_replace((stamp, Arc::new(loaded)));
                 last_error.clear();
@@ -126,32 +198,39 @@ impl ReloadingTls {
     }
 }
 
-fn load(files: &TlsFiles, mode: Mode) -> Result<Loaded, TlsError> {
-    let credentials = Credentials::load(files)?;
+fn load(files: &TlsFiles, renewed: Option<&PathBuf>, mode: Mode) -> Result<Loaded, TlsError> {
+    let mut credentials = Credentials::load(files)?;
+    if let Some(path) = renewed {
+        credentials.prefer_renewal(path);
+    }
     if mode == Mode::Production {
         credentials.reject_development_ca()?;
     }
     let server = Arc::new(credentials.server_config()?);
-    Ok(Loaded { credentials, server })
+    Ok(Loaded {
+        ca_expires_at: credentials.ca_expires_at(),
+        credentials,
+        server,
+    })
 }
 
 /// Validates a listener's files as a reload would.
 ///
 /// # Errors
 /// The first problem found.
-pub fn check(files: &TlsFiles, mode: Mode) -> Result<(), TlsError> {
-    load_valid(files, mode).map(drop)
+pub fn check(name: &str, files: &TlsFiles, mode: Mode, data_dir: &Path) -> Result<(), TlsError> {
+    load_valid(files, Some(&renewal::path(data_dir, name)), mode).map(drop)
 }
 
-fn load_valid(files: &TlsFiles, mode: Mode) -> Result<Loaded, TlsError> {
-    let loaded = load(files, mode)?;
+fn load_valid(files: &TlsFiles, renewed: Option<&PathBuf>, mode: Mode) -> Result<Loaded, TlsError> {
+    let loaded = load(files, renewed, mode)?;
     loaded.credentials.check_validity_period()?;
     Ok(loaded)
 }
 
-fn stamp(files: &TlsFiles) -> Stamp {
+fn stamp(files: &TlsFiles, renewed: Option<&PathBuf>) -> Stamp {
     let (ca, crl) = (files.ca.as_ref(), files.crl.as_ref());
-    [Some(&files.certificate), Some(&files.key), ca, crl].map(|path| {
+    [Some(&files.certificate), Some(&files.key), ca, crl, renewed].map(|path| {
         // Reading a pipe would consume its contents, or block.
         let path = path.filter(|path| path.is_file())?;
         let contents = Zeroizing::new(std::fs::read(path).ok()?);
@@ -167,8 +246,13 @@ pub async fn reload_periodically(all: Vec<Arc<ReloadingTls>>, period: Duration, 
             _ = tick.tick() => {}
             _ = hangup.recv() => {}
         }
-        for tls in &all {
-            tls.reload();
-        }
+        // The data disk may hang, which must not block the runtime.
+        let all = all.clone();
+        let _ = tokio::task::spawn_blocking(move || {
+            for tls in &all {
+                tls.reload();
+            }
+        })
+        .await;
     }
 }

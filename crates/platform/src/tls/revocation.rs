@@ -3,8 +3,10 @@
 //! An outdated list still applies: it rejects the certificates that it lists, and no others. A list that none
 //! of the CAs signed is an error, because the operator expects it to have an effect.
 
-use super::credentials::{TlsError, certificates, file, parsed, provider, read_pem};
+use super::credentials::{TlsError, certificates, file, parsed, read_pem};
+use super::renewal;
 use rustls_pki_types::CertificateRevocationListDer;
+use sha2::{Digest, Sha256};
 use std::cmp::Reverse;
 use std::path::Path;
 use x509_parser::prelude::{CertificateRevocationList, FromDer, X509Certificate};
@@ -62,15 +64,34 @@ impl RevocationList {
         self.issuer != authority.subject().as_raw() || self.is_signed_by(authority)
     }
 
-    fn is_signed_by(&self, authority: &X509Certificate<'_>) -> bool {
+    /// Returns the listed serial numbers, without leading zeros.
+    pub(super) fn serials(&self) -> Vec<Vec<u8>> {
+        let Ok((_, list)) = CertificateRevocationList::from_der(&self.der) else {
+            return Vec::new();
+        };
+        list.iter_revoked_certificates()
+            .map(|entry| without_leading_zeros(entry.raw_serial()))
+            .collect()
+    }
+
+    pub(super) fn is_signed_by(&self, authority: &X509Certificate<'_>) -> bool {
         let Ok((_, list)) = CertificateRevocationList::from_der(&self.der) else {
             return false;
         };
-        let key = &authority.public_key().subject_public_key.data;
-        let (signed, signature) = (list.tbs_cert_list.as_ref(), &list.signature_value.data);
-        let algorithms = provider().signature_verification_algorithms.all;
-        algorithms
-            .iter()
-            .any(|algorithm| algorithm.verify_signature(key, signed, signature).is_ok())
+        renewal::verifies(authority, list.tbs_cert_list.as_ref(), &list.signature_value.data)
     }
+}
+
+/// Returns the serial number that `kmsctl setup` derives from a certificate's public key. Listing it revokes
+/// the key, including renewals of which the list's author has no record.
+pub(super) fn serial_of_key(certificate: &[u8]) -> Option<Vec<u8>> {
+    let certificate = renewal::parse(certificate).ok()?;
+    let key: &[u8] = &certificate.public_key().subject_public_key.data;
+    let mut hash: [u8; 32] = Sha256::digest(key).into();
+    hash[0] &= 0x7f;
+    Some(without_leading_zeros(&hash[..20]))
+}
+
+fn without_leading_zeros(number: &[u8]) -> Vec<u8> {
+    number.iter().copied().skip_while(|byte| *byte == 0).collect()
 }

@@ -54,6 +54,7 @@ kms_backup_lag_seconds On the leader, the age of the oldest change that the back
 kms_backup_required 1 if new key material waits for the backup store, else 0.
 kms_backup_waiting_materials Key materials that cannot be used until the backup store has them.
 kms_build_info Always 1. The labels give the version and the commit of kmsd.
+kms_ca_expires_timestamp_seconds Unix time at which the CA of a listener's certificate expires.
 kms_certificate_expires_timestamp_seconds Unix time at which a listener's certificate expires.
 kms_clock_offset_seconds How far the node's clock is ahead of its region's time.
 kms_connections_refused_total Rejected connections, by listener and reason.
@@ -274,6 +275,10 @@ fn read_gauges(node: &MetricSources) {
         let expires_at = tls.expires_at().duration_since(UNIX_EPOCH).unwrap_or_default();
         gauge!("kms_certificate_expires_timestamp_seconds", "listener" => tls.name())
             .set(expires_at.as_secs_f64());
+        if let Some(end) = tls.ca_expires_at() {
+            gauge!("kms_ca_expires_timestamp_seconds", "listener" => tls.name())
+                .set(end.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs_f64());
+        }
     }
     gauge!("kms_region_fenced").set(flag(view.state.region().is_some_and(|region| region.fenced)));
     let trail = node.audit.status();

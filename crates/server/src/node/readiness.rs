@@ -1,11 +1,13 @@
 //! Tracks whether the node is ready to serve requests.
 //!
 //! A node is ready when a call would succeed: its linearizable reads succeed, its disks complete writes, it has
-//! caught up with peer regions, it has the region's root key, and it is not shutting down.
+//! caught up with peer regions, it has the region's root key, its certificates for callers have not expired,
+//! and it is not shutting down.
 
 use kms_domain::State;
 use kms_keyring::Keyring;
 use kms_platform::readiness::{Readiness, ReadinessStatus, not_serving};
+use kms_platform::tls::ListenerTls;
 use kms_raft::{Node, ReadHealth};
 use kms_service::audit::Audit;
 use std::pin::pin;
@@ -21,6 +23,7 @@ pub(super) async fn follow(
     replication: kms_replication::Handle,
     keyring: Arc<Keyring>,
     audit: Arc<Audit>,
+    tls: ListenerTls,
     readiness: Readiness,
 ) {
     let mut reads = node.watch_read_health();
@@ -44,6 +47,7 @@ pub(super) async fn follow(
             exclusion: node.exclusion().map(|why| why.to_string()),
             caught_up,
             audit_problem: audit.problem(),
+            expired_listener: tls.expired_for_callers(),
         };
         readiness.set_fenced(view.state.check_fence().is_err());
         readiness.set(evaluate(conditions, &view.state, root_key_check));
@@ -75,6 +79,8 @@ struct Conditions {
     caught_up: bool,
     /// The reason why the audit trail cannot be written, if any.
     audit_problem: Option<String>,
+    /// A listener for callers whose certificate has expired, if any.
+    expired_listener: Option<&'static str>,
 }
 
 /// Decides the readiness status. `root_key_check` is the result of unwrapping the region's wrapping key with
@@ -85,6 +91,9 @@ fn evaluate(conditions: Conditions, state: &State, root_key_check: Result<(), St
         && let Some(why) = conditions.exclusion
     {
         return ReadinessStatus::NotServing(why);
+    }
+    if let Some(listener) = conditions.expired_listener {
+        return ReadinessStatus::NotServing(format!("this node's {listener} certificate has expired"));
     }
     if state.region().is_none() {
         return not_serving(
@@ -129,6 +138,7 @@ mod tests {
             exclusion: None,
             caught_up: true,
             audit_problem: None,
+            expired_listener: None,
         }
     }
 

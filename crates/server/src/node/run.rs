@@ -48,6 +48,7 @@ pub async fn run(mut config: Config) -> Result<(), NodeError> {
         replication.clone(),
         Arc::clone(keyring),
         Arc::clone(audit),
+        running.tls.clone(),
         running.readiness.clone(),
     ));
     tokio::spawn(Arc::clone(audit).sign_periodically());

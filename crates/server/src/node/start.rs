@@ -112,7 +112,7 @@ fn inject_key_quota(data_dir: &Path) {
 /// Loads the certificates of every listener.
 pub(super) fn load_tls(config: &Config) -> Result<ListenerTls, NodeError> {
     let load = |listener, files: TlsFiles| {
-        ReloadingTls::load(listener, files, config.mode)
+        ReloadingTls::load_renewable(listener, files, config.mode, &config.data_dir)
             .map(Arc::new)
             .map_err(|source| NodeError::Tls { listener, source })
     };

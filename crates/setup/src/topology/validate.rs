@@ -27,7 +27,11 @@ impl Topology {
             "mode {:?} must be \"production\" or \"development\"",
             self.mode
         );
-        anyhow::ensure!(self.valid_days > 0, "valid_days must be at least 1");
+        let days_min = if self.is_development() { 0.00001 } else { 1.0 };
+        anyhow::ensure!(
+            (days_min..=65_535.0).contains(&self.valid_days),
+            "valid_days must be at least {days_min} and at most 65535"
+        );
         self.check_storage()?;
         anyhow::ensure!(
             !self.regions.is_empty(),

@@ -1,11 +1,10 @@
 //! Checks configuration files, and updates them without losing an operator's edits.
 
 use super::Writer;
-use crate::files::{write_private, write_public};
+use crate::files::{remove_if_present, write_private, write_public};
 use crate::node_config::node_config;
 use crate::topology::Node;
 use anyhow::Context;
-use std::io::ErrorKind;
 use std::path::Path;
 use std::process::Command;
 use toml::Table;
@@ -20,7 +19,7 @@ impl Writer<'_> {
             return Ok(());
         }
         let path = self.paths.out.join(".kmsd.toml");
-        write_private(&path, node_config(self.topology, node)?.as_bytes())?;
+        write_private(&path, node_config(self.topology, node, &[])?.as_bytes())?;
         let kmsd = &self.paths.kmsd;
         let output = Command::new(kmsd)
             .args(["check-config", "--config"])
@@ -88,11 +87,4 @@ impl Writer<'_> {
 /// Reads a TOML file for a comparison that ignores comments, layout and encoding.
 fn read_settings(path: &Path) -> Option<Table> {
     crate::files::read_toml(path).ok()
-}
-
-fn remove_if_present(path: &Path) -> anyhow::Result<()> {
-    match std::fs::remove_file(path) {
-        Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
-        result => result.with_context(|| format!("cannot remove {}", path.display())),
-    }
 }

@@ -11,7 +11,7 @@
 use super::{DAY, Writer};
 use crate::certificates::Subject;
 use crate::files::{private_folder, write_executable, write_private};
-use crate::topology::{Kubernetes, Listener, Node, merge};
+use crate::topology::{Kubernetes, Listener, Node, Topology, merge};
 use anyhow::Context;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -28,6 +28,9 @@ const BOOTSTRAP_VALID_FOR: Duration = DAY;
 
 /// The operator name under which the audit trail records the Job's calls.
 const BOOTSTRAP_OPERATOR: &str = "kubernetes-bootstrap";
+
+/// Ends the key of a revocation list in the Secret. An operator's `extraSecrets` may already use `-crl.pem`.
+const CRL_SUFFIX: &str = "-revoked.pem";
 
 /// A region's release of the chart.
 struct Release<'a> {
@@ -56,7 +59,11 @@ impl Writer<'_> {
             folder: self.paths.out.join(region),
         };
         private_folder(&release.folder.join("secrets"))?;
-        self.secret(&release, "certificates", &certificate_files(&release))?;
+        self.secret(
+            &release,
+            "certificates",
+            &certificate_files(self.topology, &release),
+        )?;
         if self.topology.seal_section(region).is_none() && release.folder.join("root.key").exists() {
             let files = [("root.key".to_owned(), release.folder.join("root.key"))];
             self.secret(&release, "root-key", &files.into())?;
@@ -121,6 +128,12 @@ impl Writer<'_> {
         let account = Some(topology.account.as_str()).filter(|_| topology.home_region() == region);
         let mut config = topology.shared_sections(region)?;
         config.insert("console".to_owned(), self.console(release)?.into());
+        for file in certificate_files(topology, release).keys() {
+            if let Some(listener) = file.strip_suffix(CRL_SUFFIX) {
+                let section = toml::Table::from_iter([("crl".to_owned(), toml::Value::from(file.as_str()))]);
+                config.insert(listener.to_owned(), section.into());
+            }
+        }
         merge(&mut config, &topology.region_overlay(region)?);
         let mut text = "# Written by `kmsctl setup --kubernetes`, which overwrites it. Keep your values in another file.\n"
             .to_owned();
@@ -173,11 +186,17 @@ impl Writer<'_> {
 }
 
 /// Returns the files of the nodes' `tls` folders, by the names that the chart's configurations use.
-fn certificate_files(release: &Release<'_>) -> BTreeMap<String, PathBuf> {
+fn certificate_files(topology: &Topology, release: &Release<'_>) -> BTreeMap<String, PathBuf> {
     let mut files = BTreeMap::new();
-    for Node { id, .. } in &release.nodes {
+    for node in &release.nodes {
+        let id = node.id;
         let tls = release.folder.join(format!("node-{id}/tls"));
-        for listener in ["client", "admin", "raft", "replication"] {
+        for profile in topology.node_profiles(node) {
+            let listener = profile.kind;
+            let crl = tls.join(format!("{listener}-crl.pem"));
+            if crl.exists() {
+                files.insert(format!("{listener}{CRL_SUFFIX}"), crl);
+            }
             for file in [format!("{listener}.pem"), format!("{listener}-key.pem")] {
                 files.insert(format!("node-{id}-{file}"), tls.join(file));
             }

@@ -1,7 +1,8 @@
-//! Generates the certificates and the `kmsctl.toml` of operators, auditors and viewers.
+//! Generates the folders of operators, auditors and viewers.
 
 use super::Writer;
 use crate::files::private_folder;
+use crate::inventory::person_folder;
 use crate::topology::{Listener, OPERATOR, Topology};
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
@@ -11,20 +12,27 @@ pub fn operator_folder(out: &Path, operator: &str) -> PathBuf {
     person_folder(out, OPERATOR, operator)
 }
 
-fn person_folder(out: &Path, role: &str, name: &str) -> PathBuf {
-    out.join(format!("{role}s")).join(name)
-}
-
-/// A caller certificate administers the first account, so it would bypass both roles and approvals.
-fn gets_caller_certificate(topology: &Topology, role: &str) -> bool {
-    role == OPERATOR && !topology.approvals
+/// Returns a warning for each person who generates their own key and has no certificate.
+pub fn awaited_requests(topology: &Topology, out: &Path) -> Vec<String> {
+    topology
+        .personal_profiles()
+        .iter()
+        .filter(|profile| !profile.files(out).certificate.exists())
+        .map(|profile| {
+            format!(
+                "{} has no {} certificate. Ask for a new signing request, and run \
+                 `kmsctl certificates issue`.",
+                profile.holder, profile.kind
+            )
+        })
+        .collect()
 }
 
 /// Returns a warning for each certificate of an earlier run that grants a person more than the topology does.
 pub fn leftover_certificates(topology: &Topology, out: &Path) -> Vec<String> {
     let mut files = Vec::new();
     for (role, name) in topology.people() {
-        if !gets_caller_certificate(topology, role) {
+        if !topology.gets_caller_certificate(role) {
             files.push(operator_folder(out, name).join("caller.pem"));
         }
         for stronger in [OPERATOR, "auditor"]
@@ -39,8 +47,7 @@ pub fn leftover_certificates(topology: &Topology, out: &Path) -> Vec<String> {
         .filter(|file| file.exists())
         .map(|file| {
             format!(
-                "{} grants more than the topology now allows. Revoke it (docs/operations/certificates.md), and \
-                 then delete it.",
+                "{} grants more than the topology now allows. Revoke it with `kmsctl certificates revoke`.",
                 file.display()
             )
         })
@@ -50,21 +57,8 @@ pub fn leftover_certificates(topology: &Topology, out: &Path) -> Vec<String> {
 impl Writer<'_> {
     pub(super) fn person(&mut self, role: &str, name: &str) -> anyhow::Result<()> {
         let topology = self.topology;
-        let cluster = &topology.cluster;
         let folder = person_folder(&self.paths.out, role, name);
         private_folder(&folder)?;
-        let names = ["localhost".to_owned()];
-        self.issue(
-            "admin",
-            &folder,
-            role,
-            &names,
-            &format!("spiffe://{cluster}/{role}/{name}"),
-        )?;
-        if gets_caller_certificate(topology, role) {
-            let uri = format!("spiffe://{cluster}/account/{}/user/{name}", topology.account);
-            self.issue("client", &folder, "caller", &names, &uri)?;
-        }
         for authority in ["admin", "client"] {
             let trusted = kms_text::read(self.authority(authority)?.certificate())?;
             self.write_if_changed(&folder.join(format!("{authority}-ca.pem")), &trusted)?;
@@ -75,7 +69,7 @@ impl Writer<'_> {
 
 /// Returns a `kmsctl.toml`. It lists every node, so that `kmsctl` does not depend on a load balancer.
 fn contexts(topology: &Topology, role: &str) -> anyhow::Result<String> {
-    let caller = if gets_caller_certificate(topology, role) {
+    let caller = if topology.gets_caller_certificate(role) {
         "certificate = \"caller.pem\"\nkey = \"caller-key.pem\"\n"
     } else {
         ""

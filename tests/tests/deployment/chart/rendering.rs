@@ -317,3 +317,34 @@ async fn port_forward_opens_the_operators_ports_until_it_is_stopped() -> anyhow:
     scratch.passed();
     Ok(())
 }
+
+#[tokio::test]
+async fn cron_job_and_revocation_lists_appear_only_on_request() -> anyhow::Result<()> {
+    let Some(helm) = program_or_skip(TOPIC, "helm") else {
+        return Ok(());
+    };
+    let mut scratch = generate("chart-renewal").await?;
+    let folder = scratch.path();
+    let before = render(folder, &helm, "", "").await?;
+    for command in [
+        "certificates revoke topology.toml --out prod us-east-1/node-2 --yes",
+        SETUP,
+    ] {
+        run(folder, &binaries()?.kmsctl, command).await?;
+    }
+    let after = render(folder, &helm, "renewal: {enabled: true}", "").await?;
+    for text in [
+        "kind: CronJob",
+        "--region=us-east-1",
+        "crl = \"raft-revoked.pem\"",
+    ] {
+        ensure!(!before.contains(text) && after.contains(text), "{text}:\n{after}");
+    }
+    let secret = fs::read_to_string(folder.join("prod/us-east-1/secrets/certificates.yaml"))?;
+    ensure!(
+        secret.matches("-revoked.pem: ").count() == 4,
+        "the Secret lacks a list"
+    );
+    scratch.passed();
+    Ok(())
+}

@@ -25,6 +25,7 @@ use tonic_types::StatusExt;
 const FOR_VIEWERS: &[&str] = &[
     "DescribeProxyStore",
     "DescribeReplication",
+    "GetCertificates",
     "GetCouncil",
     "GetKeyHierarchy",
     "GetLosses",

@@ -30,7 +30,7 @@ macro_rules! admin_call {
         )
     };
 }
-pub(super) use admin_call;
+pub(crate) use admin_call;
 
 /// A topology and the files that were generated from it.
 pub(super) struct Installation {

@@ -5,16 +5,19 @@
 
 use std::time::Duration;
 
-use kms_diagnosis::{ContextObservation, LegacyResponses, NodeError, NodeObservation, Observations};
+use kms_diagnosis::{
+    ContextObservation, LegacyResponses, NodeError, NodeObservation, Observations, OwnCertificate,
+};
 use kms_proto::admin::v1::admin_client::AdminClient;
 use kms_proto::admin::v1::{
     DescribeReplicationRequest, GetCouncilRequest, GetLossesRequest, ListRegionPairsRequest,
 };
+use kms_setup::certificates::Certificate;
 use tokio::task::{JoinSet, LocalSet};
 
 use crate::commands::region::status::query_node;
 use crate::config::Context;
-use crate::connection::{Connection, Repeat};
+use crate::connection::{Connection, Repeat, expiry_in_error};
 use crate::exit_code::ExitCode;
 use crate::failure::Failure;
 use crate::session::Session;
@@ -50,6 +53,7 @@ pub(in crate::commands) fn observe_one(
     let observation = ContextObservation {
         name: name.to_owned(),
         endpoints: [&context.endpoints[..], &context.admin_endpoints].concat(),
+        own_certificates: own_certificates(context),
         ..ContextObservation::default()
     };
     let connection = match session.has_endpoint() {
@@ -60,6 +64,23 @@ pub(in crate::commands) fn observe_one(
         false => session.admin_of(name, TIMEOUT),
     };
     observe_context(observation, connection)
+}
+
+fn own_certificates(context: &Context) -> Vec<OwnCertificate> {
+    context
+        .admin_certificate
+        .iter()
+        .chain(&context.certificate)
+        .filter_map(|path| {
+            let certificate = Certificate::read(path).ok()?;
+            Some(OwnCertificate {
+                path: path.display().to_string(),
+                uri: certificate.uri,
+                expires_at_s: certificate.expires_at_s,
+                lifetime_s: certificate.expires_at_s - certificate.starts_at_s,
+            })
+        })
+        .collect()
 }
 
 /// Adds the time and the session's options to the observations of the contexts.
@@ -115,6 +136,13 @@ async fn observe_context(
     let best = responding
         .max_by_key(|(rank, _)| *rank)
         .map(|(_, connection)| connection);
+    for node in &nodes {
+        if let Err(NodeError::Denied(reason)) = &node.result
+            && let Some(at_s) = expiry_in_error(reason)
+        {
+            observation.expired_endpoints.push((node.endpoint.clone(), at_s));
+        }
+    }
     observation.nodes = nodes;
     if let Some(connection) = best.filter(|_| observation.needs_legacy_responses()) {
         observation.legacy = Box::pin(query_legacy(connection)).await;

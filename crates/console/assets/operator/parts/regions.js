@@ -13,7 +13,7 @@ import { settings } from "../api.js";
 
 /** The limits at which `kmsctl status` starts to warn. */
 const LAG_WARNING_MS = 60_000;
-const CERTIFICATE_WARNING_S = 14 * 86_400;
+const CERTIFICATE_WARNING_S = 30 * 86_400;
 
 /** @type {(label: string, tone: Tone) => State} */
 const state = (label, tone) => ({ label, tone });

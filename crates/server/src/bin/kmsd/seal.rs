@@ -255,8 +255,9 @@ fn check_is_new(config: &Config, seals: &Seals) -> anyhow::Result<()> {
         .into_iter()
         .flatten()
         .flatten();
+    let allowed = [kms_seal::FOLDER, kms_platform::tls::RENEWED_FOLDER, "lost+found"];
     ensure!(
-        entries.all(|entry| entry.file_name() == kms_seal::FOLDER || entry.file_name() == "lost+found"),
+        entries.all(|entry| allowed.iter().any(|name| entry.file_name() == *name)),
         "data folder {} is not empty: a new root key could not decrypt its contents",
         config.data_dir.display()
     );

@@ -1,13 +1,16 @@
-//! The admin API of a sealed node. It implements four calls, and rejects the others with the reason.
+//! The admin API of a sealed node. It implements six calls, and rejects the others with the reason.
 
 use http::Request;
-use kms_admin::{PATH_PREFIX, error_status, log_outcome, respond, role_denial};
+use kms_admin::{
+    PATH_PREFIX, error_status, get_certificates, install_certificates, log_outcome, respond, role_denial,
+};
 use kms_domain::KmsError;
 use kms_keyring::seal::manager::{SealManager, refusal, secret};
 use kms_platform::config::Config;
 use kms_platform::errors::{OperationError, status};
 use kms_platform::grpc::{Handler, PendingResponse, RequestBody, Router, with_message};
 use kms_platform::identity::{Operator, Peer};
+use kms_platform::tls::ListenerTls;
 use kms_proto::admin::v1;
 use kms_service::audit::SealedCalls;
 use kms_service::secret_fields::SecretFields;
@@ -23,6 +26,7 @@ pub(super) struct SealedService {
     /// The fields of the status that do not change.
     identity: v1::RegionStatusResponse,
     started_at: Instant,
+    tls: ListenerTls,
     seals: Arc<SealManager>,
     calls: Arc<SealedCalls>,
     /// Receives the calls of other services.
@@ -32,6 +36,7 @@ pub(super) struct SealedService {
 impl SealedService {
     pub(super) fn new(
         config: &Config,
+        tls: ListenerTls,
         seals: Arc<SealManager>,
         calls: Arc<SealedCalls>,
         others: Router,
@@ -49,6 +54,7 @@ impl SealedService {
         Self {
             identity,
             started_at: Instant::now(),
+            tls,
             seals,
             calls,
             others,
@@ -76,7 +82,7 @@ impl SealedService {
         &self,
         name: &'static str,
         (operator, request): (&Peer<Operator>, Request<RequestBody>),
-        handler: fn(Arc<SealManager>, Q) -> F,
+        handler: impl FnOnce(Arc<SealManager>, Q) -> F + Send + 'static,
     ) -> PendingResponse
     where
         Q: Message + Default + 'static,
@@ -113,6 +119,14 @@ impl Handler<Peer<Operator>> for SealedService {
             Some("Unseal") => return self.run("Unseal", (operator, request), unseal),
             Some("ExportSeals") => return self.run("ExportSeals", (operator, request), export_seals),
             Some("InstallSeals") => return self.run("InstallSeals", (operator, request), install_seals),
+            Some("InstallCertificates") => {
+                let tls = self.tls.clone();
+                let install = move |_: Arc<SealManager>, request: v1::InstallCertificatesRequest| {
+                    install_certificates(tls, request)
+                };
+                return self.run("InstallCertificates", (operator, request), install);
+            }
+            Some("GetCertificates") => respond(get_certificates(&self.tls)),
             Some("RegionStatus") => respond(self.report()),
             Some(_) => Err(self.sealed_error()),
             None => return self.others.handle(operator, request),

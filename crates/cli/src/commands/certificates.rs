@@ -1,0 +1,220 @@
+//! `kmsctl certificates`. Only `list` uses `kmsctl.toml`. The other commands work from the topology and the CAs.
+
+mod list;
+mod renew;
+
+use std::path::{Path, PathBuf};
+
+use clap::{Args, Subcommand};
+use kms_setup::revocation::Revocation;
+use kms_setup::signer::Signer;
+use kms_setup::topology::Topology;
+use serde_json::{Value, json};
+use tonic::Code;
+
+use super::setup::{has_target_options, usage};
+use crate::confirm::confirm;
+use crate::failure::Failure;
+use crate::options::Options;
+use crate::output::{self, Format};
+use crate::session::{Session, block_on};
+
+/// The subcommands of `kmsctl certificates`.
+#[derive(Debug, Subcommand)]
+pub(crate) enum CertificatesCommand {
+    /// Show when the certificates of all nodes, their CAs and your own expire
+    List(list::List),
+    /// Renew the certificates that are due, and install them on the running nodes
+    Renew(renew::Renew),
+    /// Issue a personal certificate for a key that stays with its owner
+    Issue(Issue),
+    /// Add the certificates of people or nodes to the revocation lists
+    Revoke(Revoke),
+}
+
+impl CertificatesCommand {
+    /// Runs the command. It must not be called from within an async runtime.
+    pub(crate) fn run(&self, options: &Options) -> Result<(), Failure> {
+        match self {
+            Self::List(list) => block_on(list.run(&Session::open(options.clone())?)),
+            _ if has_target_options(options) => Err(usage(
+                "this command works from the topology, so it takes no --context or --endpoint",
+            )),
+            Self::Renew(renew) => block_on(renew.run(options)),
+            Self::Issue(issue) => issue
+                .files
+                .with_signer(|signer| issue.run(signer, options.output)),
+            Self::Revoke(revoke) => revoke
+                .files
+                .with_signer(|signer| revoke.run(signer, options.output)),
+        }
+    }
+}
+
+#[derive(Args, Debug)]
+struct SetupFiles {
+    /// Topology file (TOML)
+    plan: PathBuf,
+    /// Output folder of `kmsctl setup`
+    #[arg(long, value_name = "FOLDER")]
+    out: PathBuf,
+    /// Folder of the certificate authorities [default: OUT/authorities]
+    #[arg(long, value_name = "FOLDER")]
+    authorities: Option<PathBuf>,
+}
+
+impl SetupFiles {
+    fn with_signer(&self, run: impl FnOnce(&Signer<'_>) -> Result<(), Failure>) -> Result<(), Failure> {
+        check_out(&self.out)?;
+        let topology = Topology::read(&self.plan).map_err(usage)?;
+        let authorities = self
+            .authorities
+            .clone()
+            .unwrap_or_else(|| self.out.join("authorities"));
+        run(&Signer {
+            topology: &topology,
+            authorities: &authorities,
+            keeps_copies: true,
+        })
+    }
+}
+
+fn check_out(out: &Path) -> Result<(), Failure> {
+    if out.is_dir() {
+        return Ok(());
+    }
+    Err(usage(format!(
+        "{} is not a folder. Pass the output folder of `kmsctl setup` to --out",
+        out.display()
+    )))
+}
+
+/// Arguments of `kmsctl certificates issue`.
+#[derive(Args, Debug)]
+pub(crate) struct Issue {
+    #[command(flatten)]
+    files: SetupFiles,
+    /// A person in the topology: NAME for the certificate of their role, or caller/NAME
+    holder: String,
+    /// Certificate signing request (PEM); only its public key is used
+    #[arg(long, value_name = "FILE")]
+    csr: PathBuf,
+}
+
+impl Issue {
+    fn run(&self, signer: &Signer<'_>, format: Format) -> Result<(), Failure> {
+        let profiles = signer.topology.personal_profiles();
+        let names: Vec<String> = profiles
+            .iter()
+            .map(|profile| format!("{}/{}", profile.kind, profile.holder))
+            .collect();
+        let found = profiles
+            .iter()
+            .zip(&names)
+            .find(|(profile, name)| profile.holder == self.holder || **name == self.holder);
+        let Some((profile, _)) = found else {
+            return Err(usage(format!(
+                "the topology has no certificate for {}, only for: {}",
+                self.holder,
+                names.join(", ")
+            )));
+        };
+        let issued = signer.issue(profile, &self.csr, &self.files.out).map_err(usage)?;
+        let path = profile.files(&self.files.out).certificate.display().to_string();
+        let mut value = row(&profile.holder, profile.kind, issued.expires_at_s);
+        value["File"] = json!(path);
+        output::print(format, &value, || {
+            format!(
+                "Issued {path} for {}.\nIts owner keeps the private key beside it, as {}-key.pem. For a new \
+                 person, `kmsctl setup` writes the other files of that folder.",
+                issued.uri, profile.kind
+            )
+        })
+    }
+}
+
+/// Arguments of `kmsctl certificates revoke`.
+#[derive(Args, Debug)]
+pub(crate) struct Revoke {
+    #[command(flatten)]
+    files: SetupFiles,
+    /// NAME for all certificates of a person; operator/NAME, auditor/NAME, viewer/NAME or caller/NAME for one
+    /// kind; REGION/node-ID for a node; or FILE.pem for one key
+    #[arg(required = true, value_name = "HOLDER")]
+    holders: Vec<String>,
+    /// Do not ask for confirmation
+    #[arg(long)]
+    yes: bool,
+}
+
+const AFTER_REVOKING: &str = "The nodes still accept these certificates until they have the lists. Run `kmsctl setup` \
+    again, and install the files that it writes on every node. A node whose kmsd.toml changes needs a restart.";
+
+impl Revoke {
+    fn run(&self, signer: &Signer<'_>, format: Format) -> Result<(), Failure> {
+        let revocation = Revocation::prepare(signer, &self.files.out, &self.holders).map_err(usage)?;
+        let identities = revocation.identities();
+        let listed = identities.join("\n  ");
+        let question = format!(
+            "This permanently revokes certificates of these identities, and deletes them and their keys from {}:\n  {listed}",
+            self.files.out.display()
+        );
+        confirm(&question, self.yes)?;
+        let written = revocation.write().map_err(|error| {
+            Failure::PartlyDone(format!("{error:#}\nFix this and run the command again."))
+        })?;
+        let written: Vec<String> = written.iter().map(|path| path.display().to_string()).collect();
+        let value = json!({ "Revoked": identities, "Written": written, "Next": AFTER_REVOKING });
+        output::print(format, &value, || {
+            format!(
+                "Revoked:\n  {listed}\nWritten:\n  {}\n\n{AFTER_REVOKING}",
+                written.join("\n  ")
+            )
+        })
+    }
+}
+
+fn seconds_until(time_s: i64) -> i64 {
+    time_s.saturating_sub(jiff::Timestamp::now().as_second())
+}
+
+/// Returns the members that describe a certificate in the output of every command.
+fn row(holder: &str, kind: &str, expires_at_s: i64) -> Value {
+    json!({
+        "Holder": holder,
+        "Kind": kind,
+        "ExpiresAt": crate::json::time(expires_at_s, 0),
+        "DaysLeft": seconds_until(expires_at_s).div_euclid(86_400),
+    })
+}
+
+/// Explains why the certificates of `holder` could not be read or renewed.
+fn explain(holder: &str, failure: &Failure) -> String {
+    let text = failure.to_string();
+    match failure {
+        Failure::Service {
+            code: Code::Unimplemented,
+            ..
+        } => {
+            format!(
+                "{holder}: this node is older than 0.4.0. Upgrade it, or renew its files with `kmsctl setup`"
+            )
+        }
+        _ if crate::connection::expiry_in_error(&text).is_some() => {
+            format!("{holder}: its admin certificate has expired. See docs/runbooks/expired-certificates.md")
+        }
+        Failure::Unreachable { attempts, .. } => format!("{holder}: {}", attempts.concat().trim()),
+        _ => format!("{holder}: {text}"),
+    }
+}
+
+/// Fails if the command has missed any certificates, so that a scheduler notices.
+fn finish(verb: &str, errors: &[String]) -> Result<(), Failure> {
+    if errors.is_empty() {
+        return Ok(());
+    }
+    Err(Failure::PartlyDone(format!(
+        "cannot {verb} all certificates:\n  {}",
+        errors.join("\n  ")
+    )))
+}

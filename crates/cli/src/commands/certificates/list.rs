@@ -1,0 +1,128 @@
+//! `kmsctl certificates list`: the certificates that the nodes present, and those in local files.
+
+use std::collections::BTreeSet;
+use std::path::PathBuf;
+
+use clap::Args;
+use kms_proto::admin::v1::GetCertificatesRequest;
+use kms_setup::certificates::Certificate;
+use kms_setup::topology::Topology;
+use serde_json::{Value, json};
+use tokio::task::LocalSet;
+
+use super::{check_out, explain, finish, row};
+use crate::commands::region::status::query_node;
+use crate::commands::setup::installation::admin_call;
+use crate::commands::setup::usage;
+use crate::commands::status::in_parallel;
+use crate::connection::Connection;
+use crate::failure::Failure;
+use crate::output::{self, Column};
+use crate::session::{Session, TIMEOUT};
+
+const COLUMNS: &[Column] = &[
+    ("HOLDER", "/Holder"),
+    ("KIND", "/Kind"),
+    ("EXPIRES", "/ExpiresAt"),
+    ("DAYS LEFT", "/DaysLeft"),
+    ("CA EXPIRES", "/CaExpiresAt"),
+];
+
+/// Arguments of `kmsctl certificates list`.
+#[derive(Args, Debug)]
+pub(crate) struct List {
+    /// Topology file (TOML), to list the certificates of all its people too
+    #[arg(requires = "out")]
+    plan: Option<PathBuf>,
+    /// Output folder of `kmsctl setup`
+    #[arg(long, value_name = "FOLDER", requires = "plan")]
+    out: Option<PathBuf>,
+}
+
+impl List {
+    pub(super) async fn run(&self, session: &Session) -> Result<(), Failure> {
+        let mut files = BTreeSet::new();
+        if let (Some(plan), Some(out)) = (&self.plan, &self.out) {
+            check_out(out)?;
+            let topology = Topology::read(plan).map_err(usage)?;
+            for profile in topology.personal_profiles() {
+                files.insert((
+                    profile.holder.clone(),
+                    profile.kind,
+                    profile.files(out).certificate,
+                ));
+            }
+        }
+        let mut nodes = Vec::new();
+        let mut selected = None;
+        if session.selects_context_or_node() {
+            selected = Some(session.context_name()?);
+            nodes = session.admin(TIMEOUT)?.split();
+        }
+        for (name, context) in &session.config().contexts {
+            if selected.is_some_and(|selected| selected != name.as_str()) {
+                continue;
+            }
+            if selected.is_none() && !context.admin_endpoints.is_empty() {
+                nodes.extend(session.admin_of(name, TIMEOUT)?.split());
+            }
+            for (kind, path) in [
+                ("admin", &context.admin_certificate),
+                ("caller", &context.certificate),
+            ] {
+                files.extend(path.clone().map(|path| ("(you)".to_owned(), kind, path)));
+            }
+        }
+        let mut seen = BTreeSet::new();
+        nodes.retain(|(url, _)| seen.insert(url.clone()));
+        let queries = nodes.into_iter().map(|(url, connection)| async move {
+            Box::pin(query(&connection))
+                .await
+                .map_err(|failure| explain(&url, &failure))
+        });
+        let mut rows = Vec::new();
+        let mut errors = Vec::new();
+        let results = LocalSet::new().run_until(in_parallel(queries)).await;
+        for result in results {
+            match result {
+                Ok(found) => rows.extend(found),
+                Err(error) => errors.push(error),
+            }
+        }
+        for (holder, kind, path) in files {
+            match Certificate::read(&path) {
+                Ok(certificate) => {
+                    let mut value = row(&holder, kind, certificate.expires_at_s);
+                    value["File"] = json!(path.display().to_string());
+                    rows.push(value);
+                }
+                Err(error) => errors.push(format!("{error:#}")),
+            }
+        }
+        let value = json!({ "Certificates": rows, "Errors": errors });
+        output::print(session.format(), &value, || output::list(&rows, COLUMNS))?;
+        finish("list", &errors)
+    }
+}
+
+async fn query(connection: &Connection) -> Result<Vec<Value>, Failure> {
+    let status = query_node(connection).await?;
+    let holder = format!("{}/node-{}", status.region, status.node_id);
+    // A sealed node reports no health, and an older one lacks GetCertificates.
+    let expiries = match status.health {
+        Some(health) => health.certificates,
+        None => {
+            admin_call!(connection, Reads, get_certificates, GetCertificatesRequest {})
+                .await?
+                .expiries
+        }
+    };
+    let mut rows = Vec::new();
+    for expiry in expiries {
+        let end = expiry.expires_at.ok_or(Failure::Incomplete("ExpiresAt"))?;
+        let mut value = row(&holder, &expiry.listener, end.seconds);
+        value["CaExpiresAt"] = json!(expiry.ca_expires_at.map(|end| crate::json::time(end.seconds, 0)));
+        rows.push(value);
+    }
+    Ok(rows)
+}

@@ -1,0 +1,181 @@
+//! Finds all certificates of a person, a node or a key, and adds them to their CAs' revocation lists.
+
+use crate::certificates::{Authority, Certificate, RevocationList};
+use crate::files::remove_if_present;
+use crate::inventory::PERSONAL_KINDS;
+use crate::signer::{ISSUED_FOLDER, Signer};
+use crate::topology::Topology;
+use anyhow::{Context, bail, ensure};
+use std::collections::BTreeSet;
+use std::fs::File;
+use std::path::{Path, PathBuf};
+
+/// The depth of `REGION/node-ID/tls` in the output folder.
+const FOLDER_DEPTH_MAX: usize = 3;
+
+/// A revocation that has not been written yet.
+pub struct Revocation<'a> {
+    signer: &'a Signer<'a>,
+    authorities: Vec<(String, Authority)>,
+    certificates: Vec<Certificate>,
+    /// The files of those certificates in the output folder.
+    files: BTreeSet<PathBuf>,
+}
+
+impl<'a> Revocation<'a> {
+    /// Selects the certificates of `targets`, which need not be in the topology any more. Each is `NAME`,
+    /// `KIND/NAME`, `REGION/node-ID`, or a certificate file, which stands for its key.
+    ///
+    /// # Errors
+    /// If a target has no certificate from these CAs, or a file cannot be read.
+    pub fn prepare(signer: &'a Signer<'a>, out: &Path, targets: &[String]) -> anyhow::Result<Self> {
+        let mut authorities = Vec::new();
+        for path in entries(signer.authorities)? {
+            if let Some(name) = file_name(&path).strip_suffix("-ca.pem") {
+                authorities.push((name.to_owned(), Authority::open(signer.authorities, name)?));
+            }
+        }
+        let in_out = certificates_in(out, FOLDER_DEPTH_MAX)?;
+        let mut known: Vec<Certificate> = in_out.iter().map(|(_, found)| found.clone()).collect();
+        let issued = signer.authorities.join(ISSUED_FOLDER);
+        if issued.exists() {
+            for path in entries(&issued)? {
+                if file_name(&path).ends_with(".crt") {
+                    known.push(Certificate::read(&path)?);
+                }
+            }
+        }
+        let mut certificates = Vec::new();
+        for target in targets {
+            let mut selected = select(signer.topology, target, known.clone())?;
+            selected.retain(|found| {
+                authorities
+                    .iter()
+                    .any(|(_, authority)| authority.has_signed(found))
+            });
+            ensure!(
+                !selected.is_empty(),
+                "found no certificate of {target} from the CAs in {}, so nothing was revoked",
+                signer.authorities.display()
+            );
+            certificates.extend(selected);
+        }
+        let files = in_out
+            .into_iter()
+            .filter(|(_, found)| certificates.iter().any(|selected| selected.der == found.der))
+            .map(|(path, _)| path)
+            .collect();
+        Ok(Self {
+            signer,
+            authorities,
+            certificates,
+            files,
+        })
+    }
+
+    /// Returns the URIs of the selected certificates.
+    pub fn identities(&self) -> Vec<&str> {
+        let distinct: BTreeSet<&str> = self.certificates.iter().map(|found| found.uri.as_str()).collect();
+        distinct.into_iter().collect()
+    }
+
+    /// Extends the revocation lists, and returns their paths. It then deletes the revoked certificates and
+    /// their keys from the output folder, so that setup replaces those that the topology still calls for.
+    ///
+    /// # Errors
+    /// If a file cannot be read, written or deleted. Repeating the revocation completes it.
+    pub fn write(&self) -> anyhow::Result<Vec<PathBuf>> {
+        // Without the lock, one of two concurrent revocations could be lost.
+        let folder = self.signer.authorities;
+        let _lock = File::create(folder.join("revoke.lock"))
+            .and_then(|file| file.lock().map(|()| file))
+            .with_context(|| format!("cannot lock {}", folder.display()))?;
+        let mut written = Vec::new();
+        for (name, authority) in &self.authorities {
+            let own: Vec<&Certificate> = self
+                .certificates
+                .iter()
+                .filter(|found| authority.has_signed(found))
+                .collect();
+            if own.is_empty() {
+                continue;
+            }
+            let path = RevocationList::path(folder, name);
+            let mut list = authority.read_list(&path)?;
+            for certificate in own {
+                self.signer.record(certificate)?;
+                list.add(certificate);
+            }
+            authority.write_list(&list, &path)?;
+            written.push(path);
+        }
+        for path in &self.files {
+            let stem = file_name(path).trim_end_matches(".pem");
+            remove_if_present(&path.with_file_name(format!("{stem}-key.pem")))?;
+            remove_if_present(path)?;
+        }
+        Ok(written)
+    }
+}
+
+fn select(
+    topology: &Topology,
+    target: &str,
+    mut known: Vec<Certificate>,
+) -> anyhow::Result<Vec<Certificate>> {
+    // The names of people and regions have no dots.
+    if target.contains('.') {
+        let given = Certificate::read(Path::new(target))?;
+        known.retain(|found| found.key == given.key);
+        known.push(given);
+        return Ok(known);
+    }
+    let uris = match target.split_once('/') {
+        None => PERSONAL_KINDS
+            .map(|kind| topology.personal_uri(kind, target))
+            .to_vec(),
+        Some((kind, name)) if PERSONAL_KINDS.contains(&kind) => vec![topology.personal_uri(kind, name)],
+        Some((region, node)) => match node.strip_prefix("node-").and_then(|id| id.parse().ok()) {
+            Some(id) => vec![topology.node_uri(region, id)],
+            None => bail!(
+                "{target} must be NAME, KIND/NAME, REGION/node-ID or FILE.pem. The kinds are: {}",
+                PERSONAL_KINDS.join(", ")
+            ),
+        },
+    };
+    known.retain(|found| uris.contains(&found.uri));
+    Ok(known)
+}
+
+/// Returns the certificates with an identity in `folder`, and in `depth` levels of folders below it.
+fn certificates_in(folder: &Path, depth: usize) -> anyhow::Result<Vec<(PathBuf, Certificate)>> {
+    let mut found = Vec::new();
+    for path in entries(folder)? {
+        let name = file_name(&path);
+        if path.is_dir() && depth > 0 {
+            found.extend(certificates_in(&path, depth - 1)?);
+        } else if name.ends_with(".pem")
+            && !name.ends_with("-key.pem")
+            && let Ok(certificate) = Certificate::read(&path)
+            && !certificate.uri.is_empty()
+        {
+            found.push((path, certificate));
+        }
+    }
+    Ok(found)
+}
+
+fn entries(folder: &Path) -> anyhow::Result<BTreeSet<PathBuf>> {
+    let cannot_read = || format!("cannot read {}", folder.display());
+    let mut paths = BTreeSet::new();
+    for entry in folder.read_dir().with_context(cannot_read)? {
+        paths.insert(entry.with_context(cannot_read)?.path());
+    }
+    Ok(paths)
+}
+
+fn file_name(path: &Path) -> &str {
+    path.file_name()
+        .and_then(|name| name.to_str())
+        .unwrap_or_default()
+}
