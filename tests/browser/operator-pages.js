@@ -72,6 +72,18 @@ await scenario(async (tools) => {
     await check(page, "operator-failback-empty");
   });
 
+  await step("the readiness report lists a key without a replica, and its fix", async () => {
+    const unreplicated = (await aws.kms("CreateKey", { MultiRegion: true })).KeyMetadata.KeyId;
+    await go(page, "Readiness");
+    await page.getByLabel("Region to lose").selectOption(HOME);
+    await page.getByLabel("Stand-in").selectOption(OTHER);
+    await page.getByRole("button", { name: "Check readiness" }).click();
+    await see(page, `${OTHER} does not stand in for ${HOME}`);
+    await see(page, `${unreplicated} has no replica in ${OTHER}`);
+    await see(page, `-c ${HOME} replicate ${unreplicated} ${OTHER} --wait`);
+    await check(page, "operator-readiness");
+  });
+
   await step("an access key is disabled only after a confirmation in the terminal", async () => {
     await go(page, "Accounts");
     await see(page, HOSTILE_NAME);

@@ -13,6 +13,7 @@ await scenario(async (tools) => {
       const { terminal, link } = await openConsole(tools, tab, input.configs[role]);
       const links = await tab.getByRole("navigation", { name: "Main" }).getByRole("link").allTextContents();
       assert.equal(links.includes("Search"), role === "auditor", links.join());
+      assert.equal(links.includes("Readiness"), role === "auditor", links.join());
       assert.ok(!links.includes("Failover"), links.join());
       for (const label of ["Accounts", "Blocks"]) {
         await go(tab, label);

@@ -112,7 +112,7 @@ fn resolve_identity(state: &State, who: &str) -> Result<IdentityId, OperationErr
     })
 }
 
-fn display_name(state: &State, of: IdentityId) -> String {
+pub(crate) fn display_name(state: &State, of: IdentityId) -> String {
     match of {
         IdentityId::Account(id) => id.to_string(),
         IdentityId::AccessKey(id) => id.to_string(),

@@ -28,7 +28,7 @@ pub(crate) enum ExitCode {
     BadCiphertext = 8,
     /// A limit or quota was exceeded.
     Limit = 9,
-    /// `kmsctl status` found a problem that is more than a warning.
+    /// `kmsctl status` found a problem that is more than a warning, or the readiness report has findings.
     Unhealthy = 10,
     /// `kmsctl batch` has a result for every line, but some are errors.
     LinesFailed = 11,
@@ -50,7 +50,7 @@ Exit codes:
   8  invalid ciphertext, signature, MAC, import token, imported material or backup, or one that belongs to
      another key, algorithm or encryption context
   9  a limit or quota was exceeded
-  10 `kmsctl status` found a failing problem
+  10 `kmsctl status` found a failing problem, or `kmsctl disaster readiness` has findings
   11 `kmsctl batch` processed all lines, but some of them failed
   130 `kmsctl batch` was interrupted";
 

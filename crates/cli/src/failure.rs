@@ -108,7 +108,7 @@ pub(crate) enum Failure {
     /// The service's response lacks the named required member.
     #[error("the server's response has no {0}; check that kmsctl and kmsd have compatible versions")]
     Incomplete(&'static str),
-    /// `kmsctl status` found something failing, and has printed it.
+    /// `kmsctl status` or `kmsctl disaster readiness` found something failing, and has printed it.
     #[error("something is failing")]
     Unhealthy,
     /// `kmsctl batch` has written a result for every line, and some are errors. It holds the summary.

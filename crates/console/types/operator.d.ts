@@ -257,6 +257,7 @@ export interface Reads {
   WrappingKeys: [Nothing, { WrappingKeys: { Id: string; State: string; ReferenceCount: number }[] }];
   Accounts: [{ Marker?: string }, { Accounts: Account[]; NextMarker?: string }];
   AccessKeys: [{ AccountId?: string; Marker?: string }, { AccessKeys: AccessKey[]; NextMarker?: string }];
+  Readiness: [{ Regions: { Lost: string; To: string }; ToContext: string }, Readiness];
   Blocks: [Nothing, { Blocks: Block[] }];
   SearchAudit: [{ Filter: AuditFilter; Marker?: string }, AuditPage];
   VerifyAudit: [{ Witness?: string; Without: [string, number][] }, Verification];
@@ -273,6 +274,31 @@ export interface Changes {
   SetAccessKeyStatus: [{ AccessKeyId: string; Enabled: boolean }, AccessKey];
   Block: [{ Who: string; Reason: string }, { PeersWithoutCopy: string[] }];
   Unblock: [{ Who: string }, Nothing];
+}
+
+/** The report of `kmsctl disaster readiness`. */
+export interface Readiness {
+  Lost: string;
+  To: string;
+  Samples: number;
+  Truncated: boolean;
+  Findings: ReadinessFinding[];
+}
+
+export interface ReadinessFinding {
+  Effect: "fails" | "gains_access";
+  Summary: string;
+  Advice: string;
+  AccountId?: string;
+  Commands: { Region: string; Arguments: string[] }[];
+  Affected: {
+    Key: string;
+    Alias: string | null;
+    Principal: string | null;
+    Actions: string[];
+    Example: Record<string, string>;
+    LastUsedAt: string | null;
+  }[];
 }
 
 export interface Failure {

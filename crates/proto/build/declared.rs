@@ -15,14 +15,16 @@ const OWN_FIELDS_FROM: u32 = 1_000;
 /// The prefix of the operations that run another operation for each of many items.
 const BATCH: &str = "Batch";
 
-/// Fields left out of audit records although they are not marked secret: tokens and pagination markers.
-const TOKENS: [&str; 6] = [
+/// Fields left out of audit records although they are not marked secret: tokens, pagination markers, and the
+/// bulky samples of the readiness report.
+const UNAUDITED: [&str; 7] = [
     "approval_token",
     "request_code",
     "grant_token",
     "grant_tokens",
     "marker",
     "next_marker",
+    "samples",
 ];
 
 /// Derives `Serialize` on the public API messages for audit records. It uses CloudTrail's field names and
@@ -43,7 +45,7 @@ fn is_public(message: &MessageDescriptor) -> bool {
 
 /// Returns the serde attribute that renames or skips a field in audit records.
 fn serde_attribute(field: &FieldDescriptor) -> String {
-    let is_secret = is_set(&field.options(), "debug_redact") || TOKENS.contains(&field.name());
+    let is_secret = is_set(&field.options(), "debug_redact") || UNAUDITED.contains(&field.name());
     if is_secret || field.kind() == Kind::Bytes {
         return "#[serde(skip)]".to_owned();
     }

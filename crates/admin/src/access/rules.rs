@@ -50,6 +50,8 @@ rules! {
     ListWrappingKeys: Viewer;
     RegionStatus: Viewer;
 
+    EvaluateAccessSamples: Auditor;
+    ListAccessSamples: Auditor;
     ListAuditArchive: Auditor;
     ReadAuditArchive: Auditor;
     ReadAuditTrail: Auditor;

@@ -213,6 +213,8 @@ impl Admin for Service {
         withdraw_key: admin::WithdrawKeyRequest => admin::WithdrawKeyResponse,
         add_proxy_credential: admin::AddProxyCredentialRequest => admin::AddProxyCredentialResponse,
         remove_proxy_credential: admin::RemoveProxyCredentialRequest => admin::RemoveProxyCredentialResponse,
+        list_access_samples: admin::ListAccessSamplesRequest => admin::ListAccessSamplesResponse,
+        evaluate_access_samples: admin::EvaluateAccessSamplesRequest => admin::EvaluateAccessSamplesResponse,
         reprieve_key: admin::ReprieveKeyRequest => admin::ReprieveKeyResponse,
         reset_key_policy: admin::ResetKeyPolicyRequest => admin::ResetKeyPolicyResponse,
         block_identity: admin::BlockIdentityRequest => admin::BlockIdentityResponse,

@@ -24,6 +24,7 @@ const ROUTES = [
   { path: "/blocks", load: async () => (await import("./blocks.js")).blocksPage },
   { path: "/audit", load: async () => (await import("./audit.js")).auditPage },
   { path: "/verification", load: async () => (await import("./verification.js")).verificationPage },
+  { path: "/readiness", load: async () => (await import("./readiness.js")).readinessPage },
   { path: "/failover", load: async () => (await import("./failover.js")).failoverPage },
   { path: "/failover/result", load: async () => (await import("./failover/result.js")).resultPage },
   { path: "/failback", load: async () => (await import("./failback.js")).failbackPage },
@@ -57,6 +58,7 @@ const NAVIGATION = [
   {
     title: "Lost region",
     links: [
+      { label: "Readiness", path: "/readiness", icon: "check" },
       { label: "Failover", path: "/failover", icon: "warning" },
       { label: "Failback", path: "/failback", icon: "refresh" },
     ],
@@ -142,7 +144,10 @@ try {
   startShell({
     product: "Operator console",
     home: "/overview",
-    navigation: NAVIGATION.filter(({ links }) => links.every(({ path }) => mayOpen(path))),
+    navigation: NAVIGATION.map((group) => ({
+      ...group,
+      links: group.links.filter(({ path }) => mayOpen(path)),
+    })).filter(({ links }) => links.length > 0),
     tools: tools(),
     routes: ROUTES.map((route) => (mayOpen(route.path) ? route : { ...route, load: async () => deniedPage })),
   });

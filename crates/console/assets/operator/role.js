@@ -12,5 +12,5 @@ export function isOperator() {
  */
 export function mayOpen(path) {
   if (/^\/(failover|failback)/.test(path)) return isOperator();
-  return settings.Role !== "viewer" || !/^\/(audit|verification)/.test(path);
+  return settings.Role !== "viewer" || !/^\/(audit|readiness|verification)/.test(path);
 }

@@ -99,6 +99,11 @@ impl State {
         self.keys.values()
     }
 
+    /// The keys from `first` onwards, by account and id.
+    pub fn keys_from(&self, first: KeyName) -> impl Iterator<Item = &Arc<Key>> {
+        self.keys.range(first..).map(|(_, key)| key)
+    }
+
     /// The number of keys in all accounts.
     pub fn key_count(&self) -> usize {
         self.keys.len()

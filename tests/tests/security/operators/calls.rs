@@ -43,6 +43,8 @@ const FOR_VIEWERS: &[&str] = &[
 ];
 
 const FOR_AUDITORS: &[&str] = &[
+    "EvaluateAccessSamples",
+    "ListAccessSamples",
     "ListAuditArchive",
     "ReadAuditArchive",
     "ReadAuditTrail",

@@ -12,6 +12,7 @@ use serde_json::{Value, json};
 
 use super::changes::FailoverPlan;
 use crate::commands::audit::{self, checking};
+use crate::commands::recovery::readiness::Readiness;
 use crate::commands::recovery::{council, failback, failover};
 use crate::commands::region::status::connect_to_leader;
 use crate::connection::Repeat;
@@ -47,6 +48,11 @@ pub(super) enum Read {
     /// The keys that a failback to `region` would move.
     PreviewFailback {
         region: String,
+    },
+    /// The readiness report for the loss of this context's region.
+    Readiness {
+        regions: Readiness,
+        to_context: String,
     },
     RolledBackChanges {},
     WrappingKeys {},
@@ -112,6 +118,9 @@ impl Read {
             Self::PreviewFailback { region } => {
                 let would_move = |key: &KeyReplication| key.taken_over_from.as_ref() == Some(&region);
                 Box::pin(find_keys(session, would_move)).await?
+            }
+            Self::Readiness { regions, to_context } => {
+                Box::pin(regions.report(session, session.context_name()?, &to_context)).await?
             }
             Self::RolledBackChanges {} => {
                 let response = failback::fetch(session, &Page::ALL).await?;

@@ -14,6 +14,7 @@ use serde_json::{Value, json};
 use super::drill::Drill;
 use super::failback;
 use super::failback::{Discard, GiveBack, KeySelection, Settle};
+use super::readiness::Readiness;
 use crate::commands::recovery::council::approval_instructions;
 use crate::confirm::confirm;
 use crate::connection::Repeat;
@@ -60,6 +61,8 @@ backup. The owner cannot cancel that deletion. Run this in the restored region i
     /// Fail back: return primary keys to a region that was lost and has returned
     #[command(visible_alias = "failback")]
     GiveBack(GiveBack),
+    /// List the keys, aliases and principals that would fail or gain access if a region were lost
+    Readiness(Readiness),
     /// Run a real failover and failback on a healthy region, and report the timings
     Drill(Drill),
 }
@@ -183,6 +186,7 @@ impl DisasterCommand {
             Self::Promote(promote) => promote.run(session).await,
             Self::Readmit(readmit) => readmit.promote().run(session).await,
             Self::Reprieve { key, reason } => reprieve(session, key, reason).await,
+            Self::Readiness(readiness) => readiness.run(session).await,
             Self::Drill(drill) => drill.run(session).await,
             Self::Status => status(session).await,
             Self::Settle(settle) => settle.run(session).await,

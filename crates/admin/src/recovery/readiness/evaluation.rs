@@ -1,0 +1,336 @@
+//! Decides samples as this region would decide the real calls.
+
+use super::Outage;
+use super::causes::{Cause, CauseTable};
+use super::conditions::Inputs;
+use crate::convert::time;
+use crate::identities::parse_field;
+use kms_authz::key_policy::default_policy;
+use kms_authz::{Action, Caller, Context, Issuer, Reason, Request, Resource, Session, evaluate};
+use kms_domain::key_states::check_state;
+use kms_domain::model::grant::Grant;
+use kms_domain::model::iam::IamResource;
+use kms_domain::model::identity::IdentityId;
+use kms_domain::model::key::{Key, KeyName};
+use kms_domain::vocabulary::tags::Tags;
+use kms_domain::vocabulary::{AccessKeyId, AliasName, KeyReference, KeyUsage};
+use kms_domain::{Operation, Resolved};
+use kms_platform::errors::OperationError;
+use kms_policy::Layer;
+use kms_proto::admin::v1;
+use kms_service::stand_in::check_shared;
+use std::net::Ipv4Addr;
+use std::sync::Arc;
+
+const SESSION_NAME: &str = "readiness";
+
+/// The `aws:SourceIp` of samples that set none. RFC 5737 reserves it, so policies are unlikely to name it.
+const UNLISTED_ADDRESS: Ipv4Addr = Ipv4Addr::new(192, 0, 2, 1);
+
+/// The caller of a sample.
+pub(super) struct Actor<'s> {
+    id: IdentityId,
+    /// The user or role. The access key of an account's administrator may have none.
+    pub(super) row: Option<&'s IamResource>,
+    pub(super) context: Context,
+}
+
+impl<'s> Outage<'s> {
+    pub(super) fn evaluate_all(
+        &self,
+        samples: &[v1::AccessSample],
+    ) -> Result<v1::EvaluateAccessSamplesResponse, OperationError> {
+        let mut causes = CauseTable::default();
+        let mut outcomes = Vec::new();
+        for sample in samples {
+            outcomes.push(self.outcome(sample, &mut causes)?);
+        }
+        Ok(v1::EvaluateAccessSamplesResponse {
+            outcomes,
+            causes: causes.describe(self),
+        })
+    }
+
+    fn outcome(
+        &self,
+        sample: &v1::AccessSample,
+        causes: &mut CauseTable,
+    ) -> Result<v1::AccessOutcome, OperationError> {
+        let key: KeyName = parse_field("key", &sample.key)?;
+        let alias: Option<AliasName> = sample
+            .alias
+            .as_deref()
+            .map(|alias| parse_field("alias", alias))
+            .transpose()?;
+        let inputs = Inputs::new(&sample.conditions)?;
+        let mut outcome = v1::AccessOutcome {
+            last_used_at: self.state.key_usage(&key).map(|usage| time(usage.at)),
+            ..Default::default()
+        };
+        match (&sample.caller, self.resolve(key, alias.as_ref())) {
+            (None, resolved) => outcome.verdicts.push(v1::AccessVerdict {
+                allowed: resolved.is_ok(),
+                cause: resolved
+                    .err()
+                    .unwrap_or(Some(Cause::NoCopy(key)))
+                    .map(|cause| causes.add(cause)),
+                ..Default::default()
+            }),
+            // The sample without a caller reports this key or alias.
+            (Some(_), Err(_)) => {}
+            (Some(caller), Ok(resolved)) => {
+                if resolved.key.link_in_force().is_none() {
+                    outcome.unlinked = Some(causes.add(Cause::Unlinked(key)));
+                }
+                if let Some(actor) = self.actor(caller) {
+                    let own = || actor.context.caller.principal().to_string();
+                    outcome.principal = Some(actor.row.map_or_else(own, IamResource::arn));
+                    outcome.verdicts = self.verdicts(&actor, &resolved, &inputs, causes);
+                } else {
+                    let denial = |action: Action| v1::AccessVerdict {
+                        action: action.name().to_owned(),
+                        cause: Some(causes.add(Cause::Lag)),
+                        ..Default::default()
+                    };
+                    outcome.verdicts = actions_of(&resolved.key).into_iter().map(denial).collect();
+                }
+            }
+        }
+        Ok(outcome)
+    }
+
+    /// Makes the checks that do not depend on the caller. The error is `None` if this region lacks the key.
+    pub(super) fn resolve(&self, key: KeyName, alias: Option<&AliasName>) -> Result<Resolved, Option<Cause>> {
+        let find = |reference: KeyReference| {
+            let resolved = self.state.resolve(key.account, &reference).ok()?;
+            let is_served = !self.is_stand_in() || check_shared(&resolved, &self.lost).is_ok();
+            (is_served && resolved.name() == key).then_some(resolved)
+        };
+        let Some(resolved) = find(KeyReference::KeyId(key.key_id)) else {
+            return Err(None);
+        };
+        // All cryptographic operations need the same key states.
+        if check_state(self.state, &resolved.key, Operation::Decrypt, &resolved.arn).is_err() {
+            return Err(Some(Cause::KeyState(key)));
+        }
+        match alias {
+            Some(alias) => {
+                find(KeyReference::Alias(alias.clone())).ok_or_else(|| Some(Cause::Alias(key, alias.clone())))
+            }
+            None => Ok(resolved),
+        }
+    }
+
+    /// Returns the holder of an access key, or a role's session that the lost region has just issued.
+    pub(super) fn actor(&self, id: &str) -> Option<Actor<'s>> {
+        let id = IdentityId::from_bare_id(id)?;
+        let (row, caller) = match id {
+            IdentityId::Account(_) => return None,
+            IdentityId::AccessKey(id) => {
+                let key = self.state.access_key(&id)?;
+                let caller = Caller::AccessKey {
+                    principal: self.state.principal_of(key),
+                    id,
+                    revision: key.revision,
+                };
+                (key.user.and_then(|user| self.state.iam_resource(&user)), caller)
+            }
+            IdentityId::IamResource(id) => {
+                let role = self.state.iam_resource(&id)?;
+                (Some(role), Caller::Session(Arc::new(self.session_of(role)?)))
+            }
+        };
+        let context = Context {
+            caller,
+            source: UNLISTED_ADDRESS.into(),
+            time: self.now,
+            region: self.own.clone(),
+            is_secure: true,
+            user_agent: None,
+            services: Arc::clone(&self.services),
+        };
+        Some(Actor {
+            id,
+            row: row.map(|row| &**row),
+            context,
+        })
+    }
+
+    fn session_of(&self, role: &IamResource) -> Option<Session> {
+        let issuer = if !self.is_stand_in() {
+            Issuer::ThisRegion
+        } else if role.home == self.lost {
+            Issuer::Home
+        } else {
+            Issuer::Guest(self.lost.clone())
+        };
+        Some(Session {
+            id: AccessKeyId::temporary([0; 10]),
+            principal: role.session_arn(SESSION_NAME).parse().ok()?,
+            of: role.id,
+            name: SESSION_NAME.to_owned(),
+            policies: Vec::new(),
+            managed_policies: Vec::new(),
+            inherited: Default::default(),
+            tags: Tags::new(),
+            federated: None,
+            via: None,
+            issuer,
+            issued_at: self.now,
+            expires_at: self.now.plus_days(1),
+        })
+    }
+
+    pub(super) fn decide(
+        &self,
+        actor: &Actor<'_>,
+        key: &Resolved,
+        action: Action,
+        inputs: &Inputs,
+    ) -> Reason {
+        if let Caller::Session(session) = &actor.context.caller
+            && matches!(session.issuer, Issuer::Guest(_))
+            && !self.accepts_guests
+        {
+            return Reason::NotAllowedForGuest;
+        }
+        let request = Request {
+            context: &actor.context,
+            action,
+            resources: vec![Resource::Key(key.clone())],
+            encryption_context: inputs.context(action),
+            tags: None,
+            parameters: &inputs.parameters(action, &key.key),
+            grant: None,
+        };
+        evaluate(self.state, &request)
+            .reasons
+            .pop()
+            .unwrap_or(Reason::NoResource)
+    }
+
+    /// The grants on a key to the actor or its account.
+    pub(super) fn grants_to(&self, actor: &Actor<'_>, key: KeyName) -> Vec<&'s Grant> {
+        let principal = actor.context.caller.principal();
+        let root = format!("arn:aws:iam::{}:root", principal.account());
+        let names = [
+            actor.row.map_or("", |row| row.id.as_str()),
+            principal.arn(),
+            root.as_str(),
+        ];
+        self.state
+            .grants_on(key)
+            .filter(|grant| names.contains(&grant.grantee.key()))
+            .map(|grant| &**grant)
+            .collect()
+    }
+
+    fn verdicts(
+        &self,
+        actor: &Actor<'_>,
+        key: &Resolved,
+        inputs: &Inputs,
+        causes: &mut CauseTable,
+    ) -> Vec<v1::AccessVerdict> {
+        use kms_policy::Reason::NotAllowed;
+        let grants = self.grants_to(actor, key.name());
+        // A caller from another account also needs an Allow of its own. A decision names that statement only
+        // if the key policy delegates to the caller's account.
+        let account = actor.context.caller.principal().account();
+        let delegating = (account != key.name().account).then(|| {
+            let mut copy = key.clone();
+            Arc::make_mut(&mut copy.key).policy = default_policy(account).into();
+            copy
+        });
+        let mut verdicts = Vec::new();
+        for action in actions_of(&key.key) {
+            let reason = self.decide(actor, key, action, inputs);
+            let explanation = match &delegating {
+                Some(copy) if reason.allows() => self.decide(actor, copy, action, inputs),
+                _ => reason,
+            };
+            let grant = grants.iter().find(|grant| {
+                let constrained = grant.constraint.as_ref().zip(inputs.context(action));
+                grant
+                    .operations
+                    .iter()
+                    .any(|operation| operation.as_str() == action.name())
+                    && constrained.is_none_or(|(constraint, context)| constraint.fits(context))
+            });
+            let is_implicit = matches!(reason, Reason::OtherAccount | Reason::Policies(NotAllowed(_)));
+            verdicts.push(v1::AccessVerdict {
+                action: action.name().to_owned(),
+                allowed: reason.allows(),
+                cause: self
+                    .cause_of(explanation, actor, key.name())
+                    .map(|cause| causes.add(cause)),
+                grant: grant.map(|grant| causes.add(Cause::Grant(grant.key, grant.id))),
+                lacks_grant: is_implicit && grant.is_none(),
+            });
+        }
+        verdicts
+    }
+
+    /// Returns `None` if the caller's policies lack an Allow, which only the other region can identify.
+    fn cause_of(&self, reason: Reason, actor: &Actor<'_>, key: KeyName) -> Option<Cause> {
+        use kms_policy::Reason::{Allowed, Denied, NotAllowed};
+        let principal = actor.row.map(|row| row.id);
+        Some(match (reason, principal) {
+            (Reason::Policies(NotAllowed(Layer::Identity)), _) => return None,
+            (Reason::Policies(NotAllowed(Layer::Boundary)), Some(principal)) => Cause::IamPolicy {
+                key,
+                principal,
+                document: None,
+                statement: None,
+            },
+            (Reason::Policies(Allowed(at) | Denied(at)), Some(principal)) if at.layer != Layer::Resource => {
+                Cause::IamPolicy {
+                    key,
+                    principal,
+                    document: (at.layer == Layer::Identity).then_some(at.document),
+                    statement: Some(at.statement),
+                }
+            }
+            (Reason::Blocked, _) => {
+                let account = IdentityId::Account(actor.context.caller.principal().account());
+                let blocked = [Some(account), principal.map(IdentityId::IamResource)]
+                    .into_iter()
+                    .flatten()
+                    .find(|id| self.state.block(id).is_some());
+                Cause::Block(blocked.unwrap_or(actor.id))
+            }
+            (Reason::NotAllowedForGuest, _) => Cause::GuestSession,
+            (Reason::AccessKeyEnded | Reason::AccountNotActive | Reason::PolicyMissing, _) => Cause::Lag,
+            _ => Cause::KeyPolicy(key),
+        })
+    }
+}
+
+/// The actions that a stand-in serves on a key of this type.
+pub(super) fn actions_of(key: &Key) -> Vec<Action> {
+    use Operation as O;
+    let mut operations = match key.usage {
+        KeyUsage::EncryptDecrypt if key.spec.is_asymmetric() => vec![O::Encrypt, O::Decrypt],
+        KeyUsage::EncryptDecrypt => vec![
+            O::Encrypt,
+            O::Decrypt,
+            O::GenerateDataKey,
+            O::GenerateDataKeyWithoutPlaintext,
+            O::GenerateDataKeyPair,
+            O::GenerateDataKeyPairWithoutPlaintext,
+        ],
+        KeyUsage::SignVerify => vec![O::Sign, O::Verify],
+        KeyUsage::GenerateVerifyMac => vec![O::GenerateMac, O::VerifyMac],
+        KeyUsage::KeyAgreement => vec![O::DeriveSharedSecret],
+        KeyUsage::EncapsulateDecapsulate => vec![O::Encapsulate, O::Decapsulate],
+    };
+    operations.push(O::DescribeKey);
+    if key.spec.is_asymmetric() {
+        operations.push(O::GetPublicKey);
+    }
+    let mut actions: Vec<Action> = operations.into_iter().map(Action::Kms).collect();
+    if key.usage == KeyUsage::EncryptDecrypt {
+        actions.extend([Action::ReEncryptFrom, Action::ReEncryptTo]);
+    }
+    actions
+}

@@ -1,0 +1,158 @@
+//! `kmsctl disaster readiness`: has two regions decide the same sample calls, and reports where they differ.
+
+mod report;
+
+use std::time::Duration;
+
+use kms_proto::admin::v1::admin_client::AdminClient;
+use kms_proto::admin::v1::{
+    AccessSample, EvaluateAccessSamplesRequest, EvaluateAccessSamplesResponse, ListAccessSamplesRequest,
+    ListAccessSamplesResponse,
+};
+use serde::Deserialize;
+use serde_json::Value;
+use tonic::Code;
+
+use self::report::Report;
+use crate::connection::{Connection, Repeat};
+use crate::failure::Failure;
+use crate::session::Session;
+use crate::{output, pages};
+
+/// The time limit of each call.
+const TIMEOUT: Duration = Duration::from_secs(30);
+
+/// A response can contain a policy for each action of each sample.
+const RESPONSE_BYTES_MAX: usize = 128 * 1024 * 1024;
+
+/// Arguments of `kmsctl disaster readiness`.
+#[derive(clap::Args, Debug, Deserialize)]
+#[serde(deny_unknown_fields, rename_all = "PascalCase")]
+#[command(after_help = "\
+This changes nothing. Both regions must be up, and each needs a context with its name and the role auditor
+or operator. The exit code is 10 if anything is listed. See docs/runbooks/prepare.md.
+
+Example:
+  kmsctl disaster readiness --lost us-east-1 --to eu-west-1")]
+pub(crate) struct Readiness {
+    /// Region whose loss to examine
+    #[arg(long, value_name = "REGION")]
+    lost: String,
+    /// Region that would stand in for it
+    #[arg(long, value_name = "REGION")]
+    to: String,
+}
+
+impl Readiness {
+    pub(crate) async fn run(&self, session: &Session) -> Result<(), Failure> {
+        if session.has_endpoint() {
+            return Err(Failure::Usage(
+                "--endpoint cannot be used, because this command calls two regions".to_owned(),
+            ));
+        }
+        let report = Box::pin(self.report(session, &self.lost, &self.to)).await?;
+        output::print(session.format(), &report, || {
+            report::text(&report, session.config_argument())
+        })?;
+        if pages::rows(&report, "Findings").is_empty() {
+            Ok(())
+        } else {
+            Err(Failure::Unhealthy)
+        }
+    }
+
+    /// Returns the report as JSON.
+    pub(crate) async fn report(
+        &self,
+        session: &Session,
+        lost_context: &str,
+        to_context: &str,
+    ) -> Result<Value, Failure> {
+        if self.lost == self.to {
+            return Err(Failure::Usage(format!(
+                "{} cannot stand in for itself",
+                self.lost
+            )));
+        }
+        let lost = session.admin_of(lost_context, TIMEOUT)?;
+        let stand_in = session.admin_of(to_context, TIMEOUT)?;
+        let mut report = Report::default();
+        for (region, connection) in [(&self.to, &stand_in), (&self.lost, &lost)] {
+            let mut marker = None;
+            loop {
+                let page = Box::pin(self.list(connection, marker)).await?;
+                if page.region != *region {
+                    return Err(Failure::Usage(format!(
+                        "the context for {region} leads to {}: correct kmsctl.toml",
+                        page.region
+                    )));
+                }
+                if *region == self.to && !page.stands_in {
+                    report.add_not_configured(&self.lost, &self.to);
+                }
+                if !page.samples.is_empty() {
+                    let (before, during) = tokio::try_join!(
+                        Box::pin(self.evaluate(&lost, &page.samples)),
+                        Box::pin(self.evaluate(&stand_in, &page.samples)),
+                    )?;
+                    report.compare(&page.samples, &before, &during)?;
+                }
+                marker = page.next_marker;
+                if marker.is_none() || report.is_full() {
+                    break;
+                }
+            }
+        }
+        Ok(report.to_json(&self.lost, &self.to))
+    }
+
+    async fn list(
+        &self,
+        region: &Connection,
+        marker: Option<String>,
+    ) -> Result<ListAccessSamplesResponse, Failure> {
+        let request = ListAccessSamplesRequest {
+            lost: self.lost.clone(),
+            stand_in: self.to.clone(),
+            marker,
+        };
+        let send = async |channel, request| AdminClient::new(channel).list_access_samples(request).await;
+        region
+            .call(Repeat::Reads, request, send)
+            .await
+            .map_err(explain_old_release)
+    }
+
+    async fn evaluate(
+        &self,
+        region: &Connection,
+        samples: &[AccessSample],
+    ) -> Result<EvaluateAccessSamplesResponse, Failure> {
+        let request = EvaluateAccessSamplesRequest {
+            lost: self.lost.clone(),
+            stand_in: self.to.clone(),
+            samples: samples.to_vec(),
+        };
+        let send = async |channel, request| {
+            let mut client = AdminClient::new(channel).max_decoding_message_size(RESPONSE_BYTES_MAX);
+            client.evaluate_access_samples(request).await
+        };
+        region
+            .call(Repeat::Reads, request, send)
+            .await
+            .map_err(explain_old_release)
+    }
+}
+
+fn explain_old_release(mut failure: Failure) -> Failure {
+    if let Failure::Service {
+        code: Code::Unimplemented,
+        message,
+        endpoint,
+        ..
+    } = &mut failure
+    {
+        *message = format!("the readiness report needs release 0.4.0 or later: upgrade {endpoint}");
+    }
+    failure
+}
