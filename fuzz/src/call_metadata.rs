@@ -62,6 +62,10 @@ fn uri(identity: &Identity) -> String {
             format!("account/{}/user/{name}", principal.account())
         }
         Subject::Operator { name, role } => format!("{role}/{name}"),
+        Subject::KmipClient(client) => format!(
+            "account/{}/kmip/{}/user/{}",
+            client.account, client.scope, client.user
+        ),
     };
     format!("spiffe://{}/{path}", identity.cluster)
 }

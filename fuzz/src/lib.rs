@@ -31,6 +31,8 @@ pub mod grpc_timeout;
 pub mod import_token;
 pub mod imported_material;
 pub mod key_id;
+pub mod kmip_message;
+pub mod kmip_requests;
 pub mod log_record;
 pub mod marker;
 pub mod object_store;
@@ -103,6 +105,8 @@ pub const TARGETS: &[Target] = targets![
     import_token,
     imported_material,
     key_id,
+    kmip_message,
+    kmip_requests,
     log_record,
     marker,
     object_store,

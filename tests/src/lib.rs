@@ -12,6 +12,7 @@ pub mod fault_proxy;
 pub mod faulty_region;
 pub mod health;
 pub mod interop;
+pub mod kmip;
 pub mod kubernetes;
 pub mod ledger;
 pub mod namespace;

@@ -11,6 +11,7 @@ mod deployment;
 mod external_keys;
 mod hsm;
 mod key_stores;
+mod kmip;
 mod multi_region;
 mod operating;
 mod recovery;

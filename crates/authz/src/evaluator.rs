@@ -81,10 +81,18 @@ fn caller_denial(state: &State, caller: &Caller, now: Timestamp) -> Option<Reaso
             revision,
         } if !access_key_is_valid(state, principal, id, *revision) => return Some(Reason::AccessKeyEnded),
         Caller::Session(session) if session.expires_at <= now => return Some(Reason::AccessKeyEnded),
+        Caller::KmipClient { principal, user }
+            if state
+                .iam_resource(user)
+                .is_none_or(|row| row.account != principal.account()) =>
+        {
+            return Some(Reason::AccessKeyEnded);
+        }
         Caller::AccessKey { .. }
         | Caller::Session(_)
         | Caller::WebIdentity(_)
         | Caller::Administrator(_)
+        | Caller::KmipClient { .. }
         | Caller::ProxyStore { .. } => {}
     }
     if !account_is_active(state, caller.principal().account()) {
@@ -107,6 +115,7 @@ fn is_blocked(state: &State, caller: &Caller) -> bool {
         }
         Caller::Session(session) if session.inherited.has_blocked_origin(state) => return true,
         Caller::Session(session) => (None, Some(session.of)),
+        Caller::KmipClient { user, .. } => (None, Some(*user)),
         Caller::Administrator(_)
         | Caller::WebIdentity(_)
         | Caller::Operator(_)
@@ -134,7 +143,9 @@ fn is_allowed_for_services(action: Action) -> bool {
     match action {
         Action::Kms(operation) => operation.uses_keys() || operation == Operation::DescribeKey,
         Action::ReEncryptFrom | Action::ReEncryptTo | Action::GetCallerIdentity => true,
-        Action::Iam(_) | Action::Sts(_) | Action::Operate(_) | Action::LookupEvents => false,
+        Action::Kmip(_) | Action::Iam(_) | Action::Sts(_) | Action::Operate(_) | Action::LookupEvents => {
+            false
+        }
     }
 }
 

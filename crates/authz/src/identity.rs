@@ -156,6 +156,7 @@ fn principal_id(state: &State, caller: &Caller) -> Option<IamId> {
         Caller::Administrator(_) | Caller::Operator(_) | Caller::ProxyStore { .. } => None,
         Caller::AccessKey { id, .. } => state.access_key(id).and_then(|row| row.user),
         Caller::Session(session) => Some(session.of),
+        Caller::KmipClient { user, .. } => Some(*user),
         Caller::WebIdentity(identity) => Some(identity.provider_id),
     }
 }

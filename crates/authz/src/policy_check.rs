@@ -4,7 +4,7 @@ use crate::condition_keys::{is_present_for, why_never_present};
 use crate::key_policy::{find_iam_resource, principal_exists};
 use crate::services::principals_of;
 use crate::{Action, Context};
-use kms_domain::vocabulary::IamKind;
+use kms_domain::vocabulary::{IamKind, KmipOperation};
 use kms_domain::{Operation, State};
 use kms_policy::{Environment, Finding, KeyValues, Kind, PrincipalName};
 use std::collections::BTreeMap;
@@ -41,11 +41,12 @@ impl<'a> PolicyChecker<'a> {
         let actions = kms
             .map(|operation| Action::Kms(*operation))
             .chain([Action::ReEncryptFrom, Action::ReEncryptTo, Action::LookupEvents])
+            .chain(KmipOperation::ALL.iter().copied().map(Action::Kmip))
             .chain(iam_operations.iter().copied().map(Action::Iam))
             .chain(STS_ACTIONS.map(Action::Sts))
             .map(|action| (action.to_string().to_lowercase(), action.to_string()));
         let names: BTreeMap<String, String> = actions.collect();
-        let starting_with = |prefix| {
+        let starting_with = |prefix| -> Vec<String> {
             names
                 .keys()
                 .filter(|name| name.starts_with(prefix))
@@ -57,7 +58,10 @@ impl<'a> PolicyChecker<'a> {
             state,
             context,
             identity_actions: starting_with(""),
-            key_actions: starting_with("kms:"),
+            key_actions: starting_with("kms:")
+                .into_iter()
+                .filter(|name| !name.starts_with("kms:kmip"))
+                .collect(),
             trust_actions: starting_with("sts:"),
             names,
             regions: regions.map(ToString::to_string).collect(),

@@ -5,7 +5,8 @@ use kms_domain::model::grant::Grant;
 use kms_domain::model::key::KeyName;
 use kms_domain::vocabulary::tags::Tags;
 use kms_domain::vocabulary::{
-    AccessKeyId, AccountId, AliasName, EncryptionContext, Principal, RegionName, Timestamp,
+    AccessKeyId, AccountId, AliasName, EncryptionContext, IamId, KeyId, KmipOperation, KmipScope, Principal,
+    RegionName, Timestamp,
 };
 use kms_domain::{Guard, Operation, Resolved, State};
 use std::fmt;
@@ -43,6 +44,13 @@ pub enum Caller {
         /// The credential's access key id.
         access_key_id: String,
     },
+    /// The holder of a certificate from the KMIP CA, who has only the permissions of the user that it names.
+    KmipClient {
+        /// The user's ARN, in the certificate's account.
+        principal: Principal,
+        /// The user's unique id.
+        user: IamId,
+    },
 }
 
 impl Caller {
@@ -52,6 +60,7 @@ impl Caller {
             Self::Administrator(principal)
             | Self::AccessKey { principal, .. }
             | Self::ProxyStore { principal, .. }
+            | Self::KmipClient { principal, .. }
             | Self::Operator(principal) => principal,
             Self::Session(session) => &session.principal,
             Self::WebIdentity(identity) => &identity.provider,
@@ -64,7 +73,10 @@ impl Caller {
         match self {
             Self::Operator(_) => return,
             // The user, role or provider row is added when the policies are collected.
-            Self::Administrator(_) | Self::WebIdentity(_) | Self::ProxyStore { .. } => {}
+            Self::Administrator(_)
+            | Self::WebIdentity(_)
+            | Self::ProxyStore { .. }
+            | Self::KmipClient { .. } => {}
             Self::Session(session) => session.inherited.guard_origins(state, guard),
             Self::AccessKey { id, .. } => {
                 let revision = state.access_key(id).map(|row| row.revision);
@@ -82,6 +94,8 @@ impl Caller {
 pub enum Action {
     /// An AWS KMS operation.
     Kms(Operation),
+    /// A KMIP operation.
+    Kmip(KmipOperation),
     /// ReEncrypt, on the source key.
     ReEncryptFrom,
     /// ReEncrypt, on the destination key.
@@ -103,6 +117,7 @@ impl Action {
     pub const fn name(self) -> &'static str {
         match self {
             Self::Kms(operation) => operation.as_str(),
+            Self::Kmip(operation) => operation.as_str(),
             Self::ReEncryptFrom => "ReEncryptFrom",
             Self::ReEncryptTo => "ReEncryptTo",
             Self::Operate(name) | Self::Iam(name) | Self::Sts(name) => name,
@@ -118,11 +133,17 @@ impl From<Operation> for Action {
     }
 }
 
+impl From<KmipOperation> for Action {
+    fn from(operation: KmipOperation) -> Self {
+        Self::Kmip(operation)
+    }
+}
+
 impl fmt::Display for Action {
     /// Formats the action as policies write it, such as `kms:Encrypt`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let service = match self {
-            Self::Kms(_) | Self::ReEncryptFrom | Self::ReEncryptTo => "kms",
+            Self::Kms(_) | Self::Kmip(_) | Self::ReEncryptFrom | Self::ReEncryptTo => "kms",
             Self::Iam(_) => "iam",
             Self::Operate(_) => "operate",
             Self::Sts(_) | Self::GetCallerIdentity => "sts",
@@ -145,6 +166,8 @@ pub enum Resource {
     /// An alias itself, which need not exist. Used by the alias operations, and when a `KeyId` names an
     /// unknown alias.
     Alias(AccountId, AliasName),
+    /// A KMIP object, which need not exist, or without an id its whole scope.
+    Kmip(AccountId, KmipScope, Option<KeyId>),
     /// An IAM resource, by owning account and ARN. It need not exist.
     Iam(AccountId, String),
     /// A role to assume, by owning account and ARN. It need not exist.
@@ -161,6 +184,7 @@ impl Resource {
         match self {
             Self::Account(account)
             | Self::Alias(account, _)
+            | Self::Kmip(account, ..)
             | Self::Iam(account, _)
             | Self::Role(account, _) => Some(*account),
             Self::Key(resolved) => Some(resolved.name().account),
@@ -177,6 +201,10 @@ impl Resource {
             Self::Key(resolved) => resolved.arn.to_text(),
             Self::AbsentKey(name) => format!("arn:aws:kms:{region}:{}:key/{}", name.account, name.key_id),
             Self::Alias(account, alias) => format!("arn:aws:kms:{region}:{account}:{alias}"),
+            Self::Kmip(account, scope, Some(id)) => {
+                format!("arn:aws:kms:{region}:{account}:kmip/{scope}/{id}")
+            }
+            Self::Kmip(account, scope, None) => format!("arn:aws:kms:{region}:{account}:kmip/{scope}/*"),
             Self::Iam(_, arn) | Self::Role(_, arn) => arn.clone(),
             Self::Region | Self::Caller => "*".to_owned(),
         }
@@ -197,7 +225,12 @@ impl Resource {
     /// Adds the rows read for this resource to the guard, including absent ones.
     pub(crate) fn add_to(&self, state: &State, guard: &mut Guard) {
         match self {
-            Self::Account(_) | Self::Iam(..) | Self::Role(..) | Self::Region | Self::Caller => {}
+            Self::Account(_)
+            | Self::Iam(..)
+            | Self::Kmip(..)
+            | Self::Role(..)
+            | Self::Region
+            | Self::Caller => {}
             Self::Key(resolved) => resolved.add_to(guard),
             Self::AbsentKey(name) => guard.keys.push((*name, None)),
             Self::Alias(account, alias) => {
@@ -216,6 +249,7 @@ impl fmt::Display for Resource {
             Self::Key(resolved) => write!(f, "{}", resolved.arn),
             Self::AbsentKey(name) => write!(f, "absent key {} of account {}", name.key_id, name.account),
             Self::Alias(account, alias) => write!(f, "{alias} of account {account}"),
+            Self::Kmip(account, scope, _) => write!(f, "KMIP scope {scope} of account {account}"),
             Self::Iam(_, arn) | Self::Role(_, arn) => f.write_str(arn),
             Self::Region => f.write_str("the region"),
             Self::Caller => f.write_str("the caller"),

@@ -52,6 +52,7 @@ impl ServicePrincipals {
             Caller::Administrator(_)
             | Caller::WebIdentity(_)
             | Caller::Operator(_)
+            | Caller::KmipClient { .. }
             | Caller::ProxyStore { .. } => Self::default(),
         }
     }

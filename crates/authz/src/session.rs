@@ -80,6 +80,7 @@ impl InheritedAttributes {
             Caller::Administrator(_)
             | Caller::WebIdentity(_)
             | Caller::Operator(_)
+            | Caller::KmipClient { .. }
             | Caller::ProxyStore { .. } => {}
         }
         self.origins

@@ -27,6 +27,7 @@ pub mod hmac;
 pub mod import;
 pub mod import_token;
 pub mod key_agreement;
+pub mod kmip;
 pub mod mac;
 pub mod material;
 pub mod ml_dsa;

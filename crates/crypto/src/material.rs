@@ -5,6 +5,7 @@ use crate::ecc::EccMaterial;
 use crate::error::CryptoError;
 use crate::fields::Fields;
 use crate::hmac::HmacMaterial;
+use crate::kmip::KmipMaterial;
 use crate::ml_dsa::MlDsaMaterial;
 use crate::ml_kem::MlKemMaterial;
 use crate::rsa::RsaMaterial;
@@ -52,6 +53,8 @@ pub enum KeyMaterial {
     MlDsa(MlDsaMaterial),
     /// The ML-KEM specs.
     MlKem(MlKemMaterial),
+    /// The value of a KMIP object.
+    Kmip(KmipMaterial),
 }
 
 impl KeyMaterial {
@@ -68,6 +71,7 @@ impl KeyMaterial {
             Family::Hmac => HmacMaterial::generate(spec, rng).map(Self::Hmac),
             Family::MlDsa => MlDsaMaterial::generate(spec, rng).map(Self::MlDsa),
             Family::MlKem => MlKemMaterial::generate(spec, rng).map(Self::MlKem),
+            Family::Kmip => Err(CryptoError::SpecNotSupported(spec)),
         }
     }
 
@@ -91,6 +95,7 @@ impl KeyMaterial {
             Family::Hmac => HmacMaterial::from_stored(spec, bytes).map(Self::Hmac),
             Family::MlDsa => MlDsaMaterial::from_stored(spec, bytes).map(Self::MlDsa),
             Family::MlKem => MlKemMaterial::from_stored(spec, bytes).map(Self::MlKem),
+            Family::Kmip => KmipMaterial::from_stored(bytes).map(Self::Kmip),
         }
     }
 
@@ -118,7 +123,7 @@ impl KeyMaterial {
             Family::Rsa => RsaMaterial::import(spec, der().expose()).map(Self::Rsa),
             Family::Ecc => EccMaterial::import(spec, der().expose()).map(Self::Ecc),
             Family::Hmac => HmacMaterial::import(spec, bytes.expose()).map(Self::Hmac),
-            Family::MlDsa | Family::MlKem => Err(CryptoError::SpecNotSupported(spec)),
+            Family::MlDsa | Family::MlKem | Family::Kmip => Err(CryptoError::SpecNotSupported(spec)),
         }
     }
 
@@ -131,6 +136,7 @@ impl KeyMaterial {
             Self::Hmac(material) => material.spec(),
             Self::MlDsa(material) => material.spec(),
             Self::MlKem(material) => material.spec(),
+            Self::Kmip(_) => KeySpec::Kmip,
         }
     }
 
@@ -146,7 +152,7 @@ impl KeyMaterial {
     /// HMAC keys.
     pub fn public_key_der(&self) -> Option<&[u8]> {
         match self {
-            Self::Symmetric(_) | Self::Hmac(_) => None,
+            Self::Symmetric(_) | Self::Hmac(_) | Self::Kmip(_) => None,
             Self::Rsa(material) => Some(material.public_key_der()),
             Self::Ecc(material) => Some(material.public_key_der()),
             Self::MlDsa(material) => Some(material.public_key_der()),
@@ -168,6 +174,7 @@ impl KeyMaterial {
             Self::Hmac(material) => material.bytes(),
             Self::MlDsa(material) => material.bytes(),
             Self::MlKem(material) => material.bytes(),
+            Self::Kmip(material) => material.export(),
         }
     }
 
@@ -185,6 +192,7 @@ enum Family {
     Hmac,
     MlDsa,
     MlKem,
+    Kmip,
 }
 
 const fn family(spec: KeySpec) -> Family {
@@ -199,6 +207,7 @@ const fn family(spec: KeySpec) -> Family {
         KeySpec::Hmac224 | KeySpec::Hmac256 | KeySpec::Hmac384 | KeySpec::Hmac512 => Family::Hmac,
         KeySpec::MlDsa44 | KeySpec::MlDsa65 | KeySpec::MlDsa87 => Family::MlDsa,
         KeySpec::MlKem512 | KeySpec::MlKem768 | KeySpec::MlKem1024 => Family::MlKem,
+        KeySpec::Kmip => Family::Kmip,
     }
 }
 

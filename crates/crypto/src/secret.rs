@@ -166,6 +166,7 @@ mod tests {
     assert_implements_none!(HmacMaterial: Debug, Display, Clone, PartialEq);
     assert_implements_none!(MlDsaMaterial: Debug, Display, Clone, PartialEq);
     assert_implements_none!(MlKemMaterial: Debug, Display, Clone, PartialEq);
+    assert_implements_none!(crate::kmip::KmipMaterial: Debug, Display, Clone, PartialEq);
     assert_implements_none!(DataKeyPair: Debug, Display, Clone, PartialEq);
     assert_implements_none!(Encapsulated: Debug, Display, Clone, PartialEq);
     assert_implements_none!(RootKey: Debug, Display, Clone, PartialEq);

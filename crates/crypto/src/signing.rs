@@ -27,7 +27,7 @@ pub fn sign(
         KeyMaterial::Rsa(key) => key.sign(algorithm, message_type, message),
         KeyMaterial::Ecc(key) => key.sign(algorithm, message_type, message),
         KeyMaterial::MlDsa(key) => key.sign(message_type, message, rng),
-        KeyMaterial::Symmetric(_) | KeyMaterial::Hmac(_) | KeyMaterial::MlKem(_) => {
+        KeyMaterial::Symmetric(_) | KeyMaterial::Hmac(_) | KeyMaterial::MlKem(_) | KeyMaterial::Kmip(_) => {
             Err(CryptoError::WrongSpec(material.spec()))
         }
     }
@@ -49,7 +49,7 @@ pub fn verify(
         KeyMaterial::Rsa(key) => key.verify(algorithm, message_type, message, signature),
         KeyMaterial::Ecc(key) => key.verify(algorithm, message_type, message, signature),
         KeyMaterial::MlDsa(key) => key.verify(message_type, message, signature),
-        KeyMaterial::Symmetric(_) | KeyMaterial::Hmac(_) | KeyMaterial::MlKem(_) => {
+        KeyMaterial::Symmetric(_) | KeyMaterial::Hmac(_) | KeyMaterial::MlKem(_) | KeyMaterial::Kmip(_) => {
             Err(CryptoError::WrongSpec(material.spec()))
         }
     }

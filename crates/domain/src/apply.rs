@@ -9,11 +9,13 @@
 //! 5. Write those changes in one step.
 
 use crate::commands::dispatch::dispatch;
+use crate::commands::kmip::request_dropped_replicas;
 use crate::limits::{ANSWERS_PER_PRINCIPAL_MAX, OPERATION_NAME_BYTES_MAX, REQUEST_ID_BYTES_MAX};
 use crate::model::identity::IdentityId;
 use crate::model::key::{Key, KeyName};
 use crate::model::multi_region::MultiRegion;
 use crate::model::rows::{Answer, Row, RowKey};
+use crate::multi_region::keys::kmip::release_confirmed_objects;
 use crate::multi_region::keys::linking::keep_linked;
 use crate::rules::backup::track_waiting_materials;
 use crate::vocabulary::Principal;
@@ -148,6 +150,8 @@ impl State {
         }
         let (reply, mut changes) = dispatch(self, proposal)?;
         keep_linked(self, &proposal.command, &mut changes)?;
+        request_dropped_replicas(self, log_index, &mut changes);
+        release_confirmed_objects(self, &mut changes);
         changes.start_authz_revisions_at(log_index, |key| self.key(key).is_none());
         track_waiting_materials(self, log_index, &mut changes);
         if let Some((principal, request)) = caller {

@@ -11,6 +11,7 @@ mod import;
 mod key_hierarchy;
 mod key_stores;
 mod keys;
+pub(crate) mod kmip;
 mod messages;
 mod multi_region;
 mod proxy_stores;

@@ -186,3 +186,6 @@ pub const ENCAPSULATION_GRANTS_LEVEL: u32 = 12;
 
 /// The leader archives its log in the backup store, and new key material can wait for that.
 pub const CONTINUOUS_BACKUP_LEVEL: u32 = 12;
+
+/// KMIP objects exist.
+pub const KMIP_LEVEL: u32 = 12;

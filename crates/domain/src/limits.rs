@@ -246,3 +246,15 @@ pub const KEYS_PER_SETTLEMENT_MAX: usize = 100;
 
 /// Maximum number of waiting materials whose rows one report of backup progress removes.
 pub const RELEASES_PER_COMMAND_MAX: usize = 4_096;
+
+/// Maximum size of a KMIP object's value, in bytes.
+pub const KMIP_VALUE_BYTES_MAX: usize = 8_192;
+
+/// Maximum number of attributes that clients can set on a KMIP object.
+pub const KMIP_ATTRIBUTES_MAX: usize = 64;
+
+/// Maximum total size of the names and encoded values of those attributes, in bytes.
+pub const KMIP_ATTRIBUTE_BYTES_MAX: usize = 4_096;
+
+/// Maximum size of the message with which a KMIP object is revoked, in bytes.
+pub const KMIP_REVOCATION_BYTES_MAX: usize = 1_024;

@@ -6,6 +6,7 @@ pub mod events;
 pub mod iam;
 pub(crate) mod identities;
 pub(crate) mod keys;
+pub(crate) mod kmip;
 pub(crate) mod materials;
 pub(crate) mod primary;
 pub(crate) mod region;

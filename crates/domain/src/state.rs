@@ -12,6 +12,7 @@ mod iam;
 mod indexes;
 mod key_hierarchy;
 mod key_stores;
+mod kmip;
 mod lookup;
 mod losses;
 mod proxy_stores;
@@ -21,6 +22,7 @@ mod status;
 pub use grant_index::GrantQuery;
 pub use indexes::Deadline;
 pub use key_hierarchy::hierarchy_events;
+pub use kmip::DuplicateName;
 pub use resolve::Resolved;
 pub use status::{ClaimStatus, CopyStatus, LossStatus, RegionStatus};
 

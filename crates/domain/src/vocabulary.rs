@@ -12,6 +12,7 @@ pub mod iam_id;
 pub mod ids;
 pub mod import;
 pub mod key_store;
+pub mod kmip;
 mod names;
 pub mod operation;
 pub mod principal;
@@ -39,6 +40,7 @@ pub use ids::{
 };
 pub use import::ImportType;
 pub use key_store::{ConnectionErrorCode, ConnectionState, KeyStoreException, KeyStoreId, KeyStoreType};
+pub use kmip::{KmipObjectType, KmipOperation, KmipScope, KmipState};
 pub use operation::Operation;
 pub use principal::Principal;
 pub use region::RegionName;

@@ -1,8 +1,8 @@
 //! The encoding of commands, and the feature level that each proposal needs.
 
 use kms_domain::feature_level::{
-    ABANDONMENT_LEVEL, BREAK_GLASS_LEVEL, IAM_LEVEL, LOSS_LEVEL, LOST_COPIES_LEVEL,
-    PUBLISHED_ENDPOINTS_LEVEL, READMISSION_LEVEL, REFORM_COUNCIL_LEVEL,
+    ABANDONMENT_LEVEL, BREAK_GLASS_LEVEL, CONTINUOUS_BACKUP_LEVEL, IAM_LEVEL, KMIP_LEVEL, LOSS_LEVEL,
+    LOST_COPIES_LEVEL, PUBLISHED_ENDPOINTS_LEVEL, READMISSION_LEVEL, REFORM_COUNCIL_LEVEL,
 };
 use kms_domain::model::command;
 use kms_domain::model::command::{NewMaterial, RotateKey, SetAlias};
@@ -11,7 +11,7 @@ use kms_domain::model::identity::IdentityId;
 use kms_domain::model::multi_region::AcceptOutcome::{MaterialsWanted, Yielded};
 use kms_domain::model::multi_region::{IdentityRecord, ShipmentBody};
 use kms_domain::vocabulary::{NodeId, Principal, Timestamp};
-use kms_domain::{Command, Proposal, every_command};
+use kms_domain::{Command, Proposal, Row, every_command};
 use kms_proto::internal::state::v1 as pb;
 use pb::proposal::Command as Variant;
 
@@ -106,6 +106,20 @@ fn level_of_record<M>(body: &ShipmentBody<M>) -> u32 {
     }
 }
 
+/// The feature level that a row inside `RewrapSecrets` needs, or 0 if that command's own level is enough.
+fn level_of_row(row: &Row) -> u32 {
+    match row {
+        Row::Key(key) if key.kmip.is_some() => KMIP_LEVEL,
+        Row::Region(region)
+            if region.backup_required || region.covered_index > 0 || region.covered_at.is_some() =>
+        {
+            CONTINUOUS_BACKUP_LEVEL
+        }
+        Row::WaitingMaterial(_) => CONTINUOUS_BACKUP_LEVEL,
+        _ => 0,
+    }
+}
+
 /// Whether the proposal refers to an IAM resource or comes from a session.
 fn has_iam_fields(proposal: &Proposal) -> bool {
     let is_iam = |id: &IdentityId| matches!(id, IdentityId::IamResource(_));
@@ -131,6 +145,12 @@ pub fn feature_level_of(proposal: &Proposal) -> u32 {
     let any_reforms_council =
         |resolutions: &[Resolution]| resolutions.iter().any(|r| r.motion.reforms_council());
     let content = match command {
+        Command::RewrapSecrets(rewrap) => rewrap
+            .rows
+            .iter()
+            .map(|row| level_of_row(&row.read))
+            .max()
+            .unwrap_or(0),
         Command::PairRegion(peer) if peer.pinned_only => PUBLISHED_ENDPOINTS_LEVEL,
         Command::VoteForMotion(vote) if vote.motion.reforms_council() => REFORM_COUNCIL_LEVEL,
         Command::AdoptResolution(resolution) if resolution.motion.reforms_council() => REFORM_COUNCIL_LEVEL,

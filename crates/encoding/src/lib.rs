@@ -17,6 +17,7 @@ mod error;
 mod identity_records;
 mod key_hierarchy;
 mod key_stores;
+mod kmip;
 mod kms_error;
 mod multi_region;
 mod proposals;

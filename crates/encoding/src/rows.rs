@@ -46,7 +46,7 @@ messages! {
     WaitingMaterial => WaitingMaterialRow { key, material_id, log_index, is_reimport };
     Key => KeyRow {
         name, spec, usage, origin, creation_date, description, policy, tags, enabled, deletion, rotation, current_material,
-        next_material_sequence, multi_region, revisions, import, store,
+        next_material_sequence, multi_region, revisions, import, store, kmip,
     } written by without_default_import read by with_default_import;
     Revisions => Revisions { authz, tags, description, material };
     Deletion => Deletion { pending_window_days, shown_date, deadline, is_final };

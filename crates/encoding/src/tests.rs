@@ -9,4 +9,5 @@ mod round_trip;
 mod sample;
 mod sample_commands;
 mod sample_key_stores;
+mod sample_kmip;
 mod sample_rows;

@@ -29,10 +29,10 @@ numbers! {
     KeySpec {
         SymmetricDefault, Rsa2048, Rsa3072, Rsa4096, EccNistP256, EccNistP384, EccNistP521, EccSecgP256k1,
         EccNistEdwards25519, Hmac224, Hmac256, Hmac384, Hmac512, MlDsa44, MlDsa65, MlDsa87, MlKem512, MlKem768,
-        MlKem1024,
+        MlKem1024, Kmip,
     }
     KeyUsage { EncryptDecrypt, SignVerify, GenerateVerifyMac, KeyAgreement, EncapsulateDecapsulate }
-    KeyOrigin { AwsKms, External, AwsCloudHsm, ExternalKeyStore }
+    KeyOrigin { AwsKms, External, AwsCloudHsm, ExternalKeyStore, Kmip }
     RotationKind { Automatic, OnDemand }
     Role { Primary, Replica }
     ReplicaPhase { Creating, Active }

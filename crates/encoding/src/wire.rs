@@ -12,7 +12,9 @@ use kms_domain::vocabulary::{
     AccessKeyId, AccountId, AliasName, GrantId, GrantOperation, IamId, ImportTokenId, Incarnation, Malformed,
     MaterialId, Principal, RegionMap, RegionName, RegionSet, Timestamp,
 };
-use kms_domain::vocabulary::{ConnectionErrorCode, ConnectionState, KeyStoreException, KeyStoreId};
+use kms_domain::vocabulary::{
+    ConnectionErrorCode, ConnectionState, KeyStoreException, KeyStoreId, KmipObjectType, KmipScope, KmipState,
+};
 use prost::Message;
 
 use super::DecodeError;
@@ -176,6 +178,9 @@ texts!(
     IamId,
     KeyStoreException,
     KeyStoreId,
+    KmipObjectType,
+    KmipScope,
+    KmipState,
     Operation,
     Principal,
     RegionName

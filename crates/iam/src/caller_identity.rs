@@ -37,6 +37,7 @@ pub async fn get_caller_identity(
                 Caller::WebIdentity(_)
                 | Caller::Administrator(_)
                 | Caller::Operator(_)
+                | Caller::KmipClient { .. }
                 | Caller::ProxyStore { .. } => None,
             };
             Ok(CallerIdentity {

@@ -25,6 +25,7 @@ pub use roots::StorageRoot;
 
 pub use generate::HPKE_VALIDITY_DAYS;
 
+use kms_crypto::kmip::KmipMaterial;
 use kms_crypto::region::{HpkeKeyPair, RegionSigningKey, SessionKey, handover_fields};
 use kms_crypto::wrap::{MacKeys, MaterialContext, RootKey, RootKeyId, SecretContext, WrappingKey};
 use kms_crypto::{BufferedRng, CryptoError, CryptoRng, Fields, KeyMaterial, MaterialName};
@@ -184,6 +185,20 @@ impl Keyring {
         let wrapping_key = self.wrapping_key(state, wrapped.wrapping_key)?;
         let place = place(region, key.name, row.material_id, key.spec, key.origin);
         Ok(wrapping_key.unwrap_material(&place, &wrapped.bytes)?)
+    }
+
+    /// Unwraps the value of a KMIP object.
+    ///
+    /// # Errors
+    /// If `key` is a KMS key, or if the value or its wrapping key cannot be unwrapped.
+    pub fn unwrap_kmip_object(&self, state: &State, key: &Key) -> Result<KmipMaterial, OperationError> {
+        let row = key.current_material.and_then(|id| state.material(&key.name, &id));
+        let (id, wrapped) = row
+            .and_then(|row| Some((row.material_id, row.wrapped.as_ref()?)))
+            .ok_or(CryptoError::StoredFormat("a KMIP object has no value"))?;
+        let wrapping_key = self.wrapping_key(state, wrapped.wrapping_key)?;
+        let place = place(region_of(state)?, key.name, id, key.spec, key.origin);
+        Ok(KmipMaterial::unwrap(&wrapping_key, &place, &wrapped.bytes)?)
     }
 
     /// Returns the wrapping key with this id.

@@ -10,6 +10,7 @@ mod client_listener;
 mod console;
 mod files;
 mod hsm_clusters;
+mod kmip_listener;
 mod limits;
 mod stand_in;
 mod validate;
@@ -25,6 +26,7 @@ pub use client_listener::ClientListener;
 pub use console::{Console, Origin, SingleSignOn};
 pub use files::Findings;
 pub use hsm_clusters::read_trust_anchor;
+pub use kmip_listener::KmipListener;
 pub use limits::{Consensus, Limits};
 pub use stand_in::StandIn;
 pub use xks_endpoints::XksEndpoint;
@@ -107,6 +109,8 @@ pub struct Config {
     pub stand_in: Option<StandIn>,
     /// The listener for the XKS proxy API. It is disabled if absent.
     pub xks: Option<XksListener>,
+    /// The listener for KMIP. It is disabled if absent.
+    pub kmip: Option<KmipListener>,
     /// The listener for the admin API.
     pub admin: AdminListener,
     /// The listener for the other nodes of the region.
@@ -452,6 +456,7 @@ impl Config {
             .chain(self.console.as_mut().and_then(|console| console.folder.as_mut()))
             .chain(self.xks_endpoints.iter_mut().flat_map(XksEndpoint::paths_mut))
             .chain(self.xks.iter_mut().flat_map(XksListener::paths_mut))
+            .chain(self.kmip.iter_mut().flat_map(KmipListener::paths_mut))
             .chain(
                 self.audit
                     .archive

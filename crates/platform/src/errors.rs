@@ -10,6 +10,7 @@ pub use token::TokenError;
 use kms_crypto::{CryptoError, Fault};
 use kms_domain::KmsError;
 use kms_domain::vocabulary::{KeyArn, KeyStoreException, RegionName};
+use kms_kmip::Reason;
 use kms_proto::protocol_text::{CAUSE_KEY, CAUSE_UNCONFIRMED_CHANGE};
 use std::collections::HashMap;
 use tonic::{Code, Status};
@@ -24,6 +25,9 @@ pub enum OperationError {
     /// An error that the domain layer defines. KMS, IAM, STS and admin operations all return these.
     #[error(transparent)]
     Kms(#[from] KmsError),
+    /// A KMIP request is invalid, or its object does not allow it.
+    #[error(transparent)]
+    Kmip(#[from] kms_kmip::Failure),
     /// The request names a key policy other than `default`.
     #[error("No such policy exists")]
     NoSuchPolicy,
@@ -105,6 +109,7 @@ impl OperationError {
     pub const fn exception(&self) -> &'static str {
         match self {
             Self::Kms(error) => error.exception(),
+            Self::Kmip(failure) => failure.reason.name(),
             Self::NoSuchPolicy => "NotFoundException",
             Self::AliasAsKey => "InvalidArnException",
             Self::NotPrimary(..) => "KMSInvalidStateException",
@@ -135,6 +140,11 @@ impl OperationError {
     pub const fn code(&self) -> Code {
         match self {
             Self::Kms(error) => kms_code(error),
+            Self::Kmip(failure) => match failure.reason {
+                Reason::GeneralFailure => Code::Unavailable,
+                Reason::ItemNotFound => Code::NotFound,
+                _ => Code::InvalidArgument,
+            },
             Self::NoSuchPolicy => Code::NotFound,
             Self::AliasAsKey
             | Self::InvalidGrantId
@@ -177,7 +187,9 @@ impl OperationError {
             Self::Kms(KmsError::Internal(_)) => "internal",
             Self::Kms(KmsError::DependencyTimeout(_)) | Self::Timeout(_) | Self::Unconfirmed(_) => "timeout",
             Self::Kms(error) if matches!(kms_code(error), Code::Unavailable) => "unavailable",
+            Self::Kmip(failure) if matches!(failure.reason, Reason::GeneralFailure) => "unavailable",
             Self::Kms(_)
+            | Self::Kmip(_)
             | Self::NoSuchPolicy
             | Self::AliasAsKey
             | Self::InvalidGrantId

@@ -4,7 +4,7 @@
 //! checks only the kind of peer and its cluster. It verifies no signatures.
 
 use kms_domain::model::proxy_store::ProxyStore;
-use kms_domain::vocabulary::{AccountId, NodeId, Principal, RegionName};
+use kms_domain::vocabulary::{AccountId, IamId, IamKind, KmipScope, NodeId, Principal, RegionName};
 use rustls_pki_types::CertificateDer;
 use std::fmt;
 use std::net::SocketAddr;
@@ -65,6 +65,8 @@ pub enum Subject {
         /// The caller, as `arn:aws:iam::<account>:user/<name>`.
         principal: Principal,
     },
+    /// `/account/<12 digits>/kmip/<scope>/user/<unique id>`.
+    KmipClient(KmipClient),
     /// `/operator/<name>`, `/auditor/<name>` or `/viewer/<name>`.
     Operator {
         /// The operator's name.
@@ -82,6 +84,17 @@ pub struct Peer<I> {
     pub identity: I,
     /// The remote socket address.
     pub address: SocketAddr,
+}
+
+/// An authenticated client of the KMIP listener.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct KmipClient {
+    /// The account of the scope and of the user.
+    pub account: AccountId,
+    /// The only scope that the client can reach.
+    pub scope: KmipScope,
+    /// The IAM user whose policies apply. A new user with the same name has another id.
+    pub user: IamId,
 }
 
 /// An authenticated client of the admin API.
@@ -155,6 +168,18 @@ impl FromStr for Identity {
                     .parse()
                     .map_err(|_| malformed())?;
                 (cluster, Subject::User { principal })
+            }
+            [cluster, "account", account, "kmip", scope, "user", user] => {
+                let client = KmipClient {
+                    account: account.parse().map_err(|_| malformed())?,
+                    scope: scope.parse().map_err(|_| malformed())?,
+                    user: user
+                        .parse()
+                        .ok()
+                        .filter(|id: &IamId| id.kind() == IamKind::User)
+                        .ok_or_else(malformed)?,
+                };
+                (cluster, Subject::KmipClient(client))
             }
             [cluster, role, name] if name_fits(name) => {
                 let role = Role::ALL
@@ -237,6 +262,24 @@ pub fn operator(cluster: &str, chain: &[CertificateDer<'_>]) -> Result<Operator,
         _ => Err(IdentityError::NotAdmitted {
             uri,
             admitted: format!("spiffe://{cluster}/operator/NAME, /auditor/NAME and /viewer/NAME"),
+        }),
+    }
+}
+
+/// Identifies a KMIP client of `cluster`.
+///
+/// # Errors
+/// If the certificate does not identify a KMIP client of this cluster.
+pub fn kmip_client(cluster: &str, chain: &[CertificateDer<'_>]) -> Result<KmipClient, IdentityError> {
+    let uri = uri_of(chain)?;
+    match uri.parse() {
+        Ok(Identity {
+            cluster: named,
+            subject: Subject::KmipClient(client),
+        }) if named == cluster => Ok(client),
+        _ => Err(IdentityError::NotAdmitted {
+            uri,
+            admitted: format!("spiffe://{cluster}/account/ACCOUNT/kmip/SCOPE/user/USER_ID"),
         }),
     }
 }

@@ -19,8 +19,7 @@ mod revocation;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use accept::Connection;
-pub use accept::{Identify, incoming};
+pub use accept::{Connection, Identify, incoming};
 pub(crate) use credentials::certificates;
 pub use credentials::{
     Clients, Credentials, DEVELOPMENT_CA_ORGANIZATION, TlsError, TlsFiles, authorities, is_development_ca,

@@ -267,7 +267,9 @@ enum Kind {
 fn kind_of(binding: &MaterialBinding) -> Kind {
     match binding.origin {
         KeyOrigin::External => Kind::Commitment,
-        KeyOrigin::AwsKms | KeyOrigin::AwsCloudHsm | KeyOrigin::ExternalKeyStore => Kind::Material,
+        KeyOrigin::AwsKms | KeyOrigin::AwsCloudHsm | KeyOrigin::ExternalKeyStore | KeyOrigin::Kmip => {
+            Kind::Material
+        }
     }
 }
 

@@ -2,6 +2,7 @@
 
 use kms_authz::Action;
 use kms_domain::Operation;
+use kms_domain::vocabulary::KmipOperation;
 
 /// The name of an operation that cannot be read from its request.
 pub const UNKNOWN_OPERATION: &str = "Unknown";
@@ -25,6 +26,12 @@ impl From<ReadOnly> for Action {
 impl CallAction for ReadOnly {
     fn is_change(self) -> bool {
         false
+    }
+}
+
+impl CallAction for KmipOperation {
+    fn is_change(self) -> bool {
+        Self::is_change(self)
     }
 }
 

@@ -12,7 +12,8 @@ use kms_domain::model::grant::Grant;
 use kms_domain::model::key::{Key, KeyName};
 use kms_domain::vocabulary::tags::Tags;
 use kms_domain::vocabulary::{
-    AccountId, AliasName, EncryptionContext, GrantId, KeyArn, KeyId, KeyReference, MaterialId, RegionName,
+    AccountId, AliasName, EncryptionContext, GrantId, KeyArn, KeyId, KeyReference, KmipScope, MaterialId,
+    RegionName,
 };
 use kms_domain::{Command, KmsError, Operation, Resolved, State};
 use kms_platform::errors::OperationError;
@@ -104,6 +105,34 @@ impl<'a, A: CallAction> Authorizer<'a, A> {
     /// Authorizes the action on the caller's own account.
     pub fn account(&self) -> Result<Authorized, OperationError> {
         self.authorize(Resource::Account(self.call.account()))
+    }
+
+    /// Authorizes the action on a KMIP object of the caller's account, or without an id on its scope.
+    pub fn kmip(&self, scope: &KmipScope, id: Option<KeyId>) -> Result<Authorized, OperationError> {
+        // A fenced region may not know the caller yet, and a denial would look permanent.
+        self.state.check_fence()?;
+        self.authorize(Resource::Kmip(self.call.account(), scope.clone(), id))
+    }
+
+    /// Returns the paired regions in which [`Authorizer::kmip`] would succeed. They have the same users and policies.
+    pub fn kmip_regions(&self, scope: &KmipScope, id: Option<KeyId>) -> Vec<RegionName> {
+        let is_allowed = |region: &RegionName| {
+            let context = Context {
+                region: region.clone(),
+                ..self.context.clone()
+            };
+            let resource = Resource::Kmip(self.call.account(), scope.clone(), id);
+            kms_authz::authorize(
+                self.state,
+                self.with_call_context(&context).request(resource, None),
+            )
+            .is_ok()
+        };
+        self.state
+            .peers()
+            .map(|peer| peer.name.clone())
+            .filter(is_allowed)
+            .collect()
     }
 
     /// Authorizes administration of this region.

@@ -188,9 +188,9 @@ impl Service {
 
     /// Waits until a change is confirmed. Returns an error if it was rolled back or is still unconfirmed at
     /// the timeout.
-    pub async fn await_confirmation(
+    pub async fn await_confirmation<A>(
         &self,
-        call: &Call,
+        call: &Call<A>,
         confirmation: impl Fn(&State) -> Confirmation,
     ) -> Result<(), OperationError> {
         let mut views = self.node.watch_views();
@@ -226,7 +226,7 @@ pub(crate) fn wait_limit(deadline: Instant) -> (Duration, bool) {
     (max_wait, max_wait * 2 >= WAIT_MAX)
 }
 
-fn names(regions: &[RegionName]) -> String {
+pub(crate) fn names(regions: &[RegionName]) -> String {
     let names: Vec<&str> = regions.iter().map(RegionName::as_str).collect();
     names.join(", ")
 }

@@ -91,6 +91,7 @@ impl Service {
             Caller::Administrator(_)
             | Caller::Operator(_)
             | Caller::WebIdentity(_)
+            | Caller::KmipClient { .. }
             | Caller::ProxyStore { .. } => {}
         }
     }

@@ -16,6 +16,7 @@ mod conditions;
 mod confirmation;
 mod handler;
 pub mod key_stores;
+pub mod kmip;
 pub mod last_uses;
 mod late_keys;
 pub mod marker;

@@ -53,7 +53,11 @@ impl Rates {
         if matches!(call.context.caller, Caller::Operator(_)) {
             return wanted;
         }
-        let uses_keys = matches!(call.action.into(), Action::Kms(operation) if operation.uses_keys());
+        let uses_keys = match call.action.into() {
+            Action::Kms(operation) => operation.uses_keys(),
+            Action::Kmip(operation) => operation.uses_keys(),
+            _ => false,
+        };
         let (of_account, of_caller) = match uses_keys {
             true => (self.limits.uses_per_account, self.limits.uses_per_caller),
             false => (self.limits.others_per_account, self.limits.others_per_caller),

@@ -10,6 +10,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("kms-policy", &[]),
     ("kms-authz", &["kms-domain", "kms-policy"]),
     ("kms-crypto", &["kms-domain"]),
+    ("kms-kmip", &["kms-crypto", "kms-domain"]),
     ("kms-proto", &[]),
     ("kms-memory", &[]),
     ("kms-text", &[]),
@@ -66,6 +67,7 @@ const SERVER_LAYERS: &[(&str, &[&str])] = &[
     ("kms-aws-api", &["kms-operations", "kms-iam"]),
     ("kms-grpc-api", &["kms-operations", "kms-iam"]),
     ("kms-xks-proxy", &["kms-service"]),
+    ("kms-kmip-api", &["kms-service"]),
     ("kms-admin", &["kms-tasks"]),
     (
         "kms-server",
@@ -73,6 +75,7 @@ const SERVER_LAYERS: &[(&str, &[&str])] = &[
             "kms-aws-api",
             "kms-grpc-api",
             "kms-xks-proxy",
+            "kms-kmip-api",
             "kms-admin",
             "kms-local-cluster",
         ],
@@ -233,6 +236,7 @@ fn pure_crates_have_no_io_among_their_dependencies() {
         "kms-policy",
         "kms-authz",
         "kms-crypto",
+        "kms-kmip",
         "kms-diagnosis",
     ] {
         for io in ["tokio", "tonic", "nix", "hyper-util", "tempfile"] {

@@ -109,7 +109,7 @@ fn channel(
 }
 
 /// Resident memory of a node's process, in KiB.
-fn resident_kib(cluster: &Cluster, node: &NodeName) -> anyhow::Result<u64> {
+pub(crate) fn resident_kib(cluster: &Cluster, node: &NodeName) -> anyhow::Result<u64> {
     let pid = cluster
         .node(node)
         .running()

@@ -26,8 +26,8 @@ const HEADER_BYTES: usize = 1 + 6 + 8;
 const ENC_BYTES: usize = 1_120;
 const TAG_BYTES: usize = 16;
 
-/// The maximum accepted frame size. The largest material, an RSA-4096 private key, is under 2,500 bytes.
-pub const SHIPMENT_BYTES_MAX: usize = 8_192;
+/// The maximum accepted frame size. The largest material, a KMIP object, has 8,192 bytes.
+pub const SHIPMENT_BYTES_MAX: usize = 10_240;
 
 /// The kind of secret in a frame, which selects the labels for HPKE and for the signature.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -2,6 +2,7 @@
 
 use super::{MaterialContext, RootKey, RootKeyId, WrappingKey};
 use crate::error::{CryptoError, Fault};
+use crate::kmip::KmipMaterial;
 use crate::material::{KeyMaterial, MaterialName};
 use crate::secret::SecretKey256;
 use crate::testing::test_rng;
@@ -349,4 +350,26 @@ fn derived_key_depends_on_the_root_key_and_purpose() {
     assert!(derived(&first, "a").ct_eq(&derived(&first, "a")));
     assert!(!derived(&first, "a").ct_eq(&derived(&first, "b")));
     assert!(!derived(&first, "a").ct_eq(&derived(&second, "a")));
+}
+
+#[test]
+fn kmip_export_unwraps_only_kmip_objects() {
+    let rng = &mut test_rng();
+    let key = WrappingKey::generate(7, rng);
+    let region = region("us-east-1");
+    for &spec in KeySpec::ALL.iter().chain(&[KeySpec::Kmip]) {
+        for &origin in KeyOrigin::ALL.iter().chain(&[KeyOrigin::Kmip]) {
+            let context = MaterialContext {
+                spec,
+                origin,
+                ..context(&region)
+            };
+            let wrapped = key.wrap_material_bytes(&context, &[5; 32], rng).expect("wraps");
+            assert_eq!(
+                KmipMaterial::unwrap(&key, &context, &wrapped).is_ok(),
+                spec == KeySpec::Kmip && origin == KeyOrigin::Kmip,
+                "{spec} {origin}"
+            );
+        }
+    }
 }

@@ -12,6 +12,13 @@ use std::sync::Arc;
 /// Checks that the key's state allows `operation`. For UpdateAlias, pass the **new** target key. Does not
 /// check key usage, algorithms or the caller's permissions.
 pub fn check_state(state: &State, key: &Key, operation: Operation, arn: &KeyArn) -> Result<(), KmsError> {
+    // Operators re-create the replicas of KMIP objects, and move their primary role, like those of any key.
+    if !matches!(
+        operation,
+        Operation::ReplicateKey | Operation::UpdatePrimaryRegion
+    ) {
+        key.check_not_kmip(arn)?;
+    }
     if key.store.is_some() && is_refused_in_key_stores(operation) {
         return Err(wrong_origin(key, arn));
     }
@@ -68,7 +75,7 @@ fn may_rotate(key: &Key, operation: Operation) -> bool {
     let origin_fits = match key.origin {
         KeyOrigin::AwsKms => true,
         KeyOrigin::External => operation == Operation::RotateKeyOnDemand,
-        KeyOrigin::AwsCloudHsm | KeyOrigin::ExternalKeyStore => false,
+        KeyOrigin::AwsCloudHsm | KeyOrigin::ExternalKeyStore | KeyOrigin::Kmip => false,
     };
     origin_fits && key.spec == KeySpec::SymmetricDefault
 }

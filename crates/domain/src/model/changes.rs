@@ -3,7 +3,7 @@
 
 use super::effect::Effect;
 use super::rows::{Row, RowKey};
-use crate::model::key::{KeyName, Material};
+use crate::model::key::{Key, KeyName, Material};
 use crate::vocabulary::MaterialId;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -55,6 +55,14 @@ impl Changes {
                 Arc::make_mut(key).revisions.authz = log_index;
             }
         }
+    }
+
+    /// The keys that will be written.
+    pub(crate) fn keys_mut(&mut self) -> impl Iterator<Item = &mut Arc<Key>> {
+        self.rows.values_mut().filter_map(|row| match row {
+            Some(Row::Key(key)) => Some(key),
+            _ => None,
+        })
     }
 
     /// Lists the changed materials, with `None` for each that will be removed.

@@ -10,6 +10,7 @@ pub use super::key_store::{
     CountEncryptions, CreateKeyInStore, CreateKeyStore, RecordRejectedPassword, ReportKeyStoreConnection,
     UpdateKeyStore,
 };
+pub use super::kmip::{ChangeKmipObject, CreateKmipObject, ReplicateKmipObject};
 use super::last_use::LastUse;
 use super::peer_blocks::{BlockTag, PeerBlock};
 pub use super::proxy_store::{

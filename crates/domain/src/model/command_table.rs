@@ -218,6 +218,16 @@ macro_rules! every_command {
             } by backup::record_progress();
             /// Sets whether new key material waits for the backup store.
             12 RequireBackup(RequireBackup) { required } by backup::require();
+            /// Creates a KMIP object, and requests its replicas.
+            12 CreateKmipObject(Box<CreateKmipObject>) {
+                name, object, incarnation, material
+            } by kmip::create(proposal);
+            /// Changes or destroys a KMIP object.
+            12 ChangeKmipObject(Box<ChangeKmipObject>) { key, revision, object } by kmip::change();
+            /// Requests another replica of a KMIP object.
+            12 ReplicateKmipObject(ReplicateKmipObject) { key, region, incarnation } by kmip::replicate();
+            /// Undoes the destruction of a KMIP object during its waiting period.
+            12 RecoverKmipObject(KeyName) by kmip::recover(proposal);
         }
     };
 }

@@ -9,6 +9,7 @@ pub use name::KeyName;
 pub use rotation::{PendingRotation, Rotation, RotationKind};
 
 use super::key_store::StoreBinding;
+use super::kmip::KmipCopy;
 use super::policy_text::PolicyText;
 use crate::model::multi_region::{Link, MultiRegion, Role};
 use crate::vocabulary::tags::Tags;
@@ -53,6 +54,8 @@ pub struct Key {
     pub multi_region: Option<Box<MultiRegion>>,
     /// The custom key store that holds the key, if any.
     pub store: Option<Box<StoreBinding>>,
+    /// Set if and only if the key is a KMIP object.
+    pub kmip: Option<Box<KmipCopy>>,
     /// Change counters for different parts of the key.
     pub revisions: Revisions,
 }

@@ -11,6 +11,7 @@ pub(crate) mod examine;
 pub(crate) mod follow;
 pub(crate) mod handover;
 pub(crate) mod incoming;
+pub(crate) mod kmip;
 pub(crate) mod linking;
 pub(crate) mod materials;
 pub(crate) mod outgoing;

@@ -133,6 +133,10 @@ fn restored_key(key: &Key, time: Timestamp) -> Key {
             ..deletion
         },
     });
+    // The object may have been acknowledged after the backup.
+    if let Some(copy) = &mut key.kmip {
+        copy.copies_needed = 0;
+    }
     if let Some(copy) = &mut key.multi_region {
         copy.unconfirmed = true;
         copy.failover = None;

@@ -28,7 +28,10 @@ pub fn key_events(state: &State, proposal: &Proposal, changes: &[RowChange]) -> 
 }
 
 const fn is_requested_creation(command: &Command) -> bool {
-    matches!(command, Command::CreateKey(_) | Command::CreateKeyInStore(_))
+    matches!(
+        command,
+        Command::CreateKey(_) | Command::CreateKeyInStore(_) | Command::CreateKmipObject(_)
+    )
 }
 
 fn update(state: &State, proposal: &Proposal, before: &Key, after: &Key) -> Option<KeyEventKind> {
@@ -52,6 +55,7 @@ fn update(state: &State, proposal: &Proposal, before: &Key, after: &Key) -> Opti
         || before.deletion.is_some() != after.deletion.is_some()
         || before.rotation.automatic != after.rotation.automatic
         || before.tags != after.tags
+        || before.kmip_object() != after.kmip_object()
         || before.policy != after.policy;
     differs.then_some(KeyEventKind::Synchronized)
 }

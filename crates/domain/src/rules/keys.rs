@@ -24,6 +24,7 @@ pub(crate) fn key_for_revocation<'a>(
     operation: Operation,
 ) -> Result<&'a Arc<Key>, KmsError> {
     let (key, arn) = state.existing_key(name)?;
+    key.check_not_kmip(&arn)?;
     let handover = key.multi_region.as_deref().and_then(|m| m.handover.as_ref());
     let waited_ms = handover.map_or(0, |h| state.log_time().since_ms(h.since));
     if key.state() == KeyState::Updating && waited_ms >= HANDOVER_WAIT_MS {
@@ -51,7 +52,7 @@ pub(crate) fn count_authz_change(before: &Key, after: &mut Key) {
         let import = (key.import.clone(), key.awaits_import());
         (key.deletion, copy.map(|m| (m.role, m.creating)), handover, import)
     };
-    if checked(before) != checked(after) {
+    if checked(before) != checked(after) || before.kmip_object() != after.kmip_object() {
         after.revisions.authz = before.revisions.authz.saturating_add(1);
     }
 }

@@ -1,6 +1,7 @@
 //! Indexes that are derived from the rows and updated on every write.
 
 use super::grant_index::GrantIndex;
+use super::kmip::KmipIndex;
 use crate::limits::HANDOVER_WAIT_MS;
 use crate::model::grant::{Grant, GrantPrincipal};
 use crate::model::iam::IamResource;
@@ -54,6 +55,7 @@ pub(crate) struct Indexes {
     pub(crate) secrets_per_wrapping_key: OrdMap<crate::vocabulary::WrappingKeyId, u64>,
     /// Keys by their custom key store and external key id.
     pub(crate) keys_by_store: OrdSet<(KeyStoreId, Option<String>, KeyName)>,
+    pub(crate) kmip: KmipIndex,
 }
 
 /// An event that is scheduled for a log time.
@@ -98,6 +100,7 @@ impl Indexes {
                 }
                 self.keys_by_holder.extend(holders_of(key));
                 self.keys_by_store.extend(store_entry(key));
+                self.kmip.insert(key);
                 self.deadlines.extend(deadlines_of(key));
                 if starts_at_next_pulse(key) {
                     self.deletions_to_start.insert(key.name);
@@ -164,6 +167,7 @@ impl Indexes {
                 }
                 self.deletions_to_start.remove(&key.name);
                 self.unconfirmed.remove(&key.name);
+                self.kmip.remove(key);
                 if let Some(entry) = store_entry(key) {
                     self.keys_by_store.remove(&entry);
                 }

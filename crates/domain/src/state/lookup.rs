@@ -62,7 +62,7 @@ impl State {
         self.keys.get(name)
     }
 
-    /// Keys of one account in key id order, from `after` (exclusive).
+    /// Keys of one account in key id order, from `after` (exclusive). KMIP objects are left out.
     pub fn keys_of(
         &self,
         account: AccountId,
@@ -81,16 +81,19 @@ impl State {
             .range((from, Bound::Unbounded))
             .map(|(_, key)| key)
             .take_while(move |k| k.name.account == account)
+            .filter(|key| key.kmip.is_none())
     }
 
     /// Finds a key by id in any account. This takes one lookup per account that has keys.
     pub fn key_of_any_account(&self, key_id: crate::vocabulary::KeyId) -> Option<&Arc<Key>> {
         let mut accounts = self.derived.keys_per_account.keys();
         accounts.find_map(|account| {
-            self.keys.get(&KeyName {
-                account: *account,
-                key_id,
-            })
+            self.keys
+                .get(&KeyName {
+                    account: *account,
+                    key_id,
+                })
+                .filter(|key| key.kmip.is_none())
         })
     }
 
@@ -99,9 +102,12 @@ impl State {
         self.keys.values()
     }
 
-    /// The keys from `first` onwards, by account and id.
+    /// The keys from `first` onwards, by account and id, without KMIP objects.
     pub fn keys_from(&self, first: KeyName) -> impl Iterator<Item = &Arc<Key>> {
-        self.keys.range(first..).map(|(_, key)| key)
+        self.keys
+            .range(first..)
+            .map(|(_, key)| key)
+            .filter(|key| key.kmip.is_none())
     }
 
     /// The number of keys in all accounts.

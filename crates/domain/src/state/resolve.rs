@@ -121,6 +121,7 @@ impl State {
         alias: Option<&Arc<Alias>>,
     ) -> Result<Resolved, KmsError> {
         let (key, arn) = self.existing_key(&KeyName { account, key_id })?;
+        key.check_not_kmip(&arn)?;
         Ok(Resolved {
             key: Arc::clone(key),
             arn,

@@ -121,6 +121,7 @@ fn records() -> impl Strategy<Value = SharedRecord> {
                 pending,
                 replicas,
                 primary_incarnation: incarnation,
+                kmip: None,
                 handover,
                 import,
                 excluded: std::collections::BTreeSet::new(),

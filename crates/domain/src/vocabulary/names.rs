@@ -1,11 +1,12 @@
 //! A macro for the string enums of the AWS API.
 
-/// Defines an enum that converts to and from one fixed string per variant.
+/// Defines an enum that converts to and from one fixed string per variant. A variant after `hidden` is not part of
+/// the API: it has a name, but is neither listed nor parsed.
 macro_rules! names {
-    ($(#[$doc:meta])* $name:ident { $($(#[$vdoc:meta])* $variant:ident = $text:literal),+ $(,)? } $reason:literal) => {
+    ($(#[$doc:meta])* $name:ident { $($(#[$vdoc:meta])* $variant:ident = $text:literal),+ $(,)? } $(hidden { $(#[$hdoc:meta])* $hidden:ident = $htext:literal })? $reason:literal) => {
         $(#[$doc])*
         #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-        pub enum $name { $($(#[$vdoc])* $variant),+ }
+        pub enum $name { $($(#[$vdoc])* $variant,)+ $($(#[$hdoc])* $hidden)? }
 
         impl $name {
             /// Every value, in the order of the service model.
@@ -13,7 +14,7 @@ macro_rules! names {
 
             /// The name that the AWS API uses.
             pub const fn as_str(self) -> &'static str {
-                match self { $(Self::$variant => $text),+ }
+                match self { $(Self::$variant => $text,)+ $(Self::$hidden => $htext)? }
             }
         }
 

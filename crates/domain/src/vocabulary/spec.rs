@@ -47,6 +47,10 @@ names!(
         /// ML-KEM-1024 (FIPS 203).
         MlKem1024 = "ML_KEM_1024",
     }
+    hidden {
+        /// The value of a KMIP object.
+        Kmip = "KMIP"
+    }
     "not a key spec"
 );
 
@@ -79,6 +83,10 @@ names!(
         /// Held in an external key store.
         ExternalKeyStore = "EXTERNAL_KEY_STORE",
     }
+    hidden {
+        /// Created or registered through KMIP.
+        Kmip = "KMIP"
+    }
     "not a key origin"
 );
 
@@ -94,6 +102,7 @@ impl KeySpec {
             Self::Hmac224 | Self::Hmac256 | Self::Hmac384 | Self::Hmac512 => &[GenerateVerifyMac],
             Self::MlDsa44 | Self::MlDsa65 | Self::MlDsa87 => &[SignVerify],
             Self::MlKem512 | Self::MlKem768 | Self::MlKem1024 => &[EncapsulateDecapsulate],
+            Self::Kmip => &[],
         }
     }
 

@@ -37,6 +37,7 @@ mod imports;
 mod key_hierarchy;
 mod key_stores;
 mod keys;
+mod kmip;
 mod proxy_stores;
 
 use council::{council_commands, council_rows};
@@ -222,6 +223,7 @@ fn shipment() -> Shipment<WrappedMaterial> {
         pending: Some(pending()),
         replicas: BTreeMap::from([(other_region(), incarnation())]),
         primary_incarnation: Incarnation([0x34; 16]),
+        kmip: None,
         handover: Some(epoch(5)),
         import: None,
         excluded: BTreeSet::new(),
@@ -321,6 +323,7 @@ pub(super) fn proposals() -> Vec<(&'static str, Proposal)> {
         "require-backup",
         Command::RequireBackup(RequireBackup { required: true }),
     ));
+    commands.extend(kmip::commands());
     let mut proposals: Vec<_> = commands
         .into_iter()
         .map(|(name, command)| (name, proposal(command)))
@@ -444,6 +447,7 @@ pub(super) fn rows() -> Vec<(&'static str, Row)> {
     rows.push(key_hierarchy::hierarchy_row());
     rows.extend(key_store_rows());
     rows.push(proxy_store_row());
+    rows.push(("kmip-object", kmip::row()));
     rows.push(("endpoints", Row::Endpoints(Arc::new(published_endpoints()))));
     let waiting = WaitingMaterial {
         key: key(),

@@ -81,7 +81,7 @@ sampled! {
     SharedRecord {
         stamp, spec, usage, origin, creation_date, current_material, rotation_automatic,
         rotation_period_days, rotation_next_date, on_demand_count, pending, replicas, handover,
-        current_rotation_date, current_rotation_kind, primary_incarnation, import, excluded, takeovers, lost_home, lost_copies, linked,
+        current_rotation_date, current_rotation_kind, primary_incarnation, import, excluded, takeovers, lost_home, lost_copies, linked, kmip,
         abandoned,
     }
     SharedImport { pending, materials }
@@ -187,7 +187,7 @@ impl<M: Sample> Sample for AccessKeyRecord<M> {
 }
 
 /// The number of `Command` variants.
-pub(super) const COMMAND_KINDS: usize = 86;
+pub(super) const COMMAND_KINDS: usize = 90;
 
 /// The number of a command's kind, below [`COMMAND_KINDS`].
 pub(super) const fn command_kind(command: &Command) -> usize {
@@ -278,6 +278,10 @@ pub(super) const fn command_kind(command: &Command) -> usize {
         Command::PutEndpoints(_) => 83,
         Command::RecordBackupProgress(_) => 84,
         Command::RequireBackup(_) => 85,
+        Command::CreateKmipObject(_) => 86,
+        Command::ChangeKmipObject(_) => 87,
+        Command::ReplicateKmipObject(_) => 88,
+        Command::RecoverKmipObject(_) => 89,
     }
 }
 
@@ -369,6 +373,10 @@ impl Sample for Command {
             83 => Self::PutEndpoints(source.draw()),
             84 => Self::RecordBackupProgress(source.draw()),
             85 => Self::RequireBackup(source.draw()),
+            86 => Self::CreateKmipObject(source.draw()),
+            87 => Self::ChangeKmipObject(source.draw()),
+            88 => Self::ReplicateKmipObject(source.draw()),
+            89 => Self::RecoverKmipObject(source.draw()),
             _ => Self::RecordLastUses(source.draw()),
         }
     }

@@ -119,6 +119,7 @@ impl Sample for Key {
             current_material: source.draw(),
             import: (origin == KeyOrigin::External).then(|| source.draw()),
             next_material_sequence: source.draw(),
+            kmip: source.draw(),
             multi_region: source.draw(),
             revisions: source.draw(),
             store: source.draw(),

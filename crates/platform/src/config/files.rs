@@ -23,10 +23,11 @@ impl Config {
     pub fn check_files(&self) -> Findings {
         let mut found = Findings::default();
         let http = self.http.as_ref().and_then(HttpListener::tls_files);
-        let listeners: [(_, Option<TlsFiles>); 6] = [
+        let listeners: [(_, Option<TlsFiles>); 7] = [
             ("client", Some((&self.client).into())),
             ("http", http),
             ("xks", self.xks.as_ref().map(super::XksListener::tls_files)),
+            ("kmip", self.kmip.as_ref().map(super::KmipListener::tls_files)),
             ("admin", Some((&self.admin).into())),
             ("raft", Some(self.node_tls_files(&self.raft))),
             (

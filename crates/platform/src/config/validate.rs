@@ -117,6 +117,7 @@ impl Config {
                 .map(|probes| ("probes.listen", probes.listen)),
         )
         .chain(self.xks.as_ref().map(|xks| ("xks.listen", xks.listen)))
+        .chain(self.kmip.as_ref().map(|kmip| ("kmip.listen", kmip.listen)))
         .collect();
         for (position, (setting, address)) in listens.iter().enumerate() {
             if self.mode == Mode::Development && !address.ip().is_loopback() {

@@ -25,6 +25,7 @@ const ALIASES: &[(&str, &str)] = &[
     ),
     ("kms_service::work_pool", "kms_server::service::work_pool"),
     ("kms_tasks", "kms_server"),
+    ("kms_kmip_api", "kms_server::kmip"),
     ("kms_xks_proxy", "kms_server::xks_proxy"),
 ];
 

@@ -11,6 +11,7 @@ use rustls_pki_types::CertificateDer;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio_rustls::TlsAcceptor;
@@ -32,6 +33,19 @@ pub struct Connection<I> {
     pub(crate) identity: I,
     /// Counts against the listener's connection limit until it is dropped.
     pub(crate) permit: OwnedSemaphorePermit,
+}
+
+impl<I> Connection<I> {
+    /// Splits the connection for a protocol other than HTTP/2. It counts against the limit until the permit is dropped.
+    pub fn into_parts(
+        self,
+    ) -> (
+        impl AsyncRead + AsyncWrite + Unpin + Send,
+        I,
+        OwnedSemaphorePermit,
+    ) {
+        (self.stream.into_inner(), self.identity, self.permit)
+    }
 }
 
 /// The settings and limits of one listener's accept loop.
@@ -151,7 +165,8 @@ impl<I: Clone + Send + Sync + 'static> Acceptor<I> {
             Ok(identity) => identity,
             Err(reason) => {
                 let reason = reason.to_string();
-                if let Ok(permit) = Arc::clone(&self.rejections).try_acquire_owned() {
+                let speaks_http = !acceptor.config().alpn_protocols.is_empty();
+                if speaks_http && let Ok(permit) = Arc::clone(&self.rejections).try_acquire_owned() {
                     tokio::spawn(serve_rejection(stream, reason.clone(), permit));
                 }
                 return Err(reason);

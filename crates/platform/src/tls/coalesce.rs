@@ -46,6 +46,11 @@ impl<S: AsyncRead + AsyncWrite + Unpin> CoalescingStream<S> {
         }
     }
 
+    /// Returns the stream. Call it before the first write.
+    pub(super) fn into_inner(self) -> S {
+        self.stream
+    }
+
     /// Writes all pending bytes and flushes the inner stream.
     fn send(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         while let Some(rest) = self.pending.get(self.sent..).filter(|rest| !rest.is_empty()) {

@@ -90,6 +90,8 @@ pub enum Clients {
     Grpc,
     /// AWS clients, over HTTP/2 or HTTP/1.1.
     Aws,
+    /// KMIP clients, which do not use HTTP.
+    Kmip,
     /// Callers of the XKS proxy, over HTTP/1.1. The specification does not define exactly how an HTTP/2 request
     /// is signed.
     Xks {
@@ -258,7 +260,7 @@ impl Credentials {
                     roots(self.issuers.iter().map(|i| &i.certificate)).map_err(|e| self.mismatch(e))?;
                 let chains = client_verifier(roots, Vec::new()).map_err(|e| file(ca, e))?;
                 builder.with_client_cert_verifier(match &self.files.clients {
-                    Clients::Grpc | Clients::Aws => chains,
+                    Clients::Grpc | Clients::Aws | Clients::Kmip => chains,
                     Clients::Xks { common_names } => Arc::new(CommonNameVerifier {
                         chains,
                         names: common_names.clone(),
@@ -272,6 +274,7 @@ impl Credentials {
         config.alpn_protocols = match self.files.clients {
             Clients::Grpc => vec![b"h2".to_vec()],
             Clients::Aws => vec![b"h2".to_vec(), b"http/1.1".to_vec()],
+            Clients::Kmip => Vec::new(),
             Clients::Xks { .. } => vec![b"http/1.1".to_vec()],
         };
         // Disable session resumption. It skips the verifier, so an expired certificate or a removed CA would

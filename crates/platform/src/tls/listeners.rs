@@ -13,6 +13,8 @@ pub struct ListenerTls {
     pub http: Option<Arc<ReloadingTls>>,
     /// For the XKS proxy API. `None` if that listener is disabled.
     pub xks: Option<Arc<ReloadingTls>>,
+    /// For KMIP. `None` if that listener is disabled.
+    pub kmip: Option<Arc<ReloadingTls>>,
     /// For the admin API.
     pub admin: Arc<ReloadingTls>,
     /// For connections between the nodes of this region.
@@ -47,6 +49,10 @@ impl ListenerTls {
     /// Returns the certificates of every listener that uses TLS.
     pub fn all(&self) -> impl Iterator<Item = &Arc<ReloadingTls>> {
         let always = [&self.client, &self.admin, &self.raft, &self.replication];
-        always.into_iter().chain(&self.http).chain(&self.xks)
+        always
+            .into_iter()
+            .chain(&self.http)
+            .chain(&self.xks)
+            .chain(&self.kmip)
     }
 }

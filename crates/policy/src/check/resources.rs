@@ -65,6 +65,12 @@ impl Checker<'_> {
         if !regions.any(|region| may_equal(arn.region, region)) {
             return Some("neither this region nor a paired one has that name");
         }
+        if self.kind != Kind::Key
+            && may_start_with(arn.resource, "kmip/")
+            && actions.iter().any(|action| action.starts_with("kms:kmip"))
+        {
+            return None;
+        }
         if !may_start_with(arn.resource, "key/") {
             return match may_start_with(arn.resource, "alias/") {
                 true if self.kind != Kind::Key

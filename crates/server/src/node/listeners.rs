@@ -8,6 +8,7 @@ use kms_aws_api::{Authenticator, AwsApi, Balancing, RegionForwarder, WithConsole
 use kms_grpc_api::KmsService;
 use kms_iam::web_identity::WebIdentities;
 use kms_keyring::Keyring;
+use kms_kmip_api::KmipServer;
 use kms_platform::config::HttpListener;
 use kms_platform::grpc::{
     Handler, MessageLimits, Router, {self},
@@ -46,7 +47,7 @@ const SHORT_RAFT_CALLS: &[&str] = &[
     "/concord.kms.internal.raft.v1.RaftInternal/ReadIndex",
 ];
 
-/// The running listeners. The public ones (client, HTTP, XKS, admin) stop before the internal ones (Raft,
+/// The running listeners. The public ones (client, HTTP, XKS, KMIP, admin) stop before the internal ones (Raft,
 /// replication), which the requests in flight still need.
 pub(super) struct Listeners {
     public: Vec<JoinHandle<()>>,
@@ -91,6 +92,9 @@ pub(super) async fn listen(running: &Running) -> Result<Listeners, NodeError> {
     listeners
         .public
         .extend(xks(running, &service, stop.clone()).await?);
+    listeners
+        .public
+        .extend(kmip(running, &service, stop.clone()).await?);
     listeners
         .public
         .push(client(running, service, stop.clone()).await?);
@@ -203,6 +207,34 @@ async fn xks(
     let listening =
         HttpServer::new("xks", proxy, Some(tls), &config.limits).behind(xks.proxy_protocol_from.clone());
     Ok(Some(tokio::spawn(listening.serve(listener, stop))))
+}
+
+/// Opens the KMIP listener, if it is configured.
+async fn kmip(
+    running: &Running,
+    service: &Arc<Service>,
+    stop: CancellationToken,
+) -> Result<Option<JoinHandle<()>>, NodeError> {
+    let config = &running.config;
+    let Some((kmip, tls)) = config.kmip.as_ref().zip(running.tls.kmip.clone()) else {
+        return Ok(None);
+    };
+    let cluster = config.cluster.clone();
+    let identify: Identify<_> = Arc::new(move |_, chain, address| {
+        let identity = identity::kmip_client(&cluster, chain);
+        Ok(Peer { identity, address })
+    });
+    let socket = bind("kmip", kmip.listen).await?;
+    let connections = incoming(
+        "kmip",
+        socket,
+        tls,
+        identify,
+        &config.limits,
+        kmip.proxy_protocol_from.clone(),
+    );
+    let server = KmipServer::new(Arc::clone(service), &config.limits, stop);
+    Ok(Some(tokio::spawn(server.serve(connections))))
 }
 
 async fn client(

@@ -10,14 +10,14 @@ use nix::sys::resource::{Resource, getrlimit, setrlimit};
 const RESERVED: u64 = 512;
 
 /// The listeners that share the remaining descriptors: client, HTTP, admin, Raft and replication. The XKS proxy
-/// adds one.
+/// and KMIP add one each.
 const LISTENERS: u64 = 5;
 
 /// Raises the open file limit as far as needed and permitted. Returns how many connections each listener may
 /// have: the configured number, or fewer if the limit is too low.
 pub(super) fn connections_allowed(config: &Config) -> usize {
     let wanted = config.limits.connections_max;
-    let listeners = LISTENERS + u64::from(config.xks.is_some());
+    let listeners = LISTENERS + u64::from(config.xks.is_some()) + u64::from(config.kmip.is_some());
     let needed = RESERVED + listeners * wanted as u64;
     let allowed = match getrlimit(Resource::RLIMIT_NOFILE) {
         Ok((soft, hard)) if soft < needed => raise(soft, needed.min(hard), hard),

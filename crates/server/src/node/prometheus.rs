@@ -75,6 +75,7 @@ kms_key_stores_unavailable Custom key stores with keys that have failed, or that
 kms_key_usages_dropped_total Key uses that were dropped, and that GetKeyLastUsage will not report.
 kms_keys Keys in the region, in any state.
 kms_keys_without_primary Keys whose primary was lost and that have no new primary yet.
+kms_kmip_rejections_total KMIP requests that failed before their operation or caller was known, by reason.
 kms_log_lines_lost_total Log lines that were dropped because standard output was blocked or failed.
 kms_lost_regions Council members that were declared lost and have not returned.
 kms_material_cache_hits_total Uses of key material that was already unwrapped.

@@ -124,6 +124,11 @@ pub(super) fn load_tls(config: &Config) -> Result<ListenerTls, NodeError> {
             .as_ref()
             .map(|xks| load("xks", xks.tls_files()))
             .transpose()?,
+        kmip: config
+            .kmip
+            .as_ref()
+            .map(|kmip| load("kmip", kmip.tls_files()))
+            .transpose()?,
         client: load("client", (&config.client).into())?,
         admin: load("admin", (&config.admin).into())?,
         raft: load("raft", config.node_tls_files(&config.raft))?,

@@ -19,6 +19,10 @@ pub(super) fn identity_of<'a>(caller: &'a Caller, account: &'a AccountId, state:
     };
     match caller {
         Caller::Administrator(_) => plain,
+        Caller::KmipClient { user, .. } => Identity {
+            principal_id: Some(user.to_string().into()),
+            ..plain
+        },
         Caller::Operator(_) => Identity {
             kind: "Operator".into(),
             ..plain

@@ -327,7 +327,7 @@ fn text_of(json: &RawValue) -> Option<String> {
 
 const fn source_of(action: Action) -> &'static str {
     match action {
-        Action::Kms(_) | Action::ReEncryptFrom | Action::ReEncryptTo => KMS_SOURCE,
+        Action::Kms(_) | Action::Kmip(_) | Action::ReEncryptFrom | Action::ReEncryptTo => KMS_SOURCE,
         Action::Iam(_) => "iam.amazonaws.com",
         Action::Sts(_) | Action::GetCallerIdentity => STS_SOURCE,
         Action::LookupEvents => "cloudtrail.amazonaws.com",
@@ -371,6 +371,7 @@ fn resource_of<'a>(
     let kind = match resource {
         Resource::Key(_) | Resource::AbsentKey(_) => "AWS::KMS::Key",
         Resource::Alias(..) => "AWS::KMS::Alias",
+        Resource::Kmip(..) => "AWS::KMS::KmipObject",
         Resource::Role(..) => "AWS::IAM::Role",
         Resource::Iam(_, arn) => match arn.split(':').nth(5).and_then(|name| name.split('/').next()) {
             Some("user") => "AWS::IAM::User",

@@ -33,13 +33,18 @@ pub(crate) fn create(
     check_description(&command.description)?;
     check_policy(&command.policy)?;
     check_tags(&command.tags)?;
-    state.check_fence()?;
-    check_free(state, &command.name)?;
     let key = Key {
         rotation,
         store: store.cloned().map(Box::new),
         ..new_key(state, region, proposal, command)
     };
+    insert(state, key, command)
+}
+
+/// Writes a new key, and the material of the command from which it was built.
+pub(crate) fn insert(state: &State, key: Key, command: &CreateKey) -> Outcome {
+    state.check_fence()?;
+    check_free(state, &command.name)?;
     check_text_bytes(&key)?;
     let mut changes = Changes::none();
     if let Some(material) = &command.material {
@@ -77,7 +82,7 @@ fn check_shape(command: &CreateKey, has_store: bool) -> Result<(), KmsError> {
         )));
     }
     let imported = *origin == KeyOrigin::External;
-    if imported && !spec.can_be_imported() {
+    if (imported && !spec.can_be_imported()) || *origin == KeyOrigin::Kmip {
         return Err(KmsError::UnsupportedOperation(format!(
             "KeySpec {spec} is not supported for Origin {origin}."
         )));
@@ -114,7 +119,7 @@ fn check_free(state: &State, name: &KeyName) -> Result<(), KmsError> {
     Ok(())
 }
 
-fn new_key(state: &State, region: &Region, proposal: &Proposal, command: &CreateKey) -> Key {
+pub(crate) fn new_key(state: &State, region: &Region, proposal: &Proposal, command: &CreateKey) -> Key {
     Key {
         name: command.name,
         spec: command.spec,
@@ -134,6 +139,7 @@ fn new_key(state: &State, region: &Region, proposal: &Proposal, command: &Create
             .multi_region
             .map(|incarnation| Box::new(first_primary(state, region, incarnation))),
         store: None,
+        kmip: None,
         revisions: Revisions::default(),
     }
 }

@@ -16,6 +16,7 @@ use std::sync::Arc;
 /// even if it was already linked.
 pub(crate) fn handle(state: &State, command: &LinkKey) -> Outcome {
     let (held, arn) = state.existing_key(&command.key)?;
+    held.check_not_kmip(&arn)?;
     if held.multi_region.is_none() {
         return Err(KmsError::UnsupportedOperation(format!(
             "{arn} is not a multi-Region key."

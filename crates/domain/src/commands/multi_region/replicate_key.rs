@@ -14,6 +14,7 @@ use crate::{Changes, KmsError, Operation, Proposal, State, UsableKey};
 pub(crate) fn handle(state: &State, proposal: &Proposal, command: &ReplicateKey) -> Outcome {
     let region = current_region(state)?;
     let usable = UsableKey::check(state, &command.key, Operation::ReplicateKey)?;
+    usable.key().check_not_kmip(usable.arn())?;
     let multi_region = deciding_primary(state, region, usable.key(), usable.arn())?;
     check_target(state, usable.key(), usable.arn(), multi_region, &command.region)?;
     check_description(&command.description)?;

@@ -33,7 +33,7 @@ pub(crate) fn handle(state: &State, command: &RemakeReplicas) -> Outcome {
 }
 
 /// Builds the new replica's settings from the primary's, because the replica's own were lost with its region.
-fn creation(key: &Key, as_primary: bool) -> Result<ReplicaCreation, Malformed> {
+pub(crate) fn creation(key: &Key, as_primary: bool) -> Result<ReplicaCreation, Malformed> {
     let principal: Principal = format!("arn:aws:iam::{}:root", key.name.account).parse()?;
     Ok(ReplicaCreation {
         principal,

@@ -3,8 +3,11 @@
 use super::link::Linked;
 use super::proofs::{HandoverProof, Possession, RecordStamp};
 use super::replica::ReplicaCreation;
-use crate::feature_level::{ABANDONMENT_LEVEL, LINKING_LEVEL, LOST_COPIES_LEVEL, ROLLED_BACK_CHANGES_LEVEL};
+use crate::feature_level::{
+    ABANDONMENT_LEVEL, KMIP_LEVEL, LINKING_LEVEL, LOST_COPIES_LEVEL, ROLLED_BACK_CHANGES_LEVEL,
+};
 use crate::model::key::{KeyName, PendingRotation, RotationKind};
+use crate::model::kmip::KmipObject;
 use crate::model::recovery::{Abandonment, Claim, Takeover};
 use crate::vocabulary::{
     Epoch, Incarnation, KeyOrigin, KeySpec, KeyUsage, MaterialId, RegionName, Timestamp,
@@ -61,6 +64,8 @@ pub struct SharedRecord {
     pub abandoned: BTreeMap<RegionName, Incarnation>,
     /// The settings that linked copies follow. Set if the primary is linked.
     pub linked: Option<Box<Linked>>,
+    /// Set if and only if the key is a KMIP object.
+    pub kmip: Option<Box<KmipObject>>,
 }
 
 impl SharedRecord {
@@ -69,6 +74,7 @@ impl SharedRecord {
         let has_recovery_fields =
             !self.excluded.is_empty() || !self.takeovers.is_empty() || self.lost_home.is_some();
         match (self.lost_copies.is_empty(), has_recovery_fields) {
+            _ if self.kmip.is_some() => KMIP_LEVEL,
             _ if self.linked.is_some() => LINKING_LEVEL,
             _ if !self.abandoned.is_empty() => ABANDONMENT_LEVEL,
             (false, _) => LOST_COPIES_LEVEL,

@@ -24,7 +24,7 @@ pub enum Confirmation {
 
 impl State {
     /// The most regions that one majority resolution can declare lost. Zero if this region is not a member.
-    fn losses_max(&self) -> usize {
+    pub(super) fn losses_max(&self) -> usize {
         match self.is_council_member() {
             true => self.council().len().saturating_sub(1) / 2,
             false => 0,

@@ -13,6 +13,7 @@ use crate::model::multi_region::{AcceptOutcome, MultiRegion, Role, Tombstone};
 use crate::model::rows::{Row, RowKey};
 use crate::recovery::entry::on_record_followed;
 use crate::rules::keys::count_authz_change;
+use crate::rules::kmip::set_object;
 use crate::rules::validation::check_text_bytes;
 use crate::vocabulary::{Incarnation, KeyOrigin, RegionMap};
 use crate::{Changes, State};
@@ -42,13 +43,15 @@ pub(crate) fn create_replica(
         description: creation.description.clone(),
         policy: creation.policy.as_str().into(),
         tags: creation.tags.clone(),
-        enabled: !creation.disabled,
+        // No operation could enable a KMIP object.
+        enabled: !creation.disabled || record.kmip.is_some(),
         deletion: None,
         rotation: Rotation::default(),
         current_material: None,
         import: (record.origin == KeyOrigin::External).then(Box::default),
         next_material_sequence: 0,
         store: None,
+        kmip: None,
         multi_region: Some(Box::new(MultiRegion {
             role: Role::Replica,
             epoch: record.stamp.epoch.clone(),
@@ -133,6 +136,9 @@ pub(super) fn follow(
     }
     key.rotation = rotation;
     key.current_material = record.current_material;
+    if let Some(object) = &record.kmip {
+        set_object(key, object);
+    }
     date_materials(state, changes, &key.name, view);
     follow_link(state, changes, key, record.linked.as_deref());
     let has_dropped_bytes = follow_import(state, changes, key, record);

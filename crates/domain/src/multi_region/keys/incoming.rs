@@ -13,8 +13,9 @@ use crate::model::protocol_text::bounded_reason;
 use crate::model::recovery::rolled_back::TAKEOVERS_MAX;
 use crate::model::rows::Region;
 use crate::multi_region::addresses::address_problem;
+use crate::rules::kmip::check_limits;
 use crate::rules::validation::{check_description, check_policy, check_tags};
-use crate::vocabulary::{Epoch, Incarnation, KeyOrigin, MaterialId, RegionName};
+use crate::vocabulary::{Epoch, Incarnation, KeyOrigin, KeySpec, MaterialId, RegionName};
 use std::sync::Arc;
 
 /// A shipped record without its key materials.
@@ -144,6 +145,7 @@ fn check_form(view: &RecordView<'_>, to: &RegionName) -> Result<(), AcceptOutcom
         return Err(refused("the record's linked policy, tags or aliases are invalid"));
     }
     check_import_form(record)?;
+    check_kmip_form(record)?;
     view.creation.map_or(Ok(()), check_creation)
 }
 
@@ -173,6 +175,25 @@ fn check_import_form(record: &SharedRecord) -> Result<(), AcceptOutcome> {
         return Err(refused("the record's list of imported key materials is invalid"));
     }
     Ok(())
+}
+
+/// Checks that a record is either a KMS key, or a KMIP object with a value that does not rotate.
+fn check_kmip_form(record: &SharedRecord) -> Result<(), AcceptOutcome> {
+    let is_object = record.kmip.is_some();
+    if (record.spec == KeySpec::Kmip) != is_object || (record.origin == KeyOrigin::Kmip) != is_object {
+        return Err(refused(
+            "the record's KMIP data does not match the key's spec and origin",
+        ));
+    }
+    let Some(object) = &record.kmip else {
+        return Ok(());
+    };
+    let rotates =
+        record.rotation_automatic || record.rotation_next_date.is_some() || record.pending.is_some();
+    if rotates || record.linked.is_some() || record.current_material.is_none() {
+        return Err(refused("a KMIP object must have one value, and cannot be linked"));
+    }
+    check_limits(object).map_err(|error| refused(error.to_string()))
 }
 
 /// Applies the same limits to a new replica's parameters as to those from a local caller.

@@ -48,6 +48,7 @@ pub fn shared_record(state: &State, key: &Key) -> Option<SharedRecord> {
         lost_copies: multi_region.lost_copies.clone(),
         abandoned: multi_region.abandoned.clone(),
         linked: crate::model::multi_region::Linked::of(key),
+        kmip: key.kmip_object().cloned().map(Box::new),
     })
 }
 

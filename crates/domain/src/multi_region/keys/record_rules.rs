@@ -153,7 +153,13 @@ fn classify_for_copy<'a>(state: &State, view: &'a RecordView<'_>, key: &'a Arc<K
     {
         return RecordRule::PrimaryLacksMaterials;
     }
-    if (record.spec, record.usage, record.origin) != (key.spec, key.usage, key.origin) {
+    let replaces_object = key
+        .kmip_object()
+        .zip(record.kmip.as_deref())
+        .is_some_and(|(held, shipped)| {
+            !held.is_same_object(shipped) || key.current_material != record.current_material
+        });
+    if (record.spec, record.usage, record.origin) != (key.spec, key.usage, key.origin) || replaces_object {
         return RecordRule::ImmutableFieldChanged;
     }
     match view.offered_here(state) {

@@ -150,6 +150,7 @@ impl Scene {
             stamp: stamp(AFTER_LOSS, PEER, REVISION + 1),
             replicas: [(name(HERE), OWN_COPY)].into(),
             primary_incarnation: PEER_COPY,
+            kmip: None,
             ..shared_record(&region.state, &region.key(key)).expect("a multi-Region key")
         };
         Self {

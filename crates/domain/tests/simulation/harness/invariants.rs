@@ -7,6 +7,7 @@ mod confirmed_changes_survive;
 mod deleted_stays_deleted;
 mod identities_follow_home;
 mod imported_bytes;
+mod kmip_objects_are_safe;
 mod materials_only_grow;
 mod one_primary_per_epoch;
 mod regional_state_is_regional;
@@ -79,6 +80,7 @@ impl Invariants {
                 Box::new(deleted_stays_deleted::DeletedStaysDeleted::default()),
                 Box::new(regional_state_is_regional::RegionalStateIsRegional),
                 Box::new(rollbacks_are_saved::RollbacksAreSaved::default()),
+                Box::new(kmip_objects_are_safe::KmipObjectsAreSafe),
             ],
             ciphertexts: CiphertextsDecrypt::default(),
         }

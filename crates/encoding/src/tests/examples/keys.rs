@@ -196,6 +196,7 @@ pub(super) fn key_row() -> Key {
         current_material: Some(material_id()),
         import: Some(Box::<Import>::default()),
         next_material_sequence: 4,
+        kmip: None,
         store: None,
         multi_region: Some(Box::new(multi_region)),
         revisions: Revisions {

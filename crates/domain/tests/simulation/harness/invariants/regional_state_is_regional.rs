@@ -6,6 +6,7 @@
 //! - A deletion that waited for replicas starts once they are gone.
 //! - A copy pending deletion that becomes primary waits for its replicas.
 //! - A restored copy that is no longer wanted, or an abandoned copy, is scheduled for deletion.
+//! - A KMIP object was destroyed or recovered.
 
 use super::{AppliedEntry, Invariant, key_changes};
 use kms_domain::Command;
@@ -35,6 +36,7 @@ impl Invariant for RegionalStateIsRegional {
                 || !(may_follow(before.deletion, after.deletion)
                     || waits_as_successor(before, after)
                     || is_discarded(before, after)
+                    || follows_kmip_object(before, after)
                     || (is_abandonment_notice(entry) && schedules_deletion(before, after)))
             {
                 return Err(format!(
@@ -99,4 +101,13 @@ fn waits_as_successor(before: &Key, after: &Key) -> bool {
         && !after.is_replica()
         && before.deletion.is_some()
         && after.deletion.is_some_and(waits)
+}
+
+fn follows_kmip_object(before: &Key, after: &Key) -> bool {
+    let is_destroyed = |key: &Key| key.kmip_object().is_some_and(|object| object.is_destroyed());
+    match (is_destroyed(before), is_destroyed(after)) {
+        (false, true) => schedules_deletion(before, after),
+        (true, false) => after.deletion.is_none(),
+        _ => false,
+    }
 }

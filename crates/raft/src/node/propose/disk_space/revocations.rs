@@ -119,6 +119,9 @@ fn may_use_reserve(state: &State, command: &Command) -> bool {
             HierarchyChange::EndSessions(_) | HierarchyChange::CancelRootKey(_) | HierarchyChange::ReportRootKey(_)
         ),
         Command::OfferKey(offer) => !offer.grants_access(state),
+        Command::ChangeKmipObject(change) => state
+            .kmip_object(&change.key)
+            .is_some_and(|(_, before)| change.object.revokes(before)),
         Command::LinkKey(link) => !link.links,
         Command::SettleAside(settle) => !settle.adopts,
         Command::PutIamResource(row) => state.iam_resource(&row.id).is_some_and(|held| {

@@ -1,0 +1,64 @@
+//! The limits of a KMIP object, and the effect of its state on a copy's deletion.
+
+use crate::KmsError;
+use crate::limits::{
+    KMIP_ATTRIBUTE_BYTES_MAX, KMIP_ATTRIBUTES_MAX, KMIP_REVOCATION_BYTES_MAX, PENDING_WINDOW_DAYS_DEFAULT,
+    REPLICAS_PER_KEY_MAX,
+};
+use crate::model::key::{Deletion, DeletionDeadline, Key};
+use crate::model::kmip::{KmipCopy, KmipObject};
+
+/// Checks the size of an object from a client or from another region.
+pub(crate) fn check_limits(object: &KmipObject) -> Result<(), KmsError> {
+    let attribute_bytes: usize = object
+        .attributes
+        .iter()
+        .map(|attribute| attribute.name.len() + attribute.value.len())
+        .sum();
+    let message = object
+        .revocation
+        .as_ref()
+        .and_then(|revocation| revocation.message.as_ref());
+    for (what, count, limit) in [
+        ("attributes", object.attributes.len(), KMIP_ATTRIBUTES_MAX),
+        ("bytes of attributes", attribute_bytes, KMIP_ATTRIBUTE_BYTES_MAX),
+        (
+            "bytes of names",
+            object.names().map(str::len).sum(),
+            KMIP_ATTRIBUTE_BYTES_MAX,
+        ),
+        (
+            "bytes in its revocation message",
+            message.map_or(0, String::len),
+            KMIP_REVOCATION_BYTES_MAX,
+        ),
+        ("regions", object.regions.len(), REPLICAS_PER_KEY_MAX + 1),
+    ] {
+        if count > limit {
+            return Err(KmsError::Validation(format!(
+                "the object would have {count} {what}, but the limit is {limit}"
+            )));
+        }
+    }
+    Ok(())
+}
+
+/// Stores `object` in this copy. Its destruction schedules the copy's deletion, and its recovery cancels that.
+/// Each region counts the waiting period itself, so no other region can shorten it.
+pub(crate) fn set_object(key: &mut Key, object: &KmipObject) {
+    let was_destroyed = key.kmip_object().is_some_and(KmipObject::is_destroyed);
+    if object.is_destroyed() && key.deletion.is_none() {
+        let mut deletion = Deletion::after_days(PENDING_WINDOW_DAYS_DEFAULT, object.last_change_date);
+        if key.has_replicas() {
+            deletion.shown_date = None;
+            deletion.deadline = DeletionDeadline::AwaitingReplicas;
+        }
+        key.deletion = Some(deletion);
+    } else if was_destroyed && !object.is_destroyed() {
+        key.deletion = None;
+    }
+    key.kmip = Some(Box::new(KmipCopy {
+        object: object.clone(),
+        copies_needed: key.kmip.as_ref().map_or(0, |copy| copy.copies_needed),
+    }));
+}

@@ -1,0 +1,18 @@
+//! The encoding of KMIP objects.
+
+use kms_domain::model::kmip::{KmipAttribute, KmipContent, KmipCopy, KmipObject, KmipRevocation};
+use kms_proto::internal::state::v1 as pb;
+
+use super::DecodeError;
+use super::wire::{Field, Wire, message_in_message, messages};
+
+messages! {
+    KmipCopy => KmipCopy { object, copies_needed };
+    KmipObject => KmipObject {
+        scope, content, regions, state, last_change_date, activation_date, deactivation_date,
+        compromise_date, destroy_date, revocation, attributes,
+    };
+    KmipContent => KmipContent { object_type, data_type, key_format, length_bytes, is_generated };
+    KmipRevocation => KmipRevocation { code, message, occurrence_date };
+    KmipAttribute => KmipAttribute { name, index, value, object_name };
+}

@@ -1,0 +1,41 @@
+//! Random KMIP objects and commands.
+
+use kms_domain::model::kmip::{
+    ChangeKmipObject, CreateKmipObject, KmipAttribute, KmipContent, KmipCopy, KmipObject, KmipRevocation,
+    ReplicateKmipObject,
+};
+use kms_domain::vocabulary::{KmipObjectType, KmipScope, KmipState};
+
+use super::sample::{Sample, Source, sampled};
+
+sampled! {
+    KmipCopy { object, copies_needed }
+    KmipObject {
+        scope, content, regions, state, last_change_date, activation_date, deactivation_date,
+        compromise_date, destroy_date, revocation, attributes,
+    }
+    KmipContent { object_type, data_type, key_format, length_bytes, is_generated }
+    KmipRevocation { code, message, occurrence_date }
+    KmipAttribute { name, index, value, object_name }
+    CreateKmipObject { name, object, incarnation, material }
+    ChangeKmipObject { key, revision, object }
+    ReplicateKmipObject { key, region, incarnation }
+}
+
+impl Sample for KmipScope {
+    fn sample(source: &mut Source) -> Self {
+        format!("scope-{}", source.next()).parse().unwrap()
+    }
+}
+
+impl Sample for KmipState {
+    fn sample(source: &mut Source) -> Self {
+        source.one_of(Self::ALL)
+    }
+}
+
+impl Sample for KmipObjectType {
+    fn sample(source: &mut Source) -> Self {
+        source.one_of(Self::ALL)
+    }
+}

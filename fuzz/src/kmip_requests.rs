@@ -1,0 +1,163 @@
+//! Fuzzes sequences of KMIP requests from two scopes against the state machine.
+//!
+//! Every response decodes. A client reads and changes only the objects that its scope created, and never a KMS
+//! key. Names stay unique, and exactly the destroyed objects are scheduled for deletion.
+
+use crate::Seed;
+use crate::applying::apply;
+use crate::fixed_rng::FixedRng;
+use crate::region_keys::WRAPPING_KEY;
+use crate::world::{Log, NOW, World, account_here, multi_region_key, proposal};
+use kms_crypto::kmip::KmipMaterial;
+use kms_domain::Command;
+use kms_domain::model::command::{CreateKmipObject, NewMaterial};
+use kms_domain::model::key::{Key, KeyName, WrappedMaterial};
+use kms_domain::vocabulary::{Incarnation, KmipOperation, KmipScope, MaterialId};
+use kms_kmip::requests::{
+    cbc, create, item, message, name, register_opaque, register_secret, revocation_reason, text_attribute,
+};
+use kms_kmip::ttlv::Item;
+use kms_kmip::{Batch, Failure, NewObject, Reason, Request, Scope, Version, request_length, tag};
+use std::collections::BTreeMap;
+
+struct Server {
+    log: Log,
+    /// The scope and the value of each object.
+    created: BTreeMap<KeyName, (KmipScope, Vec<u8>)>,
+}
+
+impl Server {
+    fn run(&mut self, request: &Request, own: &KmipScope) -> Result<Vec<Item>, Failure> {
+        let rng = &mut FixedRng(self.log.index);
+        let scope = Scope {
+            state: &self.log.state,
+            account: account_here(),
+            name: own,
+            now: NOW,
+        };
+        let value_of = |key: &KeyName| {
+            let (owner, value) = &self.created[key];
+            assert_eq!(owner, own, "a request reached another scope");
+            value
+        };
+        if request.operation.creates() {
+            let new = NewObject::from_request(request, own, NOW, rng)?;
+            let name = multi_region_key(self.created.len() as u8);
+            let wrapped = WrappedMaterial {
+                wrapping_key: WRAPPING_KEY,
+                bytes: [0; 48].into(),
+            };
+            self.commit(Command::CreateKmipObject(Box::new(CreateKmipObject {
+                name,
+                object: new.object.clone(),
+                incarnation: Incarnation([1; 16]),
+                material: NewMaterial {
+                    material_id: MaterialId([1; 32]),
+                    wrapped,
+                },
+            })))?;
+            self.created
+                .insert(name, (own.clone(), new.material.bytes().to_vec()));
+            Ok(new.response(name.key_id))
+        } else if request.operation.is_change() {
+            let (command, response) = scope.change(request)?;
+            value_of(&command.key);
+            self.commit(Command::ChangeKmipObject(Box::new(command)))
+                .and(Ok(response))
+        } else {
+            let unwrap = |key: &Key| {
+                assert!(key.deletion.is_none() || request.operation == KmipOperation::GetAttributes);
+                Ok::<_, Failure>(KmipMaterial::copy_of(value_of(&key.name)).expect("a valid value"))
+            };
+            let fields = scope.read(request, unwrap, rng)?;
+            for id in fields.iter().filter(|field| field.tag == tag::UNIQUE_IDENTIFIER) {
+                value_of(&KeyName {
+                    account: account_here(),
+                    key_id: id.text()?.parse().expect("an id"),
+                });
+            }
+            Ok(fields)
+        }
+    }
+
+    fn commit(&mut self, command: Command) -> Result<(), Failure> {
+        self.log.index += 1;
+        let (state, applied) = apply(&self.log.state, self.log.index, &proposal(command));
+        assert_eq!(state.duplicate_kmip_names().count(), 0);
+        assert!(
+            state
+                .kmip_objects()
+                .all(|(key, object)| key.deletion.is_some() == object.is_destroyed())
+        );
+        self.log.state = state;
+        applied
+            .result
+            .map(drop)
+            .map_err(|error| Reason::GeneralFailure.because(error.to_string()))
+    }
+}
+
+/// Runs consecutive messages, from the two scopes in turn. Returns whether all requests succeeded.
+pub fn kmip_requests(mut bytes: &[u8]) -> bool {
+    let mut server = Server {
+        log: World::get().here.clone(),
+        created: BTreeMap::new(),
+    };
+    let mut scopes: [KmipScope; 2] = ["one", "other"].map(|scope| scope.parse().expect("a scope"));
+    let mut has_failed = false;
+    while let Some((message, rest)) = bytes
+        .first_chunk()
+        .and_then(|header| bytes.split_at_checked(request_length(*header).ok()?))
+    {
+        let mut batch = Batch::decode(message);
+        while let Some(request) = batch.next_request() {
+            let result = request.and_then(|request| server.run(&request, &scopes[0]));
+            has_failed |= result.is_err();
+            batch.record(result);
+        }
+        let response = batch.finish(NOW);
+        assert_eq!(Item::decode(&response.encode()), Ok(response));
+        scopes.reverse();
+        bytes = rest;
+    }
+    bytes.is_empty() && !has_failed
+}
+
+/// The life of a key, with the other scope's objects in between.
+pub fn seeds() -> Vec<Seed> {
+    let first = [
+        create(256, &[name("master")]),
+        item(KmipOperation::Activate, []),
+        item(KmipOperation::Encrypt, [cbc(), tag::DATA.bytes(b"data")]),
+        item(KmipOperation::AddAttribute, [text_attribute("x-host", "a")]),
+        item(KmipOperation::ModifyAttribute, [name("old")]),
+        item(
+            KmipOperation::DeleteAttribute,
+            [tag::ATTRIBUTE_NAME.text("x-host")],
+        ),
+    ];
+    let second = [
+        item(KmipOperation::DiscoverVersions, []),
+        item(KmipOperation::Query, [tag::QUERY_FUNCTION.enumeration(1)]),
+        register_secret(b"password", &[name("old")]),
+        register_opaque(b"opaque", &[]),
+        item(
+            KmipOperation::Get,
+            [tag::UNIQUE_IDENTIFIER.text(multi_region_key(1).key_id.to_string())],
+        ),
+    ];
+    let third = [
+        item(
+            KmipOperation::Locate,
+            [tag::MAXIMUM_ITEMS.integer(16), name("old")],
+        ),
+        item(KmipOperation::Get, []),
+        item(KmipOperation::Revoke, [revocation_reason(2)]),
+        item(KmipOperation::GetAttributeList, []),
+        item(KmipOperation::Destroy, []),
+        item(KmipOperation::GetAttributes, []),
+    ];
+    let messages =
+        [&first[..], &second, &third].map(|items| message(Version(4), &[], items).encode().to_vec());
+    vec![Seed::new("lifecycle", messages.concat())]
+}

@@ -1,0 +1,142 @@
+//! A node that cannot know whether an object exists must not report that it is absent.
+
+use super::*;
+use crate::recovery::backups::{plan_first, restore_on};
+use crate::seals::support::sealed_reason;
+
+const OTHER: &str = "eu-west-1";
+const UNUSED_ID: &str = "mrk-00000000000000000000000000000000";
+
+async fn fails_generally(client: &mut Client, id: &str, words: &str) -> anyhow::Result<()> {
+    for request in [
+        on(id, Get, []),
+        on(id, Destroy, []),
+        item(Locate, [name("later")]),
+        create(256, &[]),
+    ] {
+        refused(client, request, Reason::GeneralFailure, words).await?;
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn sealed_or_fenced_node_never_answers_not_found() -> anyhow::Result<()> {
+    let mut cluster = start("kmip-fenced", &[REGION], 1).await?;
+    let node = &cluster.nodes()[0];
+    let files = add_client(&cluster, "orders", "orders")?;
+    let mut client = Client::connect(&cluster, node, &files).await?;
+    let saved = client.add(register_key(&[1; 32], &[name("saved")])).await?;
+    let backup = cluster.folder().join("kmip.backup").display().to_string();
+    cluster.kmsctl(&["backup", "create", "--out", &backup])?;
+    let later = client.add(create(256, &[name("later")])).await?;
+
+    cluster.stop(node)?;
+    let root_key = cluster.folder().join(REGION).join("root.key");
+    let moved = cluster.folder().join("moved.key");
+    std::fs::rename(&root_key, &moved)?;
+    cluster.start(node)?;
+    sealed_reason(&cluster, node, "root.key").await?;
+    assert!(
+        Client::connect(&cluster, node, &files).await.is_err(),
+        "a sealed node accepts connections"
+    );
+    cluster.kill(node)?;
+    std::fs::rename(&moved, &root_key)?;
+
+    let restored = plan_first(&mut cluster, REGION)?;
+    enable(&cluster, &restored)?;
+    restore_on(&cluster, REGION, &restored, ["--from", &backup]).await?;
+    let mut client = Client::connect(&cluster, &restored, &files).await?;
+    fails_generally(&mut client, &later, "fenced").await?;
+    cluster.kmsctl(&["--context", REGION, "region", "unfence", "--yes"])?;
+    assert_eq!(client.locate(&[name("saved")]).await?, [saved.as_str()]);
+    assert_eq!(client.get(&saved).await?, [1; 32]);
+    cluster.passed();
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn node_without_quorum_never_answers_not_found() -> anyhow::Result<()> {
+    let cluster = start("kmip-quorum", &[REGION], 3).await?;
+    let files = add_client(&cluster, "orders", "orders")?;
+    let leader = cluster.leader(REGION).await?;
+    let mut others = cluster.nodes();
+    others.sort_by_key(|node| *node != leader);
+    let follower = others.pop().unwrap();
+    let mut client = Client::connect(&cluster, &follower, &files).await?;
+    cluster.kill_all(&others)?;
+    fails_generally(&mut client, UNUSED_ID, "").await?;
+    cluster.passed();
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn isolated_region_serves_its_copies_and_never_answers_not_found() -> anyhow::Result<()> {
+    let cluster = start("kmip-regions", &[REGION, OTHER], 1).await?;
+    let resident = add_user(
+        &cluster,
+        "resident",
+        "kms:Kmip*",
+        &format!("arn:aws:kms:{OTHER}:{ACCOUNT}:kmip/local/*"),
+    )?;
+    let resident = issue(&cluster, ACCOUNT, "local", &resident)?;
+    let files = add_client(&cluster, "orders", "orders")?;
+    let here = &cluster.nodes_of(REGION)[0];
+    let there = &cluster.nodes_of(OTHER)[0];
+    for files in [&files, &resident] {
+        until("the user to be replicated", SETTLED, || async {
+            Client::connect(&cluster, there, files).await?.locate(&[]).await
+        })
+        .await?;
+    }
+    let largest = vec![7; 8_192];
+    let id = until("an acknowledged object", SETTLED, || async {
+        Client::connect(&cluster, here, &files)
+            .await?
+            .add(register_secret(&largest, &[]))
+            .await
+    })
+    .await?;
+    cluster.kill(here)?;
+
+    let client = &mut Client::connect(&cluster, there, &files).await?;
+    assert_eq!(client.get(&id).await?, largest);
+    refused(
+        client,
+        on(&id, Activate, []),
+        Reason::GeneralFailure,
+        "primary region, us-east-1",
+    )
+    .await?;
+    // This fails whether or not the heartbeats have shown the outage yet.
+    refused(
+        client,
+        create(256, &[name("early")]),
+        Reason::GeneralFailure,
+        REGION,
+    )
+    .await?;
+    refused(
+        client,
+        item(Locate, [name("early")]),
+        Reason::GeneralFailure,
+        "reached",
+    )
+    .await?;
+    until("the outage to be noticed", SETTLED, || async {
+        fails_generally(
+            &mut Client::connect(&cluster, there, &files).await?,
+            UNUSED_ID,
+            "cannot be reached",
+        )
+        .await
+    })
+    .await?;
+
+    // The objects of a user that is limited to one region need no other.
+    let mut resident = Client::connect(&cluster, there, &resident).await?;
+    assert!(resident.locate(&[]).await?.is_empty());
+    resident.add(create(256, &[])).await?;
+    cluster.passed();
+    Ok(())
+}
