@@ -145,17 +145,38 @@ export interface ListKeysRequest {
   Limit?: number;
   Marker?: string;
   ResourceOwners?: string[];
+  Search?: KeySearch;
+}
+
+export interface KeySearch {
+  Text?: string;
+  KeyState?: string;
+  KeySpec?: string;
+  KeyUsage?: string;
+  KeyManager?: string;
+  TagKey?: string;
+  TagValue?: string;
+  SortBy?: string;
+  Descending?: boolean;
+}
+
+export interface KeyDetails {
+  KeyMetadata?: KeyMetadata;
+  Aliases?: string[];
 }
 
 export interface KeyListEntry {
   KeyId: string;
   KeyArn: string;
+  Details?: KeyDetails;
 }
 
 export interface ListKeysResponse {
   Keys: KeyListEntry[];
   NextMarker?: string;
   Truncated: boolean;
+  Total?: number;
+  AliasesHidden?: boolean;
 }
 
 export interface EnableKeyRequest {

@@ -145,9 +145,11 @@ impl Kms for Service {
             keys: vec![KeyListEntry {
                 key_id,
                 key_arn: ARN.to_owned(),
+                details: None,
             }],
             next_marker: first.then(|| "more".to_owned()),
             truncated: first,
+            ..Default::default()
         };
         self.0.respond("list_keys", &request, response).await
     }

@@ -1,5 +1,9 @@
 //! The ListKeys operation.
 
+mod query;
+mod search;
+mod visible;
+
 use kms_domain::vocabulary::{KeyArn, KeyId};
 use kms_platform::errors::OperationError;
 use kms_proto::kms::v1;
@@ -8,7 +12,7 @@ use kms_service::page::Listing;
 use kms_service::validation::constraint;
 use kms_service::{Call, Service};
 
-/// Lists the account's keys in this region, sorted by key id.
+/// Lists the account's keys in this region, sorted by key id unless the request has a search.
 pub(crate) async fn list_keys(
     service: &Service,
     call: &Call,
@@ -22,6 +26,9 @@ pub(crate) async fn list_keys(
         }
     }
     let own_keys = request.resource_owners.is_empty() || request.resource_owners.iter().any(|o| o == "SELF");
+    if request.search.is_some() {
+        return Box::pin(search::search_keys(service, call, request, own_keys)).await;
+    }
     let listing = Listing::new("ListKeys", account, request.limit, 100, 1_000)?;
     let after: Option<KeyId> = service.position(&listing, request.marker.as_deref())?;
     service
@@ -42,6 +49,7 @@ pub(crate) async fn list_keys(
                     v1::KeyListEntry {
                         key_id: arn.key_id.to_string(),
                         key_arn: arn.to_string(),
+                        details: None,
                     }
                 },
             )?;
@@ -49,6 +57,8 @@ pub(crate) async fn list_keys(
                 truncated: page.next_marker.is_some(),
                 keys: page.entries,
                 next_marker: page.next_marker,
+                total: None,
+                aliases_hidden: None,
             })
         })
         .await

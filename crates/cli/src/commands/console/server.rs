@@ -33,6 +33,9 @@ const BODY_BYTES_MAX: usize = 32 << 10;
 /// The time limit for the head of a request, and again for its body. It also closes idle connections.
 const READ_TIMEOUT: Duration = Duration::from_secs(20);
 
+/// The pages of the manual that problems link to: each one's path in a URL, and its Markdown.
+static MANUAL: &[(&str, &str)] = include!(concat!(env!("OUT_DIR"), "/manual.rs"));
+
 /// The pause after `accept` has failed, for example because the process has no file descriptor left.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
@@ -134,6 +137,9 @@ async fn route(state: &State, request: Request<Incoming>) -> Result<(&'static st
     let path = request.uri().path().to_owned();
     let not_found = || Rejection::new(StatusCode::NOT_FOUND, "NotFound", "there is no such page");
     if request.method() == Method::GET {
+        if let Some(&(_, text)) = MANUAL.iter().find(|(page, _)| *page == path) {
+            return Ok(("text/plain; charset=utf-8", Bytes::from_static(text.as_bytes())));
+        }
         let asset = path.strip_prefix('/').and_then(|path| state.assets.get(path));
         let asset = asset.ok_or_else(not_found)?;
         return Ok((asset.content_type, Bytes::from(asset.bytes.into_owned())));

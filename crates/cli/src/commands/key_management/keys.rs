@@ -290,7 +290,7 @@ async fn list(session: &Session, details: bool, page: &Page) -> Result<(), Failu
             let request = ListKeysRequest {
                 limit,
                 marker,
-                resource_owners: Vec::new(),
+                ..Default::default()
             };
             let send = async |channel, request| KmsClient::new(channel).list_keys(request).await;
             Ok(json::of(&connection.call(Repeat::Reads, request, send).await?))

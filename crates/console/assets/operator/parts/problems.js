@@ -107,9 +107,14 @@ export function withCode(text) {
 }
 
 /**
- * Names a page of the manual. The console loads nothing from elsewhere, so this is not a link.
+ * Links to a page of the manual, which kmsctl serves as text.
  * @param {string} path
  */
 export function runbook(path) {
-  return h("span", { class: "small muted break" }, "Manual: ", h("span", { class: "mono" }, path));
+  return h(
+    "span",
+    { class: "small muted break" },
+    "Manual: ",
+    h("a", { class: "mono manual", href: `/${path}`, target: "_blank" }, path),
+  );
 }

@@ -1,0 +1,123 @@
+//! What a caller could learn about keys from DescribeKey, ListAliases and ListResourceTags.
+//!
+//! A search reads keys only through this module, so its matches, order, total and markers depend on nothing else.
+
+use kms_authz::{Request, Resource, Verdict, evaluate};
+use kms_domain::key_states::KeyState;
+use kms_domain::model::key::Key;
+use kms_domain::vocabulary::tags::Tags;
+use kms_domain::vocabulary::{AliasName, KeyId, KeyReference};
+use kms_domain::{Operation, Resolved, State};
+use kms_proto::kms::v1;
+use kms_service::Call;
+use kms_service::metadata::key_metadata;
+use std::cell::OnceCell;
+
+/// One caller's view of the keys of its account.
+pub(super) struct Viewer<'a> {
+    state: &'a State,
+    call: &'a Call,
+    sees_aliases: bool,
+}
+
+impl<'a> Viewer<'a> {
+    pub(super) fn new(state: &'a State, call: &'a Call) -> Self {
+        let mut viewer = Self {
+            state,
+            call,
+            sees_aliases: false,
+        };
+        viewer.sees_aliases = viewer.may(Operation::ListAliases, Resource::Account(call.account()));
+        viewer
+    }
+
+    pub(super) fn sees_aliases(&self) -> bool {
+        self.sees_aliases
+    }
+
+    pub(super) fn key(&self, id: KeyId) -> Option<VisibleKey<'_>> {
+        Some(VisibleKey {
+            viewer: self,
+            resolved: self
+                .state
+                .resolve(self.call.account(), &KeyReference::KeyId(id))
+                .ok()?,
+            may_describe: OnceCell::new(),
+        })
+    }
+
+    /// Unlike the call's authorizer, this keeps the decision out of the audit record, which could not hold one
+    /// for every key.
+    fn may(&self, operation: Operation, resource: Resource) -> bool {
+        let request = Request {
+            context: &self.call.context,
+            action: operation.into(),
+            resources: vec![resource],
+            encryption_context: None,
+            tags: None,
+            parameters: &self.call.parameters,
+            grant: None,
+        };
+        evaluate(self.state, &request).verdict == Verdict::Allow
+    }
+}
+
+/// A key whose properties are absent unless the caller may read them. Policies are evaluated on demand.
+pub(super) struct VisibleKey<'a> {
+    viewer: &'a Viewer<'a>,
+    resolved: Resolved,
+    may_describe: OnceCell<bool>,
+}
+
+impl VisibleKey<'_> {
+    pub(super) fn id(&self) -> KeyId {
+        self.resolved.key.name.key_id
+    }
+
+    pub(super) fn aliases(&self) -> Vec<&str> {
+        if !self.viewer.sees_aliases {
+            return Vec::new();
+        }
+        self.viewer
+            .state
+            .aliases_of_key(&self.resolved.key.name)
+            .map(AliasName::as_str)
+            .collect()
+    }
+
+    /// Returns the key's row, for the properties that DescribeKey shows.
+    pub(super) fn described(&self) -> Option<&Key> {
+        let is_allowed = *self
+            .may_describe
+            .get_or_init(|| self.allows(Operation::DescribeKey));
+        is_allowed.then_some(&*self.resolved.key)
+    }
+
+    pub(super) fn state(&self) -> Option<KeyState> {
+        self.described().map(|key| self.viewer.state.key_state(key))
+    }
+
+    pub(super) fn tags(&self) -> Option<&Tags> {
+        let tags: &Tags = &self.resolved.key.tags;
+        self.allows(Operation::ListResourceTags).then_some(tags)
+    }
+
+    /// Whether the key's alias or metadata tells the caller that a service manages the key.
+    pub(super) fn is_service_key(&self) -> bool {
+        self.viewer.state.is_service_key(&self.resolved.key.name)
+            && (self.viewer.sees_aliases || self.described().is_some())
+    }
+
+    pub(super) fn details(&self) -> v1::KeyDetails {
+        v1::KeyDetails {
+            key_metadata: self
+                .described()
+                .map(|key| key_metadata(self.viewer.state, key, &self.resolved.arn)),
+            aliases: self.aliases().into_iter().map(str::to_owned).collect(),
+        }
+    }
+
+    fn allows(&self, operation: Operation) -> bool {
+        self.viewer.may(operation, Resource::Key(self.resolved.clone()))
+    }
+}
