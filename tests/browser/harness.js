@@ -1,4 +1,5 @@
-// Runs a scenario in Chromium. tests/tests/console/browser.rs starts the cluster and then the scenario's script.
+// Runs a scenario in Chromium, or in the Firefox that `input.firefox` names. tests/tests/console/browser.rs starts
+// the cluster and then the scenario's script.
 //
 // A scenario fails on any page error, violation of the content security policy, alert, or request to an origin
 // that its input does not mention.
@@ -40,17 +41,39 @@ export function launchChromium() {
   return chromium.launch({ executablePath: process.env.CONCORD_CHROMIUM, args: CHROMIUM_ARGUMENTS });
 }
 
+/** Starts an unmodified Firefox, which Playwright drives by WebDriver BiDi. It resolves no name but localhost. */
+function launchFirefox(executablePath) {
+  const firefoxUserPrefs = {
+    "network.dns.disabled": true,
+    "network.proxy.type": 0,
+    "network.trr.mode": 5,
+    "network.captive-portal-service.enabled": false,
+    "network.connectivity-service.enabled": false,
+    "datareporting.policy.dataSubmissionEnabled": false,
+  };
+  // The current Playwright requires emulation.setMediaFeaturesOverride, which Firefox ESR lacks.
+  return tool("playwright-firefox-esr").firefox.launch({
+    channel: "moz-firefox",
+    executablePath,
+    firefoxUserPrefs,
+  });
+}
+
 /** Waits until `text` is visible in a page or locator. */
 export async function see(where, text) {
   await where.getByText(text).filter({ visible: true }).first().waitFor();
 }
 
-/** Presses Tab until `target` has the focus. It fails if the keyboard cannot reach it. */
-export async function tabTo(page, target) {
+/** Presses Tab, or Shift+Tab if it `mayReverse`, until `target` has the focus. It fails if that never happens. */
+export async function tabTo(page, target, { mayReverse = false } = {}) {
   await target.waitFor();
   for (let presses = 0; presses < 200; presses += 1) {
-    if (await target.evaluate((element) => element === document.activeElement)) return;
-    await page.keyboard.press("Tab");
+    const key = await target.evaluate((element) => {
+      const position = document.activeElement.compareDocumentPosition(element);
+      return position && (position & Node.DOCUMENT_POSITION_PRECEDING ? "Shift+Tab" : "Tab");
+    });
+    if (!key) return;
+    await page.keyboard.press(mayReverse ? key : "Tab");
   }
   assert.fail(`Tab does not reach ${target}`);
 }
@@ -141,7 +164,7 @@ export async function scenario(body) {
   const allowOrigin = (url) => origins.add(new URL(url).origin);
   /** A step that provokes a problem on purpose must remove it from this list. */
   const problems = [];
-  const browser = await launchChromium();
+  const browser = await (input.firefox ? launchFirefox(input.firefox) : launchChromium());
 
   /** Opens a page with storage of its own, as another person's browser would. */
   const newPage = async (options = {}) => {
@@ -149,7 +172,7 @@ export async function scenario(body) {
       viewport: { width: 1280, height: 800 },
       locale: "en-US",
       timezoneId: "UTC",
-      permissions: ["clipboard-read", "clipboard-write"],
+      permissions: input.firefox ? [] : ["clipboard-read", "clipboard-write"],
       // The browser does not know the CA of a test cluster.
       ignoreHTTPSErrors: !!input.ca,
       ...options,

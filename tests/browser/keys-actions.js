@@ -1,7 +1,7 @@
 // What the scenarios for the key pages do again and again.
 
 import assert from "node:assert/strict";
-import { settled, storedText } from "./harness.js";
+import { settled, storedText, tabTo } from "./harness.js";
 
 /** Finds a button by its whole name, in a page or a part of one. */
 export const button = (scope, name) => scope.getByRole("button", { name, exact: true });
@@ -116,4 +116,38 @@ export async function createKey(aws, input = {}, alias = undefined) {
   const { KeyId } = created.KeyMetadata;
   if (alias) await aws.kms("CreateAlias", { AliasName: `alias/${alias}`, TargetKeyId: KeyId });
   return KeyId;
+}
+
+/** Reaches a control by keyboard, and presses a key on it. */
+export async function press(target, key = "Enter") {
+  await target.waitFor();
+  await settled(target.page());
+  await tabTo(target.page(), target, { mayReverse: true });
+  await target.page().keyboard.press(key);
+}
+
+/** Reaches a field by keyboard, and replaces its text. */
+export async function typeInto(target, text) {
+  await press(target, "End");
+  await target.fill(text);
+}
+
+/** Like `submit`, without the mouse. */
+export async function submitByKeyboard(page, name) {
+  await press(button(dialog(page), name));
+  await page.locator("dialog").waitFor({ state: "detached" });
+  await settled(page);
+}
+
+/** Reads the environment variables that the page shows for a new access key. */
+export async function shownSettings(page) {
+  const text = await page.getByRole("group", { name: "settings", exact: true }).textContent();
+  const settings = Object.fromEntries(
+    [...text.matchAll(/^export (\w+)=(.*)$/gm)].map((line) => line.slice(1)),
+  );
+  const credentials = {
+    accessKeyId: settings.AWS_ACCESS_KEY_ID,
+    secretAccessKey: settings.AWS_SECRET_ACCESS_KEY,
+  };
+  return { settings, credentials };
 }

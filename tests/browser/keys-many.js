@@ -3,6 +3,7 @@
 import assert from "node:assert/strict";
 import { scenario, see, settled } from "./harness.js";
 import { button, recordCalls, row, visit } from "./keys-actions.js";
+import { checkSearch } from "./keys-search.js";
 
 await scenario(async ({ input, page, step, check, signIn, aws }) => {
   const calls = recordCalls(page);
@@ -25,14 +26,22 @@ await scenario(async ({ input, page, step, check, signIn, aws }) => {
     await see(page, "Page 1");
     const first = await rows();
     assert.equal(first.length, 25);
-    console.log(`FIGURE the first page of the list makes ${calls.length} calls`);
-    assert.deepEqual(countCalls(), { ListKeys: 1, ListAliases: 26, DescribeKey: 25 });
+    console.log(`FIGURE the first page of the list makes ${calls.length} call`);
+    assert.deepEqual(countCalls(), { ListKeys: 1 });
     await check(page, "keys-many");
     assert.deepEqual(countCalls(), {}, "the list does not poll");
     await button(page, "Next").click();
     await see(page, "Page 2");
     assert.ok((await rows()).every((text) => !first.includes(text)));
-    assert.deepEqual(countCalls(), { ListKeys: 1, ListAliases: 25, DescribeKey: 25 });
+    assert.deepEqual(countCalls(), { ListKeys: 1 });
+    await see(page, "10,000 keys");
+    await button(page, "Alias and key ID").click();
+    await see(page.locator("tbody tr").first(), input.lastAlias.replace("alias/", ""));
+    assert.deepEqual(countCalls(), { ListKeys: 1 });
+    await page.getByLabel("State", { exact: true }).selectOption("Enabled");
+    await settled(page);
+    await see(page, "10,000 keys");
+    assert.deepEqual(countCalls(), { ListKeys: 1 });
   });
 
   await step("finds a key by part of its alias or id, and by its ARN", async () => {
@@ -41,11 +50,12 @@ await scenario(async ({ input, page, step, check, signIn, aws }) => {
       await search(text);
       await row(page, KeyId).getByText(input.lastAlias.replace("alias/", "")).waitFor();
       assert.equal((await rows()).length, 1);
-      assert.ok(calls.length <= 13, `${calls.length} calls for ${text}`);
+      assert.ok(calls.length === 1, `${calls.length} calls for ${text}`);
     }
     await search("tenant");
     assert.equal((await rows()).length, 25);
-    assert.deepEqual(countCalls(), { ListAliases: 2, DescribeKey: 25 });
+    assert.deepEqual(countCalls(), { ListKeys: 1 });
+    await see(page, "1,100 keys");
   });
 
   await step("reads a bounded number of a busy key's records", async () => {
@@ -59,4 +69,6 @@ await scenario(async ({ input, page, step, check, signIn, aws }) => {
     await button(page, "Read older records").click();
     await see(page, "Cryptographic: 520");
   });
+
+  await step("searches only what the caller may read", () => checkSearch(aws));
 });

@@ -48,12 +48,15 @@ export async function check(page, name) {
   await assertAccessible(page, name, {});
   if (process.env.CONCORD_LONG !== "yes" && !process.env.CONCORD_SCREENSHOTS) return;
 
-  await page.emulateMedia({ colorScheme: "dark" });
-  await screenshot(page, `${name}-dark`);
-  await assertAccessible(page, `${name} in the dark theme`, {
-    runOnly: ["color-contrast", "link-in-text-block"],
-  });
-  await page.emulateMedia({ colorScheme: "light" });
+  // Firefox ESR cannot emulate a colour scheme.
+  if (page.context().browser().browserType().name() === "chromium") {
+    await page.emulateMedia({ colorScheme: "dark" });
+    await screenshot(page, `${name}-dark`);
+    await assertAccessible(page, `${name} in the dark theme`, {
+      runOnly: ["color-contrast", "link-in-text-block"],
+    });
+    await page.emulateMedia({ colorScheme: "light" });
+  }
 
   const size = page.viewportSize();
   await page.setViewportSize(NARROW);

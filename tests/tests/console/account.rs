@@ -6,6 +6,7 @@ use anyhow::Context;
 use kms_tests::cluster::ACCOUNT;
 use kms_tests::names::NodeName;
 use kms_tests::ports::PortBlock;
+use kms_tests::summary::skipped;
 use kms_tests::test_cluster::TestCluster;
 use serde_json::{Value, json};
 
@@ -72,6 +73,52 @@ async fn audit_pages_explain_denials_and_keep_markup_as_text() -> anyhow::Result
     };
     let input = json!({ "cluster": describe(&cluster)? });
     browser.run_with("audit.js", input, kill_follower).await?;
+    cluster.passed();
+    Ok(())
+}
+
+/// Creates a key outside the home region, gives an application access to it, changes all of its copies, and
+/// searches with few permissions.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn new_administrator_completes_the_main_tasks() -> anyhow::Result<()> {
+    run_tasks("console-tasks", &["main-tasks.js"], None).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
+async fn identities_are_created_changed_and_deleted() -> anyhow::Result<()> {
+    run_tasks("console-identities", &["identities.js"], None).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
+async fn main_tasks_pass_in_firefox() -> anyhow::Result<()> {
+    let Ok(firefox) = std::env::var("CONCORD_FIREFOX") else {
+        skipped("console-firefox", "CONCORD_FIREFOX is not set");
+        return Ok(());
+    };
+    run_tasks(
+        "console-firefox",
+        &["main-tasks.js", "identities.js"],
+        Some(firefox),
+    )
+    .await
+}
+
+/// Runs scripts against two regions, in Chromium unless `firefox` names a program.
+async fn run_tasks(test: &str, scripts: &[&str], firefox: Option<String>) -> anyhow::Result<()> {
+    let Some(browser) = Browser::find(test)? else {
+        return Ok(());
+    };
+    let Some(python) = kms_tests::interop::python() else {
+        skipped(test, "CONCORD_PYTHON is not set");
+        return Ok(());
+    };
+    let cluster = Box::pin(start_cluster(test, &[REGION, "eu-west-1"], 1)).await?;
+    let input = json!({ "cluster": describe(&cluster)?, "python": python.to_str(), "firefox": firefox });
+    for script in scripts {
+        browser.run(script, input.clone()).await?;
+    }
     cluster.passed();
     Ok(())
 }

@@ -15,7 +15,7 @@ use tokio::task::JoinSet;
 const REGION: &str = "us-east-1";
 
 const MANY_KEYS: usize = 10_000;
-/// More than one call can list, so that the console must look up each row's aliases.
+/// More than one ListAliases call returns.
 const MANY_ALIASES: usize = 1_100;
 const WRITERS: usize = 50;
 

@@ -21,6 +21,9 @@ const REFUSALS_MAX = 200;
 /** The messages of recent denials, by request id. An address must not carry text that a page shows as the server's. */
 export const refusals = /** @type {Map<string, string>} */ (new Map());
 
+/** The regions that rejected a session, as they do unless the account's home region issued it. @type {Set<string>} */
+const rejectingRegions = new Set();
+
 /**
  * Calls KMS. Blobs are base64, and times are seconds since 1970.
  * @template {keyof Operations} Name
@@ -41,11 +44,12 @@ export async function kms(operation, input, options = {}) {
 /**
  * Calls IAM, and returns the response's result element.
  * @param {string} operation
- * @param {Record<string, string>} input
+ * @param {Record<string, string | boolean>} input
+ * @param {string} [invocationId]
  * @returns {Promise<Element>}
  */
-export function iam(operation, input = {}) {
-  return call({ service: "iam", operation, input });
+export function iam(operation, input = {}, invocationId = undefined) {
+  return call({ service: "iam", operation, input, invocationId });
 }
 
 /**
@@ -85,11 +89,13 @@ export async function lookupEvents({ attribute, start, end, limit, next, signal 
  * @param {Call} request
  */
 async function call(request) {
+  const { region = config.region } = request;
   for (;;) {
     const session = await activeSession();
-    const signer = request.service === "iam" ? signerForIam() : session.signer;
+    const needsAccessKey = request.service === "iam" || rejectingRegions.has(region);
+    const signer = needsAccessKey ? signerForIam() : session.signer;
     if (!signer) {
-      const text = "IAM requires your access key itself, and the console never stores its secret.";
+      const text = `${request.service === "iam" ? "IAM" : region} requires your access key itself, and the console never stores its secret.`;
       throw new ResolvableError(
         "Your secret access key is needed",
         text,
@@ -101,14 +107,26 @@ async function call(request) {
       return await send(request, signer);
     } catch (error) {
       if (!(error instanceof ApiError)) throw error;
-      const { region = config.region } = request;
-      const isRejected = /^(UnrecognizedClient|InvalidClientTokenId)/.test(error.code);
+      // A region that admits the session as a guest denies it every management call.
+      const isGuest =
+        error.denied &&
+        region !== config.region &&
+        error.message.includes("another Region issued the session");
+      const isRejected = isGuest || /^(UnrecognizedClient|InvalidClientTokenId)/.test(error.code);
       if (error.code.startsWith("ExpiredToken") || (isRejected && region === config.region)) {
         await renewSession(session);
         continue;
       }
+      if (isRejected && !needsAccessKey && session.userAccessKeyId) {
+        rejectingRegions.add(region);
+        continue;
+      }
       if (isRejected) {
-        error.message = `${region} does not accept this session. Use that region's console, or the console of the account's home region.`;
+        const text = `${region} does not accept this session. Use that region's console, or the console of the account's home region.`;
+        throw new ApiError("UnrecognizedClientException", text, {
+          status: error.status,
+          requestId: error.requestId,
+        });
       }
       if (error.denied) offerExplanation(error, region, signer.accessKeyId);
       throw error;

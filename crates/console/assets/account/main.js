@@ -5,7 +5,7 @@ import { h } from "../shared/dom.js";
 import { barePage, startShell } from "../shared/shell.js";
 import { copyable, errorView, facts, menu, time } from "../shared/ui.js";
 import { consoleUrl, loadConfig, regions } from "./config.js";
-import { routes as keyRoutes } from "./keys/routes.js";
+import { routes as keyRoutes, route } from "./keys/routes.js";
 import { restoreSession, session, signOut, watchSession } from "./session.js";
 import { showSignIn } from "./sign-in/page.js";
 import { finishSingleSignOn } from "./sign-in/single-sign-on.js";
@@ -15,15 +15,9 @@ const routes = [
   ...keyRoutes,
   { path: "/audit", load: async () => (await import("./audit/search.js")).searchPage },
   { path: "/denied", load: async () => (await import("./audit/denied.js")).deniedPage },
-  { path: "/identities/:kind", load: async () => (await import("./identities/lists.js")).listPage },
-  {
-    path: "/identities/policies/:arn",
-    load: async () => (await import("./identities/details.js")).policyPage,
-  },
-  {
-    path: "/identities/:kind/:name",
-    load: async () => (await import("./identities/details.js")).identityPage,
-  },
+  route("/identities/:kind", async () => (await import("./identities/lists.js")).listPage),
+  route("/identities/policies/:arn", async () => (await import("./identities/details.js")).policyPage),
+  route("/identities/:kind/:name", async () => (await import("./identities/details.js")).identityPage),
 ];
 
 /** @type {import("../shared/shell.js").NavigationGroup[]} */

@@ -6,13 +6,36 @@
 import { infoDialog } from "../../shared/dialog.js";
 import { h } from "../../shared/dom.js";
 import { duration } from "../../shared/format.js";
-import { href } from "../../shared/router.js";
+import { href, navigate, refresh } from "../../shared/router.js";
 import { pagedTable, table } from "../../shared/table.js";
-import { badge, card, command, copyable, facts, linkButton, load, page, time } from "../../shared/ui.js";
+import {
+  badge,
+  button,
+  card,
+  command,
+  copyable,
+  facts,
+  linkButton,
+  load,
+  page,
+  time,
+} from "../../shared/ui.js";
 import { awsCommand, iam, xmlChild, xmlList, xmlText } from "../api.js";
+import { createAccessKey, deleteAccessKey, toggleAccessKey } from "./access-keys.js";
+import { deleteIdentity, deletePolicy } from "./delete.js";
+import {
+  addMember,
+  addToGroup,
+  attachPolicy,
+  editInlinePolicy,
+  editManagedPolicy,
+  editTrustPolicy,
+  removeMember,
+  removePolicy,
+} from "./edit.js";
 import { kindAt } from "./lists.js";
 import { policyView } from "./policy-view.js";
-import { documentAt, listAll, managedDocument, policiesOf } from "./principals.js";
+import { documentAt, holdersOf, isBuiltIn, listAll, managedDocument, policiesOf } from "./principals.js";
 
 /**
  * @param {string} segment
@@ -25,9 +48,30 @@ function link(segment, id) {
 /**
  * @param {string} title
  * @param {() => Promise<Child>} produce
+ * @param {...Child} actions
  */
-function tableCard(title, produce) {
-  return card({ title, flush: true }, load(produce));
+function tableCard(title, produce, ...actions) {
+  return card({ title, actions, flush: true }, load(produce));
+}
+
+/**
+ * A button that renders the page again if its dialog changed something.
+ * @param {string} label
+ * @param {() => Promise<boolean>} change
+ */
+function action(label, change) {
+  return button(label, async () => (await change()) && refresh(), { small: true });
+}
+
+/**
+ * @param {string} label
+ * @param {string} segment The list to show afterwards.
+ * @param {() => Promise<boolean>} remove
+ */
+function deleteButton(label, segment, remove) {
+  return button(label, async () => (await remove()) && navigate(href(["identities", segment])), {
+    icon: "trash",
+  });
 }
 
 /** @param {Context} context */
@@ -40,6 +84,7 @@ export async function identityPage({ params: { kind: given, name = "" } }) {
   const tags = xmlList(own, "Tags").map((tag) =>
     h("div", {}, `${xmlText(tag, "Key")} = ${xmlText(tag, "Value")}`),
   );
+  const identity = { kind, name: xmlText(own, `${kind}Name`) };
   const isRole = kind === "Role";
   const summary = facts([
     ["ARN", copyable(xmlText(own, "Arn"), "ARN")],
@@ -54,18 +99,45 @@ export async function identityPage({ params: { kind: given, name = "" } }) {
   const search = isRole
     ? { attribute: "ResourceName", value: xmlText(own, "Arn") }
     : { attribute: "Username", value: name };
-  const actions =
-    kind !== "Group" && linkButton("View events", href(["audit"], search), { icon: "activity" });
+  const actions = [
+    kind !== "Group" && linkButton("View events", href(["audit"], search), { icon: "activity" }),
+    deleteButton(`Delete ${kind.toLowerCase()}`, segment, () => deleteIdentity(identity)),
+  ];
+  const trust = documentAt(own, "AssumeRolePolicyDocument");
   return page(
     { title: name, crumbs: [[title, href(["identities", segment])]], badges: badge(kind), actions },
     card({ title: "Summary" }, summary),
-    tableCard("Permissions", () => policiesTable({ kind, name })),
-    kind === "User" && tableCard("Access keys", () => accessKeysTable(name)),
-    kind === "Group" && card({ title: "Members", flush: true }, membersTable(name)),
+    tableCard(
+      "Permissions",
+      () => policiesTable(identity),
+      action("Attach policy", () => attachPolicy(identity)),
+      action("Add inline policy", () => editInlinePolicy(identity)),
+    ),
+    kind === "User" &&
+      tableCard(
+        "Access keys",
+        () => accessKeysTable(name),
+        action("Create access key", () => createAccessKey(name)),
+      ),
+    kind === "User" &&
+      tableCard(
+        "Groups",
+        () => groupsTable(name),
+        action("Add to group", () => addToGroup(name)),
+      ),
+    kind === "Group" &&
+      card(
+        { title: "Members", actions: action("Add user", () => addMember(name)), flush: true },
+        membersTable(name),
+      ),
     isRole &&
       card(
-        { title: "Trust policy", description: "The callers that may assume this role." },
-        policyView(documentAt(own, "AssumeRolePolicyDocument"), "trust policy"),
+        {
+          title: "Trust policy",
+          description: "The callers that may assume this role.",
+          actions: action("Edit trust policy", () => editTrustPolicy(name, trust)),
+        },
+        policyView(trust, "trust policy"),
       ),
     command(awsCommand(`Get${kind}`, input, { service: "iam" })),
   );
@@ -92,13 +164,23 @@ async function policiesTable(identity) {
       { label: "Policy", cell: opener },
       { label: "Type", class: "nowrap", cell: ({ arn }) => (arn ? typeOf(arn) : "Inline") },
       { label: "Attached", cell: ({ group }) => (group ? ["Through ", link("groups", group)] : "Directly") },
+      {
+        label: "Actions",
+        class: "actions",
+        cell: (policy) =>
+          !policy.group && [
+            !policy.arn && action("Edit", () => editInlinePolicy(identity, policy)),
+            " ",
+            action(policy.arn ? "Detach" : "Delete", () => removePolicy(identity, policy)),
+          ],
+      },
     ],
   });
 }
 
 /** @param {string} arn */
 function typeOf(arn) {
-  return arn.startsWith("arn:aws:iam::aws:") ? "AWS managed" : "Customer managed";
+  return isBuiltIn(arn) ? "AWS managed" : "Customer managed";
 }
 
 /** @param {string} UserName */
@@ -121,6 +203,37 @@ async function accessKeysTable(UserName) {
       { label: "Status", cell: (key) => status(xmlText(key, "Status")) },
       { label: "Created", class: "nowrap", cell: (key) => time(xmlText(key, "CreateDate")) },
       { label: "Last used", class: "nowrap", cell: (key) => load(() => used(key), { compact: true }) },
+      {
+        label: "Actions",
+        class: "actions",
+        cell: (key) => {
+          const target = { UserName, AccessKeyId: xmlText(key, "AccessKeyId") };
+          const isActive = xmlText(key, "Status") === "Active";
+          return [
+            action(isActive ? "Deactivate" : "Activate", () => toggleAccessKey(target, isActive)),
+            " ",
+            action("Delete", () => deleteAccessKey(target)),
+          ];
+        },
+      },
+    ],
+  });
+}
+
+/** @param {string} UserName */
+async function groupsTable(UserName) {
+  const groups = await listAll("ListGroupsForUser", "Groups", { UserName });
+  return table({
+    label: "Groups",
+    rows: groups.map((group) => xmlText(group, "GroupName")),
+    empty: "Not in any group",
+    columns: [
+      { label: "Group", cell: (group) => link("groups", group) },
+      {
+        label: "Actions",
+        class: "actions",
+        cell: (group) => action("Remove", () => removeMember(group, UserName)),
+      },
     ],
   });
 }
@@ -132,7 +245,19 @@ function membersTable(GroupName) {
     const result = await iam("GetGroup", { GroupName, ...(Marker && { Marker }) });
     return { rows: xmlList(result, "Users"), next: xmlText(result, "Marker") || undefined };
   };
-  return pagedTable({ label: "Members", empty: "No members", columns: [{ label: "User", cell }], fetchPage });
+  return pagedTable({
+    label: "Members",
+    empty: "No members",
+    columns: [
+      { label: "User", cell },
+      {
+        label: "Actions",
+        class: "actions",
+        cell: (user) => action("Remove", () => removeMember(GroupName, xmlText(user, "UserName"))),
+      },
+    ],
+    fetchPage,
+  });
 }
 
 /** @param {Context} context */
@@ -146,10 +271,15 @@ export async function policyPage({ params: { arn = "" } }) {
     ["Changed", time(xmlText(policy, "UpdateDate"))],
   ]);
   return page(
-    { title: xmlText(policy, "PolicyName"), crumbs, badges: badge(typeOf(arn)) },
+    {
+      title: xmlText(policy, "PolicyName"),
+      crumbs,
+      badges: badge(typeOf(arn)),
+      actions: !isBuiltIn(arn) && deleteButton("Delete policy", "policies", () => deletePolicy(arn)),
+    },
     card({ title: "Summary" }, summary),
     card(
-      { title: "Document" },
+      { title: "Document", actions: !isBuiltIn(arn) && action("Edit policy", () => editManagedPolicy(arn)) },
       load(async () => policyView(await managedDocument(arn), "policy")),
     ),
     tableCard("Attached to", () => attachmentsTable(arn)),
@@ -159,10 +289,7 @@ export async function policyPage({ params: { arn = "" } }) {
 
 /** @param {string} PolicyArn */
 async function attachmentsTable(PolicyArn) {
-  const result = await iam("ListEntitiesForPolicy", { PolicyArn, MaxItems: "1000" });
-  const rows = ["User", "Group", "Role"].flatMap((kind) =>
-    xmlList(result, `Policy${kind}s`).map((row) => ({ kind, name: xmlText(row, `${kind}Name`) })),
-  );
+  const rows = await holdersOf({ PolicyArn });
   return table({
     label: "Attachments",
     rows,

@@ -3,13 +3,17 @@
 /** @import { Context } from "../../shared/router.js" */
 /** @import { Column } from "../../shared/table.js" */
 import { fill, h } from "../../shared/dom.js";
-import { checkbox } from "../../shared/forms.js";
-import { href } from "../../shared/router.js";
+import { count } from "../../shared/format.js";
+import { checkbox, input } from "../../shared/forms.js";
+import { href, navigate } from "../../shared/router.js";
 import { pagedTable } from "../../shared/table.js";
-import { card, command, copyable, empty, page, time } from "../../shared/ui.js";
-import { awsCommand, iam, xmlList, xmlText } from "../api.js";
+import { button, card, command, copyable, empty, page, time } from "../../shared/ui.js";
+import { awsCommand, xmlText } from "../api.js";
+import { create } from "./edit.js";
+import { isBuiltIn, listAll } from "./principals.js";
 
 const PAGE_ROWS = 50;
+const COLLATOR = new Intl.Collator("en-US", { numeric: true });
 
 /** The kinds of identity, by their name in an address. */
 const KINDS = /** @type {const} */ ({
@@ -47,33 +51,66 @@ export function listPage({ params }) {
   };
   /** @type {Column<Element>[]} */
   const columns = [
-    { label: "Name", cell: link },
+    { label: "Name", sort: `${kind}Name`, cell: link },
     { label: "ARN", class: "wide", cell: (row) => copyable(xmlText(row, "Arn"), "ARN") },
     isPolicy
-      ? { label: "Attachments", class: "number", cell: (row) => xmlText(row, "AttachmentCount") }
-      : { label: "Created", class: "nowrap", cell: (row) => time(xmlText(row, "CreateDate")) },
+      ? {
+          label: "Attachments",
+          sort: "AttachmentCount",
+          class: "number",
+          cell: (row) => xmlText(row, "AttachmentCount"),
+        }
+      : {
+          label: "Created",
+          sort: "CreateDate",
+          class: "nowrap",
+          cell: (row) => time(xmlText(row, "CreateDate")),
+        },
   ];
   const onlyOwn = checkbox("Hide AWS managed policies", { onchange: () => show() });
-  const filter = () => (isPolicy && onlyOwn.input.checked ? { Scope: "Local" } : undefined);
-  const fetchPage = async (/** @type {string | undefined} */ Marker) => {
-    const result = await iam(`List${title}`, {
-      MaxItems: String(PAGE_ROWS),
-      ...filter(),
-      ...(Marker && { Marker }),
+  const label = isPolicy || kind === "Role" ? "Filter by name or description" : "Filter by name";
+  const text = input({ type: "search", placeholder: label, "aria-label": label, oninput: () => show() });
+  const order = { by: `${kind}Name`, descending: false };
+  const matches = (/** @type {Element} */ row) =>
+    !(onlyOwn.input.checked && isBuiltIn(xmlText(row, "Arn"))) &&
+    [`${kind}Name`, "Description"].some((member) =>
+      xmlText(row, member).toLowerCase().includes(text.value.trim().toLowerCase()),
+    );
+  /** @type {Promise<Element[]> | undefined} */
+  let all;
+  const fetchPage = async (marker = "0") => {
+    all ??= listAll(`List${title}`, title).catch((error) => {
+      all = undefined;
+      throw error;
     });
-    return { rows: xmlList(result, title), next: xmlText(result, "Marker") || undefined };
+    const found = (await all).filter(matches).map((row) => ({ row, value: xmlText(row, order.by) }));
+    found.sort((a, b) => COLLATOR.compare(a.value, b.value) * (order.descending ? -1 : 1));
+    const end = Number(marker) + PAGE_ROWS;
+    return {
+      rows: found.slice(Number(marker), end).map(({ row }) => row),
+      next: end < found.length ? String(end) : undefined,
+      total: count(found.length, kind.toLowerCase(), segment),
+    };
   };
-  const none = empty({
-    icon,
-    title: `No ${segment}`,
-    text: "Create them with the AWS CLI, Terraform or kmsctl iam.",
-  });
   const results = h("div", {});
-  const show = () => fill(results, pagedTable({ label: title, columns, fetchPage, empty: none }));
+  const show = () => {
+    const none = empty({ icon, title: text.value ? `No matching ${segment}` : `No ${segment}` });
+    fill(results, pagedTable({ label: title, columns, order, fetchPage, empty: none }));
+  };
+  const createAndOpen = async () => {
+    const id = await create(kind);
+    if (id) navigate(href(["identities", segment, id]));
+  };
   show();
   return page(
-    { title, subtitle: `${about} The console shows them, but does not change them.` },
-    card({ flush: true }, isPolicy && h("div", { class: "toolbar" }, onlyOwn), results),
-    command(() => awsCommand(`List${title}`, filter() ?? {}, { service: "iam" })),
+    {
+      title,
+      subtitle: about,
+      actions: button(`Create ${kind.toLowerCase()}`, createAndOpen, { kind: "primary", icon: "plus" }),
+    },
+    card({ flush: true }, h("div", { class: "toolbar" }, text, isPolicy && onlyOwn), results),
+    command(() =>
+      awsCommand(`List${title}`, onlyOwn.input.checked ? { Scope: "Local" } : {}, { service: "iam" }),
+    ),
   );
 }

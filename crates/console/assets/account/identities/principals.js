@@ -14,16 +14,43 @@ import { iam, xmlList, xmlText } from "../api.js";
  */
 
 /**
- * Returns the members of a list's first page, which has at most 1,000.
+ * Returns every page of a list. IAM's quotas keep them few.
+ * @param {string} operation
+ * @param {Record<string, string>} input
+ */
+async function pagesOf(operation, input) {
+  const pages = [];
+  let Marker = "";
+  do {
+    pages.push(await iam(operation, { ...input, MaxItems: "1000", ...(Marker && { Marker }) }));
+    Marker = xmlText(pages.at(-1), "Marker");
+  } while (Marker);
+  return pages;
+}
+
+/**
  * @param {string} operation
  * @param {string} list
  * @param {Record<string, string>} input
  */
 export async function listAll(operation, list, input = {}) {
-  return xmlList(await iam(operation, { ...input, MaxItems: "1000" }), list);
+  return (await pagesOf(operation, input)).flatMap((page) => xmlList(page, list));
 }
 
-/** Returns up to 1,000 users and 1,000 roles. */
+/**
+ * Lists the identities that have a managed policy.
+ * @param {Record<string, string>} input
+ * @returns {Promise<Identity[]>}
+ */
+export async function holdersOf(input) {
+  const pages = await pagesOf("ListEntitiesForPolicy", input);
+  return /** @type {Kind[]} */ (["User", "Group", "Role"]).flatMap((kind) =>
+    pages
+      .flatMap((page) => xmlList(page, `Policy${kind}s`))
+      .map((row) => ({ kind, name: xmlText(row, `${kind}Name`) })),
+  );
+}
+
 export async function listPrincipals() {
   const [users, roles] = await Promise.all([listAll("ListUsers", "Users"), listAll("ListRoles", "Roles")]);
   /** @type {(kind: "user" | "role", member: string) => (row: Element) => { kind: "user" | "role", name: string, arn: string }} */
@@ -88,4 +115,9 @@ export async function policiesOf({ kind, name }) {
     }),
     ...(await Promise.all(inherited)).flat(),
   ];
+}
+
+/** @param {string} policyArn */
+export function isBuiltIn(policyArn) {
+  return policyArn.startsWith("arn:aws:iam::aws:");
 }

@@ -1,11 +1,11 @@
 // Calls that several pages share, and the dialog that confirms a change.
 
-/** @import { AliasListEntry, KeyMetadata, Operations, Tag } from "../../../types/kms.js" */
+/** @import { KeyMetadata, Operations, Tag } from "../../../types/kms.js" */
 /** @import { Child } from "../../shared/dom.js" */
 import { formDialog } from "../../shared/dialog.js";
 import { ApiError } from "../../shared/errors.js";
 import { command, toast } from "../../shared/ui.js";
-import { awsCommand, kms, session } from "../api.js";
+import { awsCommand, iam, kms, session } from "../api.js";
 import { isKeyId, parseArn, SYMMETRIC } from "./model.js";
 
 /** The rows on one page of a list. */
@@ -36,6 +36,19 @@ export function call(operation, input, region) {
 }
 
 /**
+ * @param {string} operation
+ * @param {Record<string, string | boolean>} input
+ * @returns {Call<Element>}
+ */
+export function iamCall(operation, input) {
+  return {
+    send: (invocationId) => iam(operation, input, invocationId),
+    input,
+    command: awsCommand(operation, input, { service: "iam" }),
+  };
+}
+
+/**
  * Returns a function that sends the changes of one form. A change that failed without a verdict may have been
  * applied, so submitting it again repeats its invocation id, and it takes effect once.
  */
@@ -51,7 +64,8 @@ export function changeSender() {
     try {
       return await change.send(invocationId);
     } catch (error) {
-      if (!(error instanceof ApiError && error.status === 400)) unconfirmed = { request, invocationId };
+      if (!(error instanceof ApiError && (error.status ?? 500) < 500))
+        unconfirmed = { request, invocationId };
       throw error;
     }
   };
@@ -146,26 +160,6 @@ export async function tagsOf(KeyId, region) {
  */
 export async function policyOf(KeyId, region) {
   return (await kms("GetKeyPolicy", { KeyId, PolicyName: "default" }, { region })).Policy;
-}
-
-/**
- * Lists the account's aliases in order of name, with at most `callsMax` calls.
- * @param {number} callsMax
- * @param {AbortSignal} signal
- * @param {string} [until] Stops after the page that reaches this name.
- */
-export async function listAliases(callsMax, signal, until) {
-  /** @type {AliasListEntry[]} */
-  const aliases = [];
-  /** @type {string | undefined} */
-  let Marker;
-  for (let calls = 0; calls < callsMax; calls++) {
-    const page = await kms("ListAliases", { Limit: LIST_ENTRIES_MAX, Marker }, { signal });
-    aliases.push(...page.Aliases);
-    Marker = page.NextMarker;
-    if (!Marker || (until && (aliases.at(-1)?.AliasName ?? "") >= until)) return { aliases, complete: true };
-  }
-  return { aliases, complete: false };
 }
 
 /**

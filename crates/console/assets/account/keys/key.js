@@ -86,7 +86,16 @@ export async function keyPage({ params, query, signal }) {
       title: nameOf(key),
       crumbs: [key.readOnly ? ["Service managed keys", href(["service-keys"])] : KEYS_CRUMB],
       badges: metadata && stateBadge(metadata.KeyState),
-      actions: [button("Refresh", refresh, { icon: "refresh" }), !key.readOnly && actionsMenu(key)],
+      actions: [
+        button("Refresh", refresh, { icon: "refresh" }),
+        !key.readOnly &&
+          metadata &&
+          !isPendingDeletion(metadata) &&
+          linkButton("Give an application access", href(["keys", key.KeyId, "application"]), {
+            icon: "user",
+          }),
+        !key.readOnly && actionsMenu(key),
+      ],
     },
     metadata && stateNotice(key, metadata),
     card(

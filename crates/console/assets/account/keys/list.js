@@ -1,44 +1,46 @@
 // The lists of customer managed keys and service managed keys.
 //
-// ListKeys returns only ids, and every call is audited. A page of the list therefore makes a bounded number
-// of calls: ListKeys, ListAliases, and for each row DescribeKey and at most one more ListAliases.
+// A page is one ListKeys call with a search. A key that the caller may not describe costs a DescribeKey too,
+// whose audit record explains the denial.
 
-/** @import { AliasListEntry, KeyMetadata } from "../../../types/kms.js" */
+/** @import { KeyListEntry, KeyMetadata, KeySearch } from "../../../types/kms.js" */
 /** @import { Child } from "../../shared/dom.js" */
 /** @import { Page } from "../../shared/router.js" */
-/** @import { Column } from "../../shared/table.js" */
+/** @import { Column, Order } from "../../shared/table.js" */
 /** @import { Outcome } from "./calls.js" */
 import { fill, h } from "../../shared/dom.js";
-import { input } from "../../shared/forms.js";
+import { count } from "../../shared/format.js";
+import { field, input, select } from "../../shared/forms.js";
 import { href, replaceAddress } from "../../shared/router.js";
 import { pagedTable } from "../../shared/table.js";
-import { button, card, command, empty, errorView, linkButton, notice, page, time } from "../../shared/ui.js";
+import { button, card, command, empty, errorView, linkButton, page, time } from "../../shared/ui.js";
 import { awsCommand, kms, session } from "../api.js";
-import {
-  aliasesOf,
-  describeKey,
-  hasCode,
-  LIST_ENTRIES_MAX,
-  listAliases,
-  PAGE_ROWS,
-  settle,
-} from "./calls.js";
+import { describeKey, PAGE_ROWS, settle } from "./calls.js";
 import {
   aliasTitle,
   fullAlias,
   isKeyId,
   labelOf,
+  PURPOSES,
   parseArn,
   regionsOf,
   SERVICE_ALIAS_PREFIX,
-  shortAlias,
+  STATES,
 } from "./model.js";
 import { none, regionLink, stateBadge } from "./parts.js";
 
-/** The most calls of one list operation for one search. */
-const SEARCH_CALLS_MAX = 10;
+const KEY_STATES = [
+  "Enabled",
+  "Disabled",
+  "PendingDeletion",
+  "PendingReplicaDeletion",
+  "PendingImport",
+  "Unavailable",
+  "Creating",
+  "Updating",
+];
 
-/** @typedef {{ id: string, aliases: Outcome<string[]>, metadata: Outcome<KeyMetadata> }} Row */
+/** @typedef {{ id: string, aliases: string[], metadata: Outcome<KeyMetadata> }} Row */
 
 /**
  * Returns a cell that is empty if the key could not be described.
@@ -51,7 +53,7 @@ function described(render) {
 
 /** @param {Row} row */
 function keyCell({ id, aliases, metadata }) {
-  const [first, ...others] = aliases.value ?? [];
+  const [first, ...others] = aliases;
   const address = href(["keys", id]);
   return h(
     "div",
@@ -92,121 +94,125 @@ function regionsCell(metadata) {
 
 /** @type {Column<Row>[]} */
 const COLUMNS = [
-  { label: "Alias and key ID", cell: keyCell, class: "wide" },
+  { label: "Alias and key ID", cell: keyCell, class: "wide", sort: "Alias" },
   {
     label: "State",
+    sort: "KeyState",
     cell: ({ metadata }) =>
       metadata.error ? errorView(metadata.error, { compact: true }) : stateBadge(metadata.value.KeyState),
   },
   {
     label: "Key spec",
+    sort: "KeySpec",
     cell: described((key) => [key.KeySpec, h("div", { class: "muted small" }, labelOf(key.KeyUsage))]),
     class: "nowrap",
   },
   { label: "Origin", cell: described((key) => labelOf(key.Origin)), class: "nowrap" },
   { label: "Regions", cell: described(regionsCell), class: "nowrap" },
-  { label: "Created", cell: described((key) => time(key.CreationDate, { relative: true })), class: "nowrap" },
+  {
+    label: "Created",
+    sort: "CreationDate",
+    cell: described((key) => time(key.CreationDate, { relative: true })),
+    class: "nowrap",
+  },
 ];
 
-/** @typedef {Outcome<{ aliases: AliasListEntry[], complete: boolean }>} AliasIndex */
+/**
+ * @param {KeyListEntry} entry
+ * @param {AbortSignal} signal
+ * @returns {Promise<Row>}
+ */
+async function rowOf({ KeyId, Details }, signal) {
+  const value = Details?.KeyMetadata;
+  const metadata = value ? { value } : await settle(describeKey(KeyId, { signal }));
+  return { id: KeyId, aliases: Details?.Aliases ?? [], metadata };
+}
 
 /**
- * Describes the keys of one page. Their aliases come from `index`, unless that lacks some of the account's.
- * @param {string[]} ids
- * @param {AliasIndex} index
+ * Finds the key with a whole id or alias, which needs no permission to list, unless other filters apply.
+ * @param {KeySearch} search
  * @param {AbortSignal} signal
- * @returns {Promise<Row[]>}
+ * @returns {Promise<Row | undefined>}
  */
-function rowsOf(ids, index, signal) {
-  /** @param {string} id */
-  const aliasesFor = (id) => {
-    if (index.error) return index;
-    if (!index.value.complete) return settle(aliasesOf(id, { signal }));
-    const own = index.value.aliases.filter((alias) => alias.TargetKeyId === id);
-    return { value: own.map((alias) => alias.AliasName) };
-  };
-  return Promise.all(
-    ids.map(async (id) => {
-      const [aliases, metadata] = await Promise.all([aliasesFor(id), settle(describeKey(id, { signal }))]);
-      return { id, aliases, metadata };
-    }),
+async function exactMatch({ Text, KeyManager, ...filters }, signal) {
+  if (!Text || Object.values(filters).some(Boolean)) return undefined;
+  const aliases = isKeyId(Text) ? [] : [fullAlias(Text)];
+  // Describing a service's alias would create its key.
+  if (aliases[0]?.startsWith(SERVICE_ALIAS_PREFIX)) return undefined;
+  const { value } = await settle(describeKey(aliases[0] ?? Text, { signal }));
+  return value && value.KeyManager === KeyManager
+    ? { id: value.KeyId, aliases, metadata: { value } }
+    : undefined;
+}
+
+/**
+ * @param {{ label: string, search: KeySearch, order: Order, nothing: Child, signal: AbortSignal,
+ *   onFetch?: () => void }} options
+ */
+function keysTable({ label, search, order, nothing, signal, onFetch }) {
+  const notes = h("div", { class: "list-notes" });
+  /** @param {string | undefined} Marker */
+  async function fetchPage(Marker) {
+    onFetch?.();
+    const Search = { ...search, SortBy: order.by, Descending: order.descending };
+    const { value: listed, error } = await settle(
+      kms("ListKeys", { Limit: PAGE_ROWS, Marker, Search }, { signal }),
+    );
+    const isLimited = listed?.Total === undefined || listed.AliasesHidden;
+    const exact = isLimited && !Marker && (await exactMatch(search, signal));
+    if (exact) {
+      fill(notes, "Only the key with exactly this alias or ID is shown.");
+      return { rows: [exact] };
+    }
+    if (!listed) throw error;
+    if (listed.Total === undefined) {
+      throw new Error(
+        "The node that responded runs an earlier release, which cannot search keys. Try again.",
+      );
+    }
+    fill(notes, listed.AliasesHidden && "Aliases are not shown, because you do not have kms:ListAliases.");
+    const rows = await Promise.all(listed.Keys.map((entry) => rowOf(entry, signal)));
+    return { rows, next: listed.NextMarker, total: count(listed.Total, "key") };
+  }
+  return h(
+    "div",
+    { class: "key-list" },
+    notes,
+    pagedTable({ label, columns: COLUMNS, empty: nothing, order, fetchPage }),
   );
 }
 
-/** @param {Row} row */
-function isCustomerManaged({ aliases, metadata }) {
-  return metadata.value?.KeyManager !== "AWS" && !aliases.value?.[0]?.startsWith(SERVICE_ALIAS_PREFIX);
-}
-
 /**
- * Returns one page of ids that are already known.
- * @param {string[]} ids
- * @param {string | undefined} marker
+ * Returns the controls of a search, by their names in the address.
+ * @param {URLSearchParams} query
  */
-function slice(ids, marker) {
-  const start = Number(marker ?? 0);
-  const end = start + PAGE_ROWS;
-  return { ids: ids.slice(start, end), next: end < ids.length ? String(end) : undefined };
-}
-
-/**
- * Lists the account's key ids for a search.
- * @param {AbortSignal} signal
- */
-async function listIds(signal) {
-  /** @type {string[]} */
-  const ids = [];
-  /** @type {string | undefined} */
-  let Marker;
-  for (let calls = 0; calls < SEARCH_CALLS_MAX && (calls === 0 || Marker); calls++) {
-    const listed = await kms("ListKeys", { Limit: LIST_ENTRIES_MAX, Marker }, { signal });
-    ids.push(...listed.Keys.map((key) => key.KeyId));
-    Marker = listed.NextMarker;
-  }
-  return { ids, complete: !Marker };
-}
-
-/**
- * Finds the keys whose alias or id contains `text`. A whole id, ARN or alias is found even if the caller may
- * not list keys, or the account has more than a search reads.
- * @param {string} text
- * @param {AbortSignal} signal
- * @returns {Promise<{ ids: string[], index: AliasIndex, complete: boolean }>}
- */
-async function search(text, signal) {
-  const name = parseArn(text)?.name ?? text;
-  const wanted = name.toLowerCase();
-  if (isKeyId(wanted)) {
-    return { ids: [wanted], index: await settle(listAliases(1, signal)), complete: true };
-  }
-  const [index, keys] = await Promise.all([
-    settle(listAliases(SEARCH_CALLS_MAX, signal)),
-    /^(mrk-)?[0-9a-f-]{4,}$/.test(wanted) ? settle(listIds(signal)) : { value: { ids: [], complete: true } },
-  ]);
-  /** @param {string} alias */
-  const matches = (alias) => (wanted.startsWith("alias/") ? alias : shortAlias(alias)).includes(wanted);
-  const ids = [
-    ...(index.value?.aliases ?? []).flatMap((alias) =>
-      matches(alias.AliasName.toLowerCase()) ? (alias.TargetKeyId ?? []) : [],
+function searchControls(query) {
+  /** @type {(name: string, values: string[], label?: (value: string) => string) => HTMLSelectElement} */
+  const filter = (name, values, label = labelOf) =>
+    select([["", "Any"], ...[...new Set(values)].map((value) => [value, label(value)])], {
+      value: values.find((value) => value === query.get(name)),
+    });
+  const label = "Search by alias, description, key ID or ARN";
+  return {
+    search: input({ type: "search", value: query.get("search"), placeholder: label, "aria-label": label }),
+    state: filter("state", KEY_STATES, (state) => STATES[state]?.[0] ?? state),
+    spec: filter("spec", PURPOSES.flatMap((purpose) => purpose.specs).sort()),
+    usage: filter(
+      "usage",
+      PURPOSES.map((purpose) => purpose.usage),
     ),
-    ...(keys.value?.ids ?? []).filter((id) => id.includes(wanted)),
-  ];
-  const alias = fullAlias(name);
-  // Describing a service's alias would create its key.
-  if (!index.value?.complete && !alias.startsWith(SERVICE_ALIAS_PREFIX)) {
-    const exact = await settle(describeKey(alias, { signal }));
-    if (exact.value) ids.unshift(exact.value.KeyId);
-  }
-  return { ids: [...new Set(ids)], index, complete: Boolean(index.value?.complete && keys.value?.complete) };
+    tag: input({ value: query.get("tag"), maxlength: 128 }),
+    value: input({ value: query.get("value"), maxlength: 256 }),
+  };
 }
 
 /**
- * Returns the table of customer managed keys.
- * @param {string} text The search text, or an empty string for all keys.
+ * @param {Record<string, string>} chosen The values of the search controls that have one.
+ * @param {Order} order
  * @param {AbortSignal} signal
- * @returns {Child}
  */
-function keysTable(text, signal) {
+function customerKeys(chosen, order, signal) {
+  const text = chosen.search ?? "";
   const arn = parseArn(text);
   if (arn && (arn.region !== session().region || arn.account !== session().account)) {
     return empty({
@@ -216,71 +222,57 @@ function keysTable(text, signal) {
       action: regionLink(arn.region, href(["keys", text]), `Open the key in ${arn.region}`),
     });
   }
-  const notes = h("div", { class: "list-notes" });
-  /** @type {Awaited<ReturnType<typeof search>> | undefined} */
-  let found;
-  /** @type {AliasIndex | undefined} */
-  let index;
-
-  /** @param {string | undefined} Marker */
-  async function pageOfIds(Marker) {
-    if (text) {
-      found ??= await search(text, signal);
-      return { ...slice(found.ids, Marker), aliases: found.index };
-    }
-    const listed = await kms("ListKeys", { Limit: PAGE_ROWS, Marker }, { signal });
-    index ??= await settle(listAliases(1, signal));
-    return { ids: listed.Keys.map((key) => key.KeyId), next: listed.NextMarker, aliases: index };
-  }
-
-  /** @param {string | undefined} marker */
-  async function fetchPage(marker) {
-    const { ids, next, aliases } = await pageOfIds(marker);
-    const rows = await rowsOf(ids, aliases, signal);
-    fill(
-      notes,
-      aliases.error &&
-        h("div", { class: "row" }, "Aliases are not shown.", errorView(aliases.error, { compact: true })),
-      found?.complete === false &&
-        notice("info", "The search was incomplete", "Enter a whole alias, key ID or ARN to find any key."),
-    );
-    const exists = (/** @type {Row} */ row) => !hasCode(row.metadata.error, "NotFoundException");
-    return { rows: rows.filter(exists).filter(isCustomerManaged), next };
-  }
-
-  const nothing = text
-    ? empty({ icon: "search", title: "No matching keys", text: `No alias or key ID contains “${text}”.` })
-    : empty({
-        icon: "key",
-        title: "No keys yet",
-        text: "Create a key to encrypt data, sign messages or generate data keys.",
-        action: linkButton("Create your first key", href(["keys", "create"]), { icon: "plus" }),
-      });
-  return [notes, pagedTable({ label: "Customer managed keys", columns: COLUMNS, empty: nothing, fetchPage })];
+  if (chosen.value && !chosen.tag) return empty({ title: "Enter the tag key that has this value" });
+  const nothing =
+    Object.keys(chosen).length > 0
+      ? empty({
+          title: "No matching keys",
+          text: `Nothing that you may read matches “${Object.values(chosen).join("” and “")}”.`,
+        })
+      : empty({
+          icon: "key",
+          title: "No keys yet",
+          text: "Create a key to encrypt data, sign messages or generate data keys.",
+          action: linkButton("Create your first key", href(["keys", "create"]), { icon: "plus" }),
+        });
+  const search = {
+    KeyManager: "CUSTOMER",
+    Text: arn?.name ?? chosen.search,
+    KeyState: chosen.state,
+    KeySpec: chosen.spec,
+    KeyUsage: chosen.usage,
+    TagKey: chosen.tag,
+    TagValue: chosen.value,
+  };
+  const onFetch = () => {
+    const sort = order.by === "Alias" ? "" : order.by;
+    if (!signal.aborted)
+      replaceAddress(href(["keys"], { ...chosen, sort, descending: order.descending ? "yes" : "" }));
+  };
+  return keysTable({ label: "Customer managed keys", search, order, nothing, signal, onFetch });
 }
 
 /** @type {Page} */
 export function customerKeysPage({ query, signal }) {
-  const text = input({
-    type: "search",
-    value: query.get("search") ?? "",
-    placeholder: "Search by alias, key ID or ARN",
-    "aria-label": "Search by alias, key ID or ARN",
-  });
-  const results = h("div", {});
-  let shown = text.value.trim();
-  const show = () => {
-    shown = text.value.trim();
-    replaceAddress(href(["keys"], shown ? { search: shown } : undefined));
-    fill(results, keysTable(shown, signal));
+  const controls = searchControls(query);
+  const order = {
+    by: COLUMNS.find(({ sort }) => sort === query.get("sort"))?.sort ?? "Alias",
+    descending: query.has("descending"),
   };
-  // Each search is several audited calls, so only clearing the text searches without Enter.
-  text.addEventListener("input", () => shown && !text.value && show());
+  const results = h("div", {});
+  const show = () => {
+    const values = Object.entries(controls).map(([name, control]) => [name, control.value.trim()]);
+    fill(results, customerKeys(Object.fromEntries(values.filter(([, value]) => value)), order, signal));
+  };
+  // Each search is an audited call, so typing does not start one.
+  const oninput = (/** @type {{ target: HTMLInputElement | HTMLSelectElement }} */ { target }) => {
+    if (target instanceof HTMLSelectElement || !target.value) show();
+  };
   const onsubmit = (/** @type {Event} */ event) => {
     event.preventDefault();
     show();
   };
-  fill(results, keysTable(shown, signal));
+  show();
   return page(
     {
       title: "Customer managed keys",
@@ -294,9 +286,18 @@ export function customerKeysPage({ query, signal }) {
       { flush: true },
       h(
         "form",
-        { class: "toolbar key-search", role: "search", onsubmit },
-        text,
-        button("Search", show, { icon: "search" }),
+        { class: "toolbar", role: "search", onsubmit, oninput },
+        controls.search,
+        h("button", { type: "submit", class: "button" }, "Search"),
+        h(
+          "div",
+          { class: "key-filters" },
+          field("State", controls.state),
+          field("Key spec", controls.spec),
+          field("Key usage", controls.usage),
+          field("Tag key", controls.tag),
+          field("Tag value", controls.value),
+        ),
       ),
       results,
     ),
@@ -306,31 +307,19 @@ export function customerKeysPage({ query, signal }) {
 
 /** @type {Page} */
 export function serviceKeysPage({ signal }) {
-  /** @param {string | undefined} marker */
-  async function fetchPage(marker) {
-    // "alias/aws0" is the first name after those with the services' prefix.
-    const listed = await listAliases(SEARCH_CALLS_MAX, signal, "alias/aws0");
-    const aliases = listed.aliases.filter((alias) => alias.AliasName.startsWith(SERVICE_ALIAS_PREFIX));
-    const { ids, next } = slice(
-      aliases.flatMap((alias) => alias.TargetKeyId ?? []),
-      marker,
-    );
-    return { rows: await rowsOf(ids, { value: { aliases, complete: true } }, signal), next };
-  }
+  const label = "Service managed keys";
   const nothing = empty({
     icon: "shield",
     title: "No service managed keys",
     text: "A service, such as an object store, creates its key when it first encrypts for this account.",
   });
+  const order = { by: "Alias", descending: false };
   return page(
     {
-      title: "Service managed keys",
+      title: label,
       subtitle: "Keys that services create and use for this account. You can view them, but not change them.",
     },
-    card(
-      { flush: true },
-      pagedTable({ label: "Service managed keys", columns: COLUMNS, empty: nothing, fetchPage }),
-    ),
+    card({ flush: true }, keysTable({ label, search: { KeyManager: "AWS" }, order, nothing, signal })),
     command(awsCommand("ListAliases", {})),
   );
 }

@@ -1,4 +1,4 @@
-// A sequence of calls on an existing key that continues where it failed: aliases, rotation and replicas.
+// A sequence of calls that continues where it failed, and the steps for aliases, rotation and replicas.
 
 /** @import { Tag } from "../../../types/kms.js" */
 import { fill, h } from "../../shared/dom.js";

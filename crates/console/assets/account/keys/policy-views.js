@@ -6,8 +6,9 @@ import { count } from "../../shared/format.js";
 import { textarea } from "../../shared/forms.js";
 import { table } from "../../shared/table.js";
 import { badge } from "../../shared/ui.js";
+import { iam, xmlList, xmlText } from "../api.js";
 import { chips, none, principalName } from "./parts.js";
-import { diffPolicies } from "./policy-text.js";
+import { diffPolicies, fitPolicy } from "./policy-text.js";
 
 /** The unchanged lines that a diff shows around each change. */
 const CONTEXT_LINES = 4;
@@ -116,4 +117,22 @@ export function statementsTable(policy) {
       { label: "Conditions", cell: ({ statement }) => conditionsView(statement) },
     ],
   });
+}
+
+/**
+ * Lists the statements that are invalid, or valid but without effect.
+ * @param {string} policy
+ * @param {"key" | "identity" | "trust"} PolicyType
+ * @returns {Promise<Child>}
+ */
+export async function findings(policy, PolicyType) {
+  const result = await iam("CheckCustomPolicy", { PolicyDocument: fitPolicy(policy), PolicyType });
+  const found = xmlList(result, "Findings").map((finding) => {
+    const statement = xmlText(finding, "Statement");
+    const place = statement ? `Statement ${statement}` : "Policy";
+    return h("div", { class: "finding" }, badge(place, "warning"), h("div", {}, xmlText(finding, "Message")));
+  });
+  return found.length > 0
+    ? h("div", { class: "stack tight" }, found)
+    : badge("No invalid or ineffective statements", "ok");
 }

@@ -9,7 +9,7 @@ import { useStylesheet } from "../../shared/dom.js";
  * @param {() => Promise<Page>} importPage
  * @returns {Route}
  */
-function route(path, importPage) {
+export function route(path, importPage) {
   const load = async () => {
     const [page] = await Promise.all([importPage(), useStylesheet(new URL("keys.css", import.meta.url))]);
     return page;
@@ -22,6 +22,7 @@ export const routes = [
   route("/service-keys", async () => (await import("./list.js")).serviceKeysPage),
   route("/keys/create", async () => (await import("./create/wizard.js")).wizardPage),
   route("/keys/:id/setup", async () => (await import("./create/setup.js")).setupPage),
+  route("/keys/:id/application", async () => (await import("./application.js")).applicationPage),
   route("/keys/:id/import", async () => (await import("./import.js")).importPage),
   route("/keys/:id/delete", async () => (await import("./delete.js")).deletePage),
   route("/keys/:id/:tab?", async () => (await import("./key.js")).keyPage),

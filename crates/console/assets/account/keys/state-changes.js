@@ -5,6 +5,7 @@ import { h } from "../../shared/dom.js";
 import { facts, load, notice } from "../../shared/ui.js";
 import { session } from "../api.js";
 import { call, confirmChange } from "./calls.js";
+import { keyIn, otherCopies, unlessLinked } from "./copies.js";
 import { lastUse, nameOf } from "./parts.js";
 
 /**
@@ -19,22 +20,38 @@ function about(before, key, after) {
 
 /** @param {Key} key */
 export function enableKey(key) {
+  const others = otherCopies(key, "Also enable the key in");
   return confirmChange(
     { title: "Enable key", submit: "Enable key", done: "The key is enabled." },
-    () => [call("EnableKey", { KeyId: key.KeyId })],
+    () => [
+      call("EnableKey", { KeyId: key.KeyId }),
+      ...others
+        .chosen()
+        .map((region) => unlessLinked(key, call("EnableKey", { KeyId: keyIn(key, region) }, region))),
+    ],
     about("Callers with permission can use ", key, " again at once."),
+    others.boxes,
   );
 }
 
 /** @param {Key} key */
 export function disableKey(key) {
   const { region } = session();
+  const others = otherCopies(key, "Also disable the key in");
   return confirmChange(
     { title: "Disable key", submit: "Disable key", done: "The key is disabled.", danger: true },
-    () => [call("DisableKey", { KeyId: key.KeyId })],
+    () => [
+      call("DisableKey", { KeyId: key.KeyId }),
+      ...others.chosen().map((other) => call("DisableKey", { KeyId: keyIn(key, other) }, other)),
+    ],
     about("Cryptographic operations with ", key, ` fail in ${region} until you enable it again.`),
     key.metadata?.MultiRegion &&
-      h("p", {}, "Copies in other regions stay enabled, unless they are linked to this one."),
+      h(
+        "p",
+        {},
+        "Copies in other regions stay enabled, unless you choose them or they are linked to this one.",
+      ),
+    others.boxes,
     facts([["Last use in this region", load(() => lastUse(key.KeyId), { compact: true })]]),
   );
 }

@@ -6,7 +6,7 @@ import { h } from "../../shared/dom.js";
 import { ApiError } from "../../shared/errors.js";
 import { field, input } from "../../shared/forms.js";
 import { serverNow } from "../clock.js";
-import { config } from "../config.js";
+import { config, regions } from "../config.js";
 import { beginSession, SESSION_SECONDS, session, signerForIam, useForIam } from "../session.js";
 import { signerFor } from "../sigv4.js";
 import { send } from "../transport.js";
@@ -59,7 +59,14 @@ export function sessionName(name) {
  * @param {Credentials} accessKey
  */
 async function verify(accessKey) {
-  const signer = await signerFor(accessKey, [`${config.region}/sts`, `${config.region}/iam`], serverNow());
+  const elsewhere = regions()
+    .slice(1)
+    .map((region) => `${region}/kms`);
+  const signer = await signerFor(
+    accessKey,
+    [`${config.region}/sts`, `${config.region}/iam`, ...elsewhere],
+    serverNow(),
+  );
   const call = send({ service: "sts", operation: "GetCallerIdentity", input: {} }, signer);
   const identity = await call.catch(explainRejection);
   return { signer, arn: xmlText(identity, "Arn"), account: xmlText(identity, "Account") };
@@ -107,7 +114,7 @@ export async function askForSecret() {
       {},
       "Enter the secret of ",
       h("code", {}, accessKeyId),
-      ". This tab can then read IAM until you reload it.",
+      ". This tab can then use the access key until you reload the page.",
     ),
     field("Secret access key", secret),
   );

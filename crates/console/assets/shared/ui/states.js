@@ -3,7 +3,7 @@
 /** @import { Child } from "../dom.js" */
 /** @import { IconName } from "../icons.js" */
 import { h, refill } from "../dom.js";
-import { ApiError, messageOf, ResolvableError } from "../errors.js";
+import { ApiError, messageOf, ResolvableError, titleOf } from "../errors.js";
 import { icon } from "../icons.js";
 import { button, iconButton } from "./buttons.js";
 
@@ -72,15 +72,6 @@ export function empty({ title, text, action, icon: name = "search" }) {
 
 export function loading(label = "Loading") {
   return h("div", { class: "loading", role: "status" }, h("span", { class: "spinner" }), label);
-}
-
-/** @param {unknown} error */
-function titleOf(error) {
-  if (!(error instanceof ApiError)) return "That did not work";
-  if (error.denied) return "Access denied";
-  // "KMSInvalidStateException" becomes "Invalid state".
-  const words = error.code.replace(/^KMS|Exception$/g, "").replace(/([a-z])([A-Z])/g, "$1 $2");
-  return words === "Validation" ? "Invalid request" : words.slice(0, 1) + words.slice(1).toLowerCase();
 }
 
 /** @param {unknown} error */

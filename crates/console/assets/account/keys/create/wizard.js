@@ -8,6 +8,7 @@ import { field, form } from "../../../shared/forms.js";
 import { button, card, facts, linkButton, notice, page, steps } from "../../../shared/ui.js";
 import { session } from "../../api.js";
 import { call, changeSender, commandsOf } from "../calls.js";
+import { requireSessionIn } from "../copies.js";
 import { fullAlias, labelOf } from "../model.js";
 import { chips, KEYS_CRUMB, none } from "../parts.js";
 import { fitPolicy, generatePolicy, requireJson } from "../policy-text.js";
@@ -85,14 +86,20 @@ export function wizardPage() {
     ];
   }
 
-  /** @type {(() => { content: Child, validate?: () => void })[]} */
+  /** @type {(() => { content: Child, validate?: () => unknown })[]} */
   const stages = [
     () => purpose,
     () => {
       if (origin.KeySpec !== purpose.kind().KeySpec) origin = originStep(purpose.kind());
       return origin;
     },
-    () => labels,
+    () => ({
+      content: labels.content,
+      validate: async () => {
+        labels.validate();
+        if (labels.alias()) await requireSessionIn(origin.replicas());
+      },
+    }),
     () => {
       permissions ??= permissionsStep();
       return permissions;
@@ -105,7 +112,7 @@ export function wizardPage() {
     const { content, validate } = stages[index]?.() ?? { content: undefined };
     const isLast = index === stages.length - 1;
     const onSubmit = async () => {
-      validate?.();
+      await validate?.();
       if (isLast) await create();
       else show(index + 1);
     };

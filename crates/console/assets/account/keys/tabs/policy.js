@@ -3,16 +3,18 @@
 /** @import { Child } from "../../../shared/dom.js" */
 /** @import { Key } from "../calls.js" */
 /** @import { Tab } from "../key.js" */
-import { formDialog } from "../../../shared/dialog.js";
+import { formDialog, infoDialog } from "../../../shared/dialog.js";
 import { fill, h } from "../../../shared/dom.js";
 import { ApiError } from "../../../shared/errors.js";
 import { checkbox, field, form } from "../../../shared/forms.js";
-import { badge, button, card, codeBlock, command, load, notice, toast } from "../../../shared/ui.js";
-import { awsCommand, iam, kms, xmlList, xmlText } from "../../api.js";
-import { policyOf } from "../calls.js";
+import { button, card, codeBlock, command, load, notice, toast } from "../../../shared/ui.js";
+import { awsCommand, kms, session } from "../../api.js";
+import { commandsOf, policyOf } from "../calls.js";
+import { keyIn, otherCopies, policyIn, policyStep, unlessLinked } from "../copies.js";
 import { wideFact } from "../parts.js";
+import { Plan } from "../plan.js";
 import { fitPolicy, formatPolicy, requireJson } from "../policy-text.js";
-import { diffView, policyEditor, statementsTable } from "../policy-views.js";
+import { diffView, findings, policyEditor, statementsTable } from "../policy-views.js";
 
 /** @type {Tab} */
 export async function policyTab(key) {
@@ -80,12 +82,24 @@ export async function policyTab(key) {
 }
 
 /**
- * Shows a change and saves it. Resolves to whether it was saved.
+ * Shows a change and saves it. Resolves to whether it was saved in this region.
  * @param {Key} key
  * @param {{ policy: string }} stored The policy that the change is based on. It is updated if that is stale.
  * @param {string} policy
  */
-function review(key, stored, policy) {
+export async function review(key, stored, policy) {
+  const others = otherCopies(key, "Also replace the policy in", (region) =>
+    load(() => copyStatus(key, region, stored.policy, policy), { compact: true }),
+  );
+  const plan = new Plan(() => [
+    {
+      label: `Save the policy in ${session().region}`,
+      command: awsCommand("PutKeyPolicy", input("file://policy.json")),
+      send: saveHere,
+    },
+    ...others.chosen().map((region) => unlessLinked(key, policyStep(key, region, policy))),
+  ]);
+  let isSaved = false;
   const differences = h("div", {}, diffView(stored.policy, policy));
   const bypass = checkbox("Skip the lockout check and give up my control of this key", {});
   const lockout = h(
@@ -103,7 +117,7 @@ function review(key, stored, policy) {
     BypassPolicyLockoutSafetyCheck: bypass.input.checked || undefined,
   });
 
-  const onSubmit = async () => {
+  const saveHere = async () => {
     // PutKeyPolicy has no precondition, so this narrows the time in which it can overwrite another change.
     const current = await policyOf(key.KeyId);
     if (current !== stored.policy) {
@@ -113,6 +127,7 @@ function review(key, stored, policy) {
     }
     try {
       await kms("PutKeyPolicy", input(fitPolicy(policy)));
+      isSaved = true;
     } catch (error) {
       if (
         error instanceof ApiError &&
@@ -124,16 +139,48 @@ function review(key, stored, policy) {
       throw error;
     }
   };
-  return formDialog(
-    { title: "Review policy changes", submit: "Save policy", wide: true, onSubmit },
+  await formDialog(
+    { title: "Review policy changes", submit: "Save policy", wide: true, onSubmit: () => plan.run() },
     differences,
+    others.boxes.length > 0 &&
+      notice(
+        "warning",
+        "Other regions keep their own policies",
+        h(
+          "div",
+          { class: "stack tight" },
+          h("p", {}, "Unless the key is linked, anyone whom you remove here can still use its other copies."),
+          others.boxes,
+        ),
+      ),
     wideFact(
-      "Policy check",
-      load(() => findings(policy), { compact: true }),
+      "Check of this document",
+      load(() => findings(policy, "key"), { compact: true }),
     ),
     lockout,
-    command(() => awsCommand("PutKeyPolicy", input("file://policy.json"))),
+    others.boxes.length > 0 && plan.element,
+    commandsOf(() => plan.remaining()),
   );
+  if (isSaved && plan.remaining().length > 0)
+    toast("Some of the chosen regions may still have their old policy. See the Regions tab.", "danger");
+  return isSaved;
+}
+
+/**
+ * Describes what replacing another copy's policy would change there.
+ * @param {Key} key
+ * @param {string} region
+ * @param {string} before This region's policy before the change.
+ * @param {string} after
+ */
+async function copyStatus(key, region, before, after) {
+  const current = formatPolicy(await policyOf(keyIn(key, region), region));
+  const wanted = formatPolicy(policyIn(key, region, after));
+  if (current === wanted) return "It already has the new policy.";
+  if (current === formatPolicy(policyIn(key, region, before)))
+    return "It has the policy that you are replacing.";
+  const compare = () => infoDialog({ title: `Changes in ${region}`, wide: true }, diffView(current, wanted));
+  return ["It has a different policy, which would be lost. ", button("Compare", compare, { small: true })];
 }
 
 /** @param {Child} bypass */
@@ -153,19 +200,4 @@ function lockoutWarning(bypass) {
       bypass,
     ),
   );
-}
-
-/**
- * Lists the statements that are invalid, or valid but without effect.
- * @param {string} policy
- * @returns {Promise<Child>}
- */
-async function findings(policy) {
-  const result = await iam("CheckCustomPolicy", { PolicyDocument: fitPolicy(policy), PolicyType: "key" });
-  const found = xmlList(result, "Findings").map((finding) => {
-    const statement = xmlText(finding, "Statement");
-    const place = statement ? `Statement ${statement}` : "Policy";
-    return h("div", { class: "finding" }, badge(place, "warning"), h("div", {}, xmlText(finding, "Message")));
-  });
-  return found.length > 0 ? h("div", { class: "stack tight" }, found) : badge("No problems found", "ok");
 }

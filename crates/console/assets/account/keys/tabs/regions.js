@@ -9,7 +9,7 @@ import { fill, h } from "../../../shared/dom.js";
 import { checkbox, field, select } from "../../../shared/forms.js";
 import { href, refresh } from "../../../shared/router.js";
 import { table } from "../../../shared/table.js";
-import { badge, button, card, errorView, load, notice, toast } from "../../../shared/ui.js";
+import { badge, button, card, codeBlock, errorView, load, notice, toast } from "../../../shared/ui.js";
 import { regions } from "../../api.js";
 import {
   aliasesOf,
@@ -21,11 +21,13 @@ import {
   settle,
   tagsOf,
 } from "../calls.js";
+import { keyIn, policyIn, requireSessionIn } from "../copies.js";
 import { regionsOf } from "../model.js";
 import { chips, lastUse, none, regionLink, shortId, stateBadge } from "../parts.js";
 import { aliasStep, Plan, replicaStep } from "../plan.js";
 import { fitPolicy, formatPolicy } from "../policy-text.js";
 import { diffView } from "../policy-views.js";
+import { alignCopies } from "./align-copies.js";
 import { copiesDiagram } from "./copies-diagram.js";
 
 /**
@@ -64,7 +66,7 @@ function properties(key, primary) {
     /** @param {Copy} copy */
     const cell = async (copy) => {
       const { value, error } = await settle(read(copy));
-      if (error) return errorView(error, { compact: true });
+      if (error) return errorView(error, { compact: true, retry: refresh });
       const shown = h("div", { class: "compared" }, render(value, copy, undefined));
       // A silent primary must not delay the replicas' own values.
       settle(read(primary)).then(({ value: expected }) => {
@@ -96,7 +98,11 @@ function properties(key, primary) {
       stateBadge,
     ),
     compared("Aliases", (copy) => copy.aliases, chips),
-    compared("Key policy", async (copy) => formatPolicy(await copy.policy), policyCell),
+    compared(
+      "Key policy",
+      async (copy) => formatPolicy(policyIn(key, primary.region, await copy.policy, copy.region)),
+      policyCell,
+    ),
     compared(
       "Tags",
       async (copy) => (await copy.tags).map((tag) => `${tag.TagKey} = ${tag.TagValue}`),
@@ -149,6 +155,7 @@ export function regionsTab(key) {
         title: "Comparison",
         description:
           "Each copy has its own state, aliases, policy and tags, unless an operator has linked the key.",
+        actions: replicas.length > 0 && button("Apply to all regions", () => alignCopies(key)),
         flush: true,
       },
       h(
@@ -167,6 +174,17 @@ export function regionsTab(key) {
         }),
       ),
     ),
+    replicas.length > 0 &&
+      card(
+        {
+          title: "Keep the copies the same",
+          description:
+            "After an operator runs this command, the replicas follow the primary's policy, aliases, tags and enabled state.",
+        },
+        codeBlock(`kmsctl --context ${primary.region} replication link ${keyIn(key, primary.region)}`, {
+          label: "link command",
+        }),
+      ),
     commandsOf(() => copies.map(({ region }) => call("DescribeKey", { KeyId: key.KeyId }, region))),
   );
 }
@@ -200,7 +218,9 @@ async function replicate(key, primary, free) {
     const target = region.value;
     const given = {
       Description: metadata.value?.Description,
-      Policy: copy.policy.input.checked ? fitPolicy(policy.value ?? "") : undefined,
+      Policy: copy.policy.input.checked
+        ? fitPolicy(policyIn(key, target, policy.value ?? "", primary.region))
+        : undefined,
       Tags: copy.tags.input.checked ? tags.value : undefined,
     };
     const names = copy.aliases.input.checked ? (aliases.value ?? []) : [];
@@ -209,8 +229,12 @@ async function replicate(key, primary, free) {
       ...names.map((name) => aliasStep(key.id, name, target)),
     ];
   });
+  const onSubmit = async () => {
+    if (copy.aliases.input.checked && aliases.value?.length) await requireSessionIn([region.value]);
+    await plan.run();
+  };
   const created = await formDialog(
-    { title: "Create replica", submit: "Create replica", onSubmit: () => plan.run() },
+    { title: "Create replica", submit: "Create replica", onSubmit },
     field("Region", region),
     Object.values(copy),
     key.metadata?.Origin === "EXTERNAL" &&
