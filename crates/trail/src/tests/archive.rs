@@ -376,10 +376,13 @@ async fn only_the_size_limit_deletes_unarchived_lines_and_it_says_so() {
         findings.is_empty() && losses.contains("before they could be archived"),
         "{findings} {losses}"
     );
-    until("archived lines to expire", || {
-        node.trail.store().closed().is_empty()
-    })
-    .await;
+    // Each deletion writes a note, which can close another segment that must be archived first.
+    let since = Instant::now();
+    while !node.trail.store().closed().is_empty() {
+        assert!(since.elapsed().as_secs() < 120, "archived lines do not expire");
+        drop(node.uploader.step(&node.signer, START_MS).await);
+        tokio::time::sleep(std::time::Duration::from_millis(20)).await;
+    }
 }
 
 #[tokio::test]
