@@ -7,12 +7,29 @@ use kms_domain::{Command, KmsError, Proposal};
 use kms_platform::errors::OperationError;
 use kms_proto::admin::v1;
 use kms_raft::NewNode;
+use kms_tasks::backup::BackupStore;
 use tokio::time::Instant;
 
 /// The maximum number of voters in a new region.
 const MEMBERS_MAX: usize = 7;
 
 impl AdminCall {
+    /// A bootstrap cannot be approved, because tokens need a region. One operator could otherwise turn a spare
+    /// node into a second region of this name, with their own root key, whose backups a restore would prefer.
+    async fn check_store_has_no_backup(&self) -> Result<(), OperationError> {
+        let Ok(store) = BackupStore::open(&self.config) else {
+            return Ok(());
+        };
+        let newest = Box::pin(store.newest_time(jiff::Timestamp::MAX)).await;
+        match newest.map_err(|error| OperationError::Unavailable(error.to_string()))? {
+            None => Ok(()),
+            Some(_) => Err(refused(format!(
+                "approvals are on, and {} has backups of this region: restore it, or move them away to recreate it",
+                store.location()
+            ))),
+        }
+    }
+
     /// Forms a Raft group from the listed nodes and generates the region's keys. An interrupted bootstrap can
     /// be repeated.
     pub(crate) async fn bootstrap(
@@ -33,6 +50,9 @@ impl AdminCall {
                 self.config.node_id
             );
             return Err(refused(text));
+        }
+        if self.config.admin.approvals {
+            self.check_store_has_no_backup().await?;
         }
         let now = self.clock.now();
         let first =

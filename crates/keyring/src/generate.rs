@@ -79,6 +79,7 @@ impl Keyring {
     /// # Errors
     /// If the region is not bootstrapped or this node lacks its root key.
     pub fn next_wrapping_key(&self, state: &State) -> Result<WrappingKeyRow, OperationError> {
+        self.check_root_key(state)?;
         let (root, region) = (self.root_of(state)?, region_of(state)?);
         Ok(self.wrapping_key_row(&root, &region.cluster, &region.name, region.wrapping_key + 1)?)
     }

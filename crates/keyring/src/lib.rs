@@ -310,13 +310,15 @@ impl Keyring {
         })
     }
 
-    /// Checks that this node has the region's root key, by unwrapping the current wrapping key.
+    /// Checks that this node has the region's root key, by unwrapping the signing key and the current wrapping
+    /// key. A matching id proves nothing, because an operator can give an empty node any key under any id.
     ///
     /// # Errors
     /// If the region is not bootstrapped or the key cannot be unwrapped.
     pub fn check_root_key(&self, state: &State) -> Result<(), OperationError> {
         let region = region_of(state)?;
-        self.wrapping_key(state, region.wrapping_key).map(drop)
+        self.wrapping_key(state, region.wrapping_key)?;
+        self.signing_key(state).map(drop)
     }
 
     fn cache(&self) -> MutexGuard<'_, KeyCache> {

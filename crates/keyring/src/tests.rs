@@ -152,3 +152,13 @@ fn access_key_secret_unwraps_only_in_its_own_row() {
     let deleted = second.unwrap_access_key_secret(&state, &row(1, user, None)).err();
     assert_eq!(deleted, Some(KmsError::AccessKeyEnded.into()));
 }
+
+#[test]
+fn other_key_under_the_root_keys_id_cannot_supply_a_wrapping_key() {
+    let real = Keyring::new(root());
+    let state = bootstrapped(&real);
+    let bytes = kms_crypto::SecretKey256::copy_of(&[7; 32]).unwrap();
+    let planted = Keyring::new(RootKey::from_parts(real.root().id(), bytes));
+    assert!(real.next_wrapping_key(&state).is_ok());
+    assert!(planted.check_root_key(&state).is_err() && planted.next_wrapping_key(&state).is_err());
+}

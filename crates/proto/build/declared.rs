@@ -17,7 +17,8 @@ const BATCH: &str = "Batch";
 
 /// Fields left out of audit records although they are not marked secret: tokens, pagination markers, and the
 /// bulky samples of the readiness report.
-const UNAUDITED: [&str; 7] = [
+const UNAUDITED: [&str; 8] = [
+    "approval",
     "approval_token",
     "request_code",
     "grant_token",

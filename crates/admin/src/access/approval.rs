@@ -35,7 +35,7 @@ const SUBJECT_BYTES_MAX: usize = 3_072;
 ///
 /// With InstallSeals, one operator can give an empty node a root key of their own, even under the id of the
 /// region's key, and can then add that node to the region. The key therefore counts only if it unwraps the
-/// region's wrapping key.
+/// region's own keys.
 pub(crate) fn signer(keyring: &Keyring, state: &State) -> Result<Markers, OperationError> {
     keyring.check_root_key(state)?;
     Ok(Markers::new(keyring.root_of(state)?.marker_key()?.expose()))

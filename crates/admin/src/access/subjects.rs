@@ -62,6 +62,10 @@ pub(super) fn reset_key_policy(request: &v1::ResetKeyPolicyRequest, _: &State) -
 pub(super) fn offer_key(request: &v1::OfferKeyRequest, state: &State) -> Subject {
     let store = state.existing_proxy_store(&request.store)?;
     let reference = parse_field("key", &request.key)?;
+    if request.key.contains("alias/") {
+        let text = "an alias can change after its approval, so name the key by its id or ARN";
+        return Err(kms_domain::KmsError::Validation(text.to_owned()).into());
+    }
     let key_id = key_id_in(state, store, &reference)?;
     always(format!(
         "Offer key {key_id} of account {} through the proxy store {:?} (encrypt: {}, decrypt: {}). Everyone \

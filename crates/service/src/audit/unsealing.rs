@@ -14,8 +14,8 @@ use serde_json::{Value, json};
 use std::borrow::Cow;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-/// The most operator calls that wait for the trail. Further failures are only counted, and a further success
-/// replaces the newest call.
+/// The most operator calls that wait for the trail. Beyond that, the newest of the least significant calls is
+/// only counted, so that a viewer cannot displace what an operator did.
 const CALLS_MAX: usize = 1_000;
 
 /// The operator calls that a sealed node has handled.
@@ -39,19 +39,26 @@ impl SealedCalls {
     /// Keeps a call until the trail opens. `outcome` holds the response, which must contain no secret.
     pub fn add(&self, name: &'static str, operator: Peer<Operator>, outcome: Result<Value, OperationError>) {
         let mut pending = self.pending();
-        if pending.calls.len() >= CALLS_MAX {
-            pending.omitted += 1;
-            match outcome.is_ok() {
-                true => drop(pending.calls.pop()),
-                false => return,
-            }
-        }
         pending.calls.push(SealedCall {
             name,
             time: jiff::Timestamp::now(),
             operator,
             outcome,
         });
+        if pending.calls.len() > CALLS_MAX {
+            let significance = |call: &SealedCall| match &call.outcome {
+                Err(error) if error.exception() == "AccessDeniedException" => 0,
+                Err(_) => 1,
+                Ok(_) => 2,
+            };
+            // The newest success is kept, because it may be the call that unsealed the node.
+            let candidates = CALLS_MAX + usize::from(pending.calls[CALLS_MAX].outcome.is_err());
+            let least = (0..candidates)
+                .rev()
+                .min_by_key(|index| significance(&pending.calls[*index]));
+            pending.calls.remove(least.unwrap_or(CALLS_MAX));
+            pending.omitted += 1;
+        }
     }
 
     fn pending(&self) -> MutexGuard<'_, Pending> {
