@@ -195,6 +195,13 @@ groups:
         annotations:
           summary: "Keys in {{ $labels.region }} have no primary after a failover (count: {{ $value }})."
           runbook: "`kmsctl disaster promote --lost REGION --dry-run --keys` lists them. Cancel the deletion of a copy, or import its key material: docs/runbooks/lost-region.md."
+      - alert: KmsKmipObjectProblems
+        expr: max by (region) (kms_kmip_objects_with_problems) > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "KMIP objects in {{ $labels.region }} are unconfirmed, lack a copy or share a name (count: {{ $value }})."
+          runbook: "`kmsctl kmip list --problems` lists them: docs/operations/kmip.md."
       - alert: KmsChangesUndone
         expr: max by (region) (kms_undone_changes) > 0
         for: 10m

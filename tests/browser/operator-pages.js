@@ -106,6 +106,18 @@ await scenario(async (tools) => {
     await assert.rejects(aws.sts("GetCallerIdentity", {}, { credentials: user }), /403/);
   });
 
+  await step("KMIP objects are listed by scope, and their names stay text", async () => {
+    await kmsctl("kmip", "create", "orders", HOSTILE_NAME, "--account", "777788889999");
+    await kmsctl("kmip", "create", "stock", "other-key", "--account", "777788889999");
+    await go(page, "KMIP objects");
+    const objects = page.getByRole("table", { name: "KMIP objects" });
+    await see(objects, "other-key");
+    await check(page, "operator-kmip");
+    await page.getByRole("combobox", { name: "Scope" }).selectOption("777788889999/orders");
+    await objects.getByText("other-key").waitFor({ state: "detached" });
+    await see(objects, HOSTILE_NAME);
+  });
+
   await step("a block's reason stays text in the page and in the terminal", async () => {
     await go(page, "Blocks");
     await see(page, "No identity is blocked");

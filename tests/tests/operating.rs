@@ -1,6 +1,7 @@
 //! Installing, setting up and monitoring a cluster.
 
 pub(crate) mod dev_server;
+pub(crate) mod kmip;
 pub(crate) mod logging;
 pub(crate) mod monitoring;
 pub(crate) mod operator_files;

@@ -5,11 +5,11 @@ use kms_authz::{Action, Authorized};
 use kms_domain::Command;
 use kms_platform::errors::OperationError;
 use kms_raft::View;
-use kms_service::Call;
 use kms_service::authorization::Authorizer;
 use kms_service::change::{
     AppliedChange, AuthorizedChange, ChangeRequest, commit_change, request_key, unique_request_key,
 };
+use kms_service::{Call, Service};
 use prost::Message;
 use std::ops::Deref;
 use std::sync::Arc;
@@ -33,7 +33,8 @@ impl From<OperatorCall> for Action {
 /// `AdminParts`.
 pub(crate) struct AdminCall {
     parts: Arc<AdminParts>,
-    call: Arc<Call<OperatorCall>>,
+    pub(crate) service: Arc<Service>,
+    pub(crate) call: Arc<Call<OperatorCall>>,
 }
 
 impl AdminCall {
@@ -41,10 +42,11 @@ impl AdminCall {
     /// works before bootstrap and without a quorum.
     pub(crate) fn begin(
         parts: Arc<AdminParts>,
+        service: Arc<Service>,
         call: Arc<Call<OperatorCall>>,
     ) -> Result<Self, OperationError> {
         Authorizer::new(&call, &parts.raft.view().state).region()?;
-        Ok(Self { parts, call })
+        Ok(Self { parts, service, call })
     }
 
     /// Returns the operator's name from the client certificate.

@@ -23,6 +23,7 @@ mod identities;
 mod key_hierarchy;
 mod key_overrides;
 mod key_stores;
+mod kmip;
 mod link_key;
 mod list_wrapping_keys;
 mod membership;
@@ -38,6 +39,7 @@ mod trigger_snapshot;
 
 pub use access::{error_status, role_denial};
 pub use certificates::{get_certificates, install_certificates};
+pub use kmip::kmip_problems;
 pub use region_status::is_split_brain;
 
 use access::{AuditedRequest, Rule, rules};
@@ -166,13 +168,14 @@ impl AdminService {
                 .and_then(|refusal| refusal.request_code.clone());
             let approved_by = checked.as_ref().ok().cloned().flatten();
             let request = request.map(|request| AuditedRequest { approved_by, request });
+            let shared = Arc::clone(&service);
             let execute = move |call, audited: AuditedRequest<Q>| async move {
                 let mut request = audited.request;
                 if let Err(refusal) = checked {
                     request.zeroize_secrets();
                     return Err(refusal.error);
                 }
-                let node = AdminCall::begin(parts, call)?;
+                let node = AdminCall::begin(parts, shared, call)?;
                 handler(node, request).await
             };
             let result = match call {

@@ -37,6 +37,7 @@ use crate::commands::key_management::keys::KeysCommand;
 use crate::commands::key_management::rotation::RotationCommand;
 use crate::commands::key_management::tags::TagsCommand;
 use crate::commands::key_stores::KeyStoresCommand;
+use crate::commands::kmip::KmipCommand;
 use crate::commands::kubernetes_plugin::KubernetesPlugin;
 use crate::commands::local::completions::Completions;
 use crate::commands::local::context::ContextCommand;
@@ -169,6 +170,9 @@ pub(crate) enum Command {
     /// Offer keys to AWS KMS or another cluster, as their external key store
     #[command(subcommand)]
     Xks(XksCommand),
+    /// Manage the KMIP clients and objects of databases and storage systems
+    #[command(subcommand)]
+    Kmip(KmipCommand),
     /// Show and manage the replication of multi-Region keys
     #[command(subcommand)]
     Replication(ReplicationCommand),
@@ -359,6 +363,7 @@ mod tests {
             "tags add K",
             "batch encrypt K --dry-run --out f",
             "batch decrypt --from-line 0",
+            "kmip clients add S U --topology t --out o --csr f --rsa",
             "random 0",
             "approve",
             "blocks remove 111122223333 --approval us-east-1.request.code",

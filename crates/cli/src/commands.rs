@@ -8,6 +8,7 @@ pub(crate) mod console;
 pub(crate) mod crypto;
 pub(crate) mod key_management;
 pub(crate) mod key_stores;
+pub(crate) mod kmip;
 pub(crate) mod kubernetes_plugin;
 pub(crate) mod local;
 pub(crate) mod multi_region;
@@ -49,6 +50,7 @@ async fn dispatch(session: &Session, command: &Command) -> Result<(), Failure> {
         Command::Rotation(command) => command.run(session).await,
         Command::Policy(command) => command.run(session).await,
         Command::Blocks(command) => command.run(session).await,
+        Command::Kmip(command) => Box::pin(command.run(session)).await,
         Command::Xks(command) => command.run(session).await,
         Command::Grants(command) => command.run(session).await,
         Command::Iam(command) => command.run(session).await,

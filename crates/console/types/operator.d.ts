@@ -258,6 +258,14 @@ export interface Reads {
   Accounts: [{ Marker?: string }, { Accounts: Account[]; NextMarker?: string }];
   AccessKeys: [{ AccountId?: string; Marker?: string }, { AccessKeys: AccessKey[]; NextMarker?: string }];
   Readiness: [{ Regions: { Lost: string; To: string }; ToContext: string }, Readiness];
+  KmipObjects: [
+    { AccountId?: string; Scope?: string; Marker?: string },
+    {
+      Objects: KmipObject[];
+      Scopes: { AccountId: string; Scope: string; ObjectCount: number }[];
+      NextMarker?: string;
+    },
+  ];
   Blocks: [Nothing, { Blocks: Block[] }];
   SearchAudit: [{ Filter: AuditFilter; Marker?: string }, AuditPage];
   VerifyAudit: [{ Witness?: string; Without: [string, number][] }, Verification];
@@ -316,4 +324,16 @@ export interface Progress {
   Description: { Title: string; Facts: [string, string][]; Effect: string };
   Result?: unknown;
   Error?: Failure;
+}
+
+export interface KmipObject {
+  Id: string;
+  AccountId: string;
+  Scope: string;
+  Names: string[];
+  ObjectType: string;
+  State: string;
+  CreationDate: string;
+  Copies: Record<string, string>;
+  Problems: string[];
 }

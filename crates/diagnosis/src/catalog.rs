@@ -92,6 +92,15 @@ catalog! {
     /// A peer that is up has not acknowledged changes.
     ReplicationLag = "replication_lag",
         "kms_replication_outbox_rows", "KmsPeerRegionBehind", "operations/monitoring";
+    /// A new KMIP object has waited two minutes for other regions or the backup store.
+    KmipUnconfirmed = "kmip_unconfirmed",
+        "kms_kmip_objects_with_problems", "KmsKmipObjectProblems", "operations/kmip";
+    /// A region lacks its copy of a KMIP object, and none is requested.
+    KmipCopyMissing = "kmip_copy_missing",
+        "kms_kmip_objects_with_problems", "KmsKmipObjectProblems", "operations/kmip";
+    /// Several KMIP objects of a scope have the same name.
+    KmipDuplicateName = "kmip_duplicate_name",
+        "kms_kmip_objects_with_problems", "KmsKmipObjectProblems", "operations/kmip";
     /// Regions are paired, but have no council.
     NoCouncil = "no_council", "kms_council_resolution", "KmsCouncilMissing", "concepts/failover";
     /// A node's data disk is nearly full.

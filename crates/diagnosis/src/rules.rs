@@ -6,6 +6,7 @@ mod availability;
 mod backups;
 mod certificates;
 mod key_stores;
+mod kmip;
 mod nodes;
 mod object_stores;
 mod recovery;
@@ -35,6 +36,7 @@ pub(crate) fn find_problems(topology: &Topology<'_>) -> Vec<Problem> {
         problems.extend(approvals::check(topology, region));
         problems.extend(rotation::check(topology, region));
         problems.extend(key_stores::check(topology, region));
+        problems.extend(kmip::check(topology, region));
         problems.extend(recovery::check(topology, region));
         problems.extend(stand_in::check(region));
         problems.extend(replication::check(topology, region));

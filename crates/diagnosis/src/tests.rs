@@ -3,6 +3,7 @@
 mod availability;
 mod backups;
 mod failover;
+mod kmip;
 mod versions;
 
 use kms_proto::admin::v1::{

@@ -39,7 +39,7 @@ impl Cluster {
                 section += &format!("{region:?} = {:?}\n", url_of(region).unwrap_or_default());
             }
             let path = self.node(&node).config();
-            let rest = without_console(&read_text(&path)?);
+            let rest = without_tables(&read_text(&path)?, &TABLES);
             write_private(&path, format!("{}\n\n{section}", rest.trim_end()).as_bytes())?;
         }
         Ok(())
@@ -55,13 +55,13 @@ impl Cluster {
     }
 }
 
-fn without_console(config: &str) -> String {
-    let mut is_in_console = false;
+pub(crate) fn without_tables(config: &str, tables: &[&str]) -> String {
+    let mut is_dropped = false;
     let kept = config.split_inclusive('\n').filter(|line| {
         if line.starts_with('[') {
-            is_in_console = TABLES.contains(&line.trim_end());
+            is_dropped = tables.contains(&line.trim_end());
         }
-        !is_in_console
+        !is_dropped
     });
     kept.collect()
 }

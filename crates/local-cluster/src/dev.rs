@@ -3,12 +3,13 @@
 mod banner;
 mod fixed_key;
 mod forwarder;
+mod kmip;
 mod seed;
 
 pub use fixed_key::{EXAMPLE_ACCESS_KEY_ID, EXAMPLE_SECRET_ACCESS_KEY, FixedAccessKey};
 pub use seed::SEED_EXAMPLE;
 
-use crate::cluster::{Binaries, Cluster, Plan};
+use crate::cluster::{Binaries, Cluster, Endpoint, Plan};
 use crate::forming::READY_WITHIN;
 use crate::names::NodeName;
 use crate::process::StopSignals;
@@ -36,12 +37,21 @@ pub struct Options {
     pub folder: Option<PathBuf>,
     /// The address for AWS clients of the first region. Further regions use the following ports.
     pub listen: Option<SocketAddr>,
+    /// The same for KMIP clients. Without it, the nodes do not serve KMIP.
+    pub kmip_listen: Option<SocketAddr>,
     /// An access key to install and print instead of the random one.
     pub access_key: Option<FixedAccessKey>,
     /// A file of keys and aliases to create.
     pub seed: Option<PathBuf>,
     /// The absolute path of a folder with the console's pages, to serve instead of the embedded ones.
     pub console_folder: Option<PathBuf>,
+}
+
+impl Options {
+    /// The offset of a node's last listener within its region's ports.
+    fn last_port_offset(&self) -> u16 {
+        15 + u16::from(self.kmip_listen.is_some())
+    }
 }
 
 /// Starts the regions, prints how to reach them, and serves until Ctrl-C or SIGTERM.
@@ -58,7 +68,8 @@ pub async fn run(options: Options) -> anyhow::Result<()> {
         .map(|path| Seed::read(path, &options.regions));
     let server = DevServer {
         seed: seed.transpose()?.unwrap_or_default(),
-        forwarder: Forwarder::bind(&options).await?,
+        forwarder: Forwarder::bind(&options, "--listen", options.listen).await?,
+        kmip: Forwarder::bind(&options, "--kmip-listen", options.kmip_listen).await?,
         options,
     };
     let Some(folder) = &server.options.folder else {
@@ -78,7 +89,10 @@ fn check_regions(options: &Options) -> anyhow::Result<()> {
         );
     }
     anyhow::ensure!(
-        usize::from(options.port_base) + 100 * regions.len().saturating_sub(1) + 15 <= usize::from(u16::MAX),
+        usize::from(options.port_base)
+            + 100 * regions.len().saturating_sub(1)
+            + usize::from(options.last_port_offset())
+            <= usize::from(u16::MAX),
         "--port-base {} is too high: each region takes 100 ports",
         options.port_base
     );
@@ -89,6 +103,7 @@ struct DevServer {
     options: Options,
     seed: Seed,
     forwarder: Forwarder,
+    kmip: Forwarder,
 }
 
 impl DevServer {
@@ -103,6 +118,7 @@ impl DevServer {
             Cluster::open_or_create(folder, binaries, Plan::new("dev", &names, 1, options.port_base))?;
         let forwarded = self.forwarder.loopback_urls(&options.regions);
         cluster.enable_console(&forwarded, options.console_folder.as_deref())?;
+        kmip::configure(&cluster, self.kmip.address(0))?;
         // Each node exits when its pipe closes, even if this process is killed.
         let pipes: anyhow::Result<Vec<ChildStdin>> =
             cluster.nodes().iter().map(|node| start(&cluster, node)).collect();
@@ -139,8 +155,13 @@ impl DevServer {
                 key.wait_until_replicated(cluster).await?;
             }
             self.seed.apply(cluster).await?;
-            banner::print(cluster, &self.options, &self.forwarder)?;
-            self.forwarder.serve(cluster).await
+            let kmip_lines = Box::pin(kmip::add_client(cluster, &self.kmip)).await?;
+            banner::print(cluster, &self.options, &self.forwarder, &kmip_lines)?;
+            let _http = self
+                .forwarder
+                .serve(cluster, |node| cluster.port(node, Endpoint::Http));
+            let _kmip = self.kmip.serve(cluster, |node| kmip::port(cluster, node));
+            std::future::pending().await
         })
         .await
     }

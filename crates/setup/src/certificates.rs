@@ -1,7 +1,7 @@
 //! Certificate authorities (CAs) and the certificates that they issue.
 //!
 //! Each purpose has its own CA, so that a certificate for one listener is useless on another. There is one CA
-//! for callers and one for operators, and each region has one for Raft and one for replication.
+//! each for callers, operators and KMIP, and each region has one for Raft and one for replication.
 
 mod parsed;
 mod revocation_list;
@@ -216,7 +216,10 @@ impl Authority {
     }
 
     /// Like [`Self::issue`], for a subject that has further DNS names or IP addresses.
-    pub(crate) fn issue_with_aliases(
+    ///
+    /// # Errors
+    /// As [`Self::issue`].
+    pub fn issue_with_aliases(
         &self,
         folder: &Path,
         name: &str,
@@ -271,13 +274,22 @@ fn read_key(path: &Path) -> anyhow::Result<KeyPair> {
 }
 
 fn leaf_params(names: Vec<String>, uri: &str, valid_for: Duration) -> anyhow::Result<CertificateParams> {
+    let has_host = !names.is_empty();
     let mut params = CertificateParams::new(names)?;
     params.subject_alt_names.push(SanType::URI(uri.try_into()?));
-    params.distinguished_name.push(DnType::CommonName, uri);
-    params.extended_key_usages = vec![
-        ExtendedKeyUsagePurpose::ServerAuth,
-        ExtendedKeyUsagePurpose::ClientAuth,
-    ];
+    if has_host {
+        params.distinguished_name.push(DnType::CommonName, uri);
+        params
+            .extended_key_usages
+            .push(ExtendedKeyUsagePurpose::ServerAuth);
+    } else {
+        // A KMIP client must not pass for a server, and its URI exceeds the 64 characters of a common name.
+        let user = uri.rsplit('/').next().unwrap_or(uri);
+        params.distinguished_name.push(DnType::CommonName, user);
+    }
+    params
+        .extended_key_usages
+        .push(ExtendedKeyUsagePurpose::ClientAuth);
     params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
     // RFC 5280 asks for both key identifiers. rcgen writes the subject's only with basic constraints.
     params.use_authority_key_identifier_extension = true;

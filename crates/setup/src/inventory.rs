@@ -2,6 +2,7 @@
 //! a new listener or kind of personal certificate is described only here.
 
 use crate::certificates::CertificateFiles;
+use crate::kmip::KMIP;
 use crate::topology::{Node, OPERATOR, Topology};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -15,7 +16,7 @@ pub(crate) const PERSONAL_KINDS: [&str; 4] = [OPERATOR, "auditor", "viewer", CAL
 /// The description of one certificate.
 #[derive(Debug, Clone)]
 pub struct Profile {
-    /// A person's name, or `REGION/node-ID`.
+    /// A person's name, `REGION/node-ID`, or a KMIP client's `SCOPE/USER`.
     pub holder: String,
     /// The listener or the kind of personal certificate, which also names the files.
     pub kind: &'static str,
@@ -104,8 +105,8 @@ impl Topology {
             names,
             valid_for: self.lifetime_in(region),
         };
-        vec![
-            profile("client", "client".to_owned(), client_names),
+        let mut profiles = vec![
+            profile("client", "client".to_owned(), client_names.clone()),
             profile("admin", "admin".to_owned(), admin_names),
             profile(
                 "raft",
@@ -113,7 +114,11 @@ impl Topology {
                 vec![format!("node-{}.{domain}", node.id)],
             ),
             profile("replication", format!("{region}-replication"), vec![domain]),
-        ]
+        ];
+        if self.kmip {
+            profiles.push(profile(KMIP, KMIP.to_owned(), client_names));
+        }
+        profiles
     }
 
     /// Returns the CAs that a listener trusts. One bundle of replication CAs is safe, because each pinned

@@ -5,6 +5,7 @@ pub mod certificates;
 pub mod files;
 mod haproxy;
 pub mod inventory;
+pub mod kmip;
 mod node_config;
 pub mod record;
 pub mod revocation;

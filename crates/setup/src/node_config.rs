@@ -44,7 +44,11 @@ fn basic_config(topology: &Topology, node: &Node, with_crl: &[&str]) -> anyhow::
         ("admin", Listener::Admin),
         ("raft", Listener::Raft),
         ("replication", Listener::Replication),
+        ("kmip", Listener::Kmip),
     ] {
+        if name == "kmip" && !topology.kmip {
+            continue;
+        }
         text += &format!(
             "[{name}]\nlisten = \"{any}:{}\"\ncertificate = \"tls/{name}.pem\"\nkey = \"tls/{name}-key.pem\"\nca = \
              \"tls/{name}-ca.pem\"\n",

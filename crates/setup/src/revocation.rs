@@ -24,7 +24,7 @@ pub struct Revocation<'a> {
 
 impl<'a> Revocation<'a> {
     /// Selects the certificates of `targets`, which need not be in the topology any more. Each is `NAME`,
-    /// `KIND/NAME`, `REGION/node-ID`, or a certificate file, which stands for its key.
+    /// `KIND/NAME`, `REGION/node-ID`, `kmip/SCOPE/USER`, or a certificate file, which stands for its key.
     ///
     /// # Errors
     /// If a target has no certificate from these CAs, or a file cannot be read.
@@ -36,18 +36,10 @@ impl<'a> Revocation<'a> {
             }
         }
         let in_out = certificates_in(out, FOLDER_DEPTH_MAX)?;
-        let mut known: Vec<Certificate> = in_out.iter().map(|(_, found)| found.clone()).collect();
-        let issued = signer.authorities.join(ISSUED_FOLDER);
-        if issued.exists() {
-            for path in entries(&issued)? {
-                if file_name(&path).ends_with(".crt") {
-                    known.push(Certificate::read(&path)?);
-                }
-            }
-        }
+        let known = known_certificates(signer, out)?;
         let mut certificates = Vec::new();
         for target in targets {
-            let mut selected = select(signer.topology, target, known.clone())?;
+            let mut selected = select(signer.topology, out, target, known.clone())?;
             selected.retain(|found| {
                 authorities
                     .iter()
@@ -120,9 +112,15 @@ impl<'a> Revocation<'a> {
 
 fn select(
     topology: &Topology,
+    out: &Path,
     target: &str,
     mut known: Vec<Certificate>,
 ) -> anyhow::Result<Vec<Certificate>> {
+    if target.starts_with("kmip/") && !Path::new(target).is_file() {
+        let current = Certificate::read(&out.join(target).join("kmip.pem"))?;
+        known.retain(|found| found.uri == current.uri);
+        return Ok(known);
+    }
     // The names of people and regions have no dots.
     if target.contains('.') {
         let given = Certificate::read(Path::new(target))?;
@@ -165,7 +163,7 @@ fn certificates_in(folder: &Path, depth: usize) -> anyhow::Result<Vec<(PathBuf, 
     Ok(found)
 }
 
-fn entries(folder: &Path) -> anyhow::Result<BTreeSet<PathBuf>> {
+pub(crate) fn entries(folder: &Path) -> anyhow::Result<BTreeSet<PathBuf>> {
     let cannot_read = || format!("cannot read {}", folder.display());
     let mut paths = BTreeSet::new();
     for entry in folder.read_dir().with_context(cannot_read)? {
@@ -174,8 +172,23 @@ fn entries(folder: &Path) -> anyhow::Result<BTreeSet<PathBuf>> {
     Ok(paths)
 }
 
-fn file_name(path: &Path) -> &str {
+pub(crate) fn file_name(path: &Path) -> &str {
     path.file_name()
         .and_then(|name| name.to_str())
         .unwrap_or_default()
+}
+
+/// Returns the certificates in the output folder, and the copies of all that were issued since.
+pub(crate) fn known_certificates(signer: &Signer<'_>, out: &Path) -> anyhow::Result<Vec<Certificate>> {
+    let in_out = certificates_in(out, FOLDER_DEPTH_MAX)?.into_iter();
+    let mut known: Vec<Certificate> = in_out.map(|(_, found)| found).collect();
+    let issued = signer.authorities.join(ISSUED_FOLDER);
+    if issued.exists() {
+        for path in entries(&issued)? {
+            if file_name(&path).ends_with(".crt") {
+                known.push(Certificate::read(&path)?);
+            }
+        }
+    }
+    Ok(known)
 }

@@ -105,21 +105,18 @@ impl Signer<'_> {
     /// # Errors
     /// If the request is invalid, its key is revoked, or the holder still has another key.
     pub fn issue(&self, profile: &Profile, file: &Path, out: &Path) -> anyhow::Result<Certificate> {
-        let unusable = || format!("cannot use the signing request {}", file.display());
-        let request = kms_text::read_pem(file).with_context(unusable)?;
-        ensure!(
-            !request.contains("PRIVATE KEY"),
-            "{} contains a private key, which must stay with its owner",
-            file.display()
-        );
-        let key = PublicKey::from_request(&request).with_context(unusable)?;
+        let (request, key) = self.read_request(&profile.authority, file)?;
         let authority = Authority::open(self.authorities, &profile.authority)?;
-        let revoked = authority.read_list(&RevocationList::path(self.authorities, &profile.authority))?;
-        ensure!(
-            !revoked.contains(&key.first_serial()),
-            "the key in {} is revoked. Generate a new one",
-            file.display()
-        );
+        // The holder of one key under two names could approve their own requests.
+        let is_anothers = |other: &Certificate| {
+            other.key == key && other.uri.rsplit('/').next() != profile.uri.rsplit('/').next()
+        };
+        if let Some(other) = crate::revocation::known_certificates(self, out)?
+            .into_iter()
+            .find(is_anothers)
+        {
+            anyhow::bail!("the key in {} already belongs to {}", file.display(), other.uri);
+        }
         let files = profile.files(out);
         if files.certificate.exists() {
             ensure!(
@@ -142,6 +139,26 @@ impl Signer<'_> {
         write_public(&profile.request(out), request.as_bytes())?;
         write_public(&files.certificate, issued.pem().as_bytes())?;
         Ok(issued)
+    }
+
+    /// Returns the text and the key of a signing request, unless the CA `name` has revoked that key.
+    pub(crate) fn read_request(&self, name: &str, file: &Path) -> anyhow::Result<(String, PublicKey)> {
+        let unusable = || format!("cannot use the signing request {}", file.display());
+        let request = kms_text::read_pem(file).with_context(unusable)?;
+        ensure!(
+            !request.contains("PRIVATE KEY"),
+            "{} contains a private key, which must stay with its owner",
+            file.display()
+        );
+        let key = PublicKey::from_request(&request).with_context(unusable)?;
+        let authority = Authority::open(self.authorities, name)?;
+        let revoked = authority.read_list(&RevocationList::path(self.authorities, name))?;
+        ensure!(
+            !revoked.contains(&key.first_serial()),
+            "the key in {} is revoked. Generate a new one",
+            file.display()
+        );
+        Ok((request.as_str().to_owned(), key))
     }
 
     /// Keeps a copy of a certificate, for a later revocation.

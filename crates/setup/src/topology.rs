@@ -23,7 +23,10 @@ use std::path::Path;
 /// The base port of a node whose address has no port.
 const PORT_BASE: u16 = 7_100;
 
-/// The highest base port that leaves a port for every listener but the optional probes.
+/// The standard port of KMIP.
+const KMIP_PORT: u16 = 5_696;
+
+/// The highest base port that leaves a port for every listener but the optional ones.
 const PORT_BASE_MAX: u16 = u16::MAX - Listener::Http as u16;
 
 /// The role that may make every admin call, as certificates name it.
@@ -36,6 +39,7 @@ operators = ["alice", "bob"]    # Each operator gets certificates and a kmsctl.t
 viewers = []                    # Optional: people who may only read the status
 auditors = []                   # Optional: viewers who may also read the audit trail
 approvals = false               # Optional: true makes dangerous calls need a second operator
+kmip = false                    # Optional: true serves KMIP on port 5696, or on PORT+8 if PORT is not 7100
 home_region = "us-east-1"       # Optional: manages the first account [default: first region by name]
 mode = "production"             # Optional: "development" listens on loopback only [default: production]
 data_dir = "/var/lib/concord"   # Optional: each node's data folder [default: /var/lib/concord]
@@ -58,6 +62,7 @@ create_folder = false           # Optional: false fails while the folder is miss
 # host = "kms.us.example.com"
 # port = 7106                   # Optional: for AWS clients and the console [default: 7106]
 # grpc_port = 7101              # Optional: HAProxy's port for gRPC callers [default: 7101]
+# kmip_port = 5696              # Optional: for KMIP clients, with kmip = true [default: 5696]
 # bind = "0.0.0.0"              # Optional: the address on which HAProxy listens [default: all]
 # [balancer]                    # Optional: writes REGION/haproxy.cfg for each endpoint
 # networks = ["10.0.9.0/28"]    # Connections from these networks must use the PROXY protocol
@@ -119,6 +124,9 @@ pub struct Topology {
     /// Whether dangerous admin calls need a second operator's approval.
     #[serde(default)]
     pub approvals: bool,
+    /// Whether the nodes serve KMIP.
+    #[serde(default)]
+    pub(crate) kmip: bool,
     /// See [`Topology::home_region`].
     home_region: Option<String>,
     /// The data folder of every node. A relative path starts at the node's `kmsd.toml`.
@@ -219,6 +227,8 @@ pub enum Listener {
     Http = 6,
     /// Health checks. On machines, only nodes that serve a shared host name have this listener.
     Probes = 7,
+    /// KMIP clients. With the default base port, it uses the standard port instead.
+    Kmip = 8,
 }
 
 impl Node {
@@ -273,7 +283,10 @@ impl Node {
 
     /// Returns the port of a listener.
     pub const fn port(&self, listener: Listener) -> u16 {
-        self.port_base.saturating_add(listener as u16)
+        match listener {
+            Listener::Kmip if self.port_base == PORT_BASE => KMIP_PORT,
+            _ => self.port_base.saturating_add(listener as u16),
+        }
     }
 }
 

@@ -6,6 +6,7 @@
 //! OUT/<region>/root.key                    the region's root key, unless the topology configures its seals
 //! OUT/<region>/node-<id>/                  one node's kmsd.toml, root.key and tls/
 //! OUT/<region>/haproxy.cfg                 the load balancer of the region's shared host name
+//! OUT/kmip/<scope>/<user>/                 the files of a KMIP client, from `kmsctl kmip clients add`
 //! OUT/<role>s/<name>/                      the kmsctl.toml and certificates of an operator, auditor or viewer
 //! ```
 //!
@@ -24,6 +25,7 @@ use crate::certificates::{
 use crate::files::{private_folder, read_text, remove_if_present, write_private, write_public};
 use crate::haproxy::haproxy_config;
 use crate::inventory::Profile;
+use crate::kmip::KMIP;
 use crate::node_config::node_config;
 use crate::root_key::generate_root_key;
 use crate::signer::{Renewal, Signer, update_file};
@@ -68,6 +70,11 @@ pub fn write(topology: &Topology, paths: &Paths) -> anyhow::Result<Vec<PathBuf>>
     }
     for node in topology.nodes()? {
         writer.check_config(&node)?;
+    }
+    // With a list from the start, revoking a KMIP client needs no restart, which would disturb the others.
+    let kmip_list = RevocationList::path(&paths.authorities, KMIP);
+    if topology.kmip && !kmip_list.exists() && !paths.authorities.join("kmip-ca.pem").exists() {
+        writer.authority(KMIP)?.revoke(&[], &kmip_list)?;
     }
     for region in topology.regions.keys() {
         writer.region(region)?;

@@ -14,6 +14,7 @@ certificatesIssuedFor: ""
 # Sections of kmsd.toml, with the keys of docs/reference/configuration.md: seal, backup, object_store, audit,
 # console, log, limits and so on. A relative path names a file of `extraSecrets`. Without `seal`, the nodes
 # read root.key from the Secret RELEASE-root-key. A change takes effect when the pods next restart.
+# A `kmip` section, which the topology's `kmip = true` adds, opens port 5696 on the pods and the Service RELEASE.
 config: {}
 
 # The names of Secrets with further files, such as PINs, credentials and CAs. Each key becomes a file beside

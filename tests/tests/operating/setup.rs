@@ -3,6 +3,7 @@
 mod apply;
 mod certificates;
 mod generated;
+mod kmip;
 pub(super) mod manual;
 mod renewal;
 mod runbooks;

@@ -32,6 +32,7 @@ macro_rules! rules {
 }
 
 rules! {
+    DescribeKmipObject: Viewer;
     DescribeProxyStore: Viewer;
     DescribeReplication: Viewer;
     GetCertificates: Viewer;
@@ -42,6 +43,7 @@ rules! {
     ListAccessKeys: Viewer;
     ListAccounts: Viewer;
     ListBlocks: Viewer;
+    ListKmipObjects: Viewer;
     ListOrphanedObjects: Viewer;
     ListProxyStores: Viewer;
     ListRegionPairs: Viewer;
@@ -95,10 +97,12 @@ rules! {
     Approve: Operator;
     CancelRootKeyRotation: Operator;
     CopyAuditTrail: Operator;
+    CreateKmipObject: Operator;
     ExcludeReplicas: Operator;
     FormCouncil: Operator;
     GiveBackKeys: Operator;
     InstallCertificates: Operator;
+    PromoteKmipObject: Operator;
     RaiseFeatureLevel: Operator;
     ReprieveKey: Operator;
     RotateWrappingKey: Operator;
@@ -112,6 +116,7 @@ rules! {
     // These can need approval. docs/operations/operators.md lists them too.
     AbandonReplicas: Operator, subjects::abandon_replicas;
     AcknowledgeAuditTrailLoss: Operator, subjects::acknowledge_audit_trail_loss;
+    AddKmipClient: Operator, subjects::add_kmip_client;
     AddProxyCredential: Operator, subjects::add_proxy_credential;
     BeginRootKeyRotation: Operator, subjects::begin_root_key_rotation;
     CheckApproval: Operator, subjects::check_approval;
@@ -125,9 +130,13 @@ rules! {
     LinkKey: Operator, subjects::link_key;
     OfferKey: Operator, subjects::offer_key;
     PairRegion: Operator, subjects::pair_region;
+    RecoverKmipObject: Operator,
+        |call, _| always(format!("Recover the destroyed KMIP object {:?}.", call.id));
     RemakeReplicas: Operator, subjects::remake_replicas;
     RemoveSeal: Operator,
         |call, _| only_if(!call.dry_run, format!("Remove the seal {:?}.", call.name));
+    ReplicateKmipObject: Operator,
+        |call, _| always(format!("Copy the KMIP object {:?} to region {:?}.", call.id, call.region));
     RequireBackup: Operator,
         |call, _| only_if(!call.required, "Use new keys before they are backed up.".to_owned());
     ResetKeyPolicy: Operator, subjects::reset_key_policy;

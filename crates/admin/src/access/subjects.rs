@@ -51,6 +51,17 @@ pub(super) fn create_access_key(request: &v1::CreateAccessKeyRequest, _: &State)
     ))
 }
 
+pub(super) fn add_kmip_client(request: &v1::AddKmipClientRequest, _: &State) -> Subject {
+    let v1::AddKmipClientRequest {
+        account_id,
+        scope,
+        user_name,
+    } = request;
+    always(format!(
+        "Let user {user_name:?} read, change and destroy every KMIP object in scope {scope:?} of account {account_id:?}."
+    ))
+}
+
 pub(super) fn reset_key_policy(request: &v1::ResetKeyPolicyRequest, _: &State) -> Subject {
     let v1::ResetKeyPolicyRequest { key_arn, reason } = request;
     always(format!(

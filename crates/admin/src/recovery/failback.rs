@@ -60,13 +60,16 @@ impl AdminCall {
             .into_iter()
             .partition(|key| is_moving(&view.state, key, &region));
         let moves = new.clone().into_iter().map(|key| self.begin_move(key, &region));
-        let refusals: Vec<Option<v1::KeyRefusal>> =
+        let results: Vec<Result<(), OperationError>> =
             stream::iter(moves).buffered(CONCURRENT_MOVES_MAX).collect().await;
         let mut awaited = earlier.clone();
-        for (key, refusal) in new.into_iter().zip(refusals) {
-            match refusal {
-                Some(refusal) => response.refused.push(refusal),
-                None => awaited.push(key),
+        for (key, result) in new.into_iter().zip(results) {
+            match result {
+                Err(error) => response.refused.push(v1::KeyRefusal {
+                    key: key.to_string(),
+                    reason: error.to_string(),
+                }),
+                Ok(()) => awaited.push(key),
             }
         }
         let view = self.await_moves(&awaited, &region).await;
@@ -87,6 +90,23 @@ impl AdminCall {
         Ok(response)
     }
 
+    /// Moves one key's primary role to `target`, or waits for such a move that has already begun.
+    pub(crate) async fn move_primary(&self, key: KeyName, target: &RegionName) -> Result<(), OperationError> {
+        if !is_moving(&self.raft.view().state, &key, target) {
+            self.begin_move(key, target).await?;
+        }
+        let view = self.await_moves(&[key], target).await;
+        if is_moving(&view.state, &key, target) {
+            return Err(OperationError::Unconfirmed(format!(
+                "{target} has not taken the primary role yet; the move continues once it responds"
+            )));
+        }
+        match reason_not_moved(&view.state, &key, target) {
+            Some(reason) => Err(KmsError::IdentityConflict(reason).into()),
+            None => Ok(()),
+        }
+    }
+
     /// Waits up to `MOVES_TIMEOUT` for the target to accept or decline each move, and returns the latest
     /// view.
     async fn await_moves(&self, keys: &[KeyName], target: &RegionName) -> Arc<View> {
@@ -96,8 +116,8 @@ impl AdminCall {
         self.raft.view()
     }
 
-    /// Starts moving one key's primary role to `target`. Returns the reason if that fails.
-    async fn begin_move(&self, name: KeyName, target: &RegionName) -> Option<v1::KeyRefusal> {
+    /// Starts moving one key's primary role to `target`.
+    async fn begin_move(&self, name: KeyName, target: &RegionName) -> Result<(), OperationError> {
         let begun = self.step(|allowed| {
             let state = allowed.state();
             let (key, arn) = state.existing_key(&name)?;
@@ -112,11 +132,7 @@ impl AdminCall {
                 Command::UpdatePrimaryRegion(command),
             ))
         });
-        let refusal = begun.await.err()?;
-        Some(v1::KeyRefusal {
-            key: name.to_string(),
-            reason: refusal.to_string(),
-        })
+        begun.await.map(drop)
     }
 }
 

@@ -45,6 +45,7 @@ impl AdminCall {
             standing_in_for: self.readiness.standing_in_for(),
             key_stores: self.key_stores.health(state),
             object_store_failures: self.store_health.report(),
+            kmip_problems: Default::default(),
             keys_without_primary: None,
             keys_with_rolled_back_changes: None,
             peers: state.peers().map(|peer| self.peer_health(state, peer)).collect(),
@@ -86,10 +87,13 @@ fn fence_cause(state: &State) -> Option<&'static str> {
     })
 }
 
-/// Fills in the fields whose cost grows with the state. In a healthy region, all that it scans is empty.
+/// Fills in the fields whose cost grows with the state. In a healthy region, it scans only the KMIP objects.
 fn with_counts(mut health: v1::NodeHealth, state: &State, now: Timestamp) -> v1::NodeHealth {
     health.keys_without_primary = Some(state.orphans().count() as u64);
     health.keys_with_rolled_back_changes = Some(state.rolled_back_changes().count() as u64);
+    for problem in crate::kmip_problems(state, now).into_values().flatten() {
+        *health.kmip_problems.entry(problem.to_owned()).or_default() += 1;
+    }
     for (report, peer) in health.peers.iter_mut().zip(state.peers()) {
         let oldest = state.outbox_of(&peer.name, None).map(|row| row.since).min();
         report.lag_ms = Some(oldest.map_or(0, |since| now.since_ms(since)));

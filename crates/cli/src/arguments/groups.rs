@@ -71,6 +71,7 @@ pub(super) const GROUPS: &[Group] = &[
             "access-keys",
             "blocks",
             "xks",
+            "kmip",
         ],
     },
     Group {

@@ -28,7 +28,7 @@ pub(crate) enum CertificatesCommand {
     Renew(renew::Renew),
     /// Issue a personal certificate for a key that stays with its owner
     Issue(Issue),
-    /// Add the certificates of people or nodes to the revocation lists
+    /// Add the certificates of people, nodes or KMIP clients to the revocation lists
     Revoke(Revoke),
 }
 
@@ -79,7 +79,7 @@ impl SetupFiles {
     }
 }
 
-fn check_out(out: &Path) -> Result<(), Failure> {
+pub(super) fn check_out(out: &Path) -> Result<(), Failure> {
     if out.is_dir() {
         return Ok(());
     }
@@ -139,7 +139,7 @@ pub(crate) struct Revoke {
     #[command(flatten)]
     files: SetupFiles,
     /// NAME for all certificates of a person; operator/NAME, auditor/NAME, viewer/NAME or caller/NAME for one
-    /// kind; REGION/node-ID for a node; or FILE.pem for one key
+    /// kind; REGION/node-ID for a node; kmip/SCOPE/USER for a KMIP client; or FILE.pem for one key
     #[arg(required = true, value_name = "HOLDER")]
     holders: Vec<String>,
     /// Do not ask for confirmation

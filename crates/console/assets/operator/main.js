@@ -22,6 +22,7 @@ const ROUTES = [
   { path: "/backups", load: async () => (await import("./backups.js")).backupsPage },
   { path: "/accounts/:tab?", load: async () => (await import("./accounts.js")).accountsPage },
   { path: "/blocks", load: async () => (await import("./blocks.js")).blocksPage },
+  { path: "/kmip", load: async () => (await import("./kmip.js")).kmipPage },
   { path: "/audit", load: async () => (await import("./audit.js")).auditPage },
   { path: "/verification", load: async () => (await import("./verification.js")).verificationPage },
   { path: "/readiness", load: async () => (await import("./readiness.js")).readinessPage },
@@ -46,6 +47,7 @@ const NAVIGATION = [
     links: [
       { label: "Accounts", path: "/accounts", icon: "users" },
       { label: "Blocks", path: "/blocks", icon: "lock" },
+      { label: "KMIP objects", path: "/kmip", icon: "key" },
     ],
   },
   {

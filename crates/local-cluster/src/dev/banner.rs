@@ -9,7 +9,12 @@ use std::io::Write;
 /// The services of the HTTP listener. `AWS_ENDPOINT_URL` would also redirect S3 and every other service.
 const SERVICES: [&str; 4] = ["KMS", "STS", "IAM", "CLOUDTRAIL"];
 
-pub(super) fn print(cluster: &Cluster, options: &Options, forwarder: &Forwarder) -> anyhow::Result<()> {
+pub(super) fn print(
+    cluster: &Cluster,
+    options: &Options,
+    forwarder: &Forwarder,
+    kmip_lines: &str,
+) -> anyhow::Result<()> {
     let first = cluster.regions().first().context("the cluster has no region")?;
     let url = |index, region| {
         forwarder
@@ -41,6 +46,7 @@ pub(super) fn print(cluster: &Cluster, options: &Options, forwarder: &Forwarder)
         cluster.aws_credentials().display(),
         cluster.kmsctl_config().display(),
     );
+    text += kmip_lines;
     text += &match options.folder {
         Some(_) => format!(
             "Ready. Keys are kept in {}. Press Ctrl-C to stop.\n",

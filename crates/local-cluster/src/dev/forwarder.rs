@@ -1,11 +1,12 @@
-//! `kmsd dev --listen`: forwards TCP connections to the nodes' HTTP listeners.
+//! `kmsd dev --listen` and `--kmip-listen`: forwards TCP connections to the nodes' listeners.
 //!
-//! Nodes in development mode listen on loopback only, and that rule stays intact: only the listener for AWS
-//! clients is exposed. The ports are bound first and served last, so a client that connects during startup
+//! Nodes in development mode listen on loopback only, and that rule stays intact: only the listeners for
+//! clients are exposed. The ports are bound first and served last, so a client that connects during startup
 //! waits until the access key and the seeded keys exist.
 
 use super::Options;
-use crate::cluster::{Cluster, Endpoint};
+use crate::cluster::Cluster;
+use crate::names::NodeName;
 use anyhow::Context;
 use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -17,13 +18,17 @@ use tokio::task::JoinSet;
 /// The pause after a failed `accept`, such as when the process is out of file descriptors.
 const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 
-/// One listener for each region, in the regions' order. Empty without `--listen`.
+/// One listener for each region, in the regions' order. Empty without the flag.
 pub(super) struct Forwarder(Vec<Arc<TcpListener>>);
 
 impl Forwarder {
-    pub(super) async fn bind(options: &Options) -> anyhow::Result<Self> {
+    pub(super) async fn bind(
+        options: &Options,
+        flag: &str,
+        first: Option<SocketAddr>,
+    ) -> anyhow::Result<Self> {
         let mut listeners = Vec::new();
-        let Some(first) = options.listen else {
+        let Some(first) = first else {
             return Ok(Self(listeners));
         };
         for index in 0..u16::try_from(options.regions.len())? {
@@ -31,13 +36,15 @@ impl Forwarder {
             let port = first
                 .port()
                 .checked_add(if first.port() == 0 { 0 } else { index });
-            let port = port.context("the port of --listen is too high: each region takes one port")?;
+            let port =
+                port.with_context(|| format!("the port of {flag} is too high: each region takes one port"))?;
             let is_node_port = port.checked_sub(options.port_base).is_some_and(|offset| {
-                usize::from(offset / 100) < options.regions.len() && (10..=15).contains(&(offset % 100))
+                usize::from(offset / 100) < options.regions.len()
+                    && (10..=options.last_port_offset()).contains(&(offset % 100))
             });
             anyhow::ensure!(
                 !is_node_port,
-                "--listen needs port {port}, which a node uses: choose another port, or another --port-base"
+                "{flag} needs port {port}, which a node uses: choose another port, or another --port-base"
             );
             let address = SocketAddr::new(first.ip(), port);
             let listener = TcpListener::bind(address).await;
@@ -48,8 +55,8 @@ impl Forwarder {
         Ok(Self(listeners))
     }
 
-    /// Returns the URL at which a client on this machine reaches the region with this index.
-    pub(super) fn url(&self, index: usize) -> Option<String> {
+    /// Returns the address at which a client on this machine reaches the region with this index.
+    pub(super) fn address(&self, index: usize) -> Option<SocketAddr> {
         let mut address = self.0.get(index)?.local_addr().ok()?;
         if address.ip().is_unspecified() {
             address.set_ip(match address {
@@ -57,7 +64,11 @@ impl Forwarder {
                 SocketAddr::V6(_) => Ipv6Addr::LOCALHOST.into(),
             });
         }
-        Some(format!("http://{address}"))
+        Some(address)
+    }
+
+    pub(super) fn url(&self, index: usize) -> Option<String> {
+        self.address(index).map(|address| format!("http://{address}"))
     }
 
     /// Returns the URL of each of `regions` that is reachable on loopback. The console needs that, because
@@ -74,13 +85,13 @@ impl Forwarder {
             .collect()
     }
 
-    /// Forwards connections until the future is dropped.
-    pub(super) async fn serve(&self, cluster: &Cluster) -> anyhow::Result<()> {
+    /// Forwards connections until the result is dropped.
+    pub(super) fn serve(&self, cluster: &Cluster, port: impl Fn(&NodeName) -> u16) -> JoinSet<()> {
         let mut tasks = JoinSet::new();
         for (listener, node) in self.0.iter().zip(cluster.nodes()) {
-            tasks.spawn(accept(Arc::clone(listener), cluster.port(&node, Endpoint::Http)));
+            tasks.spawn(accept(Arc::clone(listener), port(&node)));
         }
-        std::future::pending().await
+        tasks
     }
 }
 

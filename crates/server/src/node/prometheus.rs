@@ -7,7 +7,7 @@ use axum::extract::State;
 use axum::http::header::CONTENT_TYPE;
 use axum::response::IntoResponse;
 use axum::routing::get;
-use kms_admin::is_split_brain;
+use kms_admin::{is_split_brain, kmip_problems};
 use kms_domain::model::multi_region::RecordId;
 use kms_domain::multi_region::describe;
 use kms_domain::vocabulary::Timestamp;
@@ -75,6 +75,7 @@ kms_key_stores_unavailable Custom key stores with keys that have failed, or that
 kms_key_usages_dropped_total Key uses that were dropped, and that GetKeyLastUsage will not report.
 kms_keys Keys in the region, in any state.
 kms_keys_without_primary Keys whose primary was lost and that have no new primary yet.
+kms_kmip_objects_with_problems KMIP objects that are unconfirmed, lack a copy or share a name.
 kms_kmip_rejections_total KMIP requests that failed before their operation or caller was known, by reason.
 kms_log_lines_lost_total Log lines that were dropped because standard output was blocked or failed.
 kms_lost_regions Council members that were declared lost and have not returned.
@@ -217,7 +218,11 @@ pub(super) async fn serve(
 async fn scrape(State(scrape): State<Scrape>) -> impl IntoResponse {
     read_gauges(&scrape.node);
     let (view, now) = (scrape.node.raft.view(), scrape.node.clock.now());
-    if let Err(error) = tokio::task::spawn_blocking(move || read_outbox(&view.state, now)).await {
+    let scan = move || {
+        read_outbox(&view.state, now);
+        gauge!("kms_kmip_objects_with_problems").set(number(kmip_problems(&view.state, now).len() as u64));
+    };
+    if let Err(error) = tokio::task::spawn_blocking(scan).await {
         tracing::warn!(%error, "cannot read the replication metrics");
     }
     counter!("kms_log_lines_lost_total").absolute(logging::lines_lost());

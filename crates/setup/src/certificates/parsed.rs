@@ -117,6 +117,13 @@ impl PublicKey {
         }
     }
 
+    pub(crate) fn of(pair: &rcgen::KeyPair) -> Self {
+        Self {
+            info: pair.subject_public_key_info(),
+            bits: pair.der_bytes().to_vec(),
+        }
+    }
+
     /// Returns the key of a CSR, if that key has signed it. The requested names and extensions are ignored.
     pub(crate) fn from_request(pem: &str) -> anyhow::Result<Self> {
         let der = CertificateSigningRequestDer::from_pem_slice(pem.as_bytes())

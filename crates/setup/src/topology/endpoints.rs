@@ -1,7 +1,7 @@
 //! The regions' shared host names, the regions that stand in for each other, and the load balancers.
 
 use super::kubernetes::is_host;
-use super::{Listener, PORT_BASE, Topology, host_and_port, without_brackets};
+use super::{KMIP_PORT, Listener, PORT_BASE, Topology, host_and_port, without_brackets};
 use anyhow::{Context, ensure};
 use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
@@ -15,6 +15,7 @@ pub(crate) struct Endpoint {
     host: String,
     port: Option<u16>,
     grpc_port: Option<u16>,
+    kmip_port: Option<u16>,
     /// The local address on which HAProxy listens.
     pub(crate) bind: Option<IpAddr>,
 }
@@ -50,6 +51,10 @@ impl Endpoint {
 
     pub(crate) fn grpc_port(&self) -> u16 {
         self.grpc_port.unwrap_or(PORT_BASE + Listener::Client as u16)
+    }
+
+    pub(crate) fn kmip_port(&self) -> u16 {
+        self.kmip_port.unwrap_or(KMIP_PORT)
     }
 
     pub(crate) fn url(&self) -> String {
@@ -100,13 +105,18 @@ impl Topology {
                 self.balancer.is_some() || (endpoint.bind.is_none() && endpoint.grpc_port.is_none()),
                 "bind and grpc_port in endpoints.{region} have no effect without a [balancer] section"
             );
+            ensure!(
+                self.kmip || endpoint.kmip_port.is_none(),
+                "endpoints.{region}.kmip_port has no effect without kmip = true"
+            );
+            let kmip_port = self.kmip.then(|| endpoint.kmip_port());
             let grpc_port = self.balancer.as_ref().map(|_| endpoint.grpc_port());
-            for port in [endpoint.port()].into_iter().chain(grpc_port) {
+            for port in [endpoint.port()].into_iter().chain(grpc_port).chain(kmip_port) {
                 ensure!(port > 0, "the ports in endpoints.{region} must not be 0");
                 let address = host_and_port(&endpoint.host(), port);
                 ensure!(
                     addresses.insert(address.clone()),
-                    "{address} is used twice. Give endpoints.{region} another host, port or grpc_port"
+                    "{address} is used twice. Give endpoints.{region} another host, port, grpc_port or kmip_port"
                 );
             }
             let service = self

@@ -6,7 +6,7 @@ use anyhow::ensure;
 use toml::{Table, Value};
 
 /// The keys of `kmsd.toml` that other generated files depend on, each with the topology's field that sets it.
-const RESERVED: [(&str, &str); 9] = [
+const RESERVED: [(&str, &str); 10] = [
     ("cluster", "cluster"),
     ("region", "[regions.NAME]"),
     ("node_id", "[regions.NAME]"),
@@ -15,6 +15,7 @@ const RESERVED: [(&str, &str); 9] = [
     ("stand_in", "[stand_in]"),
     ("admin.approvals", "approvals"),
     ("http.proxy_protocol_from", "balancer.networks"),
+    ("kmip.proxy_protocol_from", "balancer.networks"),
     ("client.proxy_protocol_from", "balancer.networks"),
 ];
 
@@ -93,6 +94,9 @@ impl Topology {
             let listener = section("proxy_protocol_from", balancer.networks.clone());
             if self.endpoints.contains_key(region) {
                 overlay.insert("client".to_owned(), listener.clone());
+                if self.kmip {
+                    overlay.insert("kmip".to_owned(), listener.clone());
+                }
             }
             if self.serves_shared_host(region) {
                 overlay.insert("http".to_owned(), listener);

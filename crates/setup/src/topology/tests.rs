@@ -210,12 +210,20 @@ fn invalid_endpoints_roles_and_settings_are_rejected_by_name() {
         "{EXAMPLE}{}[regions.eu-west-1]\n1 = \"b\"\n",
         sections.replace("\n# ", "\n")
     )
-    .replace("approvals = false", "approvals = true");
+    .replace("approvals = false", "approvals = true")
+    .replace("kmip = false", "kmip = true");
     read(&text).unwrap();
     for (valid, invalid, message) in [
         ("endpoints.us-east-1", "endpoints.x", "endpoints.x has no"),
         ("kms.us.example.com", "kms:443", "host must be"),
         ("grpc_port = 7101", "grpc_port = 7106", "is used twice"),
+        ("kmip_port = 5696", "kmip_port = 7106", "is used twice"),
+        ("kmip = true", "kmip = false", "kmip_port has no effect"),
+        (
+            "kms-3.example.com:7100",
+            "kms-2.example.com:5695",
+            "port 5696 for KMIP",
+        ),
         ("10.0.9.0/28", "10.0.9.0", "must be a network"),
         ("10.0.9.0/28", "0.0.0.0/0", "forge"),
         ("10.0.9.1", "10.0.8.1", "balancer.source"),

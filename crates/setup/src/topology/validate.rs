@@ -59,6 +59,9 @@ impl Topology {
         for node in nodes.iter().filter(|node| self.serves_shared_host(&node.region)) {
             check_probes_port(node, &nodes)?;
         }
+        if self.kmip {
+            nodes.iter().try_for_each(|node| check_kmip_port(node, &nodes))?;
+        }
         Ok(())
     }
 
@@ -191,6 +194,23 @@ fn check_probes_port(node: &Node, nodes: &[Node]) -> anyhow::Result<()> {
             .is_some_and(is_free),
         "{node} serves a shared host name, so its probes need the seventh port above its base port, which is not \
          available. Give the nodes of one host base ports that are at least 7 apart"
+    );
+    Ok(())
+}
+
+fn check_kmip_port(node: &Node, nodes: &[Node]) -> anyhow::Result<()> {
+    let port = node.port(Listener::Kmip);
+    let is_taken = nodes
+        .iter()
+        .filter(|other| is_same_host(node, other))
+        .any(|other| {
+            (other.port(Listener::Client)..=other.port(Listener::Probes)).contains(&port)
+                || (other != node && other.port(Listener::Kmip) == port)
+        });
+    anyhow::ensure!(
+        !is_taken,
+        "{node} needs port {port} for KMIP, which another listener uses. Give the nodes of one host base ports \
+         that are at least 8 apart"
     );
     Ok(())
 }

@@ -128,6 +128,9 @@ impl Writer<'_> {
         let account = Some(topology.account.as_str()).filter(|_| topology.home_region() == region);
         let mut config = topology.shared_sections(region)?;
         config.insert("console".to_owned(), self.console(release)?.into());
+        if topology.kmip {
+            config.insert("kmip".to_owned(), toml::Table::new().into());
+        }
         for file in certificate_files(topology, release).keys() {
             if let Some(listener) = file.strip_suffix(CRL_SUFFIX) {
                 let section = toml::Table::from_iter([("crl".to_owned(), toml::Value::from(file.as_str()))]);

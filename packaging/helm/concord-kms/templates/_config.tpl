@@ -8,7 +8,11 @@
 {{- $own := dict "cluster" $values.cluster "region" $values.region "node_id" $id "mode" "production" "memory" $values.memory }}
 {{- /* A node restricts its data folder to mode 0700, which it cannot do to the volume's root. */}}
 {{- $_ := set $own "data_dir" "/var/lib/concord/data" }}
-{{- range $name, $port := dict "client" 7101 "admin" 7102 "raft" 7103 "replication" 7104 }}
+{{- $ports := dict "client" 7101 "admin" 7102 "raft" 7103 "replication" 7104 }}
+{{- if hasKey $values.config "kmip" }}
+  {{- $_ := set $ports "kmip" 5696 }}
+{{- end }}
+{{- range $name, $port := $ports }}
   {{- $file := printf "node-%d-%s" $id $name }}
   {{- $_ := set $own $name (dict "listen" (printf "%s:%d" $address $port) "certificate" (print $file ".pem") "key" (print $file "-key.pem") "ca" (print $name "-ca.pem")) }}
 {{- end }}

@@ -22,7 +22,7 @@ spec:
     {{- /* A rule with an empty `from` would admit everybody. */}}
     {{- with .clientsFrom }}
     - from: {{ toJson . }}
-      ports: [{ port: 7101 }, { port: 7106 }{{ if $.Values.clientService.probes }}, { port: 7107 }{{ end }}]
+      ports: [{ port: 7101 }, { port: 7106 }{{ if $.Values.clientService.probes }}, { port: 7107 }{{ end }}{{ if hasKey $.Values.config "kmip" }}, { port: 5696 }{{ end }}]
     {{- end }}
     {{- with .operatorsFrom }}
     - from: {{ toJson . }}

@@ -35,6 +35,9 @@ spec:
   ports:
     - { name: client, port: 7101, targetPort: client }
     - { name: https, port: 7106, targetPort: https }
+    {{- if hasKey .Values.config "kmip" }}
+    - { name: kmip, port: 5696, targetPort: kmip }
+    {{- end }}
     {{- if .Values.clientService.probes }}
     - { name: probes, port: 7107, targetPort: probes }
     {{- end }}

@@ -1,6 +1,6 @@
 {{- /*
-The pod template depends on no node id, certificate or configuration. Replacing one node therefore restarts no
-other.
+The pod template depends on no node id, certificate or configuration, except for its ports. Replacing one node
+therefore restarts no other.
 */ -}}
 {{- define "concord.nodePod" -}}
 metadata:
@@ -56,6 +56,9 @@ spec:
         {{- end }}
         - { name: https, containerPort: 7106 }
         - { name: probes, containerPort: 7107 }
+        {{- if hasKey .Values.config "kmip" }}
+        - { name: kmip, containerPort: 5696 }
+        {{- end }}
       # A restart can leave a node sealed, so only a minute without a response causes one.
       livenessProbe:
         httpGet: { path: /livez, port: probes }

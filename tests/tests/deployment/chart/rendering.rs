@@ -30,6 +30,7 @@ config:
     outer: {provider: kms, key_id: alias/seal, region: eu-west-1, credentials_file: credentials}
   admin: {crl: admin-crl.pem}
   http: {hand_on: false}
+  kmip: {crl: kmip-revoked.pem}
   limits: {request_bytes_max: 4194304}
   xks_endpoints: [{uri: "https://xks.example.com"}]
   console:
@@ -113,7 +114,14 @@ async fn rendered_configurations_are_valid() -> anyhow::Result<()> {
             !rendered.contains("kms-us-bootstrap"),
             "the Job must be requested"
         );
-        for optional in ["add: [IPC_LOCK]", "kind: PodMonitor", "port: 7105"] {
+        for optional in [
+            "add: [IPC_LOCK]",
+            "kind: PodMonitor",
+            "port: 7105",
+            "{ port: 5696 }",
+            "targetPort: kmip",
+            "node-3-kmip.pem",
+        ] {
             ensure!(
                 rendered.contains(optional) == (values == EVERYTHING),
                 "{optional}"

@@ -74,6 +74,7 @@ const SYNTHETIC: &[(&str, &str)] = &[
         "kms_approvals_required{node=\"a\"} 0\nkms_approvals_required{node=\"b\"} 1\n",
     ),
     ("KmsKeysWithoutPrimary", "kms_keys_without_primary 2\n"),
+    ("KmsKmipObjectProblems", "kms_kmip_objects_with_problems 2\n"),
     ("KmsChangesUndone", "kms_undone_changes 2\n"),
     ("KmsBackupBehind", "kms_backup_lag_seconds 300\n"),
     ("KmsKeysAwaitBackup", "kms_backup_waiting_materials 2\n"),

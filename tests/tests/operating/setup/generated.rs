@@ -29,6 +29,7 @@ async fn shared_host_reaches_certificates_configurations_and_haproxy() -> anyhow
     let folder = scratch.path();
     set_up(folder, "").await?;
     let fields = "endpoints.us-east-1 = { host = 'kms.test', port = 8443 }
+        kmip = true
         balancer = { networks = ['127.0.0.2/32'], source = '127.0.0.2' }
         stand_in.regions = ['us-east-1', 'eu-west-1']";
     set_up(folder, fields).await?;
@@ -44,10 +45,20 @@ async fn shared_host_reaches_certificates_configurations_and_haproxy() -> anyhow
     }
     assert_contains(folder, "operators/bob/kmsctl.toml", "https://kms.test:8443");
     assert_contains(folder, "us-east-1/haproxy.cfg", "127.0.0.1:7126 port 7127 backup");
+    assert_contains(
+        folder,
+        "us-east-1/haproxy.cfg",
+        "bind 127.0.0.1:5696\n    server us-east-1.1 127.0.0.1:7118",
+    );
+    assert_contains(
+        folder,
+        US_CONFIG,
+        "listen = \"127.0.0.1:7118\"\nproxy_protocol_from",
+    );
     let haproxy = fs::read_to_string(folder.join("out/us-east-1/haproxy.cfg"))?;
     assert!(
-        !haproxy.contains(":7121"),
-        "gRPC reaches the stand-in:\n{haproxy}"
+        !haproxy.contains(":7121") && !haproxy.contains(":7128"),
+        "gRPC or KMIP reaches the stand-in:\n{haproxy}"
     );
     if let Ok(program) = std::env::var("CONCORD_HAPROXY") {
         shell(

@@ -23,6 +23,7 @@ use tonic_prost::ProstCodec;
 use tonic_types::StatusExt;
 
 const FOR_VIEWERS: &[&str] = &[
+    "DescribeKmipObject",
     "DescribeProxyStore",
     "DescribeReplication",
     "GetCertificates",
@@ -33,6 +34,7 @@ const FOR_VIEWERS: &[&str] = &[
     "ListAccessKeys",
     "ListAccounts",
     "ListBlocks",
+    "ListKmipObjects",
     "ListOrphanedObjects",
     "ListProxyStores",
     "ListRegionPairs",
@@ -272,6 +274,8 @@ async fn exactly_the_listed_calls_need_approval() -> anyhow::Result<()> {
         AbandonReplicas: AbandonReplicasRequest {};
         AbandonReplicas: AbandonReplicasRequest { although_it_answers: true };
         AcknowledgeAuditTrailLoss: AcknowledgeAuditTrailLossRequest {};
+        AddKmipClient: AddKmipClientRequest { scope: "a".into() };
+        AddKmipClient: AddKmipClientRequest { scope: "b".into() };
         AddProxyCredential: AddProxyCredentialRequest { store: "aws".into() };
         CreateAccessKey: CreateAccessKeyRequest { existing_user: Some("a".into()) };
         CreateAccessKey: CreateAccessKeyRequest { existing_user: Some("A".into()) };
@@ -285,8 +289,11 @@ async fn exactly_the_listed_calls_need_approval() -> anyhow::Result<()> {
         OfferKey: OfferKeyRequest { store: "aws".into(), key: key.clone(), encrypt: true, decrypt: true };
         PairRegion: PairRegionRequest { identity: peer(1) };
         PairRegion: PairRegionRequest { identity: peer(2) };
+        RecoverKmipObject: RecoverKmipObjectRequest {};
         RemakeReplicas: RemakeReplicasRequest {};
         RemoveSeal: RemoveSealRequest {};
+        ReplicateKmipObject: ReplicateKmipObjectRequest {};
+        ReplicateKmipObject: ReplicateKmipObjectRequest { region: US.into() };
         RequireBackup: RequireBackupRequest { required: false };
         ResetKeyPolicy: ResetKeyPolicyRequest {};
         SetAccessKeyStatus: SetAccessKeyStatusRequest { enabled: true };

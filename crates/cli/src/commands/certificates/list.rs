@@ -31,7 +31,7 @@ const COLUMNS: &[Column] = &[
 /// Arguments of `kmsctl certificates list`.
 #[derive(Args, Debug)]
 pub(crate) struct List {
-    /// Topology file (TOML), to list the certificates of all its people too
+    /// Topology file (TOML), to list the certificates of its people and KMIP clients too
     #[arg(requires = "out")]
     plan: Option<PathBuf>,
     /// Output folder of `kmsctl setup`
@@ -45,7 +45,8 @@ impl List {
         if let (Some(plan), Some(out)) = (&self.plan, &self.out) {
             check_out(out)?;
             let topology = Topology::read(plan).map_err(usage)?;
-            for profile in topology.personal_profiles() {
+            let clients = topology.kmip_profiles(out).map_err(usage)?;
+            for profile in topology.personal_profiles().into_iter().chain(clients) {
                 files.insert((
                     profile.holder.clone(),
                     profile.kind,

@@ -109,7 +109,11 @@ impl Renew {
             }
         }
         if let (Some(out), None) = (&self.out, &self.region) {
-            for profile in topology.personal_profiles() {
+            let clients = topology.kmip_profiles(out).unwrap_or_else(|error| {
+                run.errors.push(format!("{error:#}"));
+                Vec::new()
+            });
+            for profile in topology.personal_profiles().into_iter().chain(clients) {
                 if let Err(failure) = run.renew_person(&profile, out) {
                     run.errors.push(explain(&profile.holder, &failure));
                 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use kms_proto::admin::v1::admin_client::AdminClient;
 use kms_proto::admin::v1::{
     AuditFilter, DescribeReplicationRequest, KeyReplication, ListAccessKeysRequest, ListAccountsRequest,
-    ListBlocksRequest, ListWrappingKeysRequest, SearchAuditTrailRequest,
+    ListBlocksRequest, ListKmipObjectsRequest, ListWrappingKeysRequest, SearchAuditTrailRequest,
 };
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -24,7 +24,7 @@ use crate::{json as message, parse};
 /// The time limit of a read.
 const TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The rows of one page of accounts or access keys.
+/// The rows of one page of accounts, access keys or KMIP objects.
 const PAGE_ROWS: i32 = 50;
 
 /// The events of one page of an audit search.
@@ -64,6 +64,11 @@ pub(super) enum Read {
         marker: Option<String>,
     },
     Blocks {},
+    KmipObjects {
+        account_id: Option<String>,
+        scope: Option<String>,
+        marker: Option<String>,
+    },
     SearchAudit {
         filter: Box<Filter>,
         marker: Option<String>,
@@ -137,6 +142,20 @@ impl Read {
                     account_id,
                 };
                 call!(session, list_access_keys, request)
+            }
+            Self::KmipObjects {
+                account_id,
+                scope,
+                marker,
+            } => {
+                let request = ListKmipObjectsRequest {
+                    limit,
+                    marker,
+                    account_id,
+                    scope,
+                    only_problems: false,
+                };
+                call!(session, list_kmip_objects, request)
             }
             Self::Blocks {} => call!(session, list_blocks, ListBlocksRequest {}),
             Self::SearchAudit { filter, marker } => Box::pin(search(session, *filter, marker)).await?,

@@ -33,6 +33,10 @@ pub(crate) struct Dev {
     /// Further regions use the following ports [default: 127.0.0.1, port base + 15]
     #[arg(long, value_name = "IP:PORT")]
     listen: Option<SocketAddr>,
+    /// Serve KMIP at this address, such as 127.0.0.1:5696, and write a client certificate. Further regions use the
+    /// following ports
+    #[arg(long, value_name = "IP:PORT")]
+    kmip_listen: Option<SocketAddr>,
     /// Create the keys and aliases in this TOML file, unless they exist
     #[arg(long, value_name = "FILE")]
     seed: Option<PathBuf>,
@@ -59,6 +63,7 @@ impl Dev {
             port_base: self.port_base,
             folder: self.folder,
             listen: self.listen,
+            kmip_listen: self.kmip_listen,
             seed: self.seed,
             console_folder: self.console_folder.map(std::path::absolute).transpose()?,
         };

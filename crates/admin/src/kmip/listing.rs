@@ -1,0 +1,218 @@
+//! Describes KMIP objects, and finds those that need an operator's attention.
+
+use crate::call::AdminCall;
+use crate::convert::time;
+use crate::identities::{Page, parse_field};
+use kms_domain::model::key::{Key, KeyName};
+use kms_domain::model::kmip::KmipObject;
+use kms_domain::model::multi_region::ReplicaPhase;
+use kms_domain::vocabulary::{AccountId, KeyId, KmipScope, Timestamp};
+use kms_domain::{KmsError, State};
+use kms_platform::errors::OperationError;
+use kms_proto::admin::v1;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// An object that has been pending for this long is reported.
+const PENDING_MS_MAX: u64 = 120_000;
+
+const LISTED_SCOPES_MAX: usize = 1_000;
+
+type Problems = BTreeMap<KeyName, BTreeSet<&'static str>>;
+
+/// Returns the KMIP objects that have problems, with the names that admin.proto gives those. It scans all objects.
+pub fn kmip_problems(state: &State, now: Timestamp) -> Problems {
+    let mut problems = Problems::new();
+    for (key, object) in state.kmip_objects() {
+        if is_pending(state, key, object) && now.since_ms(key.creation_date) >= PENDING_MS_MAX {
+            problems.entry(key.name).or_default().insert("Unconfirmed");
+        }
+        if !state.missing_kmip_copies(key).is_empty() {
+            problems.entry(key.name).or_default().insert("MissingCopy");
+        }
+    }
+    for name in state
+        .duplicate_kmip_names()
+        .flat_map(|duplicate| duplicate.objects)
+    {
+        problems.entry(name).or_default().insert("DuplicateName");
+    }
+    problems
+}
+
+impl AdminCall {
+    pub(crate) async fn list_kmip_objects(
+        &self,
+        request: v1::ListKmipObjectsRequest,
+    ) -> Result<v1::ListKmipObjectsResponse, OperationError> {
+        let view = self.view().await?;
+        let now = self.clock.now();
+        tokio::task::spawn_blocking(move || list(&view.state, &request, now))
+            .await
+            .map_err(|_| KmsError::Internal("the listing was interrupted".to_owned()))?
+    }
+
+    pub(crate) async fn describe_kmip_object(
+        &self,
+        request: v1::DescribeKmipObjectRequest,
+    ) -> Result<v1::DescribeKmipObjectResponse, OperationError> {
+        let key = find(&self.view().await?.state, &request.id)?;
+        Ok(v1::DescribeKmipObjectResponse {
+            object: Some(self.current_kmip_object(key)?),
+        })
+    }
+
+    /// Describes an object from this node's newest state.
+    pub(super) fn current_kmip_object(&self, name: KeyName) -> Result<v1::KmipObject, OperationError> {
+        let view = self.raft.view();
+        let now = self.clock.now();
+        let (key, object) = view
+            .state
+            .kmip_object(&name)
+            .ok_or_else(|| not_found(name.key_id))?;
+        Ok(describe(
+            &view.state,
+            key,
+            object,
+            &kmip_problems(&view.state, now),
+            now,
+        ))
+    }
+}
+
+/// Finds an object in any account. It never returns a KMS key.
+pub(super) fn find(state: &State, id: &str) -> Result<KeyName, OperationError> {
+    let id: KeyId = parse_field("id", id)?;
+    state
+        .accounts()
+        .map(|account| KeyName {
+            account: account.id,
+            key_id: id,
+        })
+        .find(|name| state.kmip_object(name).is_some())
+        .ok_or_else(|| not_found(id).into())
+}
+
+fn not_found(id: KeyId) -> KmsError {
+    KmsError::NotFound(format!("this region has no KMIP object {id}"))
+}
+
+fn is_pending(state: &State, key: &Key, object: &KmipObject) -> bool {
+    !object.is_destroyed() && state.is_kmip_object_pending(key)
+}
+
+fn list(
+    state: &State,
+    request: &v1::ListKmipObjectsRequest,
+    now: Timestamp,
+) -> Result<v1::ListKmipObjectsResponse, OperationError> {
+    let account: Option<AccountId> = request
+        .account_id
+        .as_deref()
+        .map(|id| parse_field("account_id", id))
+        .transpose()?;
+    let scope: Option<KmipScope> = request
+        .scope
+        .as_deref()
+        .map(|scope| parse_field("scope", scope))
+        .transpose()?;
+    let problems = kmip_problems(state, now);
+    let rows = state
+        .keys()
+        .filter_map(|key| Some((key, key.kmip_object()?)))
+        .filter(|(key, object)| {
+            account.is_none_or(|account| account == key.name.account)
+                && scope.as_ref().is_none_or(|scope| *scope == object.scope)
+                && (!request.only_problems || problems.contains_key(&key.name))
+        });
+    let page = Page::of(
+        rows,
+        |(key, _)| key.name,
+        |(key, object)| describe(state, key, object, &problems, now),
+        request.limit,
+        request.marker.as_deref(),
+    )?;
+    Ok(v1::ListKmipObjectsResponse {
+        objects: page.entries,
+        truncated: page.next_marker.is_some(),
+        next_marker: page.next_marker,
+        scopes: if request.marker.is_none() {
+            scopes(state)
+        } else {
+            Vec::new()
+        },
+    })
+}
+
+fn scopes(state: &State) -> Vec<v1::KmipScope> {
+    let mut counts: BTreeMap<(AccountId, &KmipScope), u64> = BTreeMap::new();
+    for (key, object) in state.kmip_objects() {
+        *counts.entry((key.name.account, &object.scope)).or_default() += 1;
+    }
+    counts
+        .into_iter()
+        .take(LISTED_SCOPES_MAX)
+        .map(|((account, scope), object_count)| v1::KmipScope {
+            account_id: account.to_string(),
+            scope: scope.to_string(),
+            object_count,
+        })
+        .collect()
+}
+
+fn describe(
+    state: &State,
+    key: &Key,
+    object: &KmipObject,
+    problems: &Problems,
+    now: Timestamp,
+) -> v1::KmipObject {
+    let mut copies = BTreeMap::new();
+    let mut primary_region = String::new();
+    for region in state.missing_kmip_copies(key) {
+        copies.insert(region.to_string(), "Missing".to_owned());
+    }
+    if let Some(copy) = &key.multi_region {
+        for (region, replica) in copy.replicas.iter() {
+            let phase = match replica.phase {
+                ReplicaPhase::Creating if !key.is_replica() => "Creating",
+                _ => "Replica",
+            };
+            copies.insert(region.to_string(), phase.to_owned());
+        }
+        primary_region = copy.epoch.region.to_string();
+        copies.insert(primary_region.clone(), "Primary".to_owned());
+    }
+    v1::KmipObject {
+        id: key.name.key_id.to_string(),
+        account_id: key.name.account.to_string(),
+        scope: object.scope.to_string(),
+        names: object.names().map(str::to_owned).collect(),
+        object_type: object.content.object_type.to_string(),
+        length_bytes: object.content.length_bytes,
+        state: if is_pending(state, key, object) {
+            "Pending".to_owned()
+        } else {
+            object.state_at(now).to_string()
+        },
+        creation_date: Some(time(key.creation_date)),
+        destroy_date: object.destroy_date.map(time),
+        deletion_date: key
+            .deletion
+            .as_ref()
+            .and_then(|deletion| deletion.shown_date)
+            .map(time),
+        attribute_names: object
+            .attributes
+            .iter()
+            .map(|attribute| attribute.name.clone())
+            .collect(),
+        primary_region,
+        copies,
+        problems: problems
+            .get(&key.name)
+            .into_iter()
+            .flatten()
+            .map(|problem| (*problem).to_owned())
+            .collect(),
+    }
+}
