@@ -251,3 +251,27 @@ pub(crate) fn new_user(cluster: &Cluster, region: &str, name: &str) -> anyhow::R
         secret_access_key: text("SecretAccessKey"),
     })
 }
+
+/// Waits until `kmsctl status` reports a problem whose summary contains `words`, and returns the report.
+pub(crate) async fn reported(cluster: &Cluster, code: &str, words: &str) -> anyhow::Result<Value> {
+    until(code, SETTLED, || async {
+        let mut command = std::process::Command::new(&cluster.binaries().kmsctl);
+        command
+            .arg("--config")
+            .arg(cluster.kmsctl_config())
+            .args(["status", "--output", "json"]);
+        let report: Value = serde_json::from_slice(&command.output()?.stdout)?;
+        let is_expected =
+            |problem: &Value| problem["Code"] == code && problem["Summary"].to_string().contains(words);
+        anyhow::ensure!(
+            report["Problems"]
+                .as_array()
+                .into_iter()
+                .flatten()
+                .any(is_expected),
+            "{report:#}"
+        );
+        Ok(report)
+    })
+    .await
+}

@@ -103,6 +103,7 @@ async fn ciphertexts_and_guest_sessions_outlast_an_outage() -> anyhow::Result<()
     cluster.region_ready(STAND_IN).await?;
     run(&cluster, "outage").await?;
     assert_eq!(gauge(&cluster, &stand_in, "kms_standing_in")?, 1.0);
+    crate::support::reported(&cluster, "standing_in", ADDRESSED).await?;
     let status = String::from_utf8(kmsctl_status(&cluster).await?.stdout)?;
     assert!(
         status.contains("eu-west-1 has stood in for us-east-1"),

@@ -1,10 +1,12 @@
 //! The commands of `kmsctl kmip` that manage objects.
 
-use crate::support::{SETTLED, create_key};
+use crate::region::clocks::move_clock;
+use crate::support::{SETTLED, create_key, reported};
 use anyhow::{Context, ensure};
 use kms_domain::vocabulary::KmipOperation::Destroy;
 use kms_kmip::requests::{name, on, register_key};
 use kms_tests::cluster::{ACCOUNT, Cluster};
+use kms_tests::continuous_backup::{configure, in_folder, wait_until_covered};
 use kms_tests::kmip::{Client, add_client, enable};
 use kms_tests::names::NodeName;
 use kms_tests::test_cluster::TestCluster;
@@ -130,8 +132,41 @@ async fn destroyed_object_is_recovered_and_objects_move_between_regions() -> any
     })
     .await?;
 
+    reported(&cluster, "kmip_duplicate_name", EU).await?;
+
     kmip(&cluster, US, &format!("promote {created} {EU}"))?;
     shows(&cluster, EU, &created, "PrimaryRegion", json!(EU)).await?;
+
+    cluster.kill(&NodeName::new(EU, 1))?;
+    let abandon = || async { cluster.kmsctl(&["--context", US, "replication", "abandon", EU, "--yes"]) };
+    until("the replicas to be abandoned", SETTLED, abandon).await?;
+    reported(&cluster, "kmip_copy_missing", US).await?;
+    cluster.passed();
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn object_that_the_backup_store_lacks_is_refused_and_reported() -> anyhow::Result<()> {
+    let cluster = TestCluster::make("kmip-pending", &[US], 1, |_| ()).await?;
+    let (node, folder) = (NodeName::new(US, 1), cluster.folder().join("backups"));
+    enable(&cluster, &node)?;
+    configure(&cluster, &in_folder(&folder)?)?;
+    cluster.bring_up().await?;
+    cluster.create_administrator(ACCOUNT).await?;
+    wait_until_covered(&cluster, US).await?;
+    cluster.kmsctl(&["backup", "require", "on"])?;
+    let mut client = Client::connect(&cluster, &node, &add_client(&cluster, "orders", "orders")?).await?;
+    wait_until_covered(&cluster, US).await?;
+    std::fs::rename(&folder, cluster.folder().join("unmounted"))?;
+    let error = client.add(register_key(&[1; 32], &[])).await.unwrap_err();
+    assert!(
+        format!("{error:#}").contains("has not reached the backup store"),
+        "{error:#}"
+    );
+    move_clock(&cluster, &node, 180_000)?;
+    reported(&cluster, "kmip_unconfirmed", US).await?;
+    cluster.kmsctl(&["backup", "require", "off", "--yes"])?;
+    reported(&cluster, "backup_behind", US).await?;
     cluster.passed();
     Ok(())
 }

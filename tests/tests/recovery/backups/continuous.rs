@@ -5,13 +5,10 @@ mod outage;
 mod replay;
 
 use super::{LOST, kmsd, plan_first};
-use crate::support::SETTLED;
+use crate::support::reported;
 use kms_tests::cluster::Cluster;
 use kms_tests::continuous_backup::{configure, wait_until_covered};
 use kms_tests::test_cluster::TestCluster;
-use kms_tests::wait::until;
-use serde_json::Value;
-use std::process::Command;
 
 const PAGE: &str = include_str!("../../../../docs/operations/backups.md");
 
@@ -43,30 +40,6 @@ async fn start_restored(cluster: &Cluster) -> anyhow::Result<()> {
     cluster.start_all()?;
     cluster.region_ready(LOST).await?;
     cluster.kmsctl(&["region", "unfence", "--yes"]).map(drop)
-}
-
-/// Waits until `kmsctl status` reports a problem whose summary contains `words`, and returns the report.
-async fn reported(cluster: &Cluster, code: &str, words: &str) -> anyhow::Result<Value> {
-    until(code, SETTLED, || async {
-        let mut command = Command::new(&cluster.binaries().kmsctl);
-        command
-            .arg("--config")
-            .arg(cluster.kmsctl_config())
-            .args(["status", "--output", "json"]);
-        let report: Value = serde_json::from_slice(&command.output()?.stdout)?;
-        let is_expected =
-            |problem: &Value| problem["Code"] == code && problem["Summary"].to_string().contains(words);
-        anyhow::ensure!(
-            report["Problems"]
-                .as_array()
-                .into_iter()
-                .flatten()
-                .any(is_expected),
-            "{report:#}"
-        );
-        Ok(report)
-    })
-    .await
 }
 
 #[track_caller]
