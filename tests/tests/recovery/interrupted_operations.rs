@@ -222,6 +222,8 @@ async fn failover_to_excluded_replica_delivers_missed_material() -> anyhow::Resu
     scenario.end().await
 }
 
+/// A region that is cut off cannot know that the key has rotated, so it must query the other copies before it
+/// reports a ciphertext as invalid.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn stale_primary_reports_newer_ciphertext_as_key_unavailable() -> anyhow::Result<()> {
     let mut scenario = Scenario::new("unaware", LOST, &[SUCCESSOR, THIRD]).await?;
@@ -262,6 +264,8 @@ async fn stale_primary_reports_newer_ciphertext_as_key_unavailable() -> anyhow::
     scenario.end().await
 }
 
+/// Only the new replica's own region can confirm its creation, because no other copy could complete the
+/// creation after a failover.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "long tier"]
 async fn failover_during_replica_creation_allows_a_retry() -> anyhow::Result<()> {

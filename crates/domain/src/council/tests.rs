@@ -302,6 +302,7 @@ fn competing_proposers_decide_one_resolution_per_number() {
     );
 }
 
+/// No primary tracks that incarnation's copies any more, so its return would block rotations.
 #[test]
 fn incarnation_dismissed_while_lost_cannot_rejoin() {
     let mut region = region(0);

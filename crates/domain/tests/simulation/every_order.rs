@@ -61,6 +61,8 @@ pub(super) fn every_pair(late_messages: usize) {
     }
 }
 
+/// One order shows why a yield stays in force under later resolutions: the replica could otherwise confirm a
+/// change of the lost region, which is then rolled back.
 #[test]
 fn invariants_hold_in_every_order_of_two_role_events() {
     every_pair(late_messages_max());

@@ -24,6 +24,11 @@ const COVERAGE_SEED_MAX: u64 = 1_000;
 /// A seed that runs into an unfixed bug. See [`split_brain_with_a_new_replica_can_leave_two_primaries`].
 const STUCK_SEED: u64 = 319;
 
+/// Some rules have no scripted test, and rely on these runs. An excluded replica is sent all rotation dates.
+/// An epoch chain may start at any epoch that may have been held, because an offer may never have been
+/// accepted. A replica that is requested where an older copy exists is replaced by that copy. After a
+/// failover without a majority, the primary forgets what a lost region holds, because that region may have
+/// dropped imported material.
 #[test]
 fn random_runs_keep_the_invariants_and_converge() {
     let seeds = seeds();
@@ -54,7 +59,14 @@ fn split_brain_with_a_new_replica_can_leave_two_primaries() {
     run(STUCK_SEED, Levels::Range { first: 11, last: 12 });
 }
 
-/// Seeds that once failed. See the record of bugs in docs/internals/testing.md.
+/// Seeds that reach rare histories, including these:
+///
+/// - 2814: A lost region rotates an imported key. It must ship all commitments until a record is
+///   acknowledged, or the key stays Updating at failback.
+/// - 5329: A lost region and its successor create the same user on reaching level 7. From level 9, they must
+///   not refuse each other's row.
+/// - 7942: A second failover makes an account's first home the successor, while it still refuses the first
+///   successor's row. It must wait for that refusal to clear, or the account gets two homes.
 #[test]
 fn regression_seeds_reproduce_their_histories_and_converge() {
     for (seed, fingerprint) in [

@@ -1,8 +1,8 @@
 //! Known bugs in the rules of released feature levels.
 //!
 //! Those rules cannot change, so while a region is below the level of the fix, the simulation avoids the bug
-//! or upgrades the region. The invariants are the same at all levels. docs/internals/testing.md describes
-//! each bug.
+//! or upgrades the region. The invariants are the same at all levels. The tests in
+//! `recovery/split_brain.rs` describe each bug.
 
 use kms_domain::feature_level::{IAM_HOME_LEVEL, MUTUAL_YIELD_LEVEL};
 use kms_domain::{Command, State};

@@ -104,6 +104,8 @@ fn region_that_missed_several_moves_follows_their_proofs() {
     );
 }
 
+/// A deleted copy must not decline an offer that it may have accepted, or the key gets two primaries in one
+/// epoch.
 #[test]
 fn move_stands_when_deleted_target_had_passed_the_role_on() {
     let mut world = world(1, 3);
@@ -122,6 +124,7 @@ fn move_stands_when_deleted_target_had_passed_the_role_on() {
     assert_eq!(copy(&world, 2, &name).role, Role::Primary);
 }
 
+/// The abandonment notice must complete the move, or the former primary stays Updating forever.
 #[test]
 fn primary_abandoned_during_its_move_becomes_a_replica() {
     let mut world = world(1, 2);

@@ -33,6 +33,8 @@ const REQUIRED_EVENTS: [&str; 3] = [
     "a key was deleted while an abandoned replica still existed",
 ];
 
+/// The notice also writes a tombstone where no copy exists, so that a record in flight cannot create the
+/// replica. This test does not script that race.
 #[test]
 fn abandoned_replica_blocks_nothing_and_is_deleted_on_return() {
     let (seeds, mut event_counts) = (seeds(), EventCounts::default());
@@ -46,7 +48,8 @@ fn abandoned_replica_blocks_nothing_and_is_deleted_on_return() {
 
 /// The successor abandons the copy of the lost primary. That region returns and acknowledges the notice
 /// before its own claim arrives. The claim makes it a replica again, so rotations wait until it follows the
-/// successor.
+/// successor. The successor must keep its handover proofs while the copy is listed as lost, so that the copy
+/// can verify the new epoch.
 #[test]
 fn abandoned_former_primary_follows_its_successor_on_return() {
     let mut world = world(1, 3);

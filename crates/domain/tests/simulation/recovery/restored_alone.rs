@@ -16,6 +16,7 @@ use kms_domain::vocabulary::AccessKeyId;
 use kms_domain::vocabulary::time::DAY_MS;
 use kms_domain::{Command, KeyState, State};
 
+/// The primary drops the former incarnation's reports, and would consider the material missing.
 #[test]
 fn restored_replica_reports_its_imports_again() {
     let mut world = world(1, 3);
@@ -29,6 +30,7 @@ fn restored_replica_reports_its_imports_again() {
     world.assert_converged();
 }
 
+/// A restore replaces the signing key, so resolutions must keep the keys of former incarnations.
 #[test]
 fn missed_move_is_followed_after_its_signer_was_restored() {
     let mut world = world(1, 3);
@@ -55,6 +57,7 @@ fn signing_key_of_a_former_incarnation_cannot_move_a_role() {
     assert_eq!(role(&world, 1, &key), Some(Role::Replica));
 }
 
+/// A region that may have forgotten its role is notified once. A later primary finds out by itself.
 #[test]
 fn deletion_notice_stops_when_restored_primary_forgot_its_role() {
     let mut world = world(1, 3);
@@ -74,6 +77,7 @@ fn deletion_notice_stops_when_restored_primary_forgot_its_role() {
     world.propose_now(1, Command::CancelKeyDeletion(key)).unwrap();
 }
 
+/// A region that deleted a key as its primary reports the deletion, so that no backup revives the key.
 #[test]
 fn copy_deleted_after_backup_needs_operator_and_owner_to_keep() {
     // Either one replica was deleted, or the whole key, with the restored region holding a replica or the
@@ -134,6 +138,7 @@ fn discarded_former_primary_does_not_report_the_key_deleted() {
     assert_eq!(state(&world, 2, &key), KeyState::Enabled);
 }
 
+/// A restored region adopts no record before readmission, because the record may predate the deletion.
 #[test]
 fn stale_record_does_not_confirm_a_deleted_replica() {
     let mut world = world(1, 3);
@@ -151,6 +156,7 @@ fn stale_record_does_not_confirm_a_deleted_replica() {
     assert_deleted_again(&mut world, 2, &key);
 }
 
+/// The region that was offered the role may have removed the replica since.
 #[test]
 fn outgoing_primary_does_not_confirm_a_deleted_replica() {
     let mut world = world(1, 3);
@@ -165,6 +171,7 @@ fn outgoing_primary_does_not_confirm_a_deleted_replica() {
     assert_deleted_again(&mut world, 2, &key);
 }
 
+/// A lost primary's replica list may predate the deletion, so only the restored region reports its copies.
 #[test]
 fn unaware_lost_primary_does_not_confirm_a_deleted_replica() {
     let mut world = world(1, 3);
@@ -179,6 +186,8 @@ fn unaware_lost_primary_does_not_confirm_a_deleted_replica() {
     assert_deleted_again(&mut world, 2, &key);
 }
 
+/// The first primary has received no response. A decline would make it resume its role, and give the key two
+/// primaries in one epoch.
 #[test]
 fn restored_region_does_not_decline_a_role_it_had_passed_on() {
     let mut world = world(1, 3);
@@ -196,6 +205,7 @@ fn restored_region_does_not_decline_a_role_it_had_passed_on() {
     assert_eq!(role(&world, 2, &key), Some(Role::Primary));
 }
 
+/// A primary that has offered its role cannot know which replicas its successor has created.
 #[test]
 fn outgoing_primary_does_not_discard_its_successors_replica() {
     let mut world = world(1, 3);
@@ -215,6 +225,8 @@ fn outgoing_primary_does_not_discard_its_successors_replica() {
     assert_eq!(state(&world, 2, &key), KeyState::Enabled);
 }
 
+/// The replica never claims the role itself, so the key has no primary unless it yields to a copy that proves
+/// the move.
 #[test]
 fn replica_that_missed_a_move_yields_to_the_restored_target() {
     let (mut world, key, _) = move_missed_by_replica();
@@ -252,6 +264,7 @@ fn forgotten_move_is_resolved_by_declaring_its_source_lost() {
     assert_eq!(role(&world, 2, &key), Some(Role::Primary));
 }
 
+/// If the failover order decided, and its first copy had the older record, each would refuse the other.
 #[test]
 fn newer_of_two_copies_pending_deletion_becomes_primary() {
     for newer in [1, 2] {
@@ -284,6 +297,8 @@ fn proof_by_former_incarnation_is_relayed_before_readmission() {
     assert_eq!(copy(&world, 3, &key).epoch.region, world.regions[2].name);
 }
 
+/// A claim that is validated before its resolution must not enter the log after it. The claimant would appear
+/// to have no copy, and two copies would yield to each other.
 #[test]
 fn claim_arriving_just_before_its_resolution_stays_eligible() {
     let mut world = world(1, 3);
@@ -309,6 +324,7 @@ fn claim_arriving_just_before_its_resolution_stays_eligible() {
     world.assert_converged();
 }
 
+/// No primary lists the copy, so it would repeat the report until it is deleted.
 #[test]
 fn discarded_copy_does_not_report_its_imports() {
     let mut world = world(1, 3);
@@ -324,6 +340,8 @@ fn discarded_copy_does_not_report_its_imports() {
     assert_deleted_again(&mut world, 1, &key);
 }
 
+/// Without the record, the fence waits for the successor, the successor for a claim, and the claim for the
+/// fence.
 #[test]
 fn fenced_primary_ships_its_record_after_another_loss() {
     let (mut world, key, _) = move_missed_by_replica();

@@ -31,8 +31,11 @@ fn restored_region_converges_with_fully_replicated_keys() {
     }
 }
 
-/// Seeds that exposed bugs; docs/internals/testing.md describes them. Each runs at the level that reproduces
-/// its history, and at the newest level.
+/// Each seed runs at the level that reproduces its history, and at the newest level.
+///
+/// - 5560: A restored primary adopts a later record that lists it as a replica. It must leave itself out of
+///   the list that it ships, or it cannot send its materials and stays fenced.
+/// - 6620: A discarded copy must not claim the role when its primary is lost and its imports change.
 #[test]
 fn regression_seeds_reproduce_their_restores_and_converge() {
     run_with_random_keys(5_560, Levels::fixed(PINNED_LEVEL)).assert_history(0xc5a8_0307_e375_d894);

@@ -38,6 +38,8 @@ fn last_copy_becomes_primary_even_if_pending_deletion() {
     }
 }
 
+/// The primary has no material with which to check a proof of possession, so it must recognize the newer copy
+/// by its record.
 #[test]
 fn copy_with_first_import_survives_an_older_primary() {
     for seed in SEEDS {
@@ -76,6 +78,7 @@ fn copy_with_first_import_survives_an_older_primary() {
     }
 }
 
+/// A restored copy follows only a primary that has its materials, or deleting the copy would lose them.
 #[test]
 fn replica_restored_last_contributes_its_unique_material() {
     for seed in SEEDS {
@@ -103,6 +106,7 @@ fn replica_restored_last_contributes_its_unique_material() {
     }
 }
 
+/// A later epoch from before the loss counts as newer, because its copy may alone hold the newest material.
 #[test]
 fn later_primary_is_kept_although_no_founder_knows_it() {
     for seed in SEEDS {
@@ -203,6 +207,8 @@ fn late_claim_of_deleted_copy_does_not_replace_new_replica() {
     assert_eq!(copy(&world, 1, &key).incarnation, incarnation);
 }
 
+/// Records on their way through the successor count as pending. The region could otherwise recreate an
+/// account that it has forgotten.
 #[test]
 fn fence_stays_until_the_region_has_received_its_accounts() {
     for seed in SEEDS {
@@ -256,6 +262,7 @@ fn fenced_founder_declared_lost_still_reports_its_state() {
     world.assert_converged();
 }
 
+/// Unless one account takes precedence, the late region's fence waits forever.
 #[test]
 fn recreated_account_replaces_the_one_in_a_late_backup() {
     for seed in SEEDS {
@@ -280,6 +287,7 @@ fn recreated_account_replaces_the_one_in_a_late_backup() {
     }
 }
 
+/// Unless the account's home is notified, the late region's fence waits forever.
 #[test]
 fn account_deletion_in_a_late_backup_reaches_all_regions() {
     for seed in SEEDS {

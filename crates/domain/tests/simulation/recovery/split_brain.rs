@@ -147,7 +147,8 @@ fn user_owned_by_other_side_of_split_brain_cannot_be_changed() {
 
 /// Region 2 declares the others lost while it moves its role to region 1, and so takes the role back.
 /// Operators then settle for region 0, which has no copy. Region 1 yields because region 2 comes first, and
-/// region 2 yields because its side lost the split brain.
+/// region 2 yields because its side lost the split brain. From level 11, the first of the two withdraws its
+/// yield.
 #[test]
 fn key_gets_a_primary_when_two_copies_yield_to_each_other() {
     let mut world = world(1, 3);
