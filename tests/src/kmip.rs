@@ -11,11 +11,13 @@ use rustls::{ClientConfig, RootCertStore};
 use rustls_pki_types::pem::PemObject;
 use rustls_pki_types::{CertificateDer, PrivateKeyDer};
 use serde_json::{Value, json};
+use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
+use tokio::process::Command;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
@@ -102,6 +104,14 @@ pub fn issue(
         &format!("{account}-{scope}-{user_id}"),
         &subject,
     )
+}
+
+/// Builds the command for a script in `tests/interop/kmip_clients`.
+pub fn script(python: impl AsRef<OsStr>, name: &str) -> Command {
+    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("interop/kmip_clients");
+    let mut command = crate::programs::command(python);
+    command.arg("-B").arg(folder.join(name));
+    command
 }
 
 /// One connection to a KMIP listener.

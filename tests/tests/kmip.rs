@@ -1,10 +1,12 @@
 //! The KMIP listener.
 
+mod clients;
 mod isolation;
 mod limits;
 mod outages;
 mod profiles;
 mod sequences;
+mod survival;
 
 use crate::support::SETTLED;
 use kms_domain::vocabulary::KmipOperation::{
