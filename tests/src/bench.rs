@@ -14,6 +14,7 @@ mod grpc;
 pub mod hsm;
 pub mod http;
 pub mod in_process;
+pub mod kmip;
 pub mod load;
 pub mod operations;
 pub mod partitions;

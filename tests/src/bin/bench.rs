@@ -11,7 +11,7 @@ use kms_tests::bench::timing;
 use kms_tests::bench::usage::MachineTime;
 use kms_tests::bench::vault::chart::Results;
 use kms_tests::bench::{
-    audit, backup, decisions, drain, hsm, http, partitions, profile, recovery, rotation, steady, vault,
+    audit, backup, decisions, drain, hsm, http, kmip, partitions, profile, recovery, rotation, steady, vault,
 };
 use kms_tests::cluster::Cluster;
 use kms_tests::namespace;
@@ -41,7 +41,7 @@ struct Arguments {
     /// Only check that every operation works, without thresholds (about 20 seconds).
     #[arg(long, global = true)]
     smoke: bool,
-    /// Number of keys for the restart, size, drain and rotation benchmarks.
+    /// Number of keys for the restart, size, drain, rotation and KMIP benchmarks.
     #[arg(long, global = true, default_value_t = 100_000)]
     keys: u64,
     /// Duration of each load, in seconds [default: 2].
@@ -99,6 +99,10 @@ enum Part {
     Drain,
     /// Measure Encrypt with HSM keys against the same tokens without a node, and ordinary keys while the HSMs hang.
     Hsm,
+    /// Compare KMIP's Get with PyKMIP's server, and Locate by name among `--keys` objects with that among 1,000.
+    ///
+    /// Needs PyKMIP in the Python that CONCORD_PYTHON names. scripts/install-test-tools installs it.
+    Kmip,
     /// Measure Encrypt while a region with `--keys` keys rotates its wrapping key and its root key.
     Rotation,
     /// Check the time limits for recovering from a killed leader, a lost quorum, a broken seal, a full disk and a
@@ -251,6 +255,7 @@ async fn bench(arguments: &Arguments, settings: &Settings) -> anyhow::Result<Exi
     // These parts start their own clusters.
     let figures = match &arguments.part {
         Some(Part::Backup) => Some(Box::pin(backup::measure(settings)).await?),
+        Some(Part::Kmip) => Some(Box::pin(kmip::measure(settings)).await?),
         Some(Part::Recovery) => Some(Box::pin(recovery::measure(settings)).await?),
         Some(Part::Partitions(options)) => {
             Some(Box::pin(partitions::measure(options, settings, &mut out)).await?)
