@@ -156,9 +156,9 @@ pub struct Topology {
     pub(crate) balancer: Option<Balancer>,
     /// The regions that stand in for each other, if any.
     stand_in: Option<endpoints::StandIn>,
-    /// The operator's own settings for every `kmsd.toml`.
-    #[serde(default)]
-    settings: toml::Table,
+    /// The operator's own settings for every `kmsd.toml`. Even if empty, they let setup update the unedited files
+    /// of an earlier release.
+    pub(crate) settings: Option<toml::Table>,
     /// Settings that override those, by region.
     #[serde(default)]
     region_settings: BTreeMap<String, toml::Table>,

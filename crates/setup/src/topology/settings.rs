@@ -52,7 +52,9 @@ fn check_unreserved(name: &str, settings: &Table) -> anyhow::Result<()> {
 impl Topology {
     /// Checks where the operator's settings apply. Only `kmsd` can check their keys and values.
     pub(super) fn validate_settings(&self) -> anyhow::Result<()> {
-        check_unreserved("settings", &self.settings)?;
+        if let Some(settings) = &self.settings {
+            check_unreserved("settings", settings)?;
+        }
         for (region, settings) in &self.region_settings {
             let name = format!("region_settings.{region}");
             ensure!(
@@ -102,7 +104,9 @@ impl Topology {
                 overlay.insert("http".to_owned(), listener);
             }
         }
-        merge(&mut overlay, &self.settings);
+        if let Some(settings) = &self.settings {
+            merge(&mut overlay, settings);
+        }
         if let Some(settings) = self.region_settings.get(region) {
             merge(&mut overlay, settings);
         }

@@ -108,6 +108,22 @@ async fn own_settings_are_checked_and_edited_files_are_kept() -> anyhow::Result<
 }
 
 #[tokio::test]
+async fn files_of_an_earlier_release_are_updated_only_on_request() -> anyhow::Result<()> {
+    let mut scratch = Scratch::new("setup-earlier")?;
+    let (folder, added) = (scratch.path(), "regions.sa-east-1.1 = '127.0.0.1:7130'");
+    set_up(folder, "").await?;
+    shell(folder, "find out -name '*.generated' -delete").await?;
+    set_up(folder, "").await?;
+    set_up(folder, added).await?;
+    assert_contains(folder, "us-east-1/node-1/kmsd.toml.new", "sa-east-1");
+    set_up(folder, "settings = {}").await?;
+    set_up(folder, added).await?;
+    assert_contains(folder, US_CONFIG, "sa-east-1");
+    scratch.passed();
+    Ok(())
+}
+
+#[tokio::test]
 async fn roles_and_approvals_withhold_caller_certificates() -> anyhow::Result<()> {
     let mut scratch = Scratch::new("setup-roles")?;
     let folder = scratch.path();
