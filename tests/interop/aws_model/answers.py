@@ -526,15 +526,19 @@ def a_replica_without_tags_says_nothing_of_tags(world):
     assert "ReplicaTags" not in answer, answer
 
 
-def a_grant_has_one_constraint_even_if_the_other_is_empty(world):
+def a_grant_has_one_constraint_and_ignores_an_empty_one(world):
     grant = CALLS["CreateGrant"].minimal(world, world.make("symmetric"))
     for equals, subset in itertools.product([{}, {"a": "b"}], repeat=2):
         both = {"EncryptionContextEquals": equals, "EncryptionContextSubset": subset}
-        refused(VALIDATION, world.kms.create_grant, Constraints=both, **grant)
+        if equals and subset:
+            refused(VALIDATION, world.kms.create_grant, Constraints=both, **grant)
+        else:
+            # Terraform's AWS provider always sends both members.
+            assert world.kms.create_grant(Constraints=both, **grant)["GrantId"]
 
 
 ANSWERS = [
-    a_grant_has_one_constraint_even_if_the_other_is_empty,
+    a_grant_has_one_constraint_and_ignores_an_empty_one,
     a_key_has_the_default_policy_until_it_is_given_one,
     a_policy_that_shuts_its_writer_out_is_refused,
     a_key_that_cannot_rotate_or_awaits_its_deletion_does_not,

@@ -2,8 +2,8 @@
 //! milliseconds.
 //!
 //! In a request, `null` counts as absent and unknown members are ignored. In a response, absent members are
-//! omitted. Missing and conflicting members are reported here, because after decoding, an absent member and an
-//! empty one are the same. All other validation belongs to the operations.
+//! omitted. Missing required members are reported here, because after decoding, an absent string and an empty
+//! one are the same. All other validation belongs to the operations.
 
 use super::value::{Json, Members};
 use base64::Engine;
@@ -44,15 +44,13 @@ pub(super) fn wrong_type<T>(found: &Json<'_>, expected: &str) -> Result<T, Wrong
     }))
 }
 
-/// Collects the missing and conflicting members while a request is decoded.
+/// Collects the missing members while a request is decoded.
 #[derive(Default)]
 pub(crate) struct Reader {
     absent: usize,
     /// The paths of the first missing members, in the notation of validation messages but with a leading dot:
     /// `.tags.1.member.tagKey`.
     paths: Vec<String>,
-    /// Two members that exclude each other, if both were given.
-    conflict: Option<[&'static str; 2]>,
 }
 
 impl Reader {
@@ -78,13 +76,6 @@ impl Reader {
         member
     }
 
-    /// Records an error if an object has both of these members, even if one is an empty collection.
-    pub(super) fn at_most_one(&mut self, given: &Members<'_>, names: [&'static str; 2]) {
-        if names.iter().all(|name| given.contains(name)) {
-            self.conflict = Some(names);
-        }
-    }
-
     fn element<V: Value>(&mut self, position: usize, value: Json<'_>) -> Result<V, WrongType> {
         let known = self.paths.len();
         let element = V::from_json(value, self);
@@ -108,11 +99,8 @@ impl Reader {
         }
     }
 
-    /// Returns the validation message, if members conflict or a required one was missing.
+    /// Returns the validation message, if any required member was missing.
     pub(super) fn validation_errors(&self) -> Option<String> {
-        if let Some([first, second]) = self.conflict {
-            return Some(format!("Specify either {first} or {second}, not both."));
-        }
         let plural = if self.absent == 1 { "" } else { "s" };
         let message = |path: &String| {
             let path = path.trim_start_matches('.');

@@ -13,14 +13,6 @@ macro_rules! shown_always {
     };
 }
 
-/// Checks the collections of a shape that exclude each other.
-macro_rules! check_exclusive {
-    (GrantConstraints, $given:ident, $reader:ident) => {
-        $reader.at_most_one($given, ["EncryptionContextEquals", "EncryptionContextSubset"])
-    };
-    ($shape:ident, $given:ident, $reader:ident) => {};
-}
-
 /// Implements [`Shape`] from entries of the form `field: "Member"`. A trailing `always` makes a list required
 /// in a request, and written in a response even when it is empty.
 macro_rules! shapes {
@@ -30,7 +22,6 @@ macro_rules! shapes {
 
             #[allow(unused_variables, reason = "some shapes have no members")]
             fn read_members(given: &mut Members<'_>, reader: &mut Reader) -> Result<Self, WrongType> {
-                check_exclusive!($shape, given, reader);
                 Ok(Self {
                     $($field: reader.member(given, $name, shown_always!($($always)?))?,)*
                 })

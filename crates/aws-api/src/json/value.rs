@@ -17,13 +17,6 @@ const DEPTH_MAX: u32 = 32;
 pub(crate) struct Members<'a>(pub(super) Vec<(Cow<'a, str>, Json<'a>)>);
 
 impl<'a> Members<'a> {
-    /// Whether the member `name` has a value other than `null`.
-    pub(super) fn contains(&self, name: &str) -> bool {
-        self.0
-            .iter()
-            .any(|(other, value)| other == name && !matches!(value, Json::Null))
-    }
-
     /// Removes a member and returns its value.
     pub(super) fn remove(&mut self, name: &str) -> Option<Json<'a>> {
         let position = self.0.iter().position(|(other, _)| other == name)?;
