@@ -4,7 +4,7 @@ mod apply;
 mod certificates;
 mod generated;
 mod kmip;
-pub(super) mod manual;
+pub(crate) mod manual;
 mod renewal;
 mod runbooks;
 mod seals;

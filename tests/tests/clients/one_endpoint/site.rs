@@ -1,0 +1,317 @@
+//! An installation from `kmsctl setup` behind HAProxy, in which eu-west-1 stands in for us-east-1.
+//!
+//! It runs in a network namespace of its own, so its ports are fixed and its packet filter affects nothing else.
+
+use super::WITHIN;
+use super::applications::{Program, python_command};
+use crate::operating::setup::manual::shell;
+use anyhow::{Context, ensure};
+use kms_tests::process::NodeFiles;
+use kms_tests::scratch::Scratch;
+use kms_tests::test_cluster::binaries;
+use kms_tests::wait::until;
+use kms_tests::{namespace, programs};
+use nix::sys::signal::Signal;
+use std::collections::BTreeMap;
+use std::fs::{self, File};
+use std::ops::RangeInclusive;
+use std::path::Path;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpStream;
+use tokio::process::Child;
+
+pub(super) const ENDPOINT_PORT: u16 = 8443;
+const ISSUER_PORT: u16 = 9443;
+const STAND_IN_BASE: u16 = 7210;
+const THIRD_REGION_BASE: u16 = 7310;
+
+// The listeners' offsets from a node's base port.
+const RAFT: u16 = 3;
+const REPLICATION: u16 = 4;
+const METRICS: u16 = 5;
+const HTTP: u16 = 6;
+const PROBES: u16 = 7;
+
+pub(super) struct Site {
+    /// The node ids of us-east-1.
+    ids: RangeInclusive<u16>,
+    /// The other regions, each with the base port of its only node.
+    peers: Vec<(&'static str, u16)>,
+    key_arn: String,
+    account: Program,
+    haproxy: Option<Child>,
+    scratch: Scratch,
+}
+
+impl Site {
+    /// Starts us-east-1 with this many nodes. With several, a third region provides a majority for its restore.
+    pub(super) async fn start(nodes: u16) -> anyhow::Result<Self> {
+        ensure!(namespace::is_inside(), "the site needs its own network namespace");
+        let scratch = Scratch::new("one-endpoint")?;
+        let mut account = python_command("one_endpoint_account.py")?;
+        account
+            .arg(ISSUER_PORT.to_string())
+            .env("AWS_CONFIG_FILE", "prod/aws/config")
+            .env("AWS_SHARED_CREDENTIALS_FILE", "prod/aws/credentials");
+        let mut site = Self {
+            ids: 1..=nodes,
+            peers: vec![("eu-west-1", STAND_IN_BASE)],
+            key_arn: String::new(),
+            account: Program::start(&mut account, scratch.path())?,
+            haproxy: None,
+            scratch,
+        };
+        if nodes > 1 {
+            site.peers.push(("ap-southeast-1", THIRD_REGION_BASE));
+        }
+        site.account.run("ready").await?;
+        site.generate().await?;
+        site.start_nodes()?;
+        site.run("kmsctl setup apply topology.toml --out prod").await?;
+
+        let created = site
+            .run("kmsctl --timeout 60s --output json keys create --replica eu-west-1")
+            .await?;
+        let key: serde_json::Value = serde_json::from_str(&created)?;
+        let arn = key["KeyMetadata"]["Arn"].as_str().context(created)?;
+        site.retry(&format!("kmsctl replication link {arn} --yes"))
+            .await?;
+        site.start_haproxy()?;
+        site.account.run(&format!("create {arn}")).await?;
+        arn.clone_into(&mut site.key_arn);
+        site.heal().await?;
+        Ok(site)
+    }
+
+    async fn generate(&self) -> anyhow::Result<()> {
+        let mut topology = format!(
+            "cluster = 'prod'
+            account = '111122223333'
+            operators = ['alice']
+            home_region = 'us-east-1'
+            mode = 'development'
+            data_dir = 'data'
+            endpoints.us-east-1 = {{ host = 'localhost', port = {ENDPOINT_PORT} }}
+            balancer = {{ networks = ['127.0.0.2/32'], source = '127.0.0.2' }}
+            stand_in = {{ regions = ['us-east-1', 'eu-west-1'], guest_sessions = true }}
+            settings.web_identity = {{ hosts = ['localhost:{ISSUER_PORT}'], ca = '{}/ca.pem' }}\n",
+            self.folder().display()
+        );
+        for id in self.ids.clone() {
+            topology += &format!("regions.us-east-1.{id} = '127.0.0.1:{}'\n", self.base(id));
+        }
+        for (region, base) in &self.peers {
+            topology += &format!("regions.{region}.1 = '127.0.0.1:{base}'\n");
+        }
+        fs::write(self.folder().join("topology.toml"), topology)?;
+        self.run("kmsctl setup topology.toml --out prod").await.map(drop)
+    }
+
+    fn start_haproxy(&mut self) -> anyhow::Result<()> {
+        let child = programs::command(std::env::var("CONCORD_HAPROXY")?)
+            .args(["-db", "-f", "prod/us-east-1/haproxy.cfg"])
+            .current_dir(self.folder())
+            .stdout(File::create(self.folder().join("haproxy.log"))?)
+            .spawn()?;
+        self.haproxy = Some(child);
+        Ok(())
+    }
+
+    /// Returns a node's base port. Restored nodes take over the ports of the lost ones.
+    fn base(&self, id: u16) -> u16 {
+        7110 + 10 * (id - self.ids.start())
+    }
+
+    fn node(&self, region: &str, id: u16) -> NodeFiles {
+        NodeFiles {
+            folder: self.folder().join(format!("prod/{region}/node-{id}")),
+        }
+    }
+
+    fn nodes(&self) -> impl Iterator<Item = NodeFiles> {
+        let peers = self.peers.iter().map(|(region, _)| self.node(region, 1));
+        self.ids.clone().map(|id| self.node("us-east-1", id)).chain(peers)
+    }
+
+    fn start_nodes(&self) -> anyhow::Result<()> {
+        for node in self.nodes() {
+            node.signal(Signal::SIGCONT)?;
+            if node.running().is_none() {
+                node.start(&binaries()?.kmsd, &[])?;
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) fn folder(&self) -> &Path {
+        self.scratch.path()
+    }
+
+    pub(super) fn key_arn(&self) -> &str {
+        &self.key_arn
+    }
+
+    pub(super) fn passed(&mut self) {
+        self.scratch.passed();
+    }
+
+    pub(super) async fn run(&self, script: &str) -> anyhow::Result<String> {
+        let script = format!("export KMSCTL_CONFIG=prod/operators/alice/kmsctl.toml\n{script}");
+        shell(self.folder(), &script).await
+    }
+
+    async fn retry(&self, script: &str) -> anyhow::Result<()> {
+        until(script, WITHIN, || self.run(script)).await.map(drop)
+    }
+
+    /// Checks that a Deny on the caller's address fails a call with `code`, and one on the balancer's does not.
+    pub(super) async fn check_source_ip(&mut self, code: &str) -> anyhow::Result<()> {
+        self.account
+            .run(&format!("check_source_ip {code}"))
+            .await
+            .map(drop)
+    }
+
+    /// Returns how many requests eu-west-1 has served for us-east-1.
+    pub(super) async fn stand_in_requests(&self) -> anyhow::Result<u64> {
+        let metrics = http_get(STAND_IN_BASE + METRICS, "/metrics").await?;
+        let mut requests = 0;
+        for line in metrics
+            .lines()
+            .filter(|line| line.starts_with("kms_stand_in_requests_total"))
+        {
+            requests += line.rsplit_once(' ').context("no value")?.1.parse::<u64>()?;
+        }
+        Ok(requests)
+    }
+
+    /// Returns the node ids of us-east-1, starting with the node that has the most callers.
+    pub(super) async fn nodes_by_connections(&self) -> anyhow::Result<Vec<u16>> {
+        let connections = self
+            .run("ss --tcp --numeric state established src 127.0.0.2")
+            .await?;
+        let mut ids: Vec<u16> = self.ids.clone().collect();
+        ids.sort_by_key(|id| {
+            connections
+                .matches(&format!("127.0.0.1:{}", self.base(*id) + HTTP))
+                .count()
+        });
+        ids.reverse();
+        Ok(ids)
+    }
+
+    pub(super) fn signal(&self, ids: &[u16], signal: Signal) -> anyhow::Result<()> {
+        ids.iter()
+            .try_for_each(|id| self.node("us-east-1", *id).signal(signal))
+    }
+
+    /// Drops the packets between us-east-1 and the balancer, and between all regions. Each keeps its quorum.
+    pub(super) async fn cut_off(&self) -> anyhow::Result<()> {
+        let own = self
+            .ids
+            .clone()
+            .flat_map(|id| [HTTP, PROBES, REPLICATION].map(|offset| self.base(id) + offset));
+        self.drop_packets(own.chain(self.peers.iter().map(|(_, base)| base + REPLICATION)))
+            .await
+    }
+
+    /// Drops the packets between the nodes of us-east-1.
+    pub(super) async fn partition(&self) -> anyhow::Result<()> {
+        self.drop_packets(self.ids.clone().map(|id| self.base(id) + RAFT))
+            .await
+    }
+
+    async fn drop_packets(&self, ports: impl Iterator<Item = u16>) -> anyhow::Result<()> {
+        let ports = ports.map(|port| port.to_string()).collect::<Vec<_>>().join(", ");
+        let script = format!(
+            "nft 'add chain inet site drops {{ type filter hook input priority 0; }}; \
+             add rule inet site drops tcp dport {{ {ports} }} drop; \
+             add rule inet site drops tcp sport {{ {ports} }} drop'"
+        );
+        self.run(&script).await.map(drop)
+    }
+
+    /// Ends all faults, and waits until HAProxy uses every node.
+    pub(super) async fn heal(&self) -> anyhow::Result<()> {
+        self.run("nft 'add table inet site; flush table inet site'")
+            .await?;
+        self.start_nodes()?;
+        until("HAProxy to use every node", WITHIN, || async {
+            for id in self.ids.clone() {
+                http_get(self.base(id) + PROBES, "/readyz/keys").await?;
+            }
+            let log = fs::read_to_string(self.folder().join("haproxy.log"))?;
+            let states: BTreeMap<&str, &str> = log
+                .lines()
+                .filter_map(|line| line.split_once("Server ")?.1.split_once(" is "))
+                .collect();
+            ensure!(
+                states.values().all(|state| state.starts_with("UP")),
+                "{states:#?}"
+            );
+            Ok(())
+        })
+        .await
+    }
+
+    /// Follows docs/runbooks/lost-disks.md until us-east-1 runs on new nodes, and is fenced.
+    pub(super) async fn restore(&mut self, backup: &str) -> anyhow::Result<()> {
+        self.retry(
+            "kmsctl -c eu-west-1 disaster promote --lost us-east-1 --to eu-west-1 --reason test --yes",
+        )
+        .await?;
+        let first = self.ids.end() + 1;
+        self.ids = first..=first + self.ids.end() - self.ids.start();
+        self.generate().await?;
+        self.run(&format!(
+            "kmsd restore --config prod/us-east-1/node-{first}/kmsd.toml --from {backup} \
+             --raft-address 127.0.0.1:{}",
+            self.base(first) + RAFT
+        ))
+        .await?;
+        self.start_nodes()?;
+        for id in self.ids.clone().skip(1) {
+            self.retry(&format!(
+                "kmsctl region add-node {id}=127.0.0.1:{}",
+                self.base(id) + RAFT
+            ))
+            .await?;
+        }
+        Ok(())
+    }
+
+    pub(super) async fn readmit(&self) -> anyhow::Result<()> {
+        for (region, _) in &self.peers {
+            self.retry(&format!(
+                "kmsctl -c {region} region pair --with us-east-1 --mutual --yes"
+            ))
+            .await?;
+        }
+        self.retry("kmsctl -c eu-west-1 disaster readmit us-east-1 --reason test --yes")
+            .await
+    }
+}
+
+impl Drop for Site {
+    fn drop(&mut self) {
+        for node in self.nodes() {
+            // The node may have exited already.
+            drop(node.signal(Signal::SIGKILL).and_then(|()| node.wait_gone(WITHIN)));
+        }
+    }
+}
+
+/// Returns the whole response, or fails unless its status is 200.
+async fn http_get(port: u16, path: &str) -> anyhow::Result<String> {
+    let mut stream = TcpStream::connect(("127.0.0.1", port)).await?;
+    stream
+        .write_all(format!("GET {path} HTTP/1.0\r\n\r\n").as_bytes())
+        .await?;
+    let mut response = String::new();
+    stream.read_to_string(&mut response).await?;
+    ensure!(
+        response.split(' ').nth(1) == Some("200"),
+        "{path} at port {port}: {response}"
+    );
+    Ok(response)
+}
