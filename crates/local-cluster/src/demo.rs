@@ -1,13 +1,19 @@
 //! The demo of `scripts/local-cluster up`: replicate a key, kill its primary region, fail over and fail back.
+//! An application of that region keeps using the key throughout.
 //!
 //! The key's primary starts in the second region. A failover also moves the lost region's accounts, and a
 //! failback does not return them, so killing the first region would change where users manage their account.
+
+mod application;
+
+pub use application::enable_stand_in;
 
 use crate::cluster::Cluster;
 use crate::files::write_private;
 use crate::hsm::HSMS;
 use crate::wait::until;
 use anyhow::Context;
+use application::Application;
 use serde_json::Value;
 use std::io::Write;
 use std::time::{Duration, Instant};
@@ -30,6 +36,7 @@ pub async fn run(cluster: &Cluster, out: &mut (impl Write + Send)) -> anyhow::Re
         out,
         step: 0,
         key: String::new(),
+        application: None,
     };
     let result = Box::pin(demo.run()).await;
     result.and(cluster.start_all())?;
@@ -69,6 +76,7 @@ struct Demo<'a, W: Write> {
     step: u32,
     /// The id of the demo's key.
     key: String,
+    application: Option<Application>,
 }
 
 impl<W: Write> Demo<'_, W> {
@@ -87,10 +95,19 @@ impl<W: Write> Demo<'_, W> {
         self.heading("Rotate the key. Older ciphertexts still decrypt")?;
         self.rotate(primary, regions).await?;
         self.decrypt(survivor)?;
+        if regions.len() >= 2 {
+            self.start_application(primary, survivor).await?;
+        }
         match regions.len() {
             1 => self.lose_node(primary).await?,
             2 => self.outage(primary, survivor).await?,
             _ => self.failover(primary, survivor).await?,
+        }
+        if let Some(application) = &self.application {
+            application.switch_back();
+            self.heading(&format!("Send the application's calls to {primary} again"))?;
+            self.show_application().await?;
+            self.application = None;
         }
         if self.cluster.has_hsms() {
             self.lose_hsm(survivor).await?;
@@ -115,9 +132,30 @@ impl<W: Write> Demo<'_, W> {
         self.wait_for_primary(primary, self.cluster.regions()).await
     }
 
+    async fn start_application(&mut self, region: &str, stand_in: &str) -> anyhow::Result<()> {
+        self.heading(&format!(
+            "Start an application that keeps encrypting and decrypting in {region}"
+        ))?;
+        if !application::has_stand_in(self.cluster, stand_in)? {
+            return self.detail("Skipping it: this cluster has no [stand_in]. Create a new one to see it.");
+        }
+        self.application = Some(Application::start(self.cluster, region, stand_in, &self.key)?);
+        self.detail("Its region name, access key and key ARN never change.")?;
+        self.detail("The demo sends each call to a working node. In production, HAProxy does that.")?;
+        self.show_application().await
+    }
+
+    async fn show_application(&mut self) -> anyhow::Result<()> {
+        let Some(application) = &self.application else {
+            return Ok(());
+        };
+        let report = application.report().await?;
+        self.detail(&report)
+    }
+
     async fn failover(&mut self, lost: &str, survivor: &str) -> anyhow::Result<()> {
         let cluster = self.cluster;
-        self.kill_region(lost, survivor)?;
+        self.kill_region(lost, survivor).await?;
         self.heading(&format!(
             "Fail over: promote the replica in {survivor} to primary"
         ))?;
@@ -167,7 +205,7 @@ impl<W: Write> Demo<'_, W> {
     }
 
     async fn outage(&mut self, lost: &str, survivor: &str) -> anyhow::Result<()> {
-        self.kill_region(lost, survivor)?;
+        self.kill_region(lost, survivor).await?;
         self.detail("Skipping failover: one of two regions is no majority. Use three --regions to see it.")?;
         self.heading(&format!(
             "Restart {lost}, and move the primary to {survivor} while both are up"
@@ -233,12 +271,13 @@ impl<W: Write> Demo<'_, W> {
         self.decrypt(region)
     }
 
-    fn kill_region(&mut self, lost: &str, survivor: &str) -> anyhow::Result<()> {
+    async fn kill_region(&mut self, lost: &str, survivor: &str) -> anyhow::Result<()> {
         self.heading(&format!(
             "Kill every node of {lost} with kill -9. {survivor} still decrypts"
         ))?;
         self.cluster.kill_all(&self.cluster.nodes_of(lost))?;
-        self.decrypt(survivor)
+        self.decrypt(survivor)?;
+        self.show_application().await
     }
 
     /// Rotates the key and waits until all of `regions` encrypt with the new material.

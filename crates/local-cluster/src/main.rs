@@ -144,6 +144,7 @@ async fn run(arguments: Arguments) -> anyhow::Result<()> {
             let is_new = !Cluster::is_in(&state);
             let cluster = Cluster::open_or_create(&state, binaries, plan)?;
             if is_new {
+                demo::enable_stand_in(&cluster)?;
                 cluster.enable_console(&BTreeMap::new(), None)?;
             }
             if hsm && !cluster.has_hsms() {

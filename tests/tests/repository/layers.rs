@@ -52,7 +52,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "kms-version",
         ],
     ),
-    ("kms-local-cluster", &["kms-proto", "kms-setup"]),
+    ("kms-local-cluster", &["kms-client", "kms-proto", "kms-setup"]),
 ];
 
 /// The server's crates. Each may use the listed ones and whatever those may use. All may use the crates in

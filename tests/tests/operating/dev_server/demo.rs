@@ -21,12 +21,23 @@ async fn run_demo(cluster: &TestCluster) -> anyhow::Result<String> {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "long tier"]
 async fn demo_fails_over_and_back_and_can_be_repeated() -> anyhow::Result<()> {
-    let cluster = TestCluster::start("demo", &THREE_REGIONS, 1).await?;
+    let cluster = TestCluster::make("demo", &THREE_REGIONS, 1, |_| ()).await?;
+    demo::enable_stand_in(&cluster)?;
+    cluster.bring_up().await?;
     cluster.create_aws_profiles().await?;
     for _ in 0..2 {
         let output = run_demo(&cluster).await?;
         assert!(
             output.contains("disaster promote") && output.contains("disaster give-back"),
+            "{output}"
+        );
+        let served_by: Vec<_> = output
+            .lines()
+            .filter_map(|line| Some(line.split_once("none failed. Now served by ")?.1))
+            .collect();
+        assert_eq!(
+            served_by,
+            ["eu-west-1/1.", "us-east-1/1.", "eu-west-1/1."],
             "{output}"
         );
     }
