@@ -132,6 +132,18 @@ backend {region}-https
         writeln!(text, "    {}", server.tracking(region))?;
     }
 
+    if topology.kmip {
+        writeln!(
+            text,
+            "\n# A stand-in may lack a KMIP object, and its client might then create a new key.\n\
+             listen {region}-kmip\n    bind {}",
+            SocketAddr::new(bind, endpoint.kmip_port())
+        )?;
+        for server in servers(topology, region, Listener::Kmip)? {
+            writeln!(text, "    {}", server.tracking(region))?;
+        }
+    }
+
     writeln!(
         text,
         "\n# Carries no calls. Its slower checks count the nodes that were ready a few seconds ago.\n\
