@@ -183,7 +183,9 @@ async fn replay(server: &S3Server, settings: &Settings) -> anyhow::Result<Vec<Fi
             .await?
             .without_failures()?;
     }
-    let entries = wait_until_covered(&cluster, REGION).await? - first_index;
+    let entries = wait_until_covered(&cluster, REGION)
+        .await?
+        .saturating_sub(first_index);
     restart(&cluster, &leader).await?;
     let restart_mib = mib(memory(&cluster, &leader)?.peak_bytes);
 
