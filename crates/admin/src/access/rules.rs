@@ -63,7 +63,7 @@ rules! {
     CreateBackup: Operator;
     ExportSeals: Operator;
 
-    // A node needs a certificate from the Raft CA and the root key before it can read anything.
+    // A node needs a certificate from the Raft CA to join, and the real root key to unwrap any secret.
     AddNode: Operator;
     Bootstrap: Operator;
     RemoveNode: Operator;
