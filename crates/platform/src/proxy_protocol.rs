@@ -181,6 +181,22 @@ mod tests {
         }
     }
 
+    /// The command, the address family and the length decide everything that the parser reads.
+    #[tokio::test]
+    async fn no_command_family_or_length_makes_the_parser_panic_or_overrun() {
+        let rest: Vec<u8> = (0..=255).collect();
+        for command in [0x00, 0x20, 0x21, 0x22, 0xff] {
+            for [family, length] in (0..=u16::MAX).map(u16::to_be_bytes) {
+                let bytes = [SIGNATURE, &[command, family, 0, length], &rest].concat();
+                let mut stream = bytes.as_slice();
+                if let Ok(Some(_)) = read_source(&mut stream).await {
+                    assert!(command == 0x21 && length >= 12, "{command} {family} {length}");
+                }
+                assert_eq!(stream, &rest[usize::from(length)..]);
+            }
+        }
+    }
+
     #[test]
     fn balancers_are_networks_or_single_addresses() {
         let balancers = Balancers::try_from(vec!["10.0.0.0/24".to_owned(), "fd00::1".to_owned()]).unwrap();
