@@ -171,12 +171,14 @@ fn dismissed_replica<'a>(state: &State, copy: &'a MultiRegion) -> Option<&'a Reg
 named_rules! {
     /// What `SettleLoss` does with one key.
     pub(crate) enum FailoverRule<'a> {
-        /// The copy is an orphan, and its claim has not started or can advance. Send the claim.
+        /// The copy is an orphan in a region that is a member under the resolution, and its claim has not
+        /// started or can advance. Send the claim.
         Claim,
         /// This region is the primary, and a replica's region was dismissed while lost. Remove that replica.
         RemoveDismissedReplica(&'a RegionName),
-        /// This region is the primary, and the loss blocks a rotation or a requested replica, or the loss was
-        /// declared without a majority. Complete the rotation if possible, and move to the new generation.
+        /// This region is the primary. A rotation waits only for lost regions, or the epoch is of an older
+        /// generation and either a replica is still being created or the loss was declared without a
+        /// majority. Complete the rotation if possible, and move to the new generation.
         ResumePrimary,
         /// The key needs nothing. Change nothing.
         Unaffected,

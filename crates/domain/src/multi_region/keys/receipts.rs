@@ -34,7 +34,7 @@ named_rules! {
         /// The replica refused the current record. Retry after a back-off.
         Refused,
         /// The replica adopted a record. Record its materials and its acknowledgement, which may complete a
-        /// rotation. Clear the outbox row if the replica is now current.
+        /// rotation or end an exclusion. Clear the outbox row if the replica is now current.
         Adopted(&'a RecordStamp),
         /// The replica holds a newer record. Record only its materials.
         Stale,

@@ -35,8 +35,8 @@ named_rules! {
         OtherIncarnationOutdated(RecordStamp),
         /// The record is for another incarnation than the copy here, and is newer. Refuse.
         OtherIncarnation,
-        /// The record is older and its epoch has ended, and this copy is the primary or is claiming. Store
-        /// only the record's materials, and reply `Stale`.
+        /// The record is older and its epoch has ended. This copy is claiming, or it is the primary and the
+        /// sender is a replica or proves possession. Store only the record's materials, and reply `Stale`.
         MergeLostMaterials(&'a Arc<Key>),
         /// The record is older than the copy here. Reply `Stale`.
         Outdated(RecordStamp),
@@ -48,7 +48,9 @@ named_rules! {
         /// The sender is not the record's primary, and that primary is not lost. Refuse.
         NotFromPrimary,
         /// A resolution has ended the record's epoch or the epoch that it offers. Refuse, unless this copy is
-        /// claiming and the sender has a copy: a claimant must learn everything that other copies know.
+        /// claiming and the sender has a copy: a claimant must learn everything that other copies know. If
+        /// this copy yielded under an earlier resolution that ended the epoch, the sender must prove
+        /// possession.
         EpochEnded(u64),
 
         // A copy exists here.
@@ -62,15 +64,16 @@ named_rules! {
         /// The record names a new primary at an epoch that this copy has promised not to accept. Refuse, with
         /// the same exception.
         EpochPromised,
-        /// This copy is a former primary or is restored, and has a material that the record does not list.
-        /// Refuse until the primary has received it.
+        /// This copy is an orphaned former primary, or is restored and its recorded primary is lost. It has a
+        /// material that the record does not list. Refuse until its claim has delivered the material.
         PrimaryLacksMaterials,
-        /// The record changes the key's spec, usage or origin. Refuse.
+        /// The record changes the key's spec, usage or origin, or replaces its KMIP object. Refuse.
         ImmutableFieldChanged,
         /// The record offers this region the primary role, and its epoch has not ended. A `HandoverRule`
         /// decides.
         HandoverOffered(&'a Arc<Key>, &'a Epoch),
-        /// No other rule applies to the copy here. Follow the record.
+        /// No other rule applies to the copy here. Follow the record. A former primary becomes a replica. A
+        /// restored copy is confirmed, unless the epoch has ended or the role is offered to a third region.
         Follow(&'a Arc<Key>),
 
         // No copy exists here.

@@ -68,7 +68,8 @@ named_rules! {
         ReturnedRejoins,
 
         // The claimant competes for the primary role.
-        /// The claimant only queries, and nothing here suggests that it may have to take the role. Refuse.
+        /// The claimant only queries. Refuse. The rule does not apply if the claimant may be the last
+        /// candidate: this copy missed a handover, or it is an orphan and the claimant's epoch has ended.
         NoPrimaryYet,
         /// The claimant has not proved that it has a copy, and this copy does not list it. Reply `Gone`.
         CopyNotProven,
@@ -86,7 +87,9 @@ named_rules! {
         PrimaryNotLost,
         /// The claimant only queries, and this copy intends to take the role. Refuse.
         ResponderWillClaim,
-        /// This orphan competes for the role and precedes the claimant in the failover order. Refuse.
+        /// This orphan precedes the claimant in the failover order, and either intends to take the role or is
+        /// not behind a claimant that only queries. Refuse. The rule does not apply if this copy took the
+        /// role on the losing side of a split brain, and proofs lead to the claimant's epoch.
         ResponderGoesFirst,
         /// No other rule applies. Store the yield, and reply `Yielded`.
         Yield,

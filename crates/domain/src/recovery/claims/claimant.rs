@@ -68,10 +68,12 @@ named_rules! {
         /// The copy has sent no claim, or an elector has not yielded yet. Store the progress.
         AwaitYields,
         /// Every elector has yielded, and the copy is eligible and has yielded to no existing copy. Take the
-        /// primary role.
+        /// primary role, drop the replicas whose regions yielded without a copy, and complete a pending
+        /// rotation if possible.
         TakeRole,
         /// The copy is not eligible, but every elector and every other remaining copy has yielded. Take the
-        /// primary role, because the key would have no primary otherwise.
+        /// primary role, because the key would have no primary otherwise. A copy that was pending deletion
+        /// and has replicas becomes `PendingReplicaDeletion`.
         TakeRoleAsLast,
         /// Every elector has yielded to a restored copy whose recorded primary is not lost, so no primary
         /// knows this copy. Schedule its deletion, which the owner can cancel.
