@@ -93,6 +93,9 @@ macro_rules! state {
         }
 
         /// Builds a large state from the distinct rows of an image or a snapshot, in any order.
+        ///
+        /// It sorts the rows of each kind and builds their map in key order, because random insertions get
+        /// slower as a map outgrows the processor's cache.
         #[derive(Default)]
         pub struct StateLoader {
             region: Option<Arc<Region>>,
