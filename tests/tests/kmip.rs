@@ -1,5 +1,6 @@
 //! The KMIP listener.
 
+mod absence;
 mod clients;
 mod isolation;
 mod limits;
@@ -25,6 +26,7 @@ use kms_tests::test_cluster::TestCluster;
 use kms_tests::wait::until;
 
 const REGION: &str = "us-east-1";
+const UNUSED_ID: &str = "mrk-00000000000000000000000000000000";
 
 async fn start(test: &str, regions: &[&str], nodes: u64) -> anyhow::Result<TestCluster> {
     let cluster = TestCluster::make(test, regions, nodes, |_| ()).await?;

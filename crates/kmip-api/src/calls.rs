@@ -2,7 +2,6 @@
 
 use crate::audit::Audited;
 use kms_authz::{Authorized, Caller};
-use kms_domain::feature_level::KMIP_LEVEL;
 use kms_domain::model::key::KeyName;
 use kms_domain::vocabulary::{KeyId, KmipOperation};
 use kms_domain::{Command, KmsError, State};
@@ -16,7 +15,7 @@ use kms_service::call::deadline;
 use kms_service::change::AuthorizedChange;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError};
 
 type Call = kms_service::Call<KmipOperation>;
 
@@ -39,16 +38,20 @@ impl ClientRequest<'_> {
         let operation = self.request.operation;
         let deadline = deadline(None);
         let read = self.service.read_view(deadline).await;
-        let caller = self.caller(read.as_ref().ok().map(|read| &*read.view.state))?;
+        let state = read
+            .as_ref()
+            .map(|read| Arc::clone(&read.view.state))
+            .map_err(Clone::clone);
+        let caller = self.caller(state.as_deref().ok())?;
         let mut call = Call::new(
             operation,
             self.service.context(caller, (self.address, true), None),
             None,
             deadline,
         );
-        let is_long = read
+        let is_long = state
             .as_ref()
-            .is_ok_and(|read| self.scope_in(&read.view.state).is_long_search(self.request));
+            .is_ok_and(|state| self.scope_in(state).is_long_search(self.request));
         let request = read.map(|timed_view| {
             call.read_at = Some(timed_view.read_at);
             call.timed_view = (!operation.is_change()).then_some(timed_view);
@@ -69,6 +72,14 @@ impl ClientRequest<'_> {
             } else {
                 self.service.read(&call, |authorizer| self.read(authorizer)).await
             };
+            if self.reports_absence(&fields) {
+                let (state, scope) = (state?, &self.client.scope);
+                Box::pin(
+                    self.service
+                        .confirm_kmip_absence(&call, &state, scope, self.request),
+                )
+                .await?;
+            }
             fields.map(Audited)
         });
         handled.await.map(|fields| fields.0).map_err(failure_of)
@@ -106,49 +117,22 @@ impl ClientRequest<'_> {
     fn read(&self, authorizer: &Authorizer<'_, KmipOperation>) -> Outcome {
         let allowed = self.authorize(authorizer)?;
         let scope = self.scope(&allowed);
-        if scope.lacks_object(self.request) {
-            self.check_absence(authorizer, scope.state)?;
-        }
         let keyring = &self.service.keyring;
-        let fields = keyring.with_rng(|rng| {
+        keyring.with_rng(|rng| {
             scope.read(
                 self.request,
                 |key| keyring.unwrap_kmip_object(scope.state, key),
                 rng,
             )
-        })?;
-        if self.request.is_first_page() && fields.is_empty() {
-            self.check_absence(authorizer, scope.state)?;
-        }
-        Ok(fields)
+        })
     }
 
-    /// Fails if an object that this region lacks may have been acknowledged in another one.
-    ///
-    /// Locate fails only if no other region is reachable. Clients search before they create a key, which must
-    /// keep working while one region is down.
-    fn check_absence(
-        &self,
-        authorizer: &Authorizer<'_, KmipOperation>,
-        state: &State,
-    ) -> Result<(), Failure> {
-        if !state.has_level(KMIP_LEVEL) {
-            return Err(Reason::GeneralFailure.because(format!(
-                "this region receives no objects below feature level {KMIP_LEVEL}; try another region"
-            )));
-        }
-        let (unreachable, reachable): (Vec<_>, Vec<_>) = authorizer
-            .kmip_regions(&self.client.scope, self.request.key_id())
-            .into_iter()
-            .filter(|region| !state.is_lost(region))
-            .partition(|region| self.service.is_unreachable(region));
-        match unreachable.first() {
-            Some(region) if reachable.is_empty() || self.request.operation != KmipOperation::Locate => {
-                Err(Reason::GeneralFailure.because(format!(
-                    "the object may exist in {region}, which cannot be reached; try another region"
-                )))
-            }
-            _ => Ok(()),
+    /// Whether the outcome invites the client to create a new key.
+    fn reports_absence(&self, outcome: &Outcome) -> bool {
+        match outcome {
+            Ok(fields) => fields.is_empty() && self.request.is_first_page(),
+            Err(OperationError::Kmip(failure)) => failure.reason == Reason::ItemNotFound,
+            Err(_) => false,
         }
     }
 
@@ -186,13 +170,7 @@ impl ClientRequest<'_> {
     async fn change(&self, call: &Call) -> Outcome {
         let waits = !matches!(call.action, KmipOperation::Revoke | KmipOperation::Destroy);
         let last_attempt = Mutex::new(None);
-        let authorize = |authorizer: &Authorizer<'_, KmipOperation>| {
-            let allowed = self.authorize(authorizer)?;
-            if self.scope(&allowed).lacks_object(self.request) {
-                self.check_absence(authorizer, allowed.state())?;
-            }
-            Ok(allowed)
-        };
+        let authorize = |authorizer: &Authorizer<'_, KmipOperation>| self.authorize(authorizer);
         let decide = |allowed: &Authorized| {
             let (command, response) = self.scope(allowed).change(self.request)?;
             let primary = allowed.state().key(&command.key).filter(|key| !key.is_replica());

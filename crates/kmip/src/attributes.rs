@@ -19,11 +19,12 @@ pub(crate) const PARAMETERS: &str = "Cryptographic Parameters";
 pub(crate) const PROCESS_START_DATE: &str = "Process Start Date";
 pub(crate) const PROTECT_STOP_DATE: &str = "Protect Stop Date";
 pub(crate) const REVOCATION_REASON: &str = "Revocation Reason";
+pub(crate) const UNIQUE_IDENTIFIER: &str = "Unique Identifier";
 pub(crate) const USAGE_MASK: &str = "Cryptographic Usage Mask";
 
 /// The attributes that [`derive`] knows, and the digest.
 const DERIVED: [&str; 22] = [
-    "Unique Identifier",
+    UNIQUE_IDENTIFIER,
     "Object Type",
     ALGORITHM,
     LENGTH,
@@ -254,7 +255,7 @@ fn derive(key: &Key, object: &KmipObject, name: &str, now: Timestamp) -> Option<
     let content = object.content;
     let has_lifecycle = content.object_type != KmipObjectType::OpaqueObject;
     Some(match name {
-        "Unique Identifier" => Value::Text(key.name.key_id.to_string()),
+        UNIQUE_IDENTIFIER => Value::Text(key.name.key_id.to_string()),
         "Initial Date" => date(key.creation_date),
         ORIGINAL_CREATION_DATE if content.is_generated && stored(object, name).next().is_none() => {
             date(key.creation_date)

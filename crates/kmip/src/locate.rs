@@ -1,9 +1,11 @@
 //! Locate.
 
-use crate::attributes::{self, Attribute, DIGEST, USAGE_MASK};
+use crate::attributes::{self, Attribute, DIGEST, NAME, UNIQUE_IDENTIFIER, USAGE_MASK};
 use crate::ttlv::{Item, Value};
 use crate::{Failure, Reason, Request, Scope, tag};
 use kms_domain::limits::KMIP_ATTRIBUTES_MAX;
+use kms_domain::model::key::Key;
+use kms_domain::model::kmip::KmipObject;
 use kms_domain::vocabulary::KmipOperation;
 
 const IDS_PER_RESPONSE_MAX: usize = 1_000;
@@ -19,21 +21,61 @@ struct Filter<'a> {
     until: Option<i64>,
 }
 
-impl Scope<'_> {
+impl<'a> Scope<'a> {
     /// Whether the request is a search that examines too many objects to run among other calls.
     pub fn is_long_search(&self, request: &Request) -> bool {
         if request.operation != KmipOperation::Locate {
             return false;
         }
         let filters = read_filters(&request.payload).unwrap_or_default();
+        self.candidates(&filters).nth(SHORT_SEARCH_OBJECTS_MAX).is_some()
+    }
+
+    /// Returns the objects that a search must examine. With an id or a name, those are only the ones that have it.
+    fn candidates(self, filters: &[Filter<'_>]) -> impl Iterator<Item = (&'a Key, &'a KmipObject)> + use<'a> {
+        let id = filters
+            .iter()
+            .find(|filter| filter.attribute.name == UNIQUE_IDENTIFIER);
         let name = filters
             .iter()
             .find_map(|filter| filter.attribute.object_name().ok().flatten());
-        let mut candidates = self.state.kmip_objects_in(self.account, self.name, name);
-        candidates.nth(SHORT_SEARCH_OBJECTS_MAX).is_some()
+        let with_id = id.and_then(|id| self.find(id.attribute.value.text().ok()?.parse().ok()?));
+        let listed = id
+            .is_none()
+            .then(|| self.state.kmip_objects_in(self.account, self.name, name));
+        with_id.into_iter().chain(listed.into_iter().flatten())
     }
 
-    /// Returns the ids of the matching objects, oldest first. A search by name reads only the objects with that name.
+    /// Returns all objects that match the payload of a Locate, oldest first.
+    pub fn search<'p>(
+        self,
+        payload: &'p Item,
+    ) -> Result<impl Iterator<Item = &'a Key> + use<'a, 'p>, Failure> {
+        // An empty result invites a client to create a key, so a mask of zero means "not set".
+        let is_online = payload
+            .optional(tag::STORAGE_STATUS_MASK, Item::integer)?
+            .is_none_or(|mask| mask == 0 || mask & ONLINE != 0);
+        let filters = read_filters(payload)?;
+        // A search by name or id must not report that a pending object is absent.
+        let includes_pending = filters
+            .iter()
+            .any(|filter| matches!(filter.attribute.name, NAME | UNIQUE_IDENTIFIER));
+        Ok(self
+            .candidates(&filters)
+            .take_while(move |_| is_online)
+            .filter(|(key, object)| !object.is_destroyed() && !key.was_destroyed())
+            .filter(move |(key, _)| includes_pending || !self.state.is_kmip_object_pending(key))
+            .filter(move |(key, object)| {
+                filters.iter().all(|filter| {
+                    attributes::instances(key, object, filter.attribute.name, self.now)
+                        .iter()
+                        .any(|held| filter.matches(&held.value.value))
+                })
+            })
+            .map(|(key, _)| key))
+    }
+
+    /// Returns the ids of one page of the matching objects.
     pub(crate) fn locate(&self, payload: &Item) -> Result<Vec<Item>, Failure> {
         payload.allow_only(&[
             tag::MAXIMUM_ITEMS,
@@ -41,36 +83,14 @@ impl Scope<'_> {
             tag::STORAGE_STATUS_MASK,
             tag::ATTRIBUTE,
         ])?;
-        // An empty result invites a client to create a key, so a maximum or a mask of zero means "not set".
+        // An empty result invites a client to create a key, so a maximum of zero means "not set".
         let maximum = payload
             .optional(tag::MAXIMUM_ITEMS, Item::count)?
             .filter(|maximum| *maximum > 0)
             .map_or(usize::MAX, |maximum| maximum as usize);
-        let mask = payload
-            .optional(tag::STORAGE_STATUS_MASK, Item::integer)?
-            .unwrap_or(0);
         let offset = payload.optional(tag::OFFSET_ITEMS, Item::count)?.unwrap_or(0);
-        let filters = read_filters(payload)?;
-        if mask != 0 && mask & ONLINE == 0 {
-            return Ok(Vec::new());
-        }
-        let name = filters
-            .iter()
-            .find_map(|filter| filter.attribute.object_name().transpose())
-            .transpose()?;
         let found: Vec<_> = self
-            .state
-            .kmip_objects_in(self.account, self.name, name)
-            .filter(|(key, object)| !object.is_destroyed() && !key.was_destroyed())
-            // A search by name must not report that a pending object's name is free, so it fails below.
-            .filter(|(key, _)| name.is_some() || !self.state.is_kmip_object_pending(key))
-            .filter(|(key, object)| {
-                filters.iter().all(|filter| {
-                    attributes::instances(key, object, filter.attribute.name, self.now)
-                        .iter()
-                        .any(|held| filter.matches(&held.value.value))
-                })
-            })
+            .search(payload)?
             .skip(offset as usize)
             .take(maximum.min(IDS_PER_RESPONSE_MAX + 1))
             .collect();
@@ -79,7 +99,7 @@ impl Scope<'_> {
         }
         found
             .into_iter()
-            .map(|(key, _)| {
+            .map(|key| {
                 self.check_available(key)?;
                 Ok(tag::UNIQUE_IDENTIFIER.text(key.name.key_id.to_string()))
             })
@@ -99,6 +119,8 @@ fn read_filters(payload: &Item) -> Result<Vec<Filter<'_>>, Failure> {
         if attribute.name == DIGEST {
             return Err(Reason::FeatureNotSupported.because("Locate cannot search by Digest"));
         }
+        // A malformed name would match nothing, and look free.
+        attribute.object_name()?;
         let start = filters.iter_mut().find(|filter| {
             filter.attribute.name == attribute.name
                 && filter.until.is_none()

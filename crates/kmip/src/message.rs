@@ -1,7 +1,7 @@
 //! Request and response messages: versions, batches, the ID placeholder and size limits.
 
-use crate::attributes::date;
-use crate::ttlv::{HEADER_BYTES, Item, parse_header};
+use crate::attributes::{Attribute, UNIQUE_IDENTIFIER, date};
+use crate::ttlv::{HEADER_BYTES, Item, Value, parse_header};
 use crate::{Failure, Reason, codes, tag};
 use kms_domain::vocabulary::{KeyId, KmipOperation, Timestamp};
 use std::collections::VecDeque;
@@ -61,6 +61,15 @@ impl Request {
                 .payload
                 .all(tag::OFFSET_ITEMS)
                 .all(|offset| offset.count() == Ok(0))
+    }
+
+    /// Returns the payload of a Locate that finds the objects which this request is about.
+    pub fn to_search(&self) -> Item {
+        if self.operation == KmipOperation::Locate {
+            return self.payload.clone();
+        }
+        let id = self.key_id().map(|id| id.to_string()).unwrap_or_default();
+        tag::REQUEST_PAYLOAD.structure([Attribute::new(UNIQUE_IDENTIFIER, Value::Text(id)).into_item()])
     }
 }
 

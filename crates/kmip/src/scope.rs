@@ -4,7 +4,7 @@ use crate::{Failure, Reason, Request};
 use kms_domain::State;
 use kms_domain::model::key::{Key, KeyName};
 use kms_domain::model::kmip::KmipObject;
-use kms_domain::vocabulary::{AccountId, KmipOperation, KmipScope, Timestamp};
+use kms_domain::vocabulary::{AccountId, KeyId, KmipOperation, KmipScope, Timestamp};
 
 /// One scope in one view of the state.
 #[derive(Clone, Copy)]
@@ -20,19 +20,14 @@ pub struct Scope<'a> {
 }
 
 impl<'a> Scope<'a> {
-    /// KMS keys and the objects of other scopes look like unused ids.
-    fn find(&self, request: &Request) -> Option<(&'a Key, &'a KmipObject)> {
+    /// Returns an object in any state. KMS keys and the objects of other scopes look like unused ids.
+    pub fn find(&self, key_id: KeyId) -> Option<(&'a Key, &'a KmipObject)> {
         self.state
             .kmip_object(&KeyName {
                 account: self.account,
-                key_id: request.key_id()?,
+                key_id,
             })
             .filter(|(_, object)| object.scope == *self.name)
-    }
-
-    /// Whether the request names an object that this region does not have in this scope.
-    pub fn lacks_object(&self, request: &Request) -> bool {
-        request.id.is_some() && self.find(request).is_none()
     }
 
     /// Returns the object of a request, if the operation may use it.
@@ -41,7 +36,7 @@ impl<'a> Scope<'a> {
             return Err(Reason::MissingData
                 .because("the request has no Unique Identifier, and the ID placeholder is empty"));
         }
-        let (key, object) = self.find(request).ok_or_else(|| {
+        let (key, object) = request.key_id().and_then(|id| self.find(id)).ok_or_else(|| {
             Reason::ItemNotFound.because(format!("scope {} has no object with this identifier", self.name))
         })?;
         if !object.is_destroyed() {

@@ -14,6 +14,7 @@ mod connection;
 pub(crate) mod council;
 mod heartbeat;
 mod hpke_key;
+mod kmip_absence;
 mod peer_task;
 mod schedule;
 mod sending;
@@ -86,6 +87,7 @@ pub(crate) struct Shared {
     board: StatusBoard,
     pub(crate) heartbeats: Heartbeats,
     inquiries: Semaphore,
+    kmip_searches: Semaphore,
     /// Wakes a peer's task when its outbox changes. Contains only peers with a running task.
     wakes: Mutex<BTreeMap<RegionName, Arc<Notify>>>,
     /// A latch, which [`Handle::catch_up`] sets by cancelling it.
@@ -142,6 +144,7 @@ pub fn start(options: Options) -> Handle {
         board: StatusBoard::default(),
         heartbeats: Heartbeats::default(),
         inquiries: Semaphore::new(unknown_material::INQUIRIES_AT_ONCE_MAX),
+        kmip_searches: Semaphore::new(kmip_absence::SEARCHES_AT_ONCE_MAX),
         wakes: Mutex::default(),
         caught_up: CancellationToken::new(),
     });

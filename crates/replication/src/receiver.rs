@@ -7,6 +7,7 @@ mod block_copies;
 mod council;
 mod heartbeat;
 mod hpke_key;
+mod kmip_search;
 
 use std::sync::Arc;
 

@@ -1,18 +1,20 @@
-//! Commits KMIP objects and their changes, and waits until they would survive the loss of this region.
+//! Commits KMIP objects and their changes, and waits until they would survive the loss of this region. Also
+//! confirms with the other regions that an object does not exist.
 
 use crate::authorization::Authorizer;
 use crate::change::{AppliedChange, AuthorizedChange};
 use crate::confirmation::{names, wait_limit};
-use crate::{Call, CallAction, Service};
+use crate::{Call, CallAction, DECISION_AGE_MAX, Service};
 use kms_authz::Authorized;
 use kms_domain::feature_level::KMIP_LEVEL;
 use kms_domain::model::command::{CreateKmipObject, NewMaterial};
 use kms_domain::model::key::KeyName;
-use kms_domain::vocabulary::{Incarnation, KeyOrigin, MaterialId, RegionName};
+use kms_domain::vocabulary::{Incarnation, KeyOrigin, KmipOperation, KmipScope, MaterialId, RegionName};
 use kms_domain::{Command, Reply, State};
-use kms_kmip::NewObject;
+use kms_kmip::{NewObject, Reason, Request, Scope};
 use kms_platform::errors::OperationError;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::timeout;
 
@@ -140,8 +142,45 @@ impl Service {
             .await
     }
 
+    /// Fails unless "not found" is also the answer to `request` in every other region that the client may call
+    /// and that is not lost. `state` must be the one that was read when the request arrived.
+    pub async fn confirm_kmip_absence(
+        &self,
+        call: &Call<KmipOperation>,
+        state: &Arc<State>,
+        scope: &KmipScope,
+        request: &Request,
+    ) -> Result<(), OperationError> {
+        if !state.has_level(KMIP_LEVEL) {
+            let message = format!(
+                "this region receives no objects below feature level {KMIP_LEVEL}; try another region"
+            );
+            return Err(Reason::GeneralFailure.because(message).into());
+        }
+        let mut regions = Authorizer::new(call, state).kmip_regions(scope, request.key_id());
+        regions.retain(|region| !state.is_lost(region));
+        let searched = Scope {
+            state,
+            account: call.account(),
+            name: scope,
+            now: self.clock.now(),
+        };
+        self.replication
+            .confirm_kmip_absence(&regions, searched, &request.to_search())
+            .await?;
+        if call
+            .read_at
+            .is_some_and(|read_at| read_at.elapsed() > DECISION_AGE_MAX)
+        {
+            let latest = self.read_view(call.deadline).await?;
+            call.clear_rulings();
+            Authorizer::new(call, &latest.view.state).kmip(scope, request.key_id())?;
+        }
+        Ok(())
+    }
+
     /// Whether a peer region's heartbeats have been failing for some time, or since this node started.
-    pub fn is_unreachable(&self, region: &RegionName) -> bool {
+    fn is_unreachable(&self, region: &RegionName) -> bool {
         self.replication.heartbeat(region).is_some_and(|heartbeat| {
             heartbeat.problem.is_some()
                 && (heartbeat.last_response_at.is_none() || heartbeat.silent_for >= SILENCE_MAX)

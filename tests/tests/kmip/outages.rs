@@ -5,7 +5,6 @@ use crate::recovery::backups::{plan_first, restore_on};
 use crate::seals::support::sealed_reason;
 
 const OTHER: &str = "eu-west-1";
-const UNUSED_ID: &str = "mrk-00000000000000000000000000000000";
 
 async fn fails_generally(client: &mut Client, id: &str, words: &str) -> anyhow::Result<()> {
     for request in [

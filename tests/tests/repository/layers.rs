@@ -32,7 +32,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ),
     (
         "kms-replication",
-        &["kms-domain", "kms-crypto", "kms-raft", "kms-proto"],
+        &["kms-domain", "kms-crypto", "kms-kmip", "kms-raft", "kms-proto"],
     ),
     ("kms-kubernetes-plugin", &["kms-client", "kms-crypto"]),
     ("kms-setup", &["kms-object-store", "kms-seal", "kms-text"]),

@@ -361,7 +361,7 @@ fn decode_response(response: &pb::GreetResponse, now: Timestamp) -> HeartbeatRes
 }
 
 /// Returns a message for operators if either region has pinned an outdated incarnation of the other.
-fn problem_with(response: &pb::GreetResponse, own: &Region, peer: &PeerRegion) -> Option<String> {
+pub(super) fn problem_with(response: &pb::GreetResponse, own: &Region, peer: &PeerRegion) -> Option<String> {
     let incarnation = response
         .responder
         .as_ref()

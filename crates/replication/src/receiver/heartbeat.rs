@@ -11,7 +11,7 @@ use kms_raft::encode_resolution;
 use tokio::time::Instant;
 use tonic::{Request, Status};
 
-use super::Receiver;
+use super::{Receiver, kmip_search};
 use crate::calling_region::pinned_region;
 use crate::key_name::decode_key_name;
 use crate::recovery::rollback_detection::{LogPosition, record_rollback_report, rollback_reporter};
@@ -47,7 +47,14 @@ impl Receiver {
         let replaced_by = state.replaced_by(&peer.name, &message.incarnation);
         let sought =
             decode_key_name(message.key.as_ref()).zip(message.material_id.as_slice().try_into().ok());
+        let kmip_matches = match message.kmip_search.clone() {
+            Some(search) if !region.fenced => {
+                Some(kmip_search::search(Arc::clone(&state), search, (self.clock)()).await?)
+            }
+            _ => None,
+        };
         Ok(pb::GreetResponse {
+            kmip_matches,
             lacks_material: sought.is_some_and(|(key, id)| state.material(&key, &MaterialId(id)).is_none()),
             responder: Some(pb::RegionIncarnation {
                 region: region.name.to_string(),
