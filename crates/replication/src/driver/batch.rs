@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use kms_domain::State;
-use kms_domain::feature_level::IAM_LEVEL;
+use kms_domain::feature_level::{IAM_LEVEL, KMIP_LEVEL};
 use kms_domain::messages::{AnyReceipt, AnyShipment, ship_record};
 use kms_domain::model::identity::{AccessKeyStatus, IdentityId};
 use kms_domain::model::multi_region::{RecordId, ShipmentBody};
@@ -157,6 +157,10 @@ pub(crate) fn build_batch(
             // A peer that cannot decode this shipment would reject the others in the batch too.
             Ok(Some(shipment)) if peer_level.is_some_and(|level| level < shipment.required_level()) => {
                 let reason = format!("{} needs feature level {}", peer.name, shipment.required_level());
+                results.push((record, RecordResult::Failed(reason)));
+            }
+            Ok(Some(shipment)) if peer_level.is_none() && shipment.required_level() >= KMIP_LEVEL => {
+                let reason = format!("{} has not reported its feature level yet", peer.name);
                 results.push((record, RecordResult::Failed(reason)));
             }
             Ok(Some(mut shipment)) => {
