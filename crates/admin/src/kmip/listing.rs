@@ -17,26 +17,57 @@ const PENDING_MS_MAX: u64 = 120_000;
 
 const LISTED_SCOPES_MAX: usize = 1_000;
 
+const DUPLICATE_NAME: &str = "DuplicateName";
+
 type Problems = BTreeMap<KeyName, BTreeSet<&'static str>>;
 
 /// Returns the KMIP objects that have problems, with the names that admin.proto gives those. It scans all objects.
 pub fn kmip_problems(state: &State, now: Timestamp) -> Problems {
     let mut problems = Problems::new();
     for (key, object) in state.kmip_objects() {
-        if is_pending(state, key, object) && now.since_ms(key.creation_date) >= PENDING_MS_MAX {
-            problems.entry(key.name).or_default().insert("Unconfirmed");
-        }
-        if !state.missing_kmip_copies(key).is_empty() {
-            problems.entry(key.name).or_default().insert("MissingCopy");
+        for problem in problems_with_copies(state, key, object, now) {
+            problems.entry(key.name).or_default().insert(problem);
         }
     }
     for name in state
         .duplicate_kmip_names()
         .flat_map(|duplicate| duplicate.objects)
     {
-        problems.entry(name).or_default().insert("DuplicateName");
+        problems.entry(name).or_default().insert(DUPLICATE_NAME);
     }
     problems
+}
+
+fn problems_with_copies(
+    state: &State,
+    key: &Key,
+    object: &KmipObject,
+    now: Timestamp,
+) -> impl Iterator<Item = &'static str> + use<> {
+    let is_unconfirmed = is_pending(state, key, object) && now.since_ms(key.creation_date) >= PENDING_MS_MAX;
+    let lacks_copy = !state.missing_kmip_copies(key).is_empty();
+    [
+        lacks_copy.then_some("MissingCopy"),
+        is_unconfirmed.then_some("Unconfirmed"),
+    ]
+    .into_iter()
+    .flatten()
+}
+
+/// Returns the problems of one object, without a scan.
+fn problems_of(state: &State, key: &Key, object: &KmipObject, now: Timestamp) -> Vec<String> {
+    let has_duplicate = !object.is_destroyed()
+        && object.names().any(|name| {
+            state
+                .other_kmip_name_holder(&key.name, &object.scope, name)
+                .is_some()
+        });
+    has_duplicate
+        .then_some(DUPLICATE_NAME)
+        .into_iter()
+        .chain(problems_with_copies(state, key, object, now))
+        .map(str::to_owned)
+        .collect()
 }
 
 impl AdminCall {
@@ -69,13 +100,7 @@ impl AdminCall {
             .state
             .kmip_object(&name)
             .ok_or_else(|| not_found(name.key_id))?;
-        Ok(describe(
-            &view.state,
-            key,
-            object,
-            &kmip_problems(&view.state, now),
-            now,
-        ))
+        Ok(describe(&view.state, key, object, now))
     }
 }
 
@@ -115,19 +140,18 @@ fn list(
         .as_deref()
         .map(|scope| parse_field("scope", scope))
         .transpose()?;
-    let problems = kmip_problems(state, now);
     let rows = state
         .keys()
         .filter_map(|key| Some((key, key.kmip_object()?)))
         .filter(|(key, object)| {
             account.is_none_or(|account| account == key.name.account)
                 && scope.as_ref().is_none_or(|scope| *scope == object.scope)
-                && (!request.only_problems || problems.contains_key(&key.name))
+                && (!request.only_problems || !problems_of(state, key, object, now).is_empty())
         });
     let page = Page::of(
         rows,
         |(key, _)| key.name,
-        |(key, object)| describe(state, key, object, &problems, now),
+        |(key, object)| describe(state, key, object, now),
         request.limit,
         request.marker.as_deref(),
     )?;
@@ -159,13 +183,7 @@ fn scopes(state: &State) -> Vec<v1::KmipScope> {
         .collect()
 }
 
-fn describe(
-    state: &State,
-    key: &Key,
-    object: &KmipObject,
-    problems: &Problems,
-    now: Timestamp,
-) -> v1::KmipObject {
+fn describe(state: &State, key: &Key, object: &KmipObject, now: Timestamp) -> v1::KmipObject {
     let mut copies = BTreeMap::new();
     let mut primary_region = String::new();
     for region in state.missing_kmip_copies(key) {
@@ -208,11 +226,6 @@ fn describe(
             .collect(),
         primary_region,
         copies,
-        problems: problems
-            .get(&key.name)
-            .into_iter()
-            .flatten()
-            .map(|problem| (*problem).to_owned())
-            .collect(),
+        problems: problems_of(state, key, object, now),
     }
 }

@@ -5,16 +5,14 @@ use super::keys::create_key::{insert, new_key};
 use super::recovery::remake_replicas::creation;
 use crate::model::command::CreateKey;
 use crate::model::key::{Key, KeyName};
-use crate::model::kmip::{
-    ChangeKmipObject, CreateKmipObject, KmipCopy, KmipObject, ReplicateKmipObject, must_be_unique,
-};
+use crate::model::kmip::{ChangeKmipObject, CreateKmipObject, KmipCopy, KmipObject, ReplicateKmipObject};
 use crate::multi_region::keys::replica_set::request_replica;
 use crate::multi_region::keys::shared_change::shared_change;
 use crate::rules::kmip::{check_limits, set_object};
 use crate::rules::primary::{check_target, deciding_primary};
 use crate::rules::region::current_region;
 use crate::vocabulary::tags::Tags;
-use crate::vocabulary::{Incarnation, KeyOrigin, KeySpec, KeyUsage, KmipScope, KmipState, RegionName};
+use crate::vocabulary::{Incarnation, KeyOrigin, KeySpec, KeyUsage, KmipState, RegionName};
 use crate::{Changes, KmsError, Proposal, State};
 
 /// Creates the object as a primary. It stays pending until enough of its replicas have acknowledged it.
@@ -121,7 +119,7 @@ pub(crate) fn recover(state: &State, proposal: &Proposal, name: &KeyName) -> Out
         attribute
             .object_name
             .as_ref()
-            .is_none_or(|text| other_holder(state, name, &object.scope, text).is_none())
+            .is_none_or(|text| state.other_kmip_name_holder(name, &object.scope, text).is_none())
     });
     write(state, key, &object)
 }
@@ -211,7 +209,7 @@ fn check_object(state: &State, key: &KeyName, object: &KmipObject) -> Result<(),
     let before = state.kmip_object(key);
     for name in object.names() {
         let is_new = before.is_none_or(|(_, before)| before.names().all(|held| held != name));
-        if is_new && let Some(holder) = other_holder(state, key, &object.scope, name) {
+        if is_new && let Some(holder) = state.other_kmip_name_holder(key, &object.scope, name) {
             return Err(KmsError::AlreadyExists(format!(
                 "object {} already has the name {name:?}",
                 holder.key_id
@@ -219,17 +217,6 @@ fn check_object(state: &State, key: &KeyName, object: &KmipObject) -> Result<(),
         }
     }
     Ok(())
-}
-
-/// Returns another object that prevents `key` from having this name.
-fn other_holder(state: &State, key: &KeyName, scope: &KmipScope, name: &str) -> Option<KeyName> {
-    if !must_be_unique(name) {
-        return None;
-    }
-    state
-        .kmip_objects_in(key.account, scope, Some(name))
-        .map(|(other, _)| other.name)
-        .find(|other| other != key)
 }
 
 fn add_replica(

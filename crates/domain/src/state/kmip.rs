@@ -92,6 +92,16 @@ impl State {
         key.kmip.as_ref().is_some_and(|copy| copy.copies_needed > 0) || self.awaits_backup(key.name)
     }
 
+    /// Returns another object of the scope that prevents `key` from having this name.
+    pub fn other_kmip_name_holder(&self, key: &KeyName, scope: &KmipScope, name: &str) -> Option<KeyName> {
+        if !must_be_unique(name) {
+            return None;
+        }
+        self.kmip_objects_in(key.account, scope, Some(name))
+            .map(|(other, _)| other.name)
+            .find(|other| other != key)
+    }
+
     /// The names that several objects of a scope have. This scans all objects.
     pub fn duplicate_kmip_names(&self) -> impl Iterator<Item = DuplicateName<'_>> {
         let entries = &self.derived.kmip.0;
