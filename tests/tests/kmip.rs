@@ -80,7 +80,7 @@ async fn values(client: &mut Client, id: &str, names: &[&str]) -> anyhow::Result
 }
 
 /// Sends items with Unique Batch Item IDs, checks that the results repeat them, and returns the payloads.
-async fn numbered_batch(client: &mut Client, items: &[Item]) -> anyhow::Result<Vec<Item>> {
+async fn numbered_batch(client: &mut Client, options: &[Item], items: &[Item]) -> anyhow::Result<Vec<Item>> {
     let number = |index: usize| tag::UNIQUE_BATCH_ITEM_ID.bytes(&index.to_be_bytes());
     let mut items = items.to_vec();
     for (index, item) in items.iter_mut().enumerate() {
@@ -88,7 +88,7 @@ async fn numbered_batch(client: &mut Client, items: &[Item]) -> anyhow::Result<V
             fields.insert(1, number(index));
         }
     }
-    let results = client.batch(&[], &items).await?;
+    let results = client.batch(options, &items).await?;
     assert_eq!(results.len(), items.len(), "{results:?}");
     results
         .iter()

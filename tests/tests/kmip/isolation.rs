@@ -174,6 +174,7 @@ async fn calls_are_audited_and_values_reach_no_log_or_file() -> anyhow::Result<(
     canaries.add("a generated key", &client.get(&id).await?);
     numbered_batch(
         client,
+        &[],
         &[
             on(&id, Activate, []),
             on(&id, Encrypt, [cbc(), tag::DATA.bytes(&secret)]),

@@ -1,125 +1,182 @@
-//! The behaviour that the mandatory OASIS 1.4 cases of three profiles exercise, without 3DES.
+//! The mandatory OASIS 1.4 cases of three profiles: Symmetric Key Lifecycle (SKLC), Symmetric Key Foundry (SKFF)
+//! and Opaque Managed Object Store (OMOS). SKFF-M-4, 8 and 12 need 3DES, which the server lacks.
 
 use super::*;
+use Value::{Boolean, DateTime, Enumeration, Integer, Structure, Text};
+use kms_domain::vocabulary::KmipOperation::{self, Create};
+use kms_kmip::codes::{AES, DECRYPT, ENCRYPT, RAW};
+use kms_kmip::tag::Tag;
 use sha2::{Digest, Sha256};
+
+const BATCH_ORDER_OPTION: Tag = Tag(0x42_0010);
+const SYMMETRIC_KEY: u32 = 2;
+
+/// Values of the attribute State.
+const PRE_ACTIVE: Value = Enumeration(1);
+const ACTIVE: Value = Enumeration(2);
+const COMPROMISED: Value = Enumeration(4);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn lifecycle_foundry_and_opaque_store_cases_pass() -> anyhow::Result<()> {
     let cluster = start("kmip-profiles", &[REGION], 1).await?;
     let client = &mut new_client(&cluster, "oasis").await?;
-    lifecycle(client).await?;
+    for case in 1..=3 {
+        lifecycle(client, case).await?;
+    }
     for bits in [128, 192, 256] {
-        short_lived_key(client, bits).await?;
-        foundry(client, bits).await?;
+        // SKFF-M-1 to 3.
+        let id = create_key(client, bits, ENCRYPT | DECRYPT, &[]).await?;
+        change(client, &id, Destroy, &[]).await?;
+        intermediate_foundry(client, bits).await?;
+        advanced_foundry(client, bits).await?;
     }
     // OMOS-M-1.
     let id = client.add(register_opaque(b"opaque", &[name("blob")])).await?;
     assert_eq!(client.get(&id).await?, b"opaque");
-    client.call(on(&id, Destroy, [])).await?;
+    change(client, &id, Destroy, &[]).await?;
     assert!(client.locate(&[]).await?.is_empty());
     cluster.passed();
     Ok(())
 }
 
-fn compromise(id: &str) -> Item {
-    on(
-        id,
-        Revoke,
-        [
-            revocation_reason(2),
-            tag::COMPROMISE_OCCURRENCE_DATE.with(Value::DateTime(6)),
-        ],
-    )
+async fn create_key(client: &mut Client, bits: i32, mask: i32, others: &[Item]) -> anyhow::Result<String> {
+    let own = [
+        attribute("Cryptographic Algorithm", Enumeration(AES)),
+        attribute("Cryptographic Length", Integer(bits)),
+        attribute("Cryptographic Usage Mask", Integer(mask)),
+    ];
+    let object_type = tag::OBJECT_TYPE.enumeration(SYMMETRIC_KEY);
+    let template = tag::TEMPLATE_ATTRIBUTE.structure([others, &own].concat());
+    let payload = client.call(item(Create, [object_type.clone(), template])).await?;
+    let id = payload.field(tag::UNIQUE_IDENTIFIER)?;
+    assert_eq!(payload.fields()?, [object_type, id.clone()]);
+    Ok(id.text()?.to_owned())
 }
 
-/// SKLC-M-2 and SKLC-M-3.
-async fn lifecycle(client: &mut Client) -> anyhow::Result<()> {
-    use Value::{DateTime, Enumeration, Integer, Structure, Text};
-    let id = client.add(create(256, &[name("lifecycle")])).await?;
+/// Runs an operation whose response has only the object's id.
+async fn change(
+    client: &mut Client,
+    id: &str,
+    operation: KmipOperation,
+    fields: &[Item],
+) -> anyhow::Result<()> {
+    let payload = client.call(on(id, operation, fields.to_vec())).await?;
+    assert_eq!(payload.fields()?, [tag::UNIQUE_IDENTIFIER.text(id)]);
+    Ok(())
+}
+
+async fn compromise(client: &mut Client, id: &str) -> anyhow::Result<()> {
+    let fields = [
+        revocation_reason(2),
+        tag::COMPROMISE_OCCURRENCE_DATE.with(DateTime(6)),
+    ];
+    change(client, id, Revoke, &fields).await?;
+    assert_eq!(
+        values(client, id, &["State", "Compromise Occurrence Date"]).await?,
+        [COMPROMISED, DateTime(6)]
+    );
+    Ok(())
+}
+
+/// Checks every field of the response to Get, and returns the key.
+async fn get_key(client: &mut Client, id: &str, bits: i32) -> anyhow::Result<Vec<u8>> {
+    let key = client.get(id).await?;
+    assert_eq!(key.len() * 8, usize::try_from(bits)?);
+    let block = tag::KEY_BLOCK.structure([
+        tag::KEY_FORMAT_TYPE.enumeration(RAW),
+        tag::KEY_VALUE.structure([tag::KEY_MATERIAL.bytes(&key)]),
+        tag::CRYPTOGRAPHIC_ALGORITHM.enumeration(AES),
+        tag::CRYPTOGRAPHIC_LENGTH.integer(bits),
+    ]);
+    assert_eq!(
+        client.call(on(id, Get, [])).await?.fields()?,
+        [
+            tag::OBJECT_TYPE.enumeration(SYMMETRIC_KEY),
+            tag::UNIQUE_IDENTIFIER.text(id),
+            tag::SYMMETRIC_KEY.structure([block])
+        ]
+    );
+    Ok(key)
+}
+
+/// SKLC-M-1 to 3. Each reuses the name of a destroyed key.
+async fn lifecycle(client: &mut Client, case: u32) -> anyhow::Result<()> {
+    let id = create_key(client, 256, ENCRYPT | DECRYPT, &[name("lifecycle")]).await?;
     let digest = Structure(vec![
         tag::HASHING_ALGORITHM.enumeration(6),
         tag::DIGEST_VALUE.bytes(&Sha256::digest(client.get(&id).await?)),
-        tag::KEY_FORMAT_TYPE.enumeration(1),
+        tag::KEY_FORMAT_TYPE.enumeration(RAW),
     ]);
-    let names = [
-        "State",
-        "Cryptographic Usage Mask",
-        "Unique Identifier",
-        "Object Type",
-        "Cryptographic Algorithm",
-        "Cryptographic Length",
-        "Digest",
-    ];
-    assert_eq!(
-        values(client, &id, &names).await?,
-        [
-            Enumeration(1),
-            Integer(12),
-            Text(id.clone()),
-            Enumeration(2),
-            Enumeration(3),
-            Integer(256),
-            digest
-        ]
-    );
-    let dates = values(
-        client,
-        &id,
-        &["Initial Date", "Last Change Date", "Activation Date"],
-    )
-    .await?;
+    let (mut names, expected): (Vec<_>, Vec<_>) = [
+        ("State", PRE_ACTIVE),
+        ("Cryptographic Usage Mask", Integer(ENCRYPT | DECRYPT)),
+        ("Unique Identifier", Text(id.clone())),
+        ("Object Type", Enumeration(SYMMETRIC_KEY)),
+        ("Cryptographic Algorithm", Enumeration(AES)),
+        ("Cryptographic Length", Integer(256)),
+        ("Digest", digest),
+    ]
+    .into_iter()
+    .unzip();
+    names.extend(["Initial Date", "Last Change Date", "Activation Date"]);
+    let mut new = values(client, &id, &names).await?;
+    let dates = new.split_off(expected.len());
+    assert_eq!(new, expected);
     assert!(matches!(dates[..], [DateTime(_), DateTime(_)]), "{dates:?}");
-    client.call(on(&id, Activate, [])).await?;
+    if case == 1 {
+        return change(client, &id, Destroy, &[]).await;
+    }
+
+    change(client, &id, Activate, &[]).await?;
     let active = values(client, &id, &["State", "Activation Date", "Deactivation Date"]).await?;
     assert!(matches!(active[..], [Enumeration(2), DateTime(_)]), "{active:?}");
-    refused(client, on(&id, Destroy, []), Reason::PermissionDenied, "Active").await?;
-    refused(
-        client,
-        on(&id, ModifyAttribute, [attribute("Activation Date", DateTime(7))]),
-        Reason::PermissionDenied,
-        "read-only",
-    )
-    .await?;
-    client.call(compromise(&id)).await?;
-    assert_eq!(
-        values(client, &id, &["State", "Compromise Occurrence Date"]).await?,
-        [Enumeration(4), DateTime(6)]
-    );
-    client.call(on(&id, Destroy, [])).await?;
+    let forbidden = match case {
+        2 => on(&id, Destroy, []),
+        _ => on(
+            &id,
+            ModifyAttribute,
+            [attribute("Activation Date", active[1].clone())],
+        ),
+    };
+    refused(client, forbidden, Reason::PermissionDenied, "Active").await?;
+    compromise(client, &id).await?;
+    change(client, &id, Destroy, &[]).await?;
     assert_eq!(values(client, &id, &["State"]).await?, [Enumeration(6)]);
     Ok(())
 }
 
-/// SKLC-M-1, and SKFF-M-1 to SKFF-M-7. Every call reuses the name of a destroyed key.
-async fn short_lived_key(client: &mut Client, bits: i32) -> anyhow::Result<()> {
-    let id = client
-        .add(create(
-            bits,
-            &[name("short"), text_attribute("Contact Information", "ops")],
-        ))
-        .await?;
-    assert_eq!(client.locate(&[of_type(2), name("short")]).await?, [id.as_str()]);
-    assert_eq!(client.get(&id).await?.len() * 8, usize::try_from(bits)?);
-    client.call(on(&id, Destroy, [])).await?;
-    assert!(
-        client
-            .locate(&[text_attribute("Unique Identifier", &id)])
-            .await?
-            .is_empty()
+/// SKFF-M-5 to 7.
+async fn intermediate_foundry(client: &mut Client, bits: i32) -> anyhow::Result<()> {
+    let attributes = [name("short"), text_attribute("Contact Information", "ops")];
+    let id = create_key(client, bits, ENCRYPT | DECRYPT, &attributes).await?;
+    let by_id = [text_attribute("Unique Identifier", &id)];
+    assert_eq!(
+        client.locate(&[of_type(SYMMETRIC_KEY), name("short")]).await?,
+        [id.as_str()]
     );
+    assert_eq!(client.locate(&by_id).await?, [id.as_str()]);
+    get_key(client, &id, bits).await?;
+    change(client, &id, Destroy, &[]).await?;
+    assert!(client.call(item(Locate, by_id)).await?.fields()?.is_empty());
     Ok(())
 }
 
-/// SKFF-M-9 to SKFF-M-11.
-async fn foundry(client: &mut Client, bits: i32) -> anyhow::Result<()> {
-    let id = client.add(create(bits, &[name("foundry")])).await?;
-    client.call(on(&id, Activate, [])).await?;
+/// SKFF-M-9 to 11.
+async fn advanced_foundry(client: &mut Client, bits: i32) -> anyhow::Result<()> {
+    let id = create_key(client, bits, ENCRYPT, &[name("foundry")]).await?;
+    // The cases show one server's generator. This server reports the algorithm Unspecified.
     assert_eq!(
-        client.locate(&[of_type(2), name("foundry")]).await?,
+        values(client, &id, &["State", "Random Number Generator"]).await?,
+        [PRE_ACTIVE, Structure(vec![tag::RNG_ALGORITHM.enumeration(1)])]
+    );
+    change(client, &id, Activate, &[]).await?;
+    assert_eq!(values(client, &id, &["State"]).await?, [ACTIVE]);
+    assert_eq!(
+        client.locate(&[of_type(SYMMETRIC_KEY), name("foundry")]).await?,
         [id.as_str()]
     );
-    let key = client.get(&id).await?;
-    client.call(compromise(&id)).await?;
+    let key = get_key(client, &id, bits).await?;
+    compromise(client, &id).await?;
     let listed = client.call(on(&id, GetAttributeList, [])).await?;
     let mut names: Vec<_> = listed
         .all(tag::ATTRIBUTE_NAME)
@@ -135,6 +192,8 @@ async fn foundry(client: &mut Client, bits: i32) -> anyhow::Result<()> {
          Unique Identifier"
     );
     assert_eq!(values(client, &id, &names).await?.len(), names.len());
+    // Only the cases with longer keys request that a batch runs in order.
+    let options = Vec::from_iter((bits > 128).then(|| BATCH_ORDER_OPTION.with(Boolean(true))));
     let custom = ["x-first", "x-second"];
     for (operation, text) in [
         (AddAttribute, "old"),
@@ -145,11 +204,18 @@ async fn foundry(client: &mut Client, bits: i32) -> anyhow::Result<()> {
             DeleteAttribute => on(&id, operation, [tag::ATTRIBUTE_NAME.text(name)]),
             _ => on(&id, operation, [text_attribute(name, text)]),
         });
-        for (payload, name) in numbered_batch(client, &requests).await?.iter().zip(custom) {
-            assert_eq!(*payload.field(tag::ATTRIBUTE)?, text_attribute(name, text));
+        for (payload, name) in numbered_batch(client, &options, &requests)
+            .await?
+            .iter()
+            .zip(custom)
+        {
+            assert_eq!(
+                payload.fields()?,
+                [tag::UNIQUE_IDENTIFIER.text(&id), text_attribute(name, text)]
+            );
         }
     }
     assert_eq!(values(client, &id, &custom).await?, []);
-    assert_eq!(client.get(&id).await?, key);
-    client.call(on(&id, Destroy, [])).await.map(drop)
+    assert_eq!(get_key(client, &id, bits).await?, key);
+    change(client, &id, Destroy, &[]).await
 }

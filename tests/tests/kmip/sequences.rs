@@ -109,6 +109,7 @@ async fn vsphere(client: &mut Client) -> anyhow::Result<()> {
     let names = ["x-Product", "x-Vendor", "x-Product_Version"];
     numbered_batch(
         client,
+        &[],
         &names.map(|name| on(&id, AddAttribute, [text_attribute(name, name)])),
     )
     .await?;
