@@ -10,7 +10,6 @@ mod client_listener;
 mod console;
 mod files;
 mod hsm_clusters;
-mod kmip_listener;
 mod limits;
 mod stand_in;
 mod validate;
@@ -26,7 +25,6 @@ pub use client_listener::ClientListener;
 pub use console::{Console, Origin, SingleSignOn};
 pub use files::Findings;
 pub use hsm_clusters::read_trust_anchor;
-pub use kmip_listener::KmipListener;
 pub use limits::{Consensus, Limits};
 pub use stand_in::StandIn;
 pub use xks_endpoints::XksEndpoint;
@@ -110,7 +108,7 @@ pub struct Config {
     /// The listener for the XKS proxy API. It is disabled if absent.
     pub xks: Option<XksListener>,
     /// The listener for KMIP. It is disabled if absent.
-    pub kmip: Option<KmipListener>,
+    pub kmip: Option<ClientListener>,
     /// The listener for the admin API.
     pub admin: AdminListener,
     /// The listener for the other nodes of the region.
@@ -432,16 +430,11 @@ impl Config {
             cluster.resolve_paths(folder);
         }
         self.seal.resolve_paths(folder);
-        let (client, admin) = (&mut self.client, &mut self.admin);
+        let admin = &mut self.admin;
         let (raft, replication) = (&mut self.raft, &mut self.replication);
         let of_http = self.http.iter_mut();
         let of_http = of_http.flat_map(|http| [http.certificate.as_mut(), http.key.as_mut()]);
-        let lists = [
-            &mut client.crl,
-            &mut admin.crl,
-            &mut raft.crl,
-            &mut replication.crl,
-        ];
+        let lists = [&mut admin.crl, &mut raft.crl, &mut replication.crl];
         let backups = self.backup.as_mut().and_then(|backup| backup.folder.as_mut());
         let issuers = self.web_identity.as_mut().and_then(|web| web.ca.as_mut());
         let optional = of_http.chain(lists.map(Option::as_mut)).flatten();
@@ -456,7 +449,8 @@ impl Config {
             .chain(self.console.as_mut().and_then(|console| console.folder.as_mut()))
             .chain(self.xks_endpoints.iter_mut().flat_map(XksEndpoint::paths_mut))
             .chain(self.xks.iter_mut().flat_map(XksListener::paths_mut))
-            .chain(self.kmip.iter_mut().flat_map(KmipListener::paths_mut))
+            .chain(self.client.paths_mut())
+            .chain(self.kmip.iter_mut().flat_map(ClientListener::paths_mut))
             .chain(
                 self.audit
                     .archive
@@ -466,9 +460,6 @@ impl Config {
             .chain(&mut self.audit.folder);
         let paths = [
             &mut self.data_dir,
-            &mut client.certificate,
-            &mut client.key,
-            &mut client.ca,
             &mut admin.certificate,
             &mut admin.key,
             &mut admin.ca,

@@ -1,6 +1,5 @@
 //! The `[admin]` section.
 
-use super::Listener;
 use crate::tls::TlsFiles;
 use serde::Deserialize;
 use std::net::SocketAddr;
@@ -27,12 +26,6 @@ pub struct AdminListener {
 
 impl From<&AdminListener> for TlsFiles {
     fn from(admin: &AdminListener) -> Self {
-        Self::from(&Listener {
-            listen: admin.listen,
-            certificate: admin.certificate.clone(),
-            key: admin.key.clone(),
-            ca: admin.ca.clone(),
-            crl: admin.crl.clone(),
-        })
+        Self::mutual(&admin.certificate, &admin.key, &admin.ca, admin.crl.as_deref())
     }
 }

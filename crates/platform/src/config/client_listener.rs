@@ -1,8 +1,7 @@
-//! The `[client]` section: the listener of the gRPC API.
+//! The `[client]` and `[kmip]` sections: the listeners of the gRPC API and of KMIP.
 
-use super::Listener;
 use crate::proxy_protocol::Balancers;
-use crate::tls::TlsFiles;
+use crate::tls::{Clients, TlsFiles};
 use serde::Deserialize;
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -26,14 +25,18 @@ pub struct ClientListener {
     pub proxy_protocol_from: Balancers,
 }
 
-impl From<&ClientListener> for TlsFiles {
-    fn from(client: &ClientListener) -> Self {
-        Self::from(&Listener {
-            listen: client.listen,
-            certificate: client.certificate.clone(),
-            key: client.key.clone(),
-            ca: client.ca.clone(),
-            crl: client.crl.clone(),
-        })
+impl ClientListener {
+    /// Returns the TLS files with which the listener serves these clients.
+    pub fn tls_files(&self, clients: Clients) -> TlsFiles {
+        TlsFiles {
+            clients,
+            ..TlsFiles::mutual(&self.certificate, &self.key, &self.ca, self.crl.as_deref())
+        }
+    }
+
+    pub(super) fn paths_mut(&mut self) -> impl Iterator<Item = &mut PathBuf> {
+        [&mut self.certificate, &mut self.key, &mut self.ca]
+            .into_iter()
+            .chain(&mut self.crl)
     }
 }

@@ -2,9 +2,7 @@
 //! reports all of them.
 
 use super::{Config, HttpListener};
-use crate::tls::{
-    TlsFiles, {self},
-};
+use crate::tls::{self, Clients, TlsFiles};
 
 /// The result of checking the configured files.
 #[derive(Debug, Default)]
@@ -24,10 +22,13 @@ impl Config {
         let mut found = Findings::default();
         let http = self.http.as_ref().and_then(HttpListener::tls_files);
         let listeners: [(_, Option<TlsFiles>); 7] = [
-            ("client", Some((&self.client).into())),
+            ("client", Some(self.client.tls_files(Clients::Grpc))),
             ("http", http),
             ("xks", self.xks.as_ref().map(super::XksListener::tls_files)),
-            ("kmip", self.kmip.as_ref().map(super::KmipListener::tls_files)),
+            (
+                "kmip",
+                self.kmip.as_ref().map(|kmip| kmip.tls_files(Clients::Kmip)),
+            ),
             ("admin", Some((&self.admin).into())),
             ("raft", Some(self.node_tls_files(&self.raft))),
             (

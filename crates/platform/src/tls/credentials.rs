@@ -112,18 +112,28 @@ impl TlsFiles {
             clients: Clients::Aws,
         }
     }
+
+    /// The files of a gRPC listener whose clients need a certificate from `ca`.
+    pub(crate) fn mutual(certificate: &Path, key: &Path, ca: &Path, crl: Option<&Path>) -> Self {
+        Self {
+            certificate: certificate.to_owned(),
+            key: key.to_owned(),
+            ca: Some(ca.to_owned()),
+            crl: crl.map(Path::to_owned),
+            uri: None,
+            clients: Clients::Grpc,
+        }
+    }
 }
 
 impl From<&Listener> for TlsFiles {
     fn from(listener: &Listener) -> Self {
-        Self {
-            certificate: listener.certificate.clone(),
-            key: listener.key.clone(),
-            ca: Some(listener.ca.clone()),
-            crl: listener.crl.clone(),
-            uri: None,
-            clients: Clients::Grpc,
-        }
+        Self::mutual(
+            &listener.certificate,
+            &listener.key,
+            &listener.ca,
+            listener.crl.as_deref(),
+        )
     }
 }
 

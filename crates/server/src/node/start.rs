@@ -11,7 +11,7 @@ use kms_platform::config::{Config, HttpListener};
 use kms_platform::data_folder::{NodeDisk, log_options, owner};
 use kms_platform::feature_level;
 use kms_platform::object_stores::StoreHealth;
-use kms_platform::tls::{NodeDialler, RegionDialler, ReloadingTls, TlsFiles};
+use kms_platform::tls::{Clients, NodeDialler, RegionDialler, ReloadingTls, TlsFiles};
 use kms_raft::{EmittedEffect, Node, NodeOptions, RaftSettings, Started};
 use kms_service::audit::{Audit, TrailFiles};
 use kms_service::cache::MaterialCache;
@@ -127,9 +127,9 @@ pub(super) fn load_tls(config: &Config) -> Result<ListenerTls, NodeError> {
         kmip: config
             .kmip
             .as_ref()
-            .map(|kmip| load("kmip", kmip.tls_files()))
+            .map(|kmip| load("kmip", kmip.tls_files(Clients::Kmip)))
             .transpose()?,
-        client: load("client", (&config.client).into())?,
+        client: load("client", config.client.tls_files(Clients::Grpc))?,
         admin: load("admin", (&config.admin).into())?,
         raft: load("raft", config.node_tls_files(&config.raft))?,
         replication: load(
