@@ -1,10 +1,11 @@
 //! Sessions: temporary credentials for a role or user.
 
 use crate::Caller;
+use kms_domain::model::iam::IamResource;
 use kms_domain::model::identity::IdentityId;
 use kms_domain::model::policy_text::PolicyText;
 use kms_domain::vocabulary::tags::Tags;
-use kms_domain::vocabulary::{AccessKeyId, IamId, Principal, RegionName, Timestamp};
+use kms_domain::vocabulary::{AccessKeyId, IamId, IamKind, Malformed, Principal, RegionName, Timestamp};
 use kms_domain::{Guard, State};
 use kms_policy::Fact;
 
@@ -153,4 +154,35 @@ pub struct Session {
     pub issued_at: Timestamp,
     /// When the session expires.
     pub expires_at: Timestamp,
+}
+
+impl Session {
+    /// Returns a session of a role or user that starts at `now`, without policies or tags. It has no credentials,
+    /// and serves only to evaluate calls.
+    pub fn simulated(
+        of: &IamResource,
+        name: &str,
+        issuer: Issuer,
+        now: Timestamp,
+    ) -> Result<Self, Malformed> {
+        let arn = match of.kind() {
+            IamKind::Role => of.session_arn(name),
+            _ => of.arn(),
+        };
+        Ok(Self {
+            id: AccessKeyId::temporary([0; 10]),
+            principal: arn.parse()?,
+            of: of.id,
+            name: name.to_owned(),
+            policies: Vec::new(),
+            managed_policies: Vec::new(),
+            tags: Tags::new(),
+            inherited: InheritedAttributes::default(),
+            federated: None,
+            via: None,
+            issuer,
+            issued_at: now,
+            expires_at: now.plus_days(1),
+        })
+    }
 }

@@ -8,8 +8,7 @@ use kms_authz::{
 };
 use kms_domain::model::iam::IamResource;
 use kms_domain::model::identity::{AccessKeyStatus, IdentityId};
-use kms_domain::vocabulary::tags::Tags;
-use kms_domain::vocabulary::{AccessKeyId, EncryptionContext, IamKind, Malformed, Timestamp};
+use kms_domain::vocabulary::{EncryptionContext, IamKind, Malformed, Timestamp};
 use kms_domain::{Operation, State};
 use kms_platform::errors::{OperationError, invalid};
 use kms_service::audit::reasons;
@@ -196,23 +195,6 @@ fn caller_as(state: &State, principal: &IamResource, now: Timestamp) -> Result<C
             revision: key.revision,
         });
     }
-    let arn = match principal.kind() {
-        IamKind::Role => principal.session_arn(SESSION_NAME),
-        _ => principal.arn(),
-    };
-    Ok(Caller::Session(Arc::new(Session {
-        id: AccessKeyId::temporary([0; 10]),
-        principal: arn.parse()?,
-        of: principal.id,
-        name: SESSION_NAME.to_owned(),
-        policies: Vec::new(),
-        managed_policies: Vec::new(),
-        inherited: Default::default(),
-        tags: Tags::new(),
-        federated: None,
-        via: None,
-        issuer: Issuer::ThisRegion,
-        issued_at: now,
-        expires_at: now.plus_days(1),
-    })))
+    let session = Session::simulated(principal, SESSION_NAME, Issuer::ThisRegion, now)?;
+    Ok(Caller::Session(Arc::new(session)))
 }

@@ -12,8 +12,7 @@ use kms_domain::model::grant::Grant;
 use kms_domain::model::iam::IamResource;
 use kms_domain::model::identity::IdentityId;
 use kms_domain::model::key::{Key, KeyName};
-use kms_domain::vocabulary::tags::Tags;
-use kms_domain::vocabulary::{AccessKeyId, AliasName, KeyReference, KeyUsage};
+use kms_domain::vocabulary::{AliasName, KeyReference, KeyUsage};
 use kms_domain::{Operation, Resolved};
 use kms_platform::errors::OperationError;
 use kms_policy::Layer;
@@ -164,21 +163,7 @@ impl<'s> Outage<'s> {
         } else {
             Issuer::Guest(self.lost.clone())
         };
-        Some(Session {
-            id: AccessKeyId::temporary([0; 10]),
-            principal: role.session_arn(SESSION_NAME).parse().ok()?,
-            of: role.id,
-            name: SESSION_NAME.to_owned(),
-            policies: Vec::new(),
-            managed_policies: Vec::new(),
-            inherited: Default::default(),
-            tags: Tags::new(),
-            federated: None,
-            via: None,
-            issuer,
-            issued_at: self.now,
-            expires_at: self.now.plus_days(1),
-        })
+        Session::simulated(role, SESSION_NAME, issuer, self.now).ok()
     }
 
     pub(super) fn decide(
