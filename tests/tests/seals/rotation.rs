@@ -11,16 +11,15 @@ use crate::compatibility::releases::aws_client::AwsClient;
 use crate::region::clocks::move_clock;
 use crate::support::imports::prepare_import;
 use crate::support::{CALL, SETTLED};
-use anyhow::{Context, ensure};
+use anyhow::ensure;
 use aws_credential_types::Credentials;
 use kms_proto::admin::v1::{GetKeyHierarchyRequest, KeyHierarchy};
 use kms_tests::cluster::Cluster;
 use kms_tests::ledger::within;
 use kms_tests::replacement::wait_for_leader;
 use kms_tests::wait::until;
-use serde_json::{Value, json};
+use serde_json::json;
 use std::path::PathBuf;
-use std::process::Command;
 
 const HOUR_MS: i64 = 3_600_000;
 
@@ -135,22 +134,6 @@ impl NewSecrets {
         let file = ["--resume", "--key-file", text(&self.file)];
         cluster.kmsctl(&[&["--context", REGION], command, &file, &shares].concat())
     }
-}
-
-/// Waits until `kmsctl status` reports a problem, and returns its summary.
-async fn reported(cluster: &Cluster, code: &str) -> anyhow::Result<String> {
-    until(&format!("the problem {code}"), SETTLED, || async {
-        let mut command = Command::new(&cluster.binaries().kmsctl);
-        command.arg("--config").arg(cluster.kmsctl_config());
-        let report: Value =
-            serde_json::from_slice(&command.args(["status", "--output", "json"]).output()?.stdout)?;
-        let mut problems = report["Problems"].as_array().into_iter().flatten();
-        let problem = problems
-            .find(|problem| problem["Code"] == code)
-            .with_context(|| format!("{report:#}"))?;
-        Ok(problem["Summary"].to_string())
-    })
-    .await
 }
 
 /// Waits until the audit trail has all of `events`, verifies it, and returns its changes.

@@ -39,8 +39,11 @@ pub(crate) fn seal(cluster: &Cluster, region: &str, arguments: &[&str]) -> anyho
 #[track_caller]
 pub(crate) fn assert_fails(result: anyhow::Result<String>, words: &[&str]) {
     let error = format!("{:#}", result.unwrap_err());
-    // The first line starts with the arguments.
-    let (_, printed) = error.split_once("): ").unwrap();
+    // An error of kmsctl starts with the arguments, which must not satisfy the check.
+    let printed = match error.split_once("): ") {
+        Some((_, printed)) if error.starts_with("kmsctl ") => printed,
+        _ => error.as_str(),
+    };
     assert!(
         words.iter().all(|word| printed.contains(word)),
         "{words:?} is not in: {printed}"

@@ -41,12 +41,3 @@ async fn start_restored(cluster: &Cluster) -> anyhow::Result<()> {
     cluster.region_ready(LOST).await?;
     cluster.kmsctl(&["region", "unfence", "--yes"]).map(drop)
 }
-
-#[track_caller]
-fn assert_fails(outcome: anyhow::Result<String>, words: &[&str]) {
-    let error = outcome.unwrap_err().to_string();
-    assert!(
-        words.iter().all(|word| error.contains(word)),
-        "{words:?}: {error}"
-    );
-}

@@ -1,11 +1,11 @@
 //! After a destruction, the root key and every byte of the data folders do not yield deleted key material.
 
 use super::disk_search::{Disks, Opened};
-use super::{NewSecrets, audited, keys, move_clocks, prepare_import, region, reported};
+use super::{NewSecrets, audited, keys, move_clocks, prepare_import, region};
 use crate::region::clocks::DAY_MS;
 use crate::seals::support::{REGION, Witness, add_shamir, assert_fails, restart_all};
 use crate::support::imports::{delete_material, import};
-use crate::support::{CALL, SETTLED, any_kms, create_key, describe, same_state_hash};
+use crate::support::{CALL, SETTLED, any_kms, create_key, describe, reported, same_state_hash};
 use anyhow::Context;
 use kms_crypto::MaterialName;
 use kms_crypto::wrap::MaterialContext;
@@ -134,11 +134,7 @@ async fn destroyed_material_cannot_be_recovered_from_the_disks_with_the_root_key
     );
     let ending = ["destroy-deleted-keys", "--resume", "--end-sessions", "--yes"];
     assert_fails(region(&cluster, &ending), &["--shares-out"]);
-    assert!(
-        reported(&cluster, "rotation_waiting")
-            .await?
-            .contains("destruction")
-    );
+    reported(&cluster, "rotation_waiting", "destruction").await?;
     // A new wrapping key alone is not enough either.
     assert!(
         deleted[1]

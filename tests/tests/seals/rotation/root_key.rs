@@ -1,15 +1,13 @@
 //! Rotation of the root key: under load and crashes, with nodes that are down or new, and with a restore.
 
-use super::{
-    NewSecrets, administrator, audited, call_as, keys, keys_when, prepare_import, region, reported, session,
-};
+use super::{NewSecrets, administrator, audited, call_as, keys, keys_when, prepare_import, region, session};
 use crate::recovery::backups::{plan_first, restore_on};
 use crate::seals::support::{
     OTHER_REGION, REGION, Witness, add_passphrase, add_pkcs11, add_shamir, all_sealed, assert_fails,
     problems, remove, restart, restart_all, seal, text, two_regions, unseal,
 };
 use crate::support::imports::import;
-use crate::support::{CALL, SETTLED, any_kms, create_key, replicate, same_state_hash};
+use crate::support::{CALL, SETTLED, any_kms, create_key, replicate, reported, same_state_hash};
 use kms_proto::admin::v1::{KeyHierarchy, RotateWrappingKeyRequest};
 use kms_proto::kms::v1::{CreateGrantRequest, RetireGrantRequest};
 use kms_tests::bench::load::each_of;
@@ -140,8 +138,7 @@ async fn rotate_root_key_with_crashes(cluster: &Cluster, new: &NewSecrets) -> an
         new.resume(cluster, &["seal", "rotate", "--wait", "1s"]),
         &[&named, "seal the new root key"],
     );
-    let summary = reported(cluster, "rotation_waiting").await?;
-    assert!(summary.contains(&named), "{summary}");
+    reported(cluster, "rotation_waiting", &named).await?;
     assert_eq!(keys(cluster).await?.root_key_id, old);
 
     // The leader dies as soon as it has committed, before the nodes have erased the old key.

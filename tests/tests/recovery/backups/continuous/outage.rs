@@ -1,9 +1,10 @@
 //! The region while its backup store is down, unsuitable, or ahead of it.
 
-use super::{LOST, assert_fails, offline, reported, start_requiring};
+use super::{LOST, offline, reported, start_requiring};
 use crate::operating::logging::gauge;
 use crate::recovery::backups::{keep_backups, rotate};
 use crate::region::replacement::copy_folder;
+use crate::seals::support::assert_fails;
 use crate::support::calls::{create, encrypt_with, key_of, mac, public_key, refusal};
 use crate::support::{CALL, SETTLED, any_kms, create_key, describe, encrypt};
 use kms_proto::kms::v1::GenerateDataKeyRequest;

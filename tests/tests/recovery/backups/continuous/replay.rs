@@ -1,7 +1,8 @@
 //! Restores to a point in time, and from an archived log that is damaged.
 
-use super::{LOST, PAGE, assert_fails, lose_all_disks, offline, start_requiring, start_restored};
+use super::{LOST, PAGE, lose_all_disks, offline, start_requiring, start_restored};
 use crate::recovery::backups::run;
+use crate::seals::support::assert_fails;
 use crate::support::imports::{import, prepare_import};
 use crate::support::{CALL, SETTLED, any_kms, create_key, describe, encrypt};
 use kms_proto::kms::v1::DeleteImportedKeyMaterialRequest;
