@@ -33,7 +33,7 @@ Columns:
   FENCED   whether the region was restored and may not use its keys yet
   SPLIT    whether the region is part of a split brain
   LAG      age of the oldest change that another region has not acknowledged
-  BACKUP   age of the newest backup
+  BACKUP   age of the newest backup, or of the recovery point if the log is archived
   CERT     time until the first certificate of a node expires
   CLOCK    largest offset of a node's clock
   VERSION  version of kmsd
