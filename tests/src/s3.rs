@@ -1,4 +1,4 @@
-//! A real S3-compatible server: SeaweedFS, as one process on loopback.
+//! A real S3-compatible server: SeaweedFS or MinIO, as one process on loopback.
 
 use crate::certificates::{Authority, Subject, VALID_FOR};
 use crate::files::{private_folder, write_private};
@@ -30,14 +30,11 @@ pub const ACCESS_KEY_ID: &str = "S3ADMINISTRATOR";
 /// The secret of the administrator's access key.
 pub const SECRET_ACCESS_KEY: &str = "secret-of-the-s3-administrator";
 
-/// The environment variable that names the folder with `weed`.
-const PROGRAMS: &str = "CONCORD_PROGRAMS";
-
 /// The server starts in a few seconds on an idle machine, and much more slowly beside a compiler.
 const READY_WITHIN: Duration = Duration::from_secs(180);
 const READY_POLL: Duration = Duration::from_millis(200);
 
-/// The server's port options. Each gets the port at its position in the block.
+/// The port options of SeaweedFS. Each gets the port at its position in the block.
 const PORTS: [&str; 8] = [
     "s3.port",
     "s3.port.grpc",
@@ -52,9 +49,21 @@ const PORTS: [&str; 8] = [
 /// The offset of the port that serves S3 over TLS.
 const TLS_PORT: u16 = PORTS.len() as u16;
 
+/// The program that serves S3.
+#[derive(Debug, Default, Clone, Copy)]
+pub enum Product {
+    /// SeaweedFS.
+    #[default]
+    SeaweedFs,
+    /// MinIO, which only the long tier installs. Of the other options, it supports only `environment`.
+    Minio,
+}
+
 /// Optional features of a server.
 #[derive(Debug, Default)]
 pub struct Options {
+    /// The program to run.
+    pub product: Product,
     /// Whether [`S3Server::endpoint`] uses TLS, with a private CA.
     pub tls: bool,
     /// The `-s3.config` file, or null. The administrator is added to its `identities`.
@@ -90,9 +99,13 @@ impl S3Server {
     /// # Errors
     /// Fails if the server exits or does not become ready.
     pub async fn start_with(test: &str, options: Options) -> anyhow::Result<Option<Self>> {
-        let program = std::env::var_os(PROGRAMS).map(|folder| Path::new(&folder).join("weed"));
+        let (variable, name) = match options.product {
+            Product::SeaweedFs => ("CONCORD_PROGRAMS", "weed"),
+            Product::Minio => ("CONCORD_MINIO", "minio"),
+        };
+        let program = std::env::var_os(variable).map(|folder| Path::new(&folder).join(name));
         let Some(program) = program.filter(|program| program.is_file()) else {
-            skipped(test, &format!("there is no SeaweedFS ({PROGRAMS})"));
+            skipped(test, &format!("{variable} names no folder with {name}"));
             return Ok(None);
         };
         let mut server = Self {
@@ -115,7 +128,7 @@ impl S3Server {
         if let Some(mut process) = self.process.take() {
             process.kill()?;
             process.wait()?;
-            // The server creates these sockets whatever its options are. It may not have got that far.
+            // SeaweedFS creates these sockets whatever its options are. It may not have got that far.
             for (option, port) in PORTS.iter().zip(self.ports.base()..) {
                 if let Some(part) = option.strip_suffix(".port.grpc") {
                     let _ = fs::remove_file(format!("/tmp/seaweedfs-{part}-grpc-{port}.sock"));
@@ -131,13 +144,13 @@ impl S3Server {
     /// Fails if the server exits or does not become ready.
     pub async fn restart(&mut self) -> anyhow::Result<()> {
         self.stop()?;
-        self.process = Some(self.command()?.spawn().context("cannot start weed")?);
+        self.process = Some(self.command()?.spawn().context("cannot start the S3 server")?);
         let deadline = Instant::now() + READY_WITHIN;
         while let Err(error) = self.check_ready().await {
             let exit = self.process.as_mut().map(Child::try_wait).transpose()?.flatten();
             ensure!(
                 exit.is_none() && Instant::now() < deadline,
-                "SeaweedFS is not ready (exit status {exit:?}): {error:#}\n{}",
+                "the S3 server is not ready (exit status {exit:?}): {error:#}\n{}",
                 self.log()
             );
             tokio::time::sleep(READY_POLL).await;
@@ -213,7 +226,7 @@ impl S3Server {
 
     /// The server's log so far.
     pub fn log(&self) -> String {
-        String::from_utf8_lossy(&fs::read(self.file("weed.log")).unwrap_or_default()).into_owned()
+        String::from_utf8_lossy(&fs::read(self.file("server.log")).unwrap_or_default()).into_owned()
     }
 
     /// Sends a request as the administrator, such as one that configures a bucket, and returns the response's
@@ -301,13 +314,15 @@ impl S3Server {
         Ok(())
     }
 
-    fn command(&self) -> anyhow::Result<Command> {
+    fn seaweedfs_command(&self) -> Command {
         let flags = "-logtostderr server -ip=127.0.0.1 -ip.bind=127.0.0.1 -master.telemetry=false -dir=data \
                      -master.peers=none -master.volumeSizeLimitMB=64 -volume.max=64 -volume.minFreeSpace=1MiB \
                      -filer -filer.localSocket=filer.sock \
                      -s3 -s3.config=s3.json -s3.port.iceberg=0 -s3.localSocket=s3.sock";
         let mut command = Command::new(&self.program);
         command.args(flags.split_whitespace());
+        // By default, a bucket's first object creates seven volumes.
+        command.env_clear().env("WEED_MASTER_VOLUME_GROWTH_COPY_1", "1");
         for (option, port) in PORTS.iter().zip(self.ports.base()..) {
             command.arg(format!("-{option}={port}"));
         }
@@ -318,17 +333,34 @@ impl S3Server {
             command.arg(format!("-s3.port.https={}", self.ports.base() + TLS_PORT));
             command.args(["-s3.cert.file=server.pem", "-s3.key.file=server-key.pem"]);
         }
+        command
+    }
+
+    fn minio_command(&self) -> Command {
+        let mut command = Command::new(&self.program);
+        command
+            .args(["server", "data", "--address"])
+            .arg(format!("127.0.0.1:{}", self.ports.base()))
+            .env_clear()
+            .env("MINIO_ROOT_USER", ACCESS_KEY_ID)
+            .env("MINIO_ROOT_PASSWORD", SECRET_ACCESS_KEY)
+            .envs(["MINIO_BROWSER", "MINIO_CALLHOME_ENABLE", "MINIO_UPDATE"].map(|name| (name, "off")));
+        command
+    }
+
+    fn command(&self) -> anyhow::Result<Command> {
+        let mut command = match self.options.product {
+            Product::SeaweedFs => self.seaweedfs_command(),
+            Product::Minio => self.minio_command(),
+        };
         let log = OpenOptions::new()
             .create(true)
             .append(true)
-            .open(self.file("weed.log"))?;
+            .open(self.file("server.log"))?;
         command
             .current_dir(self.scratch.path())
-            .env_clear()
             .env("HOME", self.scratch.path())
             .env("AWS_EC2_METADATA_DISABLED", "true")
-            // By default, a bucket's first object creates seven volumes.
-            .env("WEED_MASTER_VOLUME_GROWTH_COPY_1", "1")
             .envs(self.options.environment.iter().cloned())
             .stdin(Stdio::null())
             .stdout(log.try_clone()?)

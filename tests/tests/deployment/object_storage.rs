@@ -1,6 +1,7 @@
 //! Object storage against a real S3 server, and its configuration.
 
 mod backups;
+mod minio;
 mod store;
 
 use crate::support::documented_commands::fenced_blocks;

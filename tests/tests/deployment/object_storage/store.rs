@@ -29,9 +29,7 @@ async fn bucket_and_folder_keep_the_same_contract() -> anyhow::Result<()> {
     let folder = Store::open(&Location::Folder(scratch.path().to_owned()), None)?;
     for store in [folder, server.store("some/prefix")?] {
         eprintln!("testing {}", store.location());
-        Box::pin(check_small_objects(&store)).await?;
-        Box::pin(check_listings(&store)).await?;
-        Box::pin(check_large_objects(&store)).await?;
+        check_contract(&store).await?;
     }
     until("the abandoned upload to be aborted", SETTLED, || async {
         let uploads = server.request("GET", "/concord?uploads=", &[], "").await?;
@@ -43,6 +41,12 @@ async fn bucket_and_folder_keep_the_same_contract() -> anyhow::Result<()> {
     Box::pin(check_errors(&server, scratch.path())).await?;
     scratch.passed();
     Ok(())
+}
+
+pub(super) async fn check_contract(store: &Store) -> anyhow::Result<()> {
+    Box::pin(check_small_objects(store)).await?;
+    Box::pin(check_listings(store)).await?;
+    Box::pin(check_large_objects(store)).await
 }
 
 async fn check_small_objects(store: &Store) -> anyhow::Result<()> {
@@ -130,8 +134,8 @@ async fn check_large_objects(store: &Store) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// A bucket with a default retention accepts uploads, and keeps a deleted object as an older version.
-async fn check_object_lock(server: &S3Server) -> anyhow::Result<()> {
+/// Creates and opens the bucket `locked`, which retains every version for a day in compliance mode.
+pub(super) async fn create_locked_bucket(server: &S3Server) -> anyhow::Result<Store> {
     let enable = [("x-amz-bucket-object-lock-enabled", "true")];
     server.request("PUT", "/locked", &enable, "").await?;
     let retention = "<ObjectLockConfiguration xmlns=\"http://s3.amazonaws.com/doc/2006-03-01/\">\
@@ -140,10 +144,13 @@ async fn check_object_lock(server: &S3Server) -> anyhow::Result<()> {
     server
         .request("PUT", "/locked?object-lock=", &[], retention)
         .await?;
-    let store = Store::open(
-        &"s3://locked".parse()?,
-        Some(&Settings::load(&server.settings_file())?),
-    )?;
+    let settings = Settings::load(&server.settings_file())?;
+    Ok(Store::open(&"s3://locked".parse()?, Some(&settings))?)
+}
+
+/// A bucket with a default retention accepts uploads, and keeps a deleted object as an older version.
+async fn check_object_lock(server: &S3Server) -> anyhow::Result<()> {
+    let store = create_locked_bucket(server).await?;
     store.create("kept", "contents".into()).await?;
     store.delete("kept").await?;
     assert!(store.list("", None, 9).await?.is_empty());
