@@ -1,6 +1,8 @@
 //! Installs the output of `scripts/package` into empty root directories, and runs each.
 
+mod guest;
 mod image;
+mod machine;
 
 use crate::operating::setup::first_region;
 use anyhow::Context;
@@ -22,6 +24,25 @@ fn run(command: &mut Command) -> anyhow::Result<String> {
     let errors = String::from_utf8_lossy(&output.stderr);
     anyhow::ensure!(output.status.success(), "{command:?}: {text}{errors}");
     Ok(text)
+}
+
+/// Packages the binaries under test in `out`, and returns the files. Without a base, it makes no image.
+fn make_packages(out: &Path, image_base: Option<&str>) -> anyhow::Result<Vec<PathBuf>> {
+    let built = binaries()?.kmsd;
+    let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../scripts/package");
+    let image_arguments = match image_base {
+        Some(base) => vec!["--base", base],
+        None => vec!["--no-image"],
+    };
+    let artifacts = run(Command::new(script)
+        // Compressing unoptimized binaries with xz would take longer than the rest of the test.
+        .env("DPKG_DEB_COMPRESSOR_TYPE", "none")
+        .args(image_arguments)
+        .arg("--programs")
+        .arg(built.parent().context("a folder")?)
+        .arg("--out")
+        .arg(out))?;
+    Ok(artifacts.lines().map(PathBuf::from).collect())
 }
 
 /// Sets up a region and its first key with the binaries in `bin`, using the commands that a user would type.
@@ -60,22 +81,8 @@ fn mode(path: &Path) -> anyhow::Result<u32> {
 #[ignore = "long tier"]
 async fn archive_package_and_image_each_serve_a_region() -> anyhow::Result<()> {
     let mut scratch = Scratch::new("packages")?;
-    let built = binaries()?.kmsd;
-    let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../scripts/package");
     let image_base = std::env::var("CONCORD_IMAGE_BASE").ok();
-    let image_arguments = match &image_base {
-        Some(base) => vec!["--base", base],
-        None => vec!["--no-image"],
-    };
-    let artifacts = run(Command::new(script)
-        // Compressing unoptimized binaries with xz would take longer than the rest of the test.
-        .env("DPKG_DEB_COMPRESSOR_TYPE", "none")
-        .args(image_arguments)
-        .arg("--programs")
-        .arg(built.parent().context("a folder")?)
-        .arg("--out")
-        .arg(scratch.path().join("packages")))?;
-    let artifacts: Vec<PathBuf> = artifacts.lines().map(PathBuf::from).collect();
+    let artifacts = make_packages(&scratch.path().join("packages"), image_base.as_deref())?;
 
     let local = scratch.path().join("archive/usr/local");
     std::fs::create_dir_all(&local)?;
