@@ -3,6 +3,7 @@
 
 use crate::audit::AuditPayload;
 use crate::authorization::Authorizer;
+use crate::fairness::Turn;
 use crate::{Call, Service, TimedView, rates};
 use kms_authz::Ruling;
 use kms_platform::errors::OperationError;
@@ -66,6 +67,16 @@ impl TimeSlice {
 }
 
 impl Service {
+    /// Waits for one of the account's turns to compute a batch. The batch must drop the turn before it waits
+    /// for a key store or the RSA threads.
+    ///
+    /// # Errors
+    /// [`OperationError::Throttled`] if too many of the account's batches are waiting, or a timeout at the
+    /// call's deadline.
+    pub async fn batch_turn(&self, call: &Call) -> Result<Option<Turn>, OperationError> {
+        self.scheduler.batch_turn(call).await
+    }
+
     /// Counts `items` against the rate limits of the call. If not all are within the limits, returns how many
     /// are, and the error for the others.
     pub fn admit_items(&self, call: &Call, items: usize) -> Result<(), (usize, OperationError)> {

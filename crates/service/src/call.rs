@@ -56,6 +56,8 @@ pub struct Call<A = Operation> {
     pub batch: Option<Batch>,
     /// Whether the call has already been counted against the rate limits.
     pub(crate) is_counted: AtomicBool,
+    /// Whether another account was using the node when the call arrived. The call then takes turns.
+    pub(crate) shares_node: bool,
     rulings: Mutex<Vec<Arc<Ruling>>>,
     /// See [`Call::log_index`]; 0 if there is none.
     log_index: AtomicU64,
@@ -150,6 +152,7 @@ impl<A: CallAction> Call<A> {
             parameters: Parameters::default(),
             batch: None,
             is_counted: AtomicBool::new(false),
+            shares_node: false,
             rulings: Mutex::default(),
             log_index: AtomicU64::new(0),
         }

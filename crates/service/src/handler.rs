@@ -23,7 +23,7 @@ impl Service {
     /// [`Service::change`], which apply the rate limits and require an authorization check.
     pub fn handle<A, Q, R, F>(
         &self,
-        call: Call<A>,
+        mut call: Call<A>,
         request: Result<Q, OperationError>,
         execute: impl FnOnce(Arc<Call<A>>, Q) -> F,
     ) -> impl Future<Output = Result<R, OperationError>>
@@ -33,6 +33,7 @@ impl Service {
         R: AuditPayload,
         F: Future<Output = Result<R, OperationError>>,
     {
+        call.shares_node = self.scheduler.record_arrival(&call);
         // Move the call to the heap first, so that the future neither contains nor copies it.
         let call = Arc::new(call);
         async move {
@@ -45,7 +46,8 @@ impl Service {
                     return Err(unrecorded);
                 }
             };
-            let mut result = match request {
+            let started = self.scheduler.await_start(&call).await;
+            let mut result = match started.and(request) {
                 Err(unreadable) => Err(unreadable),
                 Ok(request) => run_within_deadline(&call, execute(Arc::clone(&call), request)).await,
             };

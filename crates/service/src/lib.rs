@@ -14,6 +14,7 @@ pub mod call;
 pub mod change;
 mod conditions;
 mod confirmation;
+mod fairness;
 mod handler;
 pub mod key_stores;
 pub mod kmip;
@@ -47,6 +48,7 @@ use self::authorization::{AuthorizedKey, Authorizer};
 use self::cache::MaterialCache;
 use self::change::{AppliedChange, AuthorizedChange, ChangeRequest, commit_change, request_key};
 pub use self::conditions::Members;
+use self::fairness::Scheduler;
 use self::rates::Rates;
 use self::spare_pairs::SparePairs;
 use self::unflushed_uses::UnflushedUses;
@@ -126,6 +128,7 @@ pub struct Service {
     /// The clock of rate limits.
     pub rate_clock: RateClock,
     rates: Rates,
+    scheduler: Scheduler,
     unresponsive: TimedOutRegions,
     slow: TimedOutRegions,
     /// The maximum number of on-demand rotations per key.
@@ -184,6 +187,7 @@ impl Service {
             stand_in: parts.config.stand_in.clone().unwrap_or_default(),
             rates: Rates::new(parts.config.rates.clone(), rate_clock.clone()),
             rate_clock,
+            scheduler: Scheduler::default(),
             unresponsive: TimedOutRegions::default(),
             slow: TimedOutRegions::default(),
             on_demand_rotations_max: parts.config.limits.on_demand_rotations_max,

@@ -23,3 +23,12 @@ pub(crate) fn call(operation: Operation, allowed: Duration) -> Call {
     };
     Call::new(operation, context, None, Instant::now() + allowed)
 }
+
+/// A call from an administrator of `account`, on a node that other accounts use too.
+pub(crate) fn shared_call(account: &str) -> Call {
+    let mut call = call(Operation::Encrypt, LONG_WAIT);
+    call.context.caller =
+        Caller::Administrator(format!("arn:aws:iam::{account}:user/alice").parse().unwrap());
+    call.shares_node = true;
+    call
+}

@@ -4,6 +4,7 @@
 mod worker;
 
 use crate::call::Call;
+use crate::fairness::{PROCESSORS_PER_ACCOUNT, Turns};
 use kms_domain::KmsError;
 use kms_platform::errors::OperationError;
 use std::sync::mpsc::{SyncSender, TrySendError, sync_channel};
@@ -96,14 +97,17 @@ impl GenerationPools {
 /// Threads that do one kind of work. They start when the first job arrives.
 pub struct WorkPool {
     bounds: Bounds,
+    turns: Turns,
     queue: OnceLock<SyncSender<Job>>,
 }
 
 impl WorkPool {
     /// Creates a pool without starting its threads.
-    pub const fn new(bounds: Bounds) -> Self {
+    pub fn new(bounds: Bounds) -> Self {
+        let per_account = bounds.threads.count().min(*PROCESSORS_PER_ACCOUNT);
         Self {
             bounds,
+            turns: Turns::new(bounds.name, per_account, bounds.waiting_max),
             queue: OnceLock::new(),
         }
     }
@@ -149,9 +153,12 @@ impl WorkPool {
         keep: impl FnOnce(T) + Send + 'static,
     ) -> Result<T, OperationError> {
         let (answer, done) = oneshot::channel();
+        let turn = self.turns.take(call).await?;
         self.enqueue(Job {
             length,
             work: Box::new(move || {
+                // The job has the turn, because it keeps running if its call is cancelled.
+                let _turn = turn;
                 let result = (!answer.is_closed()).then(work)?;
                 Some(Box::new(move || answer.send(result).unwrap_or_else(keep)))
             }),
@@ -324,6 +331,21 @@ mod tests {
         );
         held.release().await;
         assert_eq!(pool.run(&call(LONG_WAIT), || 1).await, Ok(1));
+    }
+
+    #[tokio::test]
+    async fn backlog_of_one_account_does_not_fill_the_queue() {
+        let pool = Arc::new(WorkPool::new(GENERATION));
+        let held = BlockedCalls::threads(&pool).await;
+        let mut calls = tokio::task::JoinSet::new();
+        let backlog = GENERATION.waiting_max;
+        for account in std::iter::repeat_n("111122223333", backlog).chain(["444455556666"]) {
+            let pool = Arc::clone(&pool);
+            calls.spawn(async move { pool.run(&testing::shared_call(account), || ()).await });
+            tokio::task::yield_now().await;
+        }
+        held.release().await;
+        assert_eq!(calls.join_all().await, vec![Ok(()); backlog + 1]);
     }
 
     #[tokio::test]

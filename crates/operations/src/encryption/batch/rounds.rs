@@ -6,7 +6,7 @@
 //! material. The batch ends with a round whose decision is still fresh.
 
 use super::BatchRequest;
-use super::items::{Decision, Items, Outcome};
+use super::items::{Decision, Group, Items, Outcome};
 use super::work::Output;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
@@ -34,15 +34,20 @@ impl Items {
         }
         // The last quarter of the time is for the final decision, so that the finished items are returned.
         let stop_at = call.deadline - call.deadline.saturating_duration_since(Instant::now()) / 4;
-        let mut first_view = call.timed_view.clone();
+        let mut view = match &call.timed_view {
+            Some(view) => view.clone(),
+            None => service.read_view(call.deadline).await?,
+        };
+        let mut turn = service.batch_turn(call).await?;
         loop {
-            let view = match first_view.take() {
-                Some(view) => view,
-                None => service.read_view(call.deadline).await?,
-            };
             let stale_at = view.read_at + DECISION_AGE_MAX;
             let mut slice = TimeSlice::start();
             self.decide(service, call, request, view, &mut slice).await;
+            let waits =
+                |group: &Group| matches!(&group.decision, Decision::Allowed(work) if !work.is_inline());
+            if self.groups.iter().any(waits) {
+                drop(turn.take());
+            }
             let running = self.run_pending(service, call, stale_at, &mut slice);
             if timeout_at(stop_at, running).await.is_err() {
                 let text = "the batch reached its deadline before this item finished; send the item again";
@@ -53,6 +58,7 @@ impl Items {
             if Instant::now() < stale_at {
                 return Ok(());
             }
+            view = service.read_view(call.deadline).await?;
         }
     }
 

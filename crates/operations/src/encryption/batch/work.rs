@@ -48,6 +48,13 @@ impl Work {
         [self.source(), self.destination()].map(|key| key.map(|key| key.name))
     }
 
+    /// Whether the items finish without waiting for a key store, the RSA threads or another region.
+    pub(super) fn is_inline(&self) -> bool {
+        let lacks_material = matches!(self, Self::Decrypt(Err(_), _) | Self::ReEncrypt(Err(_), ..));
+        let mut keys = self.source().into_iter().chain(self.destination());
+        !lacks_material && keys.all(EncryptionKey::is_local_symmetric)
+    }
+
     /// Prepares for running `count` items.
     pub(super) fn prepare(&mut self, service: &Service, count: usize) {
         match self {
