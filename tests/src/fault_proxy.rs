@@ -315,7 +315,7 @@ async fn deliver(
     shared: &Shared,
 ) -> Result<(), Broken> {
     while let Some(chunk) = from.recv().await {
-        sleep_until(chunk.arrives).await;
+        sleep_precisely_until(chunk.arrives).await;
         wait_while_cut(way, shared).await;
         if chunk.bytes.is_empty() {
             // An error only means that the receiver has already closed.
@@ -336,6 +336,16 @@ async fn deliver(
         }
     }
     Ok(())
+}
+
+/// Tokio's timers tick once per millisecond, so a thread sleeps for a delay that is shorter than that.
+async fn sleep_precisely_until(end: Instant) {
+    let left = move || end.saturating_duration_since(Instant::now());
+    if left() >= Duration::from_millis(1) {
+        sleep_until(end).await;
+    } else if !left().is_zero() {
+        let _ = tokio::task::spawn_blocking(move || std::thread::sleep(left())).await;
+    }
 }
 
 fn impairment(way: Direction, shared: &Shared) -> Impairment {

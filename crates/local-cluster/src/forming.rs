@@ -58,6 +58,15 @@ impl Cluster {
     /// # Errors
     /// If a node does not respond or rejects the request.
     pub async fn form_region(&self, region: &str) -> anyhow::Result<()> {
+        self.form_region_at(region, |node| self.port(node, Endpoint::Raft))
+            .await
+    }
+
+    /// Like [`Cluster::form_region`], with the ports at which the nodes reach each other's Raft listeners.
+    ///
+    /// # Errors
+    /// If a node does not respond or rejects the request.
+    pub async fn form_region_at(&self, region: &str, port: impl Fn(&NodeName) -> u16) -> anyhow::Result<()> {
         let nodes = self.nodes_of(region);
         for node in &nodes {
             until(&format!("the admin API of node {node}"), READY_WITHIN, || {
@@ -71,7 +80,7 @@ impl Cluster {
         }
         let members = nodes.iter().map(|node| NodeAddress {
             node_id: node.id,
-            raft_address: format!("127.0.0.1:{}", self.port(node, Endpoint::Raft)),
+            raft_address: format!("127.0.0.1:{}", port(node)),
             ..Default::default()
         });
         let request = BootstrapRequest {

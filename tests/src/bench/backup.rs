@@ -136,15 +136,13 @@ async fn rates(server: &S3Server, settings: &Settings) -> anyhow::Result<Vec<Fig
             .zip(&runs[1..])
         {
             let pairs = own.iter().zip(&runs[0]);
-            let mut ratios: Vec<f64> = pairs
+            let ratios: Vec<f64> = pairs
                 .map(|(own, plain)| own.per_second() / plain.per_second())
                 .collect();
-            ratios.sort_by(f64::total_cmp);
-            let baseline = format!("no backups; {:.2} to {:.2}", ratios[0], ratios[ratios.len() - 1]);
             let figure = Figure::rate(format!("{name}, {mode}"), &LoadResult::sum(own)?);
             figures.push(
                 figure
-                    .by(&baseline, median(&ratios))
+                    .by("no backups", median(&ratios))
                     .ratio_must_be(Threshold::AtLeast(target)),
             );
         }

@@ -157,17 +157,6 @@ async fn start_pykmip(
     Ok((process, server))
 }
 
-/// Returns the median of the rounds, with their range in its name.
-fn summarize(name: &str, rounds: &[f64], unit: &'static str) -> Figure {
-    let least = rounds.iter().copied().fold(f64::INFINITY, f64::min);
-    let most = rounds.iter().copied().fold(0.0, f64::max);
-    Figure::plain(
-        format!("{name} (rounds: {least:.1} to {most:.1})"),
-        median(rounds),
-        unit,
-    )
-}
-
 /// Returns the figures of the baseline, of the other server, and of their ratio.
 async fn compare(
     servers: [&Server; 2],
@@ -189,13 +178,20 @@ async fn compare(
         Request::Get => (format!("Get, {callers} at a time"), "1/s"),
         Request::Locate => ("Locate by name, latency".to_owned(), "us"),
     };
-    let figure = |side: usize| summarize(&format!("{name}: {}", servers[side].label), &values[side], unit);
+    let figure = |side: usize| {
+        Figure::plain(
+            format!("{name}: {}", servers[side].label),
+            median(&values[side]),
+            unit,
+        )
+    };
     let ratios: Vec<f64> = values[0]
         .iter()
         .zip(&values[1])
         .map(|(baseline, value)| value / baseline)
         .collect();
-    let ratio = summarize(&format!("{name}: ratio"), &ratios, "times").by(&servers[0].label, median(&ratios));
+    let ratio = Figure::plain(format!("{name}: ratio"), median(&ratios), "times")
+        .by(&servers[0].label, median(&ratios));
     Ok([figure(0), figure(1), ratio])
 }
 

@@ -3,6 +3,7 @@
 
 use crate::bench::ceilings::Appends;
 use crate::bench::load::LoadResult;
+use crate::bench::runs::range;
 use serde::Serialize;
 use std::fmt::Write;
 
@@ -69,8 +70,14 @@ pub struct Figure {
     pub ceiling: Option<String>,
     /// The value divided by the baseline. With several rounds, the median of their ratios.
     pub ratio: Option<f64>,
+    /// The value of each run, of which `value` is the median.
+    pub values: Vec<f64>,
+    /// The ratio of each run, of which `ratio` is the median.
+    pub ratios: Vec<f64>,
     /// The limit for either the ratio or the value.
     pub threshold: Option<Threshold>,
+    /// Whether the limit is for the ratio.
+    pub limits_ratio: bool,
     /// Whether the threshold was met. `None` if there is no threshold, and in a smoke run.
     pub met: Option<bool>,
     /// The number of failed calls.
@@ -89,7 +96,10 @@ impl Figure {
             latency: None,
             ceiling: None,
             ratio: None,
+            values: Vec::new(),
+            ratios: Vec::new(),
             threshold: None,
+            limits_ratio: false,
             met: None,
             failed: 0,
             first_failure: None,
@@ -125,17 +135,25 @@ impl Figure {
     /// Sets a threshold for the ratio.
     #[must_use]
     pub fn ratio_must_be(mut self, threshold: Threshold) -> Self {
-        self.threshold = Some(threshold);
-        self.met = self.ratio.map(|ratio| threshold.met_by(ratio));
-        self
+        self.limits_ratio = true;
+        self.must_be(threshold)
     }
 
     /// Sets a threshold for the value.
     #[must_use]
     pub fn must_be(mut self, threshold: Threshold) -> Self {
         self.threshold = Some(threshold);
-        self.met = Some(threshold.met_by(self.value));
+        self.met = self.meets_threshold();
         self
+    }
+
+    pub(super) fn meets_threshold(&self) -> Option<bool> {
+        let limited = if self.limits_ratio {
+            self.ratio?
+        } else {
+            self.value
+        };
+        Some(self.threshold?.met_by(limited))
     }
 
     /// Sets a threshold for the value if `applies` is true.
@@ -154,7 +172,9 @@ pub struct Report {
     pub machine: String,
     /// The name and version of another product that was measured in the same run.
     pub compared_with: Option<String>,
-    /// The number of rounds.
+    /// The number of runs, each with new clusters.
+    pub runs: usize,
+    /// The number of rounds in each run.
     pub repetitions: usize,
     /// The duration of one load.
     pub load_seconds: f64,
@@ -213,6 +233,15 @@ impl Report {
                 figure.ceiling.as_deref().unwrap_or_default(),
             );
             writeln!(text, "{}", line.trim_end())?;
+            if self.runs > 1 {
+                let (lowest, highest) = range(&figure.values);
+                write!(text, "    {} runs: {lowest:.1} to {highest:.1}", self.runs)?;
+                if figure.ratio.is_some() {
+                    let (lowest, highest) = range(&figure.ratios);
+                    write!(text, "; ratio {lowest:.2} to {highest:.2}")?;
+                }
+                writeln!(text)?;
+            }
             if figure.failed > 0 {
                 let error = figure.first_failure.as_deref().unwrap_or_default();
                 writeln!(

@@ -154,6 +154,7 @@ pub fn report(settings: &Settings, mut figures: Vec<Figure>) -> anyhow::Result<R
         form: if settings.smoke { "smoke" } else { "full" },
         machine: describe_machine()?,
         compared_with: None,
+        runs: 1,
         repetitions: settings.repetitions,
         load_seconds: settings.load.as_secs_f64(),
         figures,

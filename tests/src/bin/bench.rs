@@ -11,7 +11,8 @@ use kms_tests::bench::timing;
 use kms_tests::bench::usage::MachineTime;
 use kms_tests::bench::vault::chart::Results;
 use kms_tests::bench::{
-    audit, backup, decisions, drain, hsm, http, kmip, partitions, profile, recovery, rotation, steady, vault,
+    audit, backup, decisions, drain, hsm, http, isolation, kmip, partitions, profile, recovery, rotation,
+    runs, sizing, steady, vault,
 };
 use kms_tests::cluster::Cluster;
 use kms_tests::namespace;
@@ -50,6 +51,9 @@ struct Arguments {
     /// Number of rounds, of which the median is reported [default: 5].
     #[arg(long, global = true, value_parser = clap::value_parser!(u16).range(1..))]
     repetitions: Option<u16>,
+    /// Number of runs, each with new clusters. The report has their median and their range.
+    #[arg(long, global = true, default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..))]
+    runs: u16,
     /// Measure only these operations, separated by commas, and the echo server.
     #[arg(long, value_delimiter = ',')]
     only: Vec<Operation>,
@@ -83,6 +87,10 @@ enum Part {
     },
     /// Run single loads, and show the processor time and context switches of each process per call.
     Profile(profile::Options),
+    /// Measure one account's latency while another floods the node with batches, denied calls or RSA operations.
+    Isolation,
+    /// Measure the calls for each processor, and the latency, with a round trip of 1 ms between nodes.
+    Sizing,
     /// Measure the cost of the audit record for Encrypt.
     Audit,
     /// Measure the cost and the lag of continuous backup, and a replay of ten log entries for each of `--keys`.
@@ -171,6 +179,14 @@ impl Arguments {
             self.part.is_none() || !(settings.is_partial() || settings.undisturbed),
             "--only, --aws-clients-only, --sizes-only and --undisturbed cannot be used with a subcommand"
         );
+        let has_no_report = matches!(
+            self.part,
+            Some(Part::Chart { .. } | Part::Profile(_) | Part::Timing { .. })
+        );
+        anyhow::ensure!(
+            self.runs == 1 || !has_no_report,
+            "--runs cannot be used with chart, profile or timing"
+        );
         Ok(settings)
     }
 }
@@ -251,12 +267,33 @@ async fn bench(arguments: &Arguments, settings: &Settings) -> anyhow::Result<Exi
         Box::pin(profile::run(options, settings, &mut out)).await?;
         return Ok(ExitCode::SUCCESS);
     }
-    let began = MachineTime::now()?;
+    let mut reports = Vec::new();
+    for run in 1..=arguments.runs {
+        writeln!(out, "run {run} of {}", arguments.runs)?;
+        let began = MachineTime::now()?;
+        let Some(mut report) = Box::pin(run_once(arguments, settings)).await? else {
+            return Ok(ExitCode::SUCCESS);
+        };
+        let stolen = MachineTime::now()?.stolen_percent_since(began);
+        let stolen = Figure::plain("processor time stolen by the hypervisor", stolen, "%");
+        report.figures.push(stolen);
+        if !report.broken().is_empty() {
+            return publish(&report, &arguments.json);
+        }
+        reports.push(report);
+    }
+    publish(&runs::combine(&reports)?, &arguments.json)
+}
+
+/// Runs a benchmark on new clusters. Returns `None` if a smoke run skips it.
+async fn run_once(arguments: &Arguments, settings: &Settings) -> anyhow::Result<Option<Report>> {
+    let mut out = std::io::stdout();
     // These parts start their own clusters.
     let figures = match &arguments.part {
         Some(Part::Backup) => Some(Box::pin(backup::measure(settings)).await?),
         Some(Part::Kmip) => Some(Box::pin(kmip::measure(settings)).await?),
         Some(Part::Recovery) => Some(Box::pin(recovery::measure(settings)).await?),
+        Some(Part::Sizing) => Some(Box::pin(sizing::measure(settings)).await?),
         Some(Part::Partitions(options)) => {
             Some(Box::pin(partitions::measure(options, settings, &mut out)).await?)
         }
@@ -267,20 +304,22 @@ async fn bench(arguments: &Arguments, settings: &Settings) -> anyhow::Result<Exi
         _ => None,
     };
     if let Some(figures) = figures {
-        return publish(report(settings, figures)?, began, &arguments.json);
+        return report(settings, figures).map(Some);
     }
-    let is_vault = matches!(arguments.part, Some(Part::Vault));
-    if is_vault && let Err(missing) = vault::find_program() {
+    if matches!(arguments.part, Some(Part::Vault))
+        && let Err(missing) = vault::find_program()
+    {
         anyhow::ensure!(settings.smoke, missing);
         skipped("comparison with Vault", &missing.to_string());
-        return Ok(ExitCode::SUCCESS);
+        return Ok(None);
     }
     let (regions, nodes) = match arguments.part {
         Some(Part::Drain) => (&THREE_REGIONS[..], 1),
-        Some(Part::Hsm | Part::Rotation | Part::Vault) => (&REGIONS[..1], 3),
+        Some(Part::Hsm | Part::Isolation | Part::Rotation | Part::Vault) => (&REGIONS[..1], 3),
         _ => (&REGIONS[..], 3),
     };
-    let mut cluster = TestCluster::make("bench", regions, nodes, |plan| plan.http_tls = !is_vault).await?;
+    let http_tls = !matches!(arguments.part, Some(Part::Isolation | Part::Vault));
+    let mut cluster = TestCluster::make("bench", regions, nodes, |plan| plan.http_tls = http_tls).await?;
     let (name, id) = audit::UNRECORDED;
     for node in cluster.nodes() {
         cluster.set_environment(&node, vec![(name.to_owned(), id.to_owned())]);
@@ -294,12 +333,11 @@ async fn bench(arguments: &Arguments, settings: &Settings) -> anyhow::Result<Exi
                 arguments.smoke,
                 "this benchmark needs the packages softhsm2 and opensc"
             );
-            return Ok(ExitCode::SUCCESS);
+            return Ok(None);
         }
     }
     let folder = cluster.folder().to_owned();
     writeln!(out, "nodes per region: {nodes}; files in {}", folder.display())?;
-    let began = MachineTime::now()?;
     let measured = async {
         cluster.bring_up_region(REGIONS[0]).await?;
         let leader = wait_for_leader(&cluster, REGIONS[0]).await?;
@@ -314,6 +352,7 @@ async fn bench(arguments: &Arguments, settings: &Settings) -> anyhow::Result<Exi
                 let tokens = tokens.as_ref().context("there are no tokens")?;
                 hsm::measure(&cluster, &leader, tokens, settings).await?
             }
+            Some(Part::Isolation) => isolation::measure(&cluster, &leader, settings).await?,
             Some(Part::Rotation) => rotation::measure(&cluster, &leader, settings).await?,
             Some(Part::Drain) => {
                 cluster.bring_up().await?;
@@ -327,24 +366,20 @@ async fn bench(arguments: &Arguments, settings: &Settings) -> anyhow::Result<Exi
         report(settings, figures)
     }
     .await
-    .with_context(|| format!("the benchmark was aborted; its logs are in {}", folder.display()));
-    let code = publish(measured?, began, &arguments.json)?;
-    if code == ExitCode::FAILURE {
-        writeln!(out, "logs: {}", folder.display())?;
-    } else {
+    .with_context(|| format!("the benchmark was aborted; its logs are in {}", folder.display()))?;
+    if measured.broken().is_empty() {
         cluster.passed();
+    } else {
+        writeln!(out, "logs: {}", folder.display())?;
     }
-    Ok(code)
+    Ok(Some(measured))
 }
 
-/// Prints and saves the report of a run that started at `began`, and returns the exit status.
-fn publish(mut report: Report, began: MachineTime, json: &Path) -> anyhow::Result<ExitCode> {
+/// Prints and saves a report, and returns the exit status.
+fn publish(report: &Report, json: &Path) -> anyhow::Result<ExitCode> {
     let mut out = std::io::stdout();
-    let stolen = MachineTime::now()?.stolen_percent_since(began);
-    let stolen = Figure::plain("processor time stolen by the hypervisor", stolen, "%");
-    report.figures.push(stolen);
     write!(out, "{}", report.text()?)?;
-    save(json, &serde_json::to_vec_pretty(&report)?)?;
+    save(json, &serde_json::to_vec_pretty(report)?)?;
     writeln!(out, "results: {}", json.display())?;
     let broken = report.broken();
     for figure in &broken {

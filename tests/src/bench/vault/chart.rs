@@ -1,6 +1,7 @@
 //! Turns the saved results of the comparison into the chart and the table of the performance page.
 
 use super::{CASES, Case, Side};
+use crate::bench::runs::range;
 use anyhow::Context;
 use serde::Deserialize;
 use std::fmt::Write;
@@ -27,7 +28,7 @@ pub struct Results {
     form: String,
     machine: String,
     compared_with: Option<String>,
-    repetitions: usize,
+    runs: usize,
     figures: Vec<SavedFigure>,
 }
 
@@ -37,6 +38,8 @@ struct SavedFigure {
     value: f64,
     ceiling: Option<String>,
     ratio: Option<f64>,
+    #[serde(default)]
+    ratios: Vec<f64>,
 }
 
 impl Results {
@@ -61,7 +64,7 @@ impl Results {
         let height = HEADER_HEIGHT + CASES.len() * CASE_HEIGHT;
         let other = escape(self.compared_with.as_deref().unwrap_or_default());
         let title = format!("Throughput of Concord and {other} (longer is better)");
-        let (machine, rounds) = (escape(&self.machine), self.repetitions);
+        let (machine, runs) = (escape(&self.machine), self.runs);
         let mut svg = format!(
             r#"<svg xmlns="http://www.w3.org/2000/svg" width="{WIDTH}" height="{height}" viewBox="0 0 {WIDTH} {height}" role="img">
 <title>{title}</title>
@@ -69,7 +72,7 @@ impl Results {
 <rect class="card" x="0.5" y="0.5" width="{}" height="{}" rx="6"/>
 <text class="title" x="{MARGIN}" y="30">{title}</text>
 <text class="note" x="{MARGIN}" y="50">Three nodes each, on {machine}.</text>
-<text class="note" x="{MARGIN}" y="68">Medians of {rounds} rounds. Each case has its own scale.</text>
+<text class="note" x="{MARGIN}" y="68">Medians of {runs} runs. Each case has its own scale.</text>
 "#,
             WIDTH - 1,
             height - 1
@@ -123,21 +126,17 @@ impl Results {
     /// Fails if a case is missing from the results.
     pub fn table(&self) -> anyhow::Result<String> {
         let mut table =
-            "| Case | Beside Vault with its audit device | Threshold | Beside Vault without it |\n\
-                         |---|---|---|---|\n"
+            "| Case | Beside Vault with its audit device | Beside Vault without it |\n|---|---|---|\n"
                 .to_owned();
         for case in &CASES {
-            // Rounded down, so that a missed threshold never appears to be met.
-            let ratio = |vault: Side| {
-                let ratio = self.find(case, Side::Concord, Some(vault))?.ratio;
-                anyhow::Ok((ratio.context("a ratio is missing")? * 10.0).floor() / 10.0)
+            let cell = |vault: Side| {
+                let figure = self.find(case, Side::Concord, Some(vault))?;
+                let median = figure.ratio.context("a ratio is missing")?;
+                let (lowest, highest) = range(&figure.ratios);
+                anyhow::Ok(format!("{median:.1} ({lowest:.1} to {highest:.1})"))
             };
-            let (audited, unaudited) = (ratio(Side::AuditedVault)?, ratio(Side::UnauditedVault)?);
-            let Case { name, ratio_min, .. } = case;
-            writeln!(
-                table,
-                "| {name} | {audited:.1} times | {ratio_min} times | {unaudited:.1} times |"
-            )?;
+            let (audited, unaudited) = (cell(Side::AuditedVault)?, cell(Side::UnauditedVault)?);
+            writeln!(table, "| {} | {audited} | {unaudited} |", case.name)?;
         }
         Ok(table)
     }
@@ -191,8 +190,7 @@ mod tests {
 
     #[test]
     fn smoke_and_incomplete_results_are_rejected() -> anyhow::Result<()> {
-        let json =
-            r#"{"form": "full", "machine": "", "compared_with": "Vault", "repetitions": 1, "figures": []}"#;
+        let json = r#"{"form": "full", "machine": "", "compared_with": "Vault", "runs": 1, "figures": []}"#;
         let error = Results::parse(json)?.chart().unwrap_err().to_string();
         assert!(error.contains("Encrypt 1 KiB: Concord"), "{error}");
         assert!(Results::parse(&json.replace("full", "smoke")).is_err());
