@@ -209,7 +209,7 @@ async fn region_known_to_a_peer_is_not_bootstrapped_or_repinned() -> anyhow::Res
     site.generate(&REGIONS[1..])?;
     site.assert_stops(5, &["cannot tell whether ap-southeast-1 is new", "us-east-1"])?;
 
-    site.write_topology(&REGIONS[..2])?;
+    site.generate(&REGIONS[..2])?;
     let bootstrap = format!(
         "-c us-east-1 region bootstrap --member 1=localhost:{}",
         site.ports.base() + 13
