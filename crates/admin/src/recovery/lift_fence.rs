@@ -48,6 +48,7 @@ impl AdminCall {
         lifted.await?;
         Ok(v1::LiftFenceResponse {
             fenced: false,
+            waits_for: None,
             ..response
         })
     }

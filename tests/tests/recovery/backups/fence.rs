@@ -82,7 +82,8 @@ async fn fenced_region_rejects_key_use_and_pauses_backups() -> anyhow::Result<()
     })
     .await?;
     assert!(!folder.exists());
-    unfence("--yes")?;
+    let output = unfence("--yes")?;
+    assert!(!output.contains("no paired region"), "{output}");
     until("a backup", SETTLED, || async { Ok(folder.read_dir().map(drop)?) }).await?;
     assert_eq!(describe(&mut kms, &key_id).await?.key_state, "Disabled");
     cluster.passed();

@@ -104,8 +104,8 @@ fn fence_table(response: &Value) -> String {
 fn warning(response: &LiftFenceResponse) -> String {
     let value = message::of(response);
     let text = format!(
-        "The region will resume from its state as of {}. Later changes that no other region has are lost: \
-         anything created since then is gone, and anything disabled since then is enabled again. This may \
+        "The region will resume from its state as of {}. Later changes that no other region has may be lost: \
+         anything created since then may be gone, and anything disabled may be enabled again. This may \
          affect up to {} and {}.",
         value["AsOf"].as_str().unwrap_or("its backup"),
         count(response.enabled_keys, "key"),
