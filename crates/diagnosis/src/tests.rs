@@ -4,6 +4,7 @@ mod availability;
 mod backups;
 mod failover;
 mod kmip;
+mod seals;
 mod versions;
 
 use kms_proto::admin::v1::{

@@ -63,6 +63,10 @@ fn node_sealed(topology: &Topology<'_>, region: &Region<'_>) -> Option<Problem> 
         format!("In {}, {} {verb} sealed: {cause}.", region.name, nodes(ids))
     });
     let is_serving = topology.is_up(region);
+    let seals = || {
+        let reports = region.nodes.iter().flat_map(|node| &node.seals);
+        reports.flat_map(|report| &report.seals)
+    };
     let problem = Problem::warning(
         ProblemKind::NodeSealed,
         region,
@@ -74,18 +78,18 @@ fn node_sealed(topology: &Topology<'_>, region: &Region<'_>) -> Option<Problem> 
             "A sealed node serves no requests and does not vote. Do not restart the other nodes.".to_owned()
         }
         false => format!(
-            "Every request to {} fails. Its data is intact: do not bootstrap or restore it.",
+            "Every request to {} fails. A sealed node loses no data: do not bootstrap or restore the region.",
             region.name
         ),
     })
-    .advice("A node unseals within 30 seconds once its HSM, KMS or root key file is back.");
-    let has_stored = |node: &&RegionStatusResponse| {
-        node.seals
-            .iter()
-            .flat_map(|node| &node.seals)
-            .any(|seal| seal.provider != "file")
-    };
-    Some(match region.nodes.iter().any(has_stored) {
+    .advice(match seals().next() {
+        Some(_) => "A node unseals within 30 seconds once its HSM, KMS or root key file is back.",
+        None => {
+            "No node reports a seal. Check that the data disks are mounted and that any root key file is in \
+             place. If the data folders are empty because a restore failed, stop the nodes and repeat it."
+        }
+    });
+    Some(match seals().any(|seal| seal.provider != "file") {
         true => problem.run("unseal now", [topology.command(region, &["seal", "unseal"])]),
         false => problem,
     })

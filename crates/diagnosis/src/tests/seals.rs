@@ -1,0 +1,41 @@
+//! Sealed nodes.
+
+use super::*;
+use kms_proto::admin::v1::{NodeSeals, SealStatus};
+
+fn problem_of_sealed_region(seals: &[SealStatus]) -> Problem {
+    let mut world = World::healthy();
+    world.0.contexts.retain(|context| context.name == US);
+    for node in world.nodes(US) {
+        *node = RegionStatusResponse {
+            cluster: node.cluster.clone(),
+            region: node.region.clone(),
+            node_id: node.node_id,
+            not_serving_reason: Some("sealed: no seal opens".to_owned()),
+            seals: Some(NodeSeals {
+                sealed: true,
+                seals: seals.to_vec(),
+                ..NodeSeals::default()
+            }),
+            ..RegionStatusResponse::default()
+        };
+    }
+    let mut report = world.expect(&[(Kind::NodeSealed, Failing, US)]);
+    report.problems.remove(0)
+}
+
+#[test]
+fn region_with_shares_is_told_to_unseal() {
+    let problem = problem_of_sealed_region(&[SealStatus {
+        provider: "shamir".to_owned(),
+        ..SealStatus::default()
+    }]);
+    assert!(problem.commands[0].ends_with("seal unseal"), "{problem:?}");
+}
+
+#[test]
+fn region_without_any_seal_is_told_to_check_its_disks() {
+    let problem = problem_of_sealed_region(&[]);
+    assert!(problem.advice.contains("data disks are mounted"), "{problem:?}");
+    assert!(problem.commands.is_empty(), "{problem:?}");
+}
