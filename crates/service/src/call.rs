@@ -56,7 +56,7 @@ pub struct Call<A = Operation> {
     pub batch: Option<Batch>,
     /// Whether the call has already been counted against the rate limits.
     pub(crate) is_counted: AtomicBool,
-    /// Whether another account was using the node when the call arrived. The call then takes turns.
+    /// Whether another account was using the node when the call arrived. The call is then scheduled.
     pub(crate) shares_node: bool,
     rulings: Mutex<Vec<Arc<Ruling>>>,
     /// See [`Call::log_index`]; 0 if there is none.

@@ -46,8 +46,11 @@ impl Service {
                     return Err(unrecorded);
                 }
             };
-            let started = self.scheduler.await_start(&call).await;
-            let mut result = match started.and(request) {
+            let in_progress = self.scheduler.begin(&call);
+            if let Some(call) = &in_progress {
+                Box::pin(call.give_way()).await;
+            }
+            let mut result = match request {
                 Err(unreadable) => Err(unreadable),
                 Ok(request) => run_within_deadline(&call, execute(Arc::clone(&call), request)).await,
             };
@@ -62,6 +65,10 @@ impl Service {
                 if let Err(unrecorded) = written {
                     result = Err(unrecorded);
                 }
+            }
+            // A response makes the caller send its next request, which the node must read and authenticate.
+            if let Some(call) = &in_progress {
+                Box::pin(call.give_way()).await;
             }
             match item_groups(&result) {
                 Some(groups) => measurement.finish_items(groups),

@@ -4,7 +4,7 @@
 mod worker;
 
 use crate::call::Call;
-use crate::fairness::{PROCESSORS_PER_ACCOUNT, Turns};
+use crate::fairness::{PROCESSORS_PER_ACCOUNT, Turns, processors};
 use kms_domain::KmsError;
 use kms_platform::errors::OperationError;
 use std::sync::mpsc::{SyncSender, TrySendError, sync_channel};
@@ -37,10 +37,9 @@ enum Threads {
 
 impl Threads {
     fn count(self) -> usize {
-        let processors = std::thread::available_parallelism().map_or(1, usize::from);
         match self {
-            Self::Processors => processors,
-            Self::HalfOfProcessors => processors.div_ceil(2),
+            Self::Processors => processors(),
+            Self::HalfOfProcessors => processors().div_ceil(2),
             Self::One => 1,
         }
     }
