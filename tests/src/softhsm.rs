@@ -5,7 +5,7 @@
 use crate::certificates::{Authority, DEVELOPMENT_MARK};
 use crate::scratch::Scratch;
 use crate::summary::skipped;
-use crate::test_cluster::binaries;
+use crate::test_cluster::{binaries, built_file};
 use kms_hsm::{ClusterConfig, GcmIv, KeySync, LABEL_PREFIX, MemberConfig, PrepareOptions, WorkerCommand};
 use kms_local_cluster::hsm::softhsm_module;
 use std::collections::{BTreeMap, BTreeSet};
@@ -149,15 +149,7 @@ impl SoftHsm {
 
     /// Returns the configuration that reaches the token through the faulty module.
     pub fn member(&self) -> MemberConfig {
-        let module = binaries()
-            .expect("the binaries are built")
-            .kmsd
-            .with_file_name(FAULTY_MODULE);
-        assert!(
-            module.is_file(),
-            "{} has not been built: run scripts/test",
-            module.display()
-        );
+        let module = built_file(FAULTY_MODULE).expect("the faulty module is built");
         let mut member = self.direct_member();
         let real_module = std::mem::replace(&mut member.module, module);
         member.environment.extend([

@@ -183,25 +183,27 @@ fn copy_folder(from: &Path, to: &Path) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Locates the binaries under test: in `CONCORD_BINARIES`, or else in the nearest folder above the test
-/// executable that contains `kmsd`.
+/// Finds a file of the running executable's own build, in the nearest folder above it.
+pub(crate) fn built_file(name: &str) -> anyhow::Result<PathBuf> {
+    let own = std::env::current_exe()?;
+    let mut paths = own.ancestors().map(|folder| folder.join(name));
+    paths
+        .find(|path| path.is_file())
+        .with_context(|| format!("{name} has not been built: run scripts/test"))
+}
+
+/// Locates the binaries under test: in `CONCORD_BINARIES`, or else in the running executable's own build.
 ///
 /// # Errors
 /// Fails if they have not been built.
 pub fn binaries() -> anyhow::Result<Binaries> {
-    let folder = match std::env::var_os("CONCORD_BINARIES") {
-        Some(folder) => PathBuf::from(folder),
-        None => {
-            let own = std::env::current_exe()?;
-            let folder = own.ancestors().find(|folder| folder.join("kmsd").is_file());
-            folder
-                .context("kmsd has not been built: run scripts/test, or cargo build --bins")?
-                .to_owned()
-        }
+    let kmsd = match std::env::var_os("CONCORD_BINARIES") {
+        Some(folder) => Path::new(&folder).join("kmsd"),
+        None => built_file("kmsd")?,
     };
     let binaries = Binaries {
-        kmsd: folder.join("kmsd"),
-        kmsctl: folder.join("kmsctl"),
+        kmsctl: kmsd.with_file_name("kmsctl"),
+        kmsd,
     };
     anyhow::ensure!(
         binaries.kmsd.is_file(),
