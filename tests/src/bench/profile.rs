@@ -162,6 +162,8 @@ pub async fn run(
                 profiled.with_context(|| format!("the load {} failed", load.name()))?;
             }
         }
+        // Instrumented nodes write their profiles when they exit.
+        cluster.stop_all()?;
         cluster.passed();
     }
     Ok(())
