@@ -25,7 +25,7 @@ fn problem_of_sealed_region(seals: &[SealStatus]) -> Problem {
 }
 
 #[test]
-fn region_with_shares_is_told_to_unseal() {
+fn region_with_shares_gets_the_unseal_command() {
     let problem = problem_of_sealed_region(&[SealStatus {
         provider: "shamir".to_owned(),
         ..SealStatus::default()
@@ -34,7 +34,7 @@ fn region_with_shares_is_told_to_unseal() {
 }
 
 #[test]
-fn region_without_any_seal_is_told_to_check_its_disks() {
+fn advice_without_any_seal_is_to_check_the_disks() {
     let problem = problem_of_sealed_region(&[]);
     assert!(problem.advice.contains("data disks are mounted"), "{problem:?}");
     assert!(problem.commands.is_empty(), "{problem:?}");
