@@ -189,3 +189,9 @@ pub const CONTINUOUS_BACKUP_LEVEL: u32 = 12;
 
 /// KMIP objects exist.
 pub const KMIP_LEVEL: u32 = 12;
+
+/// A key converges after a split brain in which a losing side created or requested a replica.
+pub const SPLIT_BRAIN_REPLICAS_LEVEL: u32 = 12;
+
+/// An orphan sends its materials again to a region whose copy was re-created.
+pub const RESENT_MATERIALS_LEVEL: u32 = 12;

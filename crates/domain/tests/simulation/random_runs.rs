@@ -21,8 +21,6 @@ const UPGRADES_PER_REGION: usize = 2;
 const SEEDS_FOR_COVERAGE: usize = 100;
 /// The seed by which every required event must have occurred.
 const COVERAGE_SEED_MAX: u64 = 1_000;
-/// A seed that runs into an unfixed bug. See [`split_brain_with_a_new_replica_can_leave_two_primaries`].
-const STUCK_SEED: u64 = 319;
 
 /// Some rules have no scripted test, and rely on these runs. An excluded replica is sent all rotation dates.
 /// An epoch chain may start at any epoch that may have been held, because an offer may never have been
@@ -33,14 +31,11 @@ const STUCK_SEED: u64 = 319;
 fn random_runs_keep_the_invariants_and_converge() {
     let seeds = seeds();
     let mut event_counts = EventCounts::default();
-    for seed in seeds
-        .iter()
-        .filter(|seed| **seed != STUCK_SEED || seeds.len() == 1)
-    {
+    for seed in &seeds {
         event_counts.add(&run(*seed, Levels::of_seed(*seed)).event_counts);
     }
     if seeds.len() >= SEEDS_FOR_COVERAGE {
-        for seed in (seeds.len() as u64..COVERAGE_SEED_MAX).filter(|seed| *seed != STUCK_SEED) {
+        for seed in seeds.len() as u64..COVERAGE_SEED_MAX {
             if event_counts.is_complete() {
                 break;
             }
@@ -48,15 +43,6 @@ fn random_runs_keep_the_invariants_and_converge() {
         }
         event_counts.assert_complete();
     }
-}
-
-/// An unfixed bug in the rules of level 11, which level 12 inherits. One side of a split brain takes a key's
-/// primary role and creates a replica. After the split brain is settled, the old primary, the new primary and
-/// that replica refuse each other's records forever. A fix must remove this test and [`STUCK_SEED`].
-#[test]
-#[should_panic(expected = "not converged")]
-fn split_brain_with_a_new_replica_can_leave_two_primaries() {
-    run(STUCK_SEED, Levels::Range { first: 11, last: 12 });
 }
 
 /// Seeds that reach rare histories, including these:

@@ -11,9 +11,9 @@
 
 use crate::State;
 use crate::council::electors::{electors_of, taken_epoch, yielded_epoch};
-use crate::feature_level::{ALL_EPOCHS_LEVEL, READMISSION_LEVEL};
+use crate::feature_level::{ALL_EPOCHS_LEVEL, READMISSION_LEVEL, SPLIT_BRAIN_REPLICAS_LEVEL};
 use crate::model::council::{CouncilMember, Resolution};
-use crate::model::multi_region::HandoverProof;
+use crate::model::multi_region::{HandoverProof, MultiRegion};
 use crate::model::rows::Region;
 use crate::vocabulary::Epoch;
 use std::sync::Arc;
@@ -26,17 +26,44 @@ pub(crate) fn holder_may_be_at(known: &Epoch, next: &Epoch) -> bool {
 /// Whether a chain of epochs leads from `known` to `next`, given the resolutions and `proofs`, oldest first.
 /// Ignores proofs from before `known`, and the proof of a handover that is only offered so far.
 pub(crate) fn links(state: &State, known: &Epoch, next: &Epoch, proofs: &[HandoverProof]) -> bool {
-    match state.has_level(ALL_EPOCHS_LEVEL) {
-        true => follows(state, known, next, proofs),
-        false => follows_one_by_one(state, known, next, proofs),
+    if !state.has_level(ALL_EPOCHS_LEVEL) {
+        return follows_one_by_one(state, known, next, proofs);
     }
+    let mut held = taken_without_majority(state, known);
+    held.push(known.clone());
+    follows(state, held, next, proofs)
+}
+
+/// Whether the copy's record stems from a takeover on a losing side of a split brain.
+///
+/// The copy that took the role knows under which resolution. A new replica does not, and cannot check its
+/// first record. Its record counts as revoked if no resolution here accounts for the last takeover.
+pub(crate) fn has_revoked_record(state: &State, copy: &MultiRegion) -> bool {
+    if state.has_revoked_takeover(copy) {
+        return true;
+    }
+    let has_ended = state.is_break_glass() && state.ended_by(&copy.epoch).is_some();
+    let is_checked = has_ended && state.has_level(SPLIT_BRAIN_REPLICAS_LEVEL);
+    let Some(takeover) = copy.takeovers.last().filter(|_| is_checked) else {
+        return false;
+    };
+    let mut taken = Vec::new();
+    let numbers = takeover.stamp.epoch.generation() + 1..=copy.epoch.generation();
+    for resolution in numbers.map_while(|number| state.resolution(number)) {
+        for taker in &resolution.motion.members {
+            let epoch = taken_epoch(resolution, taker);
+            let mut electors = electors_of(state, resolution, &taker.region);
+            if electors.all(|elector| has_yielded(resolution, elector, &epoch, &copy.proofs)) {
+                taken.push(epoch);
+            }
+        }
+    }
+    !follows(state, taken, &copy.epoch, &copy.proofs)
 }
 
 /// Follows the proofs from every epoch that may have been held. The chain can fork: a lost region may have
 /// signed a handover that was never accepted, while another region took the role by failover.
-fn follows(state: &State, known: &Epoch, next: &Epoch, proofs: &[HandoverProof]) -> bool {
-    let mut held = vec![known.clone()];
-    held.extend(taken_without_majority(state, known));
+fn follows(state: &State, mut held: Vec<Epoch>, next: &Epoch, proofs: &[HandoverProof]) -> bool {
     for proof in proofs {
         let may_sign = is_one_step(proof) && !is_yield(proof);
         let leads = |held: &Epoch| {
@@ -93,10 +120,7 @@ fn is_succeeded_by(state: &State, held: &Epoch, next: &Epoch, proofs: &[Handover
         return false;
     };
     let mut electors = electors_of(state, resolution, &next.region).peekable();
-    let has_yielded = |elector| {
-        let from = yielded_epoch(resolution, elector);
-        proofs.iter().any(|proof| proof.to == *next && proof.from == from)
-    };
+    let has_yielded = |elector| has_yielded(resolution, elector, next, proofs);
     // All electors may have been replaced by new incarnations since. Still require at least one member's
     // yield.
     let mut members = resolution.motion.members.iter();
@@ -105,6 +129,16 @@ fn is_succeeded_by(state: &State, held: &Epoch, next: &Epoch, proofs: &[Handover
         false => electors.peek().is_some(),
     };
     *next == taken_epoch(resolution, taker) && has_any_yield && electors.all(has_yielded)
+}
+
+fn has_yielded(
+    resolution: &Resolution,
+    elector: &CouncilMember,
+    to: &Epoch,
+    proofs: &[HandoverProof],
+) -> bool {
+    let from = yielded_epoch(resolution, elector);
+    proofs.iter().any(|proof| proof.to == *to && proof.from == from)
 }
 
 /// Whether a proof is a yield and not a handover. A yield steps from the last counter before a generation,
@@ -171,7 +205,7 @@ mod tests {
     fn links(known: &Epoch, next: &Epoch, proofs: &[HandoverProof]) -> bool {
         let state = State::default();
         let before = super::follows_one_by_one(&state, known, next, proofs);
-        assert_eq!(before, super::follows(&state, known, next, proofs));
+        assert_eq!(before, super::follows(&state, vec![known.clone()], next, proofs));
         before
     }
 

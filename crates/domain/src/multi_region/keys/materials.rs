@@ -1,11 +1,12 @@
 //! Stores the key materials that arrive with a record, and tracks which regions hold each material.
 
 use super::incoming::{RecordView, refused};
+use crate::feature_level::RESENT_MATERIALS_LEVEL;
 use crate::model::key::{Import, Imported, Key, KeyName, Material, WrappedMaterial};
 use crate::model::multi_region::{AcceptOutcome, KnownMaterial, MaterialInRecord, Receipt, SharedRecord};
 use crate::model::rows::Row;
 use crate::rules::materials::{material_after, remove_material};
-use crate::vocabulary::{KeyOrigin, MaterialId, RegionName, RegionSet, Timestamp};
+use crate::vocabulary::{Incarnation, KeyOrigin, MaterialId, RegionName, RegionSet, Timestamp};
 use crate::{Changes, State};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -214,6 +215,26 @@ pub(crate) fn holds_all(state: &State, changes: &Changes, key: &Key, peer: &Regi
         material_after(state, changes, &key.name, &material.material_id)
             .is_some_and(|material| material.held_by.contains(peer))
     })
+}
+
+/// Forgets what `peer` holds unless its copy has the incarnation that `key` lists. Materials that an earlier
+/// copy acknowledged would otherwise never be sent.
+pub(crate) fn forget_earlier_holdings(
+    state: &State,
+    changes: &mut Changes,
+    key: &Key,
+    peer: &RegionName,
+    incarnation: Incarnation,
+) {
+    let listed = key
+        .multi_region
+        .as_deref()
+        .and_then(|copy| copy.replicas.get(peer));
+    if listed.is_none_or(|replica| replica.incarnation != incarnation)
+        && state.has_level(RESENT_MATERIALS_LEVEL)
+    {
+        forget_holdings(state, changes, key, peer);
+    }
 }
 
 /// Forgets which materials `peer` has acknowledged or imported, because its copy may no longer hold them.

@@ -6,12 +6,13 @@ use crate::council::electors::precedes;
 use crate::fault_injection::{Fault, is_injected};
 use crate::feature_level::{
     DELETION_NOTICES_LEVEL, FORGOTTEN_ACTIONS_LEVEL, REFORM_COUNCIL_LEVEL, REVOKED_TAKEOVER_LEVEL,
+    SPLIT_BRAIN_REPLICAS_LEVEL,
 };
 use crate::model::key::{Key, KeyName};
 use crate::model::multi_region::{MultiRegion, RecordStamp};
 use crate::model::recovery::Claim;
 use crate::model::rows::Region;
-use crate::multi_region::keys::epoch_chain::links;
+use crate::multi_region::keys::epoch_chain::{has_revoked_record, links};
 use crate::named_rules::named_rules;
 use crate::state::copies::{accepts_lost_materials, has_newer_record, is_known_to_hold, lacks_material};
 use crate::state::{ClaimStatus, CopyStatus};
@@ -85,7 +86,8 @@ named_rules! {
         /// This copy is not an orphan, and the claimant's record names a third region as primary, which is
         /// not lost. Refuse.
         PrimaryNotLost,
-        /// The claimant only queries, and this copy intends to take the role. Refuse.
+        /// The claimant only queries, and this copy intends to take the role, or may yet withdraw a yield
+        /// because it took the role on the losing side of a split brain. Refuse.
         ResponderWillClaim,
         /// This orphan precedes the claimant in the failover order, and either intends to take the role or is
         /// not behind a claimant that only queries. Refuse. The rule does not apply if this copy took the
@@ -234,7 +236,8 @@ impl ClaimCase<'_> {
         if !is_orphan && claim.stamp.epoch.region != *from && !self.claimed_epoch_has_ended() {
             return ClaimRule::PrimaryNotLost;
         }
-        if !claim.takes_role && self.would_take_role() {
+        let may_withdraw = state.has_revoked_takeover(copy) && state.has_level(SPLIT_BRAIN_REPLICAS_LEVEL);
+        if !claim.takes_role && (self.would_take_role() || may_withdraw) {
             return ClaimRule::ResponderWillClaim;
         }
         // Between two ineligible copies, the one with the newer record takes the role.
@@ -303,7 +306,7 @@ impl ClaimCase<'_> {
             ..
         } = *self;
         let mut materials = state.materials_of(held.name, 0);
-        (copy.stamp() > claim.stamp && !state.has_revoked_takeover(copy))
+        (copy.stamp() > claim.stamp && !has_revoked_record(state, copy))
             || (accepts_lost_materials(state, held)
                 && materials.any(|material| !claim.materials.contains(&material.material_id)))
     }

@@ -195,7 +195,7 @@ fn take_primary_role(
             signature: failover.yielded_by.get(&elector.region)?.signature.clone(),
         })
     });
-    let (incarnations, lost) = remaining_copies(copy, &region.name, failover);
+    let (incarnations, lost) = remaining_copies(state, copy, &region.name, failover);
     if !resolution.motion.founders.is_empty() {
         copy.lost_copies.extend(lost);
     }

@@ -3,7 +3,8 @@
 use crate::State;
 use crate::council::electors::{electors, precedes};
 use crate::feature_level::{
-    BINDING_YIELDS_LEVEL, MUTUAL_YIELD_LEVEL, REFORM_COUNCIL_LEVEL, WAITING_CLAIMS_LEVEL,
+    BINDING_YIELDS_LEVEL, MUTUAL_YIELD_LEVEL, REFORM_COUNCIL_LEVEL, SPLIT_BRAIN_REPLICAS_LEVEL,
+    WAITING_CLAIMS_LEVEL,
 };
 use crate::model::key::Key;
 use crate::model::multi_region::{MultiRegion, Role};
@@ -123,7 +124,7 @@ fn copies_yet_to_yield<'a>(
     failover: &'a FailoverProgress,
 ) -> impl Iterator<Item = RegionName> + use<'a> {
     let copy = held.multi_region.as_deref();
-    let others = copy.map(|copy| remaining_copies(copy, own, failover).0);
+    let others = copy.map(|copy| remaining_copies(state, copy, own, failover).0);
     let others = others.into_iter().flat_map(BTreeMap::into_keys);
     let is_dismissed = |region: &RegionName| state.loss_status(region) == LossStatus::Dismissed;
     others.filter(move |region| !failover.yielded_by.contains_key(region) && !is_dismissed(region))
@@ -146,6 +147,7 @@ pub(crate) fn regions_to_query(state: &State, held: &Key, failover: &FailoverPro
 /// Returns the key's other copies with their incarnations, and the regions that should have a copy but
 /// yielded without one.
 pub(super) fn remaining_copies(
+    state: &State,
     copy: &MultiRegion,
     own: &RegionName,
     failover: &FailoverProgress,
@@ -158,6 +160,7 @@ pub(super) fn remaining_copies(
         .map(|(region, replica)| (region.clone(), replica.incarnation));
     let mut incarnations: BTreeMap<RegionName, Incarnation> = holders.chain(replicas).collect();
     incarnations.remove(own);
+    let is_split = state.is_break_glass() && state.has_level(SPLIT_BRAIN_REPLICAS_LEVEL);
     let mut lost = Vec::new();
     for (region, yielded) in &failover.yielded_by {
         match incarnations.get_mut(region) {
@@ -166,6 +169,13 @@ pub(super) fn remaining_copies(
                 lost.push(region.clone());
             }
             Some(incarnation) => *incarnation = yielded.incarnation,
+            // Another side of a split brain created this copy, whose record did not count as newer.
+            None if is_split
+                && yielded.incarnation != Incarnation::UNKNOWN
+                && !copy.abandoned.contains_key(region) =>
+            {
+                incarnations.insert(region.clone(), yielded.incarnation);
+            }
             None => {}
         }
     }

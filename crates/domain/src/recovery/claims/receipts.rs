@@ -7,7 +7,7 @@ use crate::model::multi_region::{AcceptOutcome, Receipt};
 use crate::model::protocol_text::{RetryReason, StoredReason};
 use crate::model::recovery::{FailoverProgress, Yield};
 use crate::model::rows::{Region, RowKey};
-use crate::multi_region::keys::materials::{holds_all, record_materials_held};
+use crate::multi_region::keys::materials::{forget_earlier_holdings, holds_all, record_materials_held};
 use crate::multi_region::outbox::push_back;
 use crate::named_rules::named_rules;
 use crate::state::copies::current_failover;
@@ -115,6 +115,7 @@ pub(crate) fn apply_claim_receipt(
             return advance_claim(state, region, held, failover, time, changes);
         }
         ClaimReceiptRule::MaterialsWanted(incarnation) => {
+            forget_earlier_holdings(state, changes, held, from, incarnation);
             failover.behind.insert(from.clone(), incarnation);
         }
         ClaimReceiptRule::RecordDelivered => {

@@ -2,14 +2,14 @@
 
 use super::claim_rules::{ClaimRule, classify_claim};
 use crate::fault_injection::{Fault, is_injected};
-use crate::feature_level::ROLLED_BACK_CHANGES_LEVEL;
+use crate::feature_level::{ROLLED_BACK_CHANGES_LEVEL, SPLIT_BRAIN_REPLICAS_LEVEL};
 use crate::limits::REPLICAS_PER_KEY_MAX;
 use crate::model::key::{Key, KeyName};
 use crate::model::multi_region::{AcceptOutcome, MultiRegion, Replica, ReplicaPhase};
 use crate::model::recovery::{Claim, FailoverProgress};
 use crate::model::rows::{Region, Row};
 use crate::multi_region::keys::incoming::{refused, refused_as_unlinked};
-use crate::multi_region::keys::materials::forget_holdings;
+use crate::multi_region::keys::materials::{forget_earlier_holdings, forget_holdings};
 use crate::multi_region::keys::replica_set::unacknowledged_replicas;
 use crate::multi_region::keys::shared_change::shared_change;
 use crate::multi_region::outbox::mark_dirty;
@@ -99,6 +99,7 @@ pub(crate) fn respond_to_claim(
         (ClaimRule::NewerHere, _) => refused(format!("{own} has newer changes to the key")),
         (ClaimRule::SendNewerRecord, Some((held, _))) => {
             mark_dirty(state, changes, from, (*name).into());
+            forget_earlier_holdings(state, changes, held, from, claim.incarnation);
             write_failover(state, held, changes, |failover| {
                 failover.behind.insert(from.clone(), claim.incarnation);
             });
@@ -146,11 +147,16 @@ fn rejoin_replica(
         incarnations.retain(|region, _| {
             let held = copy.replicas.get(region);
             // A new replica was requested in the claimant's region without knowledge of the copy that is
-            // already there.
+            // already there. If the other side of a split brain requested it, the record here has no phase
+            // that shows this.
             let is_uncreated = |replica: &Replica| {
-                region == from
-                    && replica.phase == ReplicaPhase::Creating
-                    && state.has_level(ROLLED_BACK_CHANGES_LEVEL)
+                let is_creating =
+                    replica.phase == ReplicaPhase::Creating && state.has_level(ROLLED_BACK_CHANGES_LEVEL);
+                let is_contradicted = replica.incarnation != claim.incarnation
+                    && replica.acknowledged.is_none()
+                    && state.is_break_glass()
+                    && state.has_level(SPLIT_BRAIN_REPLICAS_LEVEL);
+                region == from && (is_creating || is_contradicted)
             };
             let is_new = held
                 .is_none_or(|replica| replica.incarnation == Incarnation::UNKNOWN || is_uncreated(replica));

@@ -193,6 +193,25 @@ fn failover_keeps_material_that_an_excluded_replica_missed() {
     }
 }
 
+/// Only a copy that has since been deleted acknowledged the material, and its successor is now the primary.
+#[test]
+fn returning_primary_sends_its_material_to_a_recreated_copy() {
+    let (mut world, key) = replicated();
+    let material = rotate(&mut world, 0, key);
+    world.deliver_due(0, 1);
+    world.regions[0].cut_off = true;
+    destroy(&mut world, 1, &key);
+    promote(&mut world, 0, [2, 1]);
+    let replicate = world.replicate_key(key, world.regions[1].name.clone());
+    world.propose_now(2, replicate).unwrap();
+    run_rounds(&mut world);
+    begin_move(&mut world, &key, 2, 1);
+    run_rounds(&mut world);
+    assert!(world.regions[1].state.material(&key, &material).is_none());
+    assert_stays_primary(&mut world, 1, &key);
+    assert!(world.regions[1].state.material(&key, &material).is_some());
+}
+
 #[test]
 fn successor_resumes_a_failover_after_a_restart() {
     let (mut world, keys) = interrupted_failover();

@@ -2,14 +2,17 @@
 //! Several partitioned regions may do so at once. Operators later settle the split brain by keeping one
 //! region's resolutions.
 
-use super::restored_together::{create_account, destroy, role, world};
+use super::restored_together::{create_account, delete, destroy, role, world};
+use crate::simulation::harness::levels::Levels;
+use crate::simulation::harness::network::NetworkQuality;
 use crate::simulation::harness::world::World;
 use crate::simulation::multi_region::handovers::{begin_move, key_of};
-use kms_domain::feature_level::REVOKED_TAKEOVER_LEVEL;
+use kms_domain::feature_level::{REVOKED_TAKEOVER_LEVEL, SPLIT_BRAIN_REPLICAS_LEVEL};
 use kms_domain::model::command::JoinCouncil;
 use kms_domain::model::council::{BallotId, Motion, Resolution, Vote};
 use kms_domain::model::iam::IamResource;
 use kms_domain::model::identity::IdentityId;
+use kms_domain::model::key::KeyName;
 use kms_domain::model::multi_region::Role;
 use kms_domain::vocabulary::{IamId, IamKind, RegionName, Timestamp};
 use kms_domain::{Command, KmsError, State};
@@ -96,6 +99,15 @@ impl World {
         }
     }
 
+    /// Has every other region adopt the resolutions of `keep`.
+    fn settle_for(&mut self, keep: usize) {
+        for here in self.others(keep) {
+            let resolutions = self.unknown_to(here, keep).unwrap();
+            let join = Command::JoinCouncil(Box::new(JoinCouncil { resolutions }));
+            self.propose_now(here, join).unwrap();
+        }
+    }
+
     /// Returns the resolutions of `there` from the first one that `here` does not share, or `None` if both
     /// hold the same resolutions.
     fn unknown_to(&self, here: usize, there: usize) -> Option<Vec<Resolution>> {
@@ -152,20 +164,150 @@ fn user_owned_by_other_side_of_split_brain_cannot_be_changed() {
 #[test]
 fn key_gets_a_primary_when_two_copies_yield_to_each_other() {
     let mut world = world(1, 3);
-    let key = key_of(&mut world, 2);
-    destroy(&mut world, 0, &key);
-    world.converge();
+    let key = key_with_replicas(&mut world, 2, &[1]);
     begin_move(&mut world, &key, 2, 1);
-    world.declare_others_lost(2);
-    world.settle_losses(2);
+    take_role_alone(&mut world, 2);
     // The region that is kept needs a newer resolution than the other side has.
     (0..2).for_each(|_| world.declare_others_lost(0));
-    for here in [1, 2] {
-        let resolutions = world.unknown_to(here, 0).unwrap();
-        let join = Command::JoinCouncil(Box::new(JoinCouncil { resolutions }));
-        world.propose_now(here, join).unwrap();
+    world.settle_for(0);
+    converge_to_one_primary(&mut world, &key);
+    assert_eq!(role(&world, 2, &key), Some(Role::Primary));
+}
+
+/// The roles of the regions in [`settle_after_a_new_replica`].
+#[derive(Debug, Clone, Copy)]
+struct Sides {
+    /// The key's primary before the split brain.
+    home: usize,
+    /// The key's only replica before the split brain. It breaks the glass, and takes the role.
+    taker: usize,
+    /// Breaks the glass too, and then gets a replica from another side.
+    replica: usize,
+    /// The region that operators keep. It may be one of the others.
+    kept: usize,
+    /// Whether the replica comes from `home`, which takes back a role that it was moving, or from `taker`.
+    is_from_home: bool,
+    /// Whether the replica is pending deletion, and thus not eligible.
+    is_deleted: bool,
+}
+
+/// Creates a key whose only replicas are in `replicas`.
+fn key_with_replicas(world: &mut World, home: usize, replicas: &[usize]) -> KeyName {
+    let key = key_of(world, home);
+    for here in world
+        .others(home)
+        .into_iter()
+        .filter(|here| !replicas.contains(here))
+    {
+        destroy(world, here, &key);
     }
     world.converge();
+    key
+}
+
+fn take_role_alone(world: &mut World, here: usize) {
+    world.declare_others_lost(here);
+    world.settle_losses(here);
+    world.commit_all(here);
+}
+
+/// Requests a replica in `there`, and delivers the record only to `informed`.
+fn replicate(world: &mut World, key: KeyName, here: usize, there: usize, informed: usize) {
+    let command = world.replicate_key(key, world.regions[there].name.clone());
+    world.propose_now(here, command).unwrap();
+    world.deliver_due(here, informed);
+}
+
+fn settle_after_a_new_replica(world: &mut World, sides: Sides) -> KeyName {
+    world.form_council();
+    let key = key_with_replicas(world, sides.home, &[sides.taker]);
+    world.declare_others_lost(sides.replica);
+    take_role_alone(world, sides.taker);
+    if sides.is_from_home {
+        begin_move(world, &key, sides.home, sides.taker);
+        take_role_alone(world, sides.home);
+    }
+    let source = if sides.is_from_home {
+        sides.home
+    } else {
+        sides.taker
+    };
+    replicate(world, key, source, sides.replica, sides.replica);
+    assert_eq!(role(world, sides.replica, &key), Some(Role::Replica), "{sides:?}");
+    if sides.is_deleted {
+        delete(world, sides.replica, &key);
+    }
+    (0..2).for_each(|_| world.declare_others_lost(sides.kept));
+    world.settle_for(sides.kept);
+    key
+}
+
+fn converge_to_one_primary(world: &mut World, key: &KeyName) {
+    world.converge();
     world.assert_converged();
-    assert_eq!(role(&world, 2, &key), Some(Role::Primary));
+    let is_primary = |here: &usize| role(world, *here, key) == Some(Role::Primary);
+    assert_eq!((0..world.regions.len()).filter(is_primary).count(), 1);
+}
+
+/// The other copies cannot accept the new replica's record, so the replica must not wait for that before it
+/// yields. The failover order depends on the regions' names, so the test tries every assignment.
+#[test]
+fn key_gets_one_primary_after_a_losing_side_created_a_replica() {
+    for number in 0..1 << 10 {
+        let [home, taker, replica, kept] = [0, 2, 4, 6].map(|shift| (number >> shift) & 3);
+        let [is_from_home, is_deleted] = [8, 9].map(|shift| (number >> shift) & 1 == 1);
+        if home != taker && home != replica && taker != replica {
+            let sides = Sides {
+                home,
+                taker,
+                replica,
+                kept,
+                is_from_home,
+                is_deleted,
+            };
+            let mut world = World::new(number as u64, 4, NetworkQuality::RELIABLE);
+            let key = settle_after_a_new_replica(&mut world, sides);
+            converge_to_one_primary(&mut world, &key);
+        }
+    }
+}
+
+#[test]
+fn upgrade_ends_the_wait_for_a_replica_from_a_losing_side() {
+    let sides = Sides {
+        home: 1,
+        taker: 2,
+        replica: 0,
+        kept: 0,
+        is_from_home: false,
+        is_deleted: true,
+    };
+    let levels = Levels::Range {
+        first: SPLIT_BRAIN_REPLICAS_LEVEL - 1,
+        last: SPLIT_BRAIN_REPLICAS_LEVEL,
+    };
+    let mut world = World::with_levels(1, 3, NetworkQuality::RELIABLE, levels);
+    let key = settle_after_a_new_replica(&mut world, sides);
+    assert!(
+        !(0..20).any(|_| world.round()),
+        "the rules of a released level have changed"
+    );
+    world.raise_all(SPLIT_BRAIN_REPLICAS_LEVEL);
+    converge_to_one_primary(&mut world, &key);
+}
+
+/// Regions 0 and 2 each request a replica in region 3, which creates only the second. The region that is
+/// kept knows only of the first.
+#[test]
+fn replica_from_a_losing_side_replaces_one_that_was_never_created() {
+    let mut world = world(1, 4);
+    let key = key_with_replicas(&mut world, 0, &[1, 2]);
+    world.declare_others_lost(3);
+    take_role_alone(&mut world, 2);
+    replicate(&mut world, key, 2, 3, 3);
+    replicate(&mut world, key, 0, 3, 1);
+    (0..2).for_each(|_| take_role_alone(&mut world, 1));
+    world.settle_for(1);
+    converge_to_one_primary(&mut world, &key);
+    assert_eq!(role(&world, 3, &key), Some(Role::Replica));
 }
