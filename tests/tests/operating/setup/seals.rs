@@ -46,6 +46,11 @@ async fn backup_and_shares_restore_a_region_that_lost_its_hsm() -> anyhow::Resul
         "kmsctl setup apply topology.toml --out out",
         "us-east-1 has no root key yet",
     );
+    let error = site.error_of("kmsctl seal unseal");
+    assert!(
+        error.contains("No other node that responded has seals") && !error.contains("run: kmsctl"),
+        "{error}"
+    );
 
     // A rejected PIN is not sent again, even by another process and from a rewritten file.
     for _ in 0..2 {

@@ -79,8 +79,13 @@ impl Unseal {
         };
         let provider = match (accepts("shamir"), accepts("passphrase")) {
             (false, false) => {
-                let reason =
-                    |node: &Rc<Node>| format!("node {}: {}", node.id, node.status.not_serving_reason());
+                // A node without any seal advises this command, which has found none to copy.
+                let reason = |node: &Rc<Node>| {
+                    let advice = "To copy the seals of another node, run: kmsctl seal unseal";
+                    let reason = node.status.not_serving_reason();
+                    let reason = reason.replace(advice, "No other node that responded has seals to copy.");
+                    format!("node {}: {reason}", node.id)
+                };
                 let reasons: Vec<String> = sealed.iter().map(reason).collect();
                 let heading = "the sealed nodes have no seal that shares or a passphrase could open";
                 return Err(incomplete(heading, &reasons, "See docs/runbooks/sealed-node.md."));
