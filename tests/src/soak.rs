@@ -24,9 +24,15 @@ pub const REGIONS: [&str; 2] = ["us-east-1", "eu-west-1"];
 /// How far a node's memory may exceed its baseline after a burst, in percent.
 pub const MEMORY_GROWTH_PERCENT_MAX: u64 = 20;
 
-/// The maximum size of a node's data folder at any time, in bytes. Half of it is reserved space. The rest
-/// covers the log between two snapshots, the snapshots, and the image while it is rewritten.
-pub const DISK_BYTES_MAX: u64 = 128 << 20;
+/// The size limit of each node's audit trail, which is the lowest that can be configured.
+pub const TRAIL_MIB_MAX: u64 = 64;
+
+/// The maximum size of a node's data folder at any time, in bytes. The store and the trail each reserve 64 MiB.
+/// Another 64 MiB cover the log between two snapshots, the snapshots, and the image while it is rewritten.
+pub const DISK_BYTES_MAX: u64 = (3 * 64 + TRAIL_MIB_MAX) << 20;
+
+/// The number of bursts before the baseline is taken. A node's memory takes about this many to level off.
+const WARM_UP_BURSTS: usize = 3;
 
 /// The number of log entries between snapshots. Low enough that every burst causes snapshots.
 pub const SNAPSHOT_EVERY_ENTRIES: u64 = 5_000;
@@ -46,7 +52,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// The parameters of a soak test.
 #[derive(Debug, Clone, Copy)]
 pub struct Plan {
-    /// The time after which no new burst starts.
+    /// The time from the end of the warm-up after which no new burst starts.
     pub lasts: Duration,
     /// The duration of one burst.
     pub burst: Duration,
@@ -57,7 +63,7 @@ pub struct Plan {
 }
 
 impl Plan {
-    /// A plan that runs for about a minute.
+    /// A plan that runs for about two minutes.
     pub fn short() -> Self {
         Self {
             lasts: Duration::from_secs(40),
@@ -94,14 +100,12 @@ type Sizes = BTreeMap<NodeName, Size>;
 pub async fn run(cluster: &Cluster, plan: Plan, out: &mut impl Write) -> anyhow::Result<Vec<String>> {
     let links = RegionLinks::between(cluster).await?;
     let load = Load::new(cluster).await?;
-    let began = Instant::now();
     writeln!(
         out,
         "idle, before the first request: {}",
         format_sizes(&sizes(cluster)?)
     )?;
-    // Take the baseline after a warm-up burst, so that caches and threads that any load needs do not count as
-    // growth.
+    // Take the baseline after a warm-up, so that caches and threads that any load needs do not count as growth.
     let mut soak = Soak {
         cluster,
         links,
@@ -109,10 +113,13 @@ pub async fn run(cluster: &Cluster, plan: Plan, out: &mut impl Write) -> anyhow:
         clock_offset_ms: 0,
         most: Sizes::new(),
     };
-    soak.burst(plan.burst, plan.keys).await?;
+    for _ in 0..WARM_UP_BURSTS {
+        soak.burst(plan.burst, plan.keys).await?;
+    }
     tokio::time::sleep(plan.rest / 2).await;
     let start = sizes(cluster)?;
-    writeln!(out, "baseline, after a warm-up burst: {}", format_sizes(&start))?;
+    writeln!(out, "baseline, after the warm-up: {}", format_sizes(&start))?;
+    let began = Instant::now();
     let mut findings = Vec::new();
     let mut number = 0;
     while number == 0 || began.elapsed() < plan.lasts {

@@ -4,9 +4,10 @@ use anyhow::Context;
 use clap::Parser;
 use kms_tests::process::wait_for_stop_signal;
 use kms_tests::soak::{
-    DISK_BYTES_MAX, MEMORY_GROWTH_PERCENT_MAX, Plan, REGIONS, SNAPSHOT_EVERY_ENTRIES, run,
+    DISK_BYTES_MAX, MEMORY_GROWTH_PERCENT_MAX, Plan, REGIONS, SNAPSHOT_EVERY_ENTRIES, TRAIL_MIB_MAX, run,
 };
 use kms_tests::test_cluster::TestCluster;
+use std::fs::OpenOptions;
 use std::io::Write;
 use std::process::ExitCode;
 use std::time::Duration;
@@ -20,7 +21,7 @@ const NODES: u64 = 3;
 #[derive(Parser)]
 #[command(name = "soak", version)]
 struct Arguments {
-    /// Duration in minutes (default: about one minute).
+    /// Duration in minutes, without the warm-up (default: less than one minute).
     #[arg(long)]
     minutes: Option<u64>,
     /// Keep the cluster's files and logs even if the run passes.
@@ -53,6 +54,12 @@ async fn soak(arguments: &Arguments) -> anyhow::Result<ExitCode> {
         plan.snapshot_every_entries = Some(SNAPSHOT_EVERY_ENTRIES);
     })
     .await?;
+    for node in cluster.nodes() {
+        let mut config = OpenOptions::new()
+            .append(true)
+            .open(cluster.node(&node).config())?;
+        write!(config, "\n[audit]\nsize_max_mib = {TRAIL_MIB_MAX}\n")?;
+    }
     let folder = cluster.folder().to_owned();
     let logs = || format!("the soak test was aborted; its logs are in {}", folder.display());
     cluster.bring_up().await.with_context(logs)?;
