@@ -152,18 +152,19 @@ async fn link_failures_lose_no_change_and_leak_no_resources() -> anyhow::Result<
     let links = RegionLinks::between(&cluster).await?;
     let key = create_key(&mut cluster.kms(&NodeName::new(HERE, 1))?, true).await?;
     replicate(&cluster, HERE, THERE, &key).await?;
+    let rounds = rounds(5, 50);
+    // The same number of changes without a failure fills the caches of the log and the audit trail.
+    let mut kms = cluster.kms(&NodeName::new(HERE, 1))?;
+    for days in (90..).take(CHANGES).cycle().take(rounds * CHANGES) {
+        rotate_every(&mut kms, &key, days).await?;
+    }
     let mut before = Vec::new();
     for node in cluster.nodes() {
-        before.push((node.clone(), open_files(&cluster, &node)?, 0));
+        let bytes = memory(&cluster, &node)?.resident_bytes;
+        before.push((node.clone(), open_files(&cluster, &node)?, bytes));
     }
-    let rounds = rounds(5, 50);
-    for round in 0..=rounds {
+    for round in 0..rounds {
         cut_and_repair(&cluster, &links, &key, round).await?;
-        if round == 0 {
-            for (node, _, bytes) in &mut before {
-                *bytes = memory(&cluster, node)?.resident_bytes;
-            }
-        }
     }
     for (node, files, bytes) in before {
         // A connection to a vanished peer is closed only after a timeout.
