@@ -234,6 +234,8 @@ def nobody_waits_for_a_silent_provider(folder: pathlib.Path, region: str, port: 
     with socket.create_server(("127.0.0.1", int(port))) as silent:
         silent.settimeout(30)
         until("the region to go by its new time", is_renewed_hours_later, ())
+        # That call may have checked the age of the keys just before the time moved.
+        assert is_renewed_hours_later()
         with silent.accept()[0] as asking:
             assert asking.recv(65_536), "the node does not ask for newer keys"
             assert all(is_renewed_hours_later() for _ in range(5))
