@@ -27,9 +27,10 @@ pub const MEMORY_GROWTH_PERCENT_MAX: u64 = 20;
 /// The size limit of each node's audit trail, which is the lowest that can be configured.
 pub const TRAIL_MIB_MAX: u64 = 64;
 
-/// The maximum size of a node's data folder at any time, in bytes. The store and the trail each reserve 64 MiB.
-/// Another 64 MiB cover the log between two snapshots, the snapshots, and the image while it is rewritten.
-pub const DISK_BYTES_MAX: u64 = (3 * 64 + TRAIL_MIB_MAX) << 20;
+/// The maximum size of a node's data folder at any time, in bytes. The store reserves 64 MiB, and another 64
+/// cover the log between two snapshots, the snapshots, and the image while it is rewritten. The trail
+/// reserves an eighth of its limit.
+pub const DISK_BYTES_MAX: u64 = (128 + TRAIL_MIB_MAX + TRAIL_MIB_MAX / 8) << 20;
 
 /// The number of bursts before the baseline is taken. A node's memory takes about this many to level off.
 const WARM_UP_BURSTS: usize = 3;
