@@ -23,14 +23,9 @@ const NODES_AT_ONCE: u32 = 6;
 
 static NODES: Semaphore = Semaphore::const_new(NODES_AT_ONCE as usize);
 
-/// Waits until a cluster with `nodes` nodes may run. In the long tier every cluster runs alone, because those
-/// tests report measurements.
+/// Waits until a cluster with `nodes` nodes may run.
 pub(crate) async fn acquire_turn(nodes: u64) -> anyhow::Result<SemaphorePermit<'static>> {
-    let nodes = if long() {
-        NODES_AT_ONCE
-    } else {
-        u32::try_from(nodes)?.min(NODES_AT_ONCE)
-    };
+    let nodes = u32::try_from(nodes)?.min(NODES_AT_ONCE);
     Ok(NODES.acquire_many(nodes).await?)
 }
 
