@@ -1,5 +1,5 @@
 //! Silently drops packets between the nodes of a region, with nftables. Works only inside a
-//! [namespace](crate::namespace).
+//! [namespace].
 //!
 //! All nodes have the same address, so each runs under a group id of its own. One rule marks every connection
 //! with the id of the node that opened it. Others drop packets by that mark and the Raft port. They do so on
