@@ -27,6 +27,11 @@ use tokio::task::JoinSet;
 
 const REGION: &str = "us-east-1";
 const GUARANTEE: &str = "full disks";
+const RESERVE_BYTES: u64 = 64 << 20;
+
+/// How much each filling adds to a node's own files. The audit trail keeps its records, and the log file keeps
+/// most of the space that it took from the reserve.
+const GROWTH_MIB: u64 = 12;
 
 /// Background callers that each repeat one call until they are stopped. Any failed call fails the test.
 struct Callers {
@@ -94,13 +99,15 @@ async fn full_disks_allow_decrypt_and_disable_and_recover_automatically() -> any
     })
     .await?;
     let nodes = cluster.nodes_of(REGION);
+    let fillings = rounds(1, 20);
+    let size = DISK_MIB + GROWTH_MIB * u64::try_from(fillings - 1)?;
     let mut devices = Vec::new();
     for node in &nodes {
         let files = cluster.node(node);
         let image = files.folder.join("disk.ext4");
-        devices.push(BlockDevice::with_size(DISK_MIB, image, files.data())?);
+        devices.push(BlockDevice::with_size(size, image, files.data())?);
     }
-    let outcome = fill_repeatedly(&cluster).await;
+    let outcome = fill_repeatedly(&cluster, fillings).await;
     cluster.kill_all(&nodes)?;
     drop(devices);
     outcome?;
@@ -108,7 +115,7 @@ async fn full_disks_allow_decrypt_and_disable_and_recover_automatically() -> any
     Ok(())
 }
 
-async fn fill_repeatedly(cluster: &TestCluster) -> anyhow::Result<()> {
+async fn fill_repeatedly(cluster: &TestCluster, fillings: usize) -> anyhow::Result<()> {
     let nodes = cluster.nodes_of(REGION);
     cluster.bring_up().await?;
     let processes = || -> Vec<_> { nodes.iter().map(|node| cluster.node(node).running()).collect() };
@@ -117,7 +124,7 @@ async fn fill_repeatedly(cluster: &TestCluster) -> anyhow::Result<()> {
     let mut kms = clients[0].clone();
     let key_id = create_key(&mut kms, false).await?;
     let ciphertext = encrypt(&mut kms, &key_id, b"kept").await?;
-    for round in 0..rounds(1, 20) {
+    for round in 0..fillings {
         let doomed = create_key(&mut kms, false).await?;
         let writers = Writers::start(cluster, REGION, 4).await?;
         let ciphertext = ciphertext.clone();
@@ -147,6 +154,15 @@ async fn fill_repeatedly(cluster: &TestCluster) -> anyhow::Result<()> {
         drop(fillers);
         until("changes to resume", SETTLED, || async {
             Ok(change(&mut clients[round % 3].clone(), &key_id).await?)
+        })
+        .await?;
+        // Changes need only a majority, so they do not show that every node has recovered.
+        until("every reserve to be refilled", SETTLED, || async {
+            for node in &nodes {
+                let held = std::fs::metadata(cluster.node(node).data().join("reserve"))?.len();
+                anyhow::ensure!(held == RESERVE_BYTES, "{node} has reserved {held} bytes");
+            }
+            Ok(())
         })
         .await?;
         let acknowledged = writers.stop().await?;
