@@ -4,10 +4,10 @@ use crate::cluster::Cluster;
 use crate::names::NodeName;
 use crate::replacement::wait_for_leader;
 use crate::s3::S3Server;
+use crate::test_cluster::append_config;
 use crate::wait::until;
 use anyhow::{Context, ensure};
 use kms_proto::admin::v1::ContinuousBackup;
-use std::io::Write;
 use std::path::Path;
 use std::time::Duration;
 
@@ -33,11 +33,7 @@ pub fn in_folder(folder: &Path) -> anyhow::Result<String> {
 /// Fails if a file cannot be written.
 pub fn configure(cluster: &Cluster, sections: &str) -> anyhow::Result<()> {
     for node in cluster.nodes() {
-        let config = cluster.node(&node).config();
-        write!(
-            std::fs::OpenOptions::new().append(true).open(config)?,
-            "\n{sections}"
-        )?;
+        append_config(cluster, &node, sections)?;
     }
     Ok(())
 }

@@ -6,10 +6,13 @@
 pub use crate::cluster::THREE_REGIONS;
 use crate::cluster::{Binaries, Cluster, Plan};
 use crate::files::{private_folder, write_private};
+use crate::names::NodeName;
 use crate::ports::PortBlock;
 use crate::scratch::Scratch;
 use crate::wait::until;
 use anyhow::Context;
+use std::fs::File;
+use std::io::Write;
 use std::ops::{Deref, DerefMut};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -211,6 +214,15 @@ pub fn binaries() -> anyhow::Result<Binaries> {
         binaries.kmsctl.display()
     );
     Ok(binaries)
+}
+
+/// Appends lines to a node's configuration file. The node reads them when it next starts.
+///
+/// # Errors
+/// Fails if the file cannot be written.
+pub fn append_config(cluster: &Cluster, node: &NodeName, lines: &str) -> anyhow::Result<()> {
+    let mut config = File::options().append(true).open(cluster.node(node).config())?;
+    Ok(writeln!(config, "\n{lines}")?)
 }
 
 /// Returns whether the long tier is running (`scripts/test --long`).

@@ -6,8 +6,7 @@ use kms_tests::process::wait_for_stop_signal;
 use kms_tests::soak::{
     DISK_BYTES_MAX, MEMORY_GROWTH_PERCENT_MAX, Plan, REGIONS, SNAPSHOT_EVERY_ENTRIES, TRAIL_MIB_MAX, run,
 };
-use kms_tests::test_cluster::TestCluster;
-use std::fs::OpenOptions;
+use kms_tests::test_cluster::{TestCluster, append_config};
 use std::io::Write;
 use std::process::ExitCode;
 use std::time::Duration;
@@ -55,10 +54,11 @@ async fn soak(arguments: &Arguments) -> anyhow::Result<ExitCode> {
     })
     .await?;
     for node in cluster.nodes() {
-        let mut config = OpenOptions::new()
-            .append(true)
-            .open(cluster.node(&node).config())?;
-        write!(config, "\n[audit]\nsize_max_mib = {TRAIL_MIB_MAX}\n")?;
+        append_config(
+            &cluster,
+            &node,
+            &format!("[audit]\nsize_max_mib = {TRAIL_MIB_MAX}"),
+        )?;
     }
     let folder = cluster.folder().to_owned();
     let logs = || format!("the soak test was aborted; its logs are in {}", folder.display());

@@ -6,10 +6,8 @@ use crate::support::rate_clock::rate_clock_file;
 use crate::support::{SETTLED, log_lines, same_state_hash, status};
 use kms_tests::interop::python;
 use kms_tests::summary::{figure, skipped};
-use kms_tests::test_cluster::{TestCluster, long};
+use kms_tests::test_cluster::{TestCluster, append_config, long};
 use kms_tests::wait::until;
-use std::fs::OpenOptions;
-use std::io::Write;
 use std::time::Duration;
 
 const HOME: &str = "us-east-1";
@@ -64,15 +62,12 @@ async fn account_at_iam_limits_survives_restart_and_is_throttled() -> anyhow::Re
     let before = summary()?;
     cluster.kill_all(&nodes)?;
     std::fs::remove_dir_all(cluster.node(&nodes[0]).data().join("image"))?;
+    let rates = format!(
+        "[rates]\nuses_per_account = {ACCOUNT_RATE}\n\
+         uses_per_caller = {CALLER_RATE}\nothers_per_caller = {CALLER_RATE}"
+    );
     for node in &nodes {
-        let mut config = OpenOptions::new()
-            .append(true)
-            .open(cluster.node(node).config())?;
-        writeln!(config, "\n[rates]\nuses_per_account = {ACCOUNT_RATE}")?;
-        writeln!(
-            config,
-            "uses_per_caller = {CALLER_RATE}\nothers_per_caller = {CALLER_RATE}"
-        )?;
+        append_config(&cluster, node, &rates)?;
         cluster.start(node)?;
     }
     cluster.region_ready(HOME).await?;

@@ -4,9 +4,8 @@ use crate::security::hostile_http;
 use crate::support::kmsctl_json;
 use kms_tests::interop::python;
 use kms_tests::summary::skipped;
-use kms_tests::test_cluster::TestCluster;
+use kms_tests::test_cluster::{TestCluster, append_config};
 use kms_tests::wait::until;
-use std::io::Write;
 use std::time::Duration;
 
 const HOME: &str = "us-east-1";
@@ -22,12 +21,10 @@ async fn responses_and_errors_match_those_of_aws() -> anyhow::Result<()> {
     let cluster = TestCluster::start("iam_responses", &[HOME], 1).await?;
     cluster.create_aws_profiles().await?;
     let node = cluster.nodes_of(HOME)[0].clone();
-    let mut config = std::fs::OpenOptions::new()
-        .append(true)
-        .open(cluster.node(&node).config())?;
-    writeln!(
-        config,
-        "\n[services]\nqueue = \"arn:aws:iam::111122223333:user/queue\""
+    append_config(
+        &cluster,
+        &node,
+        "[services]\nqueue = \"arn:aws:iam::111122223333:user/queue\"",
     )?;
     cluster.stop(&node)?;
     cluster.start(&node)?;

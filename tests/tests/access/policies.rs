@@ -11,10 +11,9 @@ use kms_tests::cluster::{ACCOUNT, Endpoint};
 use kms_tests::interop::python;
 use kms_tests::replacement::wait_for_leader;
 use kms_tests::summary::skipped;
-use kms_tests::test_cluster::TestCluster;
+use kms_tests::test_cluster::{TestCluster, append_config};
 use kms_tests::wait::until;
 use serde_json::json;
-use std::io::Write;
 use std::time::{Duration, SystemTime};
 
 const REGION: &str = "us-east-1";
@@ -29,9 +28,7 @@ async fn policies_and_grants_take_effect_or_are_reported() -> anyhow::Result<()>
     let cluster = TestCluster::start("policies", &[REGION], 1).await?;
     cluster.create_aws_profiles().await?;
     let node = &cluster.nodes_of(REGION)[0];
-    let config = cluster.node(node).config();
-    let mut config = std::fs::OpenOptions::new().append(true).open(config)?;
-    config.write_all(SERVICES.as_bytes())?;
+    append_config(&cluster, node, SERVICES)?;
     cluster.stop(node)?;
     cluster.start(node)?;
     cluster.region_ready(REGION).await?;

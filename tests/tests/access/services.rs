@@ -5,9 +5,8 @@ use crate::security::hostile_http;
 use kms_tests::cluster::Endpoint;
 use kms_tests::interop::python;
 use kms_tests::summary::{figure, skipped};
-use kms_tests::test_cluster::TestCluster;
+use kms_tests::test_cluster::{TestCluster, append_config};
 use std::fs;
-use std::io::Write;
 use std::time::Duration;
 
 const REGION: &str = "us-east-1";
@@ -36,10 +35,11 @@ async fn only_a_configured_service_encrypts_on_behalf_of_callers() -> anyhow::Re
         .await
     };
     let principal = run("prepare", &[]).await?.unwrap_or_default();
-    let mut config = fs::OpenOptions::new()
-        .append(true)
-        .open(cluster.node(&node).config())?;
-    write!(config, "\n[services]\ns3 = {:?}\n", principal.trim())?;
+    append_config(
+        &cluster,
+        &node,
+        &format!("[services]\ns3 = {:?}", principal.trim()),
+    )?;
     cluster.stop(&node)?;
     cluster.start(&node)?;
     cluster.region_ready(REGION).await?;

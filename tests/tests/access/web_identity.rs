@@ -10,9 +10,7 @@ use kms_tests::cluster::ACCOUNT;
 use kms_tests::interop::python;
 use kms_tests::ports::PortBlock;
 use kms_tests::summary::{figure, skipped};
-use kms_tests::test_cluster::TestCluster;
-use std::fs::OpenOptions;
-use std::io::Write;
+use kms_tests::test_cluster::{TestCluster, append_config};
 use std::path::Path;
 use std::time::Duration;
 
@@ -32,10 +30,7 @@ fn allow_issuer(cluster: &TestCluster, folder: &Path, hosts: &[String]) -> anyho
 
 fn append_to_configs(cluster: &TestCluster, section: &str) -> anyhow::Result<()> {
     for node in &cluster.nodes() {
-        let mut config = OpenOptions::new()
-            .append(true)
-            .open(cluster.node(node).config())?;
-        writeln!(config, "\n{section}")?;
+        append_config(cluster, node, section)?;
     }
     Ok(())
 }

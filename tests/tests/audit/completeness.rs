@@ -10,10 +10,9 @@ use kms_tests::client::Kms;
 use kms_tests::cluster::Cluster;
 use kms_tests::names::NodeName;
 use kms_tests::summary::{figure, skipped};
-use kms_tests::test_cluster::{TestCluster, rounds};
+use kms_tests::test_cluster::{TestCluster, append_config, rounds};
 use kms_tests::wait::until;
 use std::fs;
-use std::io::Write;
 use std::path::Path;
 use std::time::Duration;
 
@@ -58,14 +57,11 @@ async fn every_response_has_one_record_despite_crashes() -> anyhow::Result<()> {
 
 /// Configures the node to keep its trail in `folder`, with a small reserve.
 fn configure_audit_disk(cluster: &Cluster, node: &NodeName, folder: &Path) -> anyhow::Result<()> {
-    let mut config = fs::OpenOptions::new()
-        .append(true)
-        .open(cluster.node(node).config())?;
-    write!(
-        config,
-        "\n[audit]\nfolder = {folder:?}\nsize_max_mib = 64\nreserve_mib = 1\n"
-    )?;
-    Ok(())
+    append_config(
+        cluster,
+        node,
+        &format!("[audit]\nfolder = {folder:?}\nsize_max_mib = 64\nreserve_mib = 1"),
+    )
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

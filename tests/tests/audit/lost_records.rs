@@ -7,10 +7,9 @@ use kms_proto::kms::v1::EncryptRequest;
 use kms_tests::client::Kms;
 use kms_tests::ledger::within;
 use kms_tests::names::NodeName;
-use kms_tests::test_cluster::TestCluster;
+use kms_tests::test_cluster::{TestCluster, append_config};
 use kms_tests::wait::until;
 use std::fs;
-use std::io::Write;
 use std::path::Path;
 use tokio::task::JoinSet;
 
@@ -79,10 +78,7 @@ async fn encrypt_with_context(mut kms: Kms, key_id: String, bytes: usize) -> boo
 async fn a_flood_of_calls_evicts_no_change() -> anyhow::Result<()> {
     let cluster = TestCluster::make("audit_flood", &[REGION], 1, |_| ()).await?;
     let node = NodeName::new(REGION, 1);
-    let mut config = fs::OpenOptions::new()
-        .append(true)
-        .open(cluster.node(&node).config())?;
-    write!(config, "\n[audit]\nsize_max_mib = 64\n")?;
+    append_config(&cluster, &node, "[audit]\nsize_max_mib = 64")?;
     cluster.bring_up().await?;
     let mut kms = cluster.kms(&node)?;
     let key = create_key(&mut kms, false).await?;

@@ -4,10 +4,8 @@
 use crate::support::{SETTLED, status};
 use kms_tests::cluster::Cluster;
 use kms_tests::names::NodeName;
-use kms_tests::test_cluster::TestCluster;
+use kms_tests::test_cluster::{TestCluster, append_config};
 use kms_tests::wait::until;
-use std::fs::OpenOptions;
-use std::io::Write;
 
 const REGION: &str = "us-east-1";
 
@@ -61,11 +59,8 @@ async fn new_feature_level_needs_every_node_and_excludes_old_binaries() -> anyho
 
     // The following level is raised automatically once every node has run long enough.
     for node in &nodes {
-        let mut config = OpenOptions::new()
-            .append(true)
-            .open(cluster.node(node).config())?;
         // The last section of the file is `[consensus]`.
-        writeln!(config, "raise_feature_level_after_s = 1")?;
+        append_config(&cluster, node, "raise_feature_level_after_s = 1")?;
         restart_with_level(&cluster, node, later).await?;
     }
     until("the region to raise its feature level", SETTLED, || async {

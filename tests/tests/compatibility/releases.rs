@@ -21,11 +21,10 @@ use expected::{assert_contains, object, text, time};
 use kms_domain::feature_level::NEWEST_RELEASED_LEVEL;
 use kms_tests::files::write_private;
 use kms_tests::names::NodeName;
-use kms_tests::test_cluster::TestCluster;
+use kms_tests::test_cluster::{TestCluster, append_config};
 use serde_json::Value;
 use std::collections::BTreeMap;
-use std::fs::{self, OpenOptions};
-use std::io::Write;
+use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -91,10 +90,7 @@ impl Store {
     fn configure(&self, cluster: &mut TestCluster, node: &NodeName) -> anyhow::Result<()> {
         let offset = self.clock_offset_ms.to_string();
         cluster.set_environment(node, vec![("CONCORD_FAULT_CLOCK_OFFSET_MS".to_owned(), offset)]);
-        let mut config = OpenOptions::new()
-            .append(true)
-            .open(cluster.node(node).config())?;
-        Ok(config.write_all(SETTINGS.as_bytes())?)
+        append_config(cluster, node, SETTINGS)
     }
 }
 

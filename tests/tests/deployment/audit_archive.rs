@@ -9,11 +9,9 @@ use kms_proto::kms::v1::EncryptRequest;
 use kms_tests::client::Kms;
 use kms_tests::cluster::Cluster;
 use kms_tests::ledger::within;
-use kms_tests::names::NodeName;
 use kms_tests::wait::until;
 use serde_json::Value;
 use std::collections::BTreeSet;
-use std::io::Write;
 use std::process::Command;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use tokio::sync::oneshot;
@@ -26,12 +24,6 @@ const LABEL: &str = "audit archive";
 
 /// The exit status of `kmsctl` for records that were changed or deleted.
 const TAMPERED: i32 = 8;
-
-fn configure(cluster: &Cluster, node: &NodeName, sections: &str) -> anyhow::Result<()> {
-    let mut options = std::fs::OpenOptions::new();
-    let mut config = options.append(true).open(cluster.node(node).config())?;
-    Ok(write!(config, "\n{sections}")?)
-}
 
 fn now_ms() -> u128 {
     let now = SystemTime::now().duration_since(UNIX_EPOCH);

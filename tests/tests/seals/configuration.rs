@@ -1,10 +1,9 @@
 //! A node restarts with the configuration that the manual leads to, and reports one that it could not load.
 
 use super::support::{
-    REGION, Witness, add_entry, add_shamir, all_sealed, assert_fails, problems, remove, restart_all, seal,
-    unseal,
+    REGION, Witness, add_shamir, all_sealed, assert_fails, problems, remove, restart_all, seal, unseal,
 };
-use kms_tests::test_cluster::TestCluster;
+use kms_tests::test_cluster::{TestCluster, append_config};
 use std::fs;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -34,11 +33,11 @@ async fn node_with_only_shares_needs_no_seal_settings() -> anyhow::Result<()> {
 async fn status_reports_a_configuration_that_does_not_load() -> anyhow::Result<()> {
     let cluster = TestCluster::start("seal-bad-settings", &[REGION], 1).await?;
     let node = &cluster.nodes()[0];
-    add_entry(&cluster, node, "[seal.unfinished]")?;
+    append_config(&cluster, node, "[seal.unfinished]")?;
     let found = problems(&cluster, &["seal_failing"]).await?;
     assert!(found[0].to_string().contains("cannot restart"), "{found:?}");
     assert_fails(seal(&cluster, REGION, &["test"]), &["seal.unfinished"]);
-    add_entry(&cluster, node, "provider = \"shamir\"")?;
+    append_config(&cluster, node, "provider = \"shamir\"")?;
     seal(&cluster, REGION, &["test"])?;
     problems(&cluster, &[]).await?;
     cluster.passed();

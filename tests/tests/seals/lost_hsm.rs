@@ -1,8 +1,8 @@
 //! A region survives an HSM that hangs and one that is wiped. The second part follows the runbook.
 
 use super::support::{
-    REGION, Witness, add_entry, add_pkcs11, add_shamir, assert_fails, configure, pkcs11_entry, problems,
-    remove, restart, restart_all, seal, seal_names, sealed_reason,
+    REGION, Witness, add_pkcs11, add_shamir, assert_fails, configure, pkcs11_entry, problems, remove,
+    restart, restart_all, seal, seal_names, sealed_reason,
 };
 use crate::recovery::backups::raft_address;
 use crate::support::SETTLED;
@@ -11,7 +11,7 @@ use kms_tests::cluster::Cluster;
 use kms_tests::files::write_private;
 use kms_tests::names::NodeName;
 use kms_tests::softhsm::{Fault, PIN, SoftHsm};
-use kms_tests::test_cluster::TestCluster;
+use kms_tests::test_cluster::{TestCluster, append_config};
 use kms_tests::wait::until;
 use std::fs;
 
@@ -76,7 +76,7 @@ async fn region_recovers_from_a_wiped_token_with_shares() -> anyhow::Result<()> 
 
     // A new node needs only the settings of the HSM.
     let added = cluster.plan_node(REGION)?;
-    add_entry(&cluster, &added, &entry)?;
+    append_config(&cluster, &added, &entry)?;
     cluster.start(&added)?;
     sealed_reason(&cluster, &added, "").await?;
     assert!(seal(&cluster, REGION, &["unseal"])?.contains("node 4: unsealed automatically"));

@@ -7,11 +7,9 @@ use kms_tests::files::write_private;
 use kms_tests::ledger::decrypt;
 use kms_tests::names::NodeName;
 use kms_tests::softhsm::{PIN, SoftHsm};
-use kms_tests::test_cluster::TestCluster;
+use kms_tests::test_cluster::{TestCluster, append_config};
 use kms_tests::wait::until;
 use serde_json::Value;
-use std::fs;
-use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::Arc;
@@ -50,20 +48,12 @@ pub(crate) fn assert_fails(result: anyhow::Result<String>, words: &[&str]) {
     );
 }
 
-/// Appends a table to a node's configuration.
-pub(crate) fn add_entry(cluster: &Cluster, node: &NodeName, toml: &str) -> anyhow::Result<()> {
-    let mut file = fs::File::options()
-        .append(true)
-        .open(cluster.node(node).config())?;
-    Ok(file.write_all(format!("\n{toml}\n").as_bytes())?)
-}
-
 /// Appends a table to the configuration of every node in a region.
 pub(crate) fn configure(cluster: &Cluster, region: &str, toml: &str) -> anyhow::Result<()> {
     cluster
         .nodes_of(region)
         .iter()
-        .try_for_each(|node| add_entry(cluster, node, toml))
+        .try_for_each(|node| append_config(cluster, node, toml))
 }
 
 /// Returns the configuration of a `pkcs11` seal, and writes its PIN file.

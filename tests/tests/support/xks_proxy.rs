@@ -4,7 +4,7 @@ use super::{any_kms, create_key, kmsctl_json};
 use anyhow::Context;
 use kms_tests::cluster::{ACCOUNT, Cluster, Endpoint};
 use kms_tests::names::NodeName;
-use std::io::Write;
+use kms_tests::test_cluster::append_config;
 
 /// The name of the proxy store that [`offer_new_key`] creates.
 pub(crate) const STORE: &str = "outer";
@@ -34,14 +34,13 @@ pub(crate) fn add_listener(cluster: &Cluster, node: &NodeName, settings: &str) -
         std::path::absolute(files.certificate)?,
         std::path::absolute(files.key)?,
     );
-    let mut config = std::fs::File::options()
-        .append(true)
-        .open(cluster.node(node).config())?;
-    writeln!(
-        config,
-        "\n[xks]\nlisten = \"127.0.0.1:{port}\"\ncertificate = {certificate:?}\nkey = {key:?}\n{settings}"
-    )?;
-    Ok(())
+    append_config(
+        cluster,
+        node,
+        &format!(
+            "[xks]\nlisten = \"127.0.0.1:{port}\"\ncertificate = {certificate:?}\nkey = {key:?}\n{settings}"
+        ),
+    )
 }
 
 /// Creates a key in `region`, and the store [`STORE`] that offers it to a KMS in `calling_region`.

@@ -1,6 +1,6 @@
 //! An archive in a mounted folder, which needs no third-party program.
 
-use super::{Auditor, REGION, configure};
+use super::{Auditor, REGION};
 use crate::support::documented_commands::run;
 use crate::support::{CALL, create_key, encrypt, with_id};
 use anyhow::Context;
@@ -8,7 +8,7 @@ use kms_proto::kms::v1::{DisableKeyRequest, PutKeyPolicyRequest};
 use kms_tests::cluster::ACCOUNT;
 use kms_tests::ledger::within;
 use kms_tests::names::NodeName;
-use kms_tests::test_cluster::TestCluster;
+use kms_tests::test_cluster::{TestCluster, append_config};
 use std::fs;
 use std::path::{Path, PathBuf};
 
@@ -36,7 +36,7 @@ async fn recreated_region_keeps_the_history_of_its_node_ids() -> anyhow::Result<
         "[audit]\narchive = \"{}\"\narchive_every_s = 1\n",
         mount.display()
     );
-    configure(&cluster, &node, &section)?;
+    append_config(&cluster, &node, &section)?;
     cluster.bring_up().await?;
 
     // One call succeeds, one is denied, and one fails for another reason.

@@ -1,6 +1,6 @@
 //! A region loses every disk, and is restored from its bucket.
 
-use super::{Auditor, LABEL, Load, REGION, TAMPERED, configure, now_ms};
+use super::{Auditor, LABEL, Load, REGION, TAMPERED, now_ms};
 use crate::recovery::backups::{kmsd, plan_first, raft_address};
 use crate::support::{SETTLED, any_kms, create_key, kmsctl_json, new_user};
 use anyhow::Context;
@@ -8,7 +8,7 @@ use kms_object_store::Store;
 use kms_tests::cluster::{ACCOUNT, Cluster};
 use kms_tests::s3::S3Server;
 use kms_tests::summary::figure;
-use kms_tests::test_cluster::TestCluster;
+use kms_tests::test_cluster::{TestCluster, append_config};
 use kms_tests::wait::until;
 use serde_json::Value;
 
@@ -40,7 +40,7 @@ async fn history_outlives_every_disk_of_the_region() -> anyhow::Result<()> {
     let mut cluster = TestCluster::make("archive_disks", &[REGION], 3, |_| ()).await?;
     let nodes = cluster.nodes();
     for node in &nodes {
-        configure(&cluster, node, &sections)?;
+        append_config(&cluster, node, &sections)?;
     }
     cluster.bring_up().await?;
     let mut kms = any_kms(&cluster, REGION)?;
@@ -134,7 +134,7 @@ async fn history_outlives_every_disk_of_the_region() -> anyhow::Result<()> {
     );
 
     let first = plan_first(&mut cluster, REGION)?;
-    configure(&cluster, &first, &sections)?;
+    append_config(&cluster, &first, &sections)?;
     let config = cluster.node(&first).config().display().to_string();
     let address = raft_address(&cluster, &first);
     kmsd(

@@ -1,13 +1,13 @@
 //! The object store is down for a few seconds, or for a minute in the long tier.
 
-use super::{Auditor, LABEL, Load, REGION, configure};
+use super::{Auditor, LABEL, Load, REGION};
 use crate::operating::logging::gauge;
 use crate::support::{SETTLED, create_key};
 use anyhow::ensure;
 use kms_tests::names::NodeName;
 use kms_tests::s3::S3Server;
 use kms_tests::summary::figure;
-use kms_tests::test_cluster::{TestCluster, long};
+use kms_tests::test_cluster::{TestCluster, append_config, long};
 use kms_tests::wait::until;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -27,7 +27,7 @@ async fn outage_fails_no_call_and_the_archive_catches_up() -> anyhow::Result<()>
         s3.section(),
         s3.url("audit")
     );
-    configure(&cluster, &node, &sections)?;
+    append_config(&cluster, &node, &sections)?;
     cluster.bring_up().await?;
     let key = create_key(&mut cluster.kms(&node)?, false).await?;
     let load = Load::start(vec![cluster.kms(&node)?], &key);

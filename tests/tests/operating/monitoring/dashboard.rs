@@ -16,7 +16,7 @@ use kms_tests::ledger::within;
 use kms_tests::names::NodeName;
 use kms_tests::softhsm::{HsmPair, PIN};
 use kms_tests::summary::{figure, skipped};
-use kms_tests::test_cluster::TestCluster;
+use kms_tests::test_cluster::{TestCluster, append_config};
 use kms_tests::wait::until;
 use serde_json::Value;
 use std::collections::BTreeSet;
@@ -81,19 +81,20 @@ fn configure(cluster: &Cluster, hsms: &HsmPair) -> anyhow::Result<()> {
     let (backups, archive) = (cluster.folder().join("backups"), cluster.folder().join("archive"));
     std::fs::create_dir(&archive)?;
     for node in cluster.nodes() {
-        let mut config = std::fs::File::options()
-            .append(true)
-            .open(cluster.node(&node).config())?;
-        writeln!(
-            config,
-            "\n[backup]\nfolder = {backups:?}\n\n[audit]\narchive = {archive:?}"
+        append_config(
+            cluster,
+            &node,
+            &format!("[backup]\nfolder = {backups:?}\n\n[audit]\narchive = {archive:?}"),
         )?;
         if node != proxy {
             let (port, ca) = (port(cluster, &proxy), cluster.client_ca());
-            writeln!(
-                config,
-                "\n[[xks_endpoints]]\nuri = \"{PROXY_URI}\"\naddress = \"127.0.0.1:{port}\"\nca = {ca:?}\n\n{}",
-                hsms.config_toml(&[ACCOUNT])
+            append_config(
+                cluster,
+                &node,
+                &format!(
+                    "[[xks_endpoints]]\nuri = \"{PROXY_URI}\"\naddress = \"127.0.0.1:{port}\"\nca = {ca:?}\n\n{}",
+                    hsms.config_toml(&[ACCOUNT])
+                ),
             )?;
         }
     }
