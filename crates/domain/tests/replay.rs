@@ -21,8 +21,8 @@
 //!
 //! ```sh
 //! export CONCORD_SIM_LEVEL=11 CONCORD_SIM_LOGS=$(mktemp -d)
-//! CONCORD_SIM_SEEDS=30 cargo test -p kms-domain --profile testing --test main simulation:: -- --skip fault_detection
-//! cargo test -p kms-domain --profile testing --test main record_newest_level -- --ignored --nocapture
+//! CONCORD_SIM_SEEDS=30 cargo test -p kms-domain --test main simulation:: -- --skip fault_detection
+//! cargo test -p kms-domain --test main record_newest_level -- --ignored --nocapture
 //! ```
 
 mod coverage;

@@ -104,6 +104,7 @@ mod tests {
     }
 
     #[test]
+    #[cfg(feature = "faults")]
     fn real_idle_time_refills_nothing_while_the_clock_stands_still() {
         let (clock, _) = RateClock::stopped();
         let buckets = Buckets::new(1, Duration::ZERO, clock);
