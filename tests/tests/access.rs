@@ -1,14 +1,14 @@
 //! Access control: policies, IAM, STS and web identity.
 
-pub(crate) mod access_keys;
-pub(crate) mod home_region_loss;
-pub(crate) mod iam_forwarding;
-pub(crate) mod iam_limits;
-pub(crate) mod iam_tools;
-pub(crate) mod lockout;
-pub(crate) mod new_users;
-pub(crate) mod policies;
-pub(crate) mod proxy_protocol;
-pub(crate) mod services;
-pub(crate) mod simulation;
-pub(crate) mod web_identity;
+mod access_keys;
+mod home_region_loss;
+mod iam_forwarding;
+mod iam_limits;
+mod iam_tools;
+mod lockout;
+mod new_users;
+mod policies;
+mod proxy_protocol;
+mod services;
+mod simulation;
+mod web_identity;

@@ -1,18 +1,18 @@
 //! Behaviour and limits of the KMS operations.
 
-pub(crate) mod batches;
+mod batches;
 mod forwarding;
-pub(crate) mod grpc;
+mod grpc;
 mod importing;
 mod interoperability;
-pub(crate) mod key_types;
-pub(crate) mod limits;
-pub(crate) mod metrics;
+mod key_types;
+mod limits;
+mod metrics;
 mod quotas;
 
-use crate::support::{any_kms, log_lines};
-use kms_tests::client::Kms;
-use kms_tests::test_cluster::TestCluster;
+use kms_harness::calls::{any_kms, log_lines};
+use kms_harness::client::Kms;
+use kms_harness::test_cluster::TestCluster;
 
 const REGION: &str = "us-east-1";
 const OTHER_REGION: &str = "eu-west-1";

@@ -1,6 +1,5 @@
 //! The audit trail: every response has a record, and no record can be removed undetected.
 
-mod callers;
 mod completeness;
 mod examples;
 mod former_nodes;
@@ -10,15 +9,11 @@ mod searching;
 mod tampering;
 mod unreadable;
 
-pub(crate) use callers::{Callers, complete};
-
-use anyhow::Context;
-use kms_tests::cluster::Cluster;
-use kms_tests::names::NodeName;
-use kms_tests::test_cluster::TestCluster;
-use kms_tests::wait::until;
+use kms_harness::audit::export;
+use kms_harness::cluster::Cluster;
+use kms_harness::names::NodeName;
+use kms_harness::test_cluster::TestCluster;
 use kms_trail::Event;
-use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
@@ -28,14 +23,6 @@ const MANUAL: &str = include_str!("../../docs/operations/audit.md");
 
 /// The label of these tests in the summary of a test run.
 const SKIP_LABEL: &str = "audit trail";
-
-/// Exports all trails of the region to the file `name`, and parses them. The export also verifies them.
-pub(crate) fn export(cluster: &Cluster, name: &str, options: &[&str]) -> anyhow::Result<Vec<Event<'static>>> {
-    let out = cluster.folder().join(name).display().to_string();
-    cluster.kmsctl(&[&["--context", REGION, "audit", "export", "--out", &out], options].concat())?;
-    let text = fs::read_to_string(out)?;
-    text.lines().map(|line| Ok(serde_json::from_str(line)?)).collect()
-}
 
 /// Exports all trails, and verifies the file without the region.
 fn export_and_verify(cluster: &Cluster, name: &str) -> anyhow::Result<Vec<Event<'static>>> {
@@ -85,27 +72,4 @@ async fn restart_after(
     cluster.start(node)?;
     cluster.region_ready(REGION).await?;
     findings(cluster)
-}
-
-fn only_segment(folder: &Path) -> anyhow::Result<std::path::PathBuf> {
-    let files = folder.read_dir()?.map(|entry| Ok(entry?.path()));
-    let files: Vec<_> = files.collect::<anyhow::Result<_>>()?;
-    let segment = files
-        .into_iter()
-        .find(|path| path.extension().is_some_and(|kind| kind == "jsonl"));
-    segment.context("there is no segment")
-}
-
-/// Waits until node 1 has recorded the signed position of node 2's trail.
-pub(crate) async fn wait_until_node_2_is_witnessed(cluster: &Cluster) -> anyhow::Result<()> {
-    let folder = cluster.node(&NodeName::new(REGION, 1)).data().join("audit");
-    until("node 1 to witness the trail of node 2", SOON, || async {
-        let records = fs::read_to_string(only_segment(&folder)?)?;
-        anyhow::ensure!(
-            records.contains("\"seen\":[{\"region\":\"us-east-1\",\"node\":2"),
-            "not yet"
-        );
-        Ok(())
-    })
-    .await
 }

@@ -1,11 +1,11 @@
 //! Unmodified AWS clients and third-party tools.
 
-pub(crate) mod ansible;
-pub(crate) mod aws_clients;
-pub(crate) mod forwarding;
+mod ansible;
+mod aws_clients;
+mod forwarding;
 mod grpc;
 mod http_proxies;
 mod one_endpoint;
-pub(crate) mod rust_sdk;
-pub(crate) mod several_addresses;
-pub(crate) mod terraform;
+mod rust_sdk;
+mod several_addresses;
+mod terraform;

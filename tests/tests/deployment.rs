@@ -2,7 +2,6 @@
 
 mod audit_archive;
 mod chart;
-pub(crate) mod guide;
 mod integrations;
 mod kubernetes_plugin;
 mod object_storage;

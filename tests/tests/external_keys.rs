@@ -9,10 +9,10 @@ mod lifecycle;
 mod two_clusters;
 
 use calls::Caller;
-use kms_tests::cluster::Cluster;
-use kms_tests::names::NodeName;
-use kms_tests::test_cluster::TestCluster;
-use kms_tests::xks_proxy::{PATH, TestProxy};
+use kms_harness::cluster::Cluster;
+use kms_harness::names::NodeName;
+use kms_harness::test_cluster::TestCluster;
+use kms_harness::xks_proxy::{PATH, TestProxy};
 
 const REGION: &str = "us-east-1";
 

@@ -10,9 +10,9 @@ mod vendors;
 mod worker;
 
 use anyhow::ensure;
+use kms_harness::softhsm::{PIN, worker};
+use kms_harness::wait::until;
 use kms_hsm::{Cause, Cluster, ClusterConfig, HsmKey, MemberState};
-use kms_tests::softhsm::{PIN, worker};
-use kms_tests::wait::until;
 use std::sync::Arc;
 use std::time::Duration;
 

@@ -9,21 +9,21 @@ mod profiles;
 mod sequences;
 mod survival;
 
-use crate::support::SETTLED;
 use kms_domain::vocabulary::KmipOperation::{
     Activate, AddAttribute, Decrypt, DeleteAttribute, Destroy, DiscoverVersions, Encrypt, Get,
     GetAttributeList, GetAttributes, Locate, ModifyAttribute, Query, Revoke,
 };
+use kms_harness::calls::SETTLED;
+use kms_harness::cluster::{ACCOUNT, Cluster};
+use kms_harness::kmip::{Client, add_client, add_user, enable, issue, payload_of};
+use kms_harness::test_cluster::TestCluster;
+use kms_harness::wait::until;
 use kms_kmip::requests::{
     attribute, cbc, create, item, message, name, on, register_key, register_opaque, register_secret,
     revocation_reason, text_attribute,
 };
 use kms_kmip::ttlv::{Item, Value};
 use kms_kmip::{Reason, Version, tag};
-use kms_tests::cluster::{ACCOUNT, Cluster};
-use kms_tests::kmip::{Client, add_client, add_user, enable, issue, payload_of};
-use kms_tests::test_cluster::TestCluster;
-use kms_tests::wait::until;
 
 const REGION: &str = "us-east-1";
 const UNUSED_ID: &str = "mrk-00000000000000000000000000000000";

@@ -20,5 +20,4 @@ mod repository;
 mod seals;
 mod security;
 mod storage;
-mod support;
 mod xks_proxy;

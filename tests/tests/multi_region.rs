@@ -1,9 +1,9 @@
 //! Ordinary replication between regions, and the council.
 
-pub(crate) mod council;
-pub(crate) mod cross_region_decrypt;
-pub(crate) mod heartbeats;
-pub(crate) mod latency;
-pub(crate) mod readiness;
-pub(crate) mod region_links;
-pub(crate) mod stand_in;
+mod council;
+mod cross_region_decrypt;
+mod heartbeats;
+mod latency;
+mod readiness;
+mod region_links;
+mod stand_in;

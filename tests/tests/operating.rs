@@ -1,12 +1,12 @@
 //! Installing, setting up and monitoring a cluster.
 
-pub(crate) mod dev_server;
-pub(crate) mod kmip;
-pub(crate) mod logging;
-pub(crate) mod monitoring;
-pub(crate) mod operator_files;
-pub(crate) mod operators;
-pub(crate) mod packages;
-pub(crate) mod setup;
-pub(crate) mod status;
-pub(crate) mod systemd;
+mod dev_server;
+mod kmip;
+mod logging;
+mod monitoring;
+mod operator_files;
+mod operators;
+mod packages;
+mod setup;
+mod status;
+mod systemd;

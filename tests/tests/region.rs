@@ -1,10 +1,10 @@
 //! One region: node failures, membership changes and clocks.
 
-pub(crate) mod clocks;
-pub(crate) mod crash;
-pub(crate) mod draining;
-pub(crate) mod half_working;
-pub(crate) mod moved_region;
-pub(crate) mod node_failure;
-pub(crate) mod repeated_replacement;
-pub(crate) mod replacement;
+mod clocks;
+mod crash;
+mod draining;
+mod half_working;
+mod moved_region;
+mod node_failure;
+mod repeated_replacement;
+mod replacement;

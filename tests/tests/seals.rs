@@ -7,4 +7,3 @@ mod providers;
 mod rotation;
 mod sealed_node;
 mod shares;
-pub(crate) mod support;

@@ -1,13 +1,14 @@
 //! Concord as the XKS proxy of another KMS.
 
-use crate::support::rate_clock::rate_clock_file;
-use crate::support::xks_proxy::{PATIENT, add_listener, port};
-use crate::support::{any_kms, create_key, documented_commands};
 use anyhow::{Context, ensure};
-use kms_tests::cluster::{ACCOUNT, Endpoint};
-use kms_tests::interop::python;
-use kms_tests::summary::skipped;
-use kms_tests::test_cluster::TestCluster;
+use kms_harness::calls::{any_kms, create_key};
+use kms_harness::cluster::{ACCOUNT, Endpoint};
+use kms_harness::documented_commands;
+use kms_harness::interop::python;
+use kms_harness::rate_clock::rate_clock_file;
+use kms_harness::summary::skipped;
+use kms_harness::test_cluster::TestCluster;
+use kms_harness::xks_listener::{PATIENT, add_listener, port};
 use serde_json::json;
 use std::ffi::OsStr;
 use std::os::unix::fs::PermissionsExt;

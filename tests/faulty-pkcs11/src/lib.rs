@@ -7,7 +7,7 @@
 //! | `FAULTY_PKCS11_PARAMETERS` | Optional. The text for `pReserved` of `C_Initialize`, from which NSS reads its settings |
 //! | `FAULTY_PKCS11_LOG` | Optional. A file that gets a line for each login, injected failure and encryption of a caller's data |
 //!
-//! `kms_tests::softhsm` writes and reads these files. A call that hangs never returns, and lost sessions stay
+//! `kms_harness::softhsm` writes and reads these files. A call that hangs never returns, and lost sessions stay
 //! lost until the module is loaded again, as with the least forgiving real modules.
 
 #![allow(unsafe_code, non_snake_case)]

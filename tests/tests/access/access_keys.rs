@@ -1,17 +1,17 @@
 //! Creates and deletes access keys while leaders are killed. An acknowledged access key must authenticate in
 //! every region. Once its deletion is acknowledged, no node of its home region may accept it.
 
-use crate::support::{CALL, SETTLED, same_state_hash};
 use http::StatusCode;
+use kms_harness::aws_profiles::AwsCredentials;
+use kms_harness::calls::{CALL, SETTLED, same_state_hash};
+use kms_harness::cluster::{ACCOUNT, Cluster, Endpoint};
+use kms_harness::http_callers::{Call, Callers, Target};
+use kms_harness::ledger::within;
+use kms_harness::names::NodeName;
+use kms_harness::summary::figure;
+use kms_harness::test_cluster::{TestCluster, rounds};
+use kms_harness::wait::until;
 use kms_proto::admin::v1::DeleteAccessKeyRequest;
-use kms_tests::aws_profiles::AwsCredentials;
-use kms_tests::bench::http::callers::{Call, Callers, Target};
-use kms_tests::cluster::{ACCOUNT, Cluster, Endpoint};
-use kms_tests::ledger::within;
-use kms_tests::names::NodeName;
-use kms_tests::summary::figure;
-use kms_tests::test_cluster::{TestCluster, rounds};
-use kms_tests::wait::until;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 

@@ -1,11 +1,11 @@
 //! An account's sessions and permissions survive a restart of all nodes and the loss of its home region.
 //! After failover, the successor region accepts changes to the account.
 
-use crate::recovery::failover::{LOST, SUCCESSOR, THIRD, kill_and_promote};
-use crate::security::hostile_http;
-use kms_tests::cluster::ACCOUNT;
-use kms_tests::summary::skipped;
-use kms_tests::test_cluster::{THREE_REGIONS, TestCluster};
+use kms_harness::cluster::ACCOUNT;
+use kms_harness::failover::{LOST, SUCCESSOR, THIRD, kill_and_promote};
+use kms_harness::programs::run_python;
+use kms_harness::summary::skipped;
+use kms_harness::test_cluster::{THREE_REGIONS, TestCluster};
 use std::time::Duration;
 
 const DONE_WITHIN: Duration = Duration::from_secs(180);
@@ -18,7 +18,7 @@ async fn sessions_and_permissions_survive_restart_and_home_region_loss() -> anyh
     cluster.create_aws_profiles().await?;
     let file = cluster.folder().join("kept.json").display().to_string();
     let run = async |step: &str| {
-        hostile_http::run(
+        run_python(
             &cluster,
             "home_away.py",
             &[step, &file, LOST, SUCCESSOR, THIRD],

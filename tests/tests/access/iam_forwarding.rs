@@ -1,18 +1,17 @@
 //! After a failover and a failback, IAM changes still work at the endpoint of the account's first home.
 
-use crate::clients::forwarding::client;
-use crate::clients::terraform::{Terraform, provider_mirror};
-use crate::multi_region::stand_in::enable_stand_in;
-use crate::recovery::failover::{LOST, SUCCESSOR, disaster, kill_and_promote};
-use crate::security::hostile_http;
-use crate::support::{SETTLED, any_kms, create_key, iam, replicate};
 use anyhow::Context;
 use aws_sdk_kms::primitives::Blob;
-use kms_tests::aws_profiles::AwsCredentials;
-use kms_tests::cluster::{ACCOUNT, Cluster};
-use kms_tests::summary::skipped;
-use kms_tests::test_cluster::{THREE_REGIONS, TestCluster};
-use kms_tests::wait::until;
+use kms_harness::aws_profiles::AwsCredentials;
+use kms_harness::aws_sdk::client_for;
+use kms_harness::calls::{SETTLED, any_kms, create_key, iam, replicate};
+use kms_harness::cluster::{ACCOUNT, Cluster};
+use kms_harness::failover::{LOST, SUCCESSOR, disaster, enable_stand_in, kill_and_promote};
+use kms_harness::programs::run_python;
+use kms_harness::summary::skipped;
+use kms_harness::terraform::{Terraform, provider_mirror};
+use kms_harness::test_cluster::{THREE_REGIONS, TestCluster};
+use kms_harness::wait::until;
 use std::time::Duration;
 
 const DONE_WITHIN: Duration = Duration::from_secs(180);
@@ -36,7 +35,7 @@ async fn fail_over_and_back(cluster: &Cluster, signer: &AwsCredentials) -> anyho
     })
     .await?;
     // The successor still stands in once it is the key's primary.
-    let diverted = client(cluster, LOST, SUCCESSOR, signer)?;
+    let diverted = client_for(cluster, LOST, SUCCESSOR, signer)?;
     diverted
         .encrypt()
         .key_id(&key)
@@ -61,7 +60,7 @@ async fn fail_over_and_back(cluster: &Cluster, signer: &AwsCredentials) -> anyho
 async fn former_home_forwards_changes_and_shows_them_at_once() -> anyhow::Result<()> {
     let (cluster, signer) = start("iam_forwarding").await?;
     fail_over_and_back(&cluster, &signer).await?;
-    if hostile_http::run(&cluster, "iam_forwarding.py", &[LOST, SUCCESSOR], DONE_WITHIN)
+    if run_python(&cluster, "iam_forwarding.py", &[LOST, SUCCESSOR], DONE_WITHIN)
         .await?
         .is_none()
     {

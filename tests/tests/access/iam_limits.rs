@@ -1,13 +1,13 @@
 //! An account at IAM's limits can be snapshotted, sent to a lagging node and reloaded. Rate limits throttle
 //! only the caller or account that exceeds them.
 
-use crate::security::hostile_http;
-use crate::support::rate_clock::rate_clock_file;
-use crate::support::{SETTLED, log_lines, same_state_hash, status};
-use kms_tests::interop::python;
-use kms_tests::summary::{figure, skipped};
-use kms_tests::test_cluster::{TestCluster, append_config, long};
-use kms_tests::wait::until;
+use kms_harness::calls::{SETTLED, log_lines, same_state_hash, status};
+use kms_harness::interop::python;
+use kms_harness::programs::run_python;
+use kms_harness::rate_clock::rate_clock_file;
+use kms_harness::summary::{figure, skipped};
+use kms_harness::test_cluster::{TestCluster, append_config, long};
+use kms_harness::wait::until;
 use std::time::Duration;
 
 const HOME: &str = "us-east-1";
@@ -45,7 +45,7 @@ async fn account_at_iam_limits_survives_restart_and_is_throttled() -> anyhow::Re
     if long() {
         arguments.extend([OTHER, "--long"]);
     }
-    hostile_http::run(&cluster, PROGRAM, &arguments, DONE_WITHIN).await?;
+    run_python(&cluster, PROGRAM, &arguments, DONE_WITHIN).await?;
 
     // The log entries that the node missed have been purged, so it needs a snapshot.
     cluster.start(late)?;
@@ -80,7 +80,7 @@ async fn account_at_iam_limits_survives_restart_and_is_throttled() -> anyhow::Re
     }
 
     let clock = rate_clock_file(&cluster, &nodes[0]).display().to_string();
-    hostile_http::run(
+    run_python(
         &cluster,
         PROGRAM,
         &["rates", HOME, CALLER_RATE, ACCOUNT_RATE, &clock],

@@ -1,11 +1,11 @@
 //! IAM behaves as auditing and infrastructure tools expect, and as AWS's recorded responses show.
 
-use crate::security::hostile_http;
-use crate::support::kmsctl_json;
-use kms_tests::interop::python;
-use kms_tests::summary::skipped;
-use kms_tests::test_cluster::{TestCluster, append_config};
-use kms_tests::wait::until;
+use kms_harness::calls::kmsctl_json;
+use kms_harness::interop::python;
+use kms_harness::programs::run_python;
+use kms_harness::summary::skipped;
+use kms_harness::test_cluster::{TestCluster, append_config};
+use kms_harness::wait::until;
 use std::time::Duration;
 
 const HOME: &str = "us-east-1";
@@ -29,7 +29,7 @@ async fn responses_and_errors_match_those_of_aws() -> anyhow::Result<()> {
     cluster.stop(&node)?;
     cluster.start(&node)?;
     cluster.region_ready(HOME).await?;
-    hostile_http::run(&cluster, "iam_responses.py", &[HOME], DONE_WITHIN).await?;
+    run_python(&cluster, "iam_responses.py", &[HOME], DONE_WITHIN).await?;
     cluster.passed();
     Ok(())
 }
@@ -45,8 +45,7 @@ async fn last_use_reaches_the_home_region_and_survives_restarts() -> anyhow::Res
     }
     let cluster = TestCluster::start("iam_last_use", &[HOME, OTHER], 1).await?;
     cluster.create_aws_profiles().await?;
-    let run =
-        async |step| hostile_http::run(&cluster, "iam_last_use.py", &[step, HOME, OTHER], DONE_WITHIN).await;
+    let run = async |step| run_python(&cluster, "iam_last_use.py", &[step, HOME, OTHER], DONE_WITHIN).await;
     run("use").await?;
     until("the home region to learn of the use", DONE_WITHIN, || async {
         let role = kmsctl_json(&cluster, HOME, &["iam", "GetRole", "RoleName=remote"])?;

@@ -1,7 +1,7 @@
 //! A key policy can lock out its author only if the safety check is bypassed. An operator can then reset it.
 
-use crate::support::{any_kms, create_key, describe, encrypt};
-use kms_tests::test_cluster::TestCluster;
+use kms_harness::calls::{any_kms, create_key, describe, encrypt};
+use kms_harness::test_cluster::TestCluster;
 
 const REGION: &str = "us-east-1";
 const DENY_ALL: &str =

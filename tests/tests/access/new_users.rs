@@ -1,10 +1,10 @@
 //! `kmsctl access-keys create` never creates an administrator unnoticed.
 
-use crate::support::terminal::on_terminal;
-use crate::support::{iam, kmsctl_json};
-use kms_tests::cluster::ACCOUNT;
-use kms_tests::summary::skipped;
-use kms_tests::test_cluster::TestCluster;
+use kms_harness::calls::{iam, kmsctl_json};
+use kms_harness::cluster::ACCOUNT;
+use kms_harness::summary::skipped;
+use kms_harness::terminal::on_terminal;
+use kms_harness::test_cluster::TestCluster;
 use std::process::Command;
 
 const REGION: &str = "us-east-1";

@@ -1,18 +1,18 @@
 //! Condition keys, service principals, policy validation, grants and `kmsctl policy check`.
 
-use crate::region::clocks::{DAY_MS, move_clock};
-use crate::security::hostile_http;
-use crate::support::{SETTLED, create_key, encrypt, kmsctl_json, status};
+use kms_harness::calls::{SETTLED, create_key, encrypt, kmsctl_json, status};
+use kms_harness::client::{Kms, exception};
+use kms_harness::cluster::{ACCOUNT, Endpoint};
+use kms_harness::faults::{DAY_MS, move_clock};
+use kms_harness::interop::python;
+use kms_harness::programs::run_python;
+use kms_harness::replacement::wait_for_leader;
+use kms_harness::summary::skipped;
+use kms_harness::test_cluster::{TestCluster, append_config};
+use kms_harness::wait::until;
 use kms_proto::kms::v1::{
     DisableKeyRequest, GetKeyLastUsageRequest, PutKeyPolicyRequest, ScheduleKeyDeletionRequest,
 };
-use kms_tests::client::{Kms, exception};
-use kms_tests::cluster::{ACCOUNT, Endpoint};
-use kms_tests::interop::python;
-use kms_tests::replacement::wait_for_leader;
-use kms_tests::summary::skipped;
-use kms_tests::test_cluster::{TestCluster, append_config};
-use kms_tests::wait::until;
 use serde_json::json;
 use std::time::{Duration, SystemTime};
 
@@ -38,7 +38,7 @@ async fn policies_and_grants_take_effect_or_are_reported() -> anyhow::Result<()>
         cluster.binaries().kmsctl.display().to_string(),
         cluster.kmsctl_config().display().to_string(),
     ];
-    hostile_http::run(&cluster, "policy_calls.py", &arguments, Duration::from_secs(180)).await?;
+    run_python(&cluster, "policy_calls.py", &arguments, Duration::from_secs(180)).await?;
     cluster.passed();
     Ok(())
 }
@@ -104,7 +104,7 @@ async fn trailing_days_count_unflushed_uses_on_other_members() -> anyhow::Result
             anyhow::ensure!(log_time.seconds > next_week, "the log time is {log_time}");
             let mut kms = cluster.kms(node)?;
             let probe = create_key(&mut kms, false).await?;
-            let created = crate::support::describe(&mut kms, &probe)
+            let created = kms_harness::calls::describe(&mut kms, &probe)
                 .await?
                 .creation_date
                 .unwrap_or_default();

@@ -1,16 +1,17 @@
 //! Policies see the address in a load balancer's PROXY protocol header, and nobody else can send one.
 
-use crate::clients::forwarding::client_at;
-use crate::support::{SETTLED, encrypt, log_lines, xks_proxy};
 use anyhow::Context;
 use aws_sdk_kms::error::ProvideErrorMetadata;
 use aws_sdk_kms::primitives::Blob;
+use kms_harness::aws_sdk::client_at;
+use kms_harness::calls::{SETTLED, encrypt, log_lines};
+use kms_harness::client::{Credentials, exception};
+use kms_harness::cluster::{ACCOUNT, Endpoint};
+use kms_harness::names::NodeName;
+use kms_harness::test_cluster::TestCluster;
+use kms_harness::wait::until;
+use kms_harness::xks_listener;
 use kms_proto::kms::v1::kms_client::KmsClient;
-use kms_tests::client::{Credentials, exception};
-use kms_tests::cluster::{ACCOUNT, Endpoint};
-use kms_tests::names::NodeName;
-use kms_tests::test_cluster::TestCluster;
-use kms_tests::wait::until;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::{fs, io};
 use tokio::io::{AsyncWriteExt, copy_bidirectional};
@@ -58,13 +59,13 @@ async fn relay(from: Ipv4Addr, source: Ipv4Addr, port: u16) -> io::Result<Socket
 async fn source_ip_deny_holds_and_forged_headers_are_rejected() -> anyhow::Result<()> {
     let cluster = TestCluster::make("proxy_protocol", &[REGION], 1, |_| ()).await?;
     let node = NodeName::new(REGION, 1);
-    xks_proxy::add_listener(&cluster, &node, "")?;
+    xks_listener::add_listener(&cluster, &node, "")?;
     let http = cluster.port(&node, Endpoint::Http);
     let grpc = cluster.port(&node, Endpoint::Client);
     let listeners = [
         ("http", http),
         ("client", grpc),
-        ("xks", xks_proxy::port(&cluster, &node)),
+        ("xks", xks_listener::port(&cluster, &node)),
     ];
     let config = cluster.node(&node).config();
     for (name, _) in listeners {

@@ -1,11 +1,11 @@
 //! Services, such as an object store, that use KMS on behalf of their callers, with a caller's key or their
 //! own.
 
-use crate::security::hostile_http;
-use kms_tests::cluster::Endpoint;
-use kms_tests::interop::python;
-use kms_tests::summary::{figure, skipped};
-use kms_tests::test_cluster::{TestCluster, append_config};
+use kms_harness::cluster::Endpoint;
+use kms_harness::interop::python;
+use kms_harness::programs::run_python;
+use kms_harness::summary::{figure, skipped};
+use kms_harness::test_cluster::{TestCluster, append_config};
 use std::fs;
 use std::time::Duration;
 
@@ -26,7 +26,7 @@ async fn only_a_configured_service_encrypts_on_behalf_of_callers() -> anyhow::Re
     let run = async |step: &str, rest: &[String]| {
         let start = [step.to_owned(), folder.display().to_string(), REGION.to_owned()];
         let arguments = [&start, rest].concat();
-        hostile_http::run(
+        run_python(
             &cluster,
             "services_calls.py",
             &arguments,

@@ -1,12 +1,12 @@
 //! `kmsctl policy simulate` predicts the decision for a real call, and gives the same reason as the audit
 //! trail.
 
-use crate::clients::rust_sdk::client;
-use crate::support::{any_kms, create_key, iam, new_user};
 use aws_sdk_kms::primitives::Blob;
+use kms_harness::aws_sdk::client;
+use kms_harness::calls::{any_kms, create_key, iam, new_user};
+use kms_harness::cluster::ACCOUNT;
+use kms_harness::test_cluster::TestCluster;
 use kms_proto::kms::v1::{CreateGrantRequest, GrantConstraints};
-use kms_tests::cluster::ACCOUNT;
-use kms_tests::test_cluster::TestCluster;
 use serde_json::{Value, json};
 
 const REGION: &str = "us-east-1";

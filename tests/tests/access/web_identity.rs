@@ -4,13 +4,13 @@
 mod kubernetes;
 mod sts;
 
-use crate::region::clocks::{DAY_MS, move_clock};
-use crate::security::hostile_http;
-use kms_tests::cluster::ACCOUNT;
-use kms_tests::interop::python;
-use kms_tests::ports::PortBlock;
-use kms_tests::summary::{figure, skipped};
-use kms_tests::test_cluster::{TestCluster, append_config};
+use kms_harness::cluster::ACCOUNT;
+use kms_harness::faults::{DAY_MS, move_clock};
+use kms_harness::interop::python;
+use kms_harness::ports::PortBlock;
+use kms_harness::programs::run_python;
+use kms_harness::summary::{figure, skipped};
+use kms_harness::test_cluster::{TestCluster, append_config};
 use std::path::Path;
 use std::time::Duration;
 
@@ -50,7 +50,7 @@ async fn web_identity_survives_provider_and_home_region_outages() -> anyhow::Res
     let run = async |step: &str, rest: &[&str]| {
         let mut arguments = vec![step.to_owned(), path.clone()];
         arguments.extend(rest.iter().map(|argument| (*argument).to_owned()));
-        let output = hostile_http::run(&cluster, "web_identity.py", &arguments, DONE_WITHIN).await?;
+        let output = run_python(&cluster, "web_identity.py", &arguments, DONE_WITHIN).await?;
         anyhow::Ok(output.unwrap_or_default().lines().count())
     };
     run("prepare", &[]).await?;

@@ -1,10 +1,10 @@
 //! A follower forwards changes to the leader, and returns the leader's results and exceptions.
 
 use super::{REGION, limits, pass_unless_panicked, quotas};
-use crate::support::every_operation::every_operation_once;
-use crate::support::start_with_stable_leader;
 use anyhow::Context;
-use kms_tests::client::Kms;
+use kms_harness::calls::start_with_stable_leader;
+use kms_harness::client::Kms;
+use kms_harness::every_operation::every_operation_once;
 
 /// Runs `check` against a follower in a new cluster.
 async fn on_a_follower(check: impl AsyncFnOnce(&mut Kms) -> anyhow::Result<()>) -> anyhow::Result<()> {

@@ -1,21 +1,19 @@
 //! The listeners follow the specification of gRPC over HTTP/2, and limit what a client can hold.
 
-pub(crate) mod wire;
-
 use super::{OTHER_REGION, REGION, pass_unless_panicked};
-use crate::audit::export;
-use crate::support::SETTLED;
 use anyhow::ensure;
 use http::Request;
-use kms_tests::client::exception;
-use kms_tests::cluster::Endpoint;
-use kms_tests::names::NodeName;
-use kms_tests::test_cluster::TestCluster;
+use kms_harness::audit::export;
+use kms_harness::calls::SETTLED;
+use kms_harness::client::exception;
+use kms_harness::cluster::Endpoint;
+use kms_harness::grpc_wire::{Wire, connect, post};
+use kms_harness::names::NodeName;
+use kms_harness::test_cluster::TestCluster;
 use std::fs;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tonic::Code;
-use wire::{Wire, connect, post};
 
 const LIST_KEYS: &str = "concord.kms.v1.Kms/ListKeys";
 const CHECK: &str = "grpc.health.v1.Health/Check";

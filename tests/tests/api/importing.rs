@@ -9,11 +9,11 @@ mod tokens;
 mod wrapping;
 
 use super::{OTHER_REGION, REGION};
-use crate::support::{any_kms, describe};
-use kms_tests::client::Kms;
-use kms_tests::interop::Peer;
-use kms_tests::summary::skipped;
-use kms_tests::test_cluster::TestCluster;
+use kms_harness::calls::{any_kms, describe};
+use kms_harness::client::Kms;
+use kms_harness::interop::Peer;
+use kms_harness::summary::skipped;
+use kms_harness::test_cluster::TestCluster;
 
 /// The cluster of one test, and the reference implementation.
 struct Fixture {

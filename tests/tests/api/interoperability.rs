@@ -13,13 +13,13 @@ mod macs;
 mod signatures;
 
 use super::REGION;
-use crate::support::any_kms;
-use crate::support::calls::{create, external, key_of, public_key};
-use crate::support::imports::import_material;
-use kms_tests::client::Kms;
-use kms_tests::interop::{Peer, PeerKey};
-use kms_tests::summary::{figure, skipped};
-use kms_tests::test_cluster::TestCluster;
+use kms_harness::calls::any_kms;
+use kms_harness::client::Kms;
+use kms_harness::crypto_calls::{create, external, key_of, public_key};
+use kms_harness::imports::import_material;
+use kms_harness::interop::{Peer, PeerKey};
+use kms_harness::summary::{figure, skipped};
+use kms_harness::test_cluster::TestCluster;
 
 const GUARANTEE: &str = "interoperability";
 

@@ -3,7 +3,6 @@
 //! spec, and GetKeyLastUsage.
 
 mod algorithms;
-pub(crate) mod attempts;
 mod creation;
 mod details;
 mod dry_run;
@@ -14,14 +13,14 @@ mod states;
 mod usages;
 
 use super::{OTHER_REGION, REGION};
-use crate::support::any_kms;
-use crate::support::calls::{create, key_of};
-use crate::support::service_model::{SPECS, SYMMETRIC};
 use anyhow::Context;
-use attempts::Subject;
+use kms_harness::attempts::Subject;
+use kms_harness::calls::any_kms;
+use kms_harness::client::Kms;
+use kms_harness::crypto_calls::{create, key_of};
+use kms_harness::service_model::{SPECS, SYMMETRIC};
+use kms_harness::test_cluster::TestCluster;
 use kms_proto::kms::v1::CreateKeyRequest;
-use kms_tests::client::Kms;
-use kms_tests::test_cluster::TestCluster;
 
 /// The specs whose keys take seconds to generate. Only the test in [`large_rsa`] creates them.
 const LARGE_RSA: [&str; 2] = ["RSA_3072", "RSA_4096"];

@@ -1,24 +1,13 @@
 //! Malformed input gets the right exception, and causes no panic.
 
 use super::{REGION, on_one_node};
-use crate::support::every_operation::every_operation_once;
-use crate::support::{CALL, create_key, encrypt};
+use kms_harness::calls::{CALL, create_key, encrypt};
+use kms_harness::client::{Kms, exception};
+use kms_harness::every_operation::{every_operation_once, key, tag};
+use kms_harness::ledger::within;
 use kms_proto::kms::v1::*;
-use kms_tests::client::{Kms, exception};
-use kms_tests::ledger::within;
 use std::collections::BTreeMap;
 use tonic::Code;
-
-pub(crate) fn key(key_id: &str) -> String {
-    key_id.to_owned()
-}
-
-pub(crate) fn tag(tag_key: &str) -> Tag {
-    Tag {
-        tag_key: tag_key.to_owned(),
-        tag_value: "v".to_owned(),
-    }
-}
 
 /// Runs a call that must fail, and returns the exception name.
 macro_rules! refused {

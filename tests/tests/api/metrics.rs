@@ -1,22 +1,13 @@
 //! `kms_operations_total` counts the calls of every service.
 
 use super::{REGION, pass_unless_panicked};
-use crate::compatibility::releases::aws_client::AwsClient;
-use crate::operating::logging::metrics;
-use crate::support::new_user;
 use aws_credential_types::Credentials;
-use kms_tests::cluster::{ACCOUNT, Cluster};
-use kms_tests::names::NodeName;
-use kms_tests::test_cluster::TestCluster;
+use kms_harness::aws_client::AwsClient;
+use kms_harness::calls::new_user;
+use kms_harness::cluster::ACCOUNT;
+use kms_harness::metrics::counted;
+use kms_harness::test_cluster::TestCluster;
 use serde_json::json;
-
-/// Returns how many calls of `operation` have had `outcome` on the first node.
-pub(crate) fn counted(cluster: &Cluster, operation: &str, outcome: &str) -> anyhow::Result<u64> {
-    let series = format!("kms_operations_total{{operation=\"{operation}\",outcome=\"{outcome}\"}} ");
-    let page = metrics(cluster, &NodeName::new(REGION, 1))?;
-    let value = page.lines().find_map(|line| line.strip_prefix(&series));
-    Ok(value.unwrap_or("0").parse()?)
-}
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn iam_sts_and_cloudtrail_calls_are_counted() -> anyhow::Result<()> {

@@ -1,14 +1,15 @@
 //! Limits on counts and lengths, tested at the limit and just above it.
 
-use super::limits::{key, refused, tag};
+use super::limits::refused;
 use super::{REGION, on_one_node};
-use crate::support::{CALL, create_key};
+use kms_harness::calls::{CALL, create_key};
+use kms_harness::client::{Kms, exception};
+use kms_harness::cluster::{ACCOUNT, Plan};
+use kms_harness::every_operation::{key, tag};
+use kms_harness::ledger::within;
+use kms_harness::names::NodeName;
+use kms_harness::test_cluster::TestCluster;
 use kms_proto::kms::v1::*;
-use kms_tests::client::{Kms, exception};
-use kms_tests::cluster::{ACCOUNT, Plan};
-use kms_tests::ledger::within;
-use kms_tests::names::NodeName;
-use kms_tests::test_cluster::TestCluster;
 use tonic::Code;
 
 fn alias(run: &str, number: usize) -> String {

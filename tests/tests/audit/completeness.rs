@@ -1,17 +1,17 @@
 //! Every response has an audit record, even when nodes crash or the trail's disk fills up or fails.
 
-use super::callers::{Callers, complete, send_request};
 use super::{REGION, SKIP_LABEL, SOON, export_and_verify};
-use crate::operating::logging::gauge;
-use crate::support::{any_kms, create_key, encrypt, status};
 use anyhow::Context;
-use kms_tests::block_device::{BlockDevice, Filler, available};
-use kms_tests::client::Kms;
-use kms_tests::cluster::Cluster;
-use kms_tests::names::NodeName;
-use kms_tests::summary::{figure, skipped};
-use kms_tests::test_cluster::{TestCluster, append_config, rounds};
-use kms_tests::wait::until;
+use kms_harness::audit_callers::{Callers, complete, send_request};
+use kms_harness::block_device::{BlockDevice, Filler, available};
+use kms_harness::calls::{any_kms, create_key, encrypt, status};
+use kms_harness::client::Kms;
+use kms_harness::cluster::Cluster;
+use kms_harness::metrics::gauge;
+use kms_harness::names::NodeName;
+use kms_harness::summary::{figure, skipped};
+use kms_harness::test_cluster::{TestCluster, append_config, rounds};
+use kms_harness::wait::until;
 use std::fs;
 use std::path::Path;
 use std::time::Duration;

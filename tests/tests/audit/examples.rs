@@ -1,15 +1,16 @@
 //! The examples in docs/operations/audit.md work as printed.
 
-use super::{MANUAL, REGION, SKIP_LABEL, SOON, only_segment};
-use crate::support::documented_commands::{fenced_blocks, run};
-use crate::support::{any_kms, create_key, encrypt};
+use super::{MANUAL, REGION, SKIP_LABEL, SOON};
 use anyhow::Context;
+use kms_harness::audit::only_segment;
+use kms_harness::calls::{any_kms, create_key, encrypt};
+use kms_harness::documented_commands::{fenced_blocks, run};
+use kms_harness::ledger::decrypt;
+use kms_harness::programs;
+use kms_harness::summary::skipped;
+use kms_harness::test_cluster::TestCluster;
+use kms_harness::wait::until;
 use kms_proto::kms::v1::UpdateKeyDescriptionRequest;
-use kms_tests::ledger::decrypt;
-use kms_tests::programs;
-use kms_tests::summary::skipped;
-use kms_tests::test_cluster::TestCluster;
-use kms_tests::wait::until;
 use std::fs;
 
 /// The data folder in the Fluent Bit example.
@@ -32,7 +33,7 @@ fn fluent_bit_example_tails_the_packaged_data_folder() -> anyhow::Result<()> {
         DATA_FOLDER
     );
 
-    let help = std::process::Command::new(kms_tests::test_cluster::binaries()?.kmsctl)
+    let help = std::process::Command::new(kms_harness::test_cluster::binaries()?.kmsctl)
         .args(["setup", "--help"])
         .output()?;
     let help = String::from_utf8(help.stdout)?;

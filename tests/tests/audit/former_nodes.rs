@@ -1,12 +1,12 @@
 //! The trail of a node that has left the region is kept if it can be read, and reported as lost otherwise.
 
 use super::{REGION, SOON, findings, search};
-use crate::recovery::backups::{plan_first, restore_on};
-use crate::support::{SETTLED, create_key, kmsctl_json};
-use kms_tests::cluster::Cluster;
-use kms_tests::replacement::remove_node;
-use kms_tests::test_cluster::TestCluster;
-use kms_tests::wait::until;
+use kms_harness::calls::{SETTLED, create_key, kmsctl_json};
+use kms_harness::cluster::Cluster;
+use kms_harness::replacement::remove_node;
+use kms_harness::restore::{plan_first, restore_on};
+use kms_harness::test_cluster::TestCluster;
+use kms_harness::wait::until;
 use serde_json::Value;
 use std::fs;
 

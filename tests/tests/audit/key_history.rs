@@ -1,15 +1,15 @@
 //! Searching the audit trail by a key's ARN finds its whole history, as records in CloudTrail's format.
 
 use super::{REGION, SKIP_LABEL, findings, search};
-use crate::region::clocks::move_clock;
-use crate::security::hostile_http;
-use crate::support::{SETTLED, any_kms, create_key, replicate};
+use kms_harness::calls::{SETTLED, any_kms, create_key, replicate};
+use kms_harness::cluster::{ACCOUNT, Cluster};
+use kms_harness::faults::move_clock;
+use kms_harness::programs::run_python;
+use kms_harness::replacement::wait_for_leader;
+use kms_harness::summary::skipped;
+use kms_harness::test_cluster::TestCluster;
+use kms_harness::wait::until;
 use kms_proto::admin::v1::{AuditFilter, SearchAuditTrailRequest};
-use kms_tests::cluster::{ACCOUNT, Cluster};
-use kms_tests::replacement::wait_for_leader;
-use kms_tests::summary::skipped;
-use kms_tests::test_cluster::TestCluster;
-use kms_tests::wait::until;
 use serde_json::Value;
 
 const DAY_MS: i64 = 86_400_000;
@@ -161,8 +161,7 @@ async fn records_match_the_cloudtrail_format() -> anyhow::Result<()> {
     )?;
     cluster.bring_up().await?;
     cluster.create_aws_profiles().await?;
-    let Some(imported) = hostile_http::run(&cluster, "audit_records.py", &[REGION], 2 * SETTLED).await?
-    else {
+    let Some(imported) = run_python(&cluster, "audit_records.py", &[REGION], 2 * SETTLED).await? else {
         skipped(SKIP_LABEL, "CONCORD_PYTHON is not set");
         return Ok(());
     };

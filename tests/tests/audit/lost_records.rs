@@ -1,14 +1,15 @@
 //! Records are never lost undetected, whether a running node's files are damaged or requests flood the trail.
 
-use super::{REGION, SOON, export, findings, only_segment, search};
-use crate::operating::logging::gauge;
-use crate::support::{CALL, SETTLED, create_key};
+use super::{REGION, SOON, findings, search};
+use kms_harness::audit::{export, only_segment};
+use kms_harness::calls::{CALL, SETTLED, create_key};
+use kms_harness::client::Kms;
+use kms_harness::ledger::within;
+use kms_harness::metrics::gauge;
+use kms_harness::names::NodeName;
+use kms_harness::test_cluster::{TestCluster, append_config};
+use kms_harness::wait::until;
 use kms_proto::kms::v1::EncryptRequest;
-use kms_tests::client::Kms;
-use kms_tests::ledger::within;
-use kms_tests::names::NodeName;
-use kms_tests::test_cluster::{TestCluster, append_config};
-use kms_tests::wait::until;
 use std::fs;
 use std::path::Path;
 use tokio::task::JoinSet;

@@ -1,17 +1,16 @@
 //! Reading the trail with `kmsctl audit search`, `kmsctl audit tail` and CloudTrail's LookupEvents.
 
 use super::{REGION, SKIP_LABEL, SOON, restart_after, search};
-use crate::api::batches::signer;
-use crate::compatibility::releases::aws_client::AwsClient;
-use crate::region::clocks::move_clock;
-use crate::security::hostile_http;
-use crate::support::{any_kms, create_key, encrypt};
-use kms_tests::cluster::{ACCOUNT, Endpoint};
-use kms_tests::names::NodeName;
-use kms_tests::programs;
-use kms_tests::summary::{figure, skipped};
-use kms_tests::test_cluster::TestCluster;
-use kms_tests::wait::until;
+use kms_harness::aws_client::{AwsClient, signer};
+use kms_harness::calls::{any_kms, create_key, encrypt};
+use kms_harness::cluster::{ACCOUNT, Endpoint};
+use kms_harness::faults::move_clock;
+use kms_harness::names::NodeName;
+use kms_harness::programs;
+use kms_harness::programs::run_python;
+use kms_harness::summary::{figure, skipped};
+use kms_harness::test_cluster::TestCluster;
+use kms_harness::wait::until;
 use serde_json::json;
 use std::fs;
 use std::time::Duration;
@@ -41,7 +40,7 @@ async fn aws_client_looks_up_the_events_of_its_account() -> anyhow::Result<()> {
         .collect();
     let run = async |step: &str, endpoints: &[String]| {
         let arguments = [&[step.to_owned(), REGION.to_owned()], endpoints].concat();
-        hostile_http::run(&cluster, "audit_calls.py", &arguments, Duration::from_secs(120)).await
+        run_python(&cluster, "audit_calls.py", &arguments, Duration::from_secs(120)).await
     };
     let Some(kept) = run("all", &endpoints).await? else {
         skipped(SKIP_LABEL, "no Python interpreter is configured");

@@ -1,15 +1,13 @@
 //! `kmsctl audit verify` detects trails that were edited, truncated, deleted or rolled back.
 
-use super::{
-    MANUAL, REGION, SOON, export_and_verify, findings, only_segment, restart_after,
-    wait_until_node_2_is_witnessed,
-};
-use crate::region::replacement::copy_folder;
-use crate::support::documented_commands::run;
-use crate::support::{create_key, encrypt};
-use kms_tests::names::NodeName;
-use kms_tests::test_cluster::TestCluster;
-use kms_tests::wait::until;
+use super::{MANUAL, REGION, SOON, export_and_verify, findings, restart_after};
+use kms_harness::audit::{only_segment, wait_until_node_2_is_witnessed};
+use kms_harness::calls::{create_key, encrypt};
+use kms_harness::documented_commands::run;
+use kms_harness::names::NodeName;
+use kms_harness::scratch::copy_folder;
+use kms_harness::test_cluster::TestCluster;
+use kms_harness::wait::until;
 use kms_trail::{INTENT, Verifier};
 use std::fs;
 use std::path::Path;

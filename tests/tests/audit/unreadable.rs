@@ -1,10 +1,9 @@
 //! A request that cannot be parsed has a record, which does not quote it.
 
 use super::{REGION, search};
-use crate::api::batches::signer;
-use crate::compatibility::releases::aws_client::AwsClient;
-use kms_tests::cluster::{ACCOUNT, Cluster};
-use kms_tests::test_cluster::TestCluster;
+use kms_harness::aws_client::{AwsClient, signer};
+use kms_harness::cluster::{ACCOUNT, Cluster};
+use kms_harness::test_cluster::TestCluster;
 
 const REQUEST_ID: &str = "amz-sdk-invocation-id";
 

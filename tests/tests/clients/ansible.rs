@@ -1,10 +1,10 @@
 //! Ansible's modules for users, roles, policies and keys are idempotent against the cluster.
 
 use anyhow::Context;
-use kms_tests::cluster::ACCOUNT;
-use kms_tests::programs;
-use kms_tests::summary::{figure, skipped};
-use kms_tests::test_cluster::TestCluster;
+use kms_harness::cluster::ACCOUNT;
+use kms_harness::programs;
+use kms_harness::summary::{figure, skipped};
+use kms_harness::test_cluster::TestCluster;
 use std::path::Path;
 use std::time::Duration;
 

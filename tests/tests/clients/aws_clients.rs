@@ -5,8 +5,8 @@ mod external_key_store;
 mod revocation;
 mod workplace;
 
-use kms_tests::summary::{figure, skipped};
-use kms_tests::test_cluster::TestCluster;
+use kms_harness::summary::{figure, skipped};
+use kms_harness::test_cluster::TestCluster;
 use workplace::{Runtime, Workplace};
 
 const REGIONS: [&str; 2] = ["us-east-1", "eu-west-1"];

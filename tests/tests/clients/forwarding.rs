@@ -1,51 +1,20 @@
 //! Requests of AWS clients that are signed for one region and sent to another.
 
-use crate::support::SETTLED;
 use anyhow::Context;
-use aws_credential_types::Credentials;
 use aws_sdk_kms::Client;
-use aws_sdk_kms::config::{BehaviorVersion, Config, Region, retry::RetryConfig};
 use aws_sdk_kms::error::ProvideErrorMetadata;
 use aws_sdk_kms::primitives::Blob;
-use kms_tests::aws_profiles::AwsCredentials;
-use kms_tests::cluster::ACCOUNT;
-use kms_tests::names::NodeName;
-use kms_tests::summary::figure;
-use kms_tests::test_cluster::TestCluster;
-use kms_tests::wait::until;
+use kms_harness::aws_sdk::client_for;
+use kms_harness::calls::SETTLED;
+use kms_harness::cluster::ACCOUNT;
+use kms_harness::names::NodeName;
+use kms_harness::summary::figure;
+use kms_harness::test_cluster::TestCluster;
+use kms_harness::wait::until;
 
 const HERE: &str = "us-east-1";
 const THERE: &str = "eu-west-1";
 const CALLS: usize = 1_000;
-
-/// A client that signs for `region` and calls the endpoint of `at`.
-pub(crate) fn client(
-    cluster: &kms_tests::cluster::Cluster,
-    region: &str,
-    at: &str,
-    signer: &AwsCredentials,
-) -> anyhow::Result<Client> {
-    let endpoint = cluster.http_endpoint(at).context("a region has an endpoint")?;
-    Ok(client_at(endpoint, region, signer))
-}
-
-/// A client that signs for `region` and calls the URL `endpoint`.
-pub(crate) fn client_at(endpoint: String, region: &str, signer: &AwsCredentials) -> Client {
-    let credentials = Credentials::from_keys(
-        signer.access_key_id.clone(),
-        signer.secret_access_key.clone(),
-        None,
-    );
-    let config = Config::builder()
-        .behavior_version(BehaviorVersion::latest())
-        .region(Region::new(region.to_owned()))
-        .endpoint_url(endpoint)
-        .credentials_provider(credentials)
-        .retry_config(RetryConfig::disabled())
-        .http_client(aws_smithy_http_client::Builder::new().build_http())
-        .build();
-    Client::from_conf(config)
-}
 
 /// If the account is at its key quota in the other region, ReplicateKey reports that and leaves no pending
 /// replica behind.
@@ -89,8 +58,8 @@ async fn request_signed_for_another_region_is_forwarded_or_refused() -> anyhow::
     let cluster = TestCluster::start("other_region", &[HERE, THERE], 1).await?;
     let signer = cluster.create_administrator(ACCOUNT).await?;
     let (there, forwarded) = (
-        client(&cluster, THERE, THERE, &signer)?,
-        client(&cluster, THERE, HERE, &signer)?,
+        client_for(&cluster, THERE, THERE, &signer)?,
+        client_for(&cluster, THERE, HERE, &signer)?,
     );
     until("the other region to receive the access key", SETTLED, || async {
         there.list_keys().send().await?;
@@ -123,7 +92,7 @@ async fn request_signed_for_another_region_is_forwarded_or_refused() -> anyhow::
         message.contains("Encrypt") && message.contains(THERE),
         "{message}"
     );
-    let nowhere = client(&cluster, "mars-north-1", HERE, &signer)?;
+    let nowhere = client_for(&cluster, "mars-north-1", HERE, &signer)?;
     let refused = nowhere.list_keys().send().await.unwrap_err();
     let message = refused.message().unwrap_or_default();
     assert_eq!(
@@ -162,7 +131,7 @@ async fn request_signed_for_another_region_is_forwarded_or_refused() -> anyhow::
         answered > CALLS / 2 && refused > 0,
         "{answered} answered, {refused} refused"
     );
-    replica_over_quota_is_refused(&client(&cluster, HERE, HERE, &signer)?).await?;
+    replica_over_quota_is_refused(&client_for(&cluster, HERE, HERE, &signer)?).await?;
     figure(
         "requests for another region",
         &format!("{answered} answered, {refused} refused with the region's name"),
@@ -181,7 +150,7 @@ async fn forwarded_plain_http_request_is_not_secure_transport() -> anyhow::Resul
         std::fs::read_to_string(&config)?.replace("[http]\n", tls),
     )?;
     cluster.bring_up().await?;
-    let forwarded = client(
+    let forwarded = client_for(
         &cluster,
         THERE,
         HERE,

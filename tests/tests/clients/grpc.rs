@@ -1,14 +1,14 @@
 //! Unmodified gRPC clients: grpcio, grpc-js and grpcurl.
 
-use crate::deployment::guide::is_installed_or_skip;
-use crate::support::log_lines;
 use anyhow::Context;
-use kms_tests::cluster::Endpoint;
-use kms_tests::interop::{node_modules, python};
-use kms_tests::names::NodeName;
-use kms_tests::programs;
-use kms_tests::summary::skipped;
-use kms_tests::test_cluster::TestCluster;
+use kms_harness::calls::log_lines;
+use kms_harness::cluster::Endpoint;
+use kms_harness::guide::is_installed_or_skip;
+use kms_harness::interop::{node_modules, python};
+use kms_harness::names::NodeName;
+use kms_harness::programs;
+use kms_harness::summary::skipped;
+use kms_harness::test_cluster::TestCluster;
 use std::path::Path;
 use std::time::Duration;
 use tokio::process::Command;

@@ -1,17 +1,17 @@
 //! Signed calls through reverse proxies in HTTP mode. The signature covers `Host`, so a proxy must keep it.
 
-use super::forwarding::client_at;
-use crate::support::SETTLED;
 use anyhow::Context;
 use aws_sdk_kms::Client;
 use aws_sdk_kms::error::ProvideErrorMetadata;
 use aws_sdk_kms::primitives::Blob;
-use kms_tests::cluster::{ACCOUNT, Endpoint};
-use kms_tests::ports::PortBlock;
-use kms_tests::programs;
-use kms_tests::summary::skipped;
-use kms_tests::test_cluster::TestCluster;
-use kms_tests::wait::until;
+use kms_harness::aws_sdk::client_at;
+use kms_harness::calls::SETTLED;
+use kms_harness::cluster::{ACCOUNT, Endpoint};
+use kms_harness::ports::PortBlock;
+use kms_harness::programs;
+use kms_harness::summary::skipped;
+use kms_harness::test_cluster::TestCluster;
+use kms_harness::wait::until;
 use std::fs::{self, File};
 use std::path::Path;
 

@@ -5,8 +5,8 @@ mod site;
 
 use anyhow::{Context, ensure};
 use applications::{Applications, Report};
-use kms_tests::namespace::isolated;
-use kms_tests::summary::{figure, skipped};
+use kms_harness::namespace::isolated;
+use kms_harness::summary::{figure, skipped};
 use nix::sys::signal::Signal;
 use site::Site;
 use std::time::{Duration, Instant};

@@ -1,47 +1,22 @@
 //! The unmodified AWS SDK for Rust, without its default features, works against two regions.
 
-use anyhow::Context;
-use aws_credential_types::Credentials;
-use aws_sdk_kms::Client;
-use aws_sdk_kms::config::{BehaviorVersion, Config, Region};
-use aws_sdk_kms::error::ProvideErrorMetadata;
 use aws_sdk_kms::operation::RequestId;
+use anyhow::Context;
+use aws_sdk_kms::Client;
+use aws_sdk_kms::error::ProvideErrorMetadata;
 use aws_sdk_kms::primitives::Blob;
 use aws_sdk_kms::types::{
     DataKeySpec, DryRunModifierType, KeySpec, KeyState, KeyUsageType, SigningAlgorithmSpec,
 };
-use kms_tests::aws_profiles::AwsCredentials;
-use kms_tests::cluster::ACCOUNT;
-use kms_tests::summary::figure;
-use kms_tests::test_cluster::TestCluster;
-use kms_tests::wait::until;
+use kms_harness::aws_sdk::client;
+use kms_harness::cluster::ACCOUNT;
+use kms_harness::summary::figure;
+use kms_harness::test_cluster::TestCluster;
+use kms_harness::wait::until;
 use std::time::Duration;
 
 const REGIONS: [&str; 2] = ["us-east-1", "eu-west-1"];
 const REPLICATED_WITHIN: Duration = Duration::from_secs(30);
-
-pub(crate) fn client(
-    cluster: &TestCluster,
-    region: &str,
-    credentials: &AwsCredentials,
-) -> anyhow::Result<Client> {
-    let AwsCredentials {
-        access_key_id,
-        secret_access_key,
-    } = credentials;
-    let config = Config::builder()
-        .behavior_version(BehaviorVersion::latest())
-        .region(Region::new(region.to_owned()))
-        .endpoint_url(
-            cluster
-                .http_endpoint(region)
-                .context("a region has an endpoint")?,
-        )
-        .credentials_provider(Credentials::from_keys(access_key_id, secret_access_key, None))
-        .http_client(aws_smithy_http_client::Builder::new().build_http())
-        .build();
-    Ok(Client::from_conf(config))
-}
 
 #[tokio::test(flavor = "multi_thread")]
 async fn unmodified_rust_sdk_works_against_two_regions() -> anyhow::Result<()> {

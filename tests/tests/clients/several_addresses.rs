@@ -1,14 +1,14 @@
 //! AWS clients take a single endpoint. If its host name resolves to all nodes, they survive the loss of any
 //! node.
 
-use crate::security::hostile_http;
-use crate::support::SETTLED;
 use anyhow::Context;
-use kms_tests::cluster::Endpoint;
-use kms_tests::interop::python;
-use kms_tests::summary::{figure, skipped};
-use kms_tests::test_cluster::TestCluster;
-use kms_tests::wait::until_true;
+use kms_harness::calls::SETTLED;
+use kms_harness::cluster::Endpoint;
+use kms_harness::interop::python;
+use kms_harness::programs::run_python;
+use kms_harness::summary::{figure, skipped};
+use kms_harness::test_cluster::TestCluster;
+use kms_harness::wait::until_true;
 use std::path::Path;
 use std::time::Duration;
 
@@ -55,7 +55,7 @@ async fn no_call_fails_while_nodes_are_killed_in_turn() -> anyhow::Result<()> {
         end.display().to_string(),
     ];
     arguments.extend(nodes.iter().map(|node| address(node.id)));
-    let callers = hostile_http::run(&cluster, "several_addresses.py", &arguments, DONE_WITHIN);
+    let callers = run_python(&cluster, "several_addresses.py", &arguments, DONE_WITHIN);
     let kills = async {
         for node in &nodes {
             more_calls(&progress).await?;

@@ -1,11 +1,11 @@
 //! A region raises its feature level, on an operator's command or automatically, only when all of its nodes
 //! support the new level.
 
-use crate::support::{SETTLED, status};
-use kms_tests::cluster::Cluster;
-use kms_tests::names::NodeName;
-use kms_tests::test_cluster::{TestCluster, append_config};
-use kms_tests::wait::until;
+use kms_harness::calls::{SETTLED, status};
+use kms_harness::cluster::Cluster;
+use kms_harness::names::NodeName;
+use kms_harness::test_cluster::{TestCluster, append_config};
+use kms_harness::wait::until;
 
 const REGION: &str = "us-east-1";
 

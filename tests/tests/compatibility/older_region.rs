@@ -1,15 +1,15 @@
 //! A region whose feature level has no IAM users grants no more access than its newer peers. It receives only
 //! administrators' access keys, and cannot become an account's home region.
 
-use crate::clients::rust_sdk::client;
-use crate::recovery::failover::{LOST, SUCCESSOR, THIRD, disaster};
-use crate::support::{SETTLED, iam, new_user};
 use aws_sdk_kms::error::ProvideErrorMetadata;
-use kms_tests::cluster::ACCOUNT;
-use kms_tests::files::private_folder;
-use kms_tests::names::NodeName;
-use kms_tests::test_cluster::{THREE_REGIONS, TestCluster};
-use kms_tests::wait::until;
+use kms_harness::aws_sdk::client;
+use kms_harness::calls::{SETTLED, iam, new_user};
+use kms_harness::cluster::ACCOUNT;
+use kms_harness::failover::{LOST, SUCCESSOR, THIRD, disaster};
+use kms_harness::files::private_folder;
+use kms_harness::names::NodeName;
+use kms_harness::test_cluster::{THREE_REGIONS, TestCluster};
+use kms_harness::wait::until;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "long tier"]

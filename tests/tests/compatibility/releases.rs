@@ -6,22 +6,21 @@
 
 mod access;
 mod audit;
-pub(crate) mod aws_client;
 mod expected;
 mod key_stores;
 mod keys;
 mod seals;
 
-use crate::recovery::backups::{kmsd, plan_first, restore_on};
-use crate::recovery::failover::{add_operator, two_operators};
-use crate::support::{kmsctl_json, status};
 use anyhow::Context;
-use aws_client::AwsClient;
 use expected::{assert_contains, object, text, time};
 use kms_domain::feature_level::NEWEST_RELEASED_LEVEL;
-use kms_tests::files::write_private;
-use kms_tests::names::NodeName;
-use kms_tests::test_cluster::{TestCluster, append_config};
+use kms_harness::aws_client::AwsClient;
+use kms_harness::calls::{kmsctl_json, status};
+use kms_harness::files::write_private;
+use kms_harness::names::NodeName;
+use kms_harness::operators::{add_operator, two_operators};
+use kms_harness::restore::{kmsd, plan_first, restore_on};
+use kms_harness::test_cluster::{TestCluster, append_config};
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::fs;

@@ -3,21 +3,21 @@
 
 mod access;
 
-use crate::audit::{Callers, complete, export};
-use crate::region::clocks::lead;
-use crate::support::{
-    SETTLED, any_kms, create_key, describe, replicate, rotation_reaches, same_state_hash, status,
-};
 use access::Access;
 use anyhow::Context;
 use kms_domain::feature_level::{FEATURE_LEVEL, FIRST_LEVEL};
-use kms_tests::cluster::{Cluster, Plan};
-use kms_tests::ledger::{Writers, count, verify};
-use kms_tests::names::NodeName;
-use kms_tests::replacement::{add_node, remove_node, start_new_node};
-use kms_tests::summary::{figure, skipped};
-use kms_tests::test_cluster::TestCluster;
-use kms_tests::wait::until;
+use kms_harness::audit::export;
+use kms_harness::audit_callers::{Callers, complete};
+use kms_harness::calls::{
+    SETTLED, any_kms, create_key, describe, replicate, rotation_reaches, same_state_hash, status,
+};
+use kms_harness::cluster::{Cluster, Plan};
+use kms_harness::ledger::{Writers, count, verify};
+use kms_harness::names::NodeName;
+use kms_harness::replacement::{add_node, lead, remove_node, start_new_node};
+use kms_harness::summary::{figure, skipped};
+use kms_harness::test_cluster::TestCluster;
+use kms_harness::wait::until;
 use std::env::consts::ARCH;
 use std::fs::{File, Permissions};
 use std::os::unix::fs::PermissionsExt;

@@ -1,13 +1,13 @@
 //! The account console's sign-in, audit and identity pages.
 
 use super::browser::{Browser, describe, start_cluster, start_configured};
-use crate::region::clocks::move_clock;
 use anyhow::Context;
-use kms_tests::cluster::ACCOUNT;
-use kms_tests::names::NodeName;
-use kms_tests::ports::PortBlock;
-use kms_tests::summary::skipped;
-use kms_tests::test_cluster::TestCluster;
+use kms_harness::cluster::ACCOUNT;
+use kms_harness::faults::move_clock;
+use kms_harness::names::NodeName;
+use kms_harness::ports::PortBlock;
+use kms_harness::summary::skipped;
+use kms_harness::test_cluster::TestCluster;
 use serde_json::{Value, json};
 
 const REGION: &str = "us-east-1";
@@ -110,7 +110,7 @@ async fn run_tasks(test: &str, scripts: &[&str], firefox: Option<String>) -> any
     let Some(browser) = Browser::find(test)? else {
         return Ok(());
     };
-    let Some(python) = kms_tests::interop::python() else {
+    let Some(python) = kms_harness::interop::python() else {
         skipped(test, "CONCORD_PYTHON is not set");
         return Ok(());
     };

@@ -1,9 +1,9 @@
 //! Runs the scripts in `tests/browser`, which drive Chromium. `tests/browser/harness.js` is their counterpart.
 
 use anyhow::Context;
-use kms_tests::cluster::ACCOUNT;
-use kms_tests::summary::{figure, skipped};
-use kms_tests::test_cluster::TestCluster;
+use kms_harness::cluster::ACCOUNT;
+use kms_harness::summary::{figure, skipped};
+use kms_harness::test_cluster::TestCluster;
 use serde_json::{Map, Value, json};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};

@@ -1,14 +1,14 @@
 //! The account console's pages for keys.
 
 use super::browser::{Browser, describe, start_cluster, start_configured};
-use crate::support::CALL;
 use anyhow::Context;
+use kms_harness::calls::CALL;
+use kms_harness::client::Kms;
+use kms_harness::ledger::within;
+use kms_harness::names::NodeName;
+use kms_harness::test_cluster::TestCluster;
+use kms_harness::xks_proxy::{ACCESS_KEY_ID, PATH, SECRET, TestProxy};
 use kms_proto::kms::v1::{CreateAliasRequest, CreateKeyRequest};
-use kms_tests::client::Kms;
-use kms_tests::ledger::within;
-use kms_tests::names::NodeName;
-use kms_tests::test_cluster::TestCluster;
-use kms_tests::xks_proxy::{ACCESS_KEY_ID, PATH, SECRET, TestProxy};
 use serde_json::{Value, json};
 use tokio::task::JoinSet;
 

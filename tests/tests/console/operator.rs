@@ -1,16 +1,15 @@
 //! `kmsctl console`: its pages, the guided failover and failback, and the guards of its server.
 
 use super::browser::{Browser, assets_folder, describe, start_cluster, start_configured};
-use crate::recovery::failover::add_operator;
-use crate::security::operators::{Person, require_approvals};
-use crate::support::{SETTLED, any_kms, create_key, replicate};
 use anyhow::Context;
-use kms_tests::cluster::{ACCOUNT, Cluster};
-use kms_tests::names::NodeName;
-use kms_tests::region_links::RegionLinks;
-use kms_tests::summary::skipped;
-use kms_tests::test_cluster::{THREE_REGIONS, TestCluster};
-use kms_tests::wait::until;
+use kms_harness::calls::{SETTLED, any_kms, create_key, replicate};
+use kms_harness::cluster::{ACCOUNT, Cluster};
+use kms_harness::names::NodeName;
+use kms_harness::operators::{Person, add_operator, require_approvals};
+use kms_harness::region_links::RegionLinks;
+use kms_harness::summary::skipped;
+use kms_harness::test_cluster::{THREE_REGIONS, TestCluster};
+use kms_harness::wait::until;
 use nix::sys::signal::Signal;
 use serde_json::{Value, json};
 use std::process::Stdio;

@@ -1,12 +1,12 @@
 //! How `kmsd` serves the console's files. These tests need no browser.
 
 use anyhow::Context;
-use kms_tests::cluster::Endpoint;
-use kms_tests::names::NodeName;
-use kms_tests::ports::PortBlock;
-use kms_tests::scratch::Scratch;
-use kms_tests::summary::figure;
-use kms_tests::test_cluster::{TestCluster, binaries};
+use kms_harness::cluster::Endpoint;
+use kms_harness::names::NodeName;
+use kms_harness::ports::PortBlock;
+use kms_harness::scratch::Scratch;
+use kms_harness::summary::figure;
+use kms_harness::test_cluster::{TestCluster, binaries};
 use std::path::Path;
 use std::process::Stdio;
 use std::time::Duration;

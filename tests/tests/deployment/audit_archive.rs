@@ -4,12 +4,12 @@ mod folder;
 mod lost_disks;
 mod outage;
 
-use crate::support::{CALL, SETTLED, with_id};
+use kms_harness::calls::{CALL, SETTLED, with_id};
+use kms_harness::client::Kms;
+use kms_harness::cluster::Cluster;
+use kms_harness::ledger::within;
+use kms_harness::wait::until;
 use kms_proto::kms::v1::EncryptRequest;
-use kms_tests::client::Kms;
-use kms_tests::cluster::Cluster;
-use kms_tests::ledger::within;
-use kms_tests::wait::until;
 use serde_json::Value;
 use std::collections::BTreeSet;
 use std::process::Command;

@@ -8,9 +8,9 @@ mod pod;
 mod rendering;
 mod site;
 
-use crate::support::SETTLED;
 use anyhow::ensure;
-use kms_tests::wait::until;
+use kms_harness::calls::SETTLED;
+use kms_harness::wait::until;
 use site::Site;
 
 const HELM_UPGRADE: &str =

@@ -1,14 +1,14 @@
 //! Runs the guides for Vault, cosign, OpenTofu and SeaweedFS as printed.
 
-use super::guide::{
+use anyhow::{Context, ensure};
+use kms_harness::calls::SETTLED;
+use kms_harness::cluster::Cluster;
+use kms_harness::guide::{
     CREATE_USER, Guide, REGIONS, audit_records, contains, is_installed_or_skip, key_id, start_cluster,
 };
-use crate::support::SETTLED;
-use anyhow::{Context, ensure};
-use kms_tests::cluster::Cluster;
-use kms_tests::ports::PortBlock;
-use kms_tests::s3::{self, S3Server};
-use kms_tests::wait::until;
+use kms_harness::ports::PortBlock;
+use kms_harness::s3::{self, S3Server};
+use kms_harness::wait::until;
 use std::fs;
 use tokio::net::TcpStream;
 use tokio::process::Child;

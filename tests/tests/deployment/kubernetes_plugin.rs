@@ -2,14 +2,14 @@
 
 mod direct;
 
-use super::guide::{self, CREATE_USER, Guide, REGIONS, contains, key_id, start_cluster};
-use crate::support::{SETTLED, iam, kmsctl_json};
 use anyhow::{Context, ensure};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use kms_tests::cluster::Cluster;
-use kms_tests::kubernetes::{self, ApiServer};
-use kms_tests::wait::until;
+use kms_harness::calls::{SETTLED, iam, kmsctl_json};
+use kms_harness::cluster::Cluster;
+use kms_harness::guide::{self, CREATE_USER, Guide, REGIONS, contains, key_id, start_cluster};
+use kms_harness::kubernetes::{self, ApiServer};
+use kms_harness::wait::until;
 use serde_json::json;
 use std::time::Duration;
 

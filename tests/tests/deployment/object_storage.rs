@@ -4,9 +4,9 @@ mod backups;
 mod minio;
 mod store;
 
-use crate::support::documented_commands::fenced_blocks;
-use kms_tests::scratch::Scratch;
-use kms_tests::test_cluster::binaries;
+use kms_harness::documented_commands::fenced_blocks;
+use kms_harness::scratch::Scratch;
+use kms_harness::test_cluster::binaries;
 use std::fs;
 use std::process::Command;
 

@@ -1,10 +1,10 @@
 //! `/livez` and `/readyz` through the life of a node.
 
-use crate::support::SETTLED;
-use kms_tests::cluster::Endpoint;
-use kms_tests::ports::PortBlock;
-use kms_tests::test_cluster::TestCluster;
-use kms_tests::wait::until;
+use kms_harness::calls::SETTLED;
+use kms_harness::cluster::Endpoint;
+use kms_harness::ports::PortBlock;
+use kms_harness::test_cluster::TestCluster;
+use kms_harness::wait::until;
 use std::fs;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;

@@ -5,7 +5,7 @@ use super::calls::{CANNOT_INTERPRET, INVALID_STATE, PLAINTEXT, fails, succeeds};
 use anyhow::Context;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use kms_tests::xks_proxy::Fault;
+use kms_harness::xks_proxy::Fault;
 
 /// The message for a response of Decrypt whose inner layer is not authentic.
 const INNER_INVALID: &str = "submitted for decryption";

@@ -2,12 +2,12 @@
 
 use super::Fixture;
 use super::calls::INVALID_STATE;
-use crate::api::batches::{numbered, outcomes, round_trip};
-use crate::support::{CALL, SETTLED};
+use kms_harness::batches::{numbered, outcomes, round_trip};
+use kms_harness::calls::{CALL, SETTLED};
+use kms_harness::ledger::within;
+use kms_harness::wait::until;
+use kms_harness::xks_proxy::Fault;
 use kms_proto::kms::v1::BatchEncryptRequest;
-use kms_tests::ledger::within;
-use kms_tests::wait::until;
-use kms_tests::xks_proxy::Fault;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn each_item_of_a_batch_is_one_call_to_the_proxy() -> anyhow::Result<()> {

@@ -1,15 +1,15 @@
 //! The calls that the tests of external keys share. A busy machine can miss a proxy's 250 ms, so [`succeeds`]
 //! and [`fails`] repeat a call after that one error.
 
-use crate::support::{CALL, SETTLED};
 use anyhow::{Context, bail, ensure};
+use kms_harness::calls::{CALL, SETTLED};
+use kms_harness::client::{Kms, exception};
+use kms_harness::cluster::Cluster;
+use kms_harness::ledger::within;
+use kms_harness::names::NodeName;
+use kms_harness::wait::until;
+use kms_harness::xks_proxy::{ACCESS_KEY_ID, SECRET};
 use kms_proto::kms::v1::*;
-use kms_tests::client::{Kms, exception};
-use kms_tests::cluster::Cluster;
-use kms_tests::ledger::within;
-use kms_tests::names::NodeName;
-use kms_tests::wait::until;
-use kms_tests::xks_proxy::{ACCESS_KEY_ID, SECRET};
 use tokio::time::Instant;
 use tonic::Status;
 

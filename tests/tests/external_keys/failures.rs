@@ -3,11 +3,11 @@
 
 use super::Fixture;
 use super::calls::{CANNOT_INTERPRET, INVALID_STATE, PLAINTEXT, TIMED_OUT, fails, succeeds};
-use crate::operating::logging::metrics;
-use crate::support::log_lines;
 use anyhow::Context;
+use kms_harness::calls::log_lines;
+use kms_harness::metrics::metrics;
+use kms_harness::xks_proxy::{ACCESS_KEY_ID, Fault, SECRET};
 use kms_proto::kms::v1::ListKeysRequest;
-use kms_tests::xks_proxy::{ACCESS_KEY_ID, Fault, SECRET};
 
 /// What a failure gives.
 #[derive(Clone, Copy)]

@@ -2,12 +2,12 @@
 
 use super::calls::{CANNOT_INTERPRET, Caller, INVALID_STATE, PLAINTEXT, fails};
 use super::{REGION, configure};
-use crate::support::{SETTLED, create_key};
+use kms_harness::calls::{SETTLED, create_key};
+use kms_harness::names::NodeName;
+use kms_harness::test_cluster::TestCluster;
+use kms_harness::wait::{until, until_true};
+use kms_harness::xks_proxy::{Fault, PATH, TestProxy};
 use kms_proto::kms::v1::UpdateCustomKeyStoreRequest;
-use kms_tests::names::NodeName;
-use kms_tests::test_cluster::TestCluster;
-use kms_tests::wait::{until, until_true};
-use kms_tests::xks_proxy::{Fault, PATH, TestProxy};
 use tokio::task::JoinSet;
 
 const NOT_PERMITTED: &str = "[[xks_endpoints]]";

@@ -3,14 +3,14 @@
 
 use super::calls::{Caller, INVALID_STATE, PLAINTEXT, fails, succeeds};
 use super::{REGION, configure};
-use crate::operating::logging::metrics;
-use crate::support::{SETTLED, create_key};
 use anyhow::{Context, ensure};
-use kms_tests::cluster::Cluster;
-use kms_tests::names::NodeName;
-use kms_tests::test_cluster::TestCluster;
-use kms_tests::wait::until;
-use kms_tests::xks_proxy::{ACCESS_KEY_ID, CERTIFICATE_LIFETIME, Fault, PATH, SECRET, TestProxy};
+use kms_harness::calls::{SETTLED, create_key};
+use kms_harness::cluster::Cluster;
+use kms_harness::metrics::metrics;
+use kms_harness::names::NodeName;
+use kms_harness::test_cluster::TestCluster;
+use kms_harness::wait::until;
+use kms_harness::xks_proxy::{ACCESS_KEY_ID, CERTIFICATE_LIFETIME, Fault, PATH, SECRET, TestProxy};
 use std::process::Command;
 use std::time::{SystemTime, UNIX_EPOCH};
 

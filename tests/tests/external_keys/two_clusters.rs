@@ -2,12 +2,12 @@
 
 use super::calls::{Caller, INVALID_STATE, PLAINTEXT, credential, fails, succeeds};
 use super::{REGION, configure};
-use crate::support::xks_proxy::{PATIENT, add_listener, offer_new_key, port};
-use crate::support::{CALL, create_key};
+use kms_harness::calls::{CALL, create_key};
+use kms_harness::ledger::within;
+use kms_harness::names::NodeName;
+use kms_harness::test_cluster::TestCluster;
+use kms_harness::xks_listener::{PATIENT, add_listener, offer_new_key, port};
 use kms_proto::kms::v1::{DisableKeyRequest, EnableKeyRequest};
-use kms_tests::ledger::within;
-use kms_tests::names::NodeName;
-use kms_tests::test_cluster::TestCluster;
 
 const OUTER_REGION: &str = "eu-west-1";
 const URI: &str = "https://localhost";

@@ -1,9 +1,9 @@
 //! A temporary failure is never blamed on the PIN, the configuration or a ciphertext.
 
 use super::{AAD, PLAINTEXT, SETTLED, round_trip, start, wait_for};
+use kms_harness::softhsm::{Code, Fault, HsmPair, PIN, worker};
+use kms_harness::wait::until;
 use kms_hsm::{Cause, HsmError, KeySync, check_connection};
-use kms_tests::softhsm::{Code, Fault, HsmPair, PIN, worker};
-use kms_tests::wait::until;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn busy_hsm_fails_each_step_of_connecting_temporarily() {

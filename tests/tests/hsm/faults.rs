@@ -1,9 +1,9 @@
 //! Misbehaving HSMs under load.
 
 use super::{AAD, PLAINTEXT, SETTLED, round_trip, start, wait_for};
+use kms_harness::softhsm::{Fault, HsmPair, PIN, worker};
+use kms_harness::wait::until_true;
 use kms_hsm::{Cause, GcmIv, HsmError, check_connection};
-use kms_tests::softhsm::{Fault, HsmPair, PIN, worker};
-use kms_tests::wait::until_true;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;

@@ -1,8 +1,8 @@
 //! Creating, copying, using and deleting keys.
 
 use super::{AAD, PLAINTEXT, round_trip, start, wait_for};
+use kms_harness::softhsm::{Fault, HsmPair};
 use kms_hsm::{Cause, CreateStep, HsmError, KeySync, MemberConfig};
-use kms_tests::softhsm::{Fault, HsmPair};
 use std::sync::Mutex;
 
 #[tokio::test(flavor = "multi_thread")]

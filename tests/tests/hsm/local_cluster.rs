@@ -1,9 +1,9 @@
 //! `scripts/local-cluster up --hsm`, which loads SoftHSM without the faulty module.
 
+use kms_harness::programs::{command, run};
+use kms_harness::summary::skipped;
+use kms_harness::test_cluster::TestCluster;
 use kms_local_cluster::hsm::softhsm_module;
-use kms_tests::programs::{command, run};
-use kms_tests::summary::skipped;
-use kms_tests::test_cluster::TestCluster;
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::time::Duration;

@@ -1,9 +1,9 @@
 //! A rejected PIN is never presented again, and every other reason for not connecting is named.
 
 use super::{SETTLED, start, wait_for};
+use kms_harness::softhsm::{Code, Fault, HsmPair, PIN, worker};
+use kms_harness::wait::until_true;
 use kms_hsm::{Cause, Cluster, check_connection};
-use kms_tests::softhsm::{Code, Fault, HsmPair, PIN, worker};
-use kms_tests::wait::until_true;
 use std::sync::Arc;
 
 #[tokio::test(flavor = "multi_thread")]

@@ -1,9 +1,9 @@
 //! `kmsd hsm prepare`.
 
 use super::{round_trip, start, wait_for};
-use kms_tests::cluster::ACCOUNT;
-use kms_tests::softhsm::{Fault, HsmPair, OFFICER_PIN, PIN, SoftHsm};
-use kms_tests::test_cluster::TestCluster;
+use kms_harness::cluster::ACCOUNT;
+use kms_harness::softhsm::{Fault, HsmPair, OFFICER_PIN, PIN, SoftHsm};
+use kms_harness::test_cluster::TestCluster;
 use std::fs;
 use std::process::{Command, Stdio};
 

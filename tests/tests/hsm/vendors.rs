@@ -1,10 +1,10 @@
 //! Tokens that differ from SoftHSM: the real NSS softoken, and imitations of other vendors' restrictions.
 
 use super::{AAD, start, wait_for};
-use crate::seals::support::{REGION, Witness, add_pkcs11, remove, restart_all};
+use kms_harness::seals::{REGION, Witness, add_pkcs11, remove, restart_all};
+use kms_harness::softhsm::{Fault, HsmPair, PIN, SoftHsm, worker};
+use kms_harness::test_cluster::TestCluster;
 use kms_hsm::{Cause, HsmError, check_connection};
-use kms_tests::softhsm::{Fault, HsmPair, PIN, SoftHsm, worker};
-use kms_tests::test_cluster::TestCluster;
 
 /// NSS generates the transfer key and the key. Each implementation then decrypts the other's ciphertexts.
 #[tokio::test(flavor = "multi_thread")]

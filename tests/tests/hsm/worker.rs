@@ -3,9 +3,9 @@
 use super::{SETTLED, wait_for};
 use anyhow::Context;
 use aws_lc_rs::rsa::{OAEP_SHA1_MGF1SHA1, OaepPublicEncryptingKey, PublicEncryptingKey};
+use kms_harness::softhsm::{Fault, HsmPair, PIN, SoftHsm, worker};
+use kms_harness::wait::{until, until_true};
 use kms_hsm::{Cause, KeySync, OaepHash, Token};
-use kms_tests::softhsm::{Fault, HsmPair, PIN, SoftHsm, worker};
-use kms_tests::wait::{until, until_true};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use std::fs;
@@ -102,7 +102,7 @@ async fn hung_worker_ends_with_its_input() -> anyhow::Result<()> {
     };
     hsm.inject(Fault::Hang);
     let (member, worker) = (hsm.member(), worker());
-    let mut command = kms_tests::programs::command(worker.program);
+    let mut command = kms_harness::programs::command(worker.program);
     command.args(worker.arguments).envs(member.environment);
     let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;
     // The request that loads the module: field 2 of the message, with the path in its field 1.

@@ -2,13 +2,13 @@
 
 use super::*;
 use kms_domain::feature_level::KMIP_LEVEL;
+use kms_harness::aws_profiles::OTHER_ACCOUNT;
+use kms_harness::certificates::CertificateFiles;
+use kms_harness::fault_proxy::FaultProxy;
+use kms_harness::files::private_folder;
+use kms_harness::region_links::RegionLinks;
+use kms_harness::test_cluster::THREE_REGIONS;
 use kms_proto::admin::v1::PromoteAfterLossRequest;
-use kms_tests::aws_profiles::OTHER_ACCOUNT;
-use kms_tests::certificates::CertificateFiles;
-use kms_tests::fault_proxy::FaultProxy;
-use kms_tests::files::private_folder;
-use kms_tests::region_links::RegionLinks;
-use kms_tests::test_cluster::THREE_REGIONS;
 
 const SECOND: &str = THREE_REGIONS[1];
 const THIRD: &str = THREE_REGIONS[2];

@@ -1,11 +1,11 @@
 //! Runs the recipes of `docs/guides/kmip.md` with real clients. The scripts are in `interop/kmip_clients`.
 
 use super::{REGION, start};
-use kms_tests::cluster::Cluster;
-use kms_tests::kmip::{add_client, port, script};
-use kms_tests::ports::PortBlock;
-use kms_tests::programs;
-use kms_tests::summary::skipped;
+use kms_harness::cluster::Cluster;
+use kms_harness::kmip::{add_client, port, script};
+use kms_harness::ports::PortBlock;
+use kms_harness::programs;
+use kms_harness::summary::skipped;
 use std::fs;
 use std::path::PathBuf;
 use std::time::Duration;

@@ -1,9 +1,9 @@
 //! The boundaries between KMIP and the AWS API, between scopes and between users, and the secrecy of values.
 
 use super::*;
-use crate::support::canaries::Canaries;
-use crate::support::{any_kms, create_key, ensure_deleted, iam};
-use kms_tests::kmip::revocation_list;
+use kms_harness::calls::{any_kms, create_key, ensure_deleted, iam};
+use kms_harness::canaries::Canaries;
+use kms_harness::kmip::revocation_list;
 use std::path::Path;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -69,7 +69,7 @@ async fn kms_keys_and_other_scopes_are_out_of_reach() -> anyhow::Result<()> {
             get_public_key(GetPublicKeyRequest),
             list_grants(ListGrantsRequest)
         );
-        let error = crate::support::encrypt(&mut kms, &reference, b"x")
+        let error = kms_harness::calls::encrypt(&mut kms, &reference, b"x")
             .await
             .unwrap_err();
         assert!(error.to_string().contains("does not exist"), "{error}");
@@ -194,7 +194,7 @@ async fn calls_are_audited_and_values_reach_no_log_or_file() -> anyhow::Result<(
     }
     assert!(trail.contains("InvalidFieldException"), "{trail}");
     assert_eq!(canaries.found_in(trail.as_bytes(), None), None);
-    let metrics = crate::operating::logging::metrics(&cluster, node)?;
+    let metrics = kms_harness::metrics::metrics(&cluster, node)?;
     assert!(
         metrics
             .lines()

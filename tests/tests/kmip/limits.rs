@@ -1,7 +1,7 @@
 //! The limits of messages and objects, and the rules of batches.
 
 use super::*;
-use crate::security::malformed_messages::resident_kib;
+use kms_harness::memory::resident_kib;
 use kms_kmip::REQUEST_BYTES_MAX;
 
 fn request_header(length: usize) -> Vec<u8> {

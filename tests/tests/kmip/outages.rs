@@ -1,8 +1,8 @@
 //! A node that cannot know whether an object exists must not report that it is absent.
 
 use super::*;
-use crate::recovery::backups::{plan_first, restore_on};
-use crate::seals::support::sealed_reason;
+use kms_harness::restore::{plan_first, restore_on};
+use kms_harness::seals::sealed_reason;
 
 const OTHER: &str = "eu-west-1";
 

@@ -2,15 +2,15 @@
 
 use super::clients::{PYTHON, Scripts, has_tools};
 use super::{REGION, start};
-use crate::recovery::backups::{kmsd, plan_first};
-use crate::support::SETTLED;
-use kms_tests::aws_profiles::OTHER_ACCOUNT;
-use kms_tests::cluster::{ACCOUNT, Cluster};
-use kms_tests::continuous_backup::{configure, in_folder, wait_until_covered};
-use kms_tests::kmip::{enable, port};
-use kms_tests::summary::figure;
-use kms_tests::test_cluster::{THREE_REGIONS, TestCluster, rounds};
-use kms_tests::wait::{until, until_true};
+use kms_harness::aws_profiles::OTHER_ACCOUNT;
+use kms_harness::calls::SETTLED;
+use kms_harness::cluster::{ACCOUNT, Cluster};
+use kms_harness::continuous_backup::{configure, in_folder, wait_until_covered};
+use kms_harness::kmip::{enable, port};
+use kms_harness::restore::{kmsd, plan_first};
+use kms_harness::summary::figure;
+use kms_harness::test_cluster::{THREE_REGIONS, TestCluster, rounds};
+use kms_harness::wait::{until, until_true};
 use std::fs;
 use std::pin::pin;
 use std::time::Duration;

@@ -1,11 +1,11 @@
 //! Council membership. Forming the council needs every region. Later changes need a majority, and any member
 //! can propose them.
 
-use crate::support::SETTLED;
-use kms_tests::cluster::Cluster;
-use kms_tests::names::NodeName;
-use kms_tests::test_cluster::TestCluster;
-use kms_tests::wait::until;
+use kms_harness::calls::SETTLED;
+use kms_harness::cluster::Cluster;
+use kms_harness::names::NodeName;
+use kms_harness::test_cluster::TestCluster;
+use kms_harness::wait::until;
 use serde_json::Value;
 
 const HERE: &str = "us-east-1";

@@ -1,12 +1,13 @@
 //! A ciphertext from any region decrypts in every region with a replica, even after three rotations and a
 //! primary move, and while the other regions are down.
 
-use crate::support::{SETTLED, any_kms, confirmed, create_key, describe, enabled, encrypt, replicate};
-use kms_proto::kms::v1::{RotateKeyOnDemandRequest, UpdatePrimaryRegionRequest};
-use kms_tests::cluster::Cluster;
-use kms_tests::ledger::decrypt;
-use kms_tests::test_cluster::{THREE_REGIONS, TestCluster, long};
-use kms_tests::wait::until;
+use kms_harness::calls::{SETTLED, any_kms, confirmed, create_key, describe, encrypt, replicate};
+use kms_harness::cluster::Cluster;
+use kms_harness::failover::move_primary;
+use kms_harness::ledger::decrypt;
+use kms_harness::test_cluster::{THREE_REGIONS, TestCluster, long};
+use kms_harness::wait::until;
+use kms_proto::kms::v1::RotateKeyOnDemandRequest;
 
 type Ciphertexts = Vec<(Vec<u8>, Vec<u8>)>;
 
@@ -63,33 +64,6 @@ async fn rotate(cluster: &Cluster, primary: &str, key: &str) -> anyhow::Result<(
         },
     )
     .await
-}
-
-pub(crate) async fn move_primary(cluster: &Cluster, from: &str, to: &str, key: &str) -> anyhow::Result<()> {
-    let request = UpdatePrimaryRegionRequest {
-        key_id: key.to_owned(),
-        primary_region: to.to_owned(),
-    };
-    confirmed(&any_kms(cluster, from)?, request, |mut kms, request| async move {
-        kms.update_primary_region(request).await
-    })
-    .await?;
-    until(&format!("{to} to be primary everywhere"), SETTLED, || async {
-        for region in cluster.regions() {
-            let metadata = describe(&mut any_kms(cluster, region)?, key).await?;
-            let primary = metadata
-                .multi_region_configuration
-                .and_then(|c| c.primary_key)
-                .map(|k| k.region);
-            anyhow::ensure!(primary.as_deref() == Some(to), "{region} reports {primary:?}");
-        }
-        Ok(())
-    })
-    .await?;
-    for region in cluster.regions() {
-        enabled(cluster, region, key).await?;
-    }
-    Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

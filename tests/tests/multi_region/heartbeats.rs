@@ -1,10 +1,10 @@
 //! Region heartbeats show an operator whether a peer region is reachable, and for how long it has not been.
 
-use crate::support::SETTLED;
 use anyhow::Context;
-use kms_tests::cluster::Cluster;
-use kms_tests::test_cluster::TestCluster;
-use kms_tests::wait::until;
+use kms_harness::calls::SETTLED;
+use kms_harness::cluster::Cluster;
+use kms_harness::test_cluster::TestCluster;
+use kms_harness::wait::until;
 use serde_json::Value;
 
 const HERE: &str = "us-east-1";

@@ -1,13 +1,13 @@
 //! Replication and primary moves work over high-latency links. The test reports how long they take.
 
-use crate::support::{self, CALL, SETTLED, any_kms, create_key, describe, enabled, replicate};
 use anyhow::Context;
+use kms_harness::calls::{self, CALL, SETTLED, any_kms, create_key, describe, enabled, replicate};
+use kms_harness::ledger::within;
+use kms_harness::region_links::RegionLinks;
+use kms_harness::summary::figure;
+use kms_harness::test_cluster::{THREE_REGIONS, TestCluster, rounds};
+use kms_harness::wait::until;
 use kms_proto::kms::v1::{EnableKeyRotationRequest, GetKeyRotationStatusRequest, UpdatePrimaryRegionRequest};
-use kms_tests::ledger::within;
-use kms_tests::region_links::RegionLinks;
-use kms_tests::summary::figure;
-use kms_tests::test_cluster::{THREE_REGIONS, TestCluster, rounds};
-use kms_tests::wait::until;
 use std::time::{Duration, Instant};
 
 /// The one-way delay between any two regions.
@@ -65,7 +65,7 @@ async fn changes_and_primary_moves_complete_over_slow_links() -> anyhow::Result<
             let mut kms = any_kms(&cluster, home)?;
             describe(&mut kms, &key).await?;
             let began = Instant::now();
-            support::confirmed(&kms, request, |mut kms, request| async move {
+            calls::confirmed(&kms, request, |mut kms, request| async move {
                 kms.enable_key_rotation(request).await
             })
             .await?;
@@ -90,7 +90,7 @@ async fn changes_and_primary_moves_complete_over_slow_links() -> anyhow::Result<
             primary_region: next.to_owned(),
         };
         let began = Instant::now();
-        support::confirmed(
+        calls::confirmed(
             &any_kms(&cluster, home)?,
             request,
             |mut kms, request| async move { kms.update_primary_region(request).await },

@@ -1,12 +1,12 @@
 //! `kmsctl disaster readiness` predicts a real outage. `readiness.py` seeds the mistakes and makes the calls.
 
-use super::stand_in::enable_stand_in;
-use crate::security::hostile_http;
-use kms_tests::cluster::Cluster;
-use kms_tests::interop::python;
-use kms_tests::names::NodeName;
-use kms_tests::summary::skipped;
-use kms_tests::test_cluster::TestCluster;
+use kms_harness::cluster::Cluster;
+use kms_harness::failover::enable_stand_in;
+use kms_harness::interop::python;
+use kms_harness::names::NodeName;
+use kms_harness::programs::run_python;
+use kms_harness::summary::skipped;
+use kms_harness::test_cluster::TestCluster;
 use std::time::Duration;
 
 const LOST: &str = "us-east-1";
@@ -17,7 +17,7 @@ async fn run(cluster: &Cluster, step: &str) -> anyhow::Result<()> {
     let kmsctl = cluster.binaries().kmsctl.display().to_string();
     let config = cluster.kmsctl_config().display().to_string();
     let arguments = [step, kmsctl.as_str(), config.as_str(), LOST, STAND_IN];
-    hostile_http::run(cluster, "readiness.py", &arguments, DONE_WITHIN).await?;
+    run_python(cluster, "readiness.py", &arguments, DONE_WITHIN).await?;
     Ok(())
 }
 

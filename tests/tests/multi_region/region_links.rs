@@ -1,21 +1,21 @@
 //! Failures of the links between regions lose no change and leak no resource. Commands that need an
 //! unreachable region report that it is unreachable.
 
-use crate::support::{CALL, SETTLED, create_key, describe, enabled, replicate};
 use anyhow::Context;
+use kms_harness::calls::{CALL, SETTLED, create_key, describe, enabled, replicate};
+use kms_harness::client::Kms;
+use kms_harness::cluster::{ACCOUNT, Cluster};
+use kms_harness::fault_proxy::{Direction, FaultProxy};
+use kms_harness::ledger::within;
+use kms_harness::memory::memory;
+use kms_harness::names::NodeName;
+use kms_harness::region_links::RegionLinks;
+use kms_harness::summary::figure;
+use kms_harness::test_cluster::{TestCluster, rounds};
+use kms_harness::wait::until;
 use kms_proto::kms::v1::{
     EnableKeyRotationRequest, GetKeyRotationStatusRequest, ReplicateKeyRequest, UpdatePrimaryRegionRequest,
 };
-use kms_tests::bench::scale::memory;
-use kms_tests::client::Kms;
-use kms_tests::cluster::{ACCOUNT, Cluster};
-use kms_tests::fault_proxy::{Direction, FaultProxy};
-use kms_tests::ledger::within;
-use kms_tests::names::NodeName;
-use kms_tests::region_links::RegionLinks;
-use kms_tests::summary::figure;
-use kms_tests::test_cluster::{TestCluster, rounds};
-use kms_tests::wait::until;
 use std::process::Stdio;
 use tokio::io::{AsyncBufReadExt, BufReader, Lines};
 use tokio::process::{Child, ChildStderr, Command};

@@ -1,37 +1,27 @@
 //! A region serves requests that are signed for another. `stand_in.py` makes most of the calls.
 
-use crate::clients::forwarding::client;
-use crate::operating::logging::gauge;
-use crate::recovery::backups::{plan_first, restore_on};
-use crate::security::hostile_http;
-use crate::support::{SETTLED, any_kms, create_key, iam, replicate};
 use anyhow::Context;
 use aws_sdk_kms::error::ProvideErrorMetadata;
-use kms_tests::cluster::{ACCOUNT, Cluster};
-use kms_tests::health::{Probe, enable_probes, kmsctl_status};
-use kms_tests::interop::python;
-use kms_tests::names::NodeName;
-use kms_tests::summary::skipped;
-use kms_tests::test_cluster::TestCluster;
-use kms_tests::wait::until;
+use kms_harness::aws_sdk::client_for;
+use kms_harness::calls::{SETTLED, any_kms, create_key, iam, replicate};
+use kms_harness::cluster::{ACCOUNT, Cluster};
+use kms_harness::failover::{GUEST_SESSIONS, enable_stand_in};
+use kms_harness::health::{Probe, enable_probes, kmsctl_status};
+use kms_harness::interop::python;
+use kms_harness::metrics::gauge;
+use kms_harness::names::NodeName;
+use kms_harness::programs::run_python;
+use kms_harness::restore::{plan_first, restore_on};
+use kms_harness::summary::skipped;
+use kms_harness::test_cluster::TestCluster;
+use kms_harness::wait::until;
 use std::fs;
 use std::time::{Duration, Instant};
 
 const ADDRESSED: &str = "us-east-1";
 const STAND_IN: &str = "eu-west-1";
 const SAVED: &str = "saved.json";
-const GUEST_SESSIONS: &str = "guest_sessions = true";
 const DONE_WITHIN: Duration = Duration::from_secs(600);
-
-/// Lets us-east-1 and eu-west-1 stand in for each other. Call it before the nodes start.
-pub(crate) fn enable_stand_in(cluster: &Cluster) -> anyhow::Result<()> {
-    let section = format!("\n[stand_in]\nregions = [{ADDRESSED:?}, {STAND_IN:?}]\n{GUEST_SESSIONS}\n");
-    for node in cluster.nodes() {
-        let path = cluster.node(&node).config();
-        fs::write(&path, fs::read_to_string(&path)? + &section)?;
-    }
-    Ok(())
-}
 
 /// Starts two regions that share a linked and an unlinked key. Returns `None` after reporting a skip.
 async fn start(test: &str) -> anyhow::Result<Option<TestCluster>> {
@@ -57,7 +47,7 @@ async fn start(test: &str) -> anyhow::Result<Option<TestCluster>> {
 
 async fn run(cluster: &Cluster, step: &str) -> anyhow::Result<()> {
     let file = cluster.folder().join(SAVED).display().to_string();
-    hostile_http::run(
+    run_python(
         cluster,
         "stand_in.py",
         &[step, &file, ADDRESSED, STAND_IN],
@@ -103,7 +93,7 @@ async fn ciphertexts_and_guest_sessions_outlast_an_outage() -> anyhow::Result<()
     cluster.region_ready(STAND_IN).await?;
     run(&cluster, "outage").await?;
     assert_eq!(gauge(&cluster, &stand_in, "kms_standing_in")?, 1.0);
-    crate::support::reported(&cluster, "standing_in", ADDRESSED).await?;
+    kms_harness::calls::reported(&cluster, "standing_in", ADDRESSED).await?;
     let status = String::from_utf8(kmsctl_status(&cluster).await?.stdout)?;
     assert!(
         status.contains("eu-west-1 has stood in for us-east-1"),
@@ -140,7 +130,7 @@ async fn fenced_region_fails_its_probe_and_lets_callers_retry() -> anyhow::Resul
     let probe = Probe::of(&cluster, &node);
     assert_eq!(probe.is_ready(SETTLED).await, Some(true));
     assert_eq!(probe.serves_keys(SETTLED).await, Some(false));
-    let kms = client(&cluster, ADDRESSED, ADDRESSED, &newer_than_backup)?;
+    let kms = client_for(&cluster, ADDRESSED, ADDRESSED, &newer_than_backup)?;
     let sent_at = Instant::now();
     let error = kms.generate_random().number_of_bytes(1).send().await.unwrap_err();
     assert_eq!(error.code(), Some("KeyUnavailableException"), "{error:?}");

@@ -1,16 +1,16 @@
 //! The commands of `kmsctl kmip` that manage objects.
 
-use crate::region::clocks::move_clock;
-use crate::support::{SETTLED, create_key, reported};
 use anyhow::{Context, ensure};
 use kms_domain::vocabulary::KmipOperation::Destroy;
+use kms_harness::calls::{SETTLED, create_key, reported};
+use kms_harness::cluster::{ACCOUNT, Cluster};
+use kms_harness::continuous_backup::{configure, in_folder, wait_until_covered};
+use kms_harness::faults::move_clock;
+use kms_harness::kmip::{Client, add_client, enable};
+use kms_harness::names::NodeName;
+use kms_harness::test_cluster::TestCluster;
+use kms_harness::wait::until;
 use kms_kmip::requests::{name, on, register_key};
-use kms_tests::cluster::{ACCOUNT, Cluster};
-use kms_tests::continuous_backup::{configure, in_folder, wait_until_covered};
-use kms_tests::kmip::{Client, add_client, enable};
-use kms_tests::names::NodeName;
-use kms_tests::test_cluster::TestCluster;
-use kms_tests::wait::until;
 use serde_json::{Value, json};
 
 const US: &str = "us-east-1";

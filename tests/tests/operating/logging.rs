@@ -2,15 +2,16 @@
 
 mod memory;
 
-use crate::support::{CALL, SETTLED, create_key, encrypt, log_lines, start_with_stable_leader};
 use anyhow::Context;
-use kms_tests::cluster::{Cluster, Endpoint};
-use kms_tests::names::NodeName;
-use kms_tests::replacement::wait_for_leader;
-use kms_tests::test_cluster::TestCluster;
-use kms_tests::wait::until_true;
-use std::io::{PipeReader, Read, Write, pipe};
-use std::net::{TcpListener, TcpStream};
+use kms_harness::calls::{SETTLED, create_key, encrypt, log_lines, start_with_stable_leader};
+use kms_harness::cluster::{Cluster, Endpoint};
+use kms_harness::metrics::{gauge, metrics, value};
+use kms_harness::names::NodeName;
+use kms_harness::replacement::wait_for_leader;
+use kms_harness::test_cluster::TestCluster;
+use kms_harness::wait::until_true;
+use std::io::{PipeReader, Write, pipe};
+use std::net::TcpListener;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
@@ -20,33 +21,6 @@ const REGION: &str = "us-east-1";
 async fn one_node(test: &str, filter: &str) -> anyhow::Result<(TestCluster, NodeName)> {
     let cluster = TestCluster::make(test, &[REGION], 1, |plan| plan.log_filter = filter.to_owned()).await?;
     Ok((cluster, NodeName::new(REGION, 1)))
-}
-
-/// Returns the body of a node's `/metrics` page.
-pub(crate) fn metrics(cluster: &Cluster, node: &NodeName) -> anyhow::Result<String> {
-    let mut stream = TcpStream::connect(("127.0.0.1", cluster.port(node, Endpoint::Metrics)))?;
-    stream.set_read_timeout(Some(CALL))?;
-    stream.write_all(b"GET /metrics HTTP/1.0\r\nHost: localhost\r\n\r\n")?;
-    let mut response = String::new();
-    stream.read_to_string(&mut response)?;
-    let (_, text) = response
-        .split_once("\r\n\r\n")
-        .context("the response has no body")?;
-    Ok(text.to_owned())
-}
-
-/// Returns the current value of one of a node's metrics.
-pub(crate) fn gauge(cluster: &Cluster, node: &NodeName, name: &str) -> anyhow::Result<f64> {
-    value(&metrics(cluster, node)?, name)
-}
-
-/// Returns the value of a series. `name` must include any labels.
-fn value(metrics: &str, name: &str) -> anyhow::Result<f64> {
-    let mut lines = metrics.lines().filter_map(|line| line.split_once(' '));
-    let (_, value) = lines
-        .find(|(found, _)| *found == name)
-        .with_context(|| format!("no {name}"))?;
-    Ok(value.parse()?)
 }
 
 /// Starts a node whose standard output and standard error go into one pipe.

@@ -1,11 +1,11 @@
 //! Files as editors and shells save them, and callers' text on an operator's terminal.
 
-use crate::recovery::backups::kmsd;
-use crate::support::{SETTLED, kmsctl_json};
 use anyhow::Context;
-use kms_tests::cluster::Cluster;
-use kms_tests::test_cluster::TestCluster;
-use kms_tests::wait::until;
+use kms_harness::calls::{SETTLED, kmsctl_json};
+use kms_harness::cluster::Cluster;
+use kms_harness::restore::kmsd;
+use kms_harness::test_cluster::TestCluster;
+use kms_harness::wait::until;
 use std::fs;
 use std::path::Path;
 

@@ -1,14 +1,13 @@
 //! Status output and errors give operators the real cause of a problem.
 
-use crate::region::clocks::lead;
-use crate::support::{CALL, SETTLED, any_kms, create_key, replicate};
+use kms_harness::calls::{CALL, SETTLED, any_kms, create_key, replicate};
+use kms_harness::cluster::{Cluster, Endpoint};
+use kms_harness::ledger::within;
+use kms_harness::names::NodeName;
+use kms_harness::replacement::{add_once, lead, remove_once, start_new_node, wait_for_leader};
+use kms_harness::test_cluster::TestCluster;
+use kms_harness::wait::until;
 use kms_proto::admin::v1::RemoveNodeRequest;
-use kms_tests::cluster::{Cluster, Endpoint};
-use kms_tests::ledger::within;
-use kms_tests::names::NodeName;
-use kms_tests::replacement::{add_once, remove_once, start_new_node, wait_for_leader};
-use kms_tests::test_cluster::TestCluster;
-use kms_tests::wait::until;
 use nix::sys::signal::Signal;
 
 const REGION: &str = "us-east-1";

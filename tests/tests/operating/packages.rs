@@ -6,11 +6,11 @@ mod machine;
 
 use crate::operating::setup::first_region;
 use anyhow::Context;
-use kms_tests::cluster::Binaries;
-use kms_tests::ports::PortBlock;
-use kms_tests::scratch::Scratch;
-use kms_tests::summary::{figure, skipped};
-use kms_tests::test_cluster::binaries;
+use kms_harness::cluster::Binaries;
+use kms_harness::ports::PortBlock;
+use kms_harness::scratch::Scratch;
+use kms_harness::summary::{figure, skipped};
+use kms_harness::test_cluster::binaries;
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::process::Command;

@@ -9,13 +9,14 @@ mod renewal;
 mod runbooks;
 mod seals;
 
+use kms_harness::programs::shell;
 use anyhow::Context;
-use kms_tests::cluster::Binaries;
-use kms_tests::ports::PortBlock;
-use kms_tests::process::NodeFiles;
-use kms_tests::scratch::Scratch;
-use kms_tests::test_cluster::binaries;
-use kms_tests::wait::until;
+use kms_harness::cluster::Binaries;
+use kms_harness::ports::PortBlock;
+use kms_harness::process::NodeFiles;
+use kms_harness::scratch::Scratch;
+use kms_harness::test_cluster::binaries;
+use kms_harness::wait::until;
 use nix::sys::signal::Signal;
 use std::path::Path;
 use std::process::Command;
@@ -175,7 +176,7 @@ async fn region_grows_and_lost_secrets_are_never_regenerated() -> anyhow::Result
 #[tokio::test(flavor = "multi_thread")]
 async fn regions_with_ipv6_addresses_are_set_up_and_replicate() -> anyhow::Result<()> {
     if std::net::TcpListener::bind("[::1]:0").is_err() {
-        kms_tests::summary::skipped("setup with IPv6", "the loopback interface has no IPv6 address");
+        kms_harness::summary::skipped("setup with IPv6", "the loopback interface has no IPv6 address");
         return Ok(());
     }
     let ports = PortBlock::take()?;
@@ -186,13 +187,13 @@ async fn regions_with_ipv6_addresses_are_set_up_and_replicate() -> anyhow::Resul
         plan += &format!("regions.{node} = \"[::1]:{}\"\n", ports.base() + offset);
     }
     std::fs::write(folder.join("plan.toml"), plan)?;
-    manual::shell(folder, "kmsctl setup plan.toml --out out").await?;
+    shell(folder, "kmsctl setup plan.toml --out out").await?;
     let mut nodes = Nodes::default();
     nodes.start_all(&binaries()?, &folder.join("out"))?;
     let script = "kmsctl setup apply plan.toml --out out
         kmsctl --config out/operators/alice/kmsctl.toml --timeout 60s keys create --replica us-east-1
         kmsctl setup plan.toml --out out";
-    let printed = manual::shell(folder, script).await?;
+    let printed = shell(folder, script).await?;
     assert!(printed.contains("All files are up to date"), "{printed}");
     drop(nodes);
     scratch.passed();

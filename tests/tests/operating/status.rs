@@ -6,10 +6,10 @@ mod key_stores;
 mod nodes;
 mod regions;
 
-use crate::support::SETTLED;
 use anyhow::{Context, ensure};
-use kms_tests::cluster::Cluster;
-use kms_tests::wait::until;
+use kms_harness::calls::SETTLED;
+use kms_harness::cluster::Cluster;
+use kms_harness::wait::until;
 use serde_json::Value;
 use std::io::Write;
 use std::path::Path;

@@ -1,10 +1,10 @@
 //! The systemd unit, readiness notifications, and the effect of signals on a node.
 
-use crate::support::SETTLED;
-use kms_tests::scratch::Scratch;
-use kms_tests::summary::skipped;
-use kms_tests::test_cluster::{TestCluster, binaries};
-use kms_tests::wait::until;
+use kms_harness::calls::SETTLED;
+use kms_harness::scratch::Scratch;
+use kms_harness::summary::skipped;
+use kms_harness::test_cluster::{TestCluster, binaries};
+use kms_harness::wait::until;
 use nix::sys::signal::Signal;
 use nix::sys::stat::Mode;
 use std::fs;

@@ -1,15 +1,15 @@
 //! Operators abandon the replicas in a region that they believe is permanently lost. The keys continue to
 //! work without those replicas.
 
-use crate::support::{
+use anyhow::Context;
+use kms_harness::calls::{
     CALL, SETTLED, any_kms, create_key, describe, enabled, encrypt, ensure_deleted, replicate,
 };
-use anyhow::Context;
+use kms_harness::cluster::Cluster;
+use kms_harness::ledger::{decrypt, within};
+use kms_harness::test_cluster::{THREE_REGIONS, TestCluster};
+use kms_harness::wait::until;
 use kms_proto::kms::v1::{RotateKeyOnDemandRequest, ScheduleKeyDeletionRequest};
-use kms_tests::cluster::Cluster;
-use kms_tests::ledger::{decrypt, within};
-use kms_tests::test_cluster::{THREE_REGIONS, TestCluster};
-use kms_tests::wait::until;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 const HOUR_MS: u64 = 3_600 * 1_000;

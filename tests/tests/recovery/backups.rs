@@ -11,25 +11,26 @@ pub(crate) mod revocations;
 mod runbook;
 mod without_majority;
 
-use crate::clients::rust_sdk::client;
-use crate::operating::logging::gauge;
-use crate::region::replacement::copy_folder;
-use crate::support::documented_commands::run;
-use crate::support::{
-    CALL, SETTLED, any_kms, confirmed, create_key, describe, enabled, encrypt, kmsctl_json, replicate, status,
-};
 use anyhow::Context;
 use aws_sdk_kms::error::ProvideErrorMetadata;
 use aws_sdk_kms::primitives::Blob;
+use kms_harness::aws_sdk::client;
+use kms_harness::calls::{
+    CALL, SETTLED, any_kms, confirmed, create_key, describe, enabled, encrypt, kmsctl_json, replicate, status,
+};
+use kms_harness::client::exception;
+use kms_harness::cluster::{ACCOUNT, Cluster, Plan};
+use kms_harness::documented_commands::run;
+use kms_harness::ledger::{decrypt, within};
+use kms_harness::metrics::gauge;
+use kms_harness::names::NodeName;
+use kms_harness::replacement::{add_node, start_new_node};
+use kms_harness::restore::{keep_backups, kmsd, plan_first, raft_address, restore_on};
+use kms_harness::scratch::copy_folder;
+use kms_harness::summary::figure;
+use kms_harness::test_cluster::{THREE_REGIONS, TestCluster};
+use kms_harness::wait::until;
 use kms_proto::kms::v1::{RotateKeyOnDemandRequest, ScheduleKeyDeletionRequest};
-use kms_tests::client::exception;
-use kms_tests::cluster::{ACCOUNT, Cluster, Endpoint, Plan};
-use kms_tests::ledger::{decrypt, within};
-use kms_tests::names::NodeName;
-use kms_tests::replacement::{add_node, start_new_node};
-use kms_tests::summary::figure;
-use kms_tests::test_cluster::{THREE_REGIONS, TestCluster};
-use kms_tests::wait::until;
 use serde_json::Value;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -61,36 +62,12 @@ fn back_up(cluster: &Cluster, region: &str, name: &str) -> anyhow::Result<(Strin
     Ok((file, created["Backup"].clone()))
 }
 
-pub(crate) fn kmsd(cluster: &Cluster, arguments: &[&str]) -> anyhow::Result<String> {
-    kmsd_with(cluster, &[], arguments)
-}
-
-fn kmsd_with(
-    cluster: &Cluster,
-    environment: &[(String, String)],
-    arguments: &[&str],
-) -> anyhow::Result<String> {
-    eprintln!("$ kmsd {}", arguments.join(" "));
-    let mut command = Command::new(&cluster.binaries().kmsd);
-    let output = command
-        .envs(environment.iter().cloned())
-        .args(arguments)
-        .output()?;
-    let errors = String::from_utf8_lossy(&output.stderr);
-    anyhow::ensure!(output.status.success(), "{errors}");
-    Ok(String::from_utf8(output.stdout)?)
-}
-
 /// Replaces the region's nodes by one new node, and restores it. `source` is the flag and path for `kmsd
 /// restore`.
 async fn restore(cluster: &mut Cluster, region: &str, source: [&str; 2]) -> anyhow::Result<NodeName> {
     let first = plan_first(cluster, region)?;
     restore_on(cluster, region, &first, source).await?;
     Ok(first)
-}
-
-pub(crate) fn raft_address(cluster: &Cluster, node: &NodeName) -> String {
-    format!("127.0.0.1:{}", cluster.port(node, Endpoint::Raft))
 }
 
 /// Returns the restore runbook with the configuration and address of `first` in place of the examples.
@@ -112,61 +89,6 @@ async fn wait_until_unfenced(cluster: &Cluster, region: &str) -> anyhow::Result<
         },
     )
     .await
-}
-
-/// Writes the files for the first node of a restored region, and drops the old nodes from the cluster's plan.
-pub(crate) fn plan_first(cluster: &mut Cluster, region: &str) -> anyhow::Result<NodeName> {
-    let old = cluster.nodes_of(region);
-    let first = cluster.plan_node(region)?;
-    // Advertise only the new node to the peers.
-    let config = cluster.node(&first).config();
-    let text = std::fs::read_to_string(&config)?;
-    let own = format!(
-        "\"https://127.0.0.1:{}\"",
-        cluster.port(&first, Endpoint::Replication)
-    );
-    let is_list = |line: &&str| line.starts_with("region_endpoints");
-    let line = text
-        .lines()
-        .find(is_list)
-        .context("the configuration has no region_endpoints")?;
-    std::fs::write(
-        &config,
-        text.replace(line, &format!("region_endpoints = [{own}]")),
-    )?;
-    for node in &old {
-        cluster.forget_node(node)?;
-    }
-    Ok(first)
-}
-
-/// Runs `kmsd restore` on `first`, checks that a second restore is rejected, and starts the node.
-pub(crate) async fn restore_on(
-    cluster: &Cluster,
-    region: &str,
-    first: &NodeName,
-    source: [&str; 2],
-) -> anyhow::Result<()> {
-    let config = cluster.node(first).config().display().to_string();
-    let address = raft_address(cluster, first);
-    let output = kmsd_with(
-        cluster,
-        cluster.environment(first),
-        &[
-            "restore",
-            "--config",
-            &config,
-            "--raft-address",
-            &address,
-            source[0],
-            source[1],
-        ],
-    )?;
-    assert!(output.contains("It is fenced"), "{output}");
-    let again = kmsd(cluster, &["restore", "--config", &config, source[0], source[1]]).unwrap_err();
-    assert!(again.to_string().contains("is not empty"), "{again}");
-    cluster.start(first)?;
-    cluster.region_ready(region).await
 }
 
 /// Checks that the region rejects Encrypt and changes because it is fenced, and that its metric shows the
@@ -358,20 +280,6 @@ async fn region_is_restored_from_one_surviving_disk() -> anyhow::Result<()> {
     assert_eq!(decrypt(&mut any_kms(&cluster, LOST)?, &kept).await?, b"kept");
     cluster.passed();
     Ok(())
-}
-
-/// Adds a `[backup]` section with `settings` to the node's configuration, and restarts the node. Returns the
-/// backup folder.
-pub(crate) fn keep_backups(cluster: &Cluster, node: &NodeName, settings: &str) -> anyhow::Result<PathBuf> {
-    let (config, folder) = (cluster.node(node).config(), cluster.folder().join("backups"));
-    let text = std::fs::read_to_string(&config)?;
-    std::fs::write(
-        &config,
-        format!("{text}\n[backup]\nfolder = {folder:?}\n{settings}\n"),
-    )?;
-    cluster.stop(node)?;
-    cluster.start(node)?;
-    Ok(folder)
 }
 
 fn status_of_access_key(cluster: &Cluster, region: &str) -> anyhow::Result<Value> {

@@ -1,15 +1,15 @@
 //! Repeatedly loses a region during rotations. Each key must fail over to the region that the dry run
 //! predicted, and the lost region must follow the new primary when it returns.
 
-use crate::recovery::failover::{LOST, SUCCESSOR, THIRD, disaster, primary};
-use crate::support::imports::rotate_now;
-use crate::support::{SETTLED, any_kms, create_key, enabled, encrypt, replicate};
 use anyhow::Context;
-use kms_tests::cluster::Cluster;
-use kms_tests::ledger::decrypt;
-use kms_tests::summary::figure;
-use kms_tests::test_cluster::{THREE_REGIONS, TestCluster, rounds};
-use kms_tests::wait::until;
+use kms_harness::calls::{SETTLED, any_kms, create_key, enabled, encrypt, replicate};
+use kms_harness::cluster::Cluster;
+use kms_harness::failover::{LOST, SUCCESSOR, THIRD, disaster, primary};
+use kms_harness::imports::rotate_now;
+use kms_harness::ledger::decrypt;
+use kms_harness::summary::figure;
+use kms_harness::test_cluster::{THREE_REGIONS, TestCluster, rounds};
+use kms_harness::wait::until;
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
 use std::collections::BTreeMap;

@@ -8,26 +8,25 @@ mod excluded;
 mod reports;
 mod returning;
 
-pub(crate) use break_glass::{add_operator, two_operators};
-
-use crate::clients::rust_sdk::client;
-use crate::operating::logging::gauge;
-use crate::support::{
-    CALL, SETTLED, any_kms, confirmed, create_key, describe, enabled, encrypt, replicate, with_id,
-};
 use anyhow::Context;
 use aws_sdk_kms::primitives::Blob;
+use kms_harness::aws_sdk::client;
+use kms_harness::calls::{
+    CALL, SETTLED, any_kms, confirmed, create_key, enabled, encrypt, replicate, with_id,
+};
+use kms_harness::client::Kms;
+use kms_harness::cluster::{ACCOUNT, Cluster};
+use kms_harness::failover::{LOST, SUCCESSOR, THIRD, disaster, kill_and_promote, primary};
+use kms_harness::ledger::{decrypt, within};
+use kms_harness::metrics::gauge;
+use kms_harness::names::NodeName;
+use kms_harness::region_links::RegionLinks;
+use kms_harness::replacement::wait_for_leader;
+use kms_harness::test_cluster::{THREE_REGIONS, TestCluster, rounds};
+use kms_harness::wait::{until, until_true};
 use kms_proto::kms::v1::{
     EnableKeyRotationRequest, GetKeyRotationStatusRequest, ReplicateKeyRequest, RotateKeyOnDemandRequest,
 };
-use kms_tests::client::Kms;
-use kms_tests::cluster::{ACCOUNT, Cluster};
-use kms_tests::ledger::{decrypt, within};
-use kms_tests::names::NodeName;
-use kms_tests::region_links::RegionLinks;
-use kms_tests::replacement::wait_for_leader;
-use kms_tests::test_cluster::{THREE_REGIONS, TestCluster, rounds};
-use kms_tests::wait::{until, until_true};
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -36,17 +35,8 @@ use std::time::{Duration, Instant};
 use tokio::task::JoinSet;
 use tonic::Status;
 
-pub(crate) const LOST: &str = "us-east-1";
-pub(crate) const SUCCESSOR: &str = "eu-west-1";
-pub(crate) const THIRD: &str = "ap-southeast-1";
-
 /// An account whose home is the lost region.
 const TENANT: &str = "444455556666";
-
-pub(crate) fn disaster(cluster: &Cluster, region: &str, arguments: &[&str]) -> anyhow::Result<Value> {
-    let command = [&["--context", region, "--output", "json", "disaster"], arguments].concat();
-    Ok(serde_json::from_str(&cluster.kmsctl(&command)?)?)
-}
 
 /// Creates keys in the region that will be lost, with replicas in both others. Returns a ciphertext for each
 /// key.
@@ -86,30 +76,6 @@ async fn keys_everywhere(cluster: &Cluster, count: usize) -> anyhow::Result<BTre
         }
     }
     Ok(keys)
-}
-
-/// Returns a key's primary region as `region` reports it.
-pub(crate) async fn primary(cluster: &Cluster, region: &str, key: &str) -> anyhow::Result<String> {
-    let metadata = describe(&mut any_kms(cluster, region)?, key).await?;
-    let set = metadata
-        .multi_region_configuration
-        .context("a multi-Region key")?;
-    Ok(set.primary_key.context("it has a primary")?.region)
-}
-
-/// Kills [`LOST`] and fails over to [`SUCCESSOR`].
-pub(crate) fn kill_and_promote(cluster: &Cluster) -> anyhow::Result<Value> {
-    cluster.kill_all(&cluster.nodes_of(LOST))?;
-    let promote = [
-        "promote",
-        "--lost",
-        LOST,
-        "--to",
-        SUCCESSOR,
-        "--yes",
-        "--although-it-answers",
-    ];
-    disaster(cluster, SUCCESSOR, &promote)
 }
 
 /// Returns the only access key of [`TENANT`] as `region` reports it.

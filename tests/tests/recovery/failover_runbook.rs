@@ -1,15 +1,16 @@
 //! The runbooks for a lost region work as printed: failover, failback, abandonment, recreation and split
 //! brain.
 
-use crate::recovery::failover::{add_operator, primary};
-use crate::support::documented_commands::run;
-use crate::support::{CALL, SETTLED, any_kms, create_key, describe, enabled, encrypt, replicate};
+use kms_harness::calls::{CALL, SETTLED, any_kms, create_key, describe, enabled, encrypt, replicate};
+use kms_harness::cluster::Cluster;
+use kms_harness::documented_commands::run;
+use kms_harness::failover::primary;
+use kms_harness::ledger::{decrypt, within};
+use kms_harness::operators::add_operator;
+use kms_harness::region_links::RegionLinks;
+use kms_harness::test_cluster::{THREE_REGIONS, TestCluster};
+use kms_harness::wait::until;
 use kms_proto::kms::v1::EnableKeyRequest;
-use kms_tests::cluster::Cluster;
-use kms_tests::ledger::{decrypt, within};
-use kms_tests::region_links::RegionLinks;
-use kms_tests::test_cluster::{THREE_REGIONS, TestCluster};
-use kms_tests::wait::until;
 
 const LOST: &str = "us-east-1";
 const SUCCESSOR: &str = "eu-west-1";

@@ -1,22 +1,22 @@
 //! Failover while an operation is in progress. Cutting one link stalls the operation, so that one surviving
 //! region knows of it and the other does not.
 
-use crate::operating::logging::gauge;
-use crate::recovery::failover::{LOST, SUCCESSOR, THIRD, disaster, kill_and_promote, primary};
-use crate::support::calls::{create, external, random_bytes};
-use crate::support::imports::{NEW, import_as, import_material, materials, rotate_now};
-use crate::support::{CALL, SETTLED, any_kms, create_key, describe, enabled, encrypt, replicate};
 use kms_crypto::symmetric::CiphertextHeader;
+use kms_harness::calls::{CALL, SETTLED, any_kms, create_key, describe, enabled, encrypt, replicate};
+use kms_harness::client::{Kms, exception};
+use kms_harness::crypto_calls::{create, external, random_bytes};
+use kms_harness::failover::{LOST, SUCCESSOR, THIRD, disaster, kill_and_promote, primary};
+use kms_harness::fault_proxy::FaultProxy;
+use kms_harness::imports::{NEW, import_as, import_material, materials, rotate_now};
+use kms_harness::interop::Peer;
+use kms_harness::ledger::{decrypt, within};
+use kms_harness::metrics::gauge;
+use kms_harness::names::NodeName;
+use kms_harness::region_links::RegionLinks;
+use kms_harness::summary::skipped;
+use kms_harness::test_cluster::{THREE_REGIONS, TestCluster};
+use kms_harness::wait::until;
 use kms_proto::kms::v1::{CreateKeyRequest, ReplicateKeyRequest, UpdatePrimaryRegionRequest};
-use kms_tests::client::{Kms, exception};
-use kms_tests::fault_proxy::FaultProxy;
-use kms_tests::interop::Peer;
-use kms_tests::ledger::{decrypt, within};
-use kms_tests::names::NodeName;
-use kms_tests::region_links::RegionLinks;
-use kms_tests::summary::skipped;
-use kms_tests::test_cluster::{THREE_REGIONS, TestCluster};
-use kms_tests::wait::until;
 use std::time::Duration;
 
 /// Three regions, one key, and the ciphertexts produced with it.

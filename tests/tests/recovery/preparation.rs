@@ -1,12 +1,12 @@
 //! Preparing for failover: creating replicas, linking keys, and running a drill.
 
-use crate::recovery::failover::{LOST, SUCCESSOR, THIRD, disaster, primary};
-use crate::support::documented_commands;
-use crate::support::{SETTLED, any_kms, create_key, enabled, encrypt, replicate};
-use kms_tests::region_links::RegionLinks;
-use kms_tests::summary::figure;
-use kms_tests::test_cluster::{THREE_REGIONS, TestCluster};
-use kms_tests::wait::until;
+use kms_harness::calls::{SETTLED, any_kms, create_key, enabled, encrypt, replicate};
+use kms_harness::documented_commands;
+use kms_harness::failover::{LOST, SUCCESSOR, THIRD, disaster, primary};
+use kms_harness::region_links::RegionLinks;
+use kms_harness::summary::figure;
+use kms_harness::test_cluster::{THREE_REGIONS, TestCluster};
+use kms_harness::wait::until;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn linked_key_follows_its_primary_and_survives_a_drill() -> anyhow::Result<()> {

@@ -1,14 +1,14 @@
 //! The runbooks for a lost quorum, a lost node and a leaked credential work as printed.
 
-use crate::audit::wait_until_node_2_is_witnessed;
-use crate::recovery::backups::raft_address;
 use crate::recovery::backups::revocations::{may_list, new_caller};
-use crate::support::documented_commands::run;
-use crate::support::{create_key, encrypt};
-use kms_tests::cluster::ACCOUNT;
-use kms_tests::ledger::decrypt;
-use kms_tests::replacement::start_new_node;
-use kms_tests::test_cluster::{THREE_REGIONS, TestCluster};
+use kms_harness::audit::wait_until_node_2_is_witnessed;
+use kms_harness::calls::{create_key, encrypt};
+use kms_harness::cluster::ACCOUNT;
+use kms_harness::documented_commands::run;
+use kms_harness::ledger::decrypt;
+use kms_harness::replacement::start_new_node;
+use kms_harness::restore::raft_address;
+use kms_harness::test_cluster::{THREE_REGIONS, TestCluster};
 
 const REGION: &str = "us-east-1";
 

@@ -1,25 +1,18 @@
 //! One clock that is a year ahead causes no early deletion. Advancing all clocks deletes the keys that are
 //! due.
 
-use crate::support::{CALL, SETTLED, any_kms, create_key, describe, status};
+use kms_harness::calls::{CALL, SETTLED, any_kms, create_key, describe, status};
+use kms_harness::client::exception;
+use kms_harness::cluster::Cluster;
+use kms_harness::faults::{DAY_MS, move_clock};
+use kms_harness::ledger::within;
+use kms_harness::names::NodeName;
+use kms_harness::replacement::lead;
+use kms_harness::test_cluster::TestCluster;
+use kms_harness::wait::until;
 use kms_proto::kms::v1::ScheduleKeyDeletionRequest;
-use kms_tests::client::exception;
-use kms_tests::cluster::Cluster;
-use kms_tests::ledger::within;
-use kms_tests::names::NodeName;
-use kms_tests::test_cluster::TestCluster;
-use kms_tests::wait::until;
 
 const REGION: &str = "us-east-1";
-pub(crate) const DAY_MS: i64 = 86_400_000;
-
-/// Sets a node's clock offset. Builds with the `faults` feature read the file on every clock access.
-pub(crate) fn move_clock(cluster: &Cluster, node: &NodeName, offset_ms: i64) -> anyhow::Result<()> {
-    Ok(std::fs::write(
-        cluster.node(node).data().join("fault-clock-offset-ms"),
-        offset_ms.to_string(),
-    )?)
-}
 
 /// Returns the region's log time in milliseconds.
 async fn log_time_ms(cluster: &Cluster, node: &NodeName) -> anyhow::Result<i64> {
@@ -82,24 +75,4 @@ async fn deletion_follows_cluster_time_and_ignores_one_wrong_clock() -> anyhow::
     .await?;
     cluster.passed();
     Ok(())
-}
-
-/// Makes `node` the leader.
-pub(crate) async fn lead(cluster: &Cluster, node: &NodeName) -> anyhow::Result<()> {
-    until(&format!("{node} to lead"), SETTLED, || async {
-        if cluster.leader(&node.region).await? == *node {
-            return Ok(());
-        }
-        let id = node.id.to_string();
-        cluster.kmsctl(&[
-            "--context",
-            &node.region,
-            "region",
-            "transfer-leader",
-            "--to",
-            &id,
-        ])?;
-        anyhow::bail!("another node is still the leader")
-    })
-    .await
 }

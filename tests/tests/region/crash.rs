@@ -1,9 +1,9 @@
 //! Sends SIGKILL to all nodes of all regions under load. Every acknowledged write must survive the restart.
 
-use crate::support::{any_kms, create_key, enabled, encrypt, replicate, same_state_hash};
-use kms_tests::ledger::{Writers, count, decrypt, verify};
-use kms_tests::summary::figure;
-use kms_tests::test_cluster::{THREE_REGIONS, TestCluster, rounds};
+use kms_harness::calls::{any_kms, create_key, enabled, encrypt, replicate, same_state_hash};
+use kms_harness::ledger::{Writers, count, decrypt, verify};
+use kms_harness::summary::figure;
+use kms_harness::test_cluster::{THREE_REGIONS, TestCluster, rounds};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn killing_all_nodes_loses_no_acknowledged_write() -> anyhow::Result<()> {

@@ -1,13 +1,13 @@
 //! A node that shuts down responds to every request that it has accepted.
 
-use crate::support::SETTLED;
 use anyhow::Context;
+use kms_harness::calls::SETTLED;
+use kms_harness::cluster::{ACCOUNT, Endpoint};
+use kms_harness::http_callers::{Call, Callers, Target};
+use kms_harness::summary::figure;
+use kms_harness::test_cluster::{TestCluster, rounds};
+use kms_harness::wait::until_true;
 use kms_proto::kms::v1::CreateKeyRequest;
-use kms_tests::bench::http::callers::{Call, Callers, Target};
-use kms_tests::cluster::{ACCOUNT, Endpoint};
-use kms_tests::summary::figure;
-use kms_tests::test_cluster::{TestCluster, rounds};
-use kms_tests::wait::until_true;
 use std::collections::BTreeMap;
 use std::error::Error;
 use std::sync::Arc;

@@ -1,21 +1,21 @@
 //! A leader with a stalled disk or a partly working network does not stop its region, and a node that cannot
 //! serve says so. `scripts/bench partitions` checks the time limits, with many more patterns.
 
-use crate::support::{CALL, any_kms, create_key};
 use anyhow::Context;
-use kms_tests::block_device::Stall;
-use kms_tests::client::exception;
-use kms_tests::faulty_region::observation::Limits;
-use kms_tests::faulty_region::{Disk, FaultyRegion, Trial};
-use kms_tests::health::{Probe, kmsctl_status};
-use kms_tests::ledger::{encrypt, update_description};
-use kms_tests::names::NodeName;
-use kms_tests::namespace::isolated;
-use kms_tests::packet_filter;
-use kms_tests::pattern::Pattern;
-use kms_tests::replacement::{leader_other_than, wait_for_leader};
-use kms_tests::test_cluster::TestCluster;
-use kms_tests::wait::{until, until_true};
+use kms_harness::block_device::Stall;
+use kms_harness::calls::{CALL, any_kms, create_key};
+use kms_harness::client::exception;
+use kms_harness::faulty_region::observation::Limits;
+use kms_harness::faulty_region::{Disk, FaultyRegion, Trial};
+use kms_harness::health::{Probe, kmsctl_status};
+use kms_harness::ledger::{encrypt, update_description};
+use kms_harness::names::NodeName;
+use kms_harness::namespace::isolated;
+use kms_harness::packet_filter;
+use kms_harness::pattern::Pattern;
+use kms_harness::replacement::{leader_other_than, wait_for_leader};
+use kms_harness::test_cluster::TestCluster;
+use kms_harness::wait::{until, until_true};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};

@@ -1,15 +1,15 @@
 //! All nodes of a region are replaced under load, at new addresses: remove, start, add. No other node is
 //! restarted or reconfigured, and the regions are not paired again.
 
-use crate::clients::forwarding::client;
-use crate::support::{SETTLED, any_kms, create_key, kmsctl_json, replicate, rotation_reaches};
-use kms_tests::cluster::{ACCOUNT, Cluster, Endpoint};
-use kms_tests::ledger::{Ledger, Writers, count, verify};
-use kms_tests::names::NodeName;
-use kms_tests::replacement::{add_node, remove_node, start_new_node};
-use kms_tests::summary::figure;
-use kms_tests::test_cluster::TestCluster;
-use kms_tests::wait::until;
+use kms_harness::aws_sdk::client_for;
+use kms_harness::calls::{SETTLED, any_kms, create_key, kmsctl_json, replicate, rotation_reaches};
+use kms_harness::cluster::{ACCOUNT, Cluster, Endpoint};
+use kms_harness::ledger::{Ledger, Writers, count, verify};
+use kms_harness::names::NodeName;
+use kms_harness::replacement::{add_node, remove_node, start_new_node};
+use kms_harness::summary::figure;
+use kms_harness::test_cluster::TestCluster;
+use kms_harness::wait::until;
 use serde_json::Value;
 use std::collections::BTreeSet;
 use std::time::Instant;
@@ -163,7 +163,7 @@ async fn all_nodes_are_replaced_without_restarts_or_pairing() -> anyhow::Result<
         let region = &keys.peer.region;
         assert_eq!(knows_the_members(&cluster, region).await?, pinned);
         keys.replicate_both_ways(&cluster, 200).await?;
-        let forwarded = client(&cluster, MOVED, region, &signer)?;
+        let forwarded = client_for(&cluster, MOVED, region, &signer)?;
         until("a forwarded call to succeed", SETTLED, || async {
             Ok(forwarded.describe_key().key_id(&ledgers[0].key_id).send().await?)
         })

@@ -1,16 +1,16 @@
 //! Callers do not notice a dead follower, and a dead leader is replaced. With two of three nodes dead, calls
 //! fail with a clear error and no data is lost. `scripts/bench recovery` checks the time limits.
 
-use crate::support::{CALL, any_kms, create_key, describe, encrypt, same_state_hash};
+use kms_harness::calls::{CALL, any_kms, create_key, describe, encrypt, same_state_hash};
+use kms_harness::client::{Kms, exception};
+use kms_harness::ledger::{Writers, count, decrypt, verify, wait_until_working, within};
+use kms_harness::replacement::wait_for_leader;
+use kms_harness::summary::figure;
+use kms_harness::test_cluster::{TestCluster, rounds};
 use kms_proto::kms::v1::{
     CreateKeyRequest, DecryptRequest, DescribeKeyRequest, EnableKeyRotationRequest, EncryptRequest,
     GenerateDataKeyRequest, ListKeysRequest, UpdateKeyDescriptionRequest,
 };
-use kms_tests::client::{Kms, exception};
-use kms_tests::ledger::{Writers, count, decrypt, verify, wait_until_working, within};
-use kms_tests::replacement::wait_for_leader;
-use kms_tests::summary::figure;
-use kms_tests::test_cluster::{TestCluster, rounds};
 use std::time::Duration;
 use tokio::task::JoinSet;
 
@@ -202,11 +202,11 @@ async fn every_operation_works_with_one_dead_node_per_region() -> anyhow::Result
         dead.push(follower);
     }
     for node in cluster.nodes().iter().filter(|node| !dead.contains(node)) {
-        crate::support::every_operation::every_operation_once(&mut cluster.kms(node)?).await?;
+        kms_harness::every_operation::every_operation_once(&mut cluster.kms(node)?).await?;
     }
     let key = create_key(&mut any_kms(&cluster, REGION)?, true).await?;
-    crate::support::replicate(&cluster, REGION, OTHER, &key).await?;
-    crate::multi_region::cross_region_decrypt::move_primary(&cluster, REGION, OTHER, &key).await?;
+    kms_harness::calls::replicate(&cluster, REGION, OTHER, &key).await?;
+    kms_harness::failover::move_primary(&cluster, REGION, OTHER, &key).await?;
     for node in &dead {
         cluster.start(node)?;
         cluster.region_ready(&node.region).await?;

@@ -1,16 +1,16 @@
 //! Repeatedly replaces every node of a region under load, killing a node at a different step each time. The
 //! new node is added before the old one is removed, so the region can always tolerate the loss of one node.
 
-use crate::support::{same_state_hash, status};
 use anyhow::Context;
-use kms_tests::cluster::Cluster;
-use kms_tests::ledger::{Ledger, Writers, count, verify};
-use kms_tests::names::NodeName;
-use kms_tests::replacement::{
+use kms_harness::calls::{same_state_hash, status};
+use kms_harness::cluster::Cluster;
+use kms_harness::ledger::{Ledger, Writers, count, verify};
+use kms_harness::names::NodeName;
+use kms_harness::replacement::{
     add_node, add_once, purge_logs, remove_node, remove_once, start_new_node, wait_for_leader,
 };
-use kms_tests::summary::figure;
-use kms_tests::test_cluster::{TestCluster, rounds};
+use kms_harness::summary::figure;
+use kms_harness::test_cluster::{TestCluster, rounds};
 use std::time::{Duration, Instant};
 
 const REGION: &str = "us-east-1";

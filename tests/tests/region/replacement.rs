@@ -1,29 +1,22 @@
 //! A node that lost its disk is replaced under a new id and catches up from a snapshot. The old id can never
 //! vote again. Peers reject a node that starts from a stale copy of its disk.
 
-use crate::support::raft_client::{RaftCaller, store_id_of};
-use crate::support::{CALL, SETTLED, any_kms, create_key, log_lines, same_state_hash, status};
 use anyhow::Context;
+use kms_harness::calls::{CALL, SETTLED, any_kms, create_key, log_lines, same_state_hash, status};
+use kms_harness::cluster::{Cluster, Plan};
+use kms_harness::ledger::{Ledger, Writers, count, verify, within};
+use kms_harness::names::NodeName;
+use kms_harness::raft_client::{RaftCaller, store_id_of};
+use kms_harness::replacement::{add_once, wait_for_leader, wipe_and_replace};
+use kms_harness::scratch::copy_folder;
+use kms_harness::summary::figure;
+use kms_harness::test_cluster::{TestCluster, rounds};
+use kms_harness::wait::until;
 use kms_proto::internal::raft::v1::{RaftVote, ReadIndexRequest, VoteRequest};
-use kms_tests::cluster::{Cluster, Plan};
-use kms_tests::ledger::{Ledger, Writers, count, verify, within};
-use kms_tests::names::NodeName;
-use kms_tests::replacement::{add_once, wait_for_leader, wipe_and_replace};
-use kms_tests::summary::figure;
-use kms_tests::test_cluster::{TestCluster, rounds};
-use kms_tests::wait::until;
-use std::path::Path;
-use std::process::Command;
 use std::time::{Duration, Instant};
 use tonic::Code;
 
 const REGION: &str = "us-east-1";
-
-pub(crate) fn copy_folder(from: &Path, to: &Path) -> anyhow::Result<()> {
-    let copied = Command::new("cp").arg("-a").arg(from).arg(to).status()?;
-    anyhow::ensure!(copied.success(), "cp of {} failed", from.display());
-    Ok(())
-}
 
 /// Returns the error that peers send to a removed node.
 fn not_a_member(old: &NodeName) -> String {

@@ -4,8 +4,8 @@
 
 use super::files;
 use super::markdown::{assert_lists_exactly, code_spans, sections};
-use kms_tests::scratch::Scratch;
-use kms_tests::test_cluster::binaries;
+use kms_harness::scratch::Scratch;
+use kms_harness::test_cluster::binaries;
 use std::collections::BTreeSet;
 use std::path::Path;
 use std::process::Command;

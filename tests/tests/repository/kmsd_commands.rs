@@ -2,7 +2,7 @@
 
 use super::files;
 use super::markdown::{assert_lists_exactly, code_spans, sections};
-use kms_tests::test_cluster::binaries;
+use kms_harness::test_cluster::binaries;
 use std::collections::BTreeSet;
 use std::process::Command;
 

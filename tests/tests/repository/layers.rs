@@ -1,5 +1,6 @@
-//! Enforces which crates may depend on which.
+//! Enforces which crates and tests may depend on which.
 
+use super::files;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::process::Command;
@@ -105,6 +106,8 @@ const ONLY_IN: &[(&str, &[&str])] = &[
     ("cryptoki", &["kms-hsm"]),
 ];
 
+const TEST_PACKAGES: [&str; 3] = ["kms-harness", "kms-test-tools", "kms-tests"];
+
 /// The package in `tests/dependency-features`.
 const FEATURES_PACKAGE: &str = "kms-dependency-features";
 
@@ -149,7 +152,8 @@ fn crate_dependencies_match_the_architecture() {
         .iter()
         .chain(SERVER_LAYERS)
         .map(|(name, _)| *name)
-        .chain(["kms-tests", "kms-fuzz", "kms-faulty-pkcs11", FEATURES_PACKAGE])
+        .chain(TEST_PACKAGES)
+        .chain(["kms-fuzz", "kms-faulty-pkcs11", FEATURES_PACKAGE])
         .collect();
     assert_eq!(
         members, known,
@@ -219,7 +223,10 @@ fn server_crates_stay_small() {
 fn each_engine_is_used_by_one_crate() {
     let dependencies = dependencies(&metadata());
     for (engine, only_in) in ONLY_IN {
-        for (name, uses) in dependencies.iter().filter(|(name, _)| *name != "kms-tests") {
+        for (name, uses) in dependencies
+            .iter()
+            .filter(|(name, _)| !TEST_PACKAGES.contains(&name.as_str()))
+        {
             assert!(
                 !uses.contains(*engine) || only_in.contains(&name.as_str()),
                 "{name} must not depend on {engine}"
@@ -268,4 +275,27 @@ fn partial_builds_use_the_features_of_the_full_build() {
          with `cargo tree --workspace --edges features --invert CRATE`, and add it to \
          tests/dependency-features/Cargo.toml"
     );
+}
+
+#[test]
+fn no_subject_of_the_cluster_tests_imports_another() -> anyhow::Result<()> {
+    const ROOT: &str = "tests/tests";
+    for path in files::list(ROOT)? {
+        let module = path.strip_prefix(ROOT)?.with_extension("");
+        let subject = module.iter().next().unwrap().to_str().unwrap();
+        let source = files::read(&path)?;
+        let relative_root = "super::".repeat(module.iter().count());
+        for root in [concat!("crate", "::"), &relative_root] {
+            for rest in source.split(root).skip(1) {
+                let used = rest.split([':', ';']).next().unwrap();
+                assert_eq!(
+                    used,
+                    subject,
+                    "{}: move shared code to tests/harness",
+                    path.display()
+                );
+            }
+        }
+    }
+    Ok(())
 }

@@ -1,7 +1,7 @@
 //! Every `kmsctl` or `kmsd` command and option that a help text, a message or a page names must exist.
 
 use super::files;
-use kms_tests::test_cluster::binaries;
+use kms_harness::test_cluster::binaries;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::process::Command;

@@ -1,6 +1,6 @@
 //! Tests `scripts/check-skips`, which fails a CI run if a test was skipped unexpectedly.
 
-use kms_tests::scratch::Scratch;
+use kms_harness::scratch::Scratch;
 use std::path::Path;
 use std::process::Command;
 

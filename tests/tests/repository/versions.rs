@@ -1,7 +1,7 @@
 //! Checks how a build finds its commit, and which version its packages get.
 
 use super::files;
-use kms_tests::scratch::Scratch;
+use kms_harness::scratch::Scratch;
 use std::fs;
 use std::path::Path;
 use std::process::Command;

@@ -1,9 +1,9 @@
 //! A node restarts with the configuration that the manual leads to, and reports one that it could not load.
 
-use super::support::{
+use kms_harness::seals::{
     REGION, Witness, add_shamir, all_sealed, assert_fails, problems, remove, restart_all, seal, unseal,
 };
-use kms_tests::test_cluster::{TestCluster, append_config};
+use kms_harness::test_cluster::{TestCluster, append_config};
 use std::fs;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -1,18 +1,18 @@
 //! A region survives an HSM that hangs and one that is wiped. The second part follows the runbook.
 
-use super::support::{
+use kms_harness::calls::SETTLED;
+use kms_harness::cluster::Cluster;
+use kms_harness::documented_commands::run;
+use kms_harness::files::write_private;
+use kms_harness::names::NodeName;
+use kms_harness::restore::raft_address;
+use kms_harness::seals::{
     REGION, Witness, add_pkcs11, add_shamir, assert_fails, configure, pkcs11_entry, problems, remove,
     restart, restart_all, seal, seal_names, sealed_reason,
 };
-use crate::recovery::backups::raft_address;
-use crate::support::SETTLED;
-use crate::support::documented_commands::run;
-use kms_tests::cluster::Cluster;
-use kms_tests::files::write_private;
-use kms_tests::names::NodeName;
-use kms_tests::softhsm::{Fault, PIN, SoftHsm};
-use kms_tests::test_cluster::{TestCluster, append_config};
-use kms_tests::wait::until;
+use kms_harness::softhsm::{Fault, PIN, SoftHsm};
+use kms_harness::test_cluster::{TestCluster, append_config};
+use kms_harness::wait::until;
 use std::fs;
 
 const RUNBOOK: &str = include_str!("../../../docs/runbooks/sealed-node.md");

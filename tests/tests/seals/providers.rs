@@ -1,12 +1,12 @@
 //! Each provider opens a region on its own, and a region moves between providers while it serves.
 
-use super::support::{
+use kms_harness::cluster::Cluster;
+use kms_harness::seals::{
     OTHER_REGION, REGION, Witness, add_file, add_kms, add_passphrase, add_pkcs11, add_shamir, all_sealed,
     assert_fails, problems, remove, restart_all, seal, seal_names, sealed_reason, text, two_regions, unseal,
 };
-use kms_tests::cluster::Cluster;
-use kms_tests::softhsm::SoftHsm;
-use kms_tests::summary::figure;
+use kms_harness::softhsm::SoftHsm;
+use kms_harness::summary::figure;
 
 /// A region that has exactly one seal.
 struct Migration<'a> {

@@ -6,18 +6,18 @@ mod hsm;
 mod root_key;
 mod wrapping_key;
 
-use super::support::{REGION, files_in, text};
-use crate::compatibility::releases::aws_client::AwsClient;
-use crate::region::clocks::move_clock;
-use crate::support::imports::prepare_import;
-use crate::support::{CALL, SETTLED};
 use anyhow::ensure;
 use aws_credential_types::Credentials;
+use kms_harness::aws_client::AwsClient;
+use kms_harness::calls::{CALL, SETTLED};
+use kms_harness::cluster::Cluster;
+use kms_harness::faults::move_clock;
+use kms_harness::imports::prepare_import;
+use kms_harness::ledger::within;
+use kms_harness::replacement::wait_for_leader;
+use kms_harness::seals::{REGION, files_in, text};
+use kms_harness::wait::until;
 use kms_proto::admin::v1::{GetKeyHierarchyRequest, KeyHierarchy};
-use kms_tests::cluster::Cluster;
-use kms_tests::ledger::within;
-use kms_tests::replacement::wait_for_leader;
-use kms_tests::wait::until;
 use serde_json::json;
 use std::path::PathBuf;
 
@@ -89,7 +89,9 @@ async fn call_as(
 }
 
 async fn administrator(cluster: &Cluster) -> anyhow::Result<Credentials> {
-    let created = cluster.create_administrator(kms_tests::cluster::ACCOUNT).await?;
+    let created = cluster
+        .create_administrator(kms_harness::cluster::ACCOUNT)
+        .await?;
     Ok(Credentials::from_keys(
         created.access_key_id,
         created.secret_access_key,

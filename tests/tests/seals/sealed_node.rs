@@ -1,14 +1,16 @@
 //! The behaviour of a sealed node. It is sealed here because its root key file is missing or wrong.
 
-use super::support::{REGION, Witness, assert_fails, files_in, problems, remove, seal, sealed_reason, text};
-use crate::recovery::backups::kmsd;
-use crate::support::{SETTLED, log_lines};
 use anyhow::Context;
-use kms_tests::client::Credentials;
-use kms_tests::cluster::{Cluster, Endpoint};
-use kms_tests::names::NodeName;
-use kms_tests::test_cluster::TestCluster;
-use kms_tests::wait::until;
+use kms_harness::calls::{SETTLED, log_lines};
+use kms_harness::client::Credentials;
+use kms_harness::cluster::{Cluster, Endpoint};
+use kms_harness::names::NodeName;
+use kms_harness::restore::kmsd;
+use kms_harness::seals::{
+    REGION, Witness, assert_fails, files_in, problems, remove, seal, sealed_reason, text,
+};
+use kms_harness::test_cluster::TestCluster;
+use kms_harness::wait::until;
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};

@@ -1,18 +1,18 @@
 //! Shares: creating them safely, the errors for wrong ones, the limit on guesses, and their audit records.
 
-use super::support::{
+use kms_harness::calls::SETTLED;
+use kms_harness::client::exception;
+use kms_harness::cluster::Cluster;
+use kms_harness::names::NodeName;
+use kms_harness::rate_clock::set_rate_clock;
+use kms_harness::restore::kmsd;
+use kms_harness::seals::{
     REGION, Witness, add_shamir, all_sealed, assert_fails, files_in, problems, remove, restart, restart_all,
     seal, seal_names, sealed_reason, shares_folder, text, unseal,
 };
-use crate::recovery::backups::kmsd;
-use crate::support::SETTLED;
-use crate::support::rate_clock::set_rate_clock;
+use kms_harness::test_cluster::TestCluster;
+use kms_harness::wait::until;
 use kms_proto::admin::v1::{SealSecret, UnsealRequest};
-use kms_tests::client::exception;
-use kms_tests::cluster::Cluster;
-use kms_tests::names::NodeName;
-use kms_tests::test_cluster::TestCluster;
-use kms_tests::wait::until;
 use std::fs;
 use std::path::{Path, PathBuf};
 

@@ -1,11 +1,11 @@
 //! Revoked, renewed and invalid certificates, and the errors that they cause.
 
-use kms_tests::certificates::{CertificateFiles, Subject, VALID_FOR};
-use kms_tests::cluster::{ACCOUNT, Cluster, Endpoint};
-use kms_tests::files::write_private;
-use kms_tests::names::NodeName;
-use kms_tests::test_cluster::TestCluster;
-use kms_tests::wait::until;
+use kms_harness::certificates::{CertificateFiles, Subject, VALID_FOR};
+use kms_harness::cluster::{ACCOUNT, Cluster, Endpoint};
+use kms_harness::files::write_private;
+use kms_harness::names::NodeName;
+use kms_harness::test_cluster::TestCluster;
+use kms_harness::wait::until;
 use nix::sys::signal::Signal;
 use std::process::Command;
 use std::time::{Duration, SystemTime};

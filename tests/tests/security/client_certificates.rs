@@ -1,7 +1,15 @@
 //! Every listener admits the certificates that it is meant for, and rejects all others.
 
-use crate::support::raft_client::{RaftCaller, store_id_of};
-use crate::support::{CALL, SETTLED, status};
+use kms_harness::calls::{CALL, SETTLED, status};
+use kms_harness::certificates::{Authority, CertificateFiles, Subject, VALID_FOR};
+use kms_harness::client::Credentials;
+use kms_harness::cluster::{ACCOUNT, Cluster, Endpoint};
+use kms_harness::ledger::within;
+use kms_harness::listeners::{Listener, listeners};
+use kms_harness::names::NodeName;
+use kms_harness::raft_client::{RaftCaller, store_id_of};
+use kms_harness::replacement::wait_for_leader;
+use kms_harness::test_cluster::TestCluster;
 use kms_proto::admin::v1::RegionStatusRequest;
 use kms_proto::admin::v1::admin_client::AdminClient;
 use kms_proto::internal::raft::v1::raft_internal_client::RaftInternalClient;
@@ -10,14 +18,6 @@ use kms_proto::internal::replication::v1::ShipRequest;
 use kms_proto::internal::replication::v1::replication_internal_client::ReplicationInternalClient;
 use kms_proto::kms::v1::ListKeysRequest;
 use kms_proto::kms::v1::kms_client::KmsClient;
-use kms_tests::certificates::{Authority, CertificateFiles, Subject, VALID_FOR};
-use kms_tests::client::Credentials;
-use kms_tests::cluster::{ACCOUNT, Cluster, Endpoint};
-use kms_tests::ledger::within;
-use kms_tests::names::NodeName;
-use kms_tests::replacement::wait_for_leader;
-use kms_tests::test_cluster::TestCluster;
-use std::path::PathBuf;
 use tonic::Code;
 use tonic::transport::Channel;
 
@@ -29,36 +29,6 @@ struct Attempt {
     who: &'static str,
     files: Option<CertificateFiles>,
     right_on: Option<Endpoint>,
-}
-
-/// A node's listener, with the CA and name that verify its server certificate.
-pub(crate) struct Listener {
-    pub(crate) endpoint: Endpoint,
-    pub(crate) server_ca: PathBuf,
-    pub(crate) server_name: String,
-}
-
-pub(crate) fn listeners(cluster: &Cluster, node: &NodeName) -> Vec<Listener> {
-    let (region, name) = (&node.region, &cluster.plan().cluster);
-    let listener = |endpoint, server_ca, server_name: &str| Listener {
-        endpoint,
-        server_ca,
-        server_name: server_name.to_owned(),
-    };
-    vec![
-        listener(Endpoint::Client, cluster.client_ca(), "localhost"),
-        listener(Endpoint::Admin, cluster.admin_ca(), "localhost"),
-        listener(
-            Endpoint::Raft,
-            cluster.region_ca(region, "raft"),
-            &format!("node-{}.{region}.{name}.concord.internal", node.id),
-        ),
-        listener(
-            Endpoint::Replication,
-            cluster.region_ca(region, "replication"),
-            &format!("{region}.{name}.concord.internal"),
-        ),
-    ]
 }
 
 fn attempts(cluster: &Cluster) -> anyhow::Result<Vec<Attempt>> {
@@ -258,7 +228,7 @@ async fn each_listener_admits_only_its_own_kind_of_certificate() -> anyhow::Resu
         .iter()
         .find(|listener| listener.endpoint == Endpoint::Replication)
         .unwrap();
-    kms_tests::wait::until("the unpaired region to be refused", SETTLED, || async {
+    kms_harness::wait::until("the unpaired region to be refused", SETTLED, || async {
         let admitted = is_admitted(&cluster, &node, replication, Some(&files)).await?;
         anyhow::ensure!(!admitted, "it is still admitted");
         Ok(())

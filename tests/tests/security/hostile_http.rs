@@ -1,14 +1,10 @@
 //! A request that does not match its signature is rejected with a specific error. Hostile HTTP connections
 //! are closed while other callers are served.
 
-use kms_tests::cluster::Cluster;
-use kms_tests::interop::python;
-use kms_tests::names::NodeName;
-use kms_tests::programs;
-use kms_tests::summary::{figure, skipped};
-use kms_tests::test_cluster::{TestCluster, long};
-use std::ffi::OsStr;
-use std::path::Path;
+use kms_harness::names::NodeName;
+use kms_harness::programs::run_python;
+use kms_harness::summary::{figure, skipped};
+use kms_harness::test_cluster::{TestCluster, long};
 use std::time::Duration;
 
 pub(crate) const REGIONS: [&str; 2] = ["us-east-1", "eu-west-1"];
@@ -32,34 +28,11 @@ async fn bad_signatures_and_hostile_http_do_not_affect_other_callers() -> anyhow
     if long() {
         arguments.push("--long");
     }
-    let Some(checks) = run(&cluster, "raw_http.py", &arguments, DONE_WITHIN).await? else {
+    let Some(checks) = run_python(&cluster, "raw_http.py", &arguments, DONE_WITHIN).await? else {
         skipped(GUARANTEE, "CONCORD_PYTHON is not set");
         return Ok(());
     };
     figure(GUARANTEE, &format!("{} checks passed", checks.lines().count()));
     cluster.passed();
     Ok(())
-}
-
-/// Runs a Python program in `tests/interop` with the cluster's profiles, and returns its standard output.
-/// Returns `None` if no Python is configured.
-pub(crate) async fn run(
-    cluster: &Cluster,
-    program: &str,
-    arguments: &[impl AsRef<OsStr>],
-    within: Duration,
-) -> anyhow::Result<Option<String>> {
-    let Some(python) = python() else {
-        return Ok(None);
-    };
-    let path = Path::new(env!("CARGO_MANIFEST_DIR"))
-        .join("interop")
-        .join(program);
-    let mut command = programs::command(python);
-    // Do not write bytecode files into the source tree.
-    command.arg("-B").arg(path).args(arguments);
-    programs::with_profiles(&mut command, cluster);
-    let done = programs::run(program, &mut command, within).await?;
-    anyhow::ensure!(done.errors.is_empty(), "{program} warns: {}", done.errors);
-    Ok(Some(done.output))
 }

@@ -1,10 +1,11 @@
 //! Valid and corrupted HTTP requests, generated from the service model, cause no 5xx response, panic, hang or
 //! memory growth.
 
-use crate::security::hostile_http::{REGIONS, run};
+use crate::security::hostile_http::REGIONS;
 use anyhow::Context;
-use kms_tests::summary::{figure, skipped};
-use kms_tests::test_cluster::{TestCluster, long};
+use kms_harness::programs::run_python;
+use kms_harness::summary::{figure, skipped};
+use kms_harness::test_cluster::{TestCluster, long};
 use std::time::Duration;
 
 const GUARANTEE: &str = "HTTP fuzzing";
@@ -28,7 +29,7 @@ async fn fuzzed_http_causes_no_5xx_hang_panic_or_memory_growth() -> anyhow::Resu
         let pid = cluster.node(&node).running().context("a node has exited")?;
         arguments.extend(["--pid".to_owned(), pid.to_string()]);
     }
-    let Some(printed) = run(&cluster, "fuzz_http.py", &arguments, time + LATER).await? else {
+    let Some(printed) = run_python(&cluster, "fuzz_http.py", &arguments, time + LATER).await? else {
         skipped(GUARANTEE, "CONCORD_PYTHON is not set");
         return Ok(());
     };

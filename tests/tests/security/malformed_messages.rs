@@ -1,16 +1,17 @@
 //! Every listener rejects unknown, undecodable and oversized messages without memory growth, even from an
 //! authenticated client.
 
-use crate::security::client_certificates::{Listener, listeners};
-use crate::support::CALL;
+use kms_harness::calls::CALL;
+use kms_harness::certificates::CertificateFiles;
+use kms_harness::client::Credentials;
+use kms_harness::cluster::{Cluster, Endpoint};
+use kms_harness::ledger::within;
+use kms_harness::listeners::{Listener, listeners};
+use kms_harness::memory::resident_kib;
+use kms_harness::names::NodeName;
+use kms_harness::summary::figure;
+use kms_harness::test_cluster::{TestCluster, rounds};
 use kms_proto::{admin, internal, kms};
-use kms_tests::certificates::CertificateFiles;
-use kms_tests::client::Credentials;
-use kms_tests::cluster::{Cluster, Endpoint};
-use kms_tests::ledger::within;
-use kms_tests::names::NodeName;
-use kms_tests::summary::figure;
-use kms_tests::test_cluster::{TestCluster, rounds};
 use std::collections::BTreeSet;
 use tonic::client::Grpc;
 use tonic::codegen::http::uri::PathAndQuery;
@@ -106,20 +107,6 @@ fn channel(
         server_name: &listener.server_name,
     };
     credentials.lazy_channel(&cluster.address(node, listener.endpoint))
-}
-
-/// Resident memory of a node's process, in KiB.
-pub(crate) fn resident_kib(cluster: &Cluster, node: &NodeName) -> anyhow::Result<u64> {
-    let pid = cluster
-        .node(node)
-        .running()
-        .ok_or_else(|| anyhow::anyhow!("{node} does not run"))?;
-    let status = std::fs::read_to_string(format!("/proc/{pid}/status"))?;
-    let line = status.lines().find(|line| line.starts_with("VmRSS:"));
-    let kib = line.and_then(|line| line.split_whitespace().nth(1));
-    Ok(kib
-        .ok_or_else(|| anyhow::anyhow!("no VmRSS in {status}"))?
-        .parse()?)
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

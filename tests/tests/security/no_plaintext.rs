@@ -9,14 +9,14 @@
 
 mod key_types;
 
-use crate::support::canaries::{Canaries, pem_bytes};
-use crate::support::{CALL, any_kms, create_key, encrypt, replicate};
+use kms_harness::calls::{CALL, any_kms, create_key, encrypt, replicate};
+use kms_harness::canaries::{Canaries, pem_bytes};
+use kms_harness::client::Kms;
+use kms_harness::cluster::{Cluster, Endpoint};
+use kms_harness::ledger::{decrypt, within};
+use kms_harness::summary::figure;
+use kms_harness::test_cluster::TestCluster;
 use kms_proto::kms::v1::*;
-use kms_tests::client::Kms;
-use kms_tests::cluster::{Cluster, Endpoint};
-use kms_tests::ledger::{decrypt, within};
-use kms_tests::summary::figure;
-use kms_tests::test_cluster::TestCluster;
 use sha2::{Digest, Sha256};
 use std::io::{Read, Write};
 use std::path::{Path, PathBuf};

@@ -1,12 +1,12 @@
 //! The binaries that users get are built without the `faults` feature, and contain none of its hooks.
 
-use crate::region::clocks::DAY_MS;
-use crate::support::{any_kms, create_key, describe, encrypt, log_lines, status};
 use kms_domain::feature_level::FEATURE_LEVEL;
-use kms_tests::files::private_folder;
-use kms_tests::ledger::decrypt;
-use kms_tests::names::NodeName;
-use kms_tests::test_cluster::TestCluster;
+use kms_harness::calls::{any_kms, create_key, describe, encrypt, log_lines, status};
+use kms_harness::faults::DAY_MS;
+use kms_harness::files::private_folder;
+use kms_harness::ledger::decrypt;
+use kms_harness::names::NodeName;
+use kms_harness::test_cluster::TestCluster;
 
 const REGION: &str = "us-east-1";
 

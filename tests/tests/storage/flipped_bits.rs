@@ -1,14 +1,14 @@
 //! A flipped bit in any of a node's files is either reported or harmless. It never changes a key or a
 //! plaintext.
 
-use crate::support::SETTLED;
 use anyhow::Context;
-use kms_tests::cluster::Cluster;
-use kms_tests::ledger::{Ledger, Writers, decrypt, verify};
-use kms_tests::names::NodeName;
-use kms_tests::summary::figure;
-use kms_tests::test_cluster::{TestCluster, rounds};
-use kms_tests::wait::until;
+use kms_harness::calls::SETTLED;
+use kms_harness::cluster::Cluster;
+use kms_harness::ledger::{Ledger, Writers, decrypt, verify};
+use kms_harness::names::NodeName;
+use kms_harness::summary::figure;
+use kms_harness::test_cluster::{TestCluster, rounds};
+use kms_harness::wait::until;
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};

@@ -6,18 +6,18 @@
 mod policy_flood;
 mod revocations;
 
-use crate::recovery::backups::{keep_backups, kmsd, plan_first, restore_on};
-use crate::support::{CALL, SETTLED, any_kms, create_key, describe, encrypt, log_lines, same_state_hash};
 use anyhow::Context;
+use kms_harness::block_device::{BlockDevice, Filler, available};
+use kms_harness::calls::{CALL, SETTLED, any_kms, create_key, describe, encrypt, log_lines, same_state_hash};
+use kms_harness::client::Kms;
+use kms_harness::cluster::Cluster;
+use kms_harness::disk_filling::{DISK_MIB, REFUSED_WITHIN, change, refused_by_disk};
+use kms_harness::ledger::{Writers, count, decrypt, verify, within};
+use kms_harness::restore::{keep_backups, kmsd, plan_first, restore_on};
+use kms_harness::summary::{figure, skipped};
+use kms_harness::test_cluster::{TestCluster, rounds};
+use kms_harness::wait::until;
 use kms_proto::kms::v1::DisableKeyRequest;
-use kms_tests::block_device::{BlockDevice, Filler, available};
-use kms_tests::client::Kms;
-use kms_tests::cluster::Cluster;
-use kms_tests::disk_filling::{DISK_MIB, REFUSED_WITHIN, change, refused_by_disk};
-use kms_tests::ledger::{Writers, count, decrypt, verify, within};
-use kms_tests::summary::{figure, skipped};
-use kms_tests::test_cluster::{TestCluster, rounds};
-use kms_tests::wait::until;
 use std::fs::File;
 use std::path::Path;
 use std::sync::Arc;

@@ -1,12 +1,12 @@
 //! If sled's folder is deleted or corrupted, on one node or on all, each node logs that and rebuilds the
 //! image with the same state hash.
 
-use crate::support::{SETTLED, log_lines, same_state_hash, status};
-use kms_tests::cluster::Cluster;
-use kms_tests::ledger::{Ledger, Writers, verify};
-use kms_tests::names::NodeName;
-use kms_tests::test_cluster::TestCluster;
-use kms_tests::wait::until;
+use kms_harness::calls::{SETTLED, log_lines, same_state_hash, status};
+use kms_harness::cluster::Cluster;
+use kms_harness::ledger::{Ledger, Writers, verify};
+use kms_harness::names::NodeName;
+use kms_harness::test_cluster::TestCluster;
+use kms_harness::wait::until;
 use std::path::PathBuf;
 
 const REGION: &str = "us-east-1";

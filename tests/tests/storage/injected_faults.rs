@@ -1,11 +1,11 @@
 //! Injects faults below the state machine into real nodes, to prove that the tests' oracles detect them.
 
 use crate::storage::power_cut::cut_power;
-use kms_tests::block_device::available;
-use kms_tests::chaos::plan::Plan;
-use kms_tests::chaos::run::run;
-use kms_tests::summary::{figure, skipped};
-use kms_tests::test_cluster::TestCluster;
+use kms_harness::block_device::available;
+use kms_harness::summary::{figure, skipped};
+use kms_harness::test_cluster::TestCluster;
+use kms_test_tools::chaos::plan::Plan;
+use kms_test_tools::chaos::run::run;
 use std::time::Instant;
 
 const GUARANTEE: &str = "planted faults";

@@ -3,12 +3,12 @@
 //! The test pauses all nodes, copies the block device under each, and restarts the nodes on the copies. Data
 //! that was only in the page cache is lost.
 
-use crate::support::same_state_hash;
 use anyhow::Context;
-use kms_tests::block_device::{BlockDevice, available};
-use kms_tests::ledger::{Writers, count, verify};
-use kms_tests::summary::{figure, skipped};
-use kms_tests::test_cluster::{TestCluster, rounds};
+use kms_harness::block_device::{BlockDevice, available};
+use kms_harness::calls::same_state_hash;
+use kms_harness::ledger::{Writers, count, verify};
+use kms_harness::summary::{figure, skipped};
+use kms_harness::test_cluster::{TestCluster, rounds};
 use nix::sys::signal::Signal;
 
 const REGION: &str = "us-east-1";

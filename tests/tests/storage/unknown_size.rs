@@ -1,14 +1,14 @@
 //! A node on ramfs, which reports a size of 0 and lacks direct IO, as many FUSE file systems do.
 
-use crate::audit::export;
-use crate::support::{SETTLED, create_key, log_lines, status};
 use anyhow::Context;
-use kms_tests::block_device::available;
-use kms_tests::cluster::Cluster;
-use kms_tests::names::NodeName;
-use kms_tests::summary::skipped;
-use kms_tests::test_cluster::TestCluster;
-use kms_tests::wait::until;
+use kms_harness::audit::export;
+use kms_harness::block_device::available;
+use kms_harness::calls::{SETTLED, create_key, log_lines, status};
+use kms_harness::cluster::Cluster;
+use kms_harness::names::NodeName;
+use kms_harness::summary::skipped;
+use kms_harness::test_cluster::TestCluster;
+use kms_harness::wait::until;
 use std::process::Command;
 
 const REGION: &str = "us-east-1";

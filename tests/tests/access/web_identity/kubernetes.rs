@@ -1,13 +1,13 @@
 //! Service account tokens from a real kube-apiserver, which runs with its etcd on loopback.
 
 use super::{DONE_WITHIN, REGIONS, allow_issuer};
-use crate::deployment::guide::Guide;
-use crate::security::hostile_http::run;
-use crate::support::{any_kms, create_key};
-use kms_tests::interop::python;
-use kms_tests::kubernetes::{ApiServer, is_installed_or_skip};
-use kms_tests::summary::{figure, skipped};
-use kms_tests::test_cluster::TestCluster;
+use kms_harness::calls::{any_kms, create_key};
+use kms_harness::guide::Guide;
+use kms_harness::interop::python;
+use kms_harness::kubernetes::{ApiServer, is_installed_or_skip};
+use kms_harness::programs::run_python;
+use kms_harness::summary::{figure, skipped};
+use kms_harness::test_cluster::TestCluster;
 
 const TOPIC: &str = "Kubernetes service accounts";
 const PAGE: &str = include_str!("../../../../docs/guides/web-identity.md");
@@ -46,7 +46,7 @@ async fn a_service_account_of_a_real_api_server_uses_a_key() -> anyhow::Result<(
     let kmsctl = cluster.binaries().kmsctl.display().to_string();
     let config = cluster.kmsctl_config().display().to_string();
     let arguments = [path.as_str(), &port, region, &kmsctl, &config];
-    let output = run(&cluster, "kubernetes_calls.py", &arguments, DONE_WITHIN).await?;
+    let output = run_python(&cluster, "kubernetes_calls.py", &arguments, DONE_WITHIN).await?;
     let steps = output.unwrap_or_default().lines().count();
     figure(TOPIC, &format!("{steps} steps passed"));
     drop(server);

@@ -1,12 +1,12 @@
 //! STS parameters, blocks that end sessions, and conformance to OpenID Connect, on one node.
 
 use super::{DONE_WITHIN, REGIONS, allow_issuer, append_to_configs};
-use crate::security::hostile_http::run;
-use kms_tests::cluster::ACCOUNT;
-use kms_tests::interop::python;
-use kms_tests::ports::PortBlock;
-use kms_tests::summary::{figure, skipped};
-use kms_tests::test_cluster::TestCluster;
+use kms_harness::cluster::ACCOUNT;
+use kms_harness::interop::python;
+use kms_harness::ports::PortBlock;
+use kms_harness::programs::run_python;
+use kms_harness::summary::{figure, skipped};
+use kms_harness::test_cluster::TestCluster;
 
 const TOPIC: &str = "STS and OpenID Connect";
 
@@ -22,7 +22,7 @@ async fn sts_validates_requests_and_tokens_and_obeys_blocks() -> anyhow::Result<
     let (folder, port) = (cluster.folder().join("issuer"), ports.base().to_string());
     std::fs::create_dir(&folder)?;
     let path = folder.display().to_string();
-    run(&cluster, "web_identity.py", &["prepare", &path], DONE_WITHIN).await?;
+    run_python(&cluster, "web_identity.py", &["prepare", &path], DONE_WITHIN).await?;
     allow_issuer(&cluster, &folder, &[format!("localhost:{port}")])?;
     append_to_configs(
         &cluster,
@@ -33,13 +33,13 @@ async fn sts_validates_requests_and_tokens_and_obeys_blocks() -> anyhow::Result<
 
     let kmsctl = cluster.binaries().kmsctl.display().to_string();
     let config = cluster.kmsctl_config().display().to_string();
-    let sts = run(&cluster, "sts_calls.py", &[region, &kmsctl, &config], DONE_WITHIN).await;
+    let sts = run_python(&cluster, "sts_calls.py", &[region, &kmsctl, &config], DONE_WITHIN).await;
     let clock = cluster
         .node(&cluster.nodes()[0])
         .data()
         .join("fault-clock-offset-ms");
     let arguments = [region, &path, &port, &clock.display().to_string()];
-    let oidc = run(&cluster, "oidc_calls.py", &arguments, DONE_WITHIN).await;
+    let oidc = run_python(&cluster, "oidc_calls.py", &arguments, DONE_WITHIN).await;
     if let (Err(first), Err(second)) = (&sts, &oidc) {
         anyhow::bail!("{first:#}\n{second:#}");
     }

@@ -1,20 +1,20 @@
 //! Sends the same items as a batch and as single calls, for several callers and keys. The results, the error
 //! messages and the audit records must be equal, so a batch grants and reveals nothing more.
 
-use super::{REGION, signer};
-use crate::audit::export;
-use crate::compatibility::releases::aws_client::AwsClient;
-use crate::support::calls::{create, external, key_of};
-use crate::support::imports::rotate_now;
-use crate::support::{any_kms, new_user};
+use super::REGION;
 use anyhow::Context;
 use aws_credential_types::Credentials;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use kms_harness::audit::export;
+use kms_harness::aws_client::{AwsClient, signer};
+use kms_harness::calls::{any_kms, new_user};
+use kms_harness::client::Kms;
+use kms_harness::cluster::{ACCOUNT, Cluster};
+use kms_harness::crypto_calls::{create, external, key_of};
+use kms_harness::imports::rotate_now;
+use kms_harness::test_cluster::TestCluster;
 use kms_proto::kms::v1::*;
-use kms_tests::client::Kms;
-use kms_tests::cluster::{ACCOUNT, Cluster};
-use kms_tests::test_cluster::TestCluster;
 use serde_json::{Value, json};
 use std::cell::Cell;
 use std::collections::BTreeMap;

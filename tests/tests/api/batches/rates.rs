@@ -1,14 +1,15 @@
 //! Each item of a batch counts against the rate limits like a single call.
 
-use super::{REGION, numbered, outcomes};
-use crate::audit::export;
-use crate::support::calls::{encrypt_with, expected_refusal, refusal};
-use crate::support::rate_clock::set_rate_clock;
-use crate::support::service_model::SYMMETRIC;
-use crate::support::{CALL, any_kms, create_key, with_id};
-use kms_tests::ledger::within;
-use kms_tests::names::NodeName;
-use kms_tests::test_cluster::TestCluster;
+use super::REGION;
+use kms_harness::audit::export;
+use kms_harness::batches::{numbered, outcomes};
+use kms_harness::calls::{CALL, any_kms, create_key, with_id};
+use kms_harness::crypto_calls::{encrypt_with, expected_refusal, refusal};
+use kms_harness::ledger::within;
+use kms_harness::names::NodeName;
+use kms_harness::rate_clock::set_rate_clock;
+use kms_harness::service_model::SYMMETRIC;
+use kms_harness::test_cluster::TestCluster;
 
 const RATE: usize = 5;
 const THROTTLED: &str = "ThrottlingException";

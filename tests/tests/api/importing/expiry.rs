@@ -1,18 +1,18 @@
 //! Expiry of imported material and import tokens. The tests move the nodes' clocks with the `faults` feature.
 
 use super::{Fixture, REGION, state_of};
-use crate::region::clocks::{DAY_MS, move_clock};
-use crate::support::calls::{
+use anyhow::Context;
+use kms_harness::calls::{SETTLED, any_kms, describe};
+use kms_harness::crypto_calls::{
     create, decrypt_with, encrypt_with, expected_refusal, external, mac, refusal, refused_with,
 };
-use crate::support::imports::{
+use kms_harness::faults::{DAY_MS, move_clock};
+use kms_harness::imports::{
     NEVER_EXPIRES, import, import_material, import_request, materials, usual_parameters,
 };
-use crate::support::service_model::{ENCRYPT, MAC, SYMMETRIC};
-use crate::support::{SETTLED, any_kms, describe};
-use anyhow::Context;
+use kms_harness::service_model::{ENCRYPT, MAC, SYMMETRIC};
+use kms_harness::wait::until;
 use kms_proto::kms::v1::*;
-use kms_tests::wait::until;
 use prost_types::Timestamp;
 use std::time::{Duration, SystemTime};
 
@@ -99,7 +99,7 @@ impl Expiring {
         Ok(Self { key, material })
     }
 
-    fn is_pending_import(&self) -> crate::support::calls::Refusal {
+    fn is_pending_import(&self) -> kms_harness::crypto_calls::Refusal {
         let text = format!("{} is pending import.", self.key.arn);
         expected_refusal("KMSInvalidStateException", text)
     }

@@ -1,11 +1,11 @@
 //! Material that is not a valid key of the KMS key's spec.
 
 use super::{Fixture, REGION, state_of};
-use crate::support::calls::{create, external, random_bytes, refusal};
-use crate::support::imports::{Parameters, import, usual_parameters};
-use crate::support::service_model::{ENCRYPT, MAC, RSA, SIGN, SYMMETRIC};
-use kms_tests::client::Kms;
-use kms_tests::interop::Peer;
+use kms_harness::client::Kms;
+use kms_harness::crypto_calls::{create, external, random_bytes, refusal};
+use kms_harness::imports::{Parameters, import, usual_parameters};
+use kms_harness::interop::Peer;
+use kms_harness::service_model::{ENCRYPT, MAC, RSA, SIGN, SYMMETRIC};
 
 const ECC: &[&str] = &[
     "ECC_NIST_P256",

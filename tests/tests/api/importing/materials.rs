@@ -1,20 +1,20 @@
 //! Deleting and reimporting material, and rotating a symmetric key between imported materials.
 
 use super::{Fixture, REGION, state_of};
-use crate::api::batches::round_trip;
-use crate::support::calls::{Presented, mac};
-use crate::support::calls::{
-    create, decrypt_with, encrypt_with, expected_refusal, external, random_bytes, refusal, refused_with, sign,
+use anyhow::Context;
+use kms_harness::batches::round_trip;
+use kms_harness::calls::{CALL, describe};
+use kms_harness::client::Kms;
+use kms_harness::crypto_calls::{
+    Presented, create, decrypt_with, encrypt_with, expected_refusal, external, mac, random_bytes, refusal,
+    refused_with, sign,
 };
-use crate::support::imports::{
+use kms_harness::imports::{
     EXISTING, NEW, delete_material, import, import_as, import_material, import_request, materials, rotate_now,
 };
-use crate::support::service_model::{ENCRYPT, MAC, SIGN, SYMMETRIC};
-use crate::support::{CALL, describe};
-use anyhow::Context;
+use kms_harness::ledger::within;
+use kms_harness::service_model::{ENCRYPT, MAC, SIGN, SYMMETRIC};
 use kms_proto::kms::v1::*;
-use kms_tests::client::Kms;
-use kms_tests::ledger::within;
 
 const INCORRECT: &str = "IncorrectKeyMaterialException";
 const INVALID_STATE: &str = "KMSInvalidStateException";

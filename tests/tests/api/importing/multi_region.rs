@@ -3,17 +3,17 @@
 
 use super::materials::{expected_states, material_states};
 use super::{Fixture, OTHER_REGION, REGION, state_of};
-use crate::support::calls::{
+use anyhow::Context;
+use kms_harness::calls::{SETTLED, any_kms, create_replica, describe};
+use kms_harness::crypto_calls::{
     create, decrypt_with, encrypt_with, expected_refusal, external, mac, refusal, refused_with, verify_mac,
 };
-use crate::support::imports::{
+use kms_harness::imports::{
     EXISTING, NEW, delete_material, import, import_as, import_material, import_request, rotate_now,
 };
-use crate::support::service_model::{ENCRYPT, MAC, SYMMETRIC};
-use crate::support::{SETTLED, any_kms, create_replica, describe};
-use anyhow::Context;
+use kms_harness::service_model::{ENCRYPT, MAC, SYMMETRIC};
+use kms_harness::wait::until;
 use kms_proto::kms::v1::*;
-use kms_tests::wait::until;
 
 const INVALID_STATE: &str = "KMSInvalidStateException";
 

@@ -1,13 +1,13 @@
 //! The scope and lifetime of import tokens.
 
 use super::{Fixture, OTHER_REGION, REGION, state_of};
-use crate::support::calls::{create, expected_refusal, external, refusal, refused_with};
-use crate::support::imports::{import, import_request, usual_parameters};
-use crate::support::service_model::{ENCRYPT, SYMMETRIC};
-use crate::support::{SETTLED, create_replica, describe};
 use anyhow::Context;
+use kms_harness::calls::{SETTLED, create_replica, describe};
+use kms_harness::crypto_calls::{create, expected_refusal, external, refusal, refused_with};
+use kms_harness::imports::{import, import_request, usual_parameters};
+use kms_harness::service_model::{ENCRYPT, SYMMETRIC};
+use kms_harness::wait::until;
 use kms_proto::kms::v1::*;
-use kms_tests::wait::until;
 
 const INVALID: &str = "InvalidImportTokenException";
 

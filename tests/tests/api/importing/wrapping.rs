@@ -1,16 +1,16 @@
 //! Wrapping algorithms and wrapping keys for imported material.
 
 use super::{Fixture, REGION, state_of};
-use crate::support::calls::{
+use kms_harness::calls::{any_kms, describe};
+use kms_harness::crypto_calls::{
     create, decrypt_with, encrypt_with, expected_refusal, external, key_of, refusal, refused_with,
 };
-use crate::support::imports::{
+use kms_harness::imports::{
     NEVER_EXPIRES, USUAL_ALGORITHM, USUAL_WRAPPING_KEY, WRAPPING_ALGORITHMS, delete_material, get_parameters,
     import, import_material, usual_parameters,
 };
-use crate::support::service_model::{AGREE, ENCRYPT, MAC, RSA, SIGN, SYMMETRIC};
-use crate::support::{any_kms, describe};
-use kms_tests::test_cluster::TestCluster;
+use kms_harness::service_model::{AGREE, ENCRYPT, MAC, RSA, SIGN, SYMMETRIC};
+use kms_harness::test_cluster::TestCluster;
 
 /// Returns the DER length of the SubjectPublicKeyInfo of an RSA key with e = 65537.
 fn public_key_bytes(wrapping_key: &str) -> usize {

@@ -1,8 +1,8 @@
 //! Shared secrets: ECDH in both directions, and ML-KEM from the reference to the cluster.
 
 use super::{Accepted, Sides, compare};
-use crate::support::calls::{decapsulate, derive};
-use crate::support::service_model::{AGREE, ENCAPSULATE, ML_KEM, NIST_CURVES};
+use kms_harness::crypto_calls::{decapsulate, derive};
+use kms_harness::service_model::{AGREE, ENCAPSULATE, ML_KEM, NIST_CURVES};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn both_sides_derive_the_same_ecdh_secret() -> anyhow::Result<()> {

@@ -2,14 +2,14 @@
 //! key.
 
 use super::{Accepted, ClusterKey, Sides, compare};
-use crate::support::CALL;
-use crate::support::calls::{create, decrypt_with, derive, key_of, retry_slow_rsa};
-use crate::support::service_model::{
+use anyhow::Context;
+use kms_harness::calls::CALL;
+use kms_harness::crypto_calls::{create, decrypt_with, derive, key_of, retry_slow_rsa};
+use kms_harness::ledger::within;
+use kms_harness::service_model::{
     AGREE, DATA_KEY_PAIRS, ENCRYPT, NIST_CURVES, SYMMETRIC, signing_algorithms,
 };
-use anyhow::Context;
 use kms_proto::kms::v1::*;
-use kms_tests::ledger::within;
 
 /// A private key and the public key that came with it.
 struct Pair {

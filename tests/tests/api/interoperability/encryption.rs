@@ -1,8 +1,8 @@
 //! RSA ciphertexts.
 
 use super::{Accepted, ClusterKey, Sides, compare};
-use crate::support::calls::{decrypt_with, encrypt_with, expected_refusal, random_bytes, refusal};
-use crate::support::service_model::{ENCRYPT, ENCRYPTION, RSA, SYMMETRIC};
+use kms_harness::crypto_calls::{decrypt_with, encrypt_with, expected_refusal, random_bytes, refusal};
+use kms_harness::service_model::{ENCRYPT, ENCRYPTION, RSA, SYMMETRIC};
 
 /// The longest plaintext that fits every RSA key size and algorithm.
 const PLAINTEXT_BYTES: usize = 190;

@@ -1,9 +1,9 @@
 //! MACs. HMAC keys cannot be exported, so the reference generates the keys and the cluster imports them.
 
 use super::{Accepted, Sides, compare};
-use crate::support::calls::{expected_refusal, mac, random_bytes, refusal, verify_mac};
-use crate::support::service_model::{MAC, MACS};
 use anyhow::Context;
+use kms_harness::crypto_calls::{expected_refusal, mac, random_bytes, refusal, verify_mac};
+use kms_harness::service_model::{MAC, MACS};
 
 const MESSAGE_BYTES: usize = 1_000;
 

@@ -1,10 +1,10 @@
 //! Signatures: all algorithms of all specs, over every type of message.
 
 use super::{Accepted, ClusterKey, Sides, compare};
-use crate::support::calls::{Presented, expected_refusal, random_bytes, refusal, sign, verify};
-use crate::support::service_model::{SIGN, SPECS, SigningAlgorithm, can_be_imported, signing_algorithms};
 use anyhow::Context;
-use kms_tests::interop::Peer;
+use kms_harness::crypto_calls::{Presented, expected_refusal, random_bytes, refusal, sign, verify};
+use kms_harness::interop::Peer;
+use kms_harness::service_model::{SIGN, SPECS, SigningAlgorithm, can_be_imported, signing_algorithms};
 use sha2::{Digest, Sha256, Sha384, Sha512};
 
 /// Longer than a block of any hash function, and within the message size limit.

@@ -1,17 +1,15 @@
 //! The algorithms and message types that each key spec supports.
 
-use super::attempts::{MESSAGE, presented};
 use super::{Keys, quick_specs};
-use crate::support::CALL;
-use crate::support::calls::{
+use kms_harness::attempts::{MESSAGE, presented};
+use kms_harness::calls::CALL;
+use kms_harness::client::Kms;
+use kms_harness::crypto_calls::{
     Presented, Refusal, decrypt_with, encrypt_with, expected_refusal, mac, refusal, sign, verify, verify_mac,
 };
-use crate::support::service_model::{
-    ENCRYPT, ENCRYPTION, MAC, MACS, MESSAGE_TYPES, SIGN, SIGNING, SYMMETRIC,
-};
+use kms_harness::ledger::within;
+use kms_harness::service_model::{ENCRYPT, ENCRYPTION, MAC, MACS, MESSAGE_TYPES, SIGN, SIGNING, SYMMETRIC};
 use kms_proto::kms::v1::*;
-use kms_tests::client::Kms;
-use kms_tests::ledger::within;
 use tonic::Status;
 
 fn incompatible(algorithm: &str, spec: &str) -> Refusal {

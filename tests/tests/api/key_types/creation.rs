@@ -1,15 +1,15 @@
 //! The specs, usages and origins that CreateKey accepts.
 
 use super::{Keys, quick_specs};
-use crate::support::CALL;
-use crate::support::calls::{expected_refusal, external, key_of, refusal, refused_with};
-use crate::support::service_model::{
+use kms_harness::calls::CALL;
+use kms_harness::client::Kms;
+use kms_harness::crypto_calls::{expected_refusal, external, key_of, refusal, refused_with};
+use kms_harness::ledger::within;
+use kms_harness::service_model::{
     AGREEMENT, Algorithm, ENCAPSULATION, ENCRYPT, ENCRYPTION, MACS, SIGN, SPECS, SYMMETRIC, USAGES,
     can_be_imported, signing_algorithms,
 };
 use kms_proto::kms::v1::*;
-use kms_tests::client::Kms;
-use kms_tests::ledger::within;
 use std::collections::BTreeSet;
 use tonic::{Response, Status};
 

@@ -1,18 +1,18 @@
 //! Details of errors and responses that clients rely on.
 
-use super::attempts::{MESSAGE, presented};
 use super::{Keys, quick_specs};
-use crate::support::calls::{
+use kms_harness::attempts::{MESSAGE, presented};
+use kms_harness::calls::{CALL, describe};
+use kms_harness::crypto_calls::{
     Presented, Refusal, create, decapsulate, decrypt_with, derive, encrypt_with, expected_refusal, key_of,
     public_key, refusal, sign, verify, verify_mac,
 };
-use crate::support::imports::rotate_now;
-use crate::support::service_model::{
+use kms_harness::imports::rotate_now;
+use kms_harness::ledger::within;
+use kms_harness::service_model::{
     AGREE, ENCAPSULATE, ENCRYPT, MAC, SIGN, SIGNING, SYMMETRIC, signing_algorithms,
 };
-use crate::support::{CALL, describe};
 use kms_proto::kms::v1::*;
-use kms_tests::ledger::within;
 use std::collections::BTreeMap;
 
 const VALIDATION: &str = "ValidationException";

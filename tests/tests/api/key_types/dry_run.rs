@@ -1,9 +1,9 @@
 //! Dry runs.
 
-use super::attempts::{Attempt, Subject, attempt};
 use super::{Keys, quick_specs};
-use crate::support::calls::{expected_refusal, refusal};
-use crate::support::service_model::{ENCRYPT, SYMMETRIC};
+use kms_harness::attempts::{Attempt, Subject, attempt};
+use kms_harness::crypto_calls::{expected_refusal, refusal};
+use kms_harness::service_model::{ENCRYPT, SYMMETRIC};
 use kms_proto::kms::v1::KeyMetadata;
 use std::collections::BTreeSet;
 

@@ -1,16 +1,16 @@
 //! GetKeyLastUsage.
 
-use super::attempts::{Attempt, REPRESENTATIVES, Subject, attempt};
 use super::{Keys, REGION};
-use crate::support::calls::{create, key_of, public_key};
-use crate::support::service_model::{AGREE, ENCRYPT, SYMMETRIC};
-use crate::support::{CALL, SETTLED, any_kms, create_key, with_id};
 use anyhow::Context;
+use kms_harness::attempts::{Attempt, REPRESENTATIVES, Subject, attempt};
+use kms_harness::calls::{CALL, SETTLED, any_kms, create_key, with_id};
+use kms_harness::client::Kms;
+use kms_harness::crypto_calls::{create, key_of, public_key};
+use kms_harness::ledger::within;
+use kms_harness::service_model::{AGREE, ENCRYPT, SYMMETRIC};
+use kms_harness::test_cluster::TestCluster;
+use kms_harness::wait::until;
 use kms_proto::kms::v1::*;
-use kms_tests::client::Kms;
-use kms_tests::ledger::within;
-use kms_tests::test_cluster::TestCluster;
-use kms_tests::wait::until;
 use prost_types::Timestamp;
 use std::time::SystemTime;
 

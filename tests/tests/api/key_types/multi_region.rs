@@ -1,14 +1,14 @@
 //! For multi-Region keys of every spec, each region accepts the other region's output.
 
-use super::attempts::{MESSAGE, Subject, presented};
 use super::{Keys, OTHER_REGION, REGION, quick_specs};
-use crate::support::calls::{
+use anyhow::Context;
+use kms_harness::attempts::{MESSAGE, Subject, presented};
+use kms_harness::calls::{create_replica, enabled};
+use kms_harness::client::Kms;
+use kms_harness::crypto_calls::{
     decapsulate, decrypt_with, derive, encapsulate, encrypt_with, mac, public_key, sign, verify, verify_mac,
 };
-use crate::support::service_model::{AGREE, ENCRYPT, MAC, SIGN, signing_algorithms};
-use crate::support::{create_replica, enabled};
-use anyhow::Context;
-use kms_tests::client::Kms;
+use kms_harness::service_model::{AGREE, ENCRYPT, MAC, SIGN, signing_algorithms};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn replicas_of_every_spec_interoperate() -> anyhow::Result<()> {

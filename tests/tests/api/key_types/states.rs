@@ -2,12 +2,12 @@
 //! cryptographic operation through the API.
 
 use super::Keys;
-use super::attempts::{Attempt, REPRESENTATIVES, Subject, attempt};
-use crate::support::CALL;
-use crate::support::calls::{create, expected_refusal, external, key_of, public_key, refusal};
-use crate::support::service_model::{ENCAPSULATE, ENCRYPT, SYMMETRIC};
+use kms_harness::attempts::{Attempt, REPRESENTATIVES, Subject, attempt};
+use kms_harness::calls::CALL;
+use kms_harness::crypto_calls::{create, expected_refusal, external, key_of, public_key, refusal};
+use kms_harness::ledger::within;
+use kms_harness::service_model::{ENCAPSULATE, ENCRYPT, SYMMETRIC};
 use kms_proto::kms::v1::*;
-use kms_tests::ledger::within;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_operation_refuses_keys_in_other_states() -> anyhow::Result<()> {

@@ -1,12 +1,12 @@
 //! The key usages that each operation accepts.
 
-use super::attempts::{Attempt, attempt};
 use super::{Keys, quick_specs};
-use crate::support::CALL;
-use crate::support::calls::{Refusal, expected_refusal, refusal};
-use crate::support::service_model::{ENCRYPT, HMAC, SYMMETRIC};
+use kms_harness::attempts::{Attempt, attempt};
+use kms_harness::calls::CALL;
+use kms_harness::crypto_calls::{Refusal, expected_refusal, refusal};
+use kms_harness::ledger::within;
+use kms_harness::service_model::{ENCRYPT, HMAC, SYMMETRIC};
 use kms_proto::kms::v1::*;
-use kms_tests::ledger::within;
 use std::collections::BTreeSet;
 
 const UNSUPPORTED: &str = "UnsupportedOperationException";

@@ -6,9 +6,9 @@
 use super::REGIONS;
 use super::workplace::{Runtime, Workplace};
 use anyhow::Context;
-use kms_tests::cluster::ACCOUNT;
-use kms_tests::interop::python;
-use kms_tests::summary::{figure, skipped};
+use kms_harness::cluster::ACCOUNT;
+use kms_harness::interop::python;
+use kms_harness::summary::{figure, skipped};
 use std::collections::BTreeMap;
 use tokio::process::Command;
 

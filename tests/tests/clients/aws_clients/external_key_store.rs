@@ -2,14 +2,14 @@
 
 use super::REGIONS;
 use super::workplace::{Runtime, Workplace};
-use crate::support::SETTLED;
-use crate::support::documented_commands::fenced_blocks;
 use anyhow::Context;
-use kms_tests::interop::python;
-use kms_tests::summary::skipped;
-use kms_tests::test_cluster::TestCluster;
-use kms_tests::wait::until;
-use kms_tests::xks_proxy::{ACCESS_KEY_ID, SECRET, TestProxy};
+use kms_harness::calls::SETTLED;
+use kms_harness::documented_commands::fenced_blocks;
+use kms_harness::interop::python;
+use kms_harness::summary::skipped;
+use kms_harness::test_cluster::TestCluster;
+use kms_harness::wait::until;
+use kms_harness::xks_proxy::{ACCESS_KEY_ID, SECRET, TestProxy};
 
 const GUIDE: &str = include_str!("../../../../docs/guides/external-key-stores.md");
 

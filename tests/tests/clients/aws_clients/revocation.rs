@@ -3,9 +3,9 @@
 
 use super::REGIONS;
 use super::workplace::{Runtime, Workplace};
-use kms_tests::cluster::{Cluster, Plan};
-use kms_tests::summary::{figure, skipped};
-use kms_tests::test_cluster::{TestCluster, long};
+use kms_harness::cluster::{Cluster, Plan};
+use kms_harness::summary::{figure, skipped};
+use kms_harness::test_cluster::{TestCluster, long};
 use std::time::{Duration, Instant};
 
 const GUARANTEE: &str = "AWS clients, rights that are taken away";

@@ -3,10 +3,10 @@
 //! from the environment.
 
 use anyhow::Context;
-use kms_tests::cluster::{Cluster, Endpoint};
-use kms_tests::files::private_folder;
-use kms_tests::interop::{node_modules, python};
-use kms_tests::programs::{self, ProgramOutput};
+use kms_harness::cluster::{Cluster, Endpoint};
+use kms_harness::files::private_folder;
+use kms_harness::interop::{node_modules, python};
+use kms_harness::programs::{self, ProgramOutput};
 use std::ffi::OsStr;
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};

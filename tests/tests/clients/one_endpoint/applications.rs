@@ -3,8 +3,8 @@
 use super::WITHIN;
 use super::site::{ENDPOINT_PORT, Site};
 use anyhow::{Context, ensure};
-use kms_tests::interop::{node_modules, python};
-use kms_tests::programs;
+use kms_harness::interop::{node_modules, python};
+use kms_harness::programs;
 use serde::Deserialize;
 use std::path::Path;
 use std::process::Stdio;

@@ -4,13 +4,13 @@
 
 use super::WITHIN;
 use super::applications::{Program, python_command};
-use crate::operating::setup::manual::shell;
 use anyhow::{Context, ensure};
-use kms_tests::process::NodeFiles;
-use kms_tests::scratch::Scratch;
-use kms_tests::test_cluster::binaries;
-use kms_tests::wait::until;
-use kms_tests::{namespace, programs};
+use kms_harness::process::NodeFiles;
+use kms_harness::programs::shell;
+use kms_harness::scratch::Scratch;
+use kms_harness::test_cluster::binaries;
+use kms_harness::wait::until;
+use kms_harness::{namespace, programs};
 use nix::sys::signal::Signal;
 use std::collections::BTreeMap;
 use std::fs::{self, File};

@@ -1,18 +1,18 @@
 //! Access control in a released store: IAM resources, the decisions that follow from them, and operators'
 //! settings.
 
-use super::aws_client::AwsClient;
 use super::expected::{array, assert_contains, assert_same_entries, keyed_by, object, text};
 use super::{EAST, WEST};
-use crate::support::{SETTLED, any_kms, describe, iam, kmsctl_json};
 use anyhow::Context;
 use aws_credential_types::Credentials;
 use aws_lc_rs::rand::SystemRandom;
 use aws_lc_rs::signature::{RSA_PKCS1_SHA256, RsaKeyPair};
 use base64::Engine as _;
 use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
-use kms_tests::cluster::{ACCOUNT, Cluster};
-use kms_tests::wait::until;
+use kms_harness::aws_client::AwsClient;
+use kms_harness::calls::{SETTLED, any_kms, describe, iam, kmsctl_json};
+use kms_harness::cluster::{ACCOUNT, Cluster};
+use kms_harness::wait::until;
 use rustls_pki_types::PrivatePkcs8KeyDer;
 use rustls_pki_types::pem::PemObject;
 use serde_json::{Value, json};

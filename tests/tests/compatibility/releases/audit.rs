@@ -3,8 +3,8 @@
 use super::expected::{object, same, text};
 use super::{EAST, Store, WEST};
 use anyhow::Context;
-use kms_tests::cluster::Cluster;
-use kms_tests::names::NodeName;
+use kms_harness::cluster::Cluster;
+use kms_harness::names::NodeName;
 use serde_json::Value;
 use std::fs;
 use std::path::Path;

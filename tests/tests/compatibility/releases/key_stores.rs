@@ -3,19 +3,19 @@
 
 use super::expected::{array, assert_contains, object, text};
 use super::{EAST, Store, keys};
-use crate::support::xks_proxy::{PATIENT, STORE, add_listener, offer_new_key, port};
-use crate::support::{SETTLED, any_kms, encrypt, kmsctl_json};
 use anyhow::Context;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use kms_harness::calls::{SETTLED, any_kms, encrypt, kmsctl_json};
+use kms_harness::cluster::Cluster;
+use kms_harness::files::write_private;
+use kms_harness::names::NodeName;
+use kms_harness::scratch::Scratch;
+use kms_harness::summary::skipped;
+use kms_harness::test_cluster::TestCluster;
+use kms_harness::wait::until;
+use kms_harness::xks_listener::{PATIENT, STORE, add_listener, offer_new_key, port};
 use kms_local_cluster::hsm::softhsm_module;
-use kms_tests::cluster::Cluster;
-use kms_tests::files::write_private;
-use kms_tests::names::NodeName;
-use kms_tests::scratch::Scratch;
-use kms_tests::summary::skipped;
-use kms_tests::test_cluster::TestCluster;
-use kms_tests::wait::until;
 use serde_json::{Value, json};
 use std::fs;
 use std::path::Path;

@@ -3,15 +3,15 @@
 
 use super::expected::{array, assert_contains, bytes, object, same, text};
 use super::{EAST, WEST};
-use crate::support::{CALL, any_kms, kmsctl_json, rotation_reaches};
 use anyhow::Context;
+use kms_harness::aws_profiles::OTHER_ACCOUNT;
+use kms_harness::calls::{CALL, any_kms, kmsctl_json, rotation_reaches};
+use kms_harness::certificates::{Subject, VALID_FOR};
+use kms_harness::client::{Credentials, Kms};
+use kms_harness::cluster::{Cluster, Endpoint};
+use kms_harness::ledger::{decrypt, within};
+use kms_harness::names::NodeName;
 use kms_proto::kms::v1::*;
-use kms_tests::aws_profiles::OTHER_ACCOUNT;
-use kms_tests::certificates::{Subject, VALID_FOR};
-use kms_tests::client::{Credentials, Kms};
-use kms_tests::cluster::{Cluster, Endpoint};
-use kms_tests::ledger::{decrypt, within};
-use kms_tests::names::NodeName;
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -2,15 +2,15 @@
 
 use super::expected::{array, text};
 use super::{EAST, Store, WEST, assert_backup_opens};
-use crate::recovery::backups::kmsd;
-use crate::support::{CALL, SETTLED, kmsctl_json};
+use kms_harness::calls::{CALL, SETTLED, kmsctl_json};
+use kms_harness::cluster::Cluster;
+use kms_harness::files::write_private;
+use kms_harness::ledger::within;
+use kms_harness::names::NodeName;
+use kms_harness::restore::kmsd;
+use kms_harness::test_cluster::TestCluster;
+use kms_harness::wait::until;
 use kms_proto::admin::v1::{GetKeyHierarchyRequest, KeyHierarchy};
-use kms_tests::cluster::Cluster;
-use kms_tests::files::write_private;
-use kms_tests::ledger::within;
-use kms_tests::names::NodeName;
-use kms_tests::test_cluster::TestCluster;
-use kms_tests::wait::until;
 use std::collections::BTreeSet;
 use std::fs;
 

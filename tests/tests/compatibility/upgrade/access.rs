@@ -1,14 +1,14 @@
 //! Access keys keep exactly their permissions through an upgrade, including from a release without IAM users.
 
 use super::{EAST, WEST};
-use crate::clients::rust_sdk::client;
-use crate::support::{SETTLED, iam, new_user};
 use aws_sdk_kms::error::ProvideErrorMetadata;
 use kms_domain::feature_level::IAM_LEVEL;
-use kms_tests::aws_profiles::AwsCredentials;
-use kms_tests::cluster::ACCOUNT;
-use kms_tests::test_cluster::TestCluster;
-use kms_tests::wait::until;
+use kms_harness::aws_profiles::AwsCredentials;
+use kms_harness::aws_sdk::client;
+use kms_harness::calls::{SETTLED, iam, new_user};
+use kms_harness::cluster::ACCOUNT;
+use kms_harness::test_cluster::TestCluster;
+use kms_harness::wait::until;
 
 const ALLOWED: &str = "allowed";
 const DENIED: &str = "AccessDeniedException";

@@ -1,14 +1,14 @@
 //! An archive in a mounted folder, which needs no third-party program.
 
 use super::{Auditor, REGION};
-use crate::support::documented_commands::run;
-use crate::support::{CALL, create_key, encrypt, with_id};
 use anyhow::Context;
+use kms_harness::calls::{CALL, create_key, encrypt, with_id};
+use kms_harness::cluster::ACCOUNT;
+use kms_harness::documented_commands::run;
+use kms_harness::ledger::within;
+use kms_harness::names::NodeName;
+use kms_harness::test_cluster::{TestCluster, append_config};
 use kms_proto::kms::v1::{DisableKeyRequest, PutKeyPolicyRequest};
-use kms_tests::cluster::ACCOUNT;
-use kms_tests::ledger::within;
-use kms_tests::names::NodeName;
-use kms_tests::test_cluster::{TestCluster, append_config};
 use std::fs;
 use std::path::{Path, PathBuf};
 

@@ -1,15 +1,15 @@
 //! A region loses every disk, and is restored from its bucket.
 
 use super::{Auditor, LABEL, Load, REGION, TAMPERED, now_ms};
-use crate::recovery::backups::{kmsd, plan_first, raft_address};
-use crate::support::{SETTLED, any_kms, create_key, kmsctl_json, new_user};
 use anyhow::Context;
+use kms_harness::calls::{SETTLED, any_kms, create_key, kmsctl_json, new_user};
+use kms_harness::cluster::{ACCOUNT, Cluster};
+use kms_harness::restore::{kmsd, plan_first, raft_address};
+use kms_harness::s3::S3Server;
+use kms_harness::summary::figure;
+use kms_harness::test_cluster::{TestCluster, append_config};
+use kms_harness::wait::until;
 use kms_object_store::Store;
-use kms_tests::cluster::{ACCOUNT, Cluster};
-use kms_tests::s3::S3Server;
-use kms_tests::summary::figure;
-use kms_tests::test_cluster::{TestCluster, append_config};
-use kms_tests::wait::until;
 use serde_json::Value;
 
 /// The interval between uploads, and the time that a busy test machine may add to it.

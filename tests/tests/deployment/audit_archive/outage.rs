@@ -1,14 +1,14 @@
 //! The object store is down for a few seconds, or for a minute in the long tier.
 
 use super::{Auditor, LABEL, Load, REGION};
-use crate::operating::logging::gauge;
-use crate::support::{SETTLED, create_key};
 use anyhow::ensure;
-use kms_tests::names::NodeName;
-use kms_tests::s3::S3Server;
-use kms_tests::summary::figure;
-use kms_tests::test_cluster::{TestCluster, append_config, long};
-use kms_tests::wait::until;
+use kms_harness::calls::{SETTLED, create_key};
+use kms_harness::metrics::gauge;
+use kms_harness::names::NodeName;
+use kms_harness::s3::S3Server;
+use kms_harness::summary::figure;
+use kms_harness::test_cluster::{TestCluster, append_config, long};
+use kms_harness::wait::until;
 use std::time::Duration;
 use tokio::time::Instant;
 

@@ -2,11 +2,11 @@
 
 use super::site::{PACKAGING, PAGE, TOPIC, WITHIN, block};
 use anyhow::{Context, ensure};
-use kms_tests::kubernetes::program_or_skip;
-use kms_tests::programs;
-use kms_tests::scratch::Scratch;
-use kms_tests::test_cluster::binaries;
-use kms_tests::wait::until;
+use kms_harness::kubernetes::program_or_skip;
+use kms_harness::programs;
+use kms_harness::scratch::Scratch;
+use kms_harness::test_cluster::binaries;
+use kms_harness::wait::until;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use std::fs;
@@ -246,7 +246,7 @@ async fn setup_keeps_secrets_private_and_is_repeatable() -> anyhow::Result<()> {
         );
     }
     let certificate = folder.join("prod/us-east-1/bootstrap/operator.pem");
-    let left = kms_tests::certificates::expiry(&certificate).context("no certificate")?;
+    let left = kms_harness::certificates::expiry(&certificate).context("no certificate")?;
     ensure!(left.duration_since(std::time::SystemTime::now())?.as_secs() <= 86_400);
 
     let printed = run(folder, &kmsctl, SETUP).await?;
@@ -260,7 +260,7 @@ async fn setup_keeps_secrets_private_and_is_repeatable() -> anyhow::Result<()> {
     ensure!(refusal.to_string().contains("so pass --kubernetes"), "{refusal}");
 
     // No node runs, and nothing else listens on this test's ports.
-    let ports = kms_tests::ports::PortBlock::take()?;
+    let ports = kms_harness::ports::PortBlock::take()?;
     let bootstrap = format!(
         "--config prod/operators/alice/kmsctl.toml --endpoint https://127.0.0.1:{0} region bootstrap --if-needed \
          --wait 1s --member 1=127.0.0.1:{0}",

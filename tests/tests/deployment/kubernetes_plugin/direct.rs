@@ -1,21 +1,21 @@
 //! Calls the plugin's socket as an API server would, so these tests need no Kubernetes.
 
 use super::{allow, current_key_id};
-use crate::deployment::guide::REGIONS;
-use crate::support::canaries::Canaries;
-use crate::support::{CALL, SETTLED, any_kms, create_key, encrypt, kmsctl_json, new_user, replicate};
 use anyhow::{Context, ensure};
+use kms_harness::calls::{CALL, SETTLED, any_kms, create_key, encrypt, kmsctl_json, new_user, replicate};
+use kms_harness::canaries::Canaries;
+use kms_harness::client::within;
+use kms_harness::cluster::{ACCOUNT, Endpoint};
+use kms_harness::files::write_private;
+use kms_harness::guide::REGIONS;
+use kms_harness::ports::PortBlock;
+use kms_harness::programs;
+use kms_harness::replacement::wait_for_leader;
+use kms_harness::scratch::Scratch;
+use kms_harness::test_cluster::{TestCluster, binaries};
+use kms_harness::wait::until;
 use kms_kubernetes_plugin::api::key_management_service_client::KeyManagementServiceClient;
 use kms_kubernetes_plugin::api::{DecryptRequest, EncryptRequest, StatusRequest};
-use kms_tests::client::within;
-use kms_tests::cluster::{ACCOUNT, Endpoint};
-use kms_tests::files::write_private;
-use kms_tests::ports::PortBlock;
-use kms_tests::programs;
-use kms_tests::replacement::wait_for_leader;
-use kms_tests::scratch::Scratch;
-use kms_tests::test_cluster::{TestCluster, binaries};
-use kms_tests::wait::until;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use std::fs::{self, OpenOptions, Permissions};

@@ -1,19 +1,19 @@
 //! Backups in a bucket, with the manual's settings, policy and commands.
 
 use super::{PAGE, block};
-use crate::operating::logging::gauge;
-use crate::recovery::backups::{kmsd, plan_first, raft_address};
-use crate::support::documented_commands::run;
-use crate::support::{SETTLED, any_kms, create_key, encrypt, kmsctl_json};
 use anyhow::{Context, ensure};
+use kms_harness::calls::{SETTLED, any_kms, create_key, encrypt, kmsctl_json};
+use kms_harness::cluster::Cluster;
+use kms_harness::documented_commands::run;
+use kms_harness::ledger::decrypt;
+use kms_harness::metrics::gauge;
+use kms_harness::names::NodeName;
+use kms_harness::restore::{kmsd, plan_first, raft_address};
+use kms_harness::s3::{Options, S3Server, write_credentials};
+use kms_harness::summary::figure;
+use kms_harness::test_cluster::TestCluster;
+use kms_harness::wait::until;
 use kms_object_store::{ErrorKind, Settings, Store};
-use kms_tests::cluster::Cluster;
-use kms_tests::ledger::decrypt;
-use kms_tests::names::NodeName;
-use kms_tests::s3::{Options, S3Server, write_credentials};
-use kms_tests::summary::figure;
-use kms_tests::test_cluster::TestCluster;
-use kms_tests::wait::until;
 use serde_json::{Value, json};
 use std::fs;
 use std::path::PathBuf;

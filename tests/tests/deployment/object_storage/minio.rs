@@ -1,16 +1,16 @@
 //! MinIO, with a bucket that has Object Lock and a default retention in compliance mode.
 
 use super::store::{check_contract, create_locked_bucket};
-use crate::recovery::backups::{kmsd, plan_first, raft_address};
-use crate::support::documented_commands::run;
-use crate::support::{SETTLED, any_kms, create_key, encrypt};
 use anyhow::{Context, ensure};
-use kms_tests::cluster::Cluster;
-use kms_tests::continuous_backup::{configure, wait_until_covered};
-use kms_tests::ledger::decrypt;
-use kms_tests::s3::{Options, Product, S3Server};
-use kms_tests::test_cluster::TestCluster;
-use kms_tests::wait::until;
+use kms_harness::calls::{SETTLED, any_kms, create_key, encrypt};
+use kms_harness::cluster::Cluster;
+use kms_harness::continuous_backup::{configure, wait_until_covered};
+use kms_harness::documented_commands::run;
+use kms_harness::ledger::decrypt;
+use kms_harness::restore::{kmsd, plan_first, raft_address};
+use kms_harness::s3::{Options, Product, S3Server};
+use kms_harness::test_cluster::TestCluster;
+use kms_harness::wait::until;
 
 const RUNBOOK: &str = include_str!("../../../../docs/runbooks/lost-disks.md");
 const REGION: &str = "us-east-1";

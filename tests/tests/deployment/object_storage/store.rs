@@ -1,13 +1,13 @@
 //! A bucket and a folder keep the same contract, and a bucket's errors name their cause.
 
-use crate::support::SETTLED;
 use anyhow::ensure;
 use bytes::Bytes;
+use kms_harness::calls::SETTLED;
+use kms_harness::certificates::Authority;
+use kms_harness::s3::{ACCESS_KEY_ID, Options, S3Server, SECRET_ACCESS_KEY, write_credentials};
+use kms_harness::scratch::Scratch;
+use kms_harness::wait::until;
 use kms_object_store::{ErrorKind, Location, Settings, Store};
-use kms_tests::certificates::Authority;
-use kms_tests::s3::{ACCESS_KEY_ID, Options, S3Server, SECRET_ACCESS_KEY, write_credentials};
-use kms_tests::scratch::Scratch;
-use kms_tests::wait::until;
 use std::fs;
 use std::io::Read;
 use std::os::unix::fs::PermissionsExt;

@@ -1,12 +1,12 @@
 //! Batches with HSM keys. Slow HSMs make a batch outlast its authorization decision and its deadline.
 
-use crate::api::batches::{numbered, outcomes, round_trip};
-use crate::key_stores::hsm_region::HsmRegion;
-use crate::support::{CALL, SETTLED, create_key};
+use kms_harness::batches::{numbered, outcomes, round_trip};
+use kms_harness::calls::{CALL, SETTLED, create_key};
+use kms_harness::hsm_region::HsmRegion;
+use kms_harness::ledger::within;
+use kms_harness::softhsm::Fault;
+use kms_harness::wait::until;
 use kms_proto::kms::v1::{BatchEncryptResponse, CreateAliasRequest, DisableKeyRequest, UpdateAliasRequest};
-use kms_tests::ledger::within;
-use kms_tests::softhsm::Fault;
-use kms_tests::wait::until;
 use std::time::Duration;
 
 const ALIAS: &str = "alias/moving";

@@ -1,16 +1,16 @@
 //! While HSMs fail temporarily, callers see only retryable errors, and no operator is needed afterwards.
 
-use crate::key_stores::hsm_region::{HsmRegion, REGION, decrypt};
-use crate::seals::support::{add_pkcs11, remove, restart_all, sealed_reason};
-use crate::support::{CALL, SETTLED, encrypt};
 use anyhow::ensure;
+use kms_harness::calls::{CALL, SETTLED, encrypt};
+use kms_harness::client::Kms;
+use kms_harness::hsm_region::{HsmRegion, REGION, decrypt};
+use kms_harness::ledger::within;
+use kms_harness::seals::{add_pkcs11, remove, restart_all, sealed_reason};
+use kms_harness::softhsm::{Code, Fault, PIN};
+use kms_harness::summary::figure;
+use kms_harness::test_cluster::rounds;
+use kms_harness::wait::{until, until_true};
 use kms_proto::kms::v1::GenerateDataKeyRequest;
-use kms_tests::client::Kms;
-use kms_tests::ledger::within;
-use kms_tests::softhsm::{Code, Fault, PIN};
-use kms_tests::summary::figure;
-use kms_tests::test_cluster::rounds;
-use kms_tests::wait::{until, until_true};
 use std::time::{Duration, Instant};
 use tonic::Code::{DeadlineExceeded, ResourceExhausted, Unavailable};
 

@@ -1,10 +1,10 @@
 //! Each connection error code of an HSM key store comes from its real cause, and a wrong configuration is
 //! reported before the node starts.
 
-use crate::key_stores::hsm_region::{HsmRegion, REGION};
+use kms_harness::cluster::ACCOUNT;
+use kms_harness::hsm_region::{HsmRegion, REGION};
+use kms_harness::softhsm::{Fault, PIN, to_toml};
 use kms_hsm::{ClusterConfig, GcmIv};
-use kms_tests::cluster::ACCOUNT;
-use kms_tests::softhsm::{Fault, PIN, to_toml};
 use std::fs;
 use std::process::Command;
 

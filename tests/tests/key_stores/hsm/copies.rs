@@ -1,13 +1,13 @@
 //! Every acknowledged key is in both HSMs, and stays there until it is deleted.
 
-use crate::key_stores::hsm_region::{HsmRegion, REGION, decrypt, refusal};
-use crate::region::clocks::{DAY_MS, move_clock};
-use crate::support::{CALL, SETTLED, describe, encrypt, kmsctl_json};
 use anyhow::ensure;
+use kms_harness::calls::{CALL, SETTLED, describe, encrypt, kmsctl_json};
+use kms_harness::faults::{DAY_MS, move_clock};
+use kms_harness::hsm_region::{HsmRegion, REGION, decrypt, refusal};
+use kms_harness::ledger::within;
+use kms_harness::softhsm::{Fault, SoftHsm};
+use kms_harness::wait::{until, until_true};
 use kms_proto::kms::v1::{ListKeysRequest, ScheduleKeyDeletionRequest};
-use kms_tests::ledger::within;
-use kms_tests::softhsm::{Fault, SoftHsm};
-use kms_tests::wait::{until, until_true};
 use serde_json::{Value, json};
 
 /// A key's id, and a ciphertext of that id.

@@ -1,19 +1,19 @@
 //! Calls that wait for a hung HSM are counted and audited, although their callers give up.
 
-use crate::api::batches::numbered;
-use crate::api::grpc::wire::{Wire, post};
-use crate::api::metrics::counted;
-use crate::audit::export;
-use crate::compatibility::releases::aws_client::AwsClient;
-use crate::key_stores::hsm_region::{HsmRegion, REGION};
-use crate::support::SETTLED;
 use anyhow::ensure;
 use aws_credential_types::Credentials;
+use kms_harness::audit::export;
+use kms_harness::aws_client::AwsClient;
+use kms_harness::batches::numbered;
+use kms_harness::calls::SETTLED;
+use kms_harness::cluster::{ACCOUNT, Endpoint};
+use kms_harness::grpc_wire::{Wire, post};
+use kms_harness::hsm_region::{HsmRegion, REGION};
+use kms_harness::metrics::counted;
+use kms_harness::names::NodeName;
+use kms_harness::softhsm::{Fault, PIN};
+use kms_harness::wait::until;
 use kms_proto::kms::v1::GenerateDataKeyRequest;
-use kms_tests::cluster::{ACCOUNT, Endpoint};
-use kms_tests::names::NodeName;
-use kms_tests::softhsm::{Fault, PIN};
-use kms_tests::wait::until;
 use serde_json::json;
 use std::fs;
 use std::time::Duration;

@@ -1,14 +1,14 @@
 //! No fault of one HSM fails a call, and no secret leaves the processes' memory meanwhile.
 
-use crate::key_stores::hsm_region::{HsmRegion, REGION, decrypt, refusal};
-use crate::support::canaries::Canaries;
-use crate::support::{CALL, SETTLED, create_key, encrypt};
 use anyhow::{Context, ensure};
+use kms_harness::calls::{CALL, SETTLED, create_key, encrypt};
+use kms_harness::canaries::Canaries;
+use kms_harness::client::{Kms, exception};
+use kms_harness::hsm_region::{HsmRegion, REGION, decrypt, refusal};
+use kms_harness::ledger::within;
+use kms_harness::softhsm::Fault;
+use kms_harness::wait::{until, until_true};
 use kms_proto::kms::v1::GenerateDataKeyRequest;
-use kms_tests::client::{Kms, exception};
-use kms_tests::ledger::within;
-use kms_tests::softhsm::Fault;
-use kms_tests::wait::{until, until_true};
 use std::fs;
 use std::path::Path;
 use std::sync::Arc;

@@ -1,18 +1,18 @@
 //! The cryptographic operations with HSM keys, and ReEncrypt between all kinds of key.
 
-use crate::key_stores::hsm_region::{HsmRegion, decrypt, refusal};
-use crate::support::{CALL, SETTLED, create_key, encrypt};
 use anyhow::{Context, ensure};
+use kms_harness::calls::{CALL, SETTLED, create_key, encrypt};
+use kms_harness::hsm_region::{HsmRegion, decrypt, refusal};
+use kms_harness::ledger::within;
+use kms_harness::softhsm::{Fault, PIN};
+use kms_harness::wait::until;
+use kms_harness::xks_proxy::{ACCESS_KEY_ID, PATH, SECRET, TestProxy};
 use kms_proto::kms::v1::{
     ConnectCustomKeyStoreRequest, CreateCustomKeyStoreRequest, CreateKeyRequest, DecryptRequest,
     DisableKeyRequest, EnableKeyRequest, EncryptRequest, GenerateDataKeyRequest,
     GenerateDataKeyWithoutPlaintextRequest, GenerateRandomRequest, ReEncryptRequest,
     XksProxyAuthenticationCredential,
 };
-use kms_tests::ledger::within;
-use kms_tests::softhsm::{Fault, PIN};
-use kms_tests::wait::until;
-use kms_tests::xks_proxy::{ACCESS_KEY_ID, PATH, SECRET, TestProxy};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 

@@ -1,11 +1,11 @@
 //! A wrong password cannot lock the HSMs' PIN, however many nodes and restarts there are.
 
-use crate::key_stores::hsm_region::{HsmRegion, REGION, decrypt};
-use crate::support::{SETTLED, encrypt, kmsctl_json};
 use anyhow::ensure;
-use kms_tests::replacement::wait_for_leader;
-use kms_tests::softhsm::{Fault, PIN};
-use kms_tests::wait::until;
+use kms_harness::calls::{SETTLED, encrypt, kmsctl_json};
+use kms_harness::hsm_region::{HsmRegion, REGION, decrypt};
+use kms_harness::replacement::wait_for_leader;
+use kms_harness::softhsm::{Fault, PIN};
+use kms_harness::wait::until;
 
 const NEW_PIN: &str = "a-changed-pin";
 

@@ -1,15 +1,15 @@
 //! Unmodified boto3, the AWS CLI and Terraform manage both kinds of key store.
 
 use super::Scene;
-use crate::clients::terraform::{Terraform, provider_mirror};
-use crate::support::SETTLED;
 use anyhow::ensure;
-use kms_tests::cluster::ACCOUNT;
-use kms_tests::interop::python;
-use kms_tests::programs;
-use kms_tests::summary::{figure, skipped};
-use kms_tests::wait::until;
-use kms_tests::xks_proxy::Fault;
+use kms_harness::calls::SETTLED;
+use kms_harness::cluster::ACCOUNT;
+use kms_harness::interop::python;
+use kms_harness::programs;
+use kms_harness::summary::{figure, skipped};
+use kms_harness::terraform::{Terraform, provider_mirror};
+use kms_harness::wait::until;
+use kms_harness::xks_proxy::Fault;
 use std::fs;
 use std::path::Path;
 use std::time::Duration;

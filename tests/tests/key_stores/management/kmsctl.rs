@@ -1,9 +1,9 @@
 //! `kmsctl key-stores` takes both kinds of key store from creation to deletion, and no secret is recorded.
 
 use super::Scene;
-use crate::support::canaries::Canaries;
-use kms_tests::softhsm::{CLUSTER_ID, PIN};
-use kms_tests::xks_proxy::SECRET;
+use kms_harness::canaries::Canaries;
+use kms_harness::softhsm::{CLUSTER_ID, PIN};
+use kms_harness::xks_proxy::SECRET;
 use serde_json::json;
 
 const WRONG_PASSWORD: &str = "not the password of the HSMs";

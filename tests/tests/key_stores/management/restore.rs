@@ -1,11 +1,11 @@
 //! A restored region's key stores start disconnected, and decrypt old ciphertexts once they are connected.
 
 use super::Scene;
-use crate::key_stores::hsm_region::{REGION, decrypt, refusal};
-use crate::recovery::backups::{plan_first, restore_on};
-use crate::support::{SETTLED, describe, encrypt};
-use kms_tests::softhsm::PIN;
-use kms_tests::wait::{until, until_true};
+use kms_harness::calls::{SETTLED, describe, encrypt};
+use kms_harness::hsm_region::{REGION, decrypt, refusal};
+use kms_harness::restore::{plan_first, restore_on};
+use kms_harness::softhsm::PIN;
+use kms_harness::wait::{until, until_true};
 
 /// One HSM key is deleted after the backup, so connecting puts it back into the HSMs.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -1,7 +1,7 @@
 //! The demo of `scripts/local-cluster up`.
 
-use kms_tests::demo;
-use kms_tests::test_cluster::{THREE_REGIONS, TestCluster};
+use kms_harness::demo;
+use kms_harness::test_cluster::{THREE_REGIONS, TestCluster};
 
 async fn run_demo(cluster: &TestCluster) -> anyhow::Result<String> {
     let mut output = Vec::new();

@@ -1,10 +1,10 @@
 //! `kmsd dev --kmip-listen`.
 
 use super::Dev;
+use kms_harness::certificates::CertificateFiles;
+use kms_harness::kmip::Client;
+use kms_harness::ports::PortBlock;
 use kms_kmip::requests::register_key;
-use kms_tests::certificates::CertificateFiles;
-use kms_tests::kmip::Client;
-use kms_tests::ports::PortBlock;
 use nix::sys::signal::Signal;
 use std::path::PathBuf;
 

@@ -1,14 +1,15 @@
 //! `--listen`, fixed credentials and seed files, and the examples in docs/getting-started.md.
 
 use super::Dev;
-use crate::operating::setup::manual::{code_blocks, shell};
+use crate::operating::setup::manual::code_blocks;
 use anyhow::Context;
 use aws_sdk_kms::primitives::Blob;
-use kms_tests::interop::python;
-use kms_tests::ports::PortBlock;
-use kms_tests::scratch::Scratch;
-use kms_tests::summary::skipped;
-use kms_tests::test_cluster::binaries;
+use kms_harness::interop::python;
+use kms_harness::ports::PortBlock;
+use kms_harness::programs::shell;
+use kms_harness::scratch::Scratch;
+use kms_harness::summary::skipped;
+use kms_harness::test_cluster::binaries;
 use nix::sys::signal::Signal;
 use std::process::Command;
 

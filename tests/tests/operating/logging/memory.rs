@@ -2,12 +2,12 @@
 //! that it could reach under load.
 
 use super::{REGION, one_node};
-use crate::support::{SETTLED, any_kms, create_key, encrypt};
 use anyhow::Context;
-use kms_tests::cluster::Cluster;
-use kms_tests::names::NodeName;
-use kms_tests::summary::{figure, skipped};
-use kms_tests::wait::until;
+use kms_harness::calls::{SETTLED, any_kms, create_key, encrypt};
+use kms_harness::cluster::Cluster;
+use kms_harness::names::NodeName;
+use kms_harness::summary::{figure, skipped};
+use kms_harness::wait::until;
 use std::process::Command;
 
 const GUARANTEE: &str = "locked memory";

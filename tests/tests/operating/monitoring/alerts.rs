@@ -1,20 +1,20 @@
 //! Each alert of docs/alerts.yml fires under its condition, and none fires for healthy regions.
 
 use super::prometheus::{Prometheus, SYNTHETIC_REGION, alert_names, binaries};
-use crate::recovery::backups::keep_backups;
-use crate::region::clocks::move_clock;
-use crate::support::{CALL, SETTLED, any_kms, create_key};
+use kms_harness::calls::{CALL, SETTLED, any_kms, create_key};
+use kms_harness::certificates::Subject;
+use kms_harness::client::Credentials;
+use kms_harness::cluster::{Cluster, Endpoint};
+use kms_harness::faults::move_clock;
+use kms_harness::ledger::within;
+use kms_harness::names::NodeName;
+use kms_harness::replacement::wait_for_leader;
+use kms_harness::restore::keep_backups;
+use kms_harness::summary::skipped;
+use kms_harness::test_cluster::TestCluster;
+use kms_harness::wait::until;
 use kms_proto::kms::v1::ListKeysRequest;
 use kms_proto::kms::v1::kms_client::KmsClient;
-use kms_tests::certificates::Subject;
-use kms_tests::client::Credentials;
-use kms_tests::cluster::{Cluster, Endpoint};
-use kms_tests::ledger::within;
-use kms_tests::names::NodeName;
-use kms_tests::replacement::wait_for_leader;
-use kms_tests::summary::skipped;
-use kms_tests::test_cluster::TestCluster;
-use kms_tests::wait::until;
 use std::collections::BTreeSet;
 use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};

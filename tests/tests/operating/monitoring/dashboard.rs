@@ -3,21 +3,23 @@
 
 use super::alerts::sign_wrongly;
 use super::prometheus::{Prometheus, binaries};
-use crate::key_stores::hsm_region::{HsmRegion, REGION as HERE};
-use crate::support::xks_proxy::{PATIENT, add_listener, offer_new_key, port};
-use crate::support::{CALL, SETTLED, any_kms, create_key, describe, encrypt, replicate, rotation_reaches};
 use anyhow::Context;
+use kms_harness::calls::{
+    CALL, SETTLED, any_kms, create_key, describe, encrypt, replicate, rotation_reaches,
+};
+use kms_harness::cluster::{ACCOUNT, Cluster, Endpoint};
+use kms_harness::hsm_region::{HsmRegion, REGION as HERE};
+use kms_harness::ledger::within;
+use kms_harness::names::NodeName;
+use kms_harness::softhsm::{HsmPair, PIN};
+use kms_harness::summary::{figure, skipped};
+use kms_harness::test_cluster::{TestCluster, append_config};
+use kms_harness::wait::until;
+use kms_harness::xks_listener::{PATIENT, add_listener, offer_new_key, port};
 use kms_proto::kms::v1::{
     ConnectCustomKeyStoreRequest, CreateCustomKeyStoreRequest, CreateKeyRequest,
     XksProxyAuthenticationCredential,
 };
-use kms_tests::cluster::{ACCOUNT, Cluster, Endpoint};
-use kms_tests::ledger::within;
-use kms_tests::names::NodeName;
-use kms_tests::softhsm::{HsmPair, PIN};
-use kms_tests::summary::{figure, skipped};
-use kms_tests::test_cluster::{TestCluster, append_config};
-use kms_tests::wait::until;
 use serde_json::Value;
 use std::collections::BTreeSet;
 use std::io::Write;

@@ -1,8 +1,8 @@
 //! Runs a real Prometheus that scrapes a test cluster and evaluates docs/alerts.yml.
 
 use anyhow::Context;
-use kms_tests::cluster::{Cluster, Endpoint};
-use kms_tests::wait::until;
+use kms_harness::cluster::{Cluster, Endpoint};
+use kms_harness::wait::until;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;

@@ -1,12 +1,12 @@
 //! A node with a skewed clock reports the offset, and takes timestamps from its region's time.
 
-use crate::region::clocks::move_clock;
-use crate::support::{CALL, SETTLED, status};
 use anyhow::Context;
+use kms_harness::calls::{CALL, SETTLED, status};
+use kms_harness::faults::move_clock;
+use kms_harness::ledger::within;
+use kms_harness::test_cluster::TestCluster;
+use kms_harness::wait::until;
 use kms_proto::kms::v1::CreateKeyRequest;
-use kms_tests::ledger::within;
-use kms_tests::test_cluster::TestCluster;
-use kms_tests::wait::until;
 use std::time::{Duration, SystemTime};
 
 const REGION: &str = "us-east-1";

@@ -3,11 +3,11 @@
 
 use super::guest::{FILES, Guest, Tools};
 use super::make_packages;
-use crate::support::documented_commands::fenced_blocks;
 use anyhow::Context;
+use kms_harness::documented_commands::fenced_blocks;
+use kms_harness::scratch::Scratch;
+use kms_harness::summary::skipped;
 use kms_local_cluster::dev::{EXAMPLE_ACCESS_KEY_ID, EXAMPLE_SECRET_ACCESS_KEY};
-use kms_tests::scratch::Scratch;
-use kms_tests::summary::skipped;
 use serde_json::{Value, json};
 
 const TEST: &str = "Docker and systemd";

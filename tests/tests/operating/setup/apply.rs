@@ -2,12 +2,12 @@
 
 use super::{HEADER, Nodes, WITHIN, kmsctl};
 use anyhow::Context;
-use kms_tests::cluster::Binaries;
-use kms_tests::ports::PortBlock;
-use kms_tests::process::NodeFiles;
-use kms_tests::scratch::Scratch;
-use kms_tests::test_cluster::binaries;
-use kms_tests::wait::until;
+use kms_harness::cluster::Binaries;
+use kms_harness::ports::PortBlock;
+use kms_harness::process::NodeFiles;
+use kms_harness::scratch::Scratch;
+use kms_harness::test_cluster::binaries;
+use kms_harness::wait::until;
 use nix::sys::signal::Signal;
 use serde_json::Value;
 use std::io::{BufRead, BufReader};

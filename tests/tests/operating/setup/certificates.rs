@@ -1,9 +1,9 @@
 //! The certificates of `kmsctl setup` pass OpenSSL's strict verification, which Python 3.13 uses by default.
 
-use super::manual::shell;
 use super::write_plan;
-use kms_tests::scratch::Scratch;
-use kms_tests::summary::skipped;
+use kms_harness::programs::shell;
+use kms_harness::scratch::Scratch;
+use kms_harness::summary::skipped;
 use std::process::Command;
 
 const SETUP: &str = "kmsctl setup plan.toml --out out";

@@ -1,10 +1,10 @@
 //! The files that `kmsctl setup` generates for optional features. No node is started.
 
 use super::HEADER;
-use super::manual::shell;
-use kms_tests::certificates::expiry_if_issued_to;
-use kms_tests::scratch::Scratch;
-use kms_tests::summary::skipped;
+use kms_harness::certificates::expiry_if_issued_to;
+use kms_harness::programs::shell;
+use kms_harness::scratch::Scratch;
+use kms_harness::summary::skipped;
 use std::fs;
 use std::path::Path;
 

@@ -1,16 +1,17 @@
 //! Runs the commands of docs/operations/kmip.md as printed.
 
-use super::manual::{code_blocks, shell};
+use super::manual::code_blocks;
 use super::{HEADER, Nodes, WITHIN};
 use anyhow::{Context, ensure};
+use kms_harness::certificates::{Certificate, CertificateFiles};
+use kms_harness::kmip::Client;
+use kms_harness::ports::PortBlock;
+use kms_harness::programs::shell;
+use kms_harness::scratch::Scratch;
+use kms_harness::summary::skipped;
+use kms_harness::test_cluster::binaries;
+use kms_harness::wait::until;
 use kms_kmip::requests::name;
-use kms_tests::certificates::{Certificate, CertificateFiles};
-use kms_tests::kmip::Client;
-use kms_tests::ports::PortBlock;
-use kms_tests::scratch::Scratch;
-use kms_tests::summary::skipped;
-use kms_tests::test_cluster::binaries;
-use kms_tests::wait::until;
 use std::path::Path;
 use std::process::Command;
 

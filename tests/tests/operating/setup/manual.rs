@@ -1,16 +1,15 @@
 //! Runs the `sh` blocks of docs/operations/setup.md as printed. Only the topology is adapted: each region
 //! keeps its first node, on loopback.
 
+use super::Nodes;
 use super::runbooks::ADD_REGION;
-use super::{Nodes, WITHIN};
 use anyhow::Context;
-use kms_tests::interop::python;
-use kms_tests::ports::PortBlock;
-use kms_tests::programs;
-use kms_tests::scratch::Scratch;
-use kms_tests::summary::skipped;
-use kms_tests::test_cluster::binaries;
-use std::path::{Path, PathBuf};
+use kms_harness::interop::python;
+use kms_harness::ports::PortBlock;
+use kms_harness::programs::shell;
+use kms_harness::scratch::Scratch;
+use kms_harness::summary::skipped;
+use kms_harness::test_cluster::binaries;
 
 const PAGE: &str = include_str!("../../../../docs/operations/setup.md");
 
@@ -20,26 +19,6 @@ pub(crate) fn code_blocks(page: &str) -> impl Iterator<Item = (&str, &str)> {
         .skip(1)
         .step_by(2)
         .filter_map(|block| block.split_once('\n'))
-}
-
-/// Runs a script in `folder`, with the binaries under test and the AWS CLI in `PATH`. Returns its output.
-pub(crate) async fn shell(folder: &Path, script: &str) -> anyhow::Result<String> {
-    let tools = [Some(binaries()?.kmsctl), python().map(PathBuf::from)];
-    let tools = tools
-        .iter()
-        .flatten()
-        .filter_map(|tool| Some(tool.parent()?.to_owned()));
-    let inherited = std::env::var_os("PATH").unwrap_or_default();
-    let mut command = programs::command("bash");
-    command
-        .args(["-euo", "pipefail", "-c", script])
-        .current_dir(folder)
-        .env("HOME", folder)
-        .env(
-            "PATH",
-            std::env::join_paths(tools.chain(std::env::split_paths(&inherited)))?,
-        );
-    Ok(programs::run(script, &mut command, 2 * WITHIN).await?.output)
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -3,18 +3,19 @@
 
 mod people;
 
-use super::manual::{code_blocks, shell};
+use super::manual::code_blocks;
 use super::{HEADER, Nodes, WITHIN};
 use anyhow::{Context, bail, ensure};
+use kms_harness::certificates::Certificate;
+use kms_harness::client::{Credentials, within};
+use kms_harness::ports::PortBlock;
+use kms_harness::process::NodeFiles;
+use kms_harness::programs::shell;
+use kms_harness::scratch::Scratch;
+use kms_harness::test_cluster::{binaries, long};
+use kms_harness::wait::{until, until_true};
 use kms_proto::kms::v1::kms_client::KmsClient;
 use kms_proto::kms::v1::{DecryptRequest, GenerateDataKeyRequest};
-use kms_tests::certificates::Certificate;
-use kms_tests::client::{Credentials, within};
-use kms_tests::ports::PortBlock;
-use kms_tests::process::NodeFiles;
-use kms_tests::scratch::Scratch;
-use kms_tests::test_cluster::{binaries, long};
-use kms_tests::wait::{until, until_true};
 use nix::sys::signal::Signal;
 use serde_json::Value;
 use std::fs;

@@ -1,14 +1,15 @@
 //! Runs the runbooks for a lost node and a new region as printed. The nodes run in their generated folders, on
 //! loopback, which takes the place of the `console` blocks.
 
-use super::manual::{code_blocks, shell};
+use super::manual::code_blocks;
 use super::{HEADER, Nodes, WITHIN};
 use anyhow::{Context, ensure};
-use kms_tests::ports::PortBlock;
-use kms_tests::process::NodeFiles;
-use kms_tests::scratch::Scratch;
-use kms_tests::test_cluster::binaries;
-use kms_tests::wait::until;
+use kms_harness::ports::PortBlock;
+use kms_harness::process::NodeFiles;
+use kms_harness::programs::shell;
+use kms_harness::scratch::Scratch;
+use kms_harness::test_cluster::binaries;
+use kms_harness::wait::until;
 use nix::sys::signal::Signal;
 use std::fs;
 

@@ -4,12 +4,12 @@
 mod site;
 
 use super::WITHIN;
-use crate::support::{any_kms, create_key};
 use anyhow::ensure;
-use kms_tests::cluster::{ACCOUNT, Endpoint};
-use kms_tests::softhsm::{PIN, SoftHsm};
-use kms_tests::test_cluster::TestCluster;
-use kms_tests::wait::until;
+use kms_harness::calls::{any_kms, create_key};
+use kms_harness::cluster::{ACCOUNT, Endpoint};
+use kms_harness::softhsm::{PIN, SoftHsm};
+use kms_harness::test_cluster::TestCluster;
+use kms_harness::wait::until;
 use site::{Site, config};
 use std::fs;
 
@@ -338,7 +338,7 @@ async fn root_key_files_follow_a_rotation() -> anyhow::Result<()> {
 async fn apply_requires_backups_once_in_a_new_production_region() -> anyhow::Result<()> {
     let mut site = Site::new("require-backup")?;
     site.prefer_production()?;
-    site.section = kms_tests::continuous_backup::in_folder(&site.path("backups"))?;
+    site.section = kms_harness::continuous_backup::in_folder(&site.path("backups"))?;
     site.generate(&[1])?;
     site.start()?;
     let applied = site.apply("").await?;

@@ -1,13 +1,13 @@
 //! Disks that run low and fill up.
 
 use super::{AT_MOST_WARNINGS, EU, FAILING, US, expect_problem, expect_resolved};
-use crate::support::{any_kms, create_key};
-use kms_tests::block_device::{BlockDevice, Filler, available};
-use kms_tests::cluster::Cluster;
-use kms_tests::disk_filling::{DISK_MIB, refused_by_disk};
-use kms_tests::names::NodeName;
-use kms_tests::summary::skipped;
-use kms_tests::test_cluster::TestCluster;
+use kms_harness::block_device::{BlockDevice, Filler, available};
+use kms_harness::calls::{any_kms, create_key};
+use kms_harness::cluster::Cluster;
+use kms_harness::disk_filling::{DISK_MIB, refused_by_disk};
+use kms_harness::names::NodeName;
+use kms_harness::summary::skipped;
+use kms_harness::test_cluster::TestCluster;
 use std::fs;
 
 /// In us-east-1 the data folder is on a small disk. In eu-west-1 only the audit trail is.

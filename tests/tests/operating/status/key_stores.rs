@@ -1,11 +1,11 @@
 //! HSMs that stop, a key store that fails, and an HSM key that reaches its limit of encryptions.
 
 use super::{AT_MOST_WARNINGS, FAILING, US, expect_problem, expect_resolved, run_printed_commands};
-use crate::key_stores::hsm_region::{HsmRegion, decrypt, refusal};
-use crate::support::{SETTLED, encrypt};
-use kms_tests::cluster::Endpoint;
-use kms_tests::softhsm::{Fault, PIN};
-use kms_tests::wait::until;
+use kms_harness::calls::{SETTLED, encrypt};
+use kms_harness::cluster::Endpoint;
+use kms_harness::hsm_region::{HsmRegion, decrypt, refusal};
+use kms_harness::softhsm::{Fault, PIN};
+use kms_harness::wait::until;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

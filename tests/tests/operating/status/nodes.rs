@@ -1,15 +1,15 @@
 //! Problems within one region of three nodes.
 
 use super::{AT_MOST_WARNINGS, FAILING, US, expect_problem, expect_resolved, kmsctl};
-use crate::recovery::backups::keep_backups;
-use crate::region::clocks::move_clock;
-use crate::support::create_key;
 use anyhow::Context;
-use kms_tests::certificates::Subject;
-use kms_tests::cluster::Cluster;
-use kms_tests::names::NodeName;
-use kms_tests::replacement::start_new_node;
-use kms_tests::test_cluster::{TestCluster, binaries};
+use kms_harness::calls::create_key;
+use kms_harness::certificates::Subject;
+use kms_harness::cluster::Cluster;
+use kms_harness::faults::move_clock;
+use kms_harness::names::NodeName;
+use kms_harness::replacement::start_new_node;
+use kms_harness::restore::keep_backups;
+use kms_harness::test_cluster::{TestCluster, binaries};
 use nix::sys::signal::Signal;
 use serde_json::Value;
 use std::fs;

@@ -4,18 +4,19 @@ use super::{
     AT_MOST_WARNINGS, EU, FAILING, US, expect_problem, expect_problem_where, expect_resolved, find, kmsctl,
     run_printed_commands, status, status_with,
 };
-use crate::operating::logging::gauge;
-use crate::recovery::backups::{kmsd, plan_first};
-use crate::recovery::failover::{add_operator, primary};
-use crate::region::clocks::move_clock;
-use crate::support::{SETTLED, any_kms, create_key, encrypt, replicate};
 use anyhow::{Context, ensure};
-use kms_tests::cluster::{Cluster, Endpoint};
-use kms_tests::ledger::decrypt;
-use kms_tests::names::NodeName;
-use kms_tests::region_links::RegionLinks;
-use kms_tests::test_cluster::{THREE_REGIONS, TestCluster};
-use kms_tests::wait::until;
+use kms_harness::calls::{SETTLED, any_kms, create_key, encrypt, replicate};
+use kms_harness::cluster::{Cluster, Endpoint};
+use kms_harness::failover::primary;
+use kms_harness::faults::move_clock;
+use kms_harness::ledger::decrypt;
+use kms_harness::metrics::gauge;
+use kms_harness::names::NodeName;
+use kms_harness::operators::add_operator;
+use kms_harness::region_links::RegionLinks;
+use kms_harness::restore::{kmsd, plan_first};
+use kms_harness::test_cluster::{THREE_REGIONS, TestCluster};
+use kms_harness::wait::until;
 use serde_json::Value;
 use std::path::PathBuf;
 

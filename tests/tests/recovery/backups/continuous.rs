@@ -4,11 +4,12 @@ mod disaster;
 mod outage;
 mod replay;
 
-use super::{LOST, kmsd, plan_first};
-use crate::support::reported;
-use kms_tests::cluster::Cluster;
-use kms_tests::continuous_backup::{configure, wait_until_covered};
-use kms_tests::test_cluster::TestCluster;
+use super::LOST;
+use kms_harness::calls::reported;
+use kms_harness::cluster::Cluster;
+use kms_harness::continuous_backup::{configure, wait_until_covered};
+use kms_harness::restore::{kmsd, plan_first};
+use kms_harness::test_cluster::TestCluster;
 
 const PAGE: &str = include_str!("../../../../docs/operations/backups.md");
 

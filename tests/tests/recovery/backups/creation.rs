@@ -1,9 +1,9 @@
 //! Manual and scheduled backups, taken while the region serves requests.
 
 use super::*;
-use crate::support::start_with_stable_leader;
-use kms_tests::replacement::wait_for_leader;
-use kms_tests::test_cluster::{long, rounds};
+use kms_harness::calls::start_with_stable_leader;
+use kms_harness::replacement::wait_for_leader;
+use kms_harness::test_cluster::{long, rounds};
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::process::Stdio;
@@ -39,7 +39,7 @@ async fn missing_backup_folder_is_created_only_if_allowed() -> anyhow::Result<()
     let logged = async |text: &str| {
         until(text, SETTLED, || async {
             anyhow::ensure!(
-                !crate::support::log_lines(&cluster, &node, text)?.is_empty(),
+                !kms_harness::calls::log_lines(&cluster, &node, text)?.is_empty(),
                 "not logged"
             );
             Ok(())

@@ -2,7 +2,7 @@
 //! changes from its peers. `scripts/restore-drill` runs the first test.
 
 use super::*;
-use crate::support::ensure_deleted;
+use kms_harness::calls::ensure_deleted;
 
 /// The keys that exist before the backup. A pair is a key id and a ciphertext under that key.
 struct Keys {

@@ -1,9 +1,9 @@
 //! The requests that a fenced region rejects, and what it reports to operators.
 
 use super::*;
-use crate::api::key_types::attempts::{Attempt, REPRESENTATIVES, Subject, attempt};
-use crate::support::calls::{create, external, key_of, refusal};
-use crate::support::service_model::{ENCRYPT, SYMMETRIC};
+use kms_harness::attempts::{Attempt, REPRESENTATIVES, Subject, attempt};
+use kms_harness::crypto_calls::{create, external, key_of, refusal};
+use kms_harness::service_model::{ENCRYPT, SYMMETRIC};
 use kms_proto::kms::v1::{DeleteImportedKeyMaterialRequest, GenerateRandomRequest};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -1,8 +1,8 @@
 //! A region that starts from old copies of all its disks is detected by its peers, and fences itself.
 
 use super::*;
-use kms_tests::region_links::RegionLinks;
-use kms_tests::replacement::wait_for_leader;
+use kms_harness::region_links::RegionLinks;
+use kms_harness::replacement::wait_for_leader;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "long tier"]

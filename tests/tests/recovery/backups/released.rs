@@ -1,10 +1,10 @@
 //! Backups from released versions can be restored. `tests/backups` has one of each format.
 
 use super::{LOST, json, restore};
-use crate::support::{any_kms, iam};
-use kms_tests::files::write_private;
-use kms_tests::ledger::decrypt;
-use kms_tests::test_cluster::TestCluster;
+use kms_harness::calls::{any_kms, iam};
+use kms_harness::files::write_private;
+use kms_harness::ledger::decrypt;
+use kms_harness::test_cluster::TestCluster;
 use std::fs;
 use std::path::Path;
 

@@ -1,8 +1,8 @@
 //! Revocations after a backup: blocks survive a restore, and everything else is reported.
 
 use super::*;
-use crate::support::{iam, new_user};
-use kms_tests::aws_profiles::AwsCredentials;
+use kms_harness::aws_profiles::AwsCredentials;
+use kms_harness::calls::{iam, new_user};
 
 const MAY_LIST: &str = r#"PolicyDocument={"Version":"2012-10-17","Statement":{"Effect":"Allow","Action":"kms:ListKeys","Resource":"*"}}"#;
 

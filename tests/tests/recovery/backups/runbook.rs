@@ -1,11 +1,12 @@
 //! The manual's commands take a single region from a manual backup to a restored, working region.
 
-use super::{LOST, plan_first, raft_address, runbook_for};
-use crate::support::documented_commands::run;
-use crate::support::{any_kms, create_key, encrypt};
-use kms_tests::ledger::decrypt;
-use kms_tests::replacement::start_new_node;
-use kms_tests::test_cluster::TestCluster;
+use super::{LOST, runbook_for};
+use kms_harness::calls::{any_kms, create_key, encrypt};
+use kms_harness::documented_commands::run;
+use kms_harness::ledger::decrypt;
+use kms_harness::replacement::start_new_node;
+use kms_harness::restore::{plan_first, raft_address};
+use kms_harness::test_cluster::TestCluster;
 
 const BACKUPS: &str = include_str!("../../../../docs/operations/backups.md");
 

@@ -1,7 +1,7 @@
 //! Restores in which no majority of the council is left to readmit the restored regions.
 
 use super::*;
-use crate::recovery::failover::{add_operator, two_operators};
+use kms_harness::operators::{add_operator, two_operators};
 
 const ALL_REGIONS_RUNBOOK: &str = include_str!("../../../../docs/runbooks/all-regions-lost.md");
 

@@ -1,55 +1,8 @@
 //! Break-glass failover between two regions. Neither has a majority alone, so two operators must approve.
 
 use super::*;
-use crate::region::clocks::move_clock;
-
-/// Switches the `kmsctl` configuration to this operator's certificate.
-fn become_operator(cluster: &Cluster, name: &str) -> anyhow::Result<()> {
-    let config = std::fs::read_to_string(cluster.kmsctl_config())?;
-    let present = config
-        .lines()
-        .find_map(|line| line.strip_prefix("admin_certificate = "))
-        .context("an operator's certificate")?;
-    let present = std::path::Path::new(present.trim_matches('"')).file_stem();
-    let present = present.and_then(|name| name.to_str()).context("it has a name")?;
-    let config = config
-        .replace(&format!("/{present}.pem"), &format!("/{name}.pem"))
-        .replace(&format!("/{present}-key.pem"), &format!("/{name}-key.pem"));
-    Ok(std::fs::write(cluster.kmsctl_config(), config)?)
-}
-
-/// Issues a certificate for the second operator that [`two_operators`] needs.
-pub(crate) fn add_operator(cluster: &Cluster) -> anyhow::Result<()> {
-    let subject = kms_tests::certificates::Subject {
-        dns: "localhost",
-        uri: format!("spiffe://{}/operator/olga", cluster.plan().cluster),
-        valid_for: Duration::from_secs(86_400),
-    };
-    let folder = cluster.folder().join("callers");
-    cluster.authority("admin")?.issue(&folder, "olga", &subject)?;
-    Ok(())
-}
-
-/// Runs a command with `--break-glass`: one operator requests it and another approves it.
-pub(crate) fn two_operators(cluster: &Cluster, region: &str, command: &[&str]) -> anyhow::Result<Value> {
-    let run = |glass: &[&str]| -> anyhow::Result<Value> {
-        let all = [
-            &["--context", region, "--output", "json"],
-            command,
-            &["--yes"],
-            glass,
-        ]
-        .concat();
-        Ok(serde_json::from_str(&cluster.kmsctl(&all)?)?)
-    };
-    become_operator(cluster, "operator")?;
-    let requested = run(&["--break-glass"])?;
-    let approval = requested["Approval"].as_str().context("an approval")?;
-    let alone = run(&["--break-glass", approval]).unwrap_err().to_string();
-    assert!(alone.contains("operator requested this approval"), "{alone}");
-    become_operator(cluster, "olga")?;
-    run(&["--break-glass", approval])
-}
+use kms_harness::faults::move_clock;
+use kms_harness::operators::{add_operator, become_operator, two_operators};
 
 /// Declares `lost` lost with the approval of two operators.
 fn break_glass(cluster: &Cluster, here: &str, lost: &str) -> anyhow::Result<Value> {

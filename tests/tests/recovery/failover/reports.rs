@@ -1,9 +1,9 @@
 //! Failover commands report what happened, dry runs predict it, and a dismissal is confirmed first.
 
 use super::*;
-use crate::support::kmsctl_json;
-use crate::support::terminal::on_terminal;
-use kms_tests::summary::skipped;
+use kms_harness::calls::kmsctl_json;
+use kms_harness::summary::skipped;
+use kms_harness::terminal::on_terminal;
 use std::process::Command;
 
 /// Asserts that a promotion and its dry run are both refused with `reason`.

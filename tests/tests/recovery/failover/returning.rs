@@ -1,10 +1,10 @@
 //! A region that was down receives the revocations it missed before it serves.
 
 use super::*;
-use crate::support::{iam, new_user};
 use aws_sdk_kms::config::retry::RetryConfig;
 use aws_sdk_kms::error::ProvideErrorMetadata;
-use kms_tests::aws_profiles::AwsCredentials;
+use kms_harness::aws_profiles::AwsCredentials;
+use kms_harness::calls::{iam, new_user};
 
 /// An outage after which the peer retries only every few seconds.
 const OUTAGE: Duration = Duration::from_secs(8);

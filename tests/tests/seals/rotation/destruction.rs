@@ -2,22 +2,22 @@
 
 use super::disk_search::{Disks, Opened};
 use super::{NewSecrets, audited, keys, move_clocks, prepare_import, region};
-use crate::region::clocks::DAY_MS;
-use crate::seals::support::{REGION, Witness, add_shamir, assert_fails, restart_all};
-use crate::support::imports::{delete_material, import};
-use crate::support::{CALL, SETTLED, any_kms, create_key, describe, reported, same_state_hash};
 use anyhow::Context;
 use kms_crypto::MaterialName;
 use kms_crypto::wrap::MaterialContext;
 use kms_domain::model::rows::MATERIAL_ROW_FORMAT;
 use kms_domain::vocabulary::{KeyOrigin, KeySpec};
+use kms_harness::calls::{CALL, SETTLED, any_kms, create_key, describe, reported, same_state_hash};
+use kms_harness::client::exception;
+use kms_harness::cluster::{ACCOUNT, Cluster};
+use kms_harness::faults::DAY_MS;
+use kms_harness::imports::{delete_material, import};
+use kms_harness::ledger::within;
+use kms_harness::replacement::purge_logs;
+use kms_harness::seals::{REGION, Witness, add_shamir, assert_fails, restart_all};
+use kms_harness::test_cluster::TestCluster;
+use kms_harness::wait::until_true;
 use kms_proto::kms::v1::{DescribeKeyRequest, ScheduleKeyDeletionRequest};
-use kms_tests::client::exception;
-use kms_tests::cluster::{ACCOUNT, Cluster};
-use kms_tests::ledger::within;
-use kms_tests::replacement::purge_logs;
-use kms_tests::test_cluster::TestCluster;
-use kms_tests::wait::until_true;
 use std::collections::BTreeSet;
 
 const DESTROY: [&str; 2] = ["region", "destroy-deleted-keys"];

@@ -9,7 +9,7 @@ use aws_lc_rs::digest::{SHA256, digest};
 use aws_lc_rs::hmac;
 use kms_crypto::Fields;
 use kms_crypto::wrap::{MaterialContext, RootKey, WrappingKey};
-use kms_tests::cluster::Cluster;
+use kms_harness::cluster::Cluster;
 use std::collections::BTreeSet;
 use std::io::ErrorKind;
 use std::path::Path;

@@ -1,12 +1,12 @@
 //! A rotation of the root key leaves `pkcs11` seals with which the region restarts.
 
 use super::keys_when;
-use crate::seals::support::{REGION, Witness, add_pkcs11, configure, remove, restart_all, seal, text};
-use crate::support::CALL;
+use kms_harness::calls::CALL;
+use kms_harness::ledger::within;
+use kms_harness::seals::{REGION, Witness, add_pkcs11, configure, remove, restart_all, seal, text};
+use kms_harness::softhsm::{Fault, SoftHsm};
+use kms_harness::test_cluster::TestCluster;
 use kms_proto::admin::v1::ConfirmRootKeyRotationRequest;
-use kms_tests::ledger::within;
-use kms_tests::softhsm::{Fault, SoftHsm};
-use kms_tests::test_cluster::TestCluster;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn nodes_that_share_a_token_generate_one_new_key() -> anyhow::Result<()> {

@@ -1,25 +1,25 @@
 //! Rotation of the root key: under load and crashes, with nodes that are down or new, and with a restore.
 
 use super::{NewSecrets, administrator, audited, call_as, keys, keys_when, prepare_import, region, session};
-use crate::recovery::backups::{plan_first, restore_on};
-use crate::seals::support::{
+use kms_harness::calls::{CALL, SETTLED, any_kms, create_key, replicate, reported, same_state_hash};
+use kms_harness::cluster::{ACCOUNT, Cluster};
+use kms_harness::files::write_private;
+use kms_harness::imports::import;
+use kms_harness::ledger::{Writers, count, verify, within};
+use kms_harness::load::each_of;
+use kms_harness::names::NodeName;
+use kms_harness::replacement::{add_node, start_new_node, wait_for_leader};
+use kms_harness::restore::{plan_first, restore_on};
+use kms_harness::seals::{
     OTHER_REGION, REGION, Witness, add_passphrase, add_pkcs11, add_shamir, all_sealed, assert_fails,
     problems, remove, restart, restart_all, seal, text, two_regions, unseal,
 };
-use crate::support::imports::import;
-use crate::support::{CALL, SETTLED, any_kms, create_key, replicate, reported, same_state_hash};
+use kms_harness::softhsm::SoftHsm;
+use kms_harness::summary::figure;
+use kms_harness::test_cluster::TestCluster;
+use kms_harness::wait::until;
 use kms_proto::admin::v1::{KeyHierarchy, RotateWrappingKeyRequest};
 use kms_proto::kms::v1::{CreateGrantRequest, RetireGrantRequest};
-use kms_tests::bench::load::each_of;
-use kms_tests::cluster::{ACCOUNT, Cluster};
-use kms_tests::files::write_private;
-use kms_tests::ledger::{Writers, count, verify, within};
-use kms_tests::names::NodeName;
-use kms_tests::replacement::{add_node, start_new_node, wait_for_leader};
-use kms_tests::softhsm::SoftHsm;
-use kms_tests::summary::figure;
-use kms_tests::test_cluster::TestCluster;
-use kms_tests::wait::until;
 use std::fs;
 use std::path::PathBuf;
 

@@ -1,13 +1,13 @@
 //! When a replaced wrapping key retires, and the schedule of rotations.
 
 use super::{HOUR_MS, administrator, audited, call_as, keys, keys_when, move_clocks, region, session};
-use crate::seals::support::{REGION, Witness, assert_fails, restart_all};
-use crate::support::{SETTLED, kmsctl_json, same_state_hash};
 use aws_credential_types::Credentials;
+use kms_harness::calls::{SETTLED, kmsctl_json, same_state_hash};
+use kms_harness::cluster::Cluster;
+use kms_harness::seals::{REGION, Witness, assert_fails, restart_all};
+use kms_harness::test_cluster::TestCluster;
+use kms_harness::wait::until;
 use kms_proto::admin::v1::KeyHierarchy;
-use kms_tests::cluster::Cluster;
-use kms_tests::test_cluster::TestCluster;
-use kms_tests::wait::until;
 
 /// Moves all clocks, and waits until `user` can call at that time.
 async fn advance_to(cluster: &Cluster, user: &Credentials, offset_ms: i64) -> anyhow::Result<()> {

@@ -1,22 +1,22 @@
 //! Canaries for the secret inputs and outputs of asymmetric, HMAC and imported keys.
 
 use super::{BEFORE_SCALAR, KEY_BYTES, OTHER, REGION};
-use crate::support::calls::{
+use anyhow::Context;
+use kms_harness::calls::{CALL, SETTLED, any_kms, describe};
+use kms_harness::canaries::Canaries;
+use kms_harness::client::Kms;
+use kms_harness::cluster::Cluster;
+use kms_harness::crypto_calls::{
     Presented, create, decapsulate, decrypt_with, derive, encapsulate, encrypt_with, external, key_of, mac,
     public_key, random_bytes, sign, verify, verify_mac,
 };
-use crate::support::canaries::Canaries;
-use crate::support::imports::{delete_material, import, import_material, usual_parameters};
-use crate::support::service_model::{AGREE, ENCAPSULATE, ENCRYPT, MAC, SIGN, SYMMETRIC};
-use crate::support::{CALL, SETTLED, any_kms, describe};
-use anyhow::Context;
+use kms_harness::imports::{delete_material, import, import_material, usual_parameters};
+use kms_harness::interop::Peer;
+use kms_harness::ledger::within;
+use kms_harness::service_model::{AGREE, ENCAPSULATE, ENCRYPT, MAC, SIGN, SYMMETRIC};
+use kms_harness::summary::skipped;
+use kms_harness::wait::until;
 use kms_proto::kms::v1::*;
-use kms_tests::client::Kms;
-use kms_tests::cluster::Cluster;
-use kms_tests::interop::Peer;
-use kms_tests::ledger::within;
-use kms_tests::summary::skipped;
-use kms_tests::wait::until;
 
 const ROUNDS: usize = 10;
 const IMPORTED: &str = "imported key material";

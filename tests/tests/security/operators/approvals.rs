@@ -1,13 +1,14 @@
 //! Two operators enable approvals and work with them through `kmsctl`.
 
-use super::{Person, US, find_record, require_approvals};
-use crate::region::clocks::move_clock;
-use crate::support::{SETTLED, kmsctl_json};
+use super::{US, find_record};
 use anyhow::Context;
-use kms_tests::cluster::{ACCOUNT, Cluster};
-use kms_tests::names::NodeName;
-use kms_tests::test_cluster::TestCluster;
-use kms_tests::wait::until;
+use kms_harness::calls::{SETTLED, kmsctl_json};
+use kms_harness::cluster::{ACCOUNT, Cluster};
+use kms_harness::faults::move_clock;
+use kms_harness::names::NodeName;
+use kms_harness::operators::{Person, require_approvals};
+use kms_harness::test_cluster::TestCluster;
+use kms_harness::wait::until;
 use serde_json::Value;
 
 const EU: &str = "eu-west-1";

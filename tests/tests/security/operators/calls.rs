@@ -1,17 +1,18 @@
 //! Tries every call that admin.proto declares. A call that no list here names must be for operators only, and
 //! must need no approval.
 
-use super::{Person, US, find_record, require_approvals};
-use crate::support::{SETTLED, create_key, status};
+use super::{US, find_record};
 use anyhow::Context;
+use kms_harness::calls::{SETTLED, create_key, status};
+use kms_harness::client::{exception, within};
+use kms_harness::cluster::ACCOUNT;
+use kms_harness::names::NodeName;
+use kms_harness::operators::{Person, require_approvals};
+use kms_harness::test_cluster::TestCluster;
+use kms_harness::wait::until;
 use kms_proto::admin::v1::admin_client::AdminClient;
 use kms_proto::admin::v1::admin_server::SERVICE_NAME;
 use kms_proto::admin::{FILE_DESCRIPTOR_SET, v1};
-use kms_tests::client::{exception, within};
-use kms_tests::cluster::ACCOUNT;
-use kms_tests::names::NodeName;
-use kms_tests::test_cluster::TestCluster;
-use kms_tests::wait::until;
 use prost::Message;
 use prost_types::FileDescriptorSet;
 use std::collections::BTreeSet;

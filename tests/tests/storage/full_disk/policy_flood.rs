@@ -1,8 +1,8 @@
 //! Changes of policies cannot take the reserved space that other revocations need.
 
 use super::*;
+use kms_harness::cluster::ACCOUNT;
 use kms_proto::kms::v1::{CreateGrantRequest, PutKeyPolicyRequest, RevokeGrantRequest};
-use kms_tests::cluster::ACCOUNT;
 use serde_json::json;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -1,8 +1,8 @@
 //! Full disks accept every delete, detach, removal and policy replacement, also from a peer region.
 
 use super::*;
-use crate::support::{SETTLED, iam, kmsctl_json};
-use kms_tests::cluster::ACCOUNT;
+use kms_harness::calls::{SETTLED, iam, kmsctl_json};
+use kms_harness::cluster::ACCOUNT;
 
 const PEER: &str = "eu-west-1";
 

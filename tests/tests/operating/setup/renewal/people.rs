@@ -2,7 +2,7 @@
 
 use super::{FIRST_NODE, INSTALL, SETUP, Site, code_blocks};
 use anyhow::Context;
-use kms_tests::summary::skipped;
+use kms_harness::summary::skipped;
 use std::process::Command;
 
 const PAGE: &str = include_str!("../../../../../docs/operations/certificates.md");

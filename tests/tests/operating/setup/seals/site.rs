@@ -2,13 +2,13 @@
 
 use super::super::{HEADER, Nodes, WITHIN};
 use anyhow::{Context, ensure};
-use kms_tests::cluster::Binaries;
-use kms_tests::files::write_private;
-use kms_tests::ports::PortBlock;
-use kms_tests::scratch::Scratch;
-use kms_tests::summary::skipped;
-use kms_tests::test_cluster::binaries;
-use kms_tests::wait::until;
+use kms_harness::cluster::Binaries;
+use kms_harness::files::write_private;
+use kms_harness::ports::PortBlock;
+use kms_harness::scratch::Scratch;
+use kms_harness::summary::skipped;
+use kms_harness::test_cluster::binaries;
+use kms_harness::wait::until;
 use serde_json::Value;
 use std::fs;
 use std::path::{Path, PathBuf};

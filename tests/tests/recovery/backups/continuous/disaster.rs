@@ -2,21 +2,21 @@
 //! root key rotations. The region is then restored from a real S3 server.
 
 use super::{LOST, lose_all_disks, offline, start_requiring, start_restored};
-use crate::support::calls::random_bytes;
-use crate::support::imports::{import, prepare_import};
-use crate::support::{CALL, SETTLED, any_kms, create_key, describe, encrypt};
 use anyhow::{Context, ensure};
+use kms_harness::calls::{CALL, SETTLED, any_kms, create_key, describe, encrypt};
+use kms_harness::client::{Admin, Kms};
+use kms_harness::cluster::Cluster;
+use kms_harness::continuous_backup::in_bucket;
+use kms_harness::crypto_calls::random_bytes;
+use kms_harness::imports::{import, prepare_import};
+use kms_harness::ledger::{decrypt, within};
+use kms_harness::replacement::{purge_logs, wait_for_leader};
+use kms_harness::s3::S3Server;
+use kms_harness::summary::figure;
+use kms_harness::test_cluster::{TestCluster, rounds};
+use kms_harness::wait::until;
 use kms_proto::admin::v1::RegionStatusRequest;
 use kms_proto::kms::v1::{DisableKeyRequest, RotateKeyOnDemandRequest};
-use kms_tests::client::{Admin, Kms};
-use kms_tests::cluster::Cluster;
-use kms_tests::continuous_backup::in_bucket;
-use kms_tests::ledger::{decrypt, within};
-use kms_tests::replacement::{purge_logs, wait_for_leader};
-use kms_tests::s3::S3Server;
-use kms_tests::summary::figure;
-use kms_tests::test_cluster::{TestCluster, rounds};
-use kms_tests::wait::until;
 use std::fs;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex};

@@ -1,20 +1,21 @@
 //! The region while its backup store is down, unsuitable, or ahead of it.
 
 use super::{LOST, offline, reported, start_requiring};
-use crate::operating::logging::gauge;
-use crate::recovery::backups::{keep_backups, rotate};
-use crate::region::replacement::copy_folder;
-use crate::seals::support::assert_fails;
-use crate::support::calls::{create, encrypt_with, key_of, mac, public_key, refusal};
-use crate::support::{CALL, SETTLED, any_kms, create_key, describe, encrypt};
+use crate::recovery::backups::rotate;
+use kms_harness::calls::{CALL, SETTLED, any_kms, create_key, describe, encrypt};
+use kms_harness::client::Kms;
+use kms_harness::continuous_backup::{in_bucket, in_folder, progress, wait_until_covered};
+use kms_harness::crypto_calls::{create, encrypt_with, key_of, mac, public_key, refusal};
+use kms_harness::ledger::{decrypt, within};
+use kms_harness::metrics::gauge;
+use kms_harness::replacement::purge_logs;
+use kms_harness::restore::keep_backups;
+use kms_harness::s3::S3Server;
+use kms_harness::scratch::copy_folder;
+use kms_harness::seals::assert_fails;
+use kms_harness::test_cluster::{TestCluster, rounds};
+use kms_harness::wait::until;
 use kms_proto::kms::v1::GenerateDataKeyRequest;
-use kms_tests::client::Kms;
-use kms_tests::continuous_backup::{in_bucket, in_folder, progress, wait_until_covered};
-use kms_tests::ledger::{decrypt, within};
-use kms_tests::replacement::purge_logs;
-use kms_tests::s3::S3Server;
-use kms_tests::test_cluster::{TestCluster, rounds};
-use kms_tests::wait::until;
 use std::fs;
 use std::time::{Duration, Instant};
 

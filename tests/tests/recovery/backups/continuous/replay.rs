@@ -2,14 +2,14 @@
 
 use super::{LOST, PAGE, lose_all_disks, offline, start_requiring, start_restored};
 use crate::recovery::backups::run;
-use crate::seals::support::assert_fails;
-use crate::support::imports::{import, prepare_import};
-use crate::support::{CALL, SETTLED, any_kms, create_key, describe, encrypt};
+use kms_harness::calls::{CALL, SETTLED, any_kms, create_key, describe, encrypt};
+use kms_harness::continuous_backup::{in_folder, wait_until_covered};
+use kms_harness::imports::{import, prepare_import};
+use kms_harness::ledger::{decrypt, within};
+use kms_harness::seals::assert_fails;
+use kms_harness::test_cluster::TestCluster;
+use kms_harness::wait::until;
 use kms_proto::kms::v1::DeleteImportedKeyMaterialRequest;
-use kms_tests::continuous_backup::{in_folder, wait_until_covered};
-use kms_tests::ledger::{decrypt, within};
-use kms_tests::test_cluster::TestCluster;
-use kms_tests::wait::until;
 use std::fs;
 use std::path::{Path, PathBuf};
 

@@ -1,0 +1,175 @@
+//! A minimal KMS and STS client that signs requests at the time of a released store instead of the real time.
+
+use crate::aws_profiles::AwsCredentials;
+use crate::cluster::{Cluster, Endpoint};
+use anyhow::Context;
+use aws_credential_types::Credentials;
+use aws_sigv4::http_request::{PayloadChecksumKind, SignableBody, SignableRequest, SigningSettings, sign};
+use aws_sigv4::sign::v4::SigningParams;
+use http::Request;
+use http_body_util::BodyExt;
+use hyper_util::rt::TokioIo;
+use serde_json::Value;
+use std::time::{Duration, SystemTime};
+use tokio::net::TcpStream;
+
+/// A client of one region.
+pub struct AwsClient {
+    host: String,
+    region: String,
+    clock_offset_ms: i64,
+}
+
+impl AwsClient {
+    pub fn new(cluster: &Cluster, region: &str, clock_offset_ms: i64) -> anyhow::Result<Self> {
+        let node = cluster.nodes_of(region).pop().context("the region has no node")?;
+        Ok(Self {
+            host: format!("127.0.0.1:{}", cluster.port(&node, Endpoint::Http)),
+            region: region.to_owned(),
+            clock_offset_ms,
+        })
+    }
+
+    /// Signs for another region than the one that receives the requests.
+    pub fn signing_for(self, region: &str) -> Self {
+        Self {
+            region: region.to_owned(),
+            ..self
+        }
+    }
+
+    pub fn region(&self) -> &str {
+        &self.region
+    }
+
+    /// The time on the nodes' clocks.
+    pub fn now(&self) -> SystemTime {
+        let offset = Duration::from_millis(self.clock_offset_ms.unsigned_abs());
+        match self.clock_offset_ms < 0 {
+            true => SystemTime::now() - offset,
+            false => SystemTime::now() + offset,
+        }
+    }
+
+    /// Calls a KMS operation and returns its response or its error.
+    pub async fn kms(&self, caller: &Credentials, operation: &str, body: &Value) -> anyhow::Result<Value> {
+        self.json(caller, "kms", &format!("TrentService.{operation}"), body)
+            .await
+    }
+
+    /// Calls CloudTrail's LookupEvents and returns its response or its error.
+    pub async fn lookup_events(&self, caller: &Credentials, body: &Value) -> anyhow::Result<Value> {
+        self.json(caller, "cloudtrail", "CloudTrail_20131101.LookupEvents", body)
+            .await
+    }
+
+    async fn json(
+        &self,
+        caller: &Credentials,
+        service: &str,
+        target: &str,
+        body: &Value,
+    ) -> anyhow::Result<Value> {
+        let headers = [
+            ("content-type", "application/x-amz-json-1.1"),
+            ("x-amz-target", target),
+        ];
+        let response = self.raw(caller, service, &headers, &body.to_string()).await?;
+        Ok(serde_json::from_str(&response)?)
+    }
+
+    /// Signs and sends any body with these headers, and returns the body of the response.
+    pub async fn raw(
+        &self,
+        caller: &Credentials,
+        service: &str,
+        headers: &[(&'static str, &str)],
+        body: &str,
+    ) -> anyhow::Result<String> {
+        let mut request = self.post().body(body.to_owned())?;
+        for (name, value) in headers {
+            request.headers_mut().insert(*name, value.parse()?);
+        }
+        self.sign(&mut request, caller, service)?;
+        self.send(request).await
+    }
+
+    /// Calls an STS action that starts a session, and returns the session's credentials.
+    pub async fn sts(
+        &self,
+        caller: Option<&Credentials>,
+        action: &str,
+        parameters: &[(&str, &str)],
+    ) -> anyhow::Result<Credentials> {
+        let form = form_urlencoded::Serializer::new(String::new())
+            .extend_pairs([("Action", action), ("Version", "2011-06-15")])
+            .extend_pairs(parameters)
+            .finish();
+        let request = self
+            .post()
+            .header("content-type", "application/x-www-form-urlencoded");
+        let mut request = request.body(form)?;
+        if let Some(caller) = caller {
+            self.sign(&mut request, caller, "sts")?;
+        }
+        let xml = self.send(request).await?;
+        let element = |name: &str| {
+            let rest = xml.split_once(&format!("<{name}>")).map(|(_, rest)| rest);
+            let text = rest.and_then(|rest| rest.split('<').next()).map(str::to_owned);
+            text.with_context(|| format!("{action} returned no {name}: {xml}"))
+        };
+        let (id, secret) = (element("AccessKeyId")?, element("SecretAccessKey")?);
+        Ok(Credentials::from_keys(id, secret, Some(element("SessionToken")?)))
+    }
+
+    /// The head of a request to an object store, in the form that ActForCaller accepts. It is not sent.
+    pub fn signed_s3_request(&self, caller: &Credentials) -> anyhow::Result<String> {
+        let mut request = self.post().body(String::new())?;
+        self.sign(&mut request, caller, "s3")?;
+        let mut head = "POST /\n".to_owned();
+        for (name, value) in request.headers() {
+            head += &format!("{name}: {}\n", value.to_str()?);
+        }
+        Ok(head)
+    }
+
+    /// The request id keeps equal requests from being refused as replays.
+    fn post(&self) -> http::request::Builder {
+        let id = uuid::Uuid::new_v4().to_string();
+        Request::post("/")
+            .header("host", &self.host)
+            .header("amz-sdk-invocation-id", id)
+    }
+
+    fn sign(&self, request: &mut Request<String>, caller: &Credentials, service: &str) -> anyhow::Result<()> {
+        let identity = caller.clone().into();
+        let mut settings = SigningSettings::default();
+        settings.payload_checksum_kind = PayloadChecksumKind::XAmzSha256;
+        let parameters = SigningParams::builder()
+            .identity(&identity)
+            .region(&self.region)
+            .name(service)
+            .time(self.now())
+            .settings(settings)
+            .build()?;
+        let headers = request.headers().iter();
+        let headers = headers.filter_map(|(name, value)| Some((name.as_str(), value.to_str().ok()?)));
+        let body = SignableBody::Bytes(request.body().as_bytes());
+        let signable = SignableRequest::new("POST", format!("http://{}/", self.host), headers, body)?;
+        let (instructions, _) = sign(signable, &parameters.into())?.into_parts();
+        instructions.apply_to_request_http1x(request);
+        Ok(())
+    }
+
+    async fn send(&self, request: Request<String>) -> anyhow::Result<String> {
+        let stream = TokioIo::new(TcpStream::connect(&self.host).await?);
+        let (mut sender, connection) = hyper::client::conn::http1::handshake(stream).await?;
+        tokio::spawn(connection);
+        let body = sender.send_request(request).await?.into_body().collect().await?;
+        Ok(String::from_utf8(body.to_bytes().into())?)
+    }
+}
+
+pub fn signer(credentials: AwsCredentials) -> Credentials {
+    Credentials::from_keys(credentials.access_key_id, credentials.secret_access_key, None)
+}

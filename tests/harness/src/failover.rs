@@ -1,0 +1,83 @@
+//! Loses a region, and moves primary keys to another.
+
+use crate::calls::{SETTLED, any_kms, confirmed, describe, enabled};
+use crate::cluster::Cluster;
+use crate::wait::until;
+use anyhow::Context;
+use kms_proto::kms::v1::UpdatePrimaryRegionRequest;
+use serde_json::Value;
+use std::fs;
+
+pub const LOST: &str = "us-east-1";
+
+pub const SUCCESSOR: &str = "eu-west-1";
+
+pub const THIRD: &str = "ap-southeast-1";
+
+pub fn disaster(cluster: &Cluster, region: &str, arguments: &[&str]) -> anyhow::Result<Value> {
+    let command = [&["--context", region, "--output", "json", "disaster"], arguments].concat();
+    Ok(serde_json::from_str(&cluster.kmsctl(&command)?)?)
+}
+
+/// Kills [`LOST`] and fails over to [`SUCCESSOR`].
+pub fn kill_and_promote(cluster: &Cluster) -> anyhow::Result<Value> {
+    cluster.kill_all(&cluster.nodes_of(LOST))?;
+    let promote = [
+        "promote",
+        "--lost",
+        LOST,
+        "--to",
+        SUCCESSOR,
+        "--yes",
+        "--although-it-answers",
+    ];
+    disaster(cluster, SUCCESSOR, &promote)
+}
+
+/// Returns a key's primary region as `region` reports it.
+pub async fn primary(cluster: &Cluster, region: &str, key: &str) -> anyhow::Result<String> {
+    let metadata = describe(&mut any_kms(cluster, region)?, key).await?;
+    let set = metadata
+        .multi_region_configuration
+        .context("a multi-Region key")?;
+    Ok(set.primary_key.context("it has a primary")?.region)
+}
+
+pub async fn move_primary(cluster: &Cluster, from: &str, to: &str, key: &str) -> anyhow::Result<()> {
+    let request = UpdatePrimaryRegionRequest {
+        key_id: key.to_owned(),
+        primary_region: to.to_owned(),
+    };
+    confirmed(&any_kms(cluster, from)?, request, |mut kms, request| async move {
+        kms.update_primary_region(request).await
+    })
+    .await?;
+    until(&format!("{to} to be primary everywhere"), SETTLED, || async {
+        for region in cluster.regions() {
+            let metadata = describe(&mut any_kms(cluster, region)?, key).await?;
+            let primary = metadata
+                .multi_region_configuration
+                .and_then(|c| c.primary_key)
+                .map(|k| k.region);
+            anyhow::ensure!(primary.as_deref() == Some(to), "{region} reports {primary:?}");
+        }
+        Ok(())
+    })
+    .await?;
+    for region in cluster.regions() {
+        enabled(cluster, region, key).await?;
+    }
+    Ok(())
+}
+
+pub const GUEST_SESSIONS: &str = "guest_sessions = true";
+
+/// Lets us-east-1 and eu-west-1 stand in for each other. Call it before the nodes start.
+pub fn enable_stand_in(cluster: &Cluster) -> anyhow::Result<()> {
+    let section = format!("\n[stand_in]\nregions = [{LOST:?}, {SUCCESSOR:?}]\n{GUEST_SESSIONS}\n");
+    for node in cluster.nodes() {
+        let path = cluster.node(&node).config();
+        fs::write(&path, fs::read_to_string(&path)? + &section)?;
+    }
+    Ok(())
+}

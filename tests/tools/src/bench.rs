@@ -1,0 +1,35 @@
+//! Benchmarks of one region.
+//!
+//! Each result is compared with a *ceiling*: a baseline, such as a bare echo server, measured in the same run
+//! on the same machine. On a shared machine the ratios are meaningful even though the absolute numbers are
+//! not.
+
+pub mod audit;
+pub mod backup;
+pub mod ceilings;
+pub mod decisions;
+pub mod drain;
+pub mod echo;
+mod grpc;
+pub mod hsm;
+pub mod http;
+pub mod in_process;
+pub mod isolation;
+pub mod kmip;
+pub mod operations;
+pub mod partitions;
+pub mod profile;
+pub mod recovery;
+pub mod report;
+pub mod rotation;
+pub mod run;
+pub mod runs;
+pub mod scale;
+mod sizes;
+pub mod sizing;
+mod stalls;
+pub mod steady;
+pub mod storm;
+pub mod timing;
+pub mod usage;
+pub mod vault;

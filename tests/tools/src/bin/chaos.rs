@@ -1,0 +1,125 @@
+//! `scripts/chaos`: injects faults into a three-region cluster under load and checks the product's
+//! guarantees.
+
+use anyhow::Context;
+use clap::Parser;
+use kms_harness::health::enable_probes;
+use kms_harness::process::wait_for_stop_signal;
+use kms_harness::summary::skipped;
+use kms_harness::test_cluster::{THREE_REGIONS, TestCluster};
+use kms_harness::{block_device, namespace, packet_filter};
+use kms_test_tools::chaos::plan::{FaultKind, Plan};
+use kms_test_tools::chaos::report::Verdict;
+use kms_test_tools::chaos::run::run;
+use std::io::Write;
+use std::path::PathBuf;
+use std::process::ExitCode;
+use std::time::Instant;
+
+/// Low enough that snapshots and log purges happen under load during a run.
+const SNAPSHOT_EVERY_ENTRIES: u64 = 1_000;
+
+/// Inject node, disk, clock and network faults into a cluster under load, and check that nothing acknowledged
+/// is lost.
+///
+/// Exits with status 0 if every guarantee held, 1 if one was violated, and 3 if too few operations or faults
+/// completed for a conclusive result.
+#[derive(Parser)]
+#[command(name = "chaos", version)]
+struct Arguments {
+    /// Inject about 400 faults, which can take more than an hour instead of a minute or two.
+    #[arg(long)]
+    long: bool,
+    /// Seed for all random choices (default: random). It does not reproduce process scheduling or timing.
+    #[arg(long)]
+    seed: Option<u64>,
+    /// Keep the cluster's files and logs even if the run passes.
+    #[arg(long)]
+    keep: bool,
+    /// Inject only these kinds of fault.
+    #[arg(long, value_delimiter = ',')]
+    only: Vec<FaultKind>,
+    /// Another kmsd binary, built with the `faults` feature, for rolling upgrades. By default the current
+    /// binary simulates a newer version.
+    #[arg(long)]
+    other_program: Option<PathBuf>,
+}
+
+fn main() -> anyhow::Result<ExitCode> {
+    let arguments = Arguments::parse();
+    if let Some(code) = namespace::rerun_program()? {
+        return Ok(code);
+    }
+    let runtime = tokio::runtime::Builder::new_multi_thread()
+        .worker_threads(3)
+        .enable_all()
+        .build()?;
+    runtime.block_on(async {
+        tokio::select! {
+            verdict = chaos(&arguments) => verdict,
+            signal = wait_for_stop_signal() => {
+                signal?;
+                anyhow::bail!("interrupted")
+            }
+        }
+    })
+}
+
+async fn chaos(arguments: &Arguments) -> anyhow::Result<ExitCode> {
+    let mut out = std::io::stdout();
+    let began = Instant::now();
+    let seed = arguments.seed.unwrap_or_else(|| u64::from(rand::random::<u32>()));
+    let mut cluster = TestCluster::make("chaos", &THREE_REGIONS, 3, |plan| {
+        plan.snapshot_every_entries = Some(SNAPSHOT_EVERY_ENTRIES);
+    })
+    .await?;
+    let folder = cluster.folder().to_owned();
+    writeln!(
+        out,
+        "seed {seed}; nine nodes in three regions, in {}",
+        folder.display()
+    )?;
+    if namespace::is_inside() {
+        packet_filter::install()?;
+    }
+    enable_probes(&cluster)?;
+    packet_filter::start_all_nodes(&cluster)?;
+    cluster
+        .bring_up()
+        .await
+        .with_context(|| format!("the cluster did not start; its logs are in {}", folder.display()))?;
+    writeln!(out, "{:>6.1} s  the cluster is up", began.elapsed().as_secs_f64())?;
+    let regions = cluster.regions().to_vec();
+    cluster.kmsctl(&["--context", THREE_REGIONS[0], "council", "form"])?;
+    let mut plan = if arguments.long {
+        Plan::long(seed, &regions)
+    } else {
+        Plan::short(seed, &regions)
+    };
+    plan.other_program.clone_from(&arguments.other_program);
+    plan.steps
+        .retain(|step| arguments.only.is_empty() || arguments.only.contains(&step.fault.kind));
+    if !block_device::available() {
+        skipped("chaos on full disks", "they need root and loop devices");
+        plan.steps.retain(|step| step.fault.kind != FaultKind::FillDisk);
+    }
+    if !namespace::is_inside() {
+        skipped(
+            "chaos with dropped packets and frozen disks",
+            namespace::REQUIREMENTS,
+        );
+        plan.steps
+            .retain(|step| !matches!(step.fault.kind, FaultKind::DropPackets | FaultKind::FreezeDisk));
+    }
+    let report = run(&mut cluster, plan, began, &mut out)
+        .await
+        .with_context(|| format!("the run was aborted; its logs are in {}", folder.display()))?;
+    write!(out, "{}", report.text()?)?;
+    let verdict = report.verdict();
+    if verdict == Verdict::Passed && !arguments.keep {
+        cluster.passed();
+    } else {
+        writeln!(out, "logs: {}/<region>/node-<id>/kmsd.log", folder.display())?;
+    }
+    Ok(ExitCode::from(verdict.exit_code()))
+}

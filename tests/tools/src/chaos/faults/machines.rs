@@ -1,0 +1,205 @@
+//! Faults of a node's machine: pauses, clock jumps, a full disk, failed syncs and flipped bits.
+
+use super::{FaultInjector, STOP_WITHIN, WORKING_WITHIN};
+use crate::bench::scale::folder_bytes;
+use crate::chaos::plan::{Step, one_of};
+use anyhow::Context;
+use kms_harness::block_device::{BlockDevice, Filler};
+use kms_harness::names::NodeName;
+use kms_harness::packet_filter::start_node;
+use kms_harness::programs;
+use kms_harness::wait::until;
+use nix::sys::signal::Signal;
+use nix::sys::statvfs::statvfs;
+use rand::RngExt;
+use std::fs::{self, File};
+use std::path::Path;
+use std::time::Duration;
+use tokio::task::block_in_place;
+
+/// The minimum duration of a pause or a full disk: longer than a Raft election takes.
+const STALL_MIN: Duration = Duration::from_millis(1_500);
+
+/// The possible clock jumps: a minute, an hour or a year, in either direction.
+const JUMPS_MS: [i64; 6] = [
+    60_000,
+    -60_000,
+    3_600_000,
+    -3_600_000,
+    31_536_000_000,
+    -31_536_000_000,
+];
+
+/// Free space on the temporary disk, beyond the node's files and 25 % for file system overhead.
+const SPARE_MIB: u64 = 96;
+
+impl FaultInjector<'_> {
+    pub(super) async fn freeze(&self, step: &Step, nodes: &[NodeName]) -> anyhow::Result<String> {
+        let signal = |signal| {
+            nodes
+                .iter()
+                .try_for_each(|node| self.cluster.node(node).signal(signal))
+        };
+        signal(Signal::SIGSTOP)?;
+        let held = step.held + STALL_MIN;
+        tokio::time::sleep(held).await;
+        signal(Signal::SIGCONT)?;
+        Ok(format!("for {} ms", held.as_millis()))
+    }
+
+    pub(super) async fn jump_clock(&mut self, step: &Step, victim: &NodeName) -> anyhow::Result<String> {
+        let by = one_of(&JUMPS_MS, &mut self.random).context("no clock offsets are defined")?;
+        let file = self.cluster.node(victim).data().join("fault-clock-offset-ms");
+        fs::write(&file, by.to_string())?;
+        tokio::time::sleep(step.held).await;
+        fs::remove_file(file)?;
+        Ok(format!("{victim} by {by} ms, and back"))
+    }
+
+    /// Makes the node's syncs fail, checks that the node exits, and restarts it.
+    pub(super) async fn fail_sync(&self, victim: &NodeName) -> anyhow::Result<String> {
+        let files = self.cluster.node(victim);
+        let fault = files.data().join("fault-sync");
+        fs::write(&fault, "")?;
+        let ended = until("the node to exit", STOP_WITHIN, || async {
+            anyhow::ensure!(files.running().is_none(), "the node is still running");
+            Ok(File::open(files.data().join("lock"))?.try_lock()?)
+        })
+        .await;
+        fs::remove_file(fault)?;
+        ended?;
+        start_node(self.cluster, victim)?;
+        Ok(format!("{victim} exited"))
+    }
+
+    /// Fills a node's disk for a while.
+    pub(super) async fn fill_disk(&self, step: &Step, victim: &NodeName) -> anyhow::Result<String> {
+        let files = self.cluster.node(victim);
+        let data = files.data();
+        let fill = async |_: &BlockDevice| {
+            let before = self.log_length(victim)?;
+            let filler = Filler::start(&data)?;
+            until("the disk to be full", WORKING_WITHIN, || async {
+                anyhow::ensure!(
+                    statvfs(&data)?.blocks_available() == 0,
+                    "the disk still has free space"
+                );
+                Ok(())
+            })
+            .await?;
+            tokio::time::sleep(step.held + STALL_MIN).await;
+            drop(filler);
+            // A node that cannot write its Raft log must exit instead of continuing without it.
+            if self
+                .log_since(victim, before)?
+                .contains("the log cannot be written")
+            {
+                block_in_place(|| files.wait_gone(STOP_WITHIN))?;
+                return Ok(format!("{victim} exited and logged the reason"));
+            }
+            self.cluster.region_ready(&victim.region).await?;
+            Ok(format!("{victim} kept running"))
+        };
+        Box::pin(self.on_own_disk(victim, fill)).await
+    }
+
+    /// Moves a node to a file system of its own, runs `fault`, and moves the node back.
+    pub(super) async fn on_own_disk<T>(
+        &self,
+        victim: &NodeName,
+        fault: impl AsyncFnOnce(&BlockDevice) -> anyhow::Result<T>,
+    ) -> anyhow::Result<T> {
+        let files = self.cluster.node(victim);
+        let (data, staging, image) = (
+            files.data(),
+            files.folder.join("aside"),
+            files.folder.join("disk.ext4"),
+        );
+        block_in_place(|| self.cluster.stop(victim))?;
+        let size_mib = (folder_bytes(&data)? >> 20) * 5 / 4 + SPARE_MIB;
+        fs::rename(&data, &staging)?;
+        let device = BlockDevice::with_size(size_mib, image.clone(), data.clone())?;
+        copy(&staging, &data).await?;
+        fs::remove_dir_all(&staging)?;
+        let outcome = async {
+            start_node(self.cluster, victim)?;
+            self.cluster.region_ready(&victim.region).await?;
+            fault(&device).await
+        };
+        let outcome = outcome.await;
+        block_in_place(|| self.cluster.stop(victim))?;
+        copy(&data, &staging).await?;
+        drop(device);
+        fs::rename(staging, data)?;
+        fs::remove_file(image)?;
+        start_node(self.cluster, victim)?;
+        outcome
+    }
+
+    /// Flips one bit in a data file. The node must either serve as before, or log the file's name and exit.
+    /// If it exits, the original file is restored.
+    pub(super) async fn flip_bit(&mut self, victim: &NodeName) -> anyhow::Result<String> {
+        let files = self.cluster.node(victim);
+        block_in_place(|| self.cluster.stop(victim))?;
+        let data = files.data();
+        let mut kinds = vec![
+            (data.join("log.redb"), "log.redb"),
+            (data.join("image/db"), "image"),
+        ];
+        let snapshots = fs::read_dir(data.join("snapshots"))
+            .into_iter()
+            .flatten()
+            .flatten();
+        kinds.extend(snapshots.map(|file| (file.path(), "snapshot")));
+        kinds.retain(|(path, _)| path.metadata().is_ok_and(|file| file.len() > 0));
+        let (path, word) = one_of(&kinds, &mut self.random).context("the node has no data files")?;
+        let whole = fs::read(path)?;
+        let mut corrupted = whole.clone();
+        let at = self.random.random_range(0..whole.len());
+        corrupted[at] ^= 1 << self.random.random_range(0..8);
+        fs::write(path, corrupted)?;
+        let before = self.log_length(victim)?;
+        let serves = start_node(self.cluster, victim).is_ok()
+            && until("the node to serve or exit", WORKING_WITHIN, || async {
+                match files.running() {
+                    Some(_) => self.cluster.answers(victim).await.map(|()| true),
+                    None => Ok(false),
+                }
+            })
+            .await?;
+        if !serves {
+            let log = self.log_since(victim, before)?;
+            anyhow::ensure!(log.contains(word) && !log.contains("panicked"), "{log}");
+            fs::write(path, whole)?;
+            start_node(self.cluster, victim)?;
+        }
+        let outcome = if serves {
+            "the node serves"
+        } else {
+            "the node exited and named the file"
+        };
+        Ok(format!("byte {at} of {victim}'s {word}: {outcome}"))
+    }
+
+    fn log_length(&self, node: &NodeName) -> anyhow::Result<usize> {
+        Ok(usize::try_from(self.cluster.node(node).log().metadata()?.len())?)
+    }
+
+    fn log_since(&self, node: &NodeName, length: usize) -> anyhow::Result<String> {
+        let log = fs::read(self.cluster.node(node).log())?;
+        Ok(String::from_utf8_lossy(&log[length..]).into_owned())
+    }
+}
+
+/// Copies a data folder without creating sparse files, because the node wrote none. Deletes the
+/// reserved-space files first; the node recreates them.
+async fn copy(from: &Path, to: &Path) -> anyhow::Result<()> {
+    for reserve in ["reserve", "audit/reserve"].map(|name| from.join(name)) {
+        if reserve.exists() {
+            fs::remove_file(reserve)?;
+        }
+    }
+    let mut command = programs::command("cp");
+    command.args(["-aT", "--sparse=never"]).args([from, to]);
+    programs::run("cp", &mut command, WORKING_WITHIN).await.map(drop)
+}
