@@ -4,8 +4,8 @@ use anyhow::{Context, ensure};
 use kms_harness::calls::{any_kms, create_key};
 use kms_harness::cluster::{ACCOUNT, Endpoint};
 use kms_harness::documented_commands;
+use kms_harness::faults;
 use kms_harness::interop::python;
-use kms_harness::rate_clock::rate_clock_file;
 use kms_harness::summary::skipped;
 use kms_harness::test_cluster::TestCluster;
 use kms_harness::xks_listener::{PATIENT, add_listener, port};
@@ -73,7 +73,7 @@ async fn independent_client_gets_every_operation_and_error() -> anyhow::Result<(
             "metrics": format!("{}/metrics", cluster.address(node, Endpoint::Metrics)),
             "pid": files.running(),
             "trail": files.data().join("audit"),
-            "rate_clock": rate_clock_file(&cluster, node),
+            "rate_clock": faults::file(&cluster, node, faults::RATE_CLOCK).unwrap(),
             "folder": files.folder,
         })
     });

@@ -71,8 +71,7 @@ impl HsmRegion {
     /// Sets `CONCORD_FAULT_PLANTED` for future starts of every node.
     pub fn plant_fault(&mut self, fault: &str) {
         for node in self.cluster.nodes() {
-            let variable = ("CONCORD_FAULT_PLANTED".to_owned(), fault.to_owned());
-            self.cluster.set_environment(&node, vec![variable]);
+            crate::faults::set_variable(&mut self.cluster, &node, "PLANTED", fault).unwrap();
         }
     }
 

@@ -3,7 +3,8 @@
 //! The network has only a loopback interface, so no packet can leave it. When the original process ends, even
 //! by SIGKILL, the namespaces end too, and with them all their processes, mounts and packet filters.
 
-use crate::summary::skipped;
+use crate::build;
+use crate::summary::{self, skipped};
 use crate::test_cluster::acquire_turn;
 use anyhow::Context;
 use std::os::unix::process::CommandExt;
@@ -85,6 +86,10 @@ pub async fn isolated(nodes: u64, body: impl AsyncFnOnce() -> anyhow::Result<()>
     anyhow::ensure!(output.status.success(), "{errors}{}", output.status);
     let printed = String::from_utf8_lossy(&output.stdout);
     anyhow::ensure!(printed.contains(" 1 passed;"), "{test} did not run: {printed}");
+    errors
+        .lines()
+        .filter(|line| line.starts_with(summary::SKIPPED))
+        .for_each(summary::show);
     Ok(())
 }
 
@@ -93,6 +98,8 @@ fn own_command() -> anyhow::Result<Command> {
     command.args(UNSHARE_OPTIONS);
     command.args(["sh", "-c", SUPERVISOR, "supervisor"]);
     command.arg(std::env::current_exe()?);
+    // Cargo could not download anything inside the namespaces.
+    command.env(build::PREBUILT, build::programs()?);
     // The supervisor must outlive a signal to this process's group.
     command.stdin(Stdio::piped()).process_group(0);
     Ok(command)

@@ -41,7 +41,6 @@ impl Scratch {
 }
 
 impl Drop for Scratch {
-    #[expect(clippy::print_stderr, reason = "a failing test prints where its logs are")]
     fn drop(&mut self) {
         if !self.passed {
             eprintln!("the cluster's files and logs are kept in {}", self.path.display());

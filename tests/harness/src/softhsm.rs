@@ -2,10 +2,11 @@
 //!
 //! Every function blocks, and panics if it fails.
 
+use crate::build::built_file;
 use crate::certificates::{Authority, DEVELOPMENT_MARK};
 use crate::scratch::Scratch;
 use crate::summary::skipped;
-use crate::test_cluster::{binaries, built_file};
+use crate::test_cluster::binaries;
 use kms_hsm::{ClusterConfig, GcmIv, KeySync, LABEL_PREFIX, MemberConfig, PrepareOptions, WorkerCommand};
 use kms_local_cluster::hsm::softhsm_module;
 use std::collections::{BTreeMap, BTreeSet};

@@ -6,20 +6,29 @@
 use std::fs::OpenOptions;
 use std::io::Write;
 
+pub(crate) const SKIPPED: &str = "!!! SKIPPED";
+
 /// Reports a measurement for a guarantee, such as the slowest failover.
 pub fn figure(guarantee: &str, text: &str) {
-    record(&format!("{guarantee}: {text}"));
+    let line = format!("{guarantee}: {text}");
+    eprintln!("{line}");
+    record(&line);
 }
 
 /// Reports that a guarantee could not be tested on this machine, and why.
 pub fn skipped(guarantee: &str, why: &str) {
-    record(&format!("!!! SKIPPED: {guarantee}: {why}"));
+    let line = format!("{SKIPPED}: {guarantee}: {why}");
+    show(&line);
+    record(&line);
+}
+
+/// Writes directly to standard error, because the test runner hides `eprintln!` when a test passes.
+pub(crate) fn show(line: &str) {
+    writeln!(std::io::stderr(), "{line}").expect("standard error can be written");
 }
 
 /// Writes one line. Panics if the summary file cannot be written, so that no result or skip goes unnoticed.
-#[expect(clippy::print_stderr, reason = "shown at once with --nocapture")]
 fn record(line: &str) {
-    eprintln!("{line}");
     if let Some(path) = std::env::var_os("CONCORD_SUMMARY") {
         let written = OpenOptions::new()
             .create(true)

@@ -14,7 +14,7 @@ use anyhow::Context;
 use std::fs::File;
 use std::io::Write;
 use std::ops::{Deref, DerefMut};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::Duration;
 use tokio::sync::{Semaphore, SemaphorePermit};
 
@@ -181,39 +181,21 @@ fn copy_folder(from: &Path, to: &Path) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Finds a file of the running executable's own build, in the nearest folder above it.
-pub(crate) fn built_file(name: &str) -> anyhow::Result<PathBuf> {
-    let own = std::env::current_exe()?;
-    let mut paths = own.ancestors().map(|folder| folder.join(name));
-    paths
-        .find(|path| path.is_file())
-        .with_context(|| format!("{name} has not been built: run scripts/test"))
-}
-
-/// Locates the binaries under test: in `CONCORD_BINARIES`, or else in the running executable's own build.
+/// Returns the binaries under test: those in `CONCORD_BINARIES`, or else a build of the current sources.
 ///
 /// # Errors
-/// Fails if they have not been built.
+/// Fails if they are missing or cannot be built.
 pub fn binaries() -> anyhow::Result<Binaries> {
-    let kmsd = match std::env::var_os("CONCORD_BINARIES") {
-        Some(folder) => Path::new(&folder).join("kmsd"),
-        None => built_file("kmsd")?,
+    let folder = crate::build::programs()?;
+    let find = |name| {
+        let path = folder.join(name);
+        anyhow::ensure!(path.is_file(), "{} has not been built", path.display());
+        Ok(path)
     };
-    let binaries = Binaries {
-        kmsctl: kmsd.with_file_name("kmsctl"),
-        kmsd,
-    };
-    anyhow::ensure!(
-        binaries.kmsd.is_file(),
-        "{} has not been built",
-        binaries.kmsd.display()
-    );
-    anyhow::ensure!(
-        binaries.kmsctl.is_file(),
-        "{} has not been built",
-        binaries.kmsctl.display()
-    );
-    Ok(binaries)
+    Ok(Binaries {
+        kmsd: find("kmsd")?,
+        kmsctl: find("kmsctl")?,
+    })
 }
 
 /// Appends lines to a node's configuration file. The node reads them when it next starts.

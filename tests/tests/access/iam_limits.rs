@@ -2,9 +2,9 @@
 //! only the caller or account that exceeds them.
 
 use kms_harness::calls::{SETTLED, log_lines, same_state_hash, status};
+use kms_harness::faults;
 use kms_harness::interop::python;
 use kms_harness::programs::run_python;
-use kms_harness::rate_clock::rate_clock_file;
 use kms_harness::summary::{figure, skipped};
 use kms_harness::test_cluster::{TestCluster, append_config, long};
 use kms_harness::wait::until;
@@ -79,7 +79,9 @@ async fn account_at_iam_limits_survives_restart_and_is_throttled() -> anyhow::Re
         assert!(logged.is_empty(), "{node}: {logged:?}");
     }
 
-    let clock = rate_clock_file(&cluster, &nodes[0]).display().to_string();
+    let clock = faults::file(&cluster, &nodes[0], faults::RATE_CLOCK)?
+        .display()
+        .to_string();
     run_python(
         &cluster,
         PROGRAM,

@@ -7,6 +7,7 @@ use kms_harness::block_device::{BlockDevice, Filler, available};
 use kms_harness::calls::{any_kms, create_key, encrypt, status};
 use kms_harness::client::Kms;
 use kms_harness::cluster::Cluster;
+use kms_harness::faults;
 use kms_harness::metrics::gauge;
 use kms_harness::names::NodeName;
 use kms_harness::summary::{figure, skipped};
@@ -124,7 +125,8 @@ async fn fill_and_fail(cluster: &Cluster, node: &NodeName, folder: &Path) -> any
     refused("requests to be rejected on a full disk").await?;
     drop(filler);
     answered_again("requests to succeed once there is space").await?;
-    let fault = folder.join("fault-sync");
+    faults::ensure_hooks(cluster)?;
+    let fault = folder.join(faults::FAILING_SYNC);
     fs::write(&fault, "")?;
     refused("requests to be rejected on a failing disk").await?;
     fs::remove_file(&fault)?;

@@ -7,6 +7,7 @@ use aws_sdk_kms::primitives::Blob;
 use kms_harness::aws_sdk::client_for;
 use kms_harness::calls::SETTLED;
 use kms_harness::cluster::ACCOUNT;
+use kms_harness::faults;
 use kms_harness::names::NodeName;
 use kms_harness::summary::figure;
 use kms_harness::test_cluster::TestCluster;
@@ -109,7 +110,7 @@ async fn request_signed_for_another_region_is_forwarded_or_refused() -> anyhow::
             // While the node was down its port was closed, so calls failed without waiting.
             150 => {
                 // Lower the key quota for `replica_over_quota_is_refused`.
-                std::fs::write(cluster.node(&node).data().join("fault-keys-per-account"), "1")?;
+                faults::set(&cluster, &node, faults::KEYS_PER_ACCOUNT, 1)?;
                 cluster.start(&node)?;
                 cluster.region_ready(THERE).await?;
             }

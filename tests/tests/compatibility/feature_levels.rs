@@ -3,6 +3,7 @@
 
 use kms_harness::calls::{SETTLED, status};
 use kms_harness::cluster::Cluster;
+use kms_harness::faults;
 use kms_harness::names::NodeName;
 use kms_harness::test_cluster::{TestCluster, append_config};
 use kms_harness::wait::until;
@@ -13,10 +14,7 @@ const REGION: &str = "us-east-1";
 /// file.
 async fn restart_with_level(cluster: &Cluster, node: &NodeName, level: u32) -> anyhow::Result<()> {
     cluster.stop(node)?;
-    std::fs::write(
-        cluster.node(node).data().join("fault-feature-level"),
-        level.to_string(),
-    )?;
+    faults::set(cluster, node, faults::NEWEST_LEVEL, level)?;
     cluster.start(node)?;
     cluster.region_ready(REGION).await
 }
@@ -71,7 +69,7 @@ async fn new_feature_level_needs_every_node_and_excludes_old_binaries() -> anyho
     .await?;
 
     cluster.stop(&nodes[0])?;
-    std::fs::remove_file(cluster.node(&nodes[0]).data().join("fault-feature-level"))?;
+    std::fs::remove_file(faults::file(&cluster, &nodes[0], faults::NEWEST_LEVEL)?)?;
     cluster.start(&nodes[0])?;
     until("the old binary to log the error and exit", SETTLED, || async {
         let log = std::fs::read_to_string(cluster.node(&nodes[0]).log())?;

@@ -6,7 +6,7 @@ use kms_harness::aws_sdk::client;
 use kms_harness::calls::{SETTLED, iam, new_user};
 use kms_harness::cluster::ACCOUNT;
 use kms_harness::failover::{LOST, SUCCESSOR, THIRD, disaster};
-use kms_harness::files::private_folder;
+use kms_harness::faults;
 use kms_harness::names::NodeName;
 use kms_harness::test_cluster::{THREE_REGIONS, TestCluster};
 use kms_harness::wait::until;
@@ -15,9 +15,7 @@ use kms_harness::wait::until;
 #[ignore = "long tier"]
 async fn region_without_iam_gets_only_administrators_and_is_no_successor() -> anyhow::Result<()> {
     let cluster = TestCluster::make("older_region", &THREE_REGIONS, 1, |_| ()).await?;
-    let data = cluster.node(&NodeName::new(SUCCESSOR, 1)).data();
-    private_folder(&data)?;
-    std::fs::write(data.join("fault-feature-level"), "6")?;
+    faults::set(&cluster, &NodeName::new(SUCCESSOR, 1), faults::NEWEST_LEVEL, 6)?;
     cluster.bring_up().await?;
     cluster.kmsctl(&["--context", LOST, "council", "form"])?;
     cluster.kmsctl(&["--context", LOST, "accounts", "create", ACCOUNT, "--name", "shop"])?;

@@ -16,6 +16,7 @@ use expected::{assert_contains, object, text, time};
 use kms_domain::feature_level::NEWEST_RELEASED_LEVEL;
 use kms_harness::aws_client::AwsClient;
 use kms_harness::calls::{kmsctl_json, status};
+use kms_harness::faults;
 use kms_harness::files::write_private;
 use kms_harness::names::NodeName;
 use kms_harness::operators::{add_operator, two_operators};
@@ -87,8 +88,7 @@ impl Store {
 
     /// Gives a node the store's clock and settings.
     fn configure(&self, cluster: &mut TestCluster, node: &NodeName) -> anyhow::Result<()> {
-        let offset = self.clock_offset_ms.to_string();
-        cluster.set_environment(node, vec![("CONCORD_FAULT_CLOCK_OFFSET_MS".to_owned(), offset)]);
+        faults::set_variable(cluster, node, "CLOCK_OFFSET_MS", self.clock_offset_ms)?;
         append_config(cluster, node, SETTINGS)
     }
 }

@@ -5,7 +5,7 @@ use kms_domain::feature_level::KMIP_LEVEL;
 use kms_harness::aws_profiles::OTHER_ACCOUNT;
 use kms_harness::certificates::CertificateFiles;
 use kms_harness::fault_proxy::FaultProxy;
-use kms_harness::files::private_folder;
+use kms_harness::faults;
 use kms_harness::region_links::RegionLinks;
 use kms_harness::test_cluster::THREE_REGIONS;
 use kms_proto::admin::v1::PromoteAfterLossRequest;
@@ -183,9 +183,7 @@ async fn region_added_later_never_answers_not_found_for_older_objects() -> anyho
 async fn peer_below_the_kmip_level_counts_as_having_no_objects() -> anyhow::Result<()> {
     let cluster = plan_pair("kmip-old-peer").await?;
     let old = &cluster.nodes_of(SECOND)[0];
-    let data = cluster.node(old).data();
-    private_folder(&data)?;
-    std::fs::write(data.join("fault-feature-level"), (KMIP_LEVEL - 1).to_string())?;
+    faults::set(&cluster, old, faults::NEWEST_LEVEL, KMIP_LEVEL - 1)?;
     cluster.bring_up().await?;
     assert_eq!(cluster.status(old).await?.feature_level, KMIP_LEVEL - 1);
     cluster.create_administrator(ACCOUNT).await?;

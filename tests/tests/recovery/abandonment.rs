@@ -6,6 +6,7 @@ use kms_harness::calls::{
     CALL, SETTLED, any_kms, create_key, describe, enabled, encrypt, ensure_deleted, replicate,
 };
 use kms_harness::cluster::Cluster;
+use kms_harness::faults;
 use kms_harness::ledger::{decrypt, within};
 use kms_harness::test_cluster::{THREE_REGIONS, TestCluster};
 use kms_harness::wait::until;
@@ -74,8 +75,7 @@ async fn key_stays_deleted_when_abandoned_replica_returns() -> anyhow::Result<()
         // The waiting period starts at the next pulse, so the clock must keep advancing after the first jump.
         let ahead = hours.fetch_add(1, Ordering::Relaxed) * HOUR_MS + PAST_DELETION_MS;
         for node in cluster.nodes_of(here) {
-            let offset = cluster.node(&node).data().join("fault-clock-offset-ms");
-            std::fs::write(offset, ahead.to_string())?;
+            faults::set(&cluster, &node, faults::CLOCK_OFFSET, ahead)?;
         }
         ensure_deleted(&mut any_kms(&cluster, here)?, &deleted).await
     })

@@ -21,6 +21,7 @@ use kms_harness::calls::{
 use kms_harness::client::exception;
 use kms_harness::cluster::{ACCOUNT, Cluster, Plan};
 use kms_harness::documented_commands::run;
+use kms_harness::faults;
 use kms_harness::ledger::{decrypt, within};
 use kms_harness::metrics::gauge;
 use kms_harness::names::NodeName;
@@ -215,10 +216,7 @@ async fn region_is_restored_from_an_online_backup() -> anyhow::Result<()> {
     // The AWS client signs with the real time, so it must call before the node's clock moves.
     let aws = client(&cluster, LOST, &credentials)?;
     Box::pin(check_fenced_over_http(&aws, &key, &kept)).await?;
-    std::fs::write(
-        cluster.node(&first).data().join("fault-clock-offset-ms"),
-        PAST_DELETION_MS.to_string(),
-    )?;
+    faults::set(&cluster, &first, faults::CLOCK_OFFSET, PAST_DELETION_MS)?;
     check_fenced(&cluster, LOST, &key).await?;
     let shown = json(&cluster, LOST, &["region", "unfence", "--dry-run"])?;
     assert!(

@@ -26,3 +26,25 @@ fn only_listed_skips_pass() -> anyhow::Result<()> {
     scratch.passed();
     Ok(())
 }
+
+/// Runs itself again, because the test runner's capture of output can be seen only from outside.
+#[test]
+fn skip_is_visible_although_the_test_passes() -> anyhow::Result<()> {
+    const INNER: &str = "CONCORD_INNER_TEST";
+    if std::env::var_os(INNER).is_some() {
+        kms_harness::summary::skipped("example", "no tool");
+        return Ok(());
+    }
+    let output = Command::new(std::env::current_exe()?)
+        .arg("skip_is_visible_although_the_test_passes")
+        .env(INNER, "yes")
+        .env_remove("CONCORD_SUMMARY")
+        .env_remove("RUST_TEST_NOCAPTURE")
+        .output()?;
+    assert!(output.status.success());
+    assert_eq!(
+        String::from_utf8(output.stderr)?,
+        "!!! SKIPPED: example: no tool\n"
+    );
+    Ok(())
+}

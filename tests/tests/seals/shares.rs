@@ -3,8 +3,8 @@
 use kms_harness::calls::SETTLED;
 use kms_harness::client::exception;
 use kms_harness::cluster::Cluster;
+use kms_harness::faults::set_rate_clock;
 use kms_harness::names::NodeName;
-use kms_harness::rate_clock::set_rate_clock;
 use kms_harness::restore::kmsd;
 use kms_harness::seals::{
     REGION, Witness, add_shamir, all_sealed, assert_fails, files_in, problems, remove, restart, restart_all,

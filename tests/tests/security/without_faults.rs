@@ -2,7 +2,7 @@
 
 use kms_domain::feature_level::FEATURE_LEVEL;
 use kms_harness::calls::{any_kms, create_key, describe, encrypt, log_lines, status};
-use kms_harness::faults::DAY_MS;
+use kms_harness::faults::{self, DAY_MS};
 use kms_harness::files::private_folder;
 use kms_harness::ledger::decrypt;
 use kms_harness::names::NodeName;
@@ -17,7 +17,7 @@ async fn node_serves_and_ignores_requests_to_inject_faults() -> anyhow::Result<(
     let node = NodeName::new(REGION, 1);
     let data = cluster.node(&node).data();
     private_folder(&data)?;
-    std::fs::write(data.join("fault-feature-level"), "1")?;
+    std::fs::write(data.join(faults::NEWEST_LEVEL), "1")?;
     let year_ahead = (
         "CONCORD_FAULT_CLOCK_OFFSET_MS".to_owned(),
         (365 * DAY_MS).to_string(),
@@ -38,9 +38,13 @@ async fn node_serves_and_ignores_requests_to_inject_faults() -> anyhow::Result<(
     assert_eq!(log_lines(&cluster, &node, "feature `faults`")?, [""; 0]);
     let binary = std::fs::read(&cluster.binaries().kmsd)?;
     let binary = String::from_utf8_lossy(&binary);
-    for hook in ["CONCORD_FAULT_", "fault-rate-clock-ms"] {
+    for hook in ["CONCORD_FAULT_", faults::RATE_CLOCK, faults::KEYS_PER_ACCOUNT] {
         assert!(!binary.contains(hook), "kmsd reads {hook}, which injects faults");
     }
+    let refused = faults::move_clock(&cluster, &node, DAY_MS)
+        .unwrap_err()
+        .to_string();
+    assert!(refused.contains("without the `faults` feature"), "{refused}");
     cluster.passed();
     Ok(())
 }

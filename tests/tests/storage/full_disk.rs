@@ -12,6 +12,7 @@ use kms_harness::calls::{CALL, SETTLED, any_kms, create_key, describe, encrypt, 
 use kms_harness::client::Kms;
 use kms_harness::cluster::Cluster;
 use kms_harness::disk_filling::{DISK_MIB, REFUSED_WITHIN, change, refused_by_disk};
+use kms_harness::faults;
 use kms_harness::ledger::{Writers, count, decrypt, verify, within};
 use kms_harness::restore::{keep_backups, kmsd, plan_first, restore_on};
 use kms_harness::summary::{figure, skipped};
@@ -369,8 +370,7 @@ async fn node_exits_on_failed_sync_and_rejoins_after_restart() -> anyhow::Result
         let mut writers = Writers::start(&cluster, REGION, 3).await?;
         writers.complete_rounds(10).await?;
         let files = cluster.node(node);
-        let fault = files.data().join("fault-sync");
-        std::fs::write(&fault, "")?;
+        let fault = faults::set(&cluster, node, faults::FAILING_SYNC, "")?;
         until("the node to exit", SETTLED, || async {
             anyhow::ensure!(files.running().is_none(), "it is still running");
             // The lock is released shortly after the process disappears.

@@ -2,6 +2,7 @@
 
 use crate::storage::power_cut::cut_power;
 use kms_harness::block_device::available;
+use kms_harness::faults;
 use kms_harness::summary::{figure, skipped};
 use kms_harness::test_cluster::TestCluster;
 use kms_test_tools::chaos::plan::Plan;
@@ -13,10 +14,7 @@ const GUARANTEE: &str = "planted faults";
 async fn with_fault(fault: &str) -> anyhow::Result<TestCluster> {
     let mut cluster = TestCluster::make(fault, &["us-east-1"], 1, |_| ()).await?;
     for node in cluster.nodes() {
-        cluster.set_environment(
-            &node,
-            vec![("CONCORD_FAULT_PLANTED".to_owned(), fault.to_owned())],
-        );
+        faults::set_variable(&mut cluster, &node, "PLANTED", fault)?;
     }
     Ok(cluster)
 }

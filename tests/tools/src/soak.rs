@@ -10,6 +10,7 @@ mod load;
 use crate::bench::scale::folder_bytes;
 use anyhow::Context;
 use kms_harness::cluster::Cluster;
+use kms_harness::faults;
 use kms_harness::memory::memory;
 use kms_harness::names::NodeName;
 use kms_harness::region_links::RegionLinks;
@@ -199,8 +200,7 @@ impl Soak<'_> {
         for _ in 0..CLOCK_STEPS_MAX {
             self.clock_offset_ms += CLOCK_STEP_MS;
             for node in self.cluster.nodes() {
-                let file = self.cluster.node(&node).data().join("fault-clock-offset-ms");
-                std::fs::write(file, self.clock_offset_ms.to_string())?;
+                faults::set(self.cluster, &node, faults::CLOCK_OFFSET, self.clock_offset_ms)?;
             }
             deleted = until("the burst's keys to be deleted", DELETED_WITHIN, || async {
                 let left = self.keys().await?;

@@ -2,6 +2,7 @@
 
 use super::{DONE_WITHIN, REGIONS, allow_issuer, append_to_configs};
 use kms_harness::cluster::ACCOUNT;
+use kms_harness::faults;
 use kms_harness::interop::python;
 use kms_harness::ports::PortBlock;
 use kms_harness::programs::run_python;
@@ -34,10 +35,7 @@ async fn sts_validates_requests_and_tokens_and_obeys_blocks() -> anyhow::Result<
     let kmsctl = cluster.binaries().kmsctl.display().to_string();
     let config = cluster.kmsctl_config().display().to_string();
     let sts = run_python(&cluster, "sts_calls.py", &[region, &kmsctl, &config], DONE_WITHIN).await;
-    let clock = cluster
-        .node(&cluster.nodes()[0])
-        .data()
-        .join("fault-clock-offset-ms");
+    let clock = faults::file(&cluster, &cluster.nodes()[0], faults::CLOCK_OFFSET)?;
     let arguments = [region, &path, &port, &clock.display().to_string()];
     let oidc = run_python(&cluster, "oidc_calls.py", &arguments, DONE_WITHIN).await;
     if let (Err(first), Err(second)) = (&sts, &oidc) {

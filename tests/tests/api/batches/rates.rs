@@ -5,9 +5,9 @@ use kms_harness::audit::export;
 use kms_harness::batches::{numbered, outcomes};
 use kms_harness::calls::{CALL, any_kms, create_key, with_id};
 use kms_harness::crypto_calls::{encrypt_with, expected_refusal, refusal};
+use kms_harness::faults::set_rate_clock;
 use kms_harness::ledger::within;
 use kms_harness::names::NodeName;
-use kms_harness::rate_clock::set_rate_clock;
 use kms_harness::service_model::SYMMETRIC;
 use kms_harness::test_cluster::TestCluster;
 

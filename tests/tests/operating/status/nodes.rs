@@ -5,6 +5,7 @@ use anyhow::Context;
 use kms_harness::calls::create_key;
 use kms_harness::certificates::Subject;
 use kms_harness::cluster::Cluster;
+use kms_harness::faults;
 use kms_harness::faults::move_clock;
 use kms_harness::names::NodeName;
 use kms_harness::replacement::start_new_node;
@@ -44,10 +45,7 @@ async fn node_problems_are_reported_with_their_severity() -> anyhow::Result<()> 
     // Node 3 returns as a follower with a newer version. Only a leader writes backups, so its folder stays as
     // the test leaves it.
     let level = cluster.status(&nodes[0]).await?.newest_feature_level + 1;
-    fs::write(
-        cluster.node(&nodes[2]).data().join("fault-feature-level"),
-        level.to_string(),
-    )?;
+    faults::set(&cluster, &nodes[2], faults::NEWEST_LEVEL, level)?;
     let folder = keep_backups(&cluster, &nodes[2], "create_folder = false")?;
     expect_problem(&cluster, "version_skew", US, AT_MOST_WARNINGS).await?;
     expect_problem(&cluster, "backup_missing", US, AT_MOST_WARNINGS).await?;
@@ -68,8 +66,7 @@ async fn builds_of_the_same_feature_level_are_reported_as_mixed() -> anyhow::Res
     const OTHER_COMMIT: &str = "0123456789ab";
     let mut cluster = TestCluster::make("status-builds", &[US], 3, |_| ()).await?;
     let nodes = cluster.nodes_of(US);
-    let other_build = vec![("CONCORD_FAULT_COMMIT".to_owned(), OTHER_COMMIT.to_owned())];
-    cluster.set_environment(&nodes[2], other_build);
+    faults::set_variable(&mut cluster, &nodes[2], "COMMIT", OTHER_COMMIT)?;
     cluster.bring_up().await?;
 
     let commit = cluster.status(&nodes[0]).await?.software_commit;
@@ -125,7 +122,8 @@ async fn certificate_expires(cluster: &Cluster, node: &NodeName) -> anyhow::Resu
 
 async fn audit_trail_breaks(cluster: &Cluster, node: &NodeName) -> anyhow::Result<()> {
     let folder = cluster.node(node).data().join("audit");
-    let fault = folder.join("fault-sync");
+    faults::ensure_hooks(cluster)?;
+    let fault = folder.join(faults::FAILING_SYNC);
     fs::write(&fault, "")?;
     assert!(create_key(&mut cluster.kms(node)?, false).await.is_err());
     expect_problem(cluster, "audit_failing", US, FAILING).await?;

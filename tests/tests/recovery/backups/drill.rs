@@ -73,10 +73,7 @@ async fn change_after_backup(cluster: &Cluster, keys: &Keys) -> anyhow::Result<(
         // grows with real time rather than with each poll, so that a slow machine gets there too.
         let ahead = PAST_DELETION_MS + started.elapsed().as_secs() * 8 * HOUR_MS;
         for node in cluster.nodes_of(LOST) {
-            std::fs::write(
-                cluster.node(&node).data().join("fault-clock-offset-ms"),
-                ahead.to_string(),
-            )?;
+            faults::set(cluster, &node, faults::CLOCK_OFFSET, ahead)?;
         }
         let key = status_of_access_key(cluster, OTHER)?;
         anyhow::ensure!(key["Status"] == "Inactive", "{key}");

@@ -5,6 +5,7 @@ use crate::bench::scale::folder_bytes;
 use crate::chaos::plan::{Step, one_of};
 use anyhow::Context;
 use kms_harness::block_device::{BlockDevice, Filler};
+use kms_harness::faults;
 use kms_harness::names::NodeName;
 use kms_harness::packet_filter::start_node;
 use kms_harness::programs;
@@ -49,8 +50,7 @@ impl FaultInjector<'_> {
 
     pub(super) async fn jump_clock(&mut self, step: &Step, victim: &NodeName) -> anyhow::Result<String> {
         let by = one_of(&JUMPS_MS, &mut self.random).context("no clock offsets are defined")?;
-        let file = self.cluster.node(victim).data().join("fault-clock-offset-ms");
-        fs::write(&file, by.to_string())?;
+        let file = faults::set(self.cluster, victim, faults::CLOCK_OFFSET, by)?;
         tokio::time::sleep(step.held).await;
         fs::remove_file(file)?;
         Ok(format!("{victim} by {by} ms, and back"))
@@ -59,8 +59,7 @@ impl FaultInjector<'_> {
     /// Makes the node's syncs fail, checks that the node exits, and restarts it.
     pub(super) async fn fail_sync(&self, victim: &NodeName) -> anyhow::Result<String> {
         let files = self.cluster.node(victim);
-        let fault = files.data().join("fault-sync");
-        fs::write(&fault, "")?;
+        let fault = faults::set(self.cluster, victim, faults::FAILING_SYNC, "")?;
         let ended = until("the node to exit", STOP_WITHIN, || async {
             anyhow::ensure!(files.running().is_none(), "the node is still running");
             Ok(File::open(files.data().join("lock"))?.try_lock()?)

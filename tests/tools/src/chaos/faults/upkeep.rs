@@ -3,6 +3,7 @@
 use super::FaultInjector;
 use crate::chaos::plan::Step;
 use anyhow::Context;
+use kms_harness::faults;
 use kms_harness::packet_filter::start_node_with;
 use kms_harness::replacement::{add_node, remove_node, start_new_node};
 use std::fs;
@@ -15,10 +16,9 @@ impl FaultInjector<'_> {
         let region = &step.fault.region;
         let mut forward = 0;
         for node in self.cluster.nodes_of(region) {
-            let files = self.cluster.node(&node);
             let level = self.cluster.status(&node).await?.newest_feature_level;
             block_in_place(|| self.cluster.stop(&node))?;
-            let later = files.data().join("fault-feature-level");
+            let later = faults::file(self.cluster, &node, faults::NEWEST_LEVEL)?;
             let mut program = &self.cluster.binaries().kmsd;
             if later.exists() {
                 fs::remove_file(later)?;
