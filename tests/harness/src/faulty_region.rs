@@ -4,8 +4,9 @@
 pub mod observation;
 
 use crate::block_device::{BlockDevice, Stall, Stalled};
+use crate::calls::create_key;
 use crate::health::{Probe, enable_probes};
-use crate::ledger::{CALL_WITHIN, clients_of, create_key, wait_until_working};
+use crate::ledger::{CALL_WITHIN, clients_of, wait_until_working};
 use crate::names::NodeName;
 use crate::packet_filter;
 use crate::replacement::{make_leader, wait_for_leader};
@@ -92,7 +93,7 @@ impl FaultyRegion {
         enable_probes(&region.cluster)?;
         packet_filter::start_all_nodes(&region.cluster)?;
         Box::pin(region.cluster.bring_up()).await?;
-        region.key_id = create_key(&mut region.cluster.kms(&NodeName::new(REGION, 1))?).await?;
+        region.key_id = create_key(&mut region.cluster.kms(&NodeName::new(REGION, 1))?, false).await?;
         Ok(region)
     }
 

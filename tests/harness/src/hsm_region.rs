@@ -12,8 +12,7 @@ use anyhow::{Context, ensure};
 use kms_proto::admin::v1::KeyStoreHealth;
 use kms_proto::kms::v1::{
     ConnectCustomKeyStoreRequest, CreateCustomKeyStoreRequest, CreateKeyRequest, CustomKeyStoresListEntry,
-    DecryptRequest, DescribeCustomKeyStoresRequest, DisconnectCustomKeyStoreRequest,
-    UpdateCustomKeyStoreRequest,
+    DescribeCustomKeyStoresRequest, DisconnectCustomKeyStoreRequest, UpdateCustomKeyStoreRequest,
 };
 use std::fmt::Debug;
 use std::fs;
@@ -225,14 +224,6 @@ impl HsmRegion {
     pub fn passed(self) {
         self.cluster.passed();
     }
-}
-
-pub async fn decrypt(kms: &mut Kms, ciphertext: &[u8]) -> Result<Vec<u8>, tonic::Status> {
-    let request = DecryptRequest {
-        ciphertext_blob: Some(ciphertext.to_vec()),
-        ..Default::default()
-    };
-    Ok(kms.decrypt(within(request, CALL)).await?.into_inner().plaintext)
 }
 
 /// Returns the AWS exception of a call that must have failed.

@@ -4,6 +4,7 @@
 //! may still have taken effect, so the description must lie between the last acknowledged and the last
 //! attempted value. Writers also create keys and encrypt messages, and record the results.
 
+use crate::calls::create_key;
 pub use crate::client::within;
 use crate::client::{Kms, exception};
 use crate::cluster::Cluster;
@@ -71,7 +72,7 @@ impl Writers {
             let turn = i % clients.len();
             clients.rotate_left(turn);
             let first = clients.first_mut().context("the region has no nodes")?;
-            let key_id = create_key(first)
+            let key_id = create_key(first, false)
                 .await
                 .context("cannot create the writer's key")?;
             let ledger = Ledger {
@@ -125,17 +126,6 @@ pub fn clients_of(cluster: &Cluster, region: &str) -> anyhow::Result<Vec<Kms>> {
         .iter()
         .map(|node| cluster.kms(node))
         .collect()
-}
-
-pub async fn create_key(kms: &mut Kms) -> anyhow::Result<String> {
-    let response = kms
-        .create_key(within(CreateKeyRequest::default(), CALL_WITHIN))
-        .await?
-        .into_inner();
-    Ok(response
-        .key_metadata
-        .context("CreateKey returned no metadata")?
-        .key_id)
 }
 
 async fn write(mut clients: Vec<Kms>, mut ledger: Ledger, progress: Arc<Progress>) -> anyhow::Result<Ledger> {

@@ -48,16 +48,7 @@ pub fn pid(cluster: &Cluster, node: &NodeName) -> anyhow::Result<u32> {
         .with_context(|| format!("{node} is not running"))
 }
 
-/// Resident memory of a node's process, in KiB.
+/// Returns the resident memory of a node's process, in KiB.
 pub fn resident_kib(cluster: &Cluster, node: &NodeName) -> anyhow::Result<u64> {
-    let pid = cluster
-        .node(node)
-        .running()
-        .ok_or_else(|| anyhow::anyhow!("{node} does not run"))?;
-    let status = std::fs::read_to_string(format!("/proc/{pid}/status"))?;
-    let line = status.lines().find(|line| line.starts_with("VmRSS:"));
-    let kib = line.and_then(|line| line.split_whitespace().nth(1));
-    Ok(kib
-        .ok_or_else(|| anyhow::anyhow!("no VmRSS in {status}"))?
-        .parse()?)
+    Ok(memory(cluster, node)?.resident_bytes / 1_024)
 }

@@ -1,7 +1,8 @@
 //! Checks that revocation is immediate: once DisableKey has returned, no node encrypts with the key.
 
+use crate::calls::create_key;
 use crate::client::{Kms, within};
-use crate::ledger::{CALL_WITHIN, create_key, encrypt};
+use crate::ledger::{CALL_WITHIN, encrypt};
 use anyhow::Context;
 use kms_proto::kms::v1::DisableKeyRequest;
 use std::time::Duration;
@@ -22,7 +23,7 @@ impl Revocation {
     /// # Errors
     /// Returns a node's error.
     pub async fn prepare(mut clients: Vec<Kms>) -> anyhow::Result<Self> {
-        let key_id = create_key(clients.first_mut().context("the region has no nodes")?).await?;
+        let key_id = create_key(clients.first_mut().context("the region has no nodes")?, false).await?;
         for kms in &clients {
             encrypt(kms.clone(), key_id.clone(), CALL_WITHIN).await?;
         }

@@ -5,12 +5,13 @@ mod kubernetes;
 mod sts;
 
 use kms_harness::cluster::ACCOUNT;
+use kms_harness::continuous_backup::configure;
 use kms_harness::faults::{DAY_MS, move_clock};
 use kms_harness::interop::python;
 use kms_harness::ports::PortBlock;
 use kms_harness::programs::run_python;
 use kms_harness::summary::{figure, skipped};
-use kms_harness::test_cluster::{TestCluster, append_config};
+use kms_harness::test_cluster::TestCluster;
 use std::path::Path;
 use std::time::Duration;
 
@@ -22,17 +23,10 @@ const DONE_WITHIN: Duration = Duration::from_secs(120);
 /// `folder`.
 fn allow_issuer(cluster: &TestCluster, folder: &Path, hosts: &[String]) -> anyhow::Result<()> {
     let ca = folder.join("ca.pem");
-    append_to_configs(
+    configure(
         cluster,
         &format!("[web_identity]\nhosts = {hosts:?}\nca = {ca:?}"),
     )
-}
-
-fn append_to_configs(cluster: &TestCluster, section: &str) -> anyhow::Result<()> {
-    for node in &cluster.nodes() {
-        append_config(cluster, node, section)?;
-    }
-    Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -1,7 +1,8 @@
 //! STS parameters, blocks that end sessions, and conformance to OpenID Connect, on one node.
 
-use super::{DONE_WITHIN, REGIONS, allow_issuer, append_to_configs};
+use super::{DONE_WITHIN, REGIONS, allow_issuer};
 use kms_harness::cluster::ACCOUNT;
+use kms_harness::continuous_backup::configure;
 use kms_harness::faults;
 use kms_harness::interop::python;
 use kms_harness::ports::PortBlock;
@@ -25,7 +26,7 @@ async fn sts_validates_requests_and_tokens_and_obeys_blocks() -> anyhow::Result<
     let path = folder.display().to_string();
     run_python(&cluster, "web_identity.py", &["prepare", &path], DONE_WITHIN).await?;
     allow_issuer(&cluster, &folder, &[format!("localhost:{port}")])?;
-    append_to_configs(
+    configure(
         &cluster,
         &format!("[services]\ns3 = \"arn:aws:iam::{ACCOUNT}:user/object-store\""),
     )?;

@@ -3,8 +3,8 @@
 use anyhow::ensure;
 use kms_harness::calls::{CALL, SETTLED, encrypt};
 use kms_harness::client::Kms;
-use kms_harness::hsm_region::{HsmRegion, REGION, decrypt};
-use kms_harness::ledger::within;
+use kms_harness::hsm_region::{HsmRegion, REGION};
+use kms_harness::ledger::{decrypt, within};
 use kms_harness::seals::{add_pkcs11, remove, restart_all, sealed_reason};
 use kms_harness::softhsm::{Code, Fault, PIN};
 use kms_harness::summary::figure;

@@ -3,8 +3,8 @@
 use anyhow::ensure;
 use kms_harness::calls::{CALL, SETTLED, describe, encrypt, kmsctl_json};
 use kms_harness::faults::{DAY_MS, move_clock};
-use kms_harness::hsm_region::{HsmRegion, REGION, decrypt, refusal};
-use kms_harness::ledger::within;
+use kms_harness::hsm_region::{HsmRegion, REGION, refusal};
+use kms_harness::ledger::{decrypt, within};
 use kms_harness::softhsm::{Fault, SoftHsm};
 use kms_harness::wait::{until, until_true};
 use kms_proto::kms::v1::{ListKeysRequest, ScheduleKeyDeletionRequest};

@@ -4,8 +4,8 @@ use anyhow::{Context, ensure};
 use kms_harness::calls::{CALL, SETTLED, create_key, encrypt};
 use kms_harness::canaries::Canaries;
 use kms_harness::client::{Kms, exception};
-use kms_harness::hsm_region::{HsmRegion, REGION, decrypt, refusal};
-use kms_harness::ledger::within;
+use kms_harness::hsm_region::{HsmRegion, REGION, refusal};
+use kms_harness::ledger::{decrypt, within};
 use kms_harness::softhsm::Fault;
 use kms_harness::wait::{until, until_true};
 use kms_proto::kms::v1::GenerateDataKeyRequest;
@@ -154,7 +154,8 @@ async fn both_hsms_hang(region: &HsmRegion, key: &str) -> anyhow::Result<String>
         "the ordinary key did not wait for the HSMs"
     );
     let mut errors = String::new();
-    for status in waiting.join_all().await {
+    for error in waiting.join_all().await {
+        let status: tonic::Status = error.downcast()?;
         let retryable = [
             "KeyUnavailableException",
             "ThrottlingException",

@@ -2,8 +2,8 @@
 
 use anyhow::{Context, ensure};
 use kms_harness::calls::{CALL, SETTLED, create_key, encrypt};
-use kms_harness::hsm_region::{HsmRegion, decrypt, refusal};
-use kms_harness::ledger::within;
+use kms_harness::hsm_region::{HsmRegion, refusal};
+use kms_harness::ledger::{decrypt, within};
 use kms_harness::softhsm::{Fault, PIN};
 use kms_harness::wait::until;
 use kms_harness::xks_proxy::{ACCESS_KEY_ID, PATH, SECRET, TestProxy};

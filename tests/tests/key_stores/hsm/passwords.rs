@@ -2,7 +2,8 @@
 
 use anyhow::ensure;
 use kms_harness::calls::{SETTLED, encrypt, kmsctl_json};
-use kms_harness::hsm_region::{HsmRegion, REGION, decrypt};
+use kms_harness::hsm_region::{HsmRegion, REGION};
+use kms_harness::ledger::decrypt;
 use kms_harness::replacement::wait_for_leader;
 use kms_harness::softhsm::{Fault, PIN};
 use kms_harness::wait::until;

@@ -2,7 +2,8 @@
 
 use super::Scene;
 use kms_harness::calls::{SETTLED, describe, encrypt};
-use kms_harness::hsm_region::{REGION, decrypt, refusal};
+use kms_harness::hsm_region::{REGION, refusal};
+use kms_harness::ledger::decrypt;
 use kms_harness::restore::{plan_first, restore_on};
 use kms_harness::softhsm::PIN;
 use kms_harness::wait::{until, until_true};
@@ -81,7 +82,7 @@ async fn restored_key_stores_are_disconnected_and_then_decrypt() -> anyhow::Resu
     scene.connect("outer").await?;
     for (key, ciphertext) in &samples {
         let decrypted = until("the plaintext", SETTLED, || async {
-            Ok(decrypt(&mut scene.region.kms()?, ciphertext).await?)
+            decrypt(&mut scene.region.kms()?, ciphertext).await
         });
         assert_eq!(decrypted.await?, key.as_bytes());
     }

@@ -3,7 +3,8 @@
 use super::{AT_MOST_WARNINGS, FAILING, US, expect_problem, expect_resolved, run_printed_commands};
 use kms_harness::calls::{SETTLED, encrypt};
 use kms_harness::cluster::Endpoint;
-use kms_harness::hsm_region::{HsmRegion, decrypt, refusal};
+use kms_harness::hsm_region::{HsmRegion, refusal};
+use kms_harness::ledger::decrypt;
 use kms_harness::softhsm::{Fault, PIN};
 use kms_harness::wait::until;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};

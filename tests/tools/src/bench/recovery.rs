@@ -7,10 +7,11 @@ use crate::bench::report::{Figure, Threshold};
 use crate::bench::run::Settings;
 use anyhow::Context;
 use kms_harness::block_device::{self, BlockDevice, Filler};
+use kms_harness::calls::create_key;
 use kms_harness::client::exception;
 use kms_harness::cluster::{Cluster, Endpoint};
 use kms_harness::disk_filling::{DISK_MIB, change, refused_by_disk};
-use kms_harness::ledger::{Writers, create_key, wait_until_working};
+use kms_harness::ledger::{Writers, wait_until_working};
 use kms_harness::names::NodeName;
 use kms_harness::ports::PortBlock;
 use kms_harness::replacement::wait_for_leader;
@@ -123,7 +124,7 @@ async fn start_dev_server() -> anyhow::Result<Duration> {
 /// Kills leaders under load. Returns the longest time until both other nodes served a change and a read.
 async fn kill_leaders(cluster: &Cluster, kills: usize) -> anyhow::Result<Duration> {
     let mut writers = Writers::start(cluster, REGION, 4).await?;
-    let key_id = create_key(&mut cluster.kms(&NodeName::new(REGION, 1))?).await?;
+    let key_id = create_key(&mut cluster.kms(&NodeName::new(REGION, 1))?, false).await?;
     let mut slowest = Duration::ZERO;
     for _ in 0..kills {
         writers.complete_rounds(20).await?;
@@ -221,7 +222,7 @@ async fn free_disk() -> anyhow::Result<Duration> {
     let measured = async {
         cluster.bring_up().await?;
         let mut kms = cluster.kms(&node)?;
-        let key_id = create_key(&mut kms).await?;
+        let key_id = create_key(&mut kms, false).await?;
         let filler = Filler::start(&files.data())?;
         refused_by_disk(kms.clone(), &key_id).await?;
         drop(filler);
