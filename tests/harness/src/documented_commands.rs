@@ -7,7 +7,7 @@ use crate::calls::SETTLED;
 use crate::cluster::Cluster;
 use crate::wait::until;
 use anyhow::{Context, bail, ensure};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::Command;
 
 /// The placeholder for the code that the first operator of a break-glass command receives.
@@ -19,69 +19,115 @@ const USAGE: i32 = 2;
 /// The exit status of `kmsctl status` when something is failing.
 const FAILING: i32 = 10;
 
-/// Returns the language and text of each fenced block between the line `heading` and the next heading.
-pub fn fenced_blocks<'a>(page: &'a str, heading: &str) -> anyhow::Result<Vec<(&'a str, String)>> {
+/// A fenced block of a page.
+pub struct Block<'a> {
+    pub language: &'a str,
+    pub text: String,
+    /// Whether the paragraph before the block tells the reader to repeat it until something holds.
+    pub is_repeated: bool,
+}
+
+/// Returns the fenced blocks between the line `heading` and the next heading.
+pub fn blocks<'a>(page: &'a str, heading: &str) -> anyhow::Result<Vec<Block<'a>>> {
     let mut lines = page.lines().skip_while(|line| *line != heading);
     lines
         .next()
         .with_context(|| format!("the page has no heading {heading:?}"))?;
     let mut blocks = Vec::new();
+    let mut prose = String::new();
     while let Some(line) = lines.next().filter(|line| !line.starts_with('#')) {
-        if let Some(language) = line.strip_prefix("```") {
-            let body: Vec<&str> = lines.by_ref().take_while(|line| *line != "```").collect();
-            blocks.push((language, body.join("\n") + "\n"));
-        }
+        let Some(language) = line.strip_prefix("```") else {
+            prose += &format!("{}\n", line.to_lowercase());
+            continue;
+        };
+        let body: Vec<&str> = lines.by_ref().take_while(|line| *line != "```").collect();
+        let paragraph = prose.trim_end().rsplit("\n\n").next().unwrap_or_default();
+        blocks.push(Block {
+            language,
+            text: body.join("\n") + "\n",
+            is_repeated: paragraph
+                .split_once("repeat")
+                .is_some_and(|(_, rest)| rest.contains("until")),
+        });
+        prose.clear();
     }
     Ok(blocks)
 }
 
+/// Returns the language and text of each of a section's [`blocks`].
+pub fn fenced_blocks<'a>(page: &'a str, heading: &str) -> anyhow::Result<Vec<(&'a str, String)>> {
+    Ok(blocks(page, heading)?
+        .into_iter()
+        .map(|block| (block.language, block.text))
+        .collect())
+}
+
+/// Returns the blocks of a runbook's numbered steps and of its verification.
+pub fn runbook_blocks(page: &str) -> anyhow::Result<Vec<Block<'_>>> {
+    let is_step = |line: &&str| {
+        line.strip_prefix("## ")
+            .is_some_and(|title| title.starts_with(char::is_numeric))
+    };
+    let mut all = Vec::new();
+    for heading in page.lines().filter(is_step).chain(["## Verify"]) {
+        all.extend(blocks(page, heading)?);
+    }
+    Ok(all)
+}
+
 /// Runs all `sh` blocks of a section in the cluster's folder, and returns their standard output.
 ///
-/// - A `kmsctl` command is retried until it succeeds, and is confirmed if it asks for confirmation.
+/// - A command runs once, unless its block [is repeated](Block::is_repeated). It is confirmed if it asks.
 /// - A command with the word `APPROVAL` runs as the operator from `add_operator`, with the code that the
 ///   previous command printed.
 /// - A `text` block after an `sh` block is its expected output. See [`check_output`].
 pub async fn run(cluster: &Cluster, page: &str, heading: &str) -> anyhow::Result<String> {
-    let blocks = fenced_blocks(page, heading)?;
+    let blocks = blocks(page, heading)?;
     ensure!(
-        blocks.iter().any(|(language, _)| *language == "sh"),
+        blocks.iter().any(|block| block.language == "sh"),
         "the section {heading:?} has no commands"
     );
     let mut output = String::new();
-    for (index, (language, script)) in blocks.iter().enumerate() {
-        if *language != "sh" {
-            continue;
-        }
-        let expected = match blocks.get(index + 1) {
-            Some(("text", text)) => text.as_str(),
-            _ => "",
-        };
+    for (index, block) in blocks
+        .iter()
+        .enumerate()
+        .filter(|(_, block)| block.language == "sh")
+    {
+        let shown = blocks.get(index + 1).filter(|next| next.language == "text");
         let start = output.len();
-        let script = script.replace("\\\n", " ");
+        let script = block.text.replace("\\\n", " ");
         let mut lines = script.lines().peekable();
         while let Some(line) = lines.next() {
             eprintln!("$ {line}");
-            let awaited = if lines.peek().is_none() { expected } else { "" };
-            let printed = run_line(cluster, line, &output, awaited).await?;
-            output += &printed;
+            let expected = match shown {
+                Some(shown) if lines.peek().is_none() => shown.text.as_str(),
+                _ => "",
+            };
+            let attempt = || async {
+                let printed = run_line(cluster, line, &output, expected)?;
+                check_output(&[&output[start..], &printed].concat(), expected)?;
+                Ok(printed)
+            };
+            let printed = if block.is_repeated {
+                until(line, SETTLED, attempt).await
+            } else {
+                attempt().await
+            };
+            output += &printed.with_context(|| format!("{line:?} in the section {heading:?}"))?;
         }
-        check_output(&output[start..], expected).with_context(|| format!("in the section {heading:?}"))?;
     }
     Ok(output)
 }
 
-/// Runs one command. A status command or dry run is repeated until it prints `awaited`, as an operator would
-/// repeat it. `earlier_output` is the output of the section's previous commands.
-async fn run_line(
-    cluster: &Cluster,
-    line: &str,
-    earlier_output: &str,
-    awaited: &str,
-) -> anyhow::Result<String> {
+/// Runs one command. `earlier_output` is the output of the section's previous commands.
+fn run_line(cluster: &Cluster, line: &str, earlier_output: &str, expected: &str) -> anyhow::Result<String> {
     let words = split_words(line);
     let mut arguments = match words.split_first() {
         Some((&"kmsctl", arguments)) => arguments.to_vec(),
-        Some((&"kmsd", arguments)) => return execute(cluster, &cluster.binaries().kmsd, arguments, 0),
+        Some((&"kmsd", arguments)) => {
+            let kmsd = std::path::absolute(&cluster.binaries().kmsd)?;
+            return execute(cluster, Command::new(kmsd).args(arguments), 0);
+        }
         _ => bail!("cannot run {line:?}: only kmsctl and kmsd are supported"),
     };
     let mut config = cluster.kmsctl_config();
@@ -91,18 +137,10 @@ async fn run_line(
         *placeholder = code.with_context(|| format!("no approval in:\n{earlier_output}"))?;
         config = second_operator_config(cluster)?;
     }
-    let is_query = arguments.contains(&"status") || arguments.contains(&"--dry-run");
-    let exit_status = if awaited.contains("FAILING") { FAILING } else { 0 };
-    let config = config.display().to_string();
-    let arguments = [&["--config", config.as_str()], &arguments[..]].concat();
-    until(line, SETTLED, || async {
-        let printed = execute(cluster, &cluster.binaries().kmsctl, &arguments, exit_status)?;
-        if is_query {
-            check_output(&printed, awaited)?;
-        }
-        Ok(printed)
-    })
-    .await
+    let exit_status = if expected.contains("FAILING") { FAILING } else { 0 };
+    let mut command = Command::new(std::path::absolute(&cluster.binaries().kmsctl)?);
+    command.env("KMSCTL_CONFIG", config);
+    execute(cluster, command.args(arguments), exit_status)
 }
 
 /// Splits a command at white space, except inside double quotes.
@@ -117,11 +155,10 @@ fn split_words(line: &str) -> Vec<&str> {
     words
 }
 
-/// Runs `binary`, checks its exit status and returns its standard output. There is no terminal on which to
+/// Runs a command, checks its exit status and returns its standard output. There is no terminal on which to
 /// type "yes", so a command that asks for confirmation is repeated with `--yes`.
-fn execute(cluster: &Cluster, binary: &Path, arguments: &[&str], exit_status: i32) -> anyhow::Result<String> {
-    let mut command = Command::new(std::path::absolute(binary)?);
-    command.args(arguments).current_dir(cluster.folder());
+fn execute(cluster: &Cluster, command: &mut Command, exit_status: i32) -> anyhow::Result<String> {
+    command.current_dir(cluster.folder());
     let mut output = command.output()?;
     if output.status.code() == Some(USAGE) && String::from_utf8_lossy(&output.stderr).contains("--yes") {
         output = command.arg("--yes").output()?;
@@ -146,28 +183,65 @@ fn second_operator_config(cluster: &Cluster) -> anyhow::Result<PathBuf> {
     Ok(path)
 }
 
-/// Checks that `actual` contains the stable words of `expected`: those of four or more letters, ignoring a
-/// plural "s". Numbers, times, ids and region names differ from run to run.
-fn check_output(actual: &str, expected: &str) -> anyhow::Result<()> {
-    let is_letter = |character: char| character.is_ascii_alphabetic() || character == '_';
-    let missing: Vec<&str> = expected
-        .split_whitespace()
+/// Returns the words that are the same in every run, in the singular. Numbers, times, ids and paths are not.
+fn stable_words(text: &str) -> Vec<&str> {
+    let is_letter = |character: char| character.is_ascii_alphabetic() || "_-'".contains(character);
+    text.split_whitespace()
         .map(|word| word.trim_matches(|character: char| !character.is_alphanumeric()))
-        .filter(|word| word.len() >= 4 && word.chars().all(is_letter))
-        .filter(|word| !actual.contains(word.trim_end_matches('s')))
-        .collect();
-    ensure!(
-        missing.is_empty(),
-        "the page shows {missing:?}, but the output is:\n{actual}"
-    );
+        // The name of a region ends in `-1`.
+        .filter(|word| !word.is_empty() && word.trim_end_matches("-1").chars().all(is_letter))
+        .map(|word| match word {
+            "has" => "have",
+            "is" => "are",
+            _ => word.trim_end_matches('s'),
+        })
+        .collect()
+}
+
+/// Checks that `actual` has the lines of `expected` in their order, and the stable words of each line with no
+/// other word between them. `...` stands for any text.
+pub fn check_output(actual: &str, expected: &str) -> anyhow::Result<()> {
+    let words = stable_words(actual);
+    let mut rest = words.as_slice();
+    for part in expected.lines().flat_map(|line| line.split("...")) {
+        let wanted = stable_words(part);
+        let found = (0..=rest.len()).find(|start| rest[*start..].starts_with(&wanted));
+        let start =
+            found.with_context(|| format!("the page shows {part:?}, but the output is:\n{actual}"))?;
+        rest = &rest[start + wanted.len()..];
+    }
     Ok(())
 }
 
 #[test]
 fn output_check_ignores_values_but_not_wording() {
-    let expected = "resolution 2: 5 keys failing over to eu-west-1\n...";
-    assert!(check_output("resolution 7: 1 key failing over to sa-east-1", expected).is_ok());
-    assert!(check_output("resolution 7: 1 key moved over", expected).is_err());
+    let expected = "resolution 2: 5 keys have moved ...\nus-east-1 is reachable";
+    assert!(
+        check_output(
+            "resolution 7: 1 key has moved away. us-east-1 is\nreachable",
+            expected
+        )
+        .is_ok()
+    );
+    for actual in [
+        "resolution 7: 1 key has moved. us-east-1 is unreachable",
+        "resolution 7: 1 key has moved. us-east-1 is not reachable",
+        "resolution 7: 1 key has moved. eu-west-1 is reachable",
+        "us-east-1 is reachable. resolution 7: 1 key has moved",
+    ] {
+        assert!(check_output(actual, expected).is_err(), "{actual}");
+    }
+}
+
+#[test]
+fn only_a_block_that_the_page_says_to_wait_for_is_repeated() -> anyhow::Result<()> {
+    let page = "## One\nRepeat this\nuntil it works:\n\n```sh\n```\n```sh\n```\nRepeat it in each region:\n```sh\n```";
+    let repeated: Vec<bool> = blocks(page, "## One")?
+        .iter()
+        .map(|block| block.is_repeated)
+        .collect();
+    assert_eq!(repeated, [true, false, false]);
+    Ok(())
 }
 
 #[test]

@@ -81,3 +81,24 @@ pub fn enable_stand_in(cluster: &Cluster) -> anyhow::Result<()> {
     }
     Ok(())
 }
+
+/// Waits until the other regions reach each other but not [`LOST`], which is where its runbooks begin.
+pub async fn wait_until_unreachable(cluster: &Cluster) -> anyhow::Result<()> {
+    until("the other regions to notice the outage", SETTLED, || async {
+        for node in cluster.nodes().iter().filter(|node| node.region != LOST) {
+            for peer in cluster
+                .status(node)
+                .await?
+                .health
+                .context("no health report")?
+                .peers
+            {
+                let is_noticed =
+                    peer.last_heard_ms.is_some() && peer.problem.is_some() == (peer.region == LOST);
+                anyhow::ensure!(is_noticed, "{node} reports {peer:?}");
+            }
+        }
+        Ok(())
+    })
+    .await
+}

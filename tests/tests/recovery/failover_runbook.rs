@@ -1,20 +1,18 @@
 //! The runbooks for a lost region work as printed: failover, failback, abandonment, recreation and split
 //! brain.
 
-use kms_harness::calls::{CALL, SETTLED, any_kms, create_key, describe, enabled, encrypt, replicate};
+use kms_harness::calls::{
+    CALL, SETTLED, any_kms, create_key, describe, enabled, encrypt, replicate, reported,
+};
 use kms_harness::cluster::Cluster;
 use kms_harness::documented_commands::run;
-use kms_harness::failover::primary;
+use kms_harness::failover::{LOST, SUCCESSOR, THIRD, primary, wait_until_unreachable};
 use kms_harness::ledger::{decrypt, within};
 use kms_harness::operators::add_operator;
 use kms_harness::region_links::RegionLinks;
 use kms_harness::test_cluster::{THREE_REGIONS, TestCluster};
 use kms_harness::wait::until;
 use kms_proto::kms::v1::EnableKeyRequest;
-
-const LOST: &str = "us-east-1";
-const SUCCESSOR: &str = "eu-west-1";
-const THIRD: &str = "ap-southeast-1";
 
 const FAILOVER: &str = include_str!("../../../docs/runbooks/lost-region.md");
 const FAILBACK: &str = include_str!("../../../docs/runbooks/failback.md");
@@ -47,7 +45,6 @@ async fn bootstrap_empty_region(cluster: &Cluster) -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "long tier"]
 async fn runbooks_fail_over_fail_back_abandon_and_recreate() -> anyhow::Result<()> {
     let cluster = TestCluster::start("page", &THREE_REGIONS, 1).await?;
     cluster.kmsctl(&["--context", LOST, "council", "form"])?;
@@ -59,6 +56,7 @@ async fn runbooks_fail_over_fail_back_abandon_and_recreate() -> anyhow::Result<(
     let ciphertext = encrypt(&mut any_kms(&cluster, LOST)?, &key, b"before").await?;
 
     cluster.kill_all(&cluster.nodes_of(LOST))?;
+    wait_until_unreachable(&cluster).await?;
     run(&cluster, FAILOVER, "## 2. Confirm the outage").await?;
     let output = run(&cluster, FAILOVER, "## 3. Preview the failover").await?;
     assert!(output.contains("1 key would fail over"), "{output}");
@@ -77,6 +75,7 @@ async fn runbooks_fail_over_fail_back_abandon_and_recreate() -> anyhow::Result<(
     wait_for_primary(&cluster, SUCCESSOR, &key, LOST).await?;
 
     cluster.kill_all(&cluster.nodes_of(LOST))?;
+    wait_until_unreachable(&cluster).await?;
     run(&cluster, ABANDON, "## 1. Fail over").await?;
     run(&cluster, ABANDON, "## 2. Dismiss the region from the council").await?;
     run(&cluster, ABANDON, "## 3. Unpair it in every remaining region").await?;
@@ -104,7 +103,6 @@ async fn runbooks_fail_over_fail_back_abandon_and_recreate() -> anyhow::Result<(
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "long tier"]
 async fn runbooks_break_glass_and_resolve_the_split_brain() -> anyhow::Result<()> {
     let cluster = TestCluster::start("page-split", &[LOST, SUCCESSOR], 1).await?;
     let links = RegionLinks::between(&cluster).await?;
@@ -118,6 +116,7 @@ async fn runbooks_break_glass_and_resolve_the_split_brain() -> anyhow::Result<()
     enabled(&cluster, SUCCESSOR, &key).await?;
 
     links.cut_off(LOST);
+    wait_until_unreachable(&cluster).await?;
     run(&cluster, BREAK_GLASS, "## 1. Preview the failover").await?;
     run(&cluster, BREAK_GLASS, "## 2. Fail over with two operators").await?;
     run(&cluster, BREAK_GLASS, "## Verify").await?;
@@ -126,6 +125,7 @@ async fn runbooks_break_glass_and_resolve_the_split_brain() -> anyhow::Result<()
     }
 
     links.repair(LOST);
+    reported(&cluster, "split_brain", LOST).await?;
     run(&cluster, SPLIT_BRAIN, "## 1. Identify the sides").await?;
     run(&cluster, SPLIT_BRAIN, "## 2. Settle").await?;
     run(&cluster, SPLIT_BRAIN, "## 3. Review what was rolled back").await?;

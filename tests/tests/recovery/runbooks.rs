@@ -2,7 +2,7 @@
 
 use crate::recovery::backups::revocations::{may_list, new_caller};
 use kms_harness::audit::wait_until_node_2_is_witnessed;
-use kms_harness::calls::{create_key, encrypt};
+use kms_harness::calls::{create_key, encrypt, reported};
 use kms_harness::cluster::ACCOUNT;
 use kms_harness::documented_commands::run;
 use kms_harness::ledger::decrypt;
@@ -27,6 +27,7 @@ async fn runbooks_regain_the_quorum_and_replace_a_node() -> anyhow::Result<()> {
     wait_until_node_2_is_witnessed(&cluster).await?;
 
     cluster.kill_all(&nodes[1..])?;
+    reported(&cluster, "no_quorum", REGION).await?;
     run(&cluster, LOST_QUORUM, "## 1. Find the missing nodes").await?;
     cluster.start(&nodes[2])?;
     run(&cluster, LOST_QUORUM, "## Verify").await?;
@@ -46,7 +47,6 @@ async fn runbooks_regain_the_quorum_and_replace_a_node() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "long tier"]
 async fn runbook_revokes_a_leaked_access_key_in_every_region() -> anyhow::Result<()> {
     let cluster = TestCluster::start("page-leak", &THREE_REGIONS, 1).await?;
     cluster.create_administrator(ACCOUNT).await?;

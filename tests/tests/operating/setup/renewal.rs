@@ -8,6 +8,7 @@ use super::{HEADER, Nodes, WITHIN};
 use anyhow::{Context, bail, ensure};
 use kms_harness::certificates::Certificate;
 use kms_harness::client::{Credentials, within};
+use kms_harness::documented_commands::runbook_blocks;
 use kms_harness::ports::PortBlock;
 use kms_harness::process::NodeFiles;
 use kms_harness::programs::shell;
@@ -318,9 +319,14 @@ async fn expired_installation_recovers_by_the_runbook() -> anyhow::Result<()> {
     let renew = "kmsctl certificates renew topology.toml --authorities prod/authorities";
     site.fails(renew, &["expired-certificates.md"]).await?;
 
-    for (language, text) in code_blocks(RUNBOOK) {
-        if language == "sh" {
-            site.retry(text).await?;
+    for block in runbook_blocks(RUNBOOK)? {
+        let text = &block.text;
+        if block.language == "sh" {
+            if block.is_repeated {
+                site.retry(text).await?;
+            } else {
+                site.run(text).await?;
+            }
             continue;
         }
         let on_node = text

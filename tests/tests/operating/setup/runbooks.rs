@@ -1,9 +1,9 @@
 //! Runs the runbooks for a lost node and a new region as printed. The nodes run in their generated folders, on
 //! loopback, which takes the place of the `console` blocks.
 
-use super::manual::code_blocks;
 use super::{HEADER, Nodes, WITHIN};
 use anyhow::{Context, ensure};
+use kms_harness::documented_commands::{check_output, runbook_blocks};
 use kms_harness::ports::PortBlock;
 use kms_harness::process::NodeFiles;
 use kms_harness::programs::shell;
@@ -64,20 +64,20 @@ impl Site {
 
     /// Follows a runbook from its first step to its verification. `kept` is the rest of the topology.
     async fn follow(&mut self, page: &str, kept: &str) -> anyhow::Result<()> {
-        let is_step = |section: &&str| section.starts_with(|first: char| first.is_ascii_digit());
-        let mut sections: Vec<&str> = page.split("\n## ").filter(is_step).collect();
-        ensure!((1..=5).contains(&sections.len()), "{} steps", sections.len());
-        let verify = page.split("\n## ").find(|section| section.starts_with("Verify"));
-        sections.push(verify.context("no verification")?);
+        ensure!(!page.contains("\n## 6."), "the runbook has more than five steps");
         let mut output = String::new();
-        for (language, text) in sections.into_iter().flat_map(code_blocks) {
-            match language {
+        for block in runbook_blocks(page)? {
+            let text = &block.text;
+            match block.language {
                 "toml" => self.write_topology(&format!("{kept}{text}"))?,
                 "console" if text.contains("systemctl enable") => self.start_nodes()?,
                 // There is no terminal on which to confirm.
                 "sh" if text.trim() == APPLY => output = self.run(&format!("{APPLY} --yes")).await?,
-                "sh" => output = self.retry(text).await?,
+                "sh" if block.is_repeated => output = self.retry(text).await?,
+                "sh" => output = self.run(text).await?,
                 "text" => {
+                    check_output(&output, text)?;
+                    // These runs also have the numbers of the example.
                     for part in text.lines().flat_map(|line| line.split("...")) {
                         ensure!(output.contains(part), "{part:?} is not in:\n{output}");
                     }

@@ -3,6 +3,7 @@
 
 use super::*;
 use kms_harness::calls::ensure_deleted;
+use kms_harness::failover::wait_until_unreachable;
 
 /// The keys that exist before the backup. A pair is a key id and a ciphertext under that key.
 struct Keys {
@@ -155,6 +156,7 @@ async fn drill(from: &str, save: impl AsyncFnOnce(&Cluster) -> anyhow::Result<St
     let old = cluster.nodes_of(LOST);
     cluster.kill_all(&old)?;
     let started = Instant::now();
+    wait_until_unreachable(&cluster).await?;
     run(&cluster, RUNBOOK, "## 1. Fail over").await?;
     restore(&mut cluster, LOST, [from, &file]).await?;
     check_fenced(&cluster, LOST, &keys.single_region.0).await?;
