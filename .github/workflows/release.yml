@@ -11,6 +11,8 @@ permissions:
 jobs:
   tests:
     uses: ./.github/workflows/tests.yml
+    with:
+      long: true
 
   build:
     runs-on: ubuntu-24.04

@@ -7,13 +7,19 @@ use std::process::{Command, Output, Stdio};
 
 pub const GUARANTEE: &str = "Terraform";
 
+/// Names the folder with `terraform`. The folder `plugins` beside it has the AWS provider.
+const PROGRAMS: &str = "CONCORD_TERRAFORM";
+
 /// Returns the file system mirror that contains the `hashicorp/aws` provider, or `None` after reporting a skip.
 pub fn provider_mirror() -> Option<PathBuf> {
-    let providers = std::env::var_os("CONCORD_TERRAFORM_PROVIDERS");
-    if providers.is_none() {
-        skipped(GUARANTEE, "neither it nor its AWS provider is installed here");
+    let programs = std::env::var_os(PROGRAMS);
+    if programs.is_none() {
+        skipped(
+            GUARANTEE,
+            "CONCORD_TERRAFORM is not set; scripts/install-test-tools sets it",
+        );
     }
-    providers.map(PathBuf::from)
+    programs.map(|programs| Path::new(&programs).with_file_name("plugins"))
 }
 
 pub struct Terraform<'a> {
@@ -52,7 +58,7 @@ impl<'a> Terraform<'a> {
     pub fn run(&self, arguments: &[&str]) -> anyhow::Result<Output> {
         // Options must precede operands: `state rm -no-color ADDRESS`.
         let (command, rest) = arguments.split_at(if arguments.first() == Some(&"state") { 2 } else { 1 });
-        let run = Command::new("terraform")
+        let run = Command::new(Path::new(&std::env::var(PROGRAMS)?).join("terraform"))
             .args(command)
             .arg("-no-color")
             .args(rest)

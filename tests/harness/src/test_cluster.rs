@@ -22,7 +22,7 @@ use tokio::sync::{Semaphore, SemaphorePermit};
 const RELEASES_WITHIN: Duration = Duration::from_secs(1_200);
 
 /// The maximum total number of nodes in the clusters that run concurrently in one process.
-const NODES_AT_ONCE: u32 = 6;
+pub const NODES_AT_ONCE: u32 = 6;
 
 static NODES: Semaphore = Semaphore::const_new(NODES_AT_ONCE as usize);
 

@@ -7,6 +7,7 @@ use anyhow::{Context, ensure};
 use applications::{Applications, Report};
 use kms_harness::namespace::isolated;
 use kms_harness::summary::{figure, skipped};
+use kms_harness::test_cluster::NODES_AT_ONCE;
 use nix::sys::signal::Signal;
 use site::Site;
 use std::time::{Duration, Instant};
@@ -105,23 +106,26 @@ fn ensure_no_failures(fault: &str, outage: &Report, recovery: &Report) -> anyhow
     Ok(())
 }
 
-/// A stalled machine can fail the health checks of both regions, so this test tolerates retryable errors.
+/// A stalled machine can fail the health checks of both regions, so no other cluster runs beside this one.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn applications_and_source_ip_rules_follow_the_balancer() -> anyhow::Result<()> {
     if !has_tools() {
         return Ok(());
     }
-    isolated(2, async || {
+    isolated(NODES_AT_ONCE.into(), async || {
         let mut site = Site::start(1).await?;
         let mut applications = Applications::start(&site, &CREDENTIALS)?;
         site.check_source_ip("AccessDeniedException").await?;
-        serve(&site, &mut applications, "continue", Region::Addressed).await?;
+        warm_up(&site, &mut applications).await?;
 
         Fault::KilledRegion.inject(&site).await?;
+        serve(&site, &mut applications, "continue", Region::StandIn).await?;
         serve(&site, &mut applications, "renew", Region::StandIn).await?;
         site.check_source_ip("DependencyTimeoutException").await?;
+        let outage = applications.take_report();
 
         bring_back(&site, &mut applications).await?;
+        ensure_no_failures("KilledRegion", &outage, &applications.take_report())?;
         site.passed();
         Ok(())
     })

@@ -16,7 +16,6 @@ use tokio::process::Child;
 const HOME: &str = REGIONS[0];
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "long tier"]
 async fn vault_unseals_itself_also_from_a_replica() -> anyhow::Result<()> {
     if !is_installed_or_skip("Vault", &["vault"]) {
         return Ok(());
@@ -67,7 +66,6 @@ async fn vault_unseals_itself_also_from_a_replica() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "long tier"]
 async fn cosign_signs_with_the_key_and_verifies_offline() -> anyhow::Result<()> {
     if !is_installed_or_skip("cosign", &["cosign"]) {
         return Ok(());
@@ -94,7 +92,6 @@ async fn cosign_signs_with_the_key_and_verifies_offline() -> anyhow::Result<()> 
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "long tier"]
 async fn opentofu_state_is_unreadable_without_the_key() -> anyhow::Result<()> {
     if !is_installed_or_skip("OpenTofu", &["tofu"]) {
         return Ok(());
@@ -123,7 +120,6 @@ async fn opentofu_state_is_unreadable_without_the_key() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "long tier"]
 async fn seaweedfs_object_is_unreadable_without_the_key() -> anyhow::Result<()> {
     if !is_installed_or_skip("SeaweedFS with SSE-KMS", &["weed"]) {
         return Ok(());

@@ -21,7 +21,7 @@ pub(super) fn has_tools(test: &str, variables: &[&str]) -> bool {
     if let Some(name) = missing {
         skipped(
             &format!("KMIP, {test}"),
-            &format!("{name} is not set; scripts/install-test-tools --long sets it"),
+            &format!("{name} is not set; scripts/install-test-tools sets it"),
         );
     }
     missing.is_none()
@@ -83,7 +83,6 @@ async fn pykmip_manages_objects_in_every_version() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "long tier"]
 async fn mongodb_encrypts_fields_with_and_without_delegation() -> anyhow::Result<()> {
     run_recipe("mongodb", &[KMIP_PYTHON, "CONCORD_MONGODB"]).await
 }
@@ -95,7 +94,6 @@ async fn barbican_stores_reads_and_deletes_secrets() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "long tier"]
 async fn ceph_gateway_stores_and_reads_an_encrypted_object() -> anyhow::Result<()> {
     run_recipe("ceph", &[PYTHON, "CONCORD_CEPH"]).await
 }

@@ -15,10 +15,13 @@ fn only_listed_skips_pass() -> anyhow::Result<()> {
         let output = command.arg(file).arg(tests.join("allowed-skips.txt")).output()?;
         Ok((output.status.success(), String::from_utf8(output.stdout)?))
     };
-    let listed = "failover: 1.2 s\n!!! SKIPPED: Terraform: it is not installed\n";
+    let listed = "failover: 1.2 s\n!!! SKIPPED: AWS clients, examples in go: it is not installed\n";
     assert_eq!(check("")?, (true, String::new()));
     assert_eq!(check(listed)?, (true, String::new()));
-    for unlisted in ["power cuts: they need root", "import: Terraform: no Python"] {
+    for unlisted in [
+        "Terraform: it is not installed",
+        "import: AWS clients, examples in go: no Go",
+    ] {
         let (passed, output) = check(&format!("{listed}!!! SKIPPED: {unlisted}\n"))?;
         assert!(!passed && output.trim_end().ends_with(unlisted), "{output}");
         assert_eq!(output.lines().count(), 1, "{output}");

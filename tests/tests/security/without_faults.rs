@@ -11,7 +11,7 @@ use kms_harness::test_cluster::TestCluster;
 const REGION: &str = "us-east-1";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "needs binaries without the `faults` feature; scripts/test --long builds them and runs this test"]
+#[ignore = "needs binaries without the `faults` feature; scripts/test --integration builds them and runs this test"]
 async fn node_serves_and_ignores_requests_to_inject_faults() -> anyhow::Result<()> {
     let mut cluster = TestCluster::make("without_faults", &[REGION], 1, |_| ()).await?;
     let node = NodeName::new(REGION, 1);
