@@ -2,7 +2,7 @@
 # Its credentials are public and its traffic is unencrypted, so never store real secrets in it.
 services:
   kms:
-    image: concord-kms:0.4.0
+    image: concord-kms:0.5.0
     build:
       context: .
       args: [CONCORD_COMMIT]

@@ -2,9 +2,9 @@
 //! means.
 //!
 //! `logs/level-NN.lz4` holds logs of regions at feature level NN, some of which upgraded to it. Levels 1 to
-//! 10 were recorded with the rules of release 0.2.0, and level 11 with those of 0.3.0. The replay uses only
-//! these files, the product's encoding and the product's state hash, so the simulation and its seeds are free
-//! to change.
+//! 10 were recorded with the rules of release 0.2.0, and each later level with those of its release. The
+//! replay uses only these files, the product's encoding and the product's state hash, so the simulation and
+//! its seeds are free to change.
 //!
 //! **If the replay fails, fix the code, not the files.** A changed rule must apply from a new feature level
 //! only.
@@ -20,7 +20,7 @@
 //! overwrite an existing file.
 //!
 //! ```sh
-//! export CONCORD_SIM_LEVEL=11 CONCORD_SIM_LOGS=$(mktemp -d)
+//! export CONCORD_SIM_LEVEL=12 CONCORD_SIM_LOGS=$(mktemp -d)
 //! CONCORD_SIM_SEEDS=30 cargo test -p kms-domain --test main simulation:: -- --skip fault_detection
 //! cargo test -p kms-domain --test main record_newest_level -- --ignored --nocapture
 //! ```

@@ -24,7 +24,7 @@ extraSecrets: []
 image:
   # No registry has this image. Take it from a release or build it, and push it to yours.
   repository: concord-kms
-  # The default is the chart's appVersion. A digest may follow the tag: 0.4.0@sha256:...
+  # The default is the chart's appVersion. A digest may follow the tag: 0.5.0@sha256:...
   tag: ""
   pullPolicy: IfNotPresent
   pullSecrets: []

@@ -9,6 +9,8 @@ mod audit;
 mod expected;
 mod key_stores;
 mod keys;
+mod kmip;
+mod level_12;
 mod seals;
 
 use anyhow::Context;
@@ -89,6 +91,9 @@ impl Store {
     /// Gives a node the store's clock and settings.
     fn configure(&self, cluster: &mut TestCluster, node: &NodeName) -> anyhow::Result<()> {
         faults::set_variable(cluster, node, "CLOCK_OFFSET_MS", self.clock_offset_ms)?;
+        if self.expected.get("level_12").is_some() {
+            level_12::configure(cluster, node)?;
+        }
         append_config(cluster, node, SETTINGS)
     }
 }
@@ -134,6 +139,11 @@ async fn store_of_release_583ec436_opens_completely() -> anyhow::Result<()> {
     open_store(&Store::read("583ec436")?, 11).await
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn store_of_release_2e288734_opens_completely() -> anyhow::Result<()> {
+    open_store(&Store::read("2e288734")?, 12).await
+}
+
 async fn open_store(store: &Store, level: u32) -> anyhow::Result<()> {
     let cluster = store.cluster(&[EAST, WEST]).await?;
     cluster.bring_up().await?;
@@ -156,6 +166,9 @@ async fn open_store(store: &Store, level: u32) -> anyhow::Result<()> {
         cluster.kmsctl(&["--context", region, "region", "raise-feature-level"])?;
         check_contents(&cluster, store, region).await?;
     }
+    if let Some(expected) = expected.get("level_12") {
+        level_12::check(&cluster, store, expected).await?;
+    }
     keys::check_other_account(&cluster, &expected["other"]).await?;
     keys::check_replication(&cluster, expected).await?;
     if let Some(rights) = rights {
@@ -174,17 +187,36 @@ async fn check_contents(cluster: &TestCluster, store: &Store, region: &str) -> a
         let client = AwsClient::new(cluster, region, store.clock_offset_ms)?;
         access::check_decisions(&client, rights).await?;
     }
+    if let Some(expected) = store.expected.get("level_12") {
+        kmip::check_objects(cluster, region, expected).await?;
+    }
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn backup_of_release_76a2c35_restores_completely() -> anyhow::Result<()> {
-    restore_backup(Store::read("76a2c35")?).await
+    restore_backup(Store::read("76a2c35")?, Source::File).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn backup_of_release_583ec436_restores_completely() -> anyhow::Result<()> {
-    restore_backup(Store::read("583ec436")?).await
+    restore_backup(Store::read("583ec436")?, Source::File).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn backup_of_release_2e288734_restores_completely() -> anyhow::Result<()> {
+    restore_backup(Store::read("2e288734")?, Source::File).await
+}
+
+/// The KMIP objects and two keys are newer than the scheduled backup, so only the segments have them.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn archived_log_of_release_2e288734_restores_completely() -> anyhow::Result<()> {
+    restore_backup(Store::read("2e288734")?, Source::BackupStore).await
+}
+
+enum Source {
+    File,
+    BackupStore,
 }
 
 /// Checks the output of `kmsd verify-backup`.
@@ -196,7 +228,7 @@ fn assert_backup_opens(store: &Store, output: &str) {
 }
 
 /// Restores the region alone, on a new node, with nothing but its root key and the backup.
-async fn restore_backup(mut store: Store) -> anyhow::Result<()> {
+async fn restore_backup(mut store: Store, source: Source) -> anyhow::Result<()> {
     let backup = &store.expected["rights"]["backup"];
     let file = store.backup_file();
     let mut cluster = TestCluster::make("released", &[EAST], 1, |plan| plan.cluster = "local".into()).await?;
@@ -214,7 +246,10 @@ async fn restore_backup(mut store: Store) -> anyhow::Result<()> {
     let opened = kmsd(&cluster, &["verify-backup", "--config", &config, &file])?;
     assert_backup_opens(&store, &opened);
 
-    restore_on(&cluster, EAST, &node, ["--from", &file]).await?;
+    match source {
+        Source::File => restore_on(&cluster, EAST, &node, ["--from", &file]).await?,
+        Source::BackupStore => level_12::restore_archived_log(&cluster, &node, &store).await?,
+    }
     add_operator(&cluster)?;
     two_operators(&cluster, EAST, &["region", "unfence"])?;
     // A restore restarts the waiting period of a pending deletion. Everything else is as it was.
@@ -226,6 +261,7 @@ async fn restore_backup(mut store: Store) -> anyhow::Result<()> {
             key["key"]["DeletionDate"] = restarted.clone();
         }
     }
+    kmip::expect_restored_alone(&cluster, &mut store.expected)?;
     check_contents(&cluster, &store, EAST).await?;
     cluster.passed();
     Ok(())

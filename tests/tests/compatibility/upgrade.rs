@@ -69,8 +69,14 @@ async fn rolling_upgrade_from_76a2c35_loses_no_write() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn rolling_upgrade_from_583ec436_loses_no_write() -> anyhow::Result<()> {
     upgrade_from("583ec436", 11).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn rolling_upgrade_from_2e288734_loses_no_write() -> anyhow::Result<()> {
+    upgrade_from("2e288734", 12).await
 }
 
 /// `level` is the newest feature level that the release supports.

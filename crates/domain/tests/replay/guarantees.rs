@@ -146,7 +146,7 @@ fn changes_logs_of(fault: Fault, level: u32) -> bool {
 /// An injected fault changes a rule at all levels, as a careless refactoring would.
 #[test]
 fn replay_fails_when_a_rule_of_an_old_level_changes() {
-    for level in [1, 5, 10, 11] {
+    for level in [1, 5].into_iter().chain(10..=NEWEST_RELEASED_LEVEL) {
         let logs = format::read(&format::golden_path(level)).unwrap();
         for fault in ALL_FAULTS.iter().filter(|fault| changes_logs_of(**fault, level)) {
             let diverges = with_fault(*fault, || logs.iter().any(|log| replay(log, |_| {}).is_err()));

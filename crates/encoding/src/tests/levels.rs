@@ -15,7 +15,7 @@ const PACKAGE: &str = "concord.kms.internal.state.v1.";
 const SAMPLES: u64 = 1_000;
 
 /// Digest of the lines up to `NEWEST_RELEASED_LEVEL`, sorted by name. Only a release may change it.
-const RELEASED_LINES_SHA256: &str = "c5f940ac7511f3d3355f3f32b0e6d55bb31f9113615839b6dd6506f26bc6b673";
+const RELEASED_LINES_SHA256: &str = "83ab8983a5f8f58808d23eef9084dd01b6f53b7b1bb024bdea644c5da6aad5c2";
 
 /// The names of all fields and enum values in state.proto, without the package prefix.
 fn declared(pool: &DescriptorPool) -> Vec<String> {

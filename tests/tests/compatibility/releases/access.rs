@@ -122,7 +122,11 @@ pub(super) async fn check_decisions(client: &AwsClient, rights: &Value) -> anyho
 }
 
 /// Returns the credentials of a decision's caller: an access key, or a new session.
-async fn credentials_of(client: &AwsClient, rights: &Value, who: &str) -> anyhow::Result<Credentials> {
+pub(super) async fn credentials_of(
+    client: &AwsClient,
+    rights: &Value,
+    who: &str,
+) -> anyhow::Result<Credentials> {
     let access_key = |name: &str| {
         let key = &rights["callers"][name];
         Credentials::from_keys(text(&key[0]), text(&key[1]), None)

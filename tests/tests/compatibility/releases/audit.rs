@@ -12,14 +12,34 @@ use std::path::Path;
 /// Checks that a search finds the release's records unchanged, and that this version continues the hash
 /// chain.
 pub(super) fn check_trail(cluster: &Cluster, region: &str, expected: &Value) -> anyhow::Result<()> {
-    let audit = |arguments: &[&str]| cluster.kmsctl(&[&["--context", region, "audit"], arguments].concat());
-    let lines = audit(&["search", "--event", "Decrypt", "--lines"])?;
+    check_records(cluster, region, "Decrypt", &expected["records"][region])?;
+    cluster
+        .kmsctl(&["--context", region, "audit", "verify"])
+        .map(drop)
+}
+
+/// Checks that a search for an event finds exactly these records.
+pub(super) fn check_records(
+    cluster: &Cluster,
+    region: &str,
+    event: &str,
+    expected: &Value,
+) -> anyhow::Result<()> {
+    let lines = cluster.kmsctl(&[
+        "--context",
+        region,
+        "audit",
+        "search",
+        "--event",
+        event,
+        "--lines",
+    ])?;
     let found: Vec<Value> = lines
         .lines()
         .map(serde_json::from_str)
         .collect::<Result<_, _>>()?;
-    let records = object(&expected["records"][region])?;
-    assert_eq!(found.len(), records.len(), "Decrypt records in {region}");
+    let records = object(expected)?;
+    assert_eq!(found.len(), records.len(), "{event} records in {region}");
     for (id, record) in records {
         let shown = found.iter().find(|shown| shown["eventID"] == *id);
         same(
@@ -28,7 +48,7 @@ pub(super) fn check_trail(cluster: &Cluster, region: &str, expected: &Value) -> 
             shown.with_context(|| format!("record {id} is missing"))?,
         )?;
     }
-    audit(&["verify"]).map(drop)
+    Ok(())
 }
 
 /// Checks that an export written by the release verifies under its signing key, and under no other key.

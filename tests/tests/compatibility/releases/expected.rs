@@ -62,7 +62,12 @@ pub(super) fn assert_contains(what: &str, expected: &Value, shown: &Value) -> an
 
 /// As [`assert_contains`] for a collection keyed by name, which must not have gained entries.
 pub(super) fn assert_same_entries(what: &str, expected: &Value, shown: &Value) -> anyhow::Result<()> {
-    let names = |value| object(value).map(|entries| entries.keys().cloned().collect::<Value>());
+    let names = |value: &Value| {
+        let entries = value
+            .as_object()
+            .with_context(|| format!("{what}: {value} is not an object"))?;
+        anyhow::Ok(entries.keys().cloned().collect::<Value>())
+    };
     same(what, &names(expected)?, &names(shown)?)?;
     assert_contains(what, expected, shown)
 }
