@@ -1,6 +1,6 @@
 //! Reads an object of any size, holding only one part of it in memory.
 
-use crate::{Error, Location, Result, Settings, Store};
+use crate::{Error, Location, Patience, Result, Settings, Store};
 use bytes::Bytes;
 use std::io::{self, Read};
 use tokio::runtime::Handle;
@@ -27,11 +27,15 @@ impl Download {
     ///
     /// # Errors
     /// Fails if the location names no object, or the object cannot be read.
-    pub async fn open(location: &Location, settings: Option<&Settings>) -> Result<Self> {
+    pub async fn open(
+        location: &Location,
+        settings: Option<&Settings>,
+        patience: Option<Patience>,
+    ) -> Result<Self> {
         let split = location.split_name();
         let (folder, name) =
             split.ok_or_else(|| Error::invalid("it names no object").during("read", location))?;
-        Self::start(&Store::open(&folder, settings)?, &name).await
+        Self::start(&Store::open(&folder, settings)?.with_patience(patience), &name).await
     }
 
     pub(crate) async fn start(store: &Store, name: &str) -> Result<Self> {

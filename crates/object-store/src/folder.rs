@@ -8,6 +8,7 @@ use bytes::Bytes;
 use std::fs::{self, File, Metadata};
 use std::io::{self, Read, Seek, SeekFrom, Write};
 use std::ops::Range;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 use tempfile::NamedTempFile;
@@ -73,6 +74,14 @@ impl Folder {
     pub(crate) async fn exists(&self) -> Result<bool> {
         let root = self.root.clone();
         self.threads.run(move || Ok(root.try_exists()?)).await
+    }
+
+    pub(crate) async fn shares_file_system_with(&self, other: &Path) -> Result<bool> {
+        let other = other.to_owned();
+        self.run("", move |root| {
+            Ok(root.metadata()?.dev() == other.metadata()?.dev())
+        })
+        .await
     }
 
     pub(crate) async fn create_root(&self) -> Result<()> {

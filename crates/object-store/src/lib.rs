@@ -24,7 +24,7 @@ pub use download::Download;
 pub use error::{Error, ErrorKind, Result};
 pub use location::Location;
 pub use settings::Settings;
-pub use store::{Entry, Store};
+pub use store::{Entry, Patience, Store};
 pub use upload::Upload;
 
 #[cfg(test)]

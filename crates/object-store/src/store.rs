@@ -6,7 +6,12 @@ use crate::location::{check_folder, check_name};
 use crate::{Download, Error, ErrorKind, Location, Result, Settings, Upload};
 use bytes::Bytes;
 use std::ops::Range;
-use std::time::SystemTime;
+use std::path::Path;
+use std::time::{Duration, SystemTime};
+use tokio::time::{Instant, sleep};
+
+/// The first and the longest pause between the attempts of a patient read.
+const PAUSES: Range<Duration> = Duration::from_millis(500)..Duration::from_secs(10);
 
 /// An object in a listing.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -17,6 +22,15 @@ pub struct Entry {
     pub bytes: u64,
     /// When the object was written, by the clock of the server or the file system.
     pub modified: SystemTime,
+}
+
+/// How a store treats a bucket that is temporarily unable to serve a read.
+#[derive(Clone, Copy)]
+pub struct Patience {
+    /// How long each read is repeated.
+    pub limit: Duration,
+    /// Receives a line for the operator before each repetition.
+    pub report: fn(&str),
 }
 
 /// The behaviour of a write if the object exists.
@@ -37,12 +51,13 @@ pub(crate) enum Backend {
 /// A name is relative to the location, and has a slash between folders. Each of its segments consists of
 /// letters, digits and `._=+-`, and does not start with a dot. Listings omit objects with other names.
 ///
-/// A call retries for about a second at most, so callers need their own retries. A write that failed with
+/// A call retries for about a second at most, unless it is a read with [`Patience`]. A write that failed with
 /// [`ErrorKind::Unreachable`] may still have taken effect.
 #[derive(Clone)]
 pub struct Store {
     location: Location,
     pub(crate) backend: Backend,
+    patience: Option<Patience>,
 }
 
 impl Store {
@@ -64,7 +79,49 @@ impl Store {
         Ok(Self {
             location: location.clone(),
             backend,
+            patience: None,
         })
+    }
+
+    /// Sets the patience of reads and listings in a bucket.
+    #[must_use]
+    pub fn with_patience(self, patience: Option<Patience>) -> Self {
+        Self { patience, ..self }
+    }
+
+    async fn patiently<T, F: Future<Output = Result<T>>>(&self, read: impl Fn() -> F) -> Result<T> {
+        let began = Instant::now();
+        let mut pause = PAUSES.start;
+        loop {
+            match (Box::pin(read()).await, self.patience) {
+                (Err(error), Some(patience))
+                    if error.kind() == ErrorKind::Unreachable && began.elapsed() < patience.limit =>
+                {
+                    let left_s = patience.limit.saturating_sub(began.elapsed()).as_secs();
+                    (patience.report)(&format!(
+                        "Waiting up to {left_s} s for {}: {error}",
+                        self.location
+                    ));
+                }
+                (result, _) => return result,
+            }
+            sleep(pause).await;
+            pause = PAUSES.end.min(2 * pause);
+        }
+    }
+
+    /// Whether the location is a folder in the same file system as `other`.
+    ///
+    /// # Errors
+    /// Fails if either cannot be examined.
+    pub async fn shares_file_system_with(&self, other: &Path) -> Result<bool> {
+        match &self.backend {
+            Backend::Folder(folder) => folder
+                .shares_file_system_with(other)
+                .await
+                .map_err(self.failed("find", "")),
+            Backend::Bucket(_) => Ok(false),
+        }
     }
 
     /// Returns the store's location.
@@ -145,7 +202,7 @@ impl Store {
             check_name(name)?;
             let bytes = match &self.backend {
                 Backend::Folder(folder) => folder.read(name, 0..bytes_max.saturating_add(1)).await?,
-                Backend::Bucket(bucket) => bucket.get(name, bytes_max).await?,
+                Backend::Bucket(bucket) => self.patiently(|| bucket.get(name, bytes_max)).await?,
             };
             match bytes.len() as u64 > bytes_max {
                 true => Err(Error::too_large(bytes_max)),
@@ -165,7 +222,7 @@ impl Store {
             match &self.backend {
                 _ if range.is_empty() => Ok(Bytes::new()),
                 Backend::Folder(folder) => folder.read(name, range).await,
-                Backend::Bucket(bucket) => bucket.read(name, range).await,
+                Backend::Bucket(bucket) => self.patiently(|| bucket.read(name, range.clone())).await,
             }
         };
         reading.await.map_err(self.failed("read", name))
@@ -190,7 +247,7 @@ impl Store {
             check_folder(folder)?;
             match &self.backend {
                 Backend::Folder(root) => root.list(folder, after, limit).await,
-                Backend::Bucket(bucket) => bucket.list(folder, after, limit).await,
+                Backend::Bucket(bucket) => self.patiently(|| bucket.list(folder, after, limit)).await,
             }
         };
         listing.await.map_err(self.failed("list", folder))
@@ -205,7 +262,7 @@ impl Store {
             check_folder(folder)?;
             match &self.backend {
                 Backend::Folder(root) => root.folders(folder).await,
-                Backend::Bucket(bucket) => bucket.folders(folder).await,
+                Backend::Bucket(bucket) => self.patiently(|| bucket.folders(folder)).await,
             }
         };
         listing.await.map_err(self.failed("list", folder))

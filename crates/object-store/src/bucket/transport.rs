@@ -4,6 +4,7 @@
 //! one does none of that. It reports every failure, including an error response, as this crate's [`Error`].
 
 use crate::error::{element, printable};
+use crate::location::check_name;
 use crate::{Error, ErrorKind, Result};
 use bytes::Bytes;
 use http::Request;
@@ -107,7 +108,11 @@ impl Transport {
             return Err(failure(&body));
         }
         if is_listing {
-            check_listing(&String::from_utf8_lossy(&body))?;
+            let listing = String::from_utf8_lossy(&body);
+            check_listing(&listing)?;
+            let listing = without_foreign(&listing, "Contents", "Key");
+            let listing = without_foreign(&listing, "CommonPrefixes", "Prefix");
+            return Ok(HttpResponse::from_parts(head, listing.into()));
         }
         Ok(HttpResponse::from_parts(head, body.into()))
     }
@@ -140,6 +145,29 @@ fn check_listing(body: &str) -> Result<()> {
         return Err(Error::incomplete_listing("sent no continuation token"));
     }
     Ok(())
+}
+
+/// Removes each `entry` whose `key` is not a name that this crate could have written. The library rejects a whole
+/// listing for one key with a control character or an empty part.
+fn without_foreign(listing: &str, entry: &str, key: &str) -> String {
+    let [entry_start, key_start] = [entry, key].map(|name| format!("<{name}>"));
+    let entry_end = format!("</{entry}>");
+    let is_foreign = |content: &str| {
+        let name = content
+            .split_once(&key_start)
+            .and_then(|(_, rest)| rest.split('<').next());
+        name.is_some_and(|name| check_name(name.strip_suffix('/').unwrap_or(name)).is_err())
+    };
+
+    let mut parts = listing.split(&entry_start);
+    let mut kept = parts.next().unwrap_or_default().to_owned();
+    for part in parts {
+        match part.split_once(&entry_end) {
+            Some((content, rest)) if is_foreign(content) => kept += rest,
+            _ => kept.extend([&entry_start, part]),
+        }
+    }
+    kept
 }
 
 impl fmt::Debug for Transport {

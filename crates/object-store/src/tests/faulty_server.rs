@@ -326,3 +326,34 @@ async fn repeated_completion_accepts_only_its_own_object() {
         );
     }
 }
+
+#[tokio::test]
+async fn patient_read_outlasts_throttling_but_not_a_denial() {
+    let mut responses = vec![error(503, "SlowDown", ""); 4];
+    responses.extend([response(200, "whole"), error(403, "AccessDenied", "")]);
+    let server = Server::start(60, responses).await;
+    let store = server.store.clone().with_patience(Some(crate::Patience {
+        limit: std::time::Duration::from_secs(60),
+        report: |line| assert!(line.contains("SlowDown"), "{line}"),
+    }));
+    assert_eq!(store.get("a", 9).await.unwrap(), "whole");
+    assert_eq!(store.get("a", 9).await.unwrap_err().kind(), ErrorKind::Denied);
+}
+
+#[tokio::test]
+async fn listing_omits_names_that_the_library_rejects() {
+    let entries = ["a", "b\tc", "d&#x9;", "e\n", "f&#0;", "", "..", "g"].map(|name| {
+        format!(
+            "<Contents><Key>prefix/{name}</Key><Size>1</Size><LastModified>2026-01-01T00:00:00Z</LastModified>\
+             </Contents><CommonPrefixes><Prefix>prefix/{name}/</Prefix></CommonPrefixes>"
+        )
+    });
+    let listing = response(
+        200,
+        &format!("<ListBucketResult>{}</ListBucketResult>", entries.concat()),
+    );
+    let server = Server::start(60, vec![listing; 2]).await;
+    let objects = server.store.list("", None, 9).await.unwrap();
+    assert!(objects.iter().map(|entry| &entry.name).eq(["a", "g"]));
+    assert_eq!(server.store.folders("").await.unwrap(), ["a", "g"]);
+}

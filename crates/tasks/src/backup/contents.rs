@@ -149,7 +149,9 @@ pub async fn read_backup(
         Location::Folder(path) => {
             Box::new(File::open(path).map_err(|error| ContentsError::File(path.clone(), error))?)
         }
-        Location::Bucket { .. } => Box::new(Download::open(backup, config.object_store.as_ref()).await?),
+        Location::Bucket { .. } => {
+            Box::new(Download::open(backup, config.object_store.as_ref(), None).await?)
+        }
     };
     let damaged = |damage| ContentsError::Damaged(backup.clone(), damage);
     let mut reader = Reader::open(BufReader::new(file)).map_err(damaged)?;

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use clap::Subcommand;
 use kms_backup::{Checked, Damage, FRAME_BYTES_MAX, check};
-use kms_object_store::{Download, Location, Settings};
+use kms_object_store::{Download, Location, Patience, Settings};
 use kms_proto::admin::v1::admin_client::AdminClient;
 use kms_proto::admin::v1::{BackupPiece, CreateBackupRequest, RequireBackupRequest, StoreBackupRequest};
 use serde_json::{Value, json};
@@ -182,7 +182,11 @@ async fn verify(backup: &Location, object_store: Option<&Path>) -> Result<Checke
         (_, Some(file)) => Settings::load(file).map_err(|error| usage(&error.to_string()))?,
     };
     let failed = || Failure::local("the backup was not verified");
-    let download = Box::pin(Download::open(backup, Some(&settings))).await;
+    let patience = Patience {
+        limit: TIMEOUT,
+        report: output::print_stderr,
+    };
+    let download = Box::pin(Download::open(backup, Some(&settings), Some(patience))).await;
     let download = download.map_err(io::Error::other).map_err(failed())?;
     let checked = tokio::task::spawn_blocking(move || check(download)).await;
     match checked.map_err(io::Error::other).map_err(failed())? {
