@@ -112,6 +112,8 @@ mod tests {
             backup_required: false,
             covered_index: 0,
             covered_at: None,
+            backup_store: None,
+            settled_histories: Vec::new(),
         }
     }
 

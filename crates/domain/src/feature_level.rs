@@ -196,3 +196,8 @@ pub const SPLIT_BRAIN_REPLICAS_LEVEL: u32 = 12;
 
 /// An orphan sends its materials again to a region whose copy was re-created.
 pub const RESENT_MATERIALS_LEVEL: u32 = 12;
+
+// Level 13
+
+/// The region records its backup store, and no other store covers its log.
+pub const STORE_IDENTITY_LEVEL: u32 = 13;

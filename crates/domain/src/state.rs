@@ -146,6 +146,33 @@ fn build_map<K: Ord + Clone, V>(rows: Vec<Arc<V>>, key_of: fn(&V) -> K) -> Optio
 }
 
 impl State {
+    /// Builds a state from rows in row key order. It shares all that it has in common with this state, so it
+    /// takes memory only for the differences.
+    #[must_use]
+    pub fn with_only(&self, rows: impl IntoIterator<Item = Row>) -> Self {
+        let mut state = self.clone();
+        let mut own = self.rows().peekable();
+        let mut added = Vec::new();
+        for mut row in rows {
+            let key = row.key();
+            while let Some(other) = own.next_if(|own| own.key() <= key && *own != row) {
+                state.write_row(other.key(), None);
+            }
+            if own.next_if(|own| own.key() == key).is_none() {
+                state.derived.share_policy(&mut row);
+                added.push(row);
+            }
+        }
+        for other in own {
+            state.write_row(other.key(), None);
+        }
+        // These follow all removals, because a removed row may have had the same entry in an index.
+        for row in added {
+            state.write_row(row.key(), Some(row));
+        }
+        state
+    }
+
     /// Builds a state from rows in any order. A row replaces an earlier one with the same key. For many
     /// distinct rows, [`StateLoader`] is faster.
     pub fn from_rows(rows: impl IntoIterator<Item = Row>) -> Self {

@@ -3,6 +3,7 @@
 use kms_domain::feature_level::{
     ABANDONMENT_LEVEL, BREAK_GLASS_LEVEL, CONTINUOUS_BACKUP_LEVEL, IAM_LEVEL, KMIP_LEVEL, LOSS_LEVEL,
     LOST_COPIES_LEVEL, PUBLISHED_ENDPOINTS_LEVEL, READMISSION_LEVEL, REFORM_COUNCIL_LEVEL,
+    STORE_IDENTITY_LEVEL,
 };
 use kms_domain::model::command;
 use kms_domain::model::command::{NewMaterial, RotateKey, SetAlias};
@@ -110,6 +111,9 @@ fn level_of_record<M>(body: &ShipmentBody<M>) -> u32 {
 fn level_of_row(row: &Row) -> u32 {
     match row {
         Row::Key(key) if key.kmip.is_some() => KMIP_LEVEL,
+        Row::Region(region) if region.backup_store.is_some() || !region.settled_histories.is_empty() => {
+            STORE_IDENTITY_LEVEL
+        }
         Row::Region(region)
             if region.backup_required || region.covered_index > 0 || region.covered_at.is_some() =>
         {

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use kms_domain::model::backup::WaitingMaterial;
+use kms_domain::model::backup::{AdoptedStore, SettledHistory, WaitingMaterial};
 use kms_domain::model::endpoints::PublishedEndpoints;
 use kms_domain::model::grant::{Grant, GrantConstraint, GrantPrincipal};
 use kms_domain::model::iam::{IamResource, PolicyVersion, Provider, ProviderKeys};
@@ -34,8 +34,10 @@ messages! {
     Region => RegionRow {
         cluster, name, incarnation, feature_level, log_time, wrapping_key, hpke_key, signing_public,
         signing_private_wrapped, alias_revision, fenced, as_of, restored_at, backup_required, covered_index,
-        covered_at,
+        covered_at, backup_store, settled_histories,
     } renamed { rollback_reporters => doubted_by };
+    AdoptedStore => AdoptedStore { id, location };
+    SettledHistory => SettledHistory { incarnation, last_index, is_ancestor };
     WrappingKeyRow => WrappingKeyRow { id, root_key_id, wrapped, retired };
     HpkeKeyRow => HpkeKeyRow { id, public, private_wrapped, valid_until, signature };
     PeerRegion => PeerRegion {

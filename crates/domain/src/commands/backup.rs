@@ -2,7 +2,7 @@
 
 use crate::commands::Outcome;
 use crate::limits::RELEASES_PER_COMMAND_MAX;
-use crate::model::backup::{RecordBackupProgress, RequireBackup};
+use crate::model::backup::{AdoptBackupStore, RecordBackupProgress, RequireBackup};
 use crate::model::rows::{Region, Row, RowKey};
 use crate::rules::region::current_region;
 use crate::{Changes, Reply, State};
@@ -30,6 +30,16 @@ pub(crate) fn require(state: &State, command: &RequireBackup) -> Outcome {
     let mut changes = Changes::none();
     changes.put(Row::Region(Arc::new(Region {
         backup_required: command.required,
+        ..current_region(state)?.clone()
+    })));
+    Ok((Reply::Done, changes))
+}
+
+pub(crate) fn adopt_store(state: &State, command: &AdoptBackupStore) -> Outcome {
+    let mut changes = Changes::none();
+    changes.put(Row::Region(Arc::new(Region {
+        backup_store: Some(command.store.clone()),
+        settled_histories: command.settled_histories.clone(),
         ..current_region(state)?.clone()
     })));
     Ok((Reply::Done, changes))

@@ -1,7 +1,7 @@
-//! The progress of continuous backup, and the key material that waits for it.
+//! The region's backup store, the progress of continuous backup, and the key material that waits for it.
 
 use crate::model::key::KeyName;
-use crate::vocabulary::{MaterialId, Timestamp};
+use crate::vocabulary::{Incarnation, MaterialId, Timestamp};
 
 /// Key material that would be lost with this region's disks. The row is written only while backups are
 /// required, and is removed once the backup store or another region has the bytes.
@@ -32,4 +32,33 @@ pub struct RecordBackupProgress {
 pub struct RequireBackup {
     /// The new setting.
     pub required: bool,
+}
+
+/// The backup store that a region has adopted.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct AdoptedStore {
+    /// The random id in the store's marker.
+    pub id: [u8; 16],
+    /// Where the adopting node found the store. It is not part of the identity.
+    pub location: String,
+}
+
+/// The backups and segments of another incarnation, which this region has inherited or given up.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct SettledHistory {
+    /// The incarnation that wrote the files.
+    pub incarnation: Incarnation,
+    /// The end of its stored log at that time. Later entries are not settled.
+    pub last_index: u64,
+    /// Whether this region was restored from it, directly or not, and so may delete its old files.
+    pub is_ancestor: bool,
+}
+
+/// Makes a store the only one that covers the region's log.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct AdoptBackupStore {
+    /// The store.
+    pub store: AdoptedStore,
+    /// Replaces the region's list.
+    pub settled_histories: Vec<SettledHistory>,
 }

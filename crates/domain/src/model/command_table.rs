@@ -228,6 +228,8 @@ macro_rules! every_command {
             12 ReplicateKmipObject(ReplicateKmipObject) { key, region, incarnation } by kmip::replicate();
             /// Undoes the destruction of a KMIP object during its waiting period.
             12 RecoverKmipObject(KeyName) by kmip::recover(proposal);
+            /// Records the identity of the backup store.
+            13 AdoptBackupStore(AdoptBackupStore) { store, settled_histories } by backup::adopt_store();
         }
     };
 }

@@ -4,6 +4,7 @@ use super::identity::{AccessKey, Account, IdentityId};
 use super::peer_blocks::BlockTag;
 use super::protocol_text::StoredReason;
 use super::reply::Reply;
+use crate::model::backup::{AdoptedStore, SettledHistory};
 use crate::model::key::{Alias, Key, KeyName, Material, WrappedMaterial};
 use crate::model::multi_region::{RecordId, Tombstone};
 use crate::vocabulary::KeyStoreId;
@@ -126,6 +127,10 @@ pub struct Region {
     pub covered_index: u64,
     /// When that entry was the last applied one. `None` until this incarnation has been backed up.
     pub covered_at: Option<Timestamp>,
+    /// The backup store, once this incarnation has adopted one.
+    pub backup_store: Option<AdoptedStore>,
+    /// The other histories that a restore of this one need not ask about.
+    pub settled_histories: Vec<SettledHistory>,
 }
 
 /// A key that wraps stored secrets such as key material, and is itself wrapped by the root key.

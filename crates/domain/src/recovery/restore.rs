@@ -9,6 +9,7 @@
 //! backup.
 
 use crate::feature_level::{IAM_LEVEL, RESTORE_TIME_LEVEL};
+use crate::model::backup::SettledHistory;
 use crate::model::key::{Deletion, DeletionDeadline, Key};
 use crate::model::multi_region::RecordId;
 use crate::model::rows::{HpkeKeyRow, Region, Row, RowKey};
@@ -60,6 +61,7 @@ impl State {
                 .or(Some(region.log_time)),
             restored_at: (feature_level >= RESTORE_TIME_LEVEL).then(|| fresh.time.max(region.log_time)),
             covered_at: None,
+            backup_store: None,
             ..region.as_ref().clone()
         };
         let is_claim = |record: &RecordId| match record {
@@ -103,6 +105,13 @@ impl State {
             self.write(changes.into_parts().0);
         }
         Some(self)
+    }
+
+    /// Records the histories that a restore has inherited or given up.
+    pub fn settle_histories(&mut self, settled: Vec<SettledHistory>) {
+        if let Some(region) = &mut self.region {
+            Arc::make_mut(region).settled_histories = settled;
+        }
     }
 
     /// Releases all waiting materials, for a state that was read from a backup and so proves that they are in it.

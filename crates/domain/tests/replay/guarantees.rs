@@ -9,7 +9,7 @@ use kms_domain::feature_level::{
     FEATURE_LEVEL, FIRST_LEVEL, LOSS_LEVEL, NEWEST_RELEASED_LEVEL, READMISSION_LEVEL, REVOKED_TAKEOVER_LEVEL,
     ROLLED_BACK_CHANGES_LEVEL,
 };
-use kms_domain::{Command, Row, every_command};
+use kms_domain::{Command, Row, State, every_command};
 use std::collections::BTreeSet;
 use std::io::ErrorKind;
 
@@ -151,6 +151,20 @@ fn replay_fails_when_a_rule_of_an_old_level_changes() {
         for fault in ALL_FAULTS.iter().filter(|fault| changes_logs_of(**fault, level)) {
             let diverges = with_fault(*fault, || logs.iter().any(|log| replay(log, |_| {}).is_err()));
             assert!(diverges, "the logs of level {level} still replay with {fault:?}");
+        }
+    }
+}
+
+/// A rehearsal builds the state of a backup from the live one, including its indexes.
+#[test]
+fn state_built_from_another_equals_one_built_from_nothing() {
+    let mut other = State::default();
+    for log in format::read(&format::golden_path(NEWEST_RELEASED_LEVEL)).unwrap() {
+        let mut states = Vec::new();
+        assert!(replay(&log, |entry| states.push(entry.before.clone())).is_ok());
+        for state in states.into_iter().rev().step_by(25) {
+            assert!(other.with_only(state.rows()) == State::from_rows(state.rows()));
+            other = state;
         }
     }
 }

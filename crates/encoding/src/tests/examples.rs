@@ -4,7 +4,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use kms_domain::model::backup::{RecordBackupProgress, RequireBackup, WaitingMaterial};
+use kms_domain::model::backup::{
+    AdoptBackupStore, AdoptedStore, RecordBackupProgress, RequireBackup, SettledHistory, WaitingMaterial,
+};
 use kms_domain::model::command::{
     Bootstrap, CreateKey, CreateServiceKey, DeleteAlias, EnableKeyRotation, LinkKey, NewMaterial, Pulse,
     PutKeyPolicy, RaiseFeatureLevel, RenewPeerHpkeKey, ReplicateKey, RotateKey, ScheduleKeyDeletion,
@@ -323,6 +325,18 @@ pub(super) fn proposals() -> Vec<(&'static str, Proposal)> {
         "require-backup",
         Command::RequireBackup(RequireBackup { required: true }),
     ));
+    let adoption = AdoptBackupStore {
+        store: AdoptedStore {
+            id: [0x44; 16],
+            location: "/mnt/backups".to_owned(),
+        },
+        settled_histories: vec![SettledHistory {
+            incarnation: incarnation(),
+            last_index: 42,
+            is_ancestor: true,
+        }],
+    };
+    commands.push(("adopt-backup-store", Command::AdoptBackupStore(adoption)));
     commands.extend(kmip::commands());
     let mut proposals: Vec<_> = commands
         .into_iter()
@@ -376,6 +390,8 @@ fn region_row() -> Region {
         backup_required: false,
         covered_index: 0,
         covered_at: None,
+        backup_store: None,
+        settled_histories: Vec::new(),
     }
 }
 

@@ -1,6 +1,7 @@
 //! Arbitrary log entries.
 
 use kms_domain::messages::{AnyReceipt, AnyShipment};
+use kms_domain::model::backup::{AdoptBackupStore, AdoptedStore, SettledHistory};
 use kms_domain::model::command::{
     AbandonReplicas, Bootstrap, CreateAccessKey, CreateAccount, CreateKey, CreateServiceKey, DeleteAlias,
     DeleteImportedKeyMaterial, EnableKeyRotation, EndGrant, ExcludeReplicas, ImportKeyMaterial, JoinCouncil,
@@ -31,6 +32,9 @@ sampled! {
     Pulse { readings }
     RecordBackupProgress { covered_index, covered_at }
     RequireBackup { required }
+    AdoptBackupStore { store, settled_histories }
+    AdoptedStore { id, location }
+    SettledHistory { incarnation, last_index, is_ancestor }
     RaiseFeatureLevel { level }
     NewMaterial { material_id, wrapped }
     CreateServiceKey { key, alias }
@@ -187,7 +191,7 @@ impl<M: Sample> Sample for AccessKeyRecord<M> {
 }
 
 /// The number of `Command` variants.
-pub(super) const COMMAND_KINDS: usize = 90;
+pub(super) const COMMAND_KINDS: usize = 91;
 
 /// The number of a command's kind, below [`COMMAND_KINDS`].
 pub(super) const fn command_kind(command: &Command) -> usize {
@@ -282,6 +286,7 @@ pub(super) const fn command_kind(command: &Command) -> usize {
         Command::ChangeKmipObject(_) => 87,
         Command::ReplicateKmipObject(_) => 88,
         Command::RecoverKmipObject(_) => 89,
+        Command::AdoptBackupStore(_) => 90,
     }
 }
 
@@ -377,6 +382,7 @@ impl Sample for Command {
             87 => Self::ChangeKmipObject(source.draw()),
             88 => Self::ReplicateKmipObject(source.draw()),
             89 => Self::RecoverKmipObject(source.draw()),
+            90 => Self::AdoptBackupStore(source.draw()),
             _ => Self::RecordLastUses(source.draw()),
         }
     }

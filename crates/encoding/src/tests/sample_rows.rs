@@ -39,7 +39,7 @@ sampled! {
     Region {
         cluster, name, incarnation, feature_level, log_time, wrapping_key, hpke_key, signing_public,
         signing_private_wrapped, alias_revision, fenced, rollback_reporters, as_of, restored_at,
-        backup_required, covered_index, covered_at,
+        backup_required, covered_index, covered_at, backup_store, settled_histories,
     }
     WrappingKeyRow { id, root_key_id, wrapped, retired }
     HpkeKeyRow { id, public, private_wrapped, valid_until, signature }

@@ -40,6 +40,8 @@ pub(crate) fn handle(state: &State, command: &Bootstrap) -> Outcome {
         backup_required: false,
         covered_index: 0,
         covered_at: None,
+        backup_store: None,
+        settled_histories: Vec::new(),
     })));
     changes.put(Row::WrappingKey(Arc::new(command.wrapping_key.clone())));
     changes.put(Row::HpkeKey(Arc::new(command.hpke_key.clone())));

@@ -12,6 +12,8 @@ use crate::simulation::harness::levels::Levels;
 use crate::simulation::harness::network::NetworkQuality;
 use crate::simulation::harness::world::World;
 use crate::simulation::seeds;
+use kms_domain::feature_level::STORE_IDENTITY_LEVEL;
+use kms_domain::model::backup::{AdoptBackupStore, AdoptedStore};
 use kms_domain::model::command::{
     CreateKey, CreateServiceKey, DeleteAlias, EndGrant, NoteKeyUsage, PutKeyPolicy, RecordBackupProgress,
     RemakeReplicas, RenewPeerHpkeKey, RequireBackup, SetAlias, TagResource, UntagResource,
@@ -84,6 +86,15 @@ fn regions_converge_while_material_waits_for_backups() {
             match world.prng.below(20) {
                 choice @ 0..=3 => Some(Command::RequireBackup(RequireBackup { required: choice > 0 })),
                 4 => progress.map(Command::RecordBackupProgress),
+                5 if world.regions[here].state.has_level(STORE_IDENTITY_LEVEL) => {
+                    Some(Command::AdoptBackupStore(AdoptBackupStore {
+                        store: AdoptedStore {
+                            id: world.prng.bytes(),
+                            location: "/mnt/backups".to_owned(),
+                        },
+                        settled_histories: Vec::new(),
+                    }))
+                }
                 _ => None,
             }
         },

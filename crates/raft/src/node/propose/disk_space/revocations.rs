@@ -100,6 +100,7 @@ fn may_use_reserve(state: &State, command: &Command) -> bool {
         // Key material that is already stored may wait for these.
         | Command::RecordBackupProgress(_)
         | Command::RequireBackup(_)
+        | Command::AdoptBackupStore(_)
         // Revocations reach a peer region only while its endpoints are known.
         | Command::PutEndpoints(_)
         // The provider may have withdrawn a signing key.
