@@ -11,7 +11,15 @@ use tonic_prost_build::Config;
 
 /// The internal protocols that src/lib.rs exposes: file proto/kms/internal/v1/NAME.proto, package
 /// `concord.kms.internal.NAME.v1`.
-const INTERNAL: [&str; 6] = ["raft", "state", "replication", "rotation", "trail", "usage"];
+const INTERNAL: [&str; 7] = [
+    "backup",
+    "raft",
+    "state",
+    "replication",
+    "rotation",
+    "trail",
+    "usage",
+];
 
 fn main() -> Result<(), Box<dyn Error>> {
     let root = Path::new("../../proto");

@@ -49,10 +49,10 @@ impl AdminCall {
             return Err(KmsError::UnsupportedOperation(reason.to_owned()).into());
         }
         let storing = tokio::spawn(Box::pin(async move {
-            let written = backups.write(&creator).await;
+            let written = backups.write_checked().await;
             let written =
                 written.inspect_err(|error| tracing::error!(%error, "the requested backup failed"))?;
-            let pruned = backups.prune(&creator).await;
+            let pruned = backups.prune().await;
             Ok::<_, StoreError>(v1::StoreBackupResponse {
                 location: written.location.to_string(),
                 size_bytes: written.bytes,

@@ -10,6 +10,7 @@ mod access_keys;
 mod accounts;
 mod audit_archive;
 mod audit_trail;
+mod backup_store;
 mod blocks;
 mod bootstrap;
 mod bulk_change;

@@ -68,15 +68,20 @@ impl AdminCall {
         })
     }
 
-    async fn await_coverage(&self, consequence: &str) -> Result<(), OperationError> {
+    pub(crate) async fn await_coverage(&self, consequence: &str) -> Result<(), OperationError> {
         let (index, mut views) = (self.view().await?.last_change_index, self.raft.watch_views());
         let covered = views.wait_for(|view| view.state.covered_index() >= index);
         if matches!(tokio::time::timeout(COVERAGE_TIMEOUT, covered).await, Ok(Ok(_))) {
             return Ok(());
         }
-        let text = format!(
-            "the backup store lacks the newest changes, and {consequence}; `kmsctl status` gives the reason"
-        );
+        let findings = self.backups.as_ref().map(|backups| backups.checks().findings);
+        let reason = findings.and_then(|findings| {
+            findings
+                .into_values()
+                .reduce(|all, next| format!("{all}; {next}"))
+        });
+        let reason = reason.as_deref().unwrap_or("`kmsctl status` gives the reason");
+        let text = format!("the backup store lacks the newest changes, and {consequence}; {reason}");
         Err(KmsError::DependencyTimeout(text).into())
     }
 }

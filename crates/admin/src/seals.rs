@@ -11,13 +11,19 @@ use kms_keyring::seal::manager::{conflict, refusal, secret};
 use kms_platform::errors::{OperationError, invalid};
 use kms_proto::admin::v1;
 use kms_seal::{Passphrase, Quorum, Seal, SealError, SealName, Secret};
+use kms_tasks::backup::is_standalone;
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::Duration;
 use zeroize::Zeroizing;
 
 /// The feature level from which seals can be changed. Older versions read only a root key file, so until then
 /// a node could be downgraded to one that cannot start.
 const SEALS_LEVEL: u32 = 11;
+
+/// How long the removal of a seal waits for a backup, and how often it looks for one.
+const BACKUP_TIMEOUT: Duration = Duration::from_secs(15);
+const BACKUP_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 impl AdminCall {
     /// Has no effect, because the node is not sealed. The secret is zeroized without being tried.
@@ -177,7 +183,7 @@ impl AdminCall {
         self.seals.change(move |store| store.store(seal, &root)).await
     }
 
-    /// Removes a seal, provided that the node can start without it.
+    /// Removes a seal, provided that the node can start and the region can be restored without it.
     pub(crate) async fn remove_seal(
         &self,
         request: v1::RemoveSealRequest,
@@ -196,7 +202,10 @@ impl AdminCall {
             }
             return Ok(v1::RemoveSealResponse { removed: false });
         };
-        self.check_another_seal_opens(&name, others).await?;
+        self.check_another_seal_opens(&name, others.clone()).await?;
+        if !request.compromised {
+            Box::pin(self.await_backup_opened_by(&name, others)).await?;
+        }
         if !request.dry_run {
             let removing = self
                 .seals
@@ -211,6 +220,47 @@ impl AdminCall {
         Ok(v1::RemoveSealResponse {
             removed: !request.dry_run,
         })
+    }
+
+    /// Waits until one of `others` opens the backup from which a restore would start.
+    async fn await_backup_opened_by(&self, name: &SealName, others: Vec<Seal>) -> Result<(), OperationError> {
+        let Some(backups) = &self.backups else {
+            return Ok(());
+        };
+        // Without a rotation, every backup has the same root key, so the store need not be read.
+        let has_one_root_key = self
+            .raft
+            .view()
+            .state
+            .key_hierarchy()
+            .is_none_or(|keys| keys.former_root_keys.is_empty());
+        let standalone = others
+            .iter()
+            .filter(|seal| is_standalone(seal))
+            .cloned()
+            .collect();
+        if has_one_root_key && self.check_another_seal_opens(name, standalone).await.is_ok() {
+            return Ok(());
+        }
+
+        let mut reason = "the store does not respond".to_owned();
+        let waiting = async {
+            loop {
+                reason = match backups.usable_seals(&others).await {
+                    Ok(usable) => match self.check_another_seal_opens(name, usable).await {
+                        Ok(()) => return,
+                        Err(_) => "no intact backup carries one yet".to_owned(),
+                    },
+                    Err(error) => error.to_string(),
+                };
+                tokio::time::sleep(BACKUP_POLL_INTERVAL).await;
+            }
+        };
+        let waited = tokio::time::timeout(BACKUP_TIMEOUT, waiting).await;
+        waited.map_err(|_| conflict(format!(
+            "seal \"{name}\" cannot be removed until a remaining seal opens a stored backup: {reason}. Repeat the \
+             command when the backup store works. If the seal cannot wait, add --compromised"
+        )))
     }
 
     /// Fails unless one of `others` can replace the seal `name`. Shares and passphrases count if they were

@@ -49,6 +49,7 @@ export interface Region {
   BackupAgeS: number | null;
   BackupLagMs: number | null;
   BackupRequired: boolean | null;
+  RestoreProofAgeS: number | null;
   CertificateExpiresInS: number | null;
   Builds: { Version: string; Commit: string | null }[];
   /** The codes of the region's problems. The page adds them. */

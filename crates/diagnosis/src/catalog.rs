@@ -121,6 +121,20 @@ catalog! {
     /// A node cannot use the bucket of its backups, or its audit archive.
     ObjectStoreFailing = "object_store_failing",
         "kms_object_store_failing", "KmsObjectStoreFailing", "operations/object-storage";
+    /// The configured backup store is not the one that the region has adopted.
+    BackupStoreUnknown = "backup_store_unknown",
+        "kms_backup_check_failing", "KmsBackupCheckFailing", "operations/backups";
+    /// The backup store has changes that the region lacks, or another owner.
+    BackupStoreConflict = "backup_store_conflict",
+        "kms_backup_check_failing", "KmsBackupCheckFailing", "operations/backups";
+    /// The nodes do not share their backup store, or the only node has it on its data disk.
+    BackupStoreLocal = "backup_store_local",
+        "kms_backup_check_failing", "KmsBackupCheckFailing", "operations/backups";
+    /// A file that a restore needs is damaged, and no full backup has replaced it yet.
+    BackupDamaged = "backup_damaged", "kms_backup_check_failing", "KmsBackupCheckFailing", "operations/backups";
+    /// The last rehearsal of a restore failed, or none has succeeded for two intervals.
+    RestoreUnproved = "restore_unproved",
+        "kms_backup_proof_age_seconds", "KmsRestoreUnproved", "operations/backups";
     /// No node is configured to write backups.
     BackupNotConfigured = "backup_not_configured",
         "kms_backup_age_seconds", "KmsBackupsNotConfigured", "operations/backups";

@@ -99,6 +99,8 @@ pub struct RegionSummary {
     pub backup_covered_index: Option<u64>,
     /// Whether new key material waits for the backup store.
     pub backup_required: Option<bool>,
+    /// The time since a node last rehearsed a restore successfully.
+    pub restore_proof_age_s: Option<u64>,
     /// The time until the first listener certificate expires; negative if it has expired.
     pub certificate_expires_in_s: Option<i64>,
     /// How far the least accurate node's clock is ahead of the region's time; negative if it is behind.

@@ -3,6 +3,7 @@
 
 mod approvals;
 mod availability;
+mod backup_checks;
 mod backups;
 mod certificates;
 mod key_stores;
@@ -15,6 +16,7 @@ mod rotation;
 mod seals;
 mod stand_in;
 
+pub(crate) use backup_checks::proof_age_s;
 pub(crate) use backups::{backup_state, continuous_backup};
 pub use certificates::CERTIFICATE_WARNING_S;
 pub(crate) use certificates::first_certificate_expiry;

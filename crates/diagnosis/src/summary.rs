@@ -66,6 +66,7 @@ pub(crate) fn summarize(topology: &Topology<'_>, region: &Region<'_>, problems: 
             .map(|report| report.covered_index)
             .filter(|index| *index > 0),
         backup_required: continuous.map(|report| report.required),
+        restore_proof_age_s: rules::proof_age_s(region),
         certificate_expires_in_s: rules::first_certificate_expiry(topology, region),
         clock_offset_ms: rules::worst_clock_offset_ms(region),
         versions: versions.into_iter().collect(),

@@ -72,10 +72,10 @@ pub struct Keyring {
 
 impl Keyring {
     /// Creates a keyring from the region's root key.
-    pub fn new(root: RootKey) -> Self {
+    pub fn new(root: impl Into<Arc<RootKey>>) -> Self {
         Self {
             roots: Mutex::new(Roots {
-                current: Arc::new(root),
+                current: root.into(),
                 others: BTreeMap::new(),
             }),
             cache: Mutex::default(),

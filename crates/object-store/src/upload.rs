@@ -19,6 +19,7 @@ pub struct Upload {
     store: Store,
     name: String,
     buffer: Vec<u8>,
+    bytes: u64,
     file: Option<Unfinished>,
     multipart: Option<Multipart>,
     /// Whether a part failed or was cancelled, so that the object would be incomplete.
@@ -31,6 +32,7 @@ impl Upload {
             store: store.clone(),
             name: name.to_owned(),
             buffer: Vec::new(),
+            bytes: 0,
             file: None,
             multipart: None,
             is_broken: false,
@@ -46,6 +48,7 @@ impl Upload {
             Backend::Folder(_) => FILE_PART_BYTES,
             Backend::Bucket(_) => BUCKET_PART_BYTES,
         };
+        self.bytes += bytes.len() as u64;
         while !bytes.is_empty() {
             // A full part waits for more bytes, so that the last part is never empty.
             if self.buffer.len() == part_bytes {
@@ -58,13 +61,17 @@ impl Upload {
         Ok(())
     }
 
-    /// Makes the object durable, and visible under its name.
+    /// Makes the object durable, and visible under its name. Returns its size.
     ///
     /// # Errors
     /// Fails with [`ErrorKind::AlreadyExists`] if another object has the name.
-    pub async fn finish(mut self) -> Result<()> {
+    pub async fn finish(mut self) -> Result<u64> {
         if self.file.is_none() && self.multipart.is_none() && !self.is_broken {
-            return self.store.create(&self.name, self.buffer.into()).await;
+            return self
+                .store
+                .create(&self.name, self.buffer.into())
+                .await
+                .map(|()| self.bytes);
         }
         self.send_part().await?;
         let completed = match (&self.store.backend, self.file, self.multipart) {
@@ -72,7 +79,9 @@ impl Upload {
             (Backend::Bucket(bucket), _, Some(multipart)) => bucket.complete(&self.name, multipart).await,
             _ => Err(broken()),
         };
-        completed.map_err(self.store.failed("write", &self.name))
+        completed
+            .map(|()| self.bytes)
+            .map_err(self.store.failed("write", &self.name))
     }
 
     async fn send_part(&mut self) -> Result<()> {

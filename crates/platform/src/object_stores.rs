@@ -14,6 +14,8 @@ pub enum Purpose {
     Backup,
     /// The segments of the log, beside the backups.
     LogArchive,
+    /// The leader's checks of the backups and segments.
+    BackupCheck,
     /// The archive of the audit trails.
     AuditArchive,
 }
@@ -23,6 +25,7 @@ impl Purpose {
         match self {
             Self::Backup => "backup",
             Self::LogArchive => "log_archive",
+            Self::BackupCheck => "backup_check",
             Self::AuditArchive => "audit_archive",
         }
     }

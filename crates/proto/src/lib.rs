@@ -22,6 +22,11 @@ mod concord {
             }
         }
         pub mod internal {
+            pub mod backup {
+                pub mod v1 {
+                    include!(concat!(env!("OUT_DIR"), "/concord.kms.internal.backup.v1.rs"));
+                }
+            }
             pub mod raft {
                 pub mod v1 {
                     include!(concat!(env!("OUT_DIR"), "/concord.kms.internal.raft.v1.rs"));
@@ -77,6 +82,10 @@ pub mod admin {
 
 /// The internal protocols and encodings (proto/kms/internal/v1).
 pub mod internal {
+    /// Queries between nodes about their backup store.
+    pub mod backup {
+        pub use crate::concord::kms::internal::backup::v1;
+    }
     /// Calls between the nodes of one region.
     pub mod raft {
         pub use crate::concord::kms::internal::raft::v1;

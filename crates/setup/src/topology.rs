@@ -180,6 +180,7 @@ pub struct Backup {
     url: Option<String>,
     every_h: Option<u32>,
     keep: Option<u32>,
+    rehearse_every_s: Option<u32>,
     create_folder: Option<bool>,
 }
 

@@ -1,20 +1,32 @@
-//! Creates backups on demand and on a schedule, archives the log between them, and restores a region from
-//! those files or from a surviving node's disk. The `kms-backup` crate defines the file formats.
+//! Creates backups on demand and on a schedule, archives the log between them, checks that those files
+//! restore, and restores a region from them or from a surviving node's disk. The `kms-backup` crate defines the
+//! file formats.
 
 mod archiver;
+mod background;
 mod contents;
 mod coverage;
 mod create;
+mod findings;
+mod inspection;
+mod losses;
+mod manager;
+mod ownership;
+mod rehearsal;
 mod replay;
 mod restore;
 mod schedule;
+mod sharing;
 mod store;
 mod survivor;
 
-pub use contents::{Contents, ContentsError, read_backup, seals_in};
+pub use contents::{Contents, ContentsError, SealSource, is_standalone, read_backup, seals_in};
 pub use create::BackupCreator;
-pub use replay::{Replayed, Until, newer_changes, replay};
+pub use losses::{Comparison, Loss, compare_with_store};
+pub use manager::Backups;
+pub use ownership::Adoption;
+pub use replay::{Replayed, Until, replay};
 pub use restore::{Restored, restore};
-pub use schedule::Backups;
-pub use store::{BackupStore, StoreError, StoredBackup};
+pub use sharing::SharingService;
+pub use store::{Backup, BackupStore, Catalog, History, Relation, StoreError, StoredBackup};
 pub use survivor::read_survivor;

@@ -42,6 +42,7 @@ rules! {
     GetRegionIdentity: Viewer;
     ListAccessKeys: Viewer;
     ListAccounts: Viewer;
+    ListBackups: Viewer;
     ListBlocks: Viewer;
     ListKmipObjects: Viewer;
     ListOrphanedObjects: Viewer;
@@ -118,6 +119,10 @@ rules! {
     AcknowledgeAuditTrailLoss: Operator, subjects::acknowledge_audit_trail_loss;
     AddKmipClient: Operator, subjects::add_kmip_client;
     AddProxyCredential: Operator, subjects::add_proxy_credential;
+    AdoptBackupStore: Operator, |call, _| only_if(
+        call.take_over && !call.dry_run,
+        "Take over the backup store, and give up its other histories.".to_owned(),
+    );
     BeginRootKeyRotation: Operator, subjects::begin_root_key_rotation;
     CheckApproval: Operator, subjects::check_approval;
     CreateAccessKey: Operator, subjects::create_access_key;
@@ -133,8 +138,10 @@ rules! {
     RecoverKmipObject: Operator,
         |call, _| always(format!("Recover the destroyed KMIP object {:?}.", call.id));
     RemakeReplicas: Operator, subjects::remake_replicas;
-    RemoveSeal: Operator,
-        |call, _| only_if(!call.dry_run, format!("Remove the seal {:?}.", call.name));
+    RemoveSeal: Operator, |call, _| {
+        let risk = if call.compromised { ", even if no remaining seal opens a backup" } else { "" };
+        only_if(!call.dry_run, format!("Remove the seal {:?}{risk}.", call.name))
+    };
     ReplicateKmipObject: Operator,
         |call, _| always(format!("Copy the KMIP object {:?} to region {:?}.", call.id, call.region));
     RequireBackup: Operator,

@@ -34,6 +34,7 @@ impl AdminCall {
             backup_age_s: backup_age.map(|age| age.as_secs()),
             backup_missing: backup_age_s.is_some_and(f64::is_infinite),
             continuous_backup: self.continuous_backup(view),
+            backup_checks: self.backups.as_ref().map(|backups| backups.checks()),
             certificates: expiries(&self.tls),
             personal_certificates: personal_expiries(&self.tls),
             fence_cause: fence_cause(state).map(str::to_owned),

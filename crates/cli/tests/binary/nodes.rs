@@ -171,6 +171,8 @@ impl Admin for Service {
         get_certificates: admin::GetCertificatesRequest => admin::GetCertificatesResponse,
         install_certificates: admin::InstallCertificatesRequest => admin::InstallCertificatesResponse,
         store_backup: admin::StoreBackupRequest => admin::StoreBackupResponse,
+        adopt_backup_store: admin::AdoptBackupStoreRequest => admin::AdoptBackupStoreResponse,
+        list_backups: admin::ListBackupsRequest => admin::ListBackupsResponse,
         require_backup: admin::RequireBackupRequest => admin::ContinuousBackup,
         get_key_hierarchy: admin::GetKeyHierarchyRequest => admin::KeyHierarchy,
         rotate_wrapping_key: admin::RotateWrappingKeyRequest => admin::KeyHierarchy,

@@ -14,7 +14,7 @@ import { backupView, bestNode, expiryView, isServing, regionName } from "./parts
 import { completeStatus } from "./status.js";
 
 const RELATED_PROBLEMS =
-  /^(backup_|keys_await_backup|object_store_|seal|node_sealed|no_recovery_seal|certificate_|rotation_)/;
+  /^(backup_|restore_|keys_await_backup|object_store_|seal|node_sealed|no_recovery_seal|certificate_|rotation_)/;
 
 const PROVIDERS = new Map([
   ["file", "Root key file"],
@@ -73,9 +73,12 @@ function backupsCard({ Regions }) {
     if (BackupRequired === null) return dash();
     return BackupRequired ? "Used once backed up" : "Used at once";
   };
+  const proof = (/** @type {Region} */ { RestoreProofAgeS }) =>
+    RestoreProofAgeS === null ? dash() : `${duration(RestoreProofAgeS)} ago`;
   const columns = [
     REGION,
     { label: "Recovery point", class: "nowrap", cell: recoveryPoint },
+    { label: "Restore proved", class: "nowrap", cell: proof },
     { label: "New keys", class: "nowrap", cell: newKeys },
     { label: "Newest backup", class: "nowrap", cell: backupView },
     { label: "Schedule", class: "nowrap", cell: schedule },

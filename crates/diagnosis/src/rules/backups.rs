@@ -24,6 +24,7 @@ pub(super) fn check(topology: &Topology<'_>, region: &Region<'_>) -> Vec<Problem
     ]
     .into_iter()
     .flatten()
+    .chain(super::backup_checks::check(topology, region))
     .collect()
 }
 

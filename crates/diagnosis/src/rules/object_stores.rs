@@ -6,7 +6,7 @@ use crate::{Problem, ProblemKind};
 use kms_proto::admin::v1::ObjectStoreFailure;
 
 /// Each purpose as nodes report it, the name of its store, and what its failure puts at risk.
-const PURPOSES: [(&str, &str, &str); 3] = [
+const PURPOSES: [(&str, &str, &str); 4] = [
     (
         BACKUP,
         "the backup store",
@@ -17,6 +17,7 @@ const PURPOSES: [(&str, &str, &str); 3] = [
         "continuous backup",
         "If backups are required, new keys cannot be used.",
     ),
+    ("backup_check", "the check of the backups", "A restore may fail."),
     (
         "audit_archive",
         "the audit archive",

@@ -73,7 +73,6 @@ impl Search<'_> {
     /// Uses only `secret` if there is one, so that success proves that the secret suffices. Otherwise tries
     /// the automatic seals, and then prompts at the terminal. The error lists every way to obtain the key.
     pub async fn run(mut self, secret: Option<&Secret>) -> Result<Unsealed, String> {
-        self.add_seals_of_node();
         let opened = match secret {
             Some(secret) => self.open_with(secret).await,
             None => {
@@ -110,7 +109,7 @@ impl Search<'_> {
     }
 
     /// Adds the node's own seals of the wanted key. They replace those of the data, which may be older.
-    fn add_seals_of_node(&mut self) {
+    pub fn add_seals_of_node(&mut self) {
         let own = self.node.list().unwrap_or_default().into_iter();
         for seal in own.filter(|seal| Some(seal.root_key) == self.wanted && seal.provider() != Provider::File)
         {

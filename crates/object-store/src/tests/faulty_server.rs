@@ -245,7 +245,7 @@ async fn rejected_checksum_names_the_setting_that_omits_it() {
 async fn upload_two_parts(server: &Server) -> crate::Result<()> {
     let mut upload = server.store.upload("large");
     upload.write(&vec![b'x'; BUCKET_PART_BYTES + 1]).await?;
-    Box::pin(upload.finish()).await
+    Box::pin(upload.finish()).await.map(drop)
 }
 
 /// Returns the responses to the requests of [`upload_two_parts`] that precede its completion.

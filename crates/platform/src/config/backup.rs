@@ -9,8 +9,7 @@ use std::path::PathBuf;
 #[derive(Debug, Clone, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Backup {
-    /// The destination folder. The current leader writes the backups, so every node needs this folder, either
-    /// local or shared.
+    /// The destination folder. The current leader writes the backups, so all nodes should share it.
     pub folder: Option<PathBuf>,
     /// The destination in a bucket, as `s3://BUCKET/PREFIX`.
     pub url: Option<Location>,
@@ -20,6 +19,9 @@ pub struct Backup {
     /// The number of backups to keep.
     #[serde(default = "Backup::keep")]
     pub keep: usize,
+    /// The time between rehearsals of a restore, in seconds.
+    #[serde(default = "Backup::rehearse_every_s")]
+    pub rehearse_every_s: u32,
     create_folder: Option<bool>,
 }
 
@@ -51,12 +53,17 @@ impl Backup {
             }
             _ if self.every_h == 0 => ("backup.every_h", "must be at least 1"),
             _ if self.keep == 0 => ("backup.keep", "must be at least 1"),
+            _ if self.rehearse_every_s == 0 => ("backup.rehearse_every_s", "must be at least 1"),
             _ => return None,
         })
     }
 
     const fn every_h() -> u32 {
         24
+    }
+
+    const fn rehearse_every_s() -> u32 {
+        3_600
     }
 
     const fn keep() -> usize {

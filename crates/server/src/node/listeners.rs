@@ -24,6 +24,7 @@ use kms_replication::{CallingRegion, ForwardedRequestHandler, ReceiverOptions};
 use kms_service::audit::{Audit, TrailService};
 use kms_service::unflushed_uses::UsageService;
 use kms_service::{Service, ServiceParts};
+use kms_tasks::backup::SharingService;
 use kms_tasks::hierarchy::TransferService;
 use kms_xks_proxy::XksProxy;
 use std::net::SocketAddr;
@@ -317,6 +318,7 @@ async fn raft(running: &Running, stop: CancellationToken) -> Result<JoinHandle<(
         .add_service(running.raft.service())
         .add_service(trails)
         .add_service(TransferService::server(running.hierarchy()))
+        .add_service(SharingService::server(running.backups.clone()))
         .add_service(usage);
     let (cluster, own_region) = (running.config.cluster.clone(), running.config.region.clone());
     // Only the region is checked here. Each call checks the node id against the membership, because a removed

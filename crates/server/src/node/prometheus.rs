@@ -48,9 +48,12 @@ kms_audit_oldest_timestamp_seconds Unix time of the oldest record in the node's 
 kms_audit_refuses_calls 1 if the node rejects all requests because it cannot write its audit trail, else 0.
 kms_audit_removed_early_total Audit records deleted before their retention ended, because of the size limit.
 kms_backup_age_seconds Age of the newest backup in the node's backup folder or bucket; infinite if there is none.
+kms_backup_check_failing On the leader, 1 if a check of the backup store has found this cause, else 0.
 kms_backup_covered_index The last log entry that a restore from the backup store would recover.
 kms_backup_interval_seconds Configured time between backups; absent if backups are not configured.
 kms_backup_lag_seconds On the leader, the age of the oldest change that the backup store lacks; 0 on other nodes.
+kms_backup_proof_age_seconds Time since this node last rehearsed a restore successfully; infinite if it has not.
+kms_backup_rehearsal_interval_seconds Configured time between rehearsals of a restore.
 kms_backup_required 1 if new key material waits for the backup store, else 0.
 kms_backup_waiting_materials Key materials that cannot be used until the backup store has them.
 kms_build_info Always 1. The labels give the version and the commit of kmsd.

@@ -9,7 +9,6 @@ use super::{
 };
 use kms_platform::config::Config;
 use kms_platform::tls::reload_periodically;
-use kms_tasks::backup::BackupCreator;
 use kms_tasks::leader::{
     Leader, {self},
 };
@@ -67,8 +66,7 @@ pub async fn run(mut config: Config) -> Result<(), NodeError> {
     tokio::spawn(last_uses.clone().flush_periodically());
     tokio::spawn(region_time::follow(raft.clone(), clock.clone()));
     if let Some(backups) = running.backups.clone() {
-        let creator = BackupCreator::new(raft, keyring, running.seals.store(), clock);
-        tokio::spawn(backups.run(creator, running.store_health.clone()));
+        tokio::spawn(backups.run(running.store_health.clone()));
     }
     // This task outlives the leader's duties, because entries are applied until the node has shut down.
     tokio::spawn(leader::apply_effects(

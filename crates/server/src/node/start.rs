@@ -17,7 +17,7 @@ use kms_service::audit::{Audit, TrailFiles};
 use kms_service::cache::MaterialCache;
 use kms_service::key_stores::{KeyStores, Parts};
 use kms_storage::{DataFolder, ImageOptions, SnapshotOptions};
-use kms_tasks::backup::Backups;
+use kms_tasks::backup::{BackupCreator, Backups};
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Instant;
@@ -55,7 +55,7 @@ pub(super) async fn start(
         &config,
         trail,
         Arc::clone(&disk),
-        (node.clone(), dialler),
+        (node.clone(), dialler.clone()),
         Arc::clone(&keyring),
         clock.clone(),
     ));
@@ -70,6 +70,7 @@ pub(super) async fn start(
         what: "key stores",
         source: std::io::Error::other(problem),
     })?;
+    let creator = BackupCreator::new(&node, &keyring, seals.store(), &clock);
     let running = Running {
         key_stores,
         seals,
@@ -83,7 +84,7 @@ pub(super) async fn start(
         )),
         usage: Arc::default(),
         pending_uses: Arc::default(),
-        backups: Backups::of(&config),
+        backups: Backups::of(&config, creator, dialler),
         store_health: StoreHealth::default(),
         clock,
         audit,

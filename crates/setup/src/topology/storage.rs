@@ -40,9 +40,17 @@ impl Topology {
 }
 
 impl Backup {
-    fn checked_location(&self) -> anyhow::Result<Location> {
+    /// Returns the folder or the bucket.
+    ///
+    /// # Errors
+    /// Fails if the section is invalid.
+    pub fn checked_location(&self) -> anyhow::Result<Location> {
         ensure!(self.every_h != Some(0), "backup.every_h must be at least 1");
         ensure!(self.keep != Some(0), "backup.keep must be at least 1");
+        ensure!(
+            self.rehearse_every_s != Some(0),
+            "backup.rehearse_every_s must be at least 1"
+        );
         match (&self.folder, &self.url) {
             (Some(folder), None) => {
                 ensure!(!folder.is_empty(), "backup.folder must not be empty");

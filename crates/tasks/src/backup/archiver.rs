@@ -1,15 +1,18 @@
-//! Continuous backup: the leader uploads its applied log entries as segments, and records in the log how far
-//! the store covers it.
+//! Continuous backup: the leader uploads its applied log entries as segments, reads each back, and records in the
+//! log how far the store covers it.
 //!
 //! The archiver never delays a purge of the log, because destruction depends on purges and the disk would
 //! fill. If it falls that far behind, it requests a full backup.
 
-use super::coverage::{self, Coverage, digest_at, entry_of};
+use super::Backups;
+use super::coverage::{Coverage, Examined, digest_at, entry_of};
 use super::create::{BackupCreator, EncryptingWriter, FRAME_BYTES};
-use super::schedule::Backups;
-use super::store::{Segment, StoreError};
+use super::findings::Cause;
+use super::sharing::Wait;
+use super::store::{Segment, StoreError, StoredFile};
 use crate::leader::propose_at;
 use kms_backup::{Head, SegmentHead};
+use kms_domain::feature_level::STORE_IDENTITY_LEVEL;
 use kms_domain::model::command::RecordBackupProgress;
 use kms_domain::vocabulary::Timestamp;
 use kms_domain::{Command, Guard, State};
@@ -39,7 +42,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 const RETRY_DELAY_MAX: Duration = Duration::from_secs(5);
 
 /// Archives the log whenever this node leads.
-pub(super) async fn run(backups: &Backups, creator: &BackupCreator, health: &StoreHealth) {
+pub(super) async fn run(backups: &Backups, health: &StoreHealth) {
+    let creator = &backups.creator;
     let (progress, reports) = watch::channel(None);
     let archiver = Archiver {
         backups,
@@ -48,6 +52,7 @@ pub(super) async fn run(backups: &Backups, creator: &BackupCreator, health: &Sto
         coverage: None,
         uploaded_at: Instant::now(),
         newest_backup: None,
+        has_uploaded: false,
     };
     tokio::join!(archiver.run(health), record_progress(creator, reports));
 }
@@ -57,11 +62,13 @@ struct Archiver<'a> {
     creator: &'a BackupCreator,
     progress: watch::Sender<Option<RecordBackupProgress>>,
     /// Where the next segment starts, or `None` if the store must be examined first.
-    coverage: Option<Coverage>,
+    coverage: Option<Box<Coverage>>,
     /// When the last successful upload began.
     uploaded_at: Instant,
     /// The newest backup at that time. A segment follows each backup at once, so that older backups lead to it.
     newest_backup: Option<jiff::Timestamp>,
+    /// Whether a segment has been uploaded since the store was examined.
+    has_uploaded: bool,
 }
 
 impl Archiver<'_> {
@@ -86,46 +93,77 @@ impl Archiver<'_> {
     }
 
     async fn step(&mut self) -> Result<(), StoreError> {
-        if self.backups.must_examine.swap(false, Ordering::Relaxed) {
+        let must_examine = self.backups.must_examine.swap(false, Ordering::Relaxed);
+        if must_examine
+            || self
+                .coverage
+                .as_ref()
+                .is_some_and(|coverage| self.is_outdated(coverage))
+        {
             self.coverage = None;
         }
         if self.creator.raft.view().state.is_backup_required() {
             self.backups.store.check_outlives_node()?;
         }
-        match (self.creator.is_archiver(), self.coverage) {
-            (true, None) => self.examine_store().await?,
-            (true, Some(coverage)) => {
-                if self.await_due(coverage).await {
-                    self.extend(coverage).await?;
-                }
-            }
+        if !self.creator.is_archiver() {
             // Applied entries are committed, and a region that has lost its quorum has no other node to store them.
-            (false, Some(coverage)) => {
-                let extended = self.extend(coverage).await;
-                self.coverage = None;
-                extended?;
-            }
-            (false, None) => sleep(POLL_INTERVAL).await,
+            let extended = self.extend().await;
+            self.coverage = None;
+            sleep(POLL_INTERVAL).await;
+            return extended;
+        }
+        if self.coverage.is_none() {
+            self.examine_store().await?;
+        }
+        if let Some(coverage) = &self.coverage
+            && self.await_due(coverage.last_index).await
+        {
+            self.extend().await?;
         }
         Ok(())
+    }
+
+    /// Whether the store may have started or stopped to count since it was examined.
+    fn is_outdated(&self, coverage: &Coverage) -> bool {
+        let findings = &self.backups.findings;
+        let examined = &coverage.region;
+        coverage.counts == (findings.has(Cause::NotShared) || findings.has(Cause::UnknownStore))
+            || self.creator.raft.view().state.region().is_none_or(|region| {
+                region.backup_store != examined.backup_store || region.feature_level != examined.feature_level
+            })
     }
 
     /// Finds where to continue. If there is no such place, requests a full backup and waits a while for it.
     async fn examine_store(&mut self) -> Result<(), StoreError> {
-        let (raft, written) = (&self.creator.raft, self.backups.written.notified());
-        let found = coverage::find(&self.backups.store, self.creator).await?;
-        self.progress.send_replace(found.map(|found| found.progress));
-        self.coverage = found.filter(|found| found.can_extend(raft, &raft.view()));
+        let raft = &self.creator.raft;
+        let mut newest = self.backups.newest.subscribe();
+        self.progress.send_replace(None);
+        self.has_uploaded = false;
+        if let Examined::Intact(coverage) = self.backups.examine().await? {
+            self.report(&coverage);
+            self.coverage = coverage.can_extend(raft, &raft.view()).then_some(coverage);
+        }
         if self.coverage.is_none() {
             self.backups.requested.notify_one();
-            drop(timeout(RETRY_DELAY_MAX, written).await);
+            drop(timeout(RETRY_DELAY_MAX, newest.changed()).await);
         }
         Ok(())
     }
 
+    fn report(&self, coverage: &Coverage) {
+        if coverage.counts
+            && !self.is_outdated(coverage)
+            && !self.backups.must_examine.load(Ordering::Relaxed)
+        {
+            self.progress.send_replace(Some(RecordBackupProgress {
+                covered_index: coverage.last_index,
+                covered_at: coverage.made_at,
+            }));
+        }
+    }
+
     /// Waits briefly until a segment is due, and returns whether it is.
-    async fn await_due(&self, coverage: Coverage) -> bool {
-        let covered = coverage.progress.covered_index;
+    async fn await_due(&self, covered: u64) -> bool {
         let is_due = |view: &Arc<View>| match view.last_change_index > covered {
             true => {
                 view.state.waiting_material_count() > 0
@@ -148,38 +186,62 @@ impl Archiver<'_> {
         timeout(POLL_INTERVAL, due).await.is_ok()
     }
 
-    /// Uploads all applied entries after `coverage`.
-    async fn extend(&mut self, mut coverage: Coverage) -> Result<(), StoreError> {
-        let (began, covered_at) = (Instant::now(), self.creator.clock.now());
+    /// Uploads all applied entries after the coverage. Unless that succeeds, the store is examined again.
+    async fn extend(&mut self) -> Result<(), StoreError> {
+        let (began, made_at) = (Instant::now(), self.creator.clock.now());
         let newest_backup = self.backups.newest();
         let view = self.creator.raft.view();
-        let is_stored = coverage.can_extend(&self.creator.raft, &view)
-            && self
-                .upload(coverage.progress.covered_index + 1, &view, covered_at)
-                .await?;
-        self.coverage = None;
-        if let Some(covered_index) = view.applied_index().filter(|_| is_stored) {
-            coverage.progress = RecordBackupProgress {
-                covered_index,
-                covered_at,
-            };
-            self.progress.send_replace(Some(coverage.progress));
-            (self.coverage, self.uploaded_at, self.newest_backup) = (Some(coverage), began, newest_backup);
+        let Some(mut coverage) = self
+            .coverage
+            .take()
+            .filter(|coverage| coverage.can_extend(&self.creator.raft, &view))
+        else {
+            return Ok(());
+        };
+        let Some(file) = self.upload(coverage.last_index + 1, &view, made_at).await? else {
+            return Ok(());
+        };
+
+        // A mount can disappear at any time, so the marker is read after every upload.
+        let region = &coverage.region;
+        let (marker, ()) = tokio::try_join!(
+            self.backups.store.marker(),
+            Box::pin(self.backups.read_back(region, &file))
+        )?;
+        if coverage.counts
+            && region.feature_level >= STORE_IDENTITY_LEVEL
+            && !self.backups.is_own(region, marker)
+        {
+            return Ok(());
         }
+        // Older files could have been copied to each node's own disk.
+        if coverage.counts && !std::mem::replace(&mut self.has_uploaded, true) {
+            self.backups.check_sharing(&file.name, Wait::ForOne).await?;
+        }
+
+        coverage.last_index = file.last_index;
+        coverage.made_at = made_at;
+        self.report(&coverage);
+        (self.coverage, self.uploaded_at, self.newest_backup) = (Some(coverage), began, newest_backup);
         Ok(())
     }
 
-    /// Uploads the entries from `first` to the end of `view`. Returns false if the region is fenced, the log
+    /// Uploads the entries from `first` to the end of `view`. Returns `None` if the region is fenced, the log
     /// does not hold the entries, or the segment exists. In the last case, examining the store shows whether
     /// that segment belongs to this log.
-    async fn upload(&self, first: u64, view: &View, now: Timestamp) -> Result<bool, StoreError> {
+    async fn upload(
+        &self,
+        first: u64,
+        view: &View,
+        now: Timestamp,
+    ) -> Result<Option<StoredFile>, StoreError> {
         let raft = &self.creator.raft;
         let region = view.state.region().filter(|region| !region.fenced);
         let (Some(region), Some(last)) = (region, view.applied.filter(|last| last.index >= first)) else {
-            return Ok(false);
+            return Ok(None);
         };
         let Some(last_digest) = digest_at(raft, last.index).await? else {
-            return Ok(false);
+            return Ok(None);
         };
         let head = Head {
             segment: Some(SegmentHead {
@@ -190,17 +252,18 @@ impl Archiver<'_> {
             ..Head::default()
         };
         let (mut writer, piece) = EncryptingWriter::begin(&self.creator.keyring, view, now, head)?;
-        let mut upload = self.backups.store.upload(Segment {
+        let segment = Segment {
             incarnation: region.incarnation,
             first,
             last: last.index,
-        });
+        };
+        let mut upload = self.backups.store.upload(segment);
         upload.write(&piece).await?;
         let mut next = first;
         while next <= last.index {
             let records = raft.disk().log().read(next..last.index + 1, FRAME_BYTES).await?;
             if records.first().is_none_or(|record| record.index != next) {
-                return Ok(false);
+                return Ok(None);
             }
             let mut frame = Vec::new();
             for record in &records {
@@ -213,8 +276,8 @@ impl Archiver<'_> {
         }
         upload.write(&writer.end()?).await?;
         match upload.finish().await {
-            Err(error) if error.kind() == ErrorKind::AlreadyExists => Ok(false),
-            finished => Ok(finished.map(|()| true)?),
+            Err(error) if error.kind() == ErrorKind::AlreadyExists => Ok(None),
+            finished => Ok(Some(self.backups.store.segment_file(segment, finished?))),
         }
     }
 }

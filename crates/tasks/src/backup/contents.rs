@@ -1,19 +1,20 @@
 //! Reads a backup with the region's root key, and verifies every frame, row and wrapped secret in it.
 
-use super::StoreError;
+use super::{Backup, BackupStore, StoreError};
 use kms_backup::{Damage, Head, Reader, rows};
 use kms_crypto::CryptoError;
 use kms_crypto::wrap::{BackupKey, RootKeyId};
-use kms_domain::State;
+use kms_domain::model::backup::SettledHistory;
 use kms_domain::state::StateLoader;
 use kms_domain::vocabulary::RegionName;
+use kms_domain::{Row, State};
 use kms_keyring::Keyring;
 use kms_keyring::seal::offline::{Search, keyring_of, seals_of};
-use kms_object_store::{Download, Location};
+use kms_object_store::{Download, Location, Patience};
 use kms_platform::config::Config;
 use kms_platform::errors::OperationError;
 use kms_raft::{AppliedId, FEATURE_LEVEL, Replay, decode_row, state_hash};
-use kms_seal::{Seal, SealError, Secret, decode_seals};
+use kms_seal::{Provider, Seal, SealError, Secret, decode_seals};
 use kms_storage::StorageError;
 use std::fs::File;
 use std::io::{BufReader, Read};
@@ -28,6 +29,8 @@ pub struct Contents {
     pub(super) keyring: Keyring,
     /// The seals that came with the state.
     pub(super) seals: Vec<Seal>,
+    /// The histories in the backup store that a restore of this state inherits or gives up.
+    pub(super) settled: Vec<SettledHistory>,
 }
 
 /// The source of [`Contents`].
@@ -134,6 +137,29 @@ pub fn seals_in(head: &Head) -> Result<Vec<Seal>, SealError> {
     }
 }
 
+/// Whether the backup with this header carries a seal. Each node has its own copy of an automatic seal, and any
+/// of those will do.
+pub(super) fn carries(head: &Head, seal: &Seal) -> bool {
+    seals_in(head).unwrap_or_default().iter().any(|carried| {
+        (&carried.name, carried.root_key, carried.provider()) == (&seal.name, seal.root_key, seal.provider())
+            && (seal.provider().is_automatic() || carried.created_at_ms == seal.created_at_ms)
+    })
+}
+
+/// Whether the seal's secret also opens the backups of its root key that do not carry the seal.
+pub const fn is_standalone(seal: &Seal) -> bool {
+    matches!(seal.provider(), Provider::File | Provider::Shamir)
+}
+
+/// The seals with which a backup may be opened.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum SealSource {
+    /// Only those that it carries, so that success proves that it opens without the node's disk.
+    Backup,
+    /// Also those on the node's disk.
+    BackupAndNode,
+}
+
 /// Reads and verifies a backup of the configured region. Without a `secret`, it tries the automatic seals and
 /// then prompts. The process's memory must already be protected.
 ///
@@ -143,6 +169,8 @@ pub async fn read_backup(
     config: &Config,
     backup: &Location,
     secret: Option<&Secret>,
+    seals: SealSource,
+    patience: Patience,
 ) -> Result<Contents, ContentsError> {
     let (cluster, region) = (config.cluster.as_str(), &config.region);
     let file: Box<dyn Read + Send> = match backup {
@@ -150,11 +178,11 @@ pub async fn read_backup(
             Box::new(File::open(path).map_err(|error| ContentsError::File(path.clone(), error))?)
         }
         Location::Bucket { .. } => {
-            Box::new(Download::open(backup, config.object_store.as_ref(), None).await?)
+            Box::new(Download::open(backup, config.object_store.as_ref(), Some(patience)).await?)
         }
     };
     let damaged = |damage| ContentsError::Damaged(backup.clone(), damage);
-    let mut reader = Reader::open(BufReader::new(file)).map_err(damaged)?;
+    let reader = Reader::open(BufReader::new(file)).map_err(damaged)?;
     let head = reader.head().clone();
     if (head.cluster.as_str(), head.region.as_str()) != (cluster, region.as_str()) {
         return Err(ContentsError::OtherRegion {
@@ -166,8 +194,7 @@ pub async fn read_backup(
     if head.feature_level > FEATURE_LEVEL {
         return Err(ContentsError::TooNew(head.feature_level));
     }
-    let inconsistent = |what: &str| ContentsError::Inconsistent(what.to_owned());
-    let search = Search {
+    let mut search = Search {
         node: &seals_of(config),
         // Shares and root key files need no seal, so unreadable seals do not rule out a restore.
         seals: seals_in(&head).unwrap_or_default(),
@@ -176,26 +203,90 @@ pub async fn read_backup(
                 .ok_or_else(|| inconsistent("the backup's key is malformed"))?,
         ),
     };
+    if seals == SealSource::BackupAndNode {
+        search.add_seals_of_node();
+    }
     let unsealed = search.run(secret).await;
     let unsealed = unsealed.map_err(|problem| ContentsError::RootKey(backup.to_string().into(), problem))?;
-    let keyring = keyring_of(unsealed.keys)?;
-    let key = BackupKey::unwrap(&keyring.root(), cluster, region, reader.id(), &head.wrapped_key)
-        .map_err(|_| inconsistent("its root key does not decrypt the backup's key"))?;
+    let contents = load(reader, backup, keyring_of(unsealed.keys)?, |rows| {
+        let mut loader = StateLoader::default();
+        rows.for_each(|row| loader.add(row));
+        loader.finish()
+    })?;
+    Ok(Contents {
+        seals: unsealed.seals,
+        ..contents
+    })
+}
 
-    let (mut members, mut loader) = (None, StateLoader::default());
-    while let Some(frame) = reader.next_plaintext(&key).map_err(damaged)? {
-        if members.is_none() {
-            members = Some(frame.expose().to_vec());
-            continue;
-        }
-        for row in rows(frame.expose()) {
-            let row = row.ok_or_else(|| inconsistent("a row is truncated"))?;
-            loader.add(decode_row(row).map_err(|error| ContentsError::Inconsistent(error.to_string()))?);
-        }
-    }
-    let state = loader
-        .finish()
-        .ok_or_else(|| inconsistent("two rows have the same key"))?;
+/// Reads a stored backup with a root key in `keyring`. The result shares its memory with `similar`.
+pub(super) async fn read_beside(
+    store: &BackupStore,
+    backup: &Backup,
+    keyring: &Keyring,
+    similar: &State,
+) -> Result<Contents, ContentsError> {
+    let location = &backup.file.location;
+    let Some(root) = backup.head.root_key_id().and_then(|id| keyring.root_with_id(id)) else {
+        return Err(ContentsError::Refused(format!(
+            "{location} needs another root key"
+        )));
+    };
+    let file = store.store.reader(&store.name(backup.file.time)).await?;
+    let reader = Reader::open(file).map_err(|damage| ContentsError::Damaged(location.clone(), damage))?;
+    // A new keyring has no cached keys, so those of the backup must really decrypt.
+    load(reader, location, Keyring::new(root), |rows| {
+        Some(similar.with_only(rows))
+    })
+}
+
+fn inconsistent(what: &str) -> ContentsError {
+    ContentsError::Inconsistent(what.to_owned())
+}
+
+/// Decrypts a backup, lets `build` turn its rows into a state, and checks that state against the header.
+fn load(
+    mut reader: Reader<impl Read>,
+    location: &Location,
+    keyring: Keyring,
+    build: impl FnOnce(&mut dyn Iterator<Item = Row>) -> Option<State>,
+) -> Result<Contents, ContentsError> {
+    let head = reader.head().clone();
+    let region = head
+        .region
+        .parse()
+        .map_err(|_| inconsistent("the region's name is malformed"))?;
+    let key = BackupKey::unwrap(
+        &keyring.root(),
+        &head.cluster,
+        &region,
+        reader.id(),
+        &head.wrapped_key,
+    )
+    .map_err(|_| inconsistent("its root key does not decrypt the backup's key"))?;
+    let mut frames = std::iter::from_fn(|| {
+        reader
+            .next_plaintext(&key)
+            .map_err(|damage| ContentsError::Damaged(location.clone(), damage))
+            .transpose()
+    });
+    let members = frames
+        .next()
+        .ok_or_else(|| inconsistent("the list of the region's nodes is missing"))??;
+
+    let decode = |row: Option<&[u8]>| {
+        decode_row(row.ok_or_else(|| inconsistent("a row is truncated"))?)
+            .map_err(|error| inconsistent(&error.to_string()))
+    };
+    let decoded = frames.map(|frame| rows(frame?.expose()).map(decode).collect::<Result<Vec<Row>, _>>());
+    let mut outcome = Ok(());
+    let state = build(
+        &mut decoded
+            .map_while(|rows| rows.map_err(|error| outcome = Err(error)).ok())
+            .flatten(),
+    );
+    outcome?;
+    let state = state.ok_or_else(|| inconsistent("two rows have the same key"))?;
     let hash = state_hash(&state);
     if hash.to_bytes() != head.state_hash[..] {
         return Err(inconsistent("the rows do not match the state hash in the header"));
@@ -208,7 +299,6 @@ pub async fn read_backup(
     if signer != Some((&head.incarnation, &head.signing_public)) {
         return Err(inconsistent("it is not signed by its region's key"));
     }
-    let members = members.ok_or_else(|| inconsistent("the list of the region's nodes is missing"))?;
     Ok(Contents {
         replay: Replay {
             state,
@@ -217,10 +307,11 @@ pub async fn read_backup(
                 term: 0,
                 index: head.log_index,
             },
-            members: members.into(),
+            members: members.expose().to_vec().into(),
         },
         origin: Origin::Backup(Box::new(head)),
         keyring,
-        seals: unsealed.seals,
+        seals: Vec::new(),
+        settled: Vec::new(),
     })
 }

@@ -1,26 +1,51 @@
 //! Finds out how much of the log a restore from the backup store would recover. The store decides that, not
 //! the replicated covered index, because its location or its contents may have changed.
 
-use super::create::BackupCreator;
-use super::store::{BackupStore, StoreError};
-use kms_backup::{Entry, Head};
+use super::findings::{Cause, lock};
+use super::sharing::Wait;
+use super::store::{Segment, StoredFile, timestamp};
+use super::{Backup, BackupStore, Backups, Catalog, StoreError, background};
+use futures_util::future::BoxFuture;
+use kms_backup::{Damage, Entry, Reader};
 use kms_crypto::wrap::RootKeyId;
-use kms_domain::model::command::RecordBackupProgress;
+use kms_domain::model::rows::Region;
 use kms_domain::vocabulary::Timestamp;
-use kms_platform::errors::OperationError;
 use kms_raft::{Node, View};
 use kms_storage::{LogRecord, StorageError};
+use std::io::Read;
+use std::sync::Arc;
 use std::time::Duration;
-use tokio::time::Instant;
 
-/// The timeout for confirming that this node's log is current.
-const READ_TIMEOUT: Duration = Duration::from_secs(5);
+/// The size up to which a file is read back in one request and at full priority.
+const PROMPT_READ_BYTES_MAX: u64 = 8 << 20;
 
-/// The end of the unbroken run of segments after the newest backup.
-#[derive(Clone, Copy)]
+/// The number of segments after which a full backup starts a new chain, which bounds the time of a restore.
+pub(super) const CHAIN_SEGMENTS_MAX: usize = 2_000;
+
+/// The least time between two such backups. A burst of new keys can write that many segments in seconds.
+const CHAIN_AGE_MIN: Duration = Duration::from_secs(300);
+
+/// The result of examining the store.
+pub(super) enum Examined {
+    /// A restore would not start from a backup of this incarnation.
+    NoBackup,
+    /// A restore would fail, or would lack covered entries.
+    Damaged,
+    Intact(Box<Coverage>),
+}
+
+/// The files that a restore would read.
 pub(super) struct Coverage {
-    pub(super) progress: RecordBackupProgress,
-    root_key: Option<RootKeyId>,
+    pub(super) base: Backup,
+    /// That backup, and the unbroken run of segments after it.
+    pub(super) files: Vec<StoredFile>,
+    pub(super) last_index: u64,
+    /// When the last file was written.
+    pub(super) made_at: Timestamp,
+    /// Whether the store is the region's own and is shared, so that its files may raise the covered index.
+    pub(super) counts: bool,
+    /// The region at the time of the examination.
+    pub(super) region: Arc<Region>,
 }
 
 impl Coverage {
@@ -28,96 +53,228 @@ impl Coverage {
     /// been purged, or a restore needs the seals of a new root key.
     pub(super) fn can_extend(&self, raft: &Node, view: &View) -> bool {
         let purged = raft.disk().log().purged();
-        purged.is_none_or(|purged| purged.index <= self.progress.covered_index)
-            && view.state.root_key_id().map(RootKeyId) == self.root_key
+        purged.is_none_or(|purged| purged.index <= self.last_index)
+            && view.state.root_key_id().map(RootKeyId) == self.base.head.root_key_id()
+    }
+
+    pub(super) fn is_too_long(&self, now: jiff::Timestamp) -> bool {
+        self.files.len() > CHAIN_SEGMENTS_MAX
+            && now
+                .duration_since(timestamp(self.base.head.made_at_ms))
+                .unsigned_abs()
+                >= CHAIN_AGE_MIN
     }
 }
 
-/// Returns the store's coverage. It is `None` if the store has no usable backup of this incarnation, or lacks
-/// entries that were reported as covered.
-pub(super) async fn find(
-    store: &BackupStore,
-    creator: &BackupCreator,
-) -> Result<Option<Coverage>, StoreError> {
-    let reported = creator.raft.view().state.covered_index();
-    let head = match last_head(store, creator).await {
-        Err(error @ StoreError::Damaged(..)) => {
-            tracing::error!(%error, "the backup store has a damaged file, so a full backup is needed");
-            None
-        }
-        head => head?,
-    };
-    Ok(head
-        .filter(|head| head.log_index >= reported)
-        .map(|head| Coverage {
-            progress: RecordBackupProgress {
-                covered_index: head.log_index,
-                covered_at: Timestamp(head.made_at_ms),
-            },
-            root_key: head.root_key_id(),
-        }))
-}
-
-/// Returns the header of the last file that a restore would read.
-async fn last_head(store: &BackupStore, creator: &BackupCreator) -> Result<Option<Head>, StoreError> {
-    let region = creator.raft.view().state.region().cloned();
-    let (Some(region), Some(mut time)) = (region, store.newest_time(jiff::Timestamp::MAX).await?) else {
-        return Ok(None);
-    };
-    if time > creator.now() {
-        // A restore would prefer that backup to every one that this region can write until then.
-        if store
-            .head(time)
-            .await
-            .is_ok_and(|head| head.incarnation != region.incarnation.0)
-        {
-            let text = format!(
-                "the backup of {time} is dated in the future, and is from another copy of this region"
-            );
-            return Err(StoreError::Conflict(text));
-        }
-        match store.newest_time(creator.now()).await? {
-            Some(earlier) => time = earlier,
-            None => return Ok(None),
-        }
+impl Backups {
+    /// Finds out whether the region may write to the store and what a restore would read, and records the findings.
+    pub(super) fn examine(&self) -> BoxFuture<'_, Result<Examined, StoreError>> {
+        Box::pin(async {
+            let _examining = self.examining.lock().await;
+            let examined = match self.find_coverage().await {
+                Err(StoreError::Damaged(reason)) => {
+                    self.findings.set(Cause::Damaged, Some(reason));
+                    Ok(Examined::Damaged)
+                }
+                found => found.map(|coverage| {
+                    self.findings.set(Cause::Damaged, None);
+                    coverage.map_or(Examined::NoBackup, Examined::Intact)
+                }),
+            };
+            if let Err(StoreError::Refused(cause, text)) = &examined {
+                self.findings.set_only(*cause, text.clone());
+            }
+            lock(&self.memory).base = match &examined {
+                Ok(Examined::Intact(coverage)) => Some(coverage.base.clone()),
+                _ => None,
+            };
+            examined
+        })
     }
-    let backup = store.head(time).await?;
-    if backup.incarnation != region.incarnation.0 {
-        // A restored or recreated region supersedes its predecessor, whose nodes must not take the store back.
-        return match region.covered_at.is_none() || region.restored_at > Some(Timestamp(backup.made_at_ms)) {
-            true => Ok(None),
-            false => Err(StoreError::Conflict(format!(
-                "the newest backup, of {time}, is from a restored or recreated copy of this region"
-            ))),
+
+    async fn find_coverage(&self) -> Result<Option<Box<Coverage>>, StoreError> {
+        // This precedes the listings, so that they must show every covered entry.
+        let region = self.current_region().await?;
+        self.store.ensure_folder().await?;
+        let marker = self.store.marker().await?;
+        let catalog = self.store.catalog().await?;
+        let files = self.own_files(&region, &catalog).await?;
+        let unknown = match Box::pin(self.check_ownership(&region, marker, &catalog)).await {
+            // Backups in a store that covers nothing are better than none, if new keys do not wait anyway.
+            Err(StoreError::Refused(Cause::UnknownStore, text)) if !region.backup_required => Some(text),
+            checked => checked.map(|()| None)?,
         };
-    }
-    let chain = store.chain_after(region.incarnation, backup.log_index).await?;
-    let head = match chain.end {
-        Some(segment) => store.segment_head(segment).await?,
-        None => backup,
-    };
-    let stored = chain.newest.map_or(head.log_index, |segment| segment.last);
-    let view = creator
-        .raft
-        .read(Instant::now() + READ_TIMEOUT)
-        .await
-        .map_err(OperationError::from)?;
-    let own_digest = digest_at(&creator.raft, head.log_index).await?;
-    let differs = match head.segment.as_ref().zip(own_digest) {
-        Some((segment, own)) => segment.last_digest != own,
-        None => {
-            store
-                .has_rollback_marker(region.incarnation, head.log_index)
-                .await?
+        let is_own = unknown.is_none();
+        self.findings.set(Cause::UnknownStore, unknown);
+        self.findings.set(Cause::OtherOwner, None);
+        self.findings.set(Cause::RolledBack, None);
+
+        let base = catalog
+            .newest(self.creator.now())?
+            .filter(|base| base.incarnation() == region.incarnation);
+        let last_index = files.last().map_or(0, |file| file.last_index);
+        if region.covered_at.is_some() && last_index < region.covered_index {
+            let location = self.store.location();
+            return Err(StoreError::Damaged(format!(
+                "a restore from {location} would lack the log entries {} to {}",
+                last_index + 1,
+                region.covered_index
+            )));
         }
-    };
-    if view.applied_index() < Some(stored) || differs {
-        store.mark_rollback(region.incarnation, head.log_index).await?;
-        return Err(StoreError::Conflict(format!(
-            "the store has log entries up to index {stored} that this region lacks, so its disks were rolled back"
-        )));
+        let (Some(base), Some(last)) = (base, files.last()) else {
+            return Ok(None);
+        };
+        self.check_files(&region, base, &files).await?;
+        if is_own && self.creator.is_archiver() {
+            self.check_sharing(&last.name, Wait::ForOne).await?;
+        }
+        let last_head = match last.segment {
+            Some(segment) if last_index > region.covered_index => self.store.segment_head(segment).await?,
+            _ => None,
+        };
+        let made_at = Timestamp(last_head.as_ref().unwrap_or(&base.head).made_at_ms);
+        Ok(Some(Box::new(Coverage {
+            base: base.clone(),
+            files,
+            last_index,
+            made_at: region
+                .covered_at
+                .filter(|_| last_index == region.covered_index)
+                .unwrap_or(made_at),
+            counts: is_own && !self.findings.has(Cause::NotShared),
+            region,
+        })))
     }
-    Ok(Some(head))
+
+    /// Lists this incarnation's newest backup and the unbroken run of segments after it. Fails if the store has
+    /// entries that the region's log lacks.
+    pub(super) async fn own_files(
+        &self,
+        region: &Region,
+        catalog: &Catalog,
+    ) -> Result<Vec<StoredFile>, StoreError> {
+        let base = catalog.newest_of(region.incarnation, self.creator.now());
+        let base_index = base.map_or(region.covered_index, |base| base.head.log_index);
+        let chain = self.store.chain_after(region.incarnation, base_index).await?;
+        self.check_not_rolled_back(region, base_index, chain.newest.map(|(segment, _)| segment))
+            .await?;
+        Ok(base.map_or_else(Vec::new, |base| {
+            [vec![self.store.file_of(base)], chain.files].concat()
+        }))
+    }
+
+    async fn check_not_rolled_back(
+        &self,
+        region: &Region,
+        base_index: u64,
+        newest: Option<Segment>,
+    ) -> Result<(), StoreError> {
+        let (stored, head) = match newest {
+            Some(segment) => (segment.last, self.store.segment_head(segment).await?),
+            None => (base_index, None),
+        };
+        let view = self.current_view().await?;
+        let own_digest = digest_at(&self.creator.raft, stored).await?;
+        let differs = match head.and_then(|head| head.segment).zip(own_digest) {
+            Some((segment, own)) => segment.last_digest != own,
+            None => self.store.has_rollback_marker(region.incarnation, stored).await?,
+        };
+        if view.applied_index() < Some(stored) || differs {
+            self.store.mark_rollback(region.incarnation, stored).await?;
+            return Err(StoreError::Refused(
+                Cause::RolledBack,
+                format!(
+                    "the store has log entries up to index {stored} that this region lacks, so its disks were rolled back"
+                ),
+            ));
+        }
+        Ok(())
+    }
+
+    /// Checks that no file has changed its size, and reads back those that no leader has reported as covered.
+    async fn check_files(
+        &self,
+        region: &Region,
+        base: &Backup,
+        files: &[StoredFile],
+    ) -> Result<(), StoreError> {
+        let mut unread = Vec::new();
+        {
+            let mut memory = lock(&self.memory);
+            if let Some((_, reason)) = memory.damage.as_ref().filter(|(time, _)| *time == base.file.time) {
+                return Err(StoreError::Damaged(reason.clone()));
+            }
+            memory
+                .sizes
+                .retain(|(last_index, _), _| *last_index >= base.head.log_index);
+            for file in files {
+                let key = (file.last_index, file.name.clone());
+                if !memory.sizes.contains_key(&key)
+                    && (file.last_index > region.covered_index || region.covered_at.is_none())
+                {
+                    unread.push(file);
+                    continue;
+                }
+                let written = *memory.sizes.entry(key).or_insert(file.bytes);
+                if written != file.bytes {
+                    let location = self.store.location().join(&file.name);
+                    return Err(StoreError::Damaged(format!(
+                        "{location} has {} bytes instead of {written}",
+                        file.bytes
+                    )));
+                }
+            }
+        }
+        for file in unread {
+            self.read_back(region, file).await?;
+        }
+        Ok(())
+    }
+
+    /// Reads a whole file, checks that this incarnation has signed it, and remembers its size.
+    pub(super) async fn read_back(&self, region: &Region, file: &StoredFile) -> Result<(), StoreError> {
+        let (segment, signer) = (file.segment, region.signing_public);
+        let verified = if file.bytes <= PROMPT_READ_BYTES_MAX {
+            // One more byte shows whether the file has grown.
+            let bytes = self.store.read_start(&file.name, file.bytes + 1).await?;
+            let verifying = tokio::task::spawn_blocking(move || verify(&bytes[..], segment, signer));
+            verifying
+                .await
+                .map_err(|error| StoreError::Other(error.to_string()))?
+        } else {
+            let store = BackupStore::open(&self.config)?;
+            let name = file.name.clone();
+            let verifying = background::run(async move || {
+                store
+                    .store
+                    .reader(&name)
+                    .await
+                    .map(|download| verify(download, segment, signer))
+            });
+            verifying.await?.map_err(StoreError::unreadable)?
+        };
+        verified.map_err(|damage| StoreError::damaged(&self.store.location().join(&file.name), &damage))?;
+        lock(&self.memory)
+            .sizes
+            .insert((file.last_index, file.name.clone()), file.bytes);
+        Ok(())
+    }
+}
+
+fn verify(file: impl Read, segment: Option<Segment>, signer: [u8; 32]) -> Result<(), Damage> {
+    let mut reader = match segment {
+        Some(segment) => {
+            let reader = Reader::open_segment(file)?;
+            segment.check(reader.head())?;
+            reader
+        }
+        None => Reader::open(file)?,
+    };
+    if reader.head().signing_public != signer {
+        return Err(Damage::Signature);
+    }
+    while reader.next_frame()?.is_some() {}
+    Ok(())
 }
 
 /// Returns the digest of an entry, or `None` if the log does not hold it.

@@ -3,6 +3,7 @@
 //! The backup is streamed in pieces at the reader's pace, so the state is never duplicated in memory. The
 //! work stops if the reader goes away.
 
+use super::contents::carries;
 use super::store::timestamp;
 use bytes::Bytes;
 use kms_backup::{Head, Writer, append_row};
@@ -15,7 +16,7 @@ use kms_keyring::Keyring;
 use kms_platform::clock::Clock;
 use kms_platform::errors::OperationError;
 use kms_raft::{Node, View, encode_row};
-use kms_seal::{Seal, Seals, encode_seals};
+use kms_seal::{Provider, Seal, Seals, encode_seals};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::mpsc::{Receiver, Sender, channel};
@@ -30,9 +31,6 @@ const PAUSE: Duration = Duration::from_millis(4);
 
 /// The most pieces buffered for the reader.
 const PIECES_WAITING_MAX: usize = 2;
-
-/// The nice(2) increment of the backup thread, so that requests take priority.
-const NICE: i32 = 15;
 
 /// The pieces of a backup, in order. The backup is complete if the channel closes without an error.
 pub(crate) type Pieces = Receiver<Result<Vec<u8>, String>>;
@@ -90,6 +88,14 @@ impl BackupCreator {
         seals
     }
 
+    /// Returns a current seal that the backup with this header lacks. Shares and passphrases are stored some time
+    /// after their creation, so a later backup can lack them. This reads files.
+    pub(super) fn seal_missing_from(&self, head: &Head) -> Option<Seal> {
+        self.current_seals()
+            .into_iter()
+            .find(|seal| seal.provider() != Provider::File && !carries(head, seal))
+    }
+
     /// Returns when the root key was last replaced or a seal last created. An older backup may need a secret
     /// or an HSM that is no longer kept. This reads files.
     pub(super) fn seals_changed_at(&self) -> Option<Timestamp> {
@@ -109,21 +115,13 @@ impl BackupCreator {
         let (keyring, seals) = (Arc::clone(&self.keyring), self.seals.clone());
         let now = self.clock.now();
         let (pieces, receiver) = channel(PIECES_WAITING_MAX);
-        let work = move || {
-            // On Linux, nice(2) affects only the calling thread.
-            if let Err(error) = rustix::process::nice(NICE) {
-                tracing::debug!(%error, "cannot lower the priority of the backup thread");
-            }
+        super::background::spawn(move || {
             if let Err(Stopped::Failed(error)) = write_backup(&view, &members, &keyring, &seals, now, &pieces)
             {
                 tracing::error!(%error, "cannot create a backup");
                 // The receiver may have been dropped.
                 let _ = pieces.blocking_send(Err(error.to_string()));
             }
-        };
-        let started = std::thread::Builder::new().name("backup".to_owned()).spawn(work);
-        started.map_err(|error| {
-            OperationError::Unavailable(format!("cannot start the backup thread: {error}"))
         })?;
         Ok(receiver)
     }

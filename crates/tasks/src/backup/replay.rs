@@ -1,7 +1,7 @@
 //! Replays the archived log on top of a backup, to its end or to a point in time.
 
 use super::contents::{Contents, ContentsError, Origin};
-use super::store::{BackupStore, SEGMENTS_PER_PAGE_MAX, Segment, StoreError, timestamp};
+use super::store::{BackupStore, SEGMENTS_PER_PAGE_MAX, Segment, timestamp};
 use bytes::Bytes;
 use futures_util::{StreamExt, stream};
 use jiff::Timestamp;
@@ -10,13 +10,17 @@ use kms_crypto::wrap::{BackupKey, RootKey};
 use kms_domain::model::rows::Region;
 use kms_domain::vocabulary::{KeyArn, MaterialId};
 use kms_domain::{Row, State};
-use kms_object_store::{Download, Location};
+use kms_object_store::Download;
 use kms_raft::{FEATURE_LEVEL, Replay, ReplayEntry};
 use std::fmt;
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 /// The most segments that are downloaded at once.
 const DOWNLOADS_MAX: usize = 4;
+
+/// The time between two lines about the progress.
+const REPORT_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The point at which a replay stops.
 #[derive(Debug, Clone, Copy)]
@@ -95,20 +99,20 @@ pub async fn replay(
         verified: (base_index, made_at),
     };
     replayer.stop_before(base_index + 1, None);
-    let newest = newest_readable(store).await?;
+    let catalog = store.catalog().await?;
     let broken = Box::pin(replayer.apply_all(store)).await?;
     let (verified_index, ends_at) = replayer.verified;
-    // After a root key rotation, a purge or a restore, the history continues in a full backup.
-    let later = newest.filter(
-        |(_, head)| match head.incarnation == replayer.region.incarnation.0 {
-            true => head.log_index > verified_index,
-            false => timestamp(head.made_at_ms) > ends_at,
-        },
-    );
-    let broken =
-        broken
-            .or(later
-                .map(|(location, _)| format!("the archived log does not reach the newer backup {location}")));
+    // After a root key rotation or a purge, the history continues in a full backup.
+    let later = catalog
+        .of(replayer.region.incarnation)
+        .filter(|backup| backup.head.log_index > verified_index)
+        .last();
+    let broken = broken.or(later.map(|backup| {
+        format!(
+            "the archived log does not reach the newer backup {}",
+            backup.file.location
+        )
+    }));
     let stopped = replayer
         .stopped
         .filter(|stopped| stopped.last.index <= verified_index);
@@ -141,17 +145,6 @@ pub async fn replay(
     })
 }
 
-/// Returns the newest backup and its header, unless that is damaged.
-async fn newest_readable(store: &BackupStore) -> Result<Option<(Location, Head)>, StoreError> {
-    let Some(backup) = store.list().await?.pop() else {
-        return Ok(None);
-    };
-    match store.head(backup.time).await {
-        Err(StoreError::Damaged(..)) => Ok(None),
-        head => Ok(Some((backup.location, head?))),
-    }
-}
-
 struct Replayer<'a> {
     /// The region in the backup, whose key must have signed every segment.
     region: Arc<Region>,
@@ -168,6 +161,7 @@ struct Replayer<'a> {
 impl Replayer<'_> {
     /// Applies segments until none follows. Returns the reason if the store has later changes all the same.
     async fn apply_all(&mut self, store: &BackupStore) -> Result<Option<String>, ContentsError> {
+        let mut reported_at = Instant::now();
         loop {
             let start = self.verified.0;
             let page = store.segments_after(self.region.incarnation, start).await?;
@@ -182,6 +176,13 @@ impl Replayer<'_> {
                 stream::iter(chain).map(|segment| async move { (segment, store.download(segment).await) });
             let mut downloads = downloads.buffered(DOWNLOADS_MAX);
             while let Some((segment, download)) = downloads.next().await {
+                if reported_at.elapsed() >= REPORT_INTERVAL {
+                    reported_at = Instant::now();
+                    let (index, time) = self.verified;
+                    (store.report)(&format!(
+                        "Replaying: at log index {index} of at least {end}, from {time:.0}."
+                    ));
+                }
                 if let Err(error) = self.apply(segment, download?) {
                     let reason = format!("{}: {error}", store.segment_location(segment));
                     // An interrupted download is no reason to give up changes.
@@ -254,7 +255,7 @@ impl Replayer<'_> {
 }
 
 /// Lists the materials whose bytes are in `later` but not in `earlier`.
-fn materials_added(earlier: &State, later: &State) -> Vec<(KeyArn, MaterialId)> {
+pub(super) fn materials_added(earlier: &State, later: &State) -> Vec<(KeyArn, MaterialId)> {
     let added = later.rows().filter_map(|row| {
         let Row::Material(material) = row else {
             return None;
@@ -266,36 +267,4 @@ fn materials_added(earlier: &State, later: &State) -> Vec<(KeyArn, MaterialId)> 
         Some((later.key_arn(&material.key)?, material.material_id))
     });
     added.collect()
-}
-
-/// Returns the time of the store's last file if that has committed entries that `contents` lacks.
-///
-/// # Errors
-/// Fails if the store or the headers of its newest files cannot be read.
-pub async fn newer_changes(
-    store: &BackupStore,
-    contents: &Contents,
-) -> Result<Option<Timestamp>, StoreError> {
-    let (Some(region), Some(time)) = (
-        contents.state().region(),
-        store.newest_time(Timestamp::MAX).await?,
-    ) else {
-        return Ok(None);
-    };
-    let mut head = store.head(time).await?;
-    if head.incarnation != region.incarnation.0 {
-        return Ok((head.made_at_ms > region.log_time.0).then_some(time));
-    }
-    if let Some(segment) = store
-        .chain_after(region.incarnation, head.log_index)
-        .await?
-        .newest
-    {
-        head = store.segment_head(segment).await?;
-    }
-    let last = contents.replay.last;
-    // A deposed leader's disk can have a longer log that lacks committed entries.
-    let was_deposed = matches!(contents.origin, Origin::Survivor(_))
-        && head.segment.is_some_and(|segment| segment.last_term > last.term);
-    Ok((head.log_index > last.index || was_deposed).then(|| timestamp(head.made_at_ms)))
 }

@@ -2,8 +2,10 @@
 //! fenced.
 
 use super::contents::{Contents, ContentsError, Origin};
+use super::store::settle;
 use kms_crypto::wrap::RootKeyId;
 use kms_domain::State;
+use kms_domain::model::backup::SettledHistory;
 use kms_domain::vocabulary::Timestamp;
 use kms_keyring::seal::offline::seals_of;
 use kms_platform::config::Config;
@@ -52,6 +54,7 @@ pub async fn restore(
         origin,
         keyring,
         seals,
+        mut settled,
     } = contents;
     let (mut state, log_index, members) = (replay.state, replay.last.index, replay.members);
     let survivor = match &origin {
@@ -72,6 +75,14 @@ pub async fn restore(
     let former_key = keyring.signing_key(&state);
     let former_key = former_key.map_err(|error| ContentsError::Refused(error.to_string()))?;
     let former = (member_ids(&members)?, *former_key.verifying_key().as_bytes());
+    if let Some(region) = state.region() {
+        settled.push(SettledHistory {
+            incarnation: region.incarnation,
+            last_index: log_index,
+            is_ancestor: true,
+        });
+        state.settle_histories(settle(region, settled));
+    }
     let incarnation = keyring.generate_incarnation(&state, now)?;
     let state = state
         .restored_as(&incarnation)

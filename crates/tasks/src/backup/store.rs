@@ -3,19 +3,29 @@
 //! A backup is named `CLUSTER-REGION-TIME.backup`, so regions can share a location, and the time of each
 //! backup is known from a listing.
 
+mod catalog;
+mod histories;
+mod marker;
+mod retention;
 mod segments;
 
+pub use catalog::{Backup, Catalog};
+pub(super) use histories::settle;
+pub use histories::{History, Relation};
+pub(super) use marker::Marker;
 pub(super) use segments::{SEGMENTS_PER_PAGE_MAX, Segment};
 
-use super::Until;
 use super::create::Pieces;
-use jiff::{SignedDuration, Timestamp};
-use kms_backup::{Damage, Head, Reader};
-use kms_object_store::{Location, Store};
+use super::findings::Cause;
+use bytes::Bytes;
+use jiff::Timestamp;
+use kms_backup::{Damage, Head};
+use kms_object_store::{ErrorKind, Location, Patience, Store};
 use kms_platform::config::Config;
 use kms_platform::errors::OperationError;
 use kms_storage::StorageError;
-use std::time::Duration;
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
 
 const EXTENSION: &str = ".backup";
 
@@ -25,11 +35,8 @@ const TIME: &str = "%Y%m%dT%H%M%SZ";
 /// The most objects that are listed, which is more than a century of hourly backups.
 const LISTED_MAX: usize = 1_000_000;
 
-/// The size limit of a backup's header, most of which is its seals.
-const HEAD_BYTES_MAX: u64 = kms_seal::ENCODED_BYTES_MAX as u64 + 4_096;
-
-/// How far a backup's name may be ahead of its header, or of the clock of the machine that restores it.
-const TIME_TOLERANCE: SignedDuration = SignedDuration::from_mins(10);
+/// The size limit of a header without seals. Most headers with seals fit too.
+const SHORT_HEAD_BYTES: u64 = 4_096;
 
 /// The reason why a backup cannot be stored or found.
 #[derive(Debug, thiserror::Error)]
@@ -37,12 +44,12 @@ pub enum StoreError {
     /// The folder or the bucket cannot be used.
     #[error(transparent)]
     Store(#[from] kms_object_store::Error),
-    /// A file's header is damaged.
-    #[error("{0}: {1}")]
-    Damaged(Location, Damage),
-    /// The store has changes that this region's log lacks, so writing to it could hide them from a restore.
-    #[error("{0}. Nothing is written to the store until that is resolved: see docs/operations/backups.md")]
-    Conflict(String),
+    /// A file is missing, unreadable or altered, although the store responds.
+    #[error("{0}")]
+    Damaged(String),
+    /// Writing to the store would protect nothing, or could hide its contents from a restore.
+    #[error("{1}. Nothing is written to the store until that is resolved: see docs/operations/backups.md")]
+    Refused(Cause, String),
     /// The node cannot read or encrypt its state.
     #[error(transparent)]
     Node(#[from] OperationError),
@@ -52,6 +59,34 @@ pub enum StoreError {
     /// Any other failure, described by the message.
     #[error("{0}")]
     Other(String),
+}
+
+impl StoreError {
+    /// Classifies the failure to read a file that must exist.
+    pub(super) fn unreadable(error: kms_object_store::Error) -> Self {
+        match error.kind() {
+            ErrorKind::Unreachable => Self::Store(error),
+            _ => Self::Damaged(error.to_string()),
+        }
+    }
+
+    pub(super) fn damaged(location: &Location, damage: &Damage) -> Self {
+        match damage {
+            // An interrupted download says nothing about the file.
+            Damage::Io(_) => Self::Other(format!("{location}: {damage}")),
+            _ => Self::Damaged(format!("{location}: {damage}")),
+        }
+    }
+}
+
+/// A backup or a segment.
+#[derive(Debug, Clone)]
+pub(super) struct StoredFile {
+    /// The name within the store.
+    pub(super) name: String,
+    pub(super) bytes: u64,
+    pub(super) last_index: u64,
+    pub(super) segment: Option<Segment>,
 }
 
 /// A backup in a listing.
@@ -67,9 +102,13 @@ pub struct StoredBackup {
 
 /// The location of a region's scheduled backups.
 pub struct BackupStore {
-    store: Store,
+    pub(super) store: Store,
     prefix: String,
     creates_folder: bool,
+    /// The headers in the last catalog, by the time and the size of their backups.
+    heads: Mutex<BTreeMap<(Timestamp, u64), Arc<Head>>>,
+    /// Receives lines about the progress of a replay.
+    pub(super) report: fn(&str),
 }
 
 impl BackupStore {
@@ -85,7 +124,19 @@ impl BackupStore {
             store: config.open_store(&backup.location())?,
             prefix: format!("{}-{}-", config.cluster, config.region),
             creates_folder: backup.creates_folder(),
+            heads: Mutex::default(),
+            report: |_| {},
         })
+    }
+
+    /// Makes reads wait for a bucket that is temporarily unable to serve, and reports the progress of a replay.
+    #[must_use]
+    pub fn with_patience(self, patience: Patience) -> Self {
+        Self {
+            store: self.store.with_patience(Some(patience)),
+            report: patience.report,
+            ..self
+        }
     }
 
     /// Returns the folder, or the prefix in a bucket.
@@ -124,62 +175,6 @@ impl BackupStore {
         Ok(backups.collect())
     }
 
-    /// Finds the newest backup for a restore that stops at `until`. It never falls back to an older one,
-    /// because that could lose changes without the operator's consent.
-    ///
-    /// # Errors
-    /// Fails if there is no backup, or if the last one by name may not be the newest.
-    pub async fn newest_to_restore(
-        &self,
-        now: Timestamp,
-        until: Option<Until>,
-    ) -> Result<Location, StoreError> {
-        let refused = |text: String| Err(StoreError::Other(text));
-        let mut backups = self.list().await?;
-        if let Some(until) = until {
-            self.drop_later(&mut backups, until).await?;
-        }
-        let Some(StoredBackup { time, location, .. }) = backups.pop() else {
-            let pattern = format!("{}*{EXTENSION}", self.prefix);
-            return refused(format!("{} has no backup named {pattern}", self.location()));
-        };
-        if time.duration_since(now) > TIME_TOLERANCE {
-            return refused(format!(
-                "{location} is dated in the future, so this machine's clock or its writer's is wrong"
-            ));
-        }
-        let made_at = timestamp(self.head(time).await?.made_at_ms);
-        if time.duration_since(made_at) > TIME_TOLERANCE {
-            return refused(format!(
-                "{location} was created at {made_at:.0}, earlier than its name says, so it was renamed or replaced"
-            ));
-        }
-        Ok(location)
-    }
-
-    /// Removes the backups that were taken after `until` from a listing.
-    async fn drop_later(&self, backups: &mut Vec<StoredBackup>, until: Until) -> Result<(), StoreError> {
-        let mut newest_incarnation = None;
-        while let Some(backup) = backups.last() {
-            let head = self.head(backup.time).await?;
-            let incarnation = newest_incarnation.get_or_insert_with(|| head.incarnation.clone());
-            if matches!(until, Until::Index(_)) && *incarnation != head.incarnation {
-                return Err(StoreError::Other(format!(
-                    "{until} is ambiguous, because the region was restored after {}: name a backup",
-                    backup.location
-                )));
-            }
-            if !until.is_before_backup(&head) {
-                return Ok(());
-            }
-            backups.pop();
-        }
-        Err(StoreError::Other(format!(
-            "{} has no backup from before {until}",
-            self.location()
-        )))
-    }
-
     /// Returns the time of the newest backup until `now`.
     ///
     /// # Errors
@@ -199,14 +194,17 @@ impl BackupStore {
         Ok(times.filter(|time| *time <= now).collect())
     }
 
-    /// Reads the header of the backup of `time`, without verifying its signature.
-    pub(super) async fn head(&self, time: Timestamp) -> Result<Head, StoreError> {
-        let name = self.name(time);
-        let start = self.store.get_range(&name, 0..HEAD_BYTES_MAX).await?;
-        match Reader::open(&start[..]) {
-            Ok(reader) => Ok(reader.head().clone()),
-            Err(damage) => Err(StoreError::Damaged(self.location().join(&name), damage)),
+    /// Reads up to `length` bytes of a file that must exist.
+    pub(super) async fn read_start(&self, name: &str, length: u64) -> Result<Bytes, StoreError> {
+        let read = || self.store.get_range(name, 0..length);
+        if let Ok(bytes) = read().await {
+            return Ok(bytes);
         }
+        // A server that has lost one object may respond as if it were unavailable, so another object decides.
+        self.marker().await?;
+        read()
+            .await
+            .map_err(|error| StoreError::Damaged(error.to_string()))
     }
 
     /// Writes the backup of `time`. It gets its name only when it is complete and durable.
@@ -217,13 +215,12 @@ impl BackupStore {
     ) -> Result<StoredBackup, StoreError> {
         self.ensure_folder().await?;
         let name = self.name(time);
-        let (mut upload, mut bytes) = (self.store.upload(&name), 0);
+        let mut upload = self.store.upload(&name);
         while let Some(piece) = pieces.recv().await {
             let piece = piece.map_err(StoreError::Other)?;
             upload.write(&piece).await?;
-            bytes += piece.len() as u64;
         }
-        upload.finish().await?;
+        let bytes = upload.finish().await?;
         Ok(StoredBackup {
             time,
             location: self.location().join(&name),
@@ -231,28 +228,12 @@ impl BackupStore {
         })
     }
 
-    /// Deletes the backups that are neither among the newest `keep` nor younger than `retention`, oldest first.
-    /// Without the second condition, a series of unscheduled backups would erase the history.
-    pub(super) async fn prune(
-        &self,
-        now: Timestamp,
-        keep: usize,
-        retention: Duration,
-    ) -> Result<(), StoreError> {
-        let times = self.times_until(now).await?;
-        let displaced = times[..times.len().saturating_sub(keep)].iter();
-        for time in displaced.filter(|time| now.duration_since(**time).unsigned_abs() >= retention) {
-            self.store.delete(&self.name(*time)).await?;
-        }
-        Ok(())
-    }
-
-    fn name(&self, time: Timestamp) -> String {
+    pub(super) fn name(&self, time: Timestamp) -> String {
         format!("{}{}{EXTENSION}", self.prefix, time.strftime(TIME))
     }
 
     /// Creates the folder if it is missing and that is allowed. A missing folder often means a missing mount.
-    async fn ensure_folder(&self) -> Result<(), StoreError> {
+    pub(super) async fn ensure_folder(&self) -> Result<(), StoreError> {
         if !self.store.is_missing_folder().await? {
             return Ok(());
         }

@@ -88,6 +88,7 @@ async fn read(
             .collect(),
     )?;
     Ok(Contents {
+        settled: Vec::new(),
         replay,
         origin: Origin::Survivor(folder.to_owned()),
         keyring,

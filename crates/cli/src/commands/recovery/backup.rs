@@ -1,5 +1,7 @@
 //! `kmsctl backup`: creates, verifies and requires backups.
 
+mod store;
+
 use std::fs::File;
 use std::io::{self, BufReader, Write};
 use std::path::{Path, PathBuf};
@@ -48,6 +50,13 @@ Examples:
         #[arg(long, conflicts_with = "out")]
         to_store: bool,
     },
+    /// List the backups in the region's store, by history
+    #[command(after_help = "\
+Each restore starts a new history. Its relation to the region is `own`, `ancestor`, `abandoned`, or `other` if it
+may have keys that the region lacks. If no node runs, use `kmsd list-backups`.")]
+    List,
+    /// Make the configured folder or bucket the region's backup store, after you have moved or emptied it
+    Adopt(store::Adopt),
     /// Set whether new key material is used only once the backup store or another region has it
     #[command(after_help = "\
 With `on`, no key that was ever used is lost with the region's disks. While the store is down, existing keys keep
@@ -104,6 +113,8 @@ impl BackupCommand {
         let checked = match self {
             Self::Create { out: Some(out), .. } => create(session, out).await?,
             Self::Create { out: None, .. } => return store(session).await,
+            Self::List => return store::list(session).await,
+            Self::Adopt(adopt) => return Box::pin(adopt.run(session)).await,
             Self::Require { setting, yes } => return require(session, setting == "on", *yes).await,
             Self::Verify { backup, object_store } => verify(backup, object_store.as_deref()).await?,
         };
@@ -163,9 +174,11 @@ async fn require(session: &Session, required: bool, yes: bool) -> Result<(), Fai
     confirm(question, yes || required)?;
     let send = async |channel, request| AdminClient::new(channel).require_backup(request).await;
     let connection = session.admin(TIMEOUT)?;
+    // Another attempt would wait for the store again, and end in a timeout that hides the reason.
+    let repeat = if required { Repeat::Unsafe } else { Repeat::Safe };
     let value = message::of(
         &connection
-            .call(Repeat::Safe, RequireBackupRequest { required }, send)
+            .call(repeat, RequireBackupRequest { required }, send)
             .await?,
     );
     output::print(session.format(), &value, || output::record(&value, REQUIRED))

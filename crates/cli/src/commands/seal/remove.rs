@@ -16,15 +16,18 @@ use crate::session::Session;
 /// Arguments of `kmsctl seal remove`.
 #[derive(Args, Debug)]
 #[command(after_help = "\
-Nothing is removed unless every node is up, is unsealed, and keeps another tested seal. Removing a file seal
-deletes its file. A copy of a removed file or set of shares still reveals the root key, until you run
-`kmsctl seal rotate`.")]
+Nothing is removed unless every node is up, is unsealed, and keeps another tested seal that also opens the
+newest backup in its store. Removing a file seal deletes its file. A copy of a removed file or set of shares
+still reveals the root key, until you run `kmsctl seal rotate`.")]
 pub(crate) struct Remove {
     /// Name of the seal
     name: SealName,
     /// Only check that the seal can be removed
     #[arg(long)]
     dry_run: bool,
+    /// Do not wait for a stored backup that a remaining seal opens
+    #[arg(long)]
+    compromised: bool,
     /// Do not ask for confirmation
     #[arg(long, short)]
     yes: bool,
@@ -34,7 +37,10 @@ impl Remove {
     pub(super) async fn run(&self, session: &Session) -> Result<(), Failure> {
         let name = self.name.as_str();
         let Nodes { nodes, mut missing } = Nodes::survey(session).await?.take_unsealed()?;
-        let checks = each(&nodes, |node| remove(node, name.to_owned(), true)).await;
+        let checks = each(&nodes, |node| {
+            remove(node, name.to_owned(), true, self.compromised)
+        })
+        .await;
         missing.extend(
             checks
                 .iter()
@@ -55,7 +61,10 @@ impl Remove {
         }
         report(
             session,
-            each(&nodes, |node| remove(node, name.to_owned(), false)).await,
+            each(&nodes, |node| {
+                remove(node, name.to_owned(), false, self.compromised)
+            })
+            .await,
             &[],
         )
     }
@@ -91,19 +100,20 @@ impl Remove {
             );
         }
         lines.push(
-            "Backups from before you added the remaining seals may open only with this one. Make a new \
-             backup first, with `kmsctl backup create`."
+            "Backups from before you added the remaining seals may open only with this one. Unless the \
+             region has a working backup store, make a new backup first, with `kmsctl backup create`."
                 .to_owned(),
         );
         lines.join("\n")
     }
 }
 
-async fn remove(node: Rc<Node>, name: String, dry_run: bool) -> Result<String, Failure> {
+async fn remove(node: Rc<Node>, name: String, dry_run: bool, compromised: bool) -> Result<String, Failure> {
     let send = async |channel, request| AdminClient::new(channel).remove_seal(request).await;
     let request = RemoveSealRequest {
         name: name.clone(),
         dry_run,
+        compromised,
     };
     let removed = node.connection.call(Repeat::Safe, request, send).await?.removed;
     Ok(match (removed || node.seal(&name).is_some(), dry_run) {

@@ -76,6 +76,7 @@ async fn run_steps(installation: &Installation, yes: bool, report: &mut Report) 
     for region in &mut all {
         Box::pin(membership::reconcile(installation, region, yes, report)).await?;
         regions::bootstrap(installation, region, report).await?;
+        Box::pin(backups::adopt(installation, region, report)).await?;
         Box::pin(backups::require(installation, region, report)).await?;
     }
     regions::pair(installation, &mut all, report).await?;

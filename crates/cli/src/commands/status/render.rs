@@ -19,6 +19,7 @@ const HEADINGS: [&str; 12] = [
 pub(super) fn report(report: &Report) -> String {
     let mut lines = vec![table(&report.regions)];
     lines.extend(commits(&report.regions));
+    lines.extend(proofs(&report.regions));
     let table = lines.join("\n");
     if report.problems.is_empty() {
         return format!("{table}\n\nOK: no problems found.");
@@ -73,6 +74,24 @@ fn commits(regions: &[RegionSummary]) -> Vec<String> {
         .into_iter()
         .flat_map(|(commit, names)| wrap(&format!("commit {commit}: {}", Vec::from_iter(names).join(", "))))
         .collect()
+}
+
+/// Says when each region last rehearsed a restore successfully.
+fn proofs(regions: &[RegionSummary]) -> Vec<String> {
+    let ages: Vec<String> = regions
+        .iter()
+        .filter_map(|region| {
+            Some(format!(
+                "{} {} ago",
+                region.region,
+                short_duration(region.restore_proof_age_s?)
+            ))
+        })
+        .collect();
+    if ages.is_empty() {
+        return Vec::new();
+    }
+    wrap(&format!("restore proved: {}", ages.join(", ")))
 }
 
 /// The cells of one region. Values that need attention are in upper case.

@@ -3,11 +3,22 @@
 use anyhow::Context;
 use clap::Args;
 use jiff::Timestamp;
-use kms_object_store::Location;
+use kms_object_store::{Location, Patience};
 use kms_platform::config::Config;
-use kms_tasks::backup::{self, BackupStore, Contents, Replayed, Until};
+use kms_tasks::backup::{self, BackupStore, Comparison, Contents, Replayed, Until};
 use kms_text::{count, plural};
 use std::io::{self, IsTerminal, Write};
+use std::time::Duration;
+
+/// How each read waits for a bucket that the command needs.
+pub(crate) const PATIENCE: Patience = Patience {
+    limit: Duration::from_secs(300),
+    // A closed standard error must not end a restore.
+    report: |line| drop(writeln!(io::stderr(), "{line}")),
+};
+
+/// How long it waits for one that is only compared with the source, and may have been lost too.
+const COMPARISON_WAIT: Duration = Duration::from_secs(15);
 
 #[derive(Args)]
 #[group(id = "replay_options")]
@@ -35,16 +46,25 @@ impl ReplayOptions {
 
     /// Finds the newest backup from which the replay can start.
     pub(crate) async fn newest_backup(&self, config: &Config) -> anyhow::Result<Location> {
-        let store = BackupStore::open(config)?;
+        let store = BackupStore::open(config)?.with_patience(PATIENCE);
         let found = Box::pin(store.newest_to_restore(Timestamp::now(), self.until())).await;
         found.context("cannot choose the newest backup (`kmsd list-backups` shows all)")
     }
 
-    /// Replays the archived log, and returns a description of the result.
-    pub(crate) async fn apply(&self, config: &Config, contents: &mut Contents) -> anyhow::Result<String> {
-        let store = BackupStore::open(config).context("cannot replay the archived log")?;
+    /// Replays the archived log, and returns a description of the result and of what the store has beyond it.
+    pub(crate) async fn apply(
+        &self,
+        config: &Config,
+        contents: &mut Contents,
+    ) -> anyhow::Result<(String, Comparison)> {
+        let store = BackupStore::open(config)
+            .context("cannot replay the archived log")?
+            .with_patience(PATIENCE);
         let replayed = Box::pin(backup::replay(&store, contents, self.until())).await?;
-        Ok(describe(&replayed, self.until()))
+        // The operator agrees to discard whatever follows the chosen point.
+        let replayed_to = self.until().map_or(replayed.last_index, |_| u64::MAX);
+        let comparison = Box::pin(backup::compare_with_store(&store, contents, Some(replayed_to))).await?;
+        Ok((describe(&replayed, self.until()), comparison))
     }
 }
 
@@ -92,13 +112,17 @@ pub(crate) fn confirm_discarding() -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Returns the time up to which the backup store has changes that `contents` lacks. A store that cannot be
-/// read only causes a warning, because it may have been lost too.
-pub(crate) async fn newer_changes(config: &Config, contents: &Contents) -> anyhow::Result<Option<Timestamp>> {
+/// Finds what the backup store has beyond a backup or a surviving disk. A store that cannot be read only causes a
+/// warning. The restored region compares itself with the store before it writes to it.
+pub(crate) async fn compare(config: &Config, contents: &mut Contents) -> anyhow::Result<Comparison> {
     let Ok(store) = BackupStore::open(config) else {
-        return Ok(None);
+        return Ok(Comparison::default());
     };
-    let found = Box::pin(backup::newer_changes(&store, contents)).await;
+    let store = store.with_patience(Patience {
+        limit: COMPARISON_WAIT,
+        ..PATIENCE
+    });
+    let found = Box::pin(backup::compare_with_store(&store, contents, None)).await;
     if let Err(error) = &found {
         writeln!(
             io::stderr(),

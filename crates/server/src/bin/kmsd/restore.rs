@@ -1,6 +1,6 @@
 //! `kmsd restore`, `kmsd verify-backup` and `kmsd list-backups`. `kms_tasks::backup` does the work.
 
-use crate::replay::{ReplayOptions, confirm_discarding, newer_changes};
+use crate::replay::{PATIENCE, ReplayOptions, compare, confirm_discarding};
 use anyhow::Context;
 use clap::Args;
 use kms_keyring::seal::offline::read_secret;
@@ -9,7 +9,7 @@ use kms_platform::clock::Clock;
 use kms_platform::config::Config;
 use kms_platform::memory;
 use kms_seal::{Provider, Secret, Settings};
-use kms_tasks::backup::{self, BackupStore, Contents, Restored};
+use kms_tasks::backup::{self, BackupStore, Comparison, Contents, Restored, SealSource};
 use kms_text::count;
 use std::io::Write;
 use std::path::PathBuf;
@@ -44,8 +44,8 @@ pub(crate) struct Restore {
     /// Discard the changes after --until or --until-index without asking
     #[arg(long, requires = "stop")]
     yes: bool,
-    /// Restore from the surviving disk even if the backup store has changes that it lacks
-    #[arg(long, conflicts_with_all = ["from", "from_newest"])]
+    /// Restore even if the backup store has key material or changes that the restored region would lack
+    #[arg(long)]
     although_behind: bool,
     /// The address at which other nodes reach this node's Raft listener [default: raft.listen]
     #[arg(long, value_name = "HOST:PORT")]
@@ -93,15 +93,18 @@ impl Restore {
     async fn read(&self, config: &Config) -> anyhow::Result<Contents> {
         let (secret, mut out) = (self.secret.read()?, std::io::stdout());
         if let Some(folder) = &self.source.from_survivor {
-            let contents = backup::read_survivor(config, folder, secret.as_ref()).await?;
+            let mut contents = backup::read_survivor(config, folder, secret.as_ref()).await?;
+            let comparison = compare(config, &mut contents).await?;
             if !self.although_behind
-                && let Some(time) = newer_changes(config, &contents).await?
+                && let Some(time) = comparison.newer_until
             {
                 anyhow::bail!(
                     "the backup store has changes up to {time:.0} that this disk lacks: use --from-newest, or add \
-                     --although-behind to give them up"
+                     --although-behind to give them up{}",
+                    list_losses(&comparison)
                 );
             }
+            self.check_losses(&comparison)?;
             return Ok(contents);
         }
         let location = match &self.source.from {
@@ -117,10 +120,23 @@ impl Restore {
                 newest
             }
         };
-        let mut contents = backup::read_backup(config, &location, secret.as_ref()).await?;
-        if self.source.from_newest || self.replay.is_requested() {
-            writeln!(out, "{}", self.replay.apply(config, &mut contents).await?)?;
-        } else if let Some(time) = newer_changes(config, &contents).await? {
+        let mut contents = backup::read_backup(
+            config,
+            &location,
+            secret.as_ref(),
+            SealSource::BackupAndNode,
+            PATIENCE,
+        )
+        .await?;
+        let comparison = if self.source.from_newest || self.replay.is_requested() {
+            let (replayed, comparison) = self.replay.apply(config, &mut contents).await?;
+            writeln!(out, "{replayed}")?;
+            comparison
+        } else {
+            compare(config, &mut contents).await?
+        };
+        self.check_losses(&comparison)?;
+        if let Some(time) = comparison.newer_until {
             writeln!(
                 out,
                 "Warning: the backup store has newer changes, up to {time:.0}. To recover them, empty the data \
@@ -132,6 +148,26 @@ impl Restore {
         }
         Ok(contents)
     }
+
+    fn check_losses(&self, comparison: &Comparison) -> anyhow::Result<()> {
+        if comparison.losses.is_empty() {
+            return Ok(());
+        }
+        let losses = list_losses(comparison);
+        anyhow::ensure!(
+            self.although_behind,
+            "the backup store has changes that this restore would give up.{losses}\nTo restore such a history instead, \
+             pass --from with its newest backup, and --replay. To give it up, add --although-behind"
+        );
+        Ok(writeln!(
+            std::io::stdout(),
+            "Warning: this restore gives up changes.{losses}"
+        )?)
+    }
+}
+
+fn list_losses(comparison: &Comparison) -> String {
+    comparison.losses.iter().map(|loss| format!("\n{loss}")).collect()
 }
 
 fn report(config: &Config, restored: Restored) -> anyhow::Result<()> {
@@ -215,11 +251,20 @@ impl VerifyBackup {
             Some(location) => location.clone(),
             None => self.replay.newest_backup(config).await?,
         };
-        let mut contents = backup::read_backup(config, &location, self.secret.read()?.as_ref()).await?;
-        let replayed = match self.newest || self.replay.is_requested() {
-            true => format!("\n{}", self.replay.apply(config, &mut contents).await?),
-            false => String::new(),
-        };
+        let secret = self.secret.read()?;
+        let mut contents =
+            backup::read_backup(config, &location, secret.as_ref(), SealSource::Backup, PATIENCE).await?;
+        let mut replayed = String::new();
+        if self.newest || self.replay.is_requested() {
+            let (description, comparison) = self.replay.apply(config, &mut contents).await?;
+            replayed = format!("\n{description}");
+            if !comparison.losses.is_empty() {
+                replayed += &format!(
+                    "\nWarning: a restore needs --although-behind.{}",
+                    list_losses(&comparison)
+                );
+            }
+        }
         contents.verify_secrets()?;
         let (state, root_key) = (contents.state(), contents.root_key());
         writeln!(

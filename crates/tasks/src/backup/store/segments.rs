@@ -3,11 +3,10 @@
 //! Indexes continue across a restore, so the incarnation separates histories. The last index leads the name,
 //! so that a listing can start at the segment that contains a given entry.
 
-use super::{BackupStore, HEAD_BYTES_MAX, StoreError};
+use super::{BackupStore, SHORT_HEAD_BYTES, StoreError, StoredFile};
 use kms_backup::{Damage, Head, Reader};
 use kms_domain::vocabulary::Incarnation;
-use kms_object_store::{Download, ErrorKind, Location, Upload};
-use std::collections::BTreeMap;
+use kms_object_store::{Download, Entry, ErrorKind, Location, Upload};
 use std::time::SystemTime;
 
 /// The most segments in one listing.
@@ -54,21 +53,22 @@ impl Segment {
 }
 
 /// The segments that follow a backup.
-pub(crate) struct Chain {
-    /// The end of the unbroken run after the backup.
-    pub(crate) end: Option<Segment>,
-    /// The last segment, which differs from `end` if there is a gap.
-    pub(crate) newest: Option<Segment>,
+#[derive(Default)]
+pub(in crate::backup) struct Chain {
+    /// The unbroken run after the backup.
+    pub(crate) files: Vec<StoredFile>,
+    /// The last segment, even if it follows a gap, and when it was stored.
+    pub(crate) newest: Option<(Segment, SystemTime)>,
 }
 
 impl BackupStore {
-    /// Lists the first segments that end after `index`, in the order of their ends, each with the time at which
-    /// it was stored. There may be more only if it returns [`SEGMENTS_PER_PAGE_MAX`] or more.
+    /// Lists the first segments that end after `index`, in the order of their ends. There may be more
+    /// only if it returns [`SEGMENTS_PER_PAGE_MAX`] or more.
     pub(crate) async fn segments_after(
         &self,
         incarnation: Incarnation,
         index: u64,
-    ) -> Result<Vec<(Segment, SystemTime)>, StoreError> {
+    ) -> Result<Vec<(Segment, Entry)>, StoreError> {
         let folder = format!("{}/{incarnation}", self.log_folder());
         // A dot sorts after the hyphen in a name.
         let (mut after, mut segments) = (format!("{index:020}."), Vec::new());
@@ -80,7 +80,7 @@ impl BackupStore {
             segments.extend(
                 entries
                     .iter()
-                    .filter_map(|entry| Some((Segment::parse(incarnation, &entry.name)?, entry.modified))),
+                    .filter_map(|entry| Some((Segment::parse(incarnation, &entry.name)?, entry.clone()))),
             );
             match entries.get(SEGMENTS_PER_PAGE_MAX - 1) {
                 Some(last) => after.clone_from(&last.name),
@@ -91,22 +91,19 @@ impl BackupStore {
     }
 
     /// Finds the segments after the entry at `index` by their names.
-    pub(crate) async fn chain_after(
+    pub(in crate::backup) async fn chain_after(
         &self,
         incarnation: Incarnation,
         index: u64,
     ) -> Result<Chain, StoreError> {
-        let mut chain = Chain {
-            end: None,
-            newest: None,
-        };
-        let last_of = |segment: Option<Segment>| segment.map_or(index, |segment| segment.last);
+        let mut chain = Chain::default();
         loop {
-            let page = self.segments_after(incarnation, last_of(chain.newest)).await?;
-            for (segment, _) in &page {
-                chain.newest = Some(*segment);
-                if segment.continues(last_of(chain.end)) {
-                    chain.end = Some(*segment);
+            let listed = chain.newest.map_or(index, |(segment, _)| segment.last);
+            let page = self.segments_after(incarnation, listed).await?;
+            for (segment, entry) in &page {
+                chain.newest = Some((*segment, entry.modified));
+                if segment.continues(chain.files.last().map_or(index, |file| file.last_index)) {
+                    chain.files.push(self.segment_file(*segment, entry.bytes));
                 }
             }
             if page.len() < SEGMENTS_PER_PAGE_MAX {
@@ -115,15 +112,23 @@ impl BackupStore {
         }
     }
 
-    /// Reads a segment's header, without verifying its signature.
-    pub(crate) async fn segment_head(&self, segment: Segment) -> Result<Head, StoreError> {
-        let start = self
-            .store
-            .get_range(&self.path(segment), 0..HEAD_BYTES_MAX)
-            .await?;
+    /// Reads a segment's header, without verifying its signature. Returns `None` if the segment is damaged.
+    pub(crate) async fn segment_head(&self, segment: Segment) -> Result<Option<Head>, StoreError> {
+        let start = match self.read_start(&self.path(segment), SHORT_HEAD_BYTES).await {
+            Err(StoreError::Damaged(_)) => return Ok(None),
+            start => start?,
+        };
         let head = Reader::open_segment(&start[..]).map(|reader| reader.head().clone());
-        head.and_then(|head| segment.check(&head).map(|()| head))
-            .map_err(|damage| StoreError::Damaged(self.segment_location(segment), damage))
+        Ok(head.ok().filter(|head| segment.check(head).is_ok()))
+    }
+
+    pub(in crate::backup) fn segment_file(&self, segment: Segment, bytes: u64) -> StoredFile {
+        StoredFile {
+            name: self.path(segment),
+            bytes,
+            last_index: segment.last,
+            segment: Some(segment),
+        }
     }
 
     pub(crate) async fn download(&self, segment: Segment) -> kms_object_store::Result<Download> {
@@ -138,25 +143,8 @@ impl BackupStore {
         self.location().join(&self.path(segment))
     }
 
-    /// Deletes the segments that were stored before `cutoff` and follow no stored backup.
-    pub(crate) async fn prune_segments(&self, cutoff: SystemTime) -> Result<(), StoreError> {
-        let mut oldest_indexes = BTreeMap::new();
-        for backup in self.list().await? {
-            let head = self.head(backup.time).await?;
-            let oldest = oldest_indexes.entry(head.incarnation).or_insert(u64::MAX);
-            *oldest = head.log_index.min(*oldest);
-        }
-        for folder in self.store.folders(&self.log_folder()).await? {
-            if let Ok(incarnation) = folder.parse::<Incarnation>() {
-                let oldest = oldest_indexes.get(&incarnation.0[..]).copied();
-                self.delete_segments(incarnation, oldest.unwrap_or(u64::MAX), cutoff)
-                    .await?;
-            }
-        }
-        Ok(())
-    }
-
-    async fn delete_segments(
+    /// Deletes the segments that end at or before the entry `last`, and were stored before `cutoff`.
+    pub(super) async fn delete_segments(
         &self,
         incarnation: Incarnation,
         last: u64,
@@ -168,8 +156,8 @@ impl BackupStore {
             if page.is_empty() {
                 return Ok(());
             }
-            for (segment, stored_at) in page {
-                if segment.last > last || stored_at >= cutoff {
+            for (segment, entry) in page {
+                if segment.last > last || entry.modified >= cutoff {
                     return Ok(());
                 }
                 self.store.delete(&self.path(segment)).await?;
@@ -183,7 +171,7 @@ impl BackupStore {
     pub(crate) async fn mark_rollback(&self, incarnation: Incarnation, index: u64) -> Result<(), StoreError> {
         if !self.has_rollback_marker(incarnation, index).await? {
             self.store
-                .create(&self.marker_path(incarnation, index), "\n".into())
+                .create(&self.rollback_marker_path(incarnation, index), "\n".into())
                 .await?;
         }
         Ok(())
@@ -194,17 +182,21 @@ impl BackupStore {
         incarnation: Incarnation,
         index: u64,
     ) -> Result<bool, StoreError> {
-        match self.store.get(&self.marker_path(incarnation, index), 1).await {
+        match self
+            .store
+            .get(&self.rollback_marker_path(incarnation, index), 1)
+            .await
+        {
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(false),
             found => Ok(found.map(|_| true)?),
         }
     }
 
-    fn marker_path(&self, incarnation: Incarnation, index: u64) -> String {
+    fn rollback_marker_path(&self, incarnation: Incarnation, index: u64) -> String {
         format!("{}/{incarnation}-{index}.rolled-back", self.log_folder())
     }
 
-    fn log_folder(&self) -> String {
+    pub(super) fn log_folder(&self) -> String {
         format!("{}log", self.prefix)
     }
 

@@ -1,11 +1,16 @@
 use super::*;
+use crate::backup::Until;
 use kms_backup::Writer;
+use kms_domain::model::backup::SettledHistory;
+use kms_domain::model::rows::Region;
 use kms_domain::vocabulary::Incarnation;
 use std::fs;
 use std::path::Path;
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 const INCARNATION: Incarnation = Incarnation([1; 16]);
+const ANCESTOR: Incarnation = Incarnation([2; 16]);
+const FOREIGN: Incarnation = Incarnation([3; 16]);
 const DAY: Duration = Duration::from_secs(86_400);
 
 fn at(day: u8) -> Timestamp {
@@ -17,6 +22,8 @@ fn backups(folder: &Path, region: &str) -> BackupStore {
         store: Store::open(&Location::Folder(folder.to_owned()), None).unwrap(),
         prefix: format!("concord-{region}-"),
         creates_folder: true,
+        heads: Mutex::default(),
+        report: |_| {},
     }
 }
 
@@ -26,18 +33,66 @@ fn pieces(items: Vec<Result<Vec<u8>, String>>) -> Pieces {
     receiver
 }
 
+/// A region that was restored from the entry 30 of [`ANCESTOR`].
+fn region() -> Region {
+    Region {
+        cluster: "concord".to_owned(),
+        name: "eu-west-1".parse().unwrap(),
+        incarnation: INCARNATION,
+        feature_level: 13,
+        log_time: Default::default(),
+        wrapping_key: 1,
+        hpke_key: 1,
+        signing_public: [0; 32],
+        signing_private_wrapped: [].into(),
+        alias_revision: 0,
+        fenced: false,
+        rollback_reporters: Default::default(),
+        as_of: None,
+        restored_at: None,
+        backup_required: true,
+        covered_index: 0,
+        covered_at: None,
+        backup_store: None,
+        settled_histories: vec![SettledHistory {
+            incarnation: ANCESTOR,
+            last_index: 30,
+            is_ancestor: true,
+        }],
+    }
+}
+
+async fn backup_of(backups: &BackupStore, day: u8) -> Backup {
+    let mut all = backups.catalog().await.unwrap().readable.into_iter();
+    all.find(|backup| backup.file.time == at(day)).unwrap()
+}
+
+/// Prunes on `day`, after a rehearsal has proved the backup of `proved_day`.
+async fn prune(backups: &BackupStore, proved_day: u8, day: u8, keep: usize, retention: Duration) {
+    let deletable = backups.deletable_by(&region()).await.unwrap();
+    deletable
+        .prune(&backup_of(backups, proved_day).await, at(day), keep, retention)
+        .await
+        .unwrap();
+}
+
 /// Writes the header of a backup that was created on `day`, and prunes.
 async fn write(backups: &BackupStore, day: u8, keep: usize) -> Location {
+    let location = write_as(backups, INCARNATION, day, u64::from(day) * 10).await;
+    prune(backups, day, day, keep, Duration::ZERO).await;
+    location
+}
+
+async fn write_as(backups: &BackupStore, incarnation: Incarnation, day: u8, log_index: u64) -> Location {
     let head = Head {
         id: vec![day; 16],
-        incarnation: INCARNATION.0.to_vec(),
-        log_index: u64::from(day) * 10,
+        incarnation: incarnation.0.to_vec(),
+        log_index,
         made_at_ms: at(day).as_millisecond().unsigned_abs(),
         ..Head::default()
     };
     let piece = Writer::begin([day; 16], &head).1;
     let written = backups.write(pieces(vec![Ok(piece)]), at(day)).await.unwrap();
-    backups.prune(at(day), keep, Duration::ZERO).await.unwrap();
     written.location
 }
 
@@ -53,7 +108,7 @@ async fn pruning_keeps_exactly_the_newest() {
         write(&backups, day, usize::MAX).await;
     }
     for (keep, first_day) in [(5, 1), (4, 1), (3, 2), (1, 4)] {
-        backups.prune(at(4), keep, Duration::ZERO).await.unwrap();
+        prune(&backups, 4, 4, keep, Duration::ZERO).await;
         let expected: Vec<_> = (first_day..=4).map(at).collect();
         assert_eq!(all_times(&backups).await, expected, "keep = {keep}");
     }
@@ -107,6 +162,7 @@ async fn newest_backup_is_refused_if_its_name_is_doubtful() {
     let folder = tempfile::tempdir().unwrap();
     let backups = backups(folder.path(), "eu");
     let refusal = async |day| {
+        backups.heads.lock().unwrap().clear();
         backups
             .newest_to_restore(at(day), None)
             .await
@@ -120,7 +176,6 @@ async fn newest_backup_is_refused_if_its_name_is_doubtful() {
     );
     let (older, newer) = (write(&backups, 1, 9).await, write(&backups, 5, 9).await);
     assert_eq!(backups.newest_to_restore(at(9), None).await.unwrap(), newer);
-    assert!(refusal(4).await.contains("is dated in the future"));
     fs::copy(older.to_string(), newer.to_string()).unwrap();
     assert!(refusal(9).await.contains("renamed or replaced"));
     fs::write(newer.to_string(), "").unwrap();
@@ -134,7 +189,7 @@ async fn many_backups_do_not_displace_those_within_the_retention() {
     for day in 1..=6 {
         write(&backups, day, usize::MAX).await;
     }
-    backups.prune(at(6), 2, 4 * DAY).await.unwrap();
+    prune(&backups, 6, 6, 2, 4 * DAY).await;
     assert_eq!(all_times(&backups).await, [3, 4, 5, 6].map(at));
 }
 
@@ -182,7 +237,10 @@ async fn chain_crosses_overlaps_and_ends_at_a_gap() {
         (30, None, None),
     ] {
         let chain = backups.chain_after(INCARNATION, index).await.unwrap();
-        let found = [chain.end, chain.newest].map(|segment| segment.map(|segment| segment.last));
+        let found = [
+            chain.files.last().map(|file| file.last_index),
+            chain.newest.map(|(segment, _)| segment.last),
+        ];
         assert_eq!(found, [end, newest], "after {index}");
     }
 }
@@ -190,17 +248,71 @@ async fn chain_crosses_overlaps_and_ends_at_a_gap() {
 #[tokio::test]
 async fn only_old_segments_that_follow_no_backup_are_deleted() {
     let folder = tempfile::tempdir().unwrap();
-    let (backups, former) = (backups(folder.path(), "eu"), Incarnation([2; 16]));
-    for (day, incarnation) in [(1, INCARNATION), (2, former)] {
+    let backups = backups(folder.path(), "eu");
+    for (day, incarnation) in [(1, INCARNATION), (2, ANCESTOR), (3, FOREIGN)] {
         write(&backups, day, 9).await;
         write_segments(&backups, incarnation, &[(1, 10), (9, 11), (12, 30)]).await;
     }
     let count = async |incarnation| backups.segments_after(incarnation, 0).await.unwrap().len();
     for (cutoff, expected) in [
-        (SystemTime::now() - DAY, [3, 3]),
-        (SystemTime::now() + DAY, [2, 0]),
+        (SystemTime::now() - DAY, [3, 3, 3]),
+        (SystemTime::now() + DAY, [2, 0, 3]),
     ] {
-        backups.prune_segments(cutoff).await.unwrap();
-        assert_eq!([count(INCARNATION).await, count(former).await], expected);
+        backups
+            .deletable_by(&region())
+            .await
+            .unwrap()
+            .prune_segments(&backup_of(&backups, 3).await, cutoff)
+            .await
+            .unwrap();
+        assert_eq!(
+            [
+                count(INCARNATION).await,
+                count(ANCESTOR).await,
+                count(FOREIGN).await
+            ],
+            expected
+        );
     }
+}
+
+#[tokio::test]
+async fn pruning_keeps_other_installations_and_the_last_proved_chain() {
+    let folder = tempfile::tempdir().unwrap();
+    let backups = backups(folder.path(), "eu");
+    for (day, incarnation) in (1..).zip([
+        FOREIGN,
+        ANCESTOR,
+        INCARNATION,
+        INCARNATION,
+        INCARNATION,
+        INCARNATION,
+    ]) {
+        write_as(&backups, incarnation, day, day.into()).await;
+    }
+    prune(&backups, 4, 20, 1, DAY).await;
+    assert_eq!(all_times(&backups).await, [1, 4, 5, 6].map(at));
+}
+
+#[tokio::test]
+async fn pruning_keeps_an_ancestor_that_has_continued() {
+    let folder = tempfile::tempdir().unwrap();
+    let backups = backups(folder.path(), "eu");
+    write_as(&backups, ANCESTOR, 1, 30).await;
+    write_segments(&backups, ANCESTOR, &[(31, 31)]).await;
+    write(&backups, 9, 1).await;
+    assert_eq!(all_times(&backups).await, [1, 9].map(at));
+}
+
+#[tokio::test]
+async fn log_index_decides_which_backup_of_a_history_is_the_newest() {
+    let folder = tempfile::tempdir().unwrap();
+    let backups = backups(folder.path(), "eu");
+    write_as(&backups, ANCESTOR, 26, 30).await;
+    write_as(&backups, INCARNATION, 1, 40).await;
+    let future = write_as(&backups, INCARNATION, 25, 50).await;
+    assert_eq!(backups.newest_to_restore(at(9), None).await.unwrap(), future);
+    let newest = write_as(&backups, INCARNATION, 2, 60).await;
+    write_as(&backups, INCARNATION, 3, 45).await;
+    assert_eq!(backups.newest_to_restore(at(9), None).await.unwrap(), newest);
 }

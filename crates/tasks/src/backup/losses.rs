@@ -1,0 +1,153 @@
+//! Finds the key material that a restore or a takeover would leave behind in the backup store.
+
+use super::contents::{Origin, read_beside};
+use super::replay::{materials_added, replay};
+use super::store::timestamp;
+use super::{BackupStore, Contents, ContentsError, History, Relation, StoreError};
+use jiff::Timestamp;
+use kms_domain::State;
+use kms_domain::vocabulary::{KeyArn, MaterialId};
+use kms_keyring::Keyring;
+use kms_text::count;
+use std::fmt;
+
+/// The most materials of one history that are named.
+const NAMED_MATERIALS_MAX: usize = 1_000;
+
+/// What a state lacks of a stored history.
+pub struct Loss {
+    history: History,
+    /// The materials that only the history has, or the reason why it cannot be read.
+    materials: Result<Vec<(KeyArn, MaterialId)>, String>,
+}
+
+impl Loss {
+    /// Replays a history, and compares its end with `state`. This blocks.
+    pub(super) async fn of(store: &BackupStore, history: History, keyring: &Keyring, state: &State) -> Self {
+        let read = async {
+            let backup = history
+                .backups
+                .last()
+                .ok_or_else(|| ContentsError::Refused("it has no readable backup".to_owned()))?;
+            let mut contents = read_beside(store, backup, keyring, state).await?;
+            replay(store, &mut contents, None).await?;
+            Ok(materials_added(state, contents.state()))
+        };
+        let materials = Box::pin(read).await.map_err(|error| match error {
+            ContentsError::BrokenLog(_, reason) => reason,
+            error => error.to_string(),
+        });
+        Self { history, materials }
+    }
+
+    pub(super) fn has_no_material(&self) -> bool {
+        self.materials.as_ref().is_ok_and(Vec::is_empty)
+    }
+}
+
+impl fmt::Display for Loss {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "The {}", self.history)?;
+        if let Some(backup) = self.history.backups.last() {
+            write!(
+                f,
+                ", whose newest backup is {} with {},",
+                backup.file.location,
+                count(backup.head.keys, "key")
+            )?;
+        }
+        let materials = match &self.materials {
+            Err(reason) => {
+                return write!(
+                    f,
+                    " cannot be compared, so any of its keys may be lost: {reason}."
+                );
+            }
+            Ok(materials) if materials.is_empty() => {
+                return write!(
+                    f,
+                    " has no other key material, but may have other changes, such as revocations."
+                );
+            }
+            Ok(materials) => materials,
+        };
+        write!(
+            f,
+            " has {} that would be lost:",
+            count(materials.len(), "key material")
+        )?;
+        for (arn, id) in materials.iter().take(NAMED_MATERIALS_MAX) {
+            write!(f, "\n  {arn}  {id}")?;
+        }
+        if materials.len() > NAMED_MATERIALS_MAX {
+            write!(f, "\n  and {} more", materials.len() - NAMED_MATERIALS_MAX)?;
+        }
+        Ok(())
+    }
+}
+
+/// What the backup store has beyond the state that is being restored.
+#[derive(Default)]
+pub struct Comparison {
+    /// The time up to which the state's own history has committed entries that the state lacks.
+    pub newer_until: Option<Timestamp>,
+    /// The losses to which the operator must agree.
+    pub losses: Vec<Loss>,
+}
+
+/// Compares `contents` with every history in the store, and marks them all as settled by its restore.
+/// `replayed_to` is the last entry that a replay has applied or listed as discarded.
+///
+/// # Errors
+/// Fails if the store cannot be read.
+pub async fn compare_with_store(
+    store: &BackupStore,
+    contents: &mut Contents,
+    replayed_to: Option<u64>,
+) -> Result<Comparison, StoreError> {
+    let mut comparison = Comparison::default();
+    let Some(region) = contents.state().region().cloned() else {
+        return Ok(comparison);
+    };
+    let catalog = store.catalog().await?;
+    let own = store.history(&catalog, &region, region.incarnation).await?;
+    let others = store.other_histories(&catalog, &region).await?;
+    let own_end = own
+        .as_ref()
+        .map_or(timestamp(region.log_time.0), |own| own.ends_at);
+
+    if let Some(own) = own {
+        let mut settled = own.settled();
+        let last = contents.replay.last;
+        // A deposed leader's disk can have a longer log that lacks committed entries.
+        let was_deposed = matches!(contents.origin, Origin::Survivor(_)) && own.last_term > last.term;
+        if let Some(index) = replayed_to {
+            // If the region still runs, nobody has seen what it has written since the replay.
+            settled.last_index = settled.last_index.min(index);
+        } else if own.last_index > last.index || was_deposed {
+            comparison.newer_until = Some(own.ends_at);
+            let loss = Loss::of(store, own, &contents.keyring, contents.state()).await;
+            if !loss.has_no_material() {
+                comparison.losses.push(loss);
+            }
+        }
+        contents.settled.push(settled);
+    }
+    for history in others {
+        contents.settled.push(history.settled());
+        if history.relation != Relation::Other {
+            continue;
+        }
+        // A history that went on after it was settled, or after this one, may be the one that callers used.
+        let has_outlived = history.ends_at > own_end
+            || region
+                .settled_histories
+                .iter()
+                .any(|settled| settled.incarnation == history.incarnation);
+        let loss = Loss::of(store, history, &contents.keyring, contents.state()).await;
+        if has_outlived || !loss.has_no_material() {
+            comparison.losses.push(loss);
+        }
+    }
+    Ok(comparison)
+}

@@ -1,0 +1,106 @@
+//! The leader rehearses a restore: it replays the stored chain in memory, and decrypts every secret in the result.
+
+use super::contents::read_beside;
+use super::findings::{Cause, lock};
+use super::schedule::retry_delay;
+use super::{Backup, BackupCreator, BackupStore, Backups, ContentsError, StoreError, background, replay};
+use kms_object_store::Patience;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+use tokio::time::{Instant, sleep};
+
+/// How often the node checks whether a rehearsal is due.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+
+/// A brief outage of the store must not restart a long rehearsal.
+const PATIENCE: Patience = Patience {
+    limit: Duration::from_secs(30),
+    report: |line| tracing::debug!(line, "rehearsing a restore"),
+};
+
+/// Rehearses when the node becomes the leader, after each full backup, and at the configured interval.
+pub(super) async fn run(backups: &Backups) {
+    let mut last: Option<(jiff::Timestamp, Instant)> = None;
+    let mut failures = 0;
+    loop {
+        sleep(POLL_INTERVAL).await;
+        if !backups.creator.is_writer() {
+            last = None;
+            continue;
+        }
+        let Some(base) = lock(&backups.memory).base.clone() else {
+            continue;
+        };
+        if last.is_some_and(|(time, due)| time == base.file.time && Instant::now() < due) {
+            continue;
+        }
+
+        let began = Instant::now();
+        let result = rehearse_in_background(backups, base.clone()).await;
+        failures = if result.is_ok() { 0 } else { failures + 1 };
+        let pause = if result.is_ok() {
+            Duration::MAX
+        } else {
+            retry_delay(failures)
+        };
+        // However large the region is, repeated rehearsals take at most half of the time.
+        let pause = pause.min(backups.rehearsal_interval).max(began.elapsed());
+        last = Some((base.file.time, Instant::now() + pause));
+        record(backups, base, result);
+    }
+}
+
+fn record(backups: &Backups, base: Backup, result: Result<(), StoreError>) {
+    let mut failure = None;
+    match result {
+        Ok(()) => {
+            tracing::info!(backup = %base.file.location, "a rehearsal has proved that the region can be restored");
+            lock(&backups.memory).proof = Some((base, Instant::now()));
+            backups.must_prune.store(true, Ordering::Relaxed);
+        }
+        Err(StoreError::Damaged(reason)) => backups.report_damage(&base, reason),
+        Err(error) => failure = Some(error.to_string()),
+    }
+    backups.findings.set(Cause::RehearsalFailed, failure);
+}
+
+async fn rehearse_in_background(backups: &Backups, base: Backup) -> Result<(), StoreError> {
+    let store = BackupStore::open(&backups.config)?.with_patience(PATIENCE);
+    let creator = backups.creator.clone();
+    let result = background::run(async move || rehearse(&store, &creator, &base).await).await?;
+    result.map_err(|error| match error {
+        ContentsError::Store(error) => error,
+        ContentsError::Bucket(error) => StoreError::unreadable(error),
+        ContentsError::Damaged(location, damage) => StoreError::damaged(&location, &damage),
+        ContentsError::BrokenLog(_, reason) | ContentsError::Inconsistent(reason) => {
+            StoreError::Damaged(reason)
+        }
+        // Another backup of the same state would fail in the same way.
+        error => StoreError::Other(error.to_string()),
+    })
+}
+
+async fn rehearse(store: &BackupStore, creator: &BackupCreator, base: &Backup) -> Result<(), ContentsError> {
+    let view = creator.raft.view();
+    // Unlike the node's own store, this one reads every header anew.
+    store.catalog().await?.newest(creator.now())?;
+    let mut contents = read_beside(store, base, &creator.keyring, &view.state).await?;
+    let replayed = Box::pin(replay(store, &mut contents, None)).await?;
+
+    let signer = |state: &kms_domain::State| state.region().map(|region| region.signing_public);
+    if signer(contents.state()) != signer(&view.state) || replayed.last_index < view.state.covered_index() {
+        let location = &base.file.location;
+        return Err(StoreError::Damaged(format!(
+            "{location} and its segments do not lead to the covered index"
+        ))
+        .into());
+    }
+    contents.verify_secrets()?;
+    match creator.seal_missing_from(&base.head) {
+        Some(seal) => Err(ContentsError::Refused(format!(
+            "{} does not carry the {seal}",
+            base.file.location
+        ))),
+        None => Ok(()),
+    }
+}
