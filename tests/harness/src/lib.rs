@@ -85,6 +85,7 @@ pub mod replacement;
 pub mod restore;
 pub mod revocation;
 pub mod s3;
+pub mod s3_proxy;
 pub mod scratch;
 pub mod seals;
 pub mod service_model;

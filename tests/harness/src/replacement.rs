@@ -3,6 +3,7 @@
 
 use crate::calls::SETTLED;
 use crate::cluster::{Cluster, Endpoint};
+use crate::continuous_backup::{region_store, use_region_store};
 use crate::health::{enable_probes, has_probes};
 use crate::names::NodeName;
 use crate::packet_filter::start_node;
@@ -61,6 +62,9 @@ pub async fn start_new_node(cluster: &mut Cluster, region: &str) -> anyhow::Resu
     let newcomer = cluster.plan_node(region)?;
     if cluster.nodes().iter().any(|node| has_probes(cluster, node)) {
         enable_probes(cluster)?;
+    }
+    if region_store(cluster, region).exists() {
+        use_region_store(cluster, &newcomer)?;
     }
     start_node(cluster, &newcomer)?;
     until(

@@ -1,9 +1,9 @@
 //! The unmodified AWS SDK for Rust, without its default features, works against two regions.
 
-use aws_sdk_kms::operation::RequestId;
 use anyhow::Context;
 use aws_sdk_kms::Client;
 use aws_sdk_kms::error::ProvideErrorMetadata;
+use aws_sdk_kms::operation::RequestId;
 use aws_sdk_kms::primitives::Blob;
 use aws_sdk_kms::types::{
     DataKeySpec, DryRunModifierType, KeySpec, KeyState, KeyUsageType, SigningAlgorithmSpec,

@@ -5,18 +5,19 @@ mod access;
 
 use access::Access;
 use anyhow::Context;
-use kms_domain::feature_level::{FEATURE_LEVEL, FIRST_LEVEL};
+use kms_domain::feature_level::{CONTINUOUS_BACKUP_LEVEL, FEATURE_LEVEL, FIRST_LEVEL};
 use kms_harness::audit::export;
 use kms_harness::audit_callers::{Callers, complete};
 use kms_harness::calls::{
     SETTLED, any_kms, create_key, describe, replicate, rotation_reaches, same_state_hash, status,
 };
 use kms_harness::cluster::{Cluster, Plan};
+use kms_harness::continuous_backup::{configure, in_folder, wait_until_covered, wait_until_restorable};
 use kms_harness::ledger::{Writers, count, verify};
 use kms_harness::names::NodeName;
 use kms_harness::replacement::{add_node, lead, remove_node, start_new_node};
 use kms_harness::summary::{figure, skipped};
-use kms_harness::test_cluster::TestCluster;
+use kms_harness::test_cluster::{TestCluster, append_config};
 use kms_harness::wait::until;
 use std::env::consts::ARCH;
 use std::fs::{File, Permissions};
@@ -95,10 +96,21 @@ async fn upgrade_from(release: &str, level: u32) -> anyhow::Result<()> {
         cluster.binaries().kmsd.clone(),
     );
     unpack(&packed, &old)?;
+    // The regions share the folder, so the old one also meets the files that the upgraded one adds.
+    let has_backups = level >= CONTINUOUS_BACKUP_LEVEL;
+    let backups = if has_backups {
+        in_folder(&cluster.folder().join("backups"))?
+    } else {
+        String::new()
+    };
+    configure(&cluster, &backups)?;
     for node in cluster.nodes() {
         cluster.node(&node).start(&old, &[])?;
     }
     cluster.bring_up().await?;
+    if has_backups {
+        cluster.kmsctl(&["--context", EAST, "backup", "require", "on"])?;
+    }
     let shared = create_key(&mut any_kms(&cluster, EAST)?, true).await?;
     replicate(&cluster, EAST, WEST, &shared).await?;
     let access = Access::create(&cluster, level).await?;
@@ -114,6 +126,8 @@ async fn upgrade_from(release: &str, level: u32) -> anyhow::Result<()> {
     // A node can be replaced while the region runs mixed versions.
     let newcomer = start_new_node(&mut cluster, EAST).await?;
     add_node(&cluster, &newcomer).await?;
+    append_config(&cluster, &newcomer, &backups)?;
+    restart_with_binary(&cluster, &newcomer, &new).await?;
     remove_node(&cluster, third).await?;
     cluster.stop(third)?;
     cluster.forget_node(third)?;
@@ -128,6 +142,14 @@ async fn upgrade_from(release: &str, level: u32) -> anyhow::Result<()> {
     same_state_hash(&cluster, EAST).await?;
     access.before_the_level(&cluster).await?;
     raise_feature_level(&cluster, level, &shared).await?;
+    if has_backups {
+        for region in [EAST, WEST] {
+            wait_until_covered(&cluster, region).await?;
+            wait_until_restorable(&cluster, region).await?;
+        }
+        let adoption = cluster.kmsctl(&["--context", EAST, "backup", "adopt", "--dry-run"])?;
+        assert!(adoption.contains("has already adopted"), "{adoption}");
+    }
     let newer = access.beside_an_old_region(&cluster).await?;
 
     // After the upgrade, a rolling restart loses no audit record.

@@ -9,11 +9,11 @@ mod renewal;
 mod runbooks;
 mod seals;
 
-use kms_harness::programs::shell;
 use anyhow::Context;
 use kms_harness::cluster::Binaries;
 use kms_harness::ports::PortBlock;
 use kms_harness::process::NodeFiles;
+use kms_harness::programs::shell;
 use kms_harness::scratch::Scratch;
 use kms_harness::test_cluster::binaries;
 use kms_harness::wait::until;

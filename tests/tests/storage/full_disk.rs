@@ -253,7 +253,9 @@ async fn back_up_to_full_disk(cluster: &TestCluster, folder: &Path) -> anyhow::R
         Ok(())
     })
     .await?;
-    let left = files_in(folder)?;
+    let mut left = files_in(folder)?;
+    // The store's marker is small enough to fit.
+    left.retain(|name| !name.ends_with("-log"));
     anyhow::ensure!(left.is_empty(), "files were left behind: {left:?}");
     drop(filler);
     cluster.kmsctl(&create)?;

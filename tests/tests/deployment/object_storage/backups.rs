@@ -255,7 +255,7 @@ fn backup_problems(cluster: &Cluster) -> anyhow::Result<Vec<Value>> {
     let mut problems: Vec<Value> =
         serde_json::from_value(serde_json::from_str::<Value>(&report)?["Problems"].take())?;
     problems.retain(|problem| {
-        ["object_store_failing", "backup_missing"]
+        ["object_store_failing", "backup_missing", "restore_unproved"]
             .iter()
             .any(|code| problem["Code"] == *code)
     });
@@ -264,7 +264,8 @@ fn backup_problems(cluster: &Cluster) -> anyhow::Result<Vec<Value>> {
 
 async fn wait_for_failure(cluster: &Cluster, node: &NodeName, reason: &str) -> anyhow::Result<()> {
     until(reason, SETTLED, || async {
-        let problems = backup_problems(cluster)?;
+        let mut problems = backup_problems(cluster)?;
+        problems.retain(|problem| problem["Code"] != "restore_unproved");
         let is_expected = problems.len() == 1 && problems[0]["Summary"].to_string().contains(reason);
         ensure!(is_expected && is_failing(cluster, node), "{problems:?}");
         eprintln!("{}", problems[0]["Summary"]);

@@ -78,6 +78,14 @@ const SYNTHETIC: &[(&str, &str)] = &[
     ("KmsChangesUndone", "kms_undone_changes 2\n"),
     ("KmsBackupBehind", "kms_backup_lag_seconds 300\n"),
     ("KmsKeysAwaitBackup", "kms_backup_waiting_materials 2\n"),
+    (
+        "KmsBackupCheckFailing",
+        "kms_backup_check_failing{cause=\"damaged\"} 1\n",
+    ),
+    (
+        "KmsRestoreUnproved",
+        "kms_backup_proof_age_seconds 8000\nkms_backup_rehearsal_interval_seconds 3600\n",
+    ),
     ("KmsBackupOld", "kms_backup_age_seconds 200000\n"),
     ("KmsStandingIn", "kms_standing_in 1\n"),
     ("KmsRegionFenced", "kms_region_fenced 1\n"),

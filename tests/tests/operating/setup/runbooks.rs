@@ -3,6 +3,7 @@
 
 use super::{HEADER, Nodes, WITHIN};
 use anyhow::{Context, ensure};
+use kms_harness::continuous_backup::toggle_mount;
 use kms_harness::documented_commands::{check_output, runbook_blocks};
 use kms_harness::ports::PortBlock;
 use kms_harness::process::NodeFiles;
@@ -195,6 +196,31 @@ async fn apply_with_approvals_needs_a_second_operator() -> anyhow::Result<()> {
     assert!(printed.contains("created access key"), "{printed}");
     site.retry("kmsctl --config prod/viewers/vera/kmsctl.toml status")
         .await?;
+    site.scratch.passed();
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn apply_adopts_a_changed_backup_store_but_not_an_emptied_one() -> anyhow::Result<()> {
+    let topology = |folder| format!("backup.folder = '{folder}'\n{ONE_NODE}");
+    let mut site = Site::start(&topology("first")).await?;
+    site.run(APPLY).await?;
+    site.retry("kmsctl status | grep 'restore proved'").await?;
+    toggle_mount(&site.scratch.path().join("prod/us-east-1/node-1/first"))?;
+    assert!(!site.run(APPLY).await?.contains("adopted"));
+    site.retry("kmsctl status | grep backup_store_unknown").await?;
+
+    site.write_topology(&topology("second"))?;
+    let printed = site.run(&format!("{SETUP}\n{APPLY}")).await?;
+    assert!(printed.contains("Install the nodes' new files"), "{printed}");
+    site.nodes = Nodes::default();
+    site.start_nodes()?;
+    let printed = site.run(APPLY).await?;
+    assert!(
+        printed.contains("second as the backup store of us-east-1"),
+        "{printed}"
+    );
+    assert!(!site.run("kmsctl status").await?.contains("backup_store_unknown"));
     site.scratch.passed();
     Ok(())
 }

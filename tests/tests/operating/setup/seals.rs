@@ -102,7 +102,8 @@ async fn backup_and_shares_restore_a_region_that_lost_its_hsm() -> anyhow::Resul
     site.restore("--from after.backup", &second).await?;
 
     site.lose_nodes()?;
-    site.restore("--from before.backup", &first).await?;
+    site.restore("--from before.backup --although-behind", &first)
+        .await?;
     site.assert_no_root_key_file()?;
     site.passed();
     Ok(())
@@ -265,7 +266,7 @@ async fn region_sealed_by_a_kms_grows_and_is_restored() -> anyhow::Result<()> {
     kms.kmsctl(&["keys", "disable", &key])?;
     site.assert_fails(&verify(node, "before.backup"), "DisabledException");
     kms.kmsctl(&["keys", "enable", &key])?;
-    site.restore("--from before.backup", "").await?;
+    site.restore("--from before.backup --although-behind", "").await?;
     site.assert_no_root_key_file()?;
     site.passed();
     kms.passed();
@@ -329,7 +330,7 @@ async fn root_key_files_follow_a_rotation() -> anyhow::Result<()> {
     // This is the procedure of docs/runbooks/lost-disks.md for a backup from before a rotation.
     fs::copy(site.path("old.key"), &generated)?;
     site.lose_nodes()?;
-    site.restore("--from before.backup", "").await?;
+    site.restore("--from before.backup --although-behind", "").await?;
     site.passed();
     Ok(())
 }

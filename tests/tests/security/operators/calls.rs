@@ -34,6 +34,7 @@ const FOR_VIEWERS: &[&str] = &[
     "GetRegionIdentity",
     "ListAccessKeys",
     "ListAccounts",
+    "ListBackups",
     "ListBlocks",
     "ListKmipObjects",
     "ListOrphanedObjects",
@@ -295,6 +296,7 @@ async fn exactly_the_listed_calls_need_approval() -> anyhow::Result<()> {
         RemoveSeal: RemoveSealRequest {};
         ReplicateKmipObject: ReplicateKmipObjectRequest {};
         ReplicateKmipObject: ReplicateKmipObjectRequest { region: US.into() };
+        AdoptBackupStore: AdoptBackupStoreRequest { take_over: true };
         RequireBackup: RequireBackupRequest { required: false };
         ResetKeyPolicy: ResetKeyPolicyRequest {};
         SetAccessKeyStatus: SetAccessKeyStatusRequest { enabled: true };
@@ -316,6 +318,7 @@ async fn exactly_the_listed_calls_need_approval() -> anyhow::Result<()> {
         LinkKey: LinkKeyRequest { unlink: true };
         PromoteAfterLoss: PromoteAfterLossRequest { lost: vec!["eu-west-1".into()] };
         RemoveSeal: RemoveSealRequest { dry_run: true };
+        AdoptBackupStore: AdoptBackupStoreRequest {};
         RequireBackup: RequireBackupRequest { required: true };
         SetAccessKeyStatus: SetAccessKeyStatusRequest { enabled: false };
         SetAccountStatus: SetAccountStatusRequest { enabled: false };

@@ -3,7 +3,7 @@
 use super::{LOST, PAGE, lose_all_disks, offline, start_requiring, start_restored};
 use crate::recovery::backups::run;
 use kms_harness::calls::{CALL, SETTLED, any_kms, create_key, describe, encrypt};
-use kms_harness::continuous_backup::{in_folder, wait_until_covered};
+use kms_harness::continuous_backup::{in_folder, stored_files, wait_until_covered};
 use kms_harness::imports::{import, prepare_import};
 use kms_harness::ledger::{decrypt, within};
 use kms_harness::seals::assert_fails;
@@ -11,14 +11,6 @@ use kms_harness::test_cluster::TestCluster;
 use kms_harness::wait::until;
 use kms_proto::kms::v1::DeleteImportedKeyMaterialRequest;
 use std::fs;
-use std::path::{Path, PathBuf};
-
-fn sorted_paths(folder: &Path) -> anyhow::Result<Vec<PathBuf>> {
-    let paths = fs::read_dir(folder)?.map(|entry| Ok(entry?.path()));
-    let mut paths = paths.collect::<anyhow::Result<Vec<_>>>()?;
-    paths.sort();
-    Ok(paths)
-}
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn restore_to_an_earlier_time_undoes_a_deletion_of_material() -> anyhow::Result<()> {
@@ -108,8 +100,8 @@ async fn missing_truncated_altered_or_swapped_segment_is_reported() -> anyhow::R
         covered.push(wait_until_covered(&cluster, LOST).await?);
     }
     lose_all_disks(&mut cluster, &sections)?;
-    let backup = sorted_paths(&folder)?[0].display().to_string();
-    let segments = sorted_paths(&sorted_paths(&folder.join("test-us-east-1-log"))?[0])?;
+    let backup = stored_files(&folder, "backup")?[0].display().to_string();
+    let segments = stored_files(&folder, "segment")?;
     let ending_at = |index: u64| {
         segments
             .iter()
@@ -147,7 +139,11 @@ async fn missing_truncated_altered_or_swapped_segment_is_reported() -> anyhow::R
     }
     fs::write(target, intact)?;
     assert!(offline(&cluster, "verify-backup", &[&backup, "--replay"])?.contains("decrypted 3 keys"));
-    let named = offline(&cluster, "restore", &["--from", &backup])?;
+    assert_fails(
+        offline(&cluster, "restore", &["--from", &backup]),
+        &["3 key materials that would be lost", "--although-behind"],
+    );
+    let named = offline(&cluster, "restore", &["--from", &backup, "--although-behind"])?;
     assert!(
         named.contains("with 0 keys") && named.contains("has newer changes"),
         "{named}"
