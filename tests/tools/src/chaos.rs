@@ -18,6 +18,7 @@ pub mod faults;
 pub mod history;
 pub mod plan;
 pub mod report;
+mod restore;
 pub mod roster;
 pub mod run;
 pub mod sampler;

@@ -3,6 +3,7 @@
 
 use anyhow::Context;
 use clap::Parser;
+use kms_harness::continuous_backup::use_region_store;
 use kms_harness::health::enable_probes;
 use kms_harness::process::wait_for_stop_signal;
 use kms_harness::summary::skipped;
@@ -83,6 +84,9 @@ async fn chaos(arguments: &Arguments) -> anyhow::Result<ExitCode> {
         packet_filter::install()?;
     }
     enable_probes(&cluster)?;
+    for node in cluster.nodes() {
+        use_region_store(&cluster, &node)?;
+    }
     packet_filter::start_all_nodes(&cluster)?;
     cluster
         .bring_up()
@@ -91,6 +95,9 @@ async fn chaos(arguments: &Arguments) -> anyhow::Result<ExitCode> {
     writeln!(out, "{:>6.1} s  the cluster is up", began.elapsed().as_secs_f64())?;
     let regions = cluster.regions().to_vec();
     cluster.kmsctl(&["--context", THREE_REGIONS[0], "council", "form"])?;
+    for region in &regions {
+        cluster.kmsctl(&["--context", region, "backup", "require", "on"])?;
+    }
     let mut plan = if arguments.long {
         Plan::long(seed, &regions)
     } else {

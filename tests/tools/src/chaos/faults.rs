@@ -1,5 +1,6 @@
 //! Injects the planned faults and measures how long the cluster takes to recover.
 
+mod backups;
 mod between;
 mod half_working;
 mod machines;
@@ -120,6 +121,8 @@ impl<'a> FaultInjector<'a> {
             FaultKind::KillAll => return self.kill_all(step).await,
             FaultKind::DropPackets => return self.drop_packets(step, &leader).await,
             FaultKind::FreezeDisk => return self.freeze_disk(step, any).await,
+            FaultKind::DamageBackup => return self.damage_backup(step).await,
+            FaultKind::UnmountBackups => return self.unmount_backups(step).await,
             FaultKind::CutLinks => self.impair_links(step, FaultProxy::cut).await?,
             FaultKind::CutLinksOneWay => {
                 let way = self.some_way();

@@ -66,6 +66,10 @@ pub enum FaultKind {
     DropPackets,
     /// Freeze the file system of a leader or a follower, so that its writes hang. Needs root.
     FreezeDisk,
+    /// Delete, empty or alter a file in a region's backup store.
+    DamageBackup,
+    /// Replace a region's backup folder with an empty one, as a lost mount does, and put it back later.
+    UnmountBackups,
 }
 
 impl FaultKind {
@@ -100,6 +104,8 @@ impl fmt::Display for FaultKind {
             Self::PromoteCutOff => "partition and failover",
             Self::DropPackets => "packets dropped",
             Self::FreezeDisk => "disk frozen",
+            Self::DamageBackup => "backup damaged",
+            Self::UnmountBackups => "backups unmounted",
         })
     }
 }

@@ -39,6 +39,8 @@ impl Verdict {
 pub struct Checks {
     /// Ciphertexts decrypted at the end, counted once per region.
     pub ciphertexts: u64,
+    /// Ciphertexts decrypted by the region that was restored from its backup store.
+    pub restored_ciphertexts: u64,
     /// Acknowledged changes checked against the end state.
     pub changes: u64,
     /// Uses that got a definite response while their key was definitely disabled.
@@ -225,6 +227,7 @@ impl Report {
         }
         let Checks {
             ciphertexts,
+            restored_ciphertexts,
             changes,
             disabled: DisabledUses {
                 encrypts,
@@ -244,7 +247,8 @@ impl Report {
         )?;
         writeln!(
             text,
-            "checked: {ciphertexts} ciphertexts decrypted at the end, {changes} acknowledged changes, \
+            "checked: {ciphertexts} ciphertexts decrypted at the end and {restored_ciphertexts} after a restore, \
+             {changes} acknowledged changes, \
              {encrypts} Encrypts and {batch_items} batch items on disabled keys, \
              {audited_items} batch items in audit trails, {claims} primary role claims in {watched} polls"
         )

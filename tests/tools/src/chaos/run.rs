@@ -4,11 +4,13 @@ use crate::chaos::faults::FaultInjector;
 use crate::chaos::history::{Finding, History};
 use crate::chaos::plan::{FaultKind, Plan};
 use crate::chaos::report::{Checks, Report, missing_calls};
+use crate::chaos::restore::restore_and_decrypt;
 use crate::chaos::roster::{Roster, roster};
 use crate::chaos::sampler::Sampler;
 use crate::chaos::settle::{decrypt_all, enable_all, heal, observe, read_trails};
 use crate::chaos::traffic::callers::Load;
 use crate::chaos::traffic::keys::Keys;
+use crate::chaos::validate::observed::Observed;
 use crate::chaos::validate::{audit_counts, convergence, disabled_keys, lost_changes, primaries, readiness};
 use crate::chaos::watch::Watch;
 use kms_harness::cluster::Cluster;
@@ -92,8 +94,32 @@ pub async fn run(
         health,
         ..Checks::default()
     };
-    let found = check_end_state(injector.cluster(), &roster, &history, &mut checks).await;
+    let (mut found, observed) = check_end_state(injector.cluster(), &roster, &history, &mut checks).await;
     checks.watched = watch.stop().await;
+    drop(injector);
+    let damaged = plan
+        .steps
+        .iter()
+        .rfind(|step| step.fault.kind == FaultKind::DamageBackup);
+    if let Some(step) = damaged.or(plan.steps.last()) {
+        match Box::pin(restore_and_decrypt(
+            cluster,
+            &step.fault.region,
+            &history,
+            observed,
+        ))
+        .await
+        {
+            Ok((decrypted, failures)) => {
+                checks.restored_ciphertexts = decrypted;
+                found.extend(failures);
+            }
+            Err(error) => found.push(Finding::new(
+                "the backup store restores the region",
+                format!("{error:#}"),
+            )),
+        }
+    }
     checks.claims = u64::try_from(history.all_claims().len()).unwrap_or(u64::MAX);
     let mut findings = history.findings();
     findings.extend(found);
@@ -129,7 +155,7 @@ async fn check_end_state(
     roster: &Roster,
     history: &History,
     checks: &mut Checks,
-) -> Vec<Finding> {
+) -> (Vec<Finding>, Observed) {
     let mut findings = Vec::new();
     if let Err(error) = heal(cluster, roster, CONVERGED_WITHIN).await {
         findings.push(Finding::new(
@@ -159,7 +185,7 @@ async fn check_end_state(
                 "the recovered cluster serves requests",
                 format!("{error:#}"),
             ));
-            return findings;
+            return (findings, Observed::new());
         }
     };
     findings.extend(convergence::disagreements(&observed));
@@ -175,5 +201,5 @@ async fn check_end_state(
     let (decrypted, failures) = decrypt_all(roster, history, &observed).await;
     checks.ciphertexts = decrypted;
     findings.extend(failures);
-    findings
+    (findings, observed)
 }
