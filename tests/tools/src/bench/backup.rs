@@ -1,6 +1,8 @@
 //! Measures the cost of continuous backup to an S3 server on the same machine, its lag, and the memory of a
 //! long replay.
 
+pub mod checks;
+
 use crate::bench::operations::{CALLERS, Connections, Fixture, Operation};
 use crate::bench::report::{Figure, Threshold, median};
 use crate::bench::run::Settings;

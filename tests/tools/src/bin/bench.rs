@@ -94,6 +94,8 @@ enum Part {
     Audit,
     /// Measure the cost and the lag of continuous backup, and a replay of ten log entries for each of `--keys`.
     Backup,
+    /// Measure what rehearsals of a restore cost Encrypt with `--keys`, and the S3 traffic of an idle day.
+    Rehearsal,
     /// Measure searches in a long audit trail. Ten million records need 3 GiB of disk.
     Search {
         /// Number of records to generate on one node, spread over a month.
@@ -290,6 +292,7 @@ async fn run_once(arguments: &Arguments, settings: &Settings) -> anyhow::Result<
     // These parts start their own clusters.
     let figures = match &arguments.part {
         Some(Part::Backup) => Some(Box::pin(backup::measure(settings)).await?),
+        Some(Part::Rehearsal) => Some(Box::pin(backup::checks::measure(settings)).await?),
         Some(Part::Kmip) => Some(Box::pin(kmip::measure(settings)).await?),
         Some(Part::Recovery) => Some(Box::pin(recovery::measure(settings)).await?),
         Some(Part::Sizing) => Some(Box::pin(sizing::measure(settings)).await?),
