@@ -226,6 +226,20 @@ groups:
         annotations:
           summary: "The newest backup of {{ $labels.region }} is {{ $value | humanizeDuration }} old."
           runbook: "The leader's log gives the reason, such as a full disk or a missing folder: docs/operations/backups.md."
+      - alert: KmsBackupCheckFailing
+        expr: max by (region, cause) (kms_backup_check_failing) == 1
+        for: 2m
+        labels: { severity: warning }
+        annotations:
+          summary: "A check of the backup store of {{ $labels.region }} reports {{ $labels.cause }}."
+          runbook: "A restore may fail or lack keys. `kmsctl status` gives the next command: docs/operations/backups.md."
+      - alert: KmsRestoreUnproved
+        expr: min by (region) (kms_backup_proof_age_seconds) > 2 * max by (region) (kms_backup_rehearsal_interval_seconds)
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "No node of {{ $labels.region }} has recently proved that its backups restore."
+          runbook: "`kmsctl status` gives the reason: docs/operations/backups.md."
       - alert: KmsBackupBehind
         expr: max by (region) (kms_backup_lag_seconds < +Inf) > 60
         for: 2m
