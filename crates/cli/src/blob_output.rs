@@ -9,6 +9,7 @@ use zeroize::Zeroizing;
 
 use crate::failure::Failure;
 use crate::output::{Column, Format};
+use crate::output_file::{STDOUT, is_same_file, is_stream};
 use crate::payload::{self, Encoding};
 use crate::{json, output};
 
@@ -75,6 +76,14 @@ pub(crate) struct Part<'a> {
     pub(crate) destination: Option<&'a Path>,
 }
 
+impl Part<'_> {
+    fn path(&self) -> &Path {
+        self.destination
+            .filter(|path| !payload::is_standard(path))
+            .unwrap_or(Path::new(STDOUT))
+    }
+}
+
 /// All blobs of a response, with destinations that do not conflict.
 #[derive(Clone, Debug)]
 pub(crate) struct Parts<'a> {
@@ -84,9 +93,10 @@ pub(crate) struct Parts<'a> {
 }
 
 impl<'a> Parts<'a> {
-    /// Fails if one blob is sent to standard output while another has no file. Call this before sending the
-    /// request, so that no generated secret is lost.
+    /// Fails if one blob is sent to standard output while another has no file, or if a file is unwritable or
+    /// would replace another blob. Call this before sending the request, so that no generated secret is lost.
     pub(crate) fn new(parts: Vec<Part<'a>>) -> Result<Self, Failure> {
+        check_files(&parts)?;
         let standard = |part: &&Part<'_>| part.destination.is_some_and(payload::is_standard);
         let Some(alone) = parts.iter().find(standard).map(|part| part.option) else {
             return Ok(Self {
@@ -127,6 +137,25 @@ impl<'a> Parts<'a> {
         }
         output::print(format, &response, || output::record(&response, lines))
     }
+}
+
+fn check_files(parts: &[Part<'_>]) -> Result<(), Failure> {
+    for part in parts.iter().filter(|part| part.path() != STDOUT) {
+        let path = part.path();
+        payload::check_place(path)?;
+        let shares_file = |other: &&Part<'_>| other.option != part.option && is_same_file(path, other.path());
+        if !is_stream(path)
+            && let Some(other) = parts.iter().find(shares_file)
+        {
+            return Err(Failure::Usage(format!(
+                "{} and {} would both write {}: give each its own file",
+                part.option,
+                other.option,
+                path.display()
+            )));
+        }
+    }
+    Ok(())
 }
 
 fn remove(response: &mut Value, member: &str) {

@@ -4,7 +4,6 @@
 
 mod approval;
 mod arguments;
-mod atomic_file;
 mod aws_profiles;
 mod blob_output;
 mod commands;
@@ -18,6 +17,7 @@ mod json;
 mod key_file;
 mod options;
 mod output;
+mod output_file;
 mod pages;
 mod parse;
 mod payload;

@@ -1,17 +1,18 @@
 //! Reads and writes secrets and blobs, as binary or base64, using files or the standard streams.
 
-use std::fs::{self, File};
+use std::fs::File;
 use std::io::{self, Read, Write};
 use std::path::Path;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use kms_text::atomic_file::{self, AtomicFile, PRIVATE};
 use zeroize::Zeroizing;
 
-use crate::atomic_file::{cannot_write, folder_of};
 use crate::failure::Failure;
 use crate::input::Input;
 use crate::output;
+use crate::output_file::{cannot_write, is_stream, open_stream, standard_output, sync_stream};
 
 /// How blobs are written and read.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -122,25 +123,23 @@ fn read(path: &Path, bytes_max: usize) -> Result<Option<Zeroizing<Vec<u8>>>, Fai
     Ok((bytes.len() <= bytes_max).then_some(bytes))
 }
 
-/// Atomically replaces `path` with a new file of mode 0600. An existing pipe or device is written to
-/// directly. If `path` is `None` or `-`, writes to standard output.
+/// Atomically and durably replaces `path` with a new file of mode 0600. An existing pipe or device is written
+/// to directly. If `path` is `None` or `-`, writes to standard output.
 pub(crate) fn write(path: Option<&Path>, bytes: &[u8]) -> Result<(), Failure> {
     let Some(path) = path.filter(|path| !is_standard(path)) else {
-        return output::print_bytes(bytes);
+        output::print_bytes(bytes)?;
+        let synced = standard_output().and_then(|stream| sync_stream(&stream));
+        return synced.map_err(cannot_write(Path::new("standard output")));
     };
-    let action = || format!("cannot write {}", path.display());
-    if fs::metadata(path).is_ok_and(|found| !found.is_file()) {
-        let mut file = File::options()
-            .write(true)
-            .open(path)
-            .map_err(Failure::local(action()))?;
-        return file.write_all(bytes).map_err(Failure::local(action()));
-    }
-    let mut file = temp_file_beside(path)?;
-    file.write_all(bytes).map_err(Failure::local(action()))?;
-    file.persist(path)
-        .map_err(|error| Failure::local(action())(error.error))?;
-    Ok(())
+    let write = || {
+        if !is_stream(path) {
+            return atomic_file::write(path, bytes, PRIVATE);
+        }
+        let mut stream = open_stream(path)?;
+        stream.write_all(bytes)?;
+        sync_stream(&stream)
+    };
+    write().map_err(cannot_write(path))
 }
 
 /// Fails if [`write()`] could not write to `path`. Call this before requesting a secret that would otherwise
@@ -149,19 +148,16 @@ pub(crate) fn check_place(path: &Path) -> Result<(), Failure> {
     if is_standard(path) {
         return Ok(());
     }
-    match fs::metadata(path) {
-        Ok(found) if found.is_dir() => Err(Failure::Usage(format!(
+    if path.is_dir() {
+        return Err(Failure::Usage(format!(
             "cannot write {}: it is a directory",
             path.display()
-        ))),
-        Ok(found) if !found.is_file() => Ok(()),
-        _ => temp_file_beside(path).map(drop),
+        )));
     }
-}
-
-/// Creates a temporary file with mode 0600 in the directory of `path`. It is deleted when dropped.
-fn temp_file_beside(path: &Path) -> Result<tempfile::NamedTempFile, Failure> {
-    tempfile::NamedTempFile::new_in(folder_of(path)).map_err(cannot_write(path))
+    if !is_stream(path) {
+        AtomicFile::new(path, PRIVATE).map_err(cannot_write(path))?;
+    }
+    Ok(())
 }
 
 /// Decodes base64 from UTF-8 or UTF-16 text, ignoring white space.

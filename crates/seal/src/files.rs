@@ -1,15 +1,13 @@
-//! Writes files atomically and durably.
+//! Writes and erases the files of seals, and leaves no copy of their former contents.
 
+use kms_text::atomic_file::{AtomicFile, folder_of, sync_folder_of};
 use rustix::process::geteuid;
 use std::fs::{self, File};
 use std::io::{self, Read, Write};
-use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt};
-use std::path::{Path, PathBuf};
+use std::os::unix::fs::{DirBuilderExt, MetadataExt};
+use std::path::Path;
 
-pub(crate) fn folder_of(path: &Path) -> &Path {
-    let parent = path.parent().filter(|parent| !parent.as_os_str().is_empty());
-    parent.unwrap_or(Path::new("."))
-}
+const UNFINISHED: &str = "unfinished";
 
 /// Creates a folder and its missing parents durably, with mode 0700.
 pub(crate) fn create_folder(path: &Path) -> io::Result<()> {
@@ -24,31 +22,25 @@ pub(crate) fn create_folder(path: &Path) -> io::Result<()> {
 
 /// Creates a file with mode 0600, unless it exists. The file appears only when it is complete.
 pub(crate) fn create(path: &Path, bytes: &[u8]) -> io::Result<()> {
-    let temporary = write_temporary(path, bytes)?;
-    let linked = match fs::hard_link(&temporary, path) {
-        // Removable media often have file systems without hard links.
-        Err(_) if path.symlink_metadata().is_err() => fs::rename(&temporary, path),
-        linked => linked,
-    };
-    drop(fs::remove_file(&temporary));
-    linked?;
-    sync_folder_of(path)
+    write_temporary(path, bytes)?.create()
 }
 
 /// Creates or replaces a file, and overwrites its former contents.
 pub(crate) fn replace(path: &Path, bytes: &[u8]) -> io::Result<()> {
     let former = File::options().write(true).open(path);
     let temporary = write_temporary(path, bytes)?;
-    give_to_owner_of(if path.exists() { path } else { folder_of(path) }, &temporary);
-    fs::rename(&temporary, path).inspect_err(|_| drop(fs::remove_file(&temporary)))?;
-    sync_folder_of(path)?;
+    give_to_owner_of(
+        if path.exists() { path } else { folder_of(path) },
+        temporary.temporary_path(),
+    );
+    temporary.replace()?;
     former.into_iter().for_each(overwrite);
     Ok(())
 }
 
 /// Deletes a file and any copy that an interrupted [`replace`] left, and overwrites their contents.
 pub(crate) fn erase(path: &Path) -> io::Result<()> {
-    let temporary = temporary_of(path);
+    let temporary = path.with_added_extension(UNFINISHED);
     if temporary.exists() {
         erase(&temporary)?;
     }
@@ -68,26 +60,12 @@ fn overwrite(mut file: File) {
     }
 }
 
-fn temporary_of(path: &Path) -> PathBuf {
-    path.with_added_extension("unfinished")
-}
-
 /// Writes `bytes` beside `path`. Every writer uses the same name, so that a crash leaves no lasting copy.
-fn write_temporary(path: &Path, bytes: &[u8]) -> io::Result<PathBuf> {
-    let temporary = temporary_of(path);
-    drop(fs::remove_file(&temporary));
-    let mut file = File::options()
-        .write(true)
-        .create_new(true)
-        .mode(0o600)
-        .open(&temporary)?;
-    match file.write_all(bytes).and_then(|()| file.sync_all()) {
-        Ok(()) => Ok(temporary),
-        Err(error) => {
-            drop(fs::remove_file(&temporary));
-            Err(error)
-        }
-    }
+fn write_temporary(path: &Path, bytes: &[u8]) -> io::Result<AtomicFile> {
+    drop(fs::remove_file(path.with_added_extension(UNFINISHED)));
+    let temporary = AtomicFile::with_extension(path, UNFINISHED)?;
+    temporary.file().write_all(bytes)?;
+    Ok(temporary)
 }
 
 /// Lets the node's user access what `sudo kmsd` writes in that user's folders.
@@ -110,10 +88,6 @@ pub(crate) fn lock_folder_of(path: &Path) -> Option<File> {
     File::open(folder_of(path))
         .ok()
         .filter(|folder| folder.lock().is_ok())
-}
-
-fn sync_folder_of(path: &Path) -> io::Result<()> {
-    File::open(folder_of(path))?.sync_all()
 }
 
 #[cfg(test)]

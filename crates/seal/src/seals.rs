@@ -21,6 +21,7 @@ use crate::{
 };
 use kms_crypto::wrap::{RootKey, RootKeyId};
 use kms_hsm::WorkerCommand;
+use kms_text::atomic_file::folder_of;
 use std::collections::BTreeMap;
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
@@ -277,7 +278,7 @@ impl Seals {
         let (path, bytes) = (self.path(), seal::encode(&after));
         // This enforces the limits, so that the node never writes a file that it cannot read.
         seal::decode(&bytes).map_err(SealError::Invalid)?;
-        files::create_folder(files::folder_of(&path))
+        files::create_folder(folder_of(&path))
             .and_then(|()| files::replace(&path, &bytes))
             .map_err(SealError::io(WHAT, &path))
     }

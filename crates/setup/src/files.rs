@@ -1,8 +1,7 @@
-//! Reads text files, and writes files atomically with a chosen mode.
+//! Reads text files, and writes files atomically and durably with a chosen mode.
 
 use anyhow::Context;
-use std::io::{ErrorKind, Write};
-use std::os::unix::fs::OpenOptionsExt;
+use std::io::ErrorKind;
 use std::path::Path;
 
 /// Atomically writes a file with mode 0600.
@@ -27,19 +26,8 @@ pub(crate) fn write_executable(path: &Path, bytes: &[u8]) -> anyhow::Result<()> 
 }
 
 fn write_with_mode(path: &Path, bytes: &[u8], mode: u32) -> anyhow::Result<()> {
-    let temporary = path.with_extension(format!("tmp-{}", std::process::id()));
-    let mut file = std::fs::OpenOptions::new()
-        .write(true)
-        .create(true)
-        .truncate(true)
-        .mode(mode)
-        .open(&temporary)
-        .with_context(|| format!("cannot write {}", temporary.display()))?;
-    // Sync before the rename, so that a power failure cannot leave an empty file under the final name.
-    file.write_all(bytes)
-        .and_then(|()| file.sync_all())
-        .with_context(|| format!("cannot write {}", temporary.display()))?;
-    std::fs::rename(&temporary, path).with_context(|| format!("cannot write {}", path.display()))
+    kms_text::atomic_file::write(path, bytes, mode)
+        .with_context(|| format!("cannot write {}", path.display()))
 }
 
 /// Creates a folder and any missing parents, with mode 0700.
@@ -53,18 +41,6 @@ pub fn private_folder(path: &Path) -> anyhow::Result<()> {
         .mode(0o700)
         .create(path)
         .with_context(|| format!("cannot create {}", path.display()))
-}
-
-/// Like [`write_private`], and also syncs the folder, so that the file survives a power failure.
-///
-/// # Errors
-/// If the file cannot be written. The error includes the path.
-pub fn write_durable(path: &Path, bytes: &[u8]) -> anyhow::Result<()> {
-    write_private(path, bytes)?;
-    let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty());
-    std::fs::File::open(folder.unwrap_or(Path::new(".")))
-        .and_then(|folder| folder.sync_all())
-        .with_context(|| format!("cannot write {}", path.display()))
 }
 
 /// Reads a text file in UTF-8 or UTF-16, without its byte-order mark.

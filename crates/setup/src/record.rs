@@ -4,7 +4,7 @@
 //! distinguishes the two even when the region has no peers. It also shows which pairings and council seats an
 //! operator has removed on purpose.
 
-use crate::files::{read_toml, write_durable};
+use crate::files::{read_toml, write_private};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -52,7 +52,7 @@ impl RegionRecord {
             "# Written by `kmsctl setup apply`. Keep this file: it prevents a second bootstrap of {region}.\n{}",
             toml::to_string(self)?
         );
-        write_durable(&Self::path(out, region), text.as_bytes())
+        write_private(&Self::path(out, region), text.as_bytes())
     }
 
     /// Returns whether the region may have existed on other disks than the empty ones with these store ids.

@@ -1,7 +1,9 @@
-//! Text helpers shared by the binaries: reading text, PEM and secret files, terminal escaping, and plurals.
+//! Helpers shared by the binaries: reading text, PEM and secret files, writing files, terminal escaping, and
+//! plurals.
 //!
 //! Files may hold secrets, so intermediate buffers are zeroized and errors never quote a file's content.
 
+pub mod atomic_file;
 mod encoding;
 mod pem;
 mod plural;

@@ -9,7 +9,9 @@ use crate::runs::until;
 fn leftover_files(regions: &Regions) -> Vec<String> {
     let entries = fs::read_dir(regions.folder()).unwrap();
     let names = entries.map(|entry| entry.unwrap().file_name().into_string().unwrap());
-    names.filter(|name| name.contains("backup")).collect()
+    names
+        .filter(|name| name.contains("backup") || name.starts_with(".tmp"))
+        .collect()
 }
 
 #[test]

@@ -2,9 +2,10 @@
 //! be read-only. A renewal changes no identity, key or CA, so pins hold and it needs no approval.
 
 use super::credentials::provider;
+use kms_text::atomic_file;
 use rustls_pki_types::CertificateDer;
-use std::fs::{DirBuilder, File};
-use std::io::{self, Write};
+use std::fs::DirBuilder;
+use std::io;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use x509_parser::oid_registry::OID_X509_EXT_AUTHORITY_KEY_IDENTIFIER;
@@ -126,13 +127,8 @@ fn issuer_key_id(certificate: &X509Certificate<'_>) -> Option<Vec<u8>> {
 pub(super) fn store(path: &Path, certificate: &[u8]) -> io::Result<()> {
     let folder = path.parent().unwrap_or(path);
     DirBuilder::new().recursive(true).mode(0o700).create(folder)?;
-    let temporary = path.with_extension("new");
-    let mut file = File::create(&temporary)?;
-    file.write_all(certificate)?;
-    file.sync_all()?;
-    std::fs::rename(&temporary, path)?;
-    File::open(folder)?.sync_all()?;
-    File::open(folder.join(".."))?.sync_all()
+    atomic_file::write(path, certificate, 0o644)?;
+    atomic_file::sync_folder_of(folder)
 }
 
 #[cfg(test)]

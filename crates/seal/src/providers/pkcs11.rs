@@ -15,6 +15,7 @@ use kms_crypto::SecretBytes;
 use kms_crypto::seal::key_of;
 use kms_crypto::wrap::RootKey;
 use kms_hsm::{Cause, MemberConfig, MemberError, OaepHash, Token, WorkerCommand};
+use kms_text::atomic_file::folder_of;
 use kms_text::secret_file;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -189,7 +190,7 @@ impl Hsm {
             }
             Err(error) if error.cause == Cause::PinRejected => {
                 let digest = self.digest_of(&pin).await?;
-                let written = files::create_folder(files::folder_of(&self.record))
+                let written = files::create_folder(folder_of(&self.record))
                     .and_then(|()| files::replace(&self.record, digest.as_bytes()));
                 *unwritten = written.err().map(|error| {
                     tracing::warn!(file = %self.record.display(), %error, "cannot record the rejected PIN");

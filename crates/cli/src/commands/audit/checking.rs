@@ -17,10 +17,10 @@ use kms_trail::{Finding, Report, Verifier, link_of, node_of, trail_name};
 use serde_json::{Value, json};
 
 use super::{ANSWER_BYTES_MAX, TIMEOUT};
-use crate::atomic_file::{AtomicFile, cannot_write};
 use crate::connection::{Connection, Repeat};
 use crate::failure::Failure;
 use crate::output::{Column, Format};
+use crate::output_file::{cannot_write, start_large};
 use crate::session::Session;
 use crate::{json as message, output, pages};
 
@@ -293,8 +293,8 @@ pub(super) async fn read(
 }
 
 pub(super) async fn export(session: &Session, sources: &Sources, out: &Path) -> Result<(), Failure> {
-    let file = AtomicFile::create(out, ".audit-")?;
-    let mut writer = io::BufWriter::new(file.writer());
+    let file = start_large(out)?;
+    let mut writer = io::BufWriter::new(kms_backup::PeriodicSyncWriter::new(file.file()));
     let mut on_line = |line: &[u8]| {
         writer
             .write_all(line)
@@ -305,7 +305,7 @@ pub(super) async fn export(session: &Session, sources: &Sources, out: &Path) -> 
     writer
         .into_inner()
         .map_err(|error| cannot_write(out)(error.into_error()))?;
-    file.finish()?;
+    file.create().map_err(cannot_write(out))?;
     print_report(session.format(), &report)
 }
 

@@ -1,9 +1,10 @@
 //! `kmsctl context`: lists the configured contexts and sets the default.
 
+use std::io::Write;
 use std::path::Path;
-use std::{fs, io};
 
 use clap::Subcommand;
+use kms_text::atomic_file::{AtomicFile, PRIVATE};
 use serde_json::{Value, json};
 
 use crate::config::{self, Config};
@@ -77,16 +78,11 @@ fn set_default(path: &Path, name: &str) -> Result<(), Failure> {
         );
         return Err(Failure::Usage(message));
     }
-    let folder = path
-        .parent()
-        .filter(|folder| !folder.as_os_str().is_empty())
-        .unwrap_or(Path::new("."));
-    let file = tempfile::NamedTempFile::new_in(folder).map_err(Failure::local(action()))?;
-    let mode = fs::metadata(path)
-        .map_err(Failure::local(action()))?
-        .permissions();
-    fs::write(file.path(), changed)
-        .and_then(|()| fs::set_permissions(file.path(), mode))
-        .and_then(|()| file.persist(path).map(drop).map_err(io::Error::from))
-        .map_err(Failure::local(action()))
+    let write = || {
+        let file = AtomicFile::new(path, PRIVATE)?;
+        file.file().write_all(changed.as_bytes())?;
+        file.file().set_permissions(path.metadata()?.permissions())?;
+        file.replace()
+    };
+    write().map_err(Failure::local(action()))
 }

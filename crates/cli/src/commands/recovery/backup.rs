@@ -16,12 +16,12 @@ use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 use tonic::Streaming;
 
-use crate::atomic_file::{AtomicFile, cannot_write};
 use crate::confirm::confirm;
 use crate::connection::Repeat;
 use crate::exit_code::ExitCode;
 use crate::failure::Failure;
 use crate::output::Column;
+use crate::output_file::{cannot_write, start_large};
 use crate::session::Session;
 use crate::{json as message, output};
 
@@ -127,8 +127,8 @@ impl BackupCommand {
 
 /// Downloads a backup and verifies it before moving it to `out`. Returns the result of the verification.
 async fn create(session: &Session, out: &Path) -> Result<Checked, Failure> {
-    let file = AtomicFile::create(out, ".backup-")?;
-    let mut writer = file.writer();
+    let file = start_large(out)?;
+    let mut writer = kms_backup::PeriodicSyncWriter::new(file.file());
     let connection = session.admin(TIMEOUT)?;
     let send = async |channel, request| {
         let client = AdminClient::new(channel).max_decoding_message_size(2 * FRAME_BYTES_MAX);
@@ -141,8 +141,8 @@ async fn create(session: &Session, out: &Path) -> Result<Checked, Failure> {
     while let Some(piece) = pieces.message().await.map_err(broken)? {
         writer.write_all(&piece.data).map_err(cannot_write(out))?;
     }
-    let checked = check_file(file.path())?;
-    file.finish()?;
+    let checked = check_file(file.temporary_path())?;
+    file.create().map_err(cannot_write(out))?;
     Ok(checked)
 }
 

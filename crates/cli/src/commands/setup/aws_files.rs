@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use kms_setup::files::{private_folder, read_text, write_durable};
+use kms_setup::files::{private_folder, read_text, write_private};
 use kms_setup::topology::{Listener, Node};
 use zeroize::Zeroizing;
 
@@ -47,7 +47,7 @@ impl<'a> AwsFiles<'a> {
     pub(super) fn mark_pending(&self) -> Result<(), Failure> {
         let text = b"`kmsctl setup apply` has not finished creating the first access key. Run it again.\n";
         private_folder(&self.folder)
-            .and_then(|()| write_durable(&self.pending, text))
+            .and_then(|()| write_private(&self.pending, text))
             .map_err(file_error)
     }
 
@@ -120,9 +120,9 @@ impl<'a> AwsFiles<'a> {
         let updated = existing.replace(&previous, &start(endpoint));
         let changed = updated != *existing;
         if changed {
-            write_durable(&self.config, updated.as_bytes()).map_err(file_error)?;
+            write_private(&self.config, updated.as_bytes()).map_err(file_error)?;
         }
-        write_durable(&record, endpoint.as_bytes()).map_err(file_error)?;
+        write_private(&record, endpoint.as_bytes()).map_err(file_error)?;
         Ok(changed)
     }
 }
@@ -137,7 +137,7 @@ fn add_section(path: &Path, heading: &str, settings: &str) -> Result<bool, Failu
         return Ok(false);
     }
     let text = Zeroizing::new(format!("{}\n\n{heading}\n{settings}", existing.trim_end()));
-    write_durable(path, text.trim_start().as_bytes()).map_err(file_error)?;
+    write_private(path, text.trim_start().as_bytes()).map_err(file_error)?;
     Ok(true)
 }
 

@@ -1,18 +1,19 @@
 //! The output of a batch command: standard output, or a new file that gets its name only when it is complete.
 
 use std::borrow::Cow;
-use std::fs::{self, File};
+use std::fs::File;
 use std::io::{self, IsTerminal, Write};
-use std::os::fd::AsFd;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use kms_text::atomic_file::AtomicFile;
 use kms_text::escape_for_terminal;
-use tempfile::TempPath;
 use zeroize::Zeroizing;
 
-use crate::atomic_file::{cannot_write, folder_of, require_absent};
 use crate::failure::Failure;
+use crate::output_file::{
+    cannot_write, is_stream, open_stream, require_absent, standard_output, sync_stream,
+};
 use crate::payload;
 
 /// The output for results. It has no buffer, so that each write is either complete or has failed.
@@ -20,8 +21,8 @@ pub(super) struct Destination {
     file: Arc<File>,
     /// The name for messages.
     name: PathBuf,
-    /// The file's present and final paths, if this run has created it.
-    created: Option<(TempPath, PathBuf)>,
+    /// The unfinished file and its final path, if this run has created it.
+    created: Option<(AtomicFile, PathBuf)>,
 }
 
 impl Destination {
@@ -36,22 +37,19 @@ impl Destination {
             })
         };
         let Some(path) = path.filter(|path| !payload::is_standard(path)) else {
-            let descriptor = io::stdout().as_fd().try_clone_to_owned();
-            return existing(Path::new("standard output"), descriptor.map(File::from));
+            return existing(Path::new("standard output"), standard_output());
         };
         // Opening a folder's name fails here, and not only when the finished file is renamed.
         let is_folder_name = path.as_os_str().as_encoded_bytes().ends_with(b"/");
-        if is_folder_name || fs::metadata(path).is_ok_and(|found| !found.is_file()) {
-            return existing(path, File::options().write(true).open(path));
+        if is_folder_name || is_stream(path) {
+            return existing(path, open_stream(path));
         }
         let name = path.with_added_extension("partial");
         require_absent(path)?;
         require_absent(&name)?;
-        let mut builder = tempfile::Builder::new();
-        builder.prefix(name.file_name().unwrap_or_default()).rand_bytes(0);
-        let file = builder.tempfile_in(folder_of(path));
-        let (file, mut partial) = file.map_err(cannot_write(path))?.into_parts();
-        partial.disable_cleanup(true);
+        let mut partial = AtomicFile::with_extension(path, "partial").map_err(cannot_write(path))?;
+        let file = partial.file().try_clone().map_err(cannot_write(path))?;
+        partial.keep_unfinished(true);
         Ok(Self {
             file: Arc::new(file),
             name,
@@ -94,20 +92,16 @@ impl Destination {
     /// Syncs a created file and durably gives it its final name. Never replaces a file.
     pub(super) fn finish(self) -> Result<(), Failure> {
         let Some((partial, path)) = self.created else {
-            return Ok(());
+            return sync_stream(&self.file).map_err(cannot_write(&self.name));
         };
-        self.file.sync_all().map_err(cannot_write(&self.name))?;
-        let renamed = partial.persist_noclobber(&path).map_err(|error| error.error);
-        let doing = format!("cannot rename {} to {}", self.name.display(), path.display());
-        renamed
-            .and_then(|()| File::open(folder_of(&path))?.sync_all())
-            .map_err(Failure::local(doing))
+        let doing = format!("cannot save {} as {}", self.name.display(), path.display());
+        partial.create().map_err(Failure::local(doing))
     }
 
     /// Ends a run that has stopped early, and returns the name of the output. An empty file is removed.
     pub(super) fn abandon(self) -> PathBuf {
         if let Some((mut partial, _)) = self.created {
-            partial.disable_cleanup(!self.file.metadata().is_ok_and(|found| found.len() == 0));
+            partial.keep_unfinished(!self.file.metadata().is_ok_and(|found| found.len() == 0));
         }
         self.name
     }
