@@ -17,6 +17,11 @@ pub(crate) struct SocketFile {
 
 /// Listens at `path` with mode 0600. It replaces a socket that a killed process has left, but no other file.
 pub(crate) async fn listen(path: &Path) -> io::Result<(UnixListener, SocketFile)> {
+    if path.as_os_str().as_encoded_bytes().starts_with(b"@") {
+        return Err(io::Error::other(
+            "any local process could use an abstract socket; give the path of a file",
+        ));
+    }
     remove_stale(path).await?;
     let socket = UnixSocket::new_stream()?;
     socket.bind(path).map_err(|error| match error.kind() {

@@ -310,6 +310,7 @@ async fn plugin_guards_its_socket_and_stops_on_signals() -> anyhow::Result<()> {
         .exits(&["--socket", "credentials"], 1, "is not a socket")
         .await?;
     assert!(credentials.is_file());
+    plugin.exits(&["--socket", "@kms"], 1, "abstract socket").await?;
 
     let (mut process, _) = plugin.start().await?;
     assert_eq!(socket.metadata()?.permissions().mode() & 0o777, 0o600);
