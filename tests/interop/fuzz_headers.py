@@ -153,7 +153,7 @@ def unsigned(rng, request):
 
 def too_little_signed(rng, request):
     names = ["content-type", "host", "x-amz-date", "x-amz-target"]
-    names.remove(rng.choice(names))
+    names.remove(rng.choice(names[1:]))
     request.signed = rng.choice([names, ["host"], [""], names[::-1], ["Host", "X-Amz-Date"]])
 
 

@@ -189,7 +189,6 @@ SIGNED = {
     "target unsigned": (set_field("signed", ["content-type", "host", "x-amz-date"]), MISMATCH),
     "date unsigned": (set_field("signed", ["content-type", "host", "x-amz-target"]), MISMATCH),
     "host unsigned": (set_field("signed", ["content-type", "x-amz-date", "x-amz-target"]), MISMATCH),
-    "content type unsigned": (set_field("signed", ["host", "x-amz-date", "x-amz-target"]), MISMATCH),
 }
 
 STS_ALTERED = {
@@ -219,6 +218,22 @@ def what_is_right_is_accepted():
     with_hash = describe()
     with_hash.add("X-Amz-Content-Sha256", hashlib.sha256(with_hash.body).hexdigest())
     assert answer_to(with_hash.bytes()).status == 200
+
+
+def unsigned_headers_cannot_change_the_operation():
+    """The SDKs for PHP and Java 1 leave Content-Type unsigned, and that for .NET its user agent."""
+    for content_type in (wire.JSON, wire.FORM, "text/plain"):
+        kms, sts = (
+            answer_to(
+                request.drop("Content-Type").sign().add("Content-Type", content_type).add("X-Amz-User-Agent", "a").bytes()
+            )
+            for request in (describe(), identity())
+        )
+        assert kms.json().keys() == {"Plaintext"}, (content_type, kms)
+        if content_type == wire.FORM:
+            assert b"<Arn>" in sts.body, sts
+        else:
+            must_be(sts, *MISMATCH, content_type)
 
 
 def what_is_altered_after_signing_is_refused_by_name():
@@ -532,6 +547,7 @@ def what_is_no_http_ends_the_connection():
 
 PROMISES = [
     what_is_right_is_accepted,
+    unsigned_headers_cannot_change_the_operation,
     what_is_altered_after_signing_is_refused_by_name,
     what_is_signed_for_another_place_time_or_key_is_refused_by_name,
     a_signature_ends_with_its_window,

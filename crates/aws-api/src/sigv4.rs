@@ -4,9 +4,9 @@
 //!    read. It rejects repeated ones, takes the time only from X-Amz-Date, and requires a session token
 //!    exactly for temporary access keys.
 //! 2. [`signing_keys`] derives the key for the signature's day, region and service.
-//! 3. [`verify()`] checks the signature over the [`canonical_request`]. It must cover the body, `host`, every
-//!    `x-amz-*` header and any `content-type`. Otherwise a signature for DescribeKey could also be valid for
-//!    ScheduleKeyDeletion.
+//! 3. [`verify()`] checks the signature over the [`canonical_request`]. It must cover the body, `host` and the
+//!    `x-amz-*` headers. Otherwise a signature for DescribeKey could also be valid for ScheduleKeyDeletion.
+//!    `content-type` may be unsigned: it only selects a service, which must be that of the signed scope.
 //! 4. [`replays`] lets each signature make one change. SigV4 itself would let anyone who captured a request
 //!    resend it for five minutes.
 //!

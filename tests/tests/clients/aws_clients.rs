@@ -13,7 +13,7 @@ const REGIONS: [&str; 2] = ["us-east-1", "eu-west-1"];
 
 /// The programs in `tests/interop`, with the client that each one tests. A program prints one line for each
 /// check that passes.
-const PROGRAMS: [(Runtime, &str, &str); 9] = [
+const PROGRAMS: [(Runtime, &str, &str); 10] = [
     (Runtime::Python, "boto3_calls.py", "boto3"),
     (
         Runtime::Python,
@@ -47,6 +47,7 @@ const PROGRAMS: [(Runtime, &str, &str); 9] = [
         "encryption_sdk_calls.mjs",
         "Encryption SDK for JavaScript",
     ),
+    (Runtime::Node, "sdk_v2_calls.mjs", "SDK for JavaScript, version 2"),
 ];
 
 #[tokio::test(flavor = "multi_thread")]

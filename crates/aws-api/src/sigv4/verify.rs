@@ -61,8 +61,9 @@ fn check_signed_headers(signed: &[&str], headers: &HeaderMap, service: AwsServic
     if service.is_json() {
         require_signed("x-amz-target", signed)?;
     }
+    // The SDK for .NET does not sign its user agent, which no operation reads.
     for name in headers.keys().map(HeaderName::as_str) {
-        if name == "content-type" || name.starts_with("x-amz-") {
+        if name.starts_with("x-amz-") && name != "x-amz-user-agent" {
             require_signed(name, signed)?;
         }
     }

@@ -33,7 +33,7 @@ const QUERY_PIECES: &[(&str, &str)] = &[
     ("%00%ff", "%00%FF"),
 ];
 
-const HEADER_NAMES: &[&str] = &["date", "my", "my-header", "x-amz-user-agent"];
+const HEADER_NAMES: &[&str] = &["date", "my", "my-header", "x-amz-api-version"];
 const HEADER_VALUES: &[&str] = &["", "a", "A b c", "a,b", "\"a b\"", "a\tb", "a \t b", "é"];
 
 /// Changes to a signed request. Some of them leave the signature valid.
@@ -41,7 +41,7 @@ const ALTERATIONS: &[fn(&mut ReceivedRequest)] = &[
     |r| r.body = Bytes::from_static(b"{}"),
     |r| r.set("host", "127.0.0.1:7206"),
     |r| r.set("x-amz-date", "20150830T123601Z"),
-    |r| r.set("x-amz-user-agent", "a"),
+    |r| r.set("x-amz-api-version", "a"),
     |r| r.set("date", "20150830T123601Z"),
     |r| r.add("my-header", ""),
     |r| drop(r.parts.headers.remove("my")),
@@ -153,8 +153,7 @@ async fn verify_with_library(request: ReceivedRequest, service: &str) -> Result<
         std::future::ready(response.map_err(BoxError::from))
     };
     let mut keys = service_for_signing_key_fn(signing_key);
-    let mut required =
-        VecSignedHeaderRequirements::new(&["host", "x-amz-date"], &["content-type"], &["x-amz-"]);
+    let mut required = VecSignedHeaderRequirements::new(&["host", "x-amz-date"], &[] as &[&str], &["x-amz-"]);
     if service == "kms" {
         required.add_always_present("x-amz-target");
     }

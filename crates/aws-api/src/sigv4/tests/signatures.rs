@@ -148,8 +148,8 @@ fn request_altered_after_signing_is_rejected_with_the_cause() {
         ),
         (
             "an unsigned x-amz header",
-            |r| r.set("x-amz-user-agent", "x"),
-            "InvalidSignatureException: 'x-amz-user-agent' must be a 'SignedHeader' in the AWS Authorization.",
+            |r| r.set("x-amz-api-version", "x"),
+            "InvalidSignatureException: 'x-amz-api-version' must be a 'SignedHeader' in the AWS Authorization.",
         ),
         (
             "a session token",
@@ -228,7 +228,6 @@ fn signature_that_omits_a_required_header_is_rejected() {
     for (left_out, signed) in [
         ("x-amz-target", vec!["content-type", "host", "x-amz-date"]),
         ("x-amz-date", vec!["content-type", "host", "x-amz-target"]),
-        ("content-type", vec!["host", "x-amz-date", "x-amz-target"]),
     ] {
         let signing = describe_key().with(|s| s.signed = signed);
         assert_eq!(
