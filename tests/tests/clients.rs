@@ -5,6 +5,7 @@ mod aws_clients;
 mod forwarding;
 mod grpc;
 mod http_proxies;
+mod mongodb;
 mod one_endpoint;
 mod rust_sdk;
 mod several_addresses;

@@ -6,8 +6,6 @@ loopback, and SPARE_PORT is the first of 40 unused ports.
 
 import os
 import re
-import socket
-import subprocess
 import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -18,7 +16,7 @@ from kmip.core.enums import KMIPVersion
 from kmip.pie.client import ProxyKmipClient
 
 sys.path.append(str(Path(__file__).parents[1]))
-from waiting import until
+from servers import server as server
 
 PAGE = Path(__file__).parents[3] / "docs/guides/kmip.md"
 KMIP_PORT = int(os.environ["KMIP_PORT"])
@@ -61,23 +59,3 @@ def refused(kind: type[Exception], words: str) -> Iterator[None]:
         assert words in str(error), f"expected {words!r} in: {error}"
     else:
         raise AssertionError(f"expected a failure with {words!r}")
-
-
-@contextmanager
-def server(port: int, program: Path, *arguments: str) -> Iterator[None]:
-    """Starts a program, and waits until it listens. It ends with the body, or when this script is killed."""
-    log = Path(f"{program.name}.log").absolute()
-    with log.open("w") as file:
-        process = subprocess.Popen(["setpriv", "--pdeathsig", "KILL", program, *arguments], stdout=file, stderr=file)
-
-    def is_listening() -> bool:
-        assert process.poll() is None, f"{program.name} has exited:\n{log.read_text()[-3000:]}"
-        with socket.create_connection(("127.0.0.1", port)):
-            return True
-
-    try:
-        until(f"{program.name} to listen (see {log})", is_listening, OSError, within_s=180)
-        yield
-    finally:
-        process.kill()
-        process.wait()

@@ -136,7 +136,7 @@ impl Detached {
             .split_once("\r\n\r\n")
             .context("the response has no head")?;
         let status = head.split(' ').nth(1).context("no status")?.parse()?;
-        Ok((status, head.to_owned(), body.to_owned()))
+        Ok((status, head.to_lowercase(), body.to_owned()))
     }
 
     /// Sends a request as the console's own page does, and returns the status and the JSON of the response.

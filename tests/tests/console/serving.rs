@@ -20,7 +20,7 @@ const WITHIN: Duration = Duration::from_secs(60);
 
 struct Response {
     status: u16,
-    /// The status line and the headers.
+    /// The status line and the headers, in lower case.
     head: String,
     body: Vec<u8>,
 }
@@ -34,7 +34,7 @@ async fn send(port: u16, request: &str, host: &str, header: &str) -> anyhow::Res
     tokio::time::timeout(WITHIN, stream.read_to_end(&mut bytes)).await??;
     let end = bytes.windows(4).position(|four| four == b"\r\n\r\n");
     let body = bytes.split_off(end.context("the response has no head")? + 4);
-    let head = String::from_utf8(bytes)?;
+    let head = String::from_utf8(bytes)?.to_lowercase();
     let status = head.split(' ').nth(1).context("no status")?.parse()?;
     Ok(Response { status, head, body })
 }

@@ -73,6 +73,8 @@ impl Protocols {
         let header_bytes_max = usize::try_from(limits.header_bytes_max).unwrap_or(usize::MAX);
         builder
             .http1()
+            // MongoDB's libmongocrypt recognizes `Content-Length` only as AWS spells it.
+            .title_case_headers(true)
             // The idle timeout includes the time for the next request's headers, so hyper needs no timer.
             .header_read_timeout(None)
             .max_buf_size(header_bytes_max.max(BUFFER_BYTES_MIN));

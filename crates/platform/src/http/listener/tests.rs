@@ -246,7 +246,7 @@ async fn idle_connection_gets_connection_close_during_shutdown() {
     while TcpStream::connect(serving.address).await.is_ok() {}
     silent.write_all(POST).await.unwrap();
     let text = read_response(&mut silent).await;
-    assert!(text.contains("connection: close\r\n"), "{text}");
+    assert!(text.contains("Connection: close\r\n"), "{text}");
     assert!(is_ended(&mut silent).await);
     timeout(LONG_WAIT, serving.ended).await.unwrap().unwrap();
 }
