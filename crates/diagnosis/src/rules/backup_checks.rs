@@ -1,4 +1,4 @@
-//! What the leader's inspections and rehearsals have found in the backup store.
+//! Reports problems from the leader's inspections and rehearsals of the backup store.
 
 use super::backups::{backup_state, continuous_backup};
 use crate::text::duration;

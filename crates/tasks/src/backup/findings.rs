@@ -1,4 +1,4 @@
-//! What the checks of the backup store have found. Status calls read this instead of the store, which may hang.
+//! The results of the backup store checks. Status calls read them instead of the store, which may hang.
 
 use metrics::gauge;
 use std::collections::BTreeMap;

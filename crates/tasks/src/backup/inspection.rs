@@ -20,7 +20,7 @@ const INTERVAL_MAX: Duration = Duration::from_secs(90);
 /// How often a node checks whether it leads.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The most files that are read at once. This leaves a thread and connections to the archiver.
+/// The limit on concurrent file reads. This leaves a thread and connections to the archiver.
 const READS_MAX: usize = 3;
 
 pub(super) async fn run(backups: &Backups, health: &StoreHealth) {

@@ -14,7 +14,7 @@ use std::fmt;
 /// The most materials of one history that are named.
 const NAMED_MATERIALS_MAX: usize = 1_000;
 
-/// What a state lacks of a stored history.
+/// The key material that a stored history has and a state lacks.
 pub struct Loss {
     history: History,
     /// The materials that only the history has, or the reason why it cannot be read.
@@ -86,7 +86,7 @@ impl fmt::Display for Loss {
     }
 }
 
-/// What the backup store has beyond the state that is being restored.
+/// The result of comparing the backup store with the state that is being restored.
 #[derive(Default)]
 pub struct Comparison {
     /// The time up to which the state's own history has committed entries that the state lacks.
@@ -122,7 +122,7 @@ pub async fn compare_with_store(
         // A deposed leader's disk can have a longer log that lacks committed entries.
         let was_deposed = matches!(contents.origin, Origin::Survivor(_)) && own.last_term > last.term;
         if let Some(index) = replayed_to {
-            // If the region still runs, nobody has seen what it has written since the replay.
+            // A region that still runs may have written entries that the replay did not check.
             settled.last_index = settled.last_index.min(index);
         } else if own.last_index > last.index || was_deposed {
             comparison.newer_until = Some(own.ends_at);
@@ -138,7 +138,7 @@ pub async fn compare_with_store(
         if history.relation != Relation::Other {
             continue;
         }
-        // A history that went on after it was settled, or after this one, may be the one that callers used.
+        // A history that continued after it was settled, or after this one, may be the one that callers used.
         let has_outlived = history.ends_at > own_end
             || region
                 .settled_histories

@@ -40,7 +40,7 @@ const READ_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a backup waits for the one that the node is already writing.
 const TURN_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// What the node has learned about its store since it started.
+/// The node's in-memory state of its backup store.
 #[derive(Default)]
 pub(super) struct Memory {
     /// The age of the newest backup, as last measured.
@@ -76,11 +76,11 @@ pub struct Backups {
     pub(super) writing: tokio::sync::Mutex<()>,
     /// Held while the store is examined, which may adopt it.
     pub(super) examining: tokio::sync::Mutex<()>,
-    /// Tells the schedule that a full backup may be needed.
+    /// Signals to the schedule that a full backup may be needed.
     pub(super) requested: Notify,
-    /// Tells the archiver that the store may no longer hold what it has uploaded.
+    /// Signals to the archiver that uploaded files may be missing from the store.
     pub(super) must_examine: AtomicBool,
-    /// Tells the schedule that a rehearsal may have made older backups unnecessary.
+    /// Signals to the schedule that a rehearsal may have made older backups unnecessary.
     pub(super) must_prune: AtomicBool,
     /// When this node last saw every change covered, in milliseconds since the Unix epoch.
     all_covered_at_ms: AtomicU64,

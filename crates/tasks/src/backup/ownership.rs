@@ -30,7 +30,7 @@ pub struct Adoption {
     pub is_adopted: bool,
     /// Whether another incarnation owns the store, or has a history in it that is not settled.
     pub is_takeover: bool,
-    /// What the region lacks of those histories.
+    /// The key material in those histories that the region lacks.
     pub losses: Vec<Loss>,
     previous_marker: Option<Marker>,
 }

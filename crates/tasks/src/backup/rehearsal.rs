@@ -82,7 +82,7 @@ async fn rehearse_in_background(backups: &Backups, base: Backup) -> Result<(), S
 
 async fn rehearse(store: &BackupStore, creator: &BackupCreator, base: &Backup) -> Result<(), ContentsError> {
     let view = creator.raft.view();
-    // Unlike the node's own store, this one reads every header anew.
+    // This store was just opened, so it has no cached headers and reads them all.
     store.catalog().await?.newest(creator.now())?;
     let mut contents = read_beside(store, base, &creator.keyring, &view.state).await?;
     let replayed = Box::pin(replay(store, &mut contents, None)).await?;

@@ -13,7 +13,7 @@ use std::sync::Arc;
 /// The size limit of a backup's header, most of which is its seals.
 const HEAD_BYTES_MAX: u64 = kms_seal::ENCODED_BYTES_MAX as u64 + SHORT_HEAD_BYTES;
 
-/// The most headers that are read at once.
+/// The limit on concurrent header reads.
 const READS_MAX: usize = 4;
 
 /// How far a backup's name may be ahead of its header.

@@ -20,7 +20,7 @@ pub enum Relation {
     Ancestor,
     /// The region has given it up.
     Abandoned,
-    /// It may have changes that the region lacks, and nobody has decided about them.
+    /// It may have changes that the region lacks, and no operator has agreed to discard them.
     Other,
 }
 
