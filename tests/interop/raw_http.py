@@ -330,6 +330,18 @@ def a_body_announced_too_large_is_refused_unread():
     assert answer_to(largest.bytes()).status == 200
 
 
+def a_client_that_writes_before_it_reads_gets_the_rejection():
+    signed, unsigned = describe(), describe()
+    unsigned.authorization = ""
+    for request, status in ((signed, 413), (unsigned, 400)):
+        request.body += b" " * (5 << 19)
+        data = request.bytes()
+        for _ in range(20):
+            with Connection(CALLER) as connection:
+                connection.socket.sendall(data)
+                assert connection.answer().status == status
+
+
 def a_chunked_body_without_end_is_cut_off():
     request = describe().sign().add("Transfer-Encoding", "chunked")
     chunk = b"10000\r\n" + b" " * 65_536 + b"\r\n"
@@ -554,6 +566,7 @@ PROMISES = [
     a_change_is_carried_out_once,
     a_slow_call_is_decided_on_what_is_true_when_it_has_come,
     a_body_announced_too_large_is_refused_unread,
+    a_client_that_writes_before_it_reads_gets_the_rejection,
     a_chunked_body_without_end_is_cut_off,
     what_is_slow_is_ended_in_its_time,
     bodies_that_never_come_keep_nobody_out,

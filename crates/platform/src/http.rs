@@ -3,6 +3,7 @@
 mod body;
 mod body_memory;
 mod connection;
+mod lingering;
 mod listener;
 mod open_connections;
 mod secret_buffer;

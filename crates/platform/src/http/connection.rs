@@ -5,6 +5,7 @@
 //! therefore hold a slot for a limited time. A connection without an authenticated request can be evicted at
 //! any time.
 
+use super::lingering::Lingering;
 use super::open_connections::OpenConnection;
 use crate::config::Limits;
 use bytes::Bytes;
@@ -111,6 +112,7 @@ impl Protocols {
         S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
     {
         let activity = Arc::new(Activity::start(self.header_time, self.idle_time));
+        let stream = Lingering::new(stream, stop.clone());
         let shared = Arc::new(Shared { api, open, stop });
         let service = {
             let (activity, shared) = (Arc::clone(&activity), Arc::clone(&shared));
