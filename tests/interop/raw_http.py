@@ -236,6 +236,12 @@ def unsigned_headers_cannot_change_the_operation():
             must_be(sts, *MISMATCH, content_type)
 
 
+def a_retry_of_the_sdk_for_php_creates_one_key():
+    request = Request(CALLER, b"{}", "CreateKey").drop("amz-sdk-invocation-id").add("aws-sdk-invocation-id", uuid.uuid4().hex)
+    first, second = (answer_to(request.bytes()).json()["KeyMetadata"]["KeyId"] for _ in range(2))
+    assert first == second
+
+
 def what_is_altered_after_signing_is_refused_by_name():
     for make, altered in ((describe, ALTERED), (identity, STS_ALTERED)):
         for about, (alter, told) in altered.items():
@@ -560,6 +566,7 @@ def what_is_no_http_ends_the_connection():
 PROMISES = [
     what_is_right_is_accepted,
     unsigned_headers_cannot_change_the_operation,
+    a_retry_of_the_sdk_for_php_creates_one_key,
     what_is_altered_after_signing_is_refused_by_name,
     what_is_signed_for_another_place_time_or_key_is_refused_by_name,
     a_signature_ends_with_its_window,

@@ -4,6 +4,7 @@ Usage: sts_calls.py REGION KMSCTL KMSCTL_CONFIG
 The node's configuration must name the user `object-store` of the first account as the service s3.
 """
 
+import json
 import subprocess
 import sys
 import urllib.parse
@@ -16,6 +17,7 @@ from botocore.auth import S3SigV4Auth, SigV4Auth, SigV4QueryAuth
 from botocore.awsrequest import AWSRequest
 from botocore.httpsession import URLLib3Session
 from cases import run_all
+from waiting import until
 
 REGION, KMSCTL, KMSCTL_CONFIG = sys.argv[1:]
 ADMIN, OTHER_ADMIN = (boto3.Session(profile_name=f"{name}-{REGION}") for name in ("concord", "concord-2"))
@@ -196,8 +198,53 @@ def signed_parameters_may_be_in_the_query_string():
     assert "SignatureDoesNotMatch" in URLLib3Session().send(altered.prepare()).text
     twice = AWSRequest("POST", f"{ENDPOINT}/?Action=GetCallerIdentity", data="Action=GetSessionToken")
     assert "MalformedQueryString" in send(twice).text
-    presigned = send(AWSRequest("GET", f"{ENDPOINT}/?Action=GetCallerIdentity"), SigV4QueryAuth)
-    assert "IncompleteSignature" in presigned.text, presigned.text
+
+
+def fetch(url, method="GET", headers=None):
+    return URLLib3Session().send(AWSRequest(method, url, headers=headers).prepare())
+
+
+def older_sdks_may_sign_for_the_global_endpoint():
+    assert REGION != "us-east-1"
+    older = ADMIN.client("sts", region_name="us-east-1", config=CLIENT)
+    assert assume(older, ROLE).get_caller_identity()["Account"] == ACCOUNT
+    refused("SignatureDoesNotMatch", ADMIN.client("sts", region_name="us-west-2", config=CLIENT).get_caller_identity)
+    refused("InvalidSignatureException", ADMIN.client("kms", region_name="us-east-1", config=CLIENT).list_keys)
+
+
+def a_presigned_get_caller_identity_proves_the_identity():
+    for sts in (STS, assume(STS, ROLE)):
+        arn = sts.get_caller_identity()["Arn"]
+        for method in ("GET", "POST"):
+            url = sts.generate_presigned_url("get_caller_identity", HttpMethod=method)
+            assert f"<Arn>{arn}</Arn>" in fetch(url, method).text
+        response = json.loads(fetch(url, "POST", {"Accept": "application/json"}).text)
+        assert response["GetCallerIdentityResponse"]["GetCallerIdentityResult"]["Arn"] == arn
+    # A signed header binds the proof to one verifier.
+    bound = AWSRequest("GET", f"{ENDPOINT}/?Action=GetCallerIdentity", headers={"x-k8s-aws-id": "one"})
+    assert send(bound, SigV4QueryAuth).status_code == 200
+    for headers in ({}, {"x-k8s-aws-id": "another"}):
+        assert "SignatureDoesNotMatch" in fetch(bound.url, headers=headers).text
+
+
+def a_presigned_request_cannot_be_altered_or_outlive_its_key():
+    _, key = new_user("presigner")
+    presign = partial(sts_with(key).generate_presigned_url, HttpMethod="GET")
+    url, brief = presign("get_caller_identity", ExpiresIn=600), presign("get_caller_identity", ExpiresIn=1)
+    for altered, error in [
+        (url.replace("Expires=600", "Expires=900"), "SignatureDoesNotMatch"),
+        (url.replace("Expires=600", "Expires=soon"), "IncompleteSignature"),
+        (url + "&more=1", "SignatureDoesNotMatch"),
+        (url + "&Action=GetSessionToken", "MalformedQueryString"),
+        (presign("get_session_token"), "Only GetCallerIdentity may be presigned"),
+        (presign("assume_role", ROLE), "Only GetCallerIdentity may be presigned"),
+        (IAM.generate_presigned_url("list_users", HttpMethod="GET"), "Only GetCallerIdentity may be presigned"),
+    ]:
+        assert error in fetch(altered).text, (error, fetch(altered).text)
+    until("the signature to expire", lambda: "Signature expired" in fetch(brief).text, ())
+    assert fetch(url).status_code == 200
+    IAM.delete_access_key(UserName="presigner", AccessKeyId=key["AccessKeyId"])
+    assert "InvalidClientTokenId" in fetch(url).text
 
 
 def forwarded_requests_are_canonicalized_as_sigv4_specifies():
@@ -233,6 +280,9 @@ run_all([
     bad_session_tags_are_invalid_parameter_values,
     the_limit_of_role_chaining_is_named,
     signed_parameters_may_be_in_the_query_string,
+    older_sdks_may_sign_for_the_global_endpoint,
+    a_presigned_get_caller_identity_proves_the_identity,
+    a_presigned_request_cannot_be_altered_or_outlive_its_key,
     forwarded_requests_are_canonicalized_as_sigv4_specifies,
     a_plus_sign_is_not_a_hex_digit,
 ])

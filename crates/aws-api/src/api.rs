@@ -14,9 +14,9 @@ use crate::forwarding::{PeerRegion, RegionForwarder};
 use crate::kms::PendingResponse;
 use crate::refusal::Refusal;
 use crate::sigv4::{
-    AuthHeaders, AwsService, ReplayGuard, Signed, {self},
+    AuthHeaders, AwsService, Presigned, ReplayGuard, Signed, {self},
 };
-use crate::{batch, json, kms, query, request};
+use crate::{batch, json, kms, query, request, sts};
 use bytes::Bytes;
 use futures_util::FutureExt;
 use http::header::{AUTHORIZATION, CACHE_CONTROL, CONTENT_TYPE, USER_AGENT};
@@ -69,7 +69,7 @@ enum Outcome {
 enum OtherScope {
     /// A paired region, to which the request is forwarded unless this region stands in for it.
     Peer(Arc<PeerRegion>),
-    /// A region that clients sign for when they call IAM. The request runs here.
+    /// A region that clients sign for when they call IAM or STS. The request runs here.
     Global(Box<Authenticator>),
 }
 
@@ -154,7 +154,13 @@ impl AwsApi {
             .instrument(tracing::debug_span!("http", request_id))
             .await;
         let mut response = match outcome {
-            Ok(Outcome::Local(body)) => response(StatusCode::OK, protocol, request_id, parts.headers, body),
+            Ok(Outcome::Local(body)) => {
+                let content_type = match sts::accepts_json(&parts) {
+                    true => sts::JSON,
+                    false => content_type(protocol),
+                };
+                response(StatusCode::OK, content_type, request_id, parts.headers, body)
+            }
             Ok(Outcome::Forwarded(response)) => response,
             Err(refusal) => {
                 let refusal = self.retryable_if_fenced(refusal, protocol);
@@ -200,6 +206,9 @@ impl AwsApi {
     where
         B: Body<Data = Bytes>,
     {
+        if protocol == AwsService::Sts {
+            Presigned::move_to_headers(parts)?;
+        }
         if protocol == AwsService::Sts && !parts.headers.contains_key(AUTHORIZATION) {
             let session = Box::pin(self.assume_with_web_identity((request_id, from), parts, body)).await?;
             *is_authenticated = true;
@@ -293,10 +302,7 @@ impl AwsApi {
             Err(refusal) => refusal,
         };
         let peer = forwarder.and_then(|forwarder| forwarder.peer_in_scope(own, &parts.headers, protocol));
-        let global = || {
-            self.global_iam_authenticator(&parts.headers, protocol)
-                .map(Box::new)
-        };
+        let global = || self.global_authenticator(&parts.headers, protocol).map(Box::new);
         let scope = (peer.map(OtherScope::Peer))
             .or_else(|| global().map(OtherScope::Global))
             .ok_or(refusal)?;
@@ -304,14 +310,22 @@ impl AwsApi {
         Ok((auth, Some(scope)))
     }
 
-    /// Returns an authenticator for an IAM request that is signed for `us-east-1` or for a paired region.
+    /// Returns an authenticator for a request to a global service that is signed for another region.
     ///
     /// In AWS, IAM has one global endpoint, and clients sign either for `us-east-1` or for their own region.
-    /// Every region therefore accepts all of these scopes.
-    fn global_iam_authenticator(&self, headers: &HeaderMap, protocol: AwsService) -> Option<Authenticator> {
-        let region = sigv4::scope_region(headers).filter(|_| protocol == AwsService::Iam)?;
-        let region: RegionName = region.parse().ok()?;
-        let is_known = region.as_str() == GLOBAL_REGION || self.authenticator.is_paired_with(&region);
+    /// Every region therefore accepts all of these scopes. Older SDKs treat STS as global too. Sessions belong
+    /// to a region, so that scope is accepted only if it does not name a paired region.
+    fn global_authenticator(&self, headers: &HeaderMap, protocol: AwsService) -> Option<Authenticator> {
+        let region = sigv4::scope_region(headers)?.parse::<RegionName>().ok()?;
+        let (is_global, is_paired) = (
+            region.as_str() == GLOBAL_REGION,
+            self.authenticator.is_paired_with(&region),
+        );
+        let is_known = match protocol {
+            AwsService::Iam => is_global || is_paired,
+            AwsService::Sts => is_global && !is_paired,
+            AwsService::Kms | AwsService::CloudTrail => false,
+        };
         let is_other = region != *self.authenticator.region();
         (is_known && is_other).then(|| self.authenticator.for_region(region))
     }
@@ -343,7 +357,7 @@ impl AwsApi {
         signed: Signed<'_>,
     ) -> Result<PendingResponse<'_>, Refusal> {
         let operation = request::operation(&signed.parts.headers)?;
-        let invocation = signed.parts.headers.get(&request::INVOCATION_ID);
+        let invocation = request::invocation_id(&signed.parts.headers);
         let is_change = operation.is_change();
         let account = incoming.context.caller.principal().account();
         if is_change {
@@ -424,7 +438,7 @@ pub(crate) fn parse_request_head(
 ) -> Result<AuthHeaders, Refusal> {
     request::check_method_and_uri(parts, protocol)?;
     request::fill_host_header(parts)?;
-    sigv4::parse_auth_headers(&parts.headers, protocol, region, now)
+    sigv4::parse_auth_headers(&parts.headers, Presigned::of(parts), protocol, region, now)
 }
 
 impl RequestHandler for AwsApi {
@@ -437,16 +451,20 @@ impl RequestHandler for AwsApi {
     }
 }
 
+fn content_type(protocol: AwsService) -> HeaderValue {
+    if protocol.is_json() { JSON } else { XML }
+}
+
 /// Builds a response. It reuses the memory of `headers`, but none of their contents.
 fn response(
     status: StatusCode,
-    protocol: AwsService,
+    content_type: HeaderValue,
     request_id: String,
     mut headers: HeaderMap,
     body: Bytes,
 ) -> Response<Full<Bytes>> {
     headers.clear();
-    headers.insert(CONTENT_TYPE, if protocol.is_json() { JSON } else { XML });
+    headers.insert(CONTENT_TYPE, content_type);
     // A UUID is always a valid header value.
     if let Ok(id) = HeaderValue::try_from(request_id) {
         headers.insert(REQUEST_ID, id);
@@ -477,7 +495,7 @@ fn error_response(refusal: &Refusal, protocol: AwsService, request_id: &str) -> 
     tracing::debug!(code = error.code, request_id, "rejected a request");
     response(
         error.status,
-        protocol,
+        content_type(protocol),
         request_id.to_owned(),
         HeaderMap::new(),
         body,

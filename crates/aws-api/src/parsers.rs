@@ -32,7 +32,8 @@ pub fn round_trips(operation: Operation, body: &[u8]) -> Option<bool> {
 
 /// Returns the access key named by the authentication headers, if they are valid for this region and time.
 pub fn claimed_key(headers: &HeaderMap, region: &RegionName, now: Timestamp) -> Option<AccessKeyId> {
-    let auth = sigv4::parse_auth_headers(headers, request::protocol(headers, None), region, now).ok()?;
+    let auth =
+        sigv4::parse_auth_headers(headers, None, request::protocol(headers, None), region, now).ok()?;
     Some(auth.access_key)
 }
 

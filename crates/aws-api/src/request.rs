@@ -10,8 +10,8 @@ use kms_domain::Operation;
 use kms_service::call::REQUEST_ID_HEADER;
 use zeroize::Zeroizing;
 
-/// The header in which SDKs send the same id with a request and its retries.
 pub(crate) static INVOCATION_ID: HeaderName = HeaderName::from_static(REQUEST_ID_HEADER);
+static PHP_INVOCATION_ID: HeaderName = HeaderName::from_static("aws-sdk-invocation-id");
 
 /// The header that names the operation of an AWS JSON request.
 pub(crate) static TARGET: HeaderName = HeaderName::from_static("x-amz-target");
@@ -32,6 +32,13 @@ pub(crate) fn protocol(headers: &HeaderMap, query: Option<&str>) -> AwsService {
         false if is_cloudtrail(headers) => AwsService::CloudTrail,
         false => AwsService::Kms,
     }
+}
+
+/// Returns the id that an SDK sends with a request and its retries.
+pub(crate) fn invocation_id(headers: &HeaderMap) -> Option<&HeaderValue> {
+    headers
+        .get(&INVOCATION_ID)
+        .or_else(|| headers.get(&PHP_INVOCATION_ID))
 }
 
 fn is_cloudtrail(headers: &HeaderMap) -> bool {
@@ -58,7 +65,7 @@ pub(crate) fn is_grpc(headers: &HeaderMap) -> bool {
 }
 
 /// Accepts `POST /`. The query protocol may also have parameters in the query string, and may then use GET. A
-/// signature in the query string is never accepted.
+/// signature must have been moved to the headers.
 ///
 /// # Errors
 /// Names the part of the request line that is wrong.
@@ -73,7 +80,7 @@ pub(crate) fn check_method_and_uri(parts: &Parts, protocol: AwsService) -> Resul
     match parts.uri.query() {
         None => Ok(()),
         Some(query) if query.contains("X-Amz-Signature") => Err(Refusal::Incomplete(
-            "A signature in the query is not accepted; sign the headers.".to_owned(),
+            "Only GetCallerIdentity may be presigned; sign the headers.".to_owned(),
         )),
         Some(_) if has_parameters => Ok(()),
         Some(_) => Err(Refusal::WrongEndpoint(

@@ -1,4 +1,4 @@
-//! Verifies AWS Signature Version 4. Only signatures in the Authorization header are accepted.
+//! Verifies AWS Signature Version 4. Only GetCallerIdentity may be [`presigned`].
 //!
 //! 1. [`auth_headers`] checks the format, scope and age of the authentication headers, before the body is
 //!    read. It rejects repeated ones, takes the time only from X-Amz-Date, and requires a session token
@@ -17,6 +17,7 @@
 mod auth_headers;
 mod canonical_request;
 mod presented_request;
+mod presigned;
 mod query_string;
 mod replays;
 mod signing_keys;
@@ -27,6 +28,7 @@ mod verify;
 
 pub(crate) use auth_headers::{AuthHeaders, parse_auth_headers, scope_region, scope_service};
 pub(crate) use presented_request::PresentedRequest;
+pub(crate) use presigned::Presigned;
 pub(crate) use replays::ReplayGuard;
 pub(crate) use signing_keys::{KeyScope, MalformedSecret, SigningKey, SigningKeys};
 pub(crate) use verify::{Signed, verify};

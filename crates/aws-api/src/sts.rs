@@ -1,11 +1,35 @@
 //! STS GetCallerIdentity, which many tools call first. The operations that start sessions are in
 //! `iam/sessions.rs`.
 
+use crate::sigv4::Presigned;
+use http::HeaderValue;
+use http::header::ACCEPT;
+use http::request::Parts;
 use kms_iam::{CallerIdentity, ResponseValue};
 use sha2::{Digest, Sha256};
 
 /// The operation's name.
 pub(crate) const GET_CALLER_IDENTITY: &str = "GetCallerIdentity";
+
+pub(crate) const JSON: HeaderValue = HeaderValue::from_static("application/json");
+
+/// Whether the verifier of a presigned request asks for JSON, as aws-iam-authenticator does.
+pub(crate) fn accepts_json(parts: &Parts) -> bool {
+    Presigned::of(parts).is_some()
+        && parts
+            .headers
+            .get(ACCEPT)
+            .is_some_and(|accepted| *accepted == JSON)
+}
+
+/// Encodes the result of [`caller_identity`] as JSON.
+pub(crate) fn json_response(identity: &ResponseValue, request_id: &str) -> String {
+    let response = serde_json::json!({
+        "GetCallerIdentityResult": identity.to_json(),
+        "ResponseMetadata": { "RequestId": request_id },
+    });
+    serde_json::json!({ "GetCallerIdentityResponse": response }).to_string()
+}
 
 /// Builds the response to GetCallerIdentity.
 pub(crate) fn caller_identity(caller: &CallerIdentity) -> ResponseValue {

@@ -64,8 +64,11 @@ impl AwsApi {
         let checked = check_sts_parameters(&parsed.action, &Form::new(parsed.parameters));
         let caller = self.service.handle(call, checked, execute).await?;
         let identity = sts::caller_identity(&caller);
-        let identity = query::response(protocol, &parsed.action, &identity, request_id);
-        Ok(identity.into())
+        let body = match sts::accepts_json(signed.parts) {
+            true => sts::json_response(&identity, request_id),
+            false => query::response(protocol, &parsed.action, &identity, request_id),
+        };
+        Ok(body.into())
     }
 
     /// Runs an IAM operation, or forwards it to the account's home region.
@@ -88,7 +91,7 @@ impl AwsApi {
         let request_id = incoming.request_id;
         let operation = IamOperation::named(&parsed.action)
             .ok_or_else(|| query::unknown_action(AwsService::Iam, parsed.action.clone()))?;
-        let invocation = signed.parts.headers.get(&request::INVOCATION_ID);
+        let invocation = request::invocation_id(&signed.parts.headers);
         let invocation = match RequestId::from_header(invocation.map(HeaderValue::as_bytes)) {
             Ok(invocation) => invocation,
             Err(error) => {

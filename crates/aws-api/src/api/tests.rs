@@ -15,13 +15,7 @@ fn response_has_none_of_the_headers_of_its_request() {
         (AUTHORIZATION, HeaderValue::from_static("a")),
         (CONTENT_TYPE, XML),
     ]);
-    let built = response(
-        StatusCode::OK,
-        AwsService::Kms,
-        "r".to_owned(),
-        sent,
-        Bytes::new(),
-    );
+    let built = response(StatusCode::OK, JSON, "r".to_owned(), sent, Bytes::new());
     let expected = [(CONTENT_TYPE, JSON), (REQUEST_ID, HeaderValue::from_static("r"))];
     assert_eq!(*built.headers(), HeaderMap::from_iter(expected));
 }

@@ -3,7 +3,7 @@
 //! Their format, age and scope are checked before the body or the state is read, so that invalid requests are
 //! cheap to reject.
 
-use super::{AwsService, signing_time};
+use super::{AwsService, Presigned, signing_time};
 use crate::refusal::Refusal;
 use http::header::{AUTHORIZATION, HOST};
 use http::{HeaderMap, HeaderName};
@@ -13,7 +13,7 @@ use kms_domain::vocabulary::{AccessKeyId, RegionName, Timestamp};
 const ALGORITHM: &str = "AWS4-HMAC-SHA256";
 const TERMINATOR: &str = "aws4_request";
 pub(super) static X_AMZ_DATE: HeaderName = HeaderName::from_static("x-amz-date");
-static SECURITY_TOKEN: HeaderName = HeaderName::from_static("x-amz-security-token");
+pub(super) static SECURITY_TOKEN: HeaderName = HeaderName::from_static("x-amz-security-token");
 
 /// Headers that affect how a request is handled, and would be ambiguous if they were repeated.
 const AT_MOST_ONCE: [&str; 8] = [
@@ -83,6 +83,7 @@ fn scope(headers: &HeaderMap) -> Option<std::str::Split<'_, char>> {
 /// region or service.
 pub(crate) fn parse_auth_headers(
     headers: &HeaderMap,
+    presigned: Option<&Presigned>,
     service: AwsService,
     region: &RegionName,
     now: Timestamp,
@@ -109,7 +110,7 @@ pub(crate) fn parse_auth_headers(
     let parameters = Parameters::read(authorization)?;
     let date = signed_date(headers)?;
     let signed_at = signing_time::parse(date).ok_or_else(|| malformed_date(date))?;
-    signing_time::check_clock_skew(signed_at, now)?;
+    signing_time::check_clock_skew(signed_at, presigned, now)?;
     let access_key = access_key_in_scope(parameters.credential, service, region, date)?;
     let session_token = headers
         .get(&SECURITY_TOKEN)

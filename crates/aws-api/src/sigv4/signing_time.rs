@@ -1,5 +1,6 @@
 //! Parses the time in X-Amz-Date, and compares it with the node's clock.
 
+use super::Presigned;
 use crate::refusal::Refusal;
 use jiff::civil::{Date, DateTime};
 use jiff::tz::Offset;
@@ -33,14 +34,23 @@ pub(super) fn scope_date(signed_at: jiff::Timestamp) -> Date {
 }
 
 /// Checks that a signature is neither expired nor dated too far ahead.
-pub(super) fn check_clock_skew(signed_at: jiff::Timestamp, now: Timestamp) -> Result<(), Refusal> {
+pub(super) fn check_clock_skew(
+    signed_at: jiff::Timestamp,
+    presigned: Option<&Presigned>,
+    now: Timestamp,
+) -> Result<(), Refusal> {
     let signed_at_ms = signed_at.as_millisecond();
     let now_ms = i64::try_from(now.0).unwrap_or(i64::MAX);
-    let earliest_ms = now_ms.saturating_sub_unsigned(SKEW_MAX_MS);
+    let lifetime_ms = presigned.map_or(SKEW_MAX_MS, |presigned| presigned.lifetime_ms);
+    let earliest_ms = now_ms.saturating_sub_unsigned(lifetime_ms);
     let latest_ms = now_ms.saturating_add_unsigned(SKEW_MAX_MS);
     if signed_at_ms < earliest_ms {
+        let lifetime = match lifetime_ms % 60_000 {
+            0 => format!("{} min.", lifetime_ms / 60_000),
+            _ => format!("{} sec.", lifetime_ms / 1_000),
+        };
         return Err(Refusal::Mismatch(format!(
-            "Signature expired: {} is now earlier than {} ({} - 5 min.)",
+            "Signature expired: {} is now earlier than {} ({} - {lifetime})",
             basic_format(signed_at_ms),
             basic_format(earliest_ms),
             basic_format(now_ms)

@@ -1,7 +1,7 @@
 //! Verifies a request's signature with a signing key.
 
 use super::auth_headers::{AuthHeaders, X_AMZ_DATE};
-use super::{AwsService, SigningKey, canonical_request, query_string, signing_time};
+use super::{AwsService, Presigned, SigningKey, canonical_request, query_string, signing_time};
 use crate::refusal::Refusal;
 use bytes::Bytes;
 use http::request::Parts;
@@ -33,13 +33,13 @@ pub(crate) fn verify<'a>(
     key: &SigningKey,
     now: Timestamp,
 ) -> Result<Signed<'a>, Refusal> {
-    signing_time::check_clock_skew(auth.signed_at, now)?;
+    signing_time::check_clock_skew(auth.signed_at, Presigned::of(parts), now)?;
     let body_sha256 = canonical_request::sha256_hex(&body);
     check_payload_hash(&parts.headers, &body_sha256)?;
     let mut signed_headers: Vec<&str> = Vec::with_capacity(parts.headers.keys_len());
     signed_headers.extend(auth.signed_headers.split(';'));
     signed_headers.sort_unstable();
-    let result = check_signed_headers(&signed_headers, &parts.headers, auth.service)
+    let result = check_signed_headers(&signed_headers, parts, auth.service)
         .and_then(|()| check_signature(parts, &signed_headers, &body_sha256, &auth.signature, key));
     if let Err(refusal) = result {
         // A stray `%` is accepted if it was signed as `%25`. Otherwise it is the likely cause of the failure.
@@ -50,20 +50,26 @@ pub(crate) fn verify<'a>(
 }
 
 /// Checks that `signed`, which must be sorted, names every header that has to be signed, and none twice.
-fn check_signed_headers(signed: &[&str], headers: &HeaderMap, service: AwsService) -> Result<(), Refusal> {
+fn check_signed_headers(signed: &[&str], parts: &Parts, service: AwsService) -> Result<(), Refusal> {
     if !signed.contains(&"host") {
         return Err(Refusal::Mismatch(
             "'Host' or ':authority' must be a 'SignedHeader' in the AWS Authorization.".to_owned(),
         ));
     }
-    require_signed("x-amz-date", signed)?;
+    let in_query: &[&str] = match Presigned::of(parts) {
+        Some(_) => &["x-amz-date", "x-amz-security-token"],
+        None => {
+            require_signed("x-amz-date", signed)?;
+            &[]
+        }
+    };
     // The query protocol has its operation in the body or the query string, which are always signed.
     if service.is_json() {
         require_signed("x-amz-target", signed)?;
     }
     // The SDK for .NET does not sign its user agent, which no operation reads.
-    for name in headers.keys().map(HeaderName::as_str) {
-        if name.starts_with("x-amz-") && name != "x-amz-user-agent" {
+    for name in parts.headers.keys().map(HeaderName::as_str) {
+        if name.starts_with("x-amz-") && name != "x-amz-user-agent" && !in_query.contains(&name) {
             require_signed(name, signed)?;
         }
     }
@@ -96,7 +102,11 @@ pub(super) fn check_signature(
         let request_hash = canonical_request::hash(parts, query, signed_headers, body_sha256);
         key.verifies(date.as_bytes(), &request_hash, signature)
     };
-    let query = parts.uri.query().map(query_string::canonical).unwrap_or_default();
+    let presigned = Presigned::of(parts).map(|presigned| presigned.signed_query.as_str());
+    let query = presigned
+        .or(parts.uri.query())
+        .map(query_string::canonical)
+        .unwrap_or_default();
     if matches_with(&query) {
         return Ok(());
     }

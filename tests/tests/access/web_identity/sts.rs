@@ -18,7 +18,7 @@ async fn sts_validates_requests_and_tokens_and_obeys_blocks() -> anyhow::Result<
         skipped(TOPIC, "CONCORD_PYTHON is not set");
         return Ok(());
     }
-    let [region, _] = REGIONS;
+    let [_, region] = REGIONS;
     let cluster = TestCluster::make("sts", &[region], 1, |_| ()).await?;
     let ports = PortBlock::take()?;
     let (folder, port) = (cluster.folder().join("issuer"), ports.base().to_string());

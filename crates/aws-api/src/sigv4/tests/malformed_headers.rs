@@ -116,6 +116,6 @@ fn a_presigned_request_is_refused() {
     );
     assert_eq!(
         summary(request.verified()),
-        "IncompleteSignatureException: A signature in the query is not accepted; sign the headers."
+        "IncompleteSignatureException: Only GetCallerIdentity may be presigned; sign the headers."
     );
 }

@@ -295,7 +295,14 @@ fn signature_is_valid_within_five_minutes_of_the_node_clock() {
 #[test]
 fn signature_that_expires_before_the_body_arrives_is_rejected() {
     let request = describe_key().sign();
-    let auth = parse_auth_headers(&request.parts.headers, AwsService::Kms, &region(), VECTORS_AT).unwrap();
+    let auth = parse_auth_headers(
+        &request.parts.headers,
+        None,
+        AwsService::Kms,
+        &region(),
+        VECTORS_AT,
+    )
+    .unwrap();
     let scope = key_scope(1, auth.scope_date(), auth.service);
     let keys = SigningKeys::new(region());
     let key = keys.get_or_derive(scope, test_secret).unwrap();
