@@ -252,7 +252,12 @@ def a_key_policy_decides_for_its_key():
     assert message == "The new key policy will not allow you to update the key policy in the future.", message
     unknown = shut.replace("app-two", "nobody")
     message = refused("MalformedPolicyDocumentException", KMS.put_key_policy, KeyId=key, Policy=unknown)
-    assert message == "Policy contains a statement with one or more invalid principals.", message
+    summary, missing = "Policy contains a statement with one or more invalid principals.", f"arn:aws:iam::{ACCOUNT}:user/nobody"
+    assert message == f"{summary} {missing} does not exist.", message
+    foreign = unknown.replace(ACCOUNT, "999988887777")
+    assert refused("MalformedPolicyDocumentException", KMS.put_key_policy, KeyId=key, Policy=foreign) == summary
+    trust = policy({"Effect": "Allow", "Action": "sts:AssumeRole", "Principal": {"AWS": missing}})
+    assert missing in refused("MalformedPolicyDocument", IAM.create_role, RoleName="orphan", AssumeRolePolicyDocument=trust)
     own = json.loads(KMS.get_key_policy(KeyId=key, PolicyName="default")["Policy"])["Statement"]
     use = {**allow("kms:Encrypt"), "Principal": {"AWS": f"arn:aws:iam::{ACCOUNT}:user/app-two"}}
     given = policy(*own, use)

@@ -102,10 +102,12 @@ pub const BYTE_ORDER_MARK_ADVICE: &str =
 /// receive the policy has [`kms_domain::feature_level::SESSIONS_BY_ID_LEVEL`].
 ///
 /// # Errors
-/// [`KmsError::MalformedPolicyDocument`] if a principal does not exist. The message matches AWS's, because
-/// tools retry on it: the user or role may have just been created in another region.
+/// [`KmsError::MalformedPolicyDocument`] if a principal does not exist. The message starts like AWS's,
+/// because tools retry on it: the user or role may have just been created in another region. It names only a
+/// principal of `account`, so that one request cannot probe many names in another account.
 pub fn stored_policy(
     state: &State,
+    (account, kind): (AccountId, Kind),
     text: &str,
     document: &Document,
     sessions_by_id: bool,
@@ -115,8 +117,14 @@ pub fn stored_policy(
         _ => principal_exists(state, name),
     };
     if !document.principals().all(is_known) {
+        let summary = match kind {
+            Kind::Trust => "Invalid principal in policy: it names a user or role that does not exist.",
+            _ => "Policy contains a statement with one or more invalid principals.",
+        };
+        let mut unknown = document.principals().filter(|name| !is_known(name));
+        let detail = unknown.find_map(|name| describe_unknown(state, account, name));
         return Err(KmsError::MalformedPolicyDocument(
-            "Policy contains a statement with one or more invalid principals.".into(),
+            summary.to_owned() + &detail.unwrap_or_default(),
         ));
     }
     let stored = with_principals(text, |name| {
@@ -124,6 +132,19 @@ pub fn stored_policy(
         session.or_else(|| find_principal(state, name).map(|row| row.id.to_string()))
     });
     Ok(without_empty_principal_lists(stored))
+}
+
+/// Returns a sentence about a principal that does not exist, if it belongs to `account`.
+fn describe_unknown(state: &State, account: AccountId, name: &PrincipalName) -> Option<String> {
+    match name {
+        PrincipalName::Arn(arn) if arn.split(':').nth(4) == Some(account.as_str()) => {
+            Some(format!(" {arn:.1024} does not exist."))
+        }
+        PrincipalName::Id(id) if state.iam_resource(&id.parse().ok()?)?.account == account => {
+            Some(format!(" {id} is the id of a deleted user or role."))
+        }
+        _ => None,
+    }
 }
 
 /// Whether the user or role that a principal refers to exists. True for all other kinds of principal.

@@ -45,12 +45,14 @@ impl Iam {
             ))
             .into());
         }
-        let stored =
-            stored_policy(state, text, &document, self.service.stores_sessions_by_id()).map_err(|_| {
-                KmsError::MalformedPolicyDocument(
-                    "Invalid principal in policy: it names a user or role that does not exist".into(),
-                )
-            })?;
+        let owner = (self.account(), Kind::Trust);
+        let stored = stored_policy(
+            state,
+            owner,
+            text,
+            &document,
+            self.service.stores_sessions_by_id(),
+        )?;
         Ok(stored.into())
     }
 }

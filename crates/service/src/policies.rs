@@ -69,7 +69,13 @@ impl SubmittedPolicy {
                  raise-feature-level`."
             )));
         }
-        stored_policy(state, &self.text, &self.document, self.sessions_by_id)
+        stored_policy(
+            state,
+            (account, Kind::Key),
+            &self.text,
+            &self.document,
+            self.sessions_by_id,
+        )
     }
 
     /// Whether the policy is equivalent to the default policy: it allows the account everything and has no

@@ -87,7 +87,8 @@ impl Account {
     fn put_key_policy(&mut self, statements: &str) {
         let text = format!(r#"{{"Version":"2012-10-17","Statement":[{statements}]}}"#);
         let document = read_policy(&text, Kind::Key).expect("a policy");
-        let policy = stored_policy(self.state(), &text, &document, true).expect("known principals");
+        let policy =
+            stored_policy(self.state(), key_owner(), &text, &document, true).expect("known principals");
         let key = self.key;
         self.identities
             .run(Command::PutKeyPolicy(PutKeyPolicy { key, policy }));
@@ -281,11 +282,19 @@ fn key_policy_does_not_apply_to_recreated_user() {
     account.put(old.ended());
     assert!(display_principals(account.state(), &stored).contains(old.id.as_str()));
     let document = read_policy(&display_principals(account.state(), &stored), Kind::Key).expect("a policy");
-    let refused = stored_policy(account.state(), &stored, &document, true).expect_err("the user was deleted");
+    let refused = stored_policy(account.state(), key_owner(), &stored, &document, true)
+        .expect_err("the user was deleted");
     assert_eq!(
         refused.to_string(),
-        "Policy contains a statement with one or more invalid principals."
+        format!(
+            "Policy contains a statement with one or more invalid principals. {} is the id of a deleted user or role.",
+            old.id
+        )
     );
+}
+
+fn key_owner() -> (kms_domain::vocabulary::AccountId, Kind) {
+    ("111122223333".parse().expect("an account"), Kind::Key)
 }
 
 fn session_of(role: &IamResource, name: &str) -> Session {
@@ -348,9 +357,9 @@ fn session_principal_does_not_match_recreated_role() {
     account.put(old.ended());
     let text = format!(r#"{{"Statement":{statement}}}"#);
     let document = read_policy(&text, Kind::Key).expect("a policy");
-    stored_policy(account.state(), &text, &document, true).expect_err("there is no such role");
+    stored_policy(account.state(), key_owner(), &text, &document, true).expect_err("there is no such role");
     assert_eq!(
-        stored_policy(account.state(), &text, &document, false),
+        stored_policy(account.state(), key_owner(), &text, &document, false),
         Ok(text),
         "for older regions"
     );
