@@ -30,7 +30,6 @@ fn status_with(cluster: &Cluster, config: &Path, timeout: &str) -> anyhow::Resul
     Ok((output.status.code().context("kmsctl was killed")?, report))
 }
 
-/// The timeout is longer than the default, because other tests can keep the machine busy.
 fn status(cluster: &Cluster) -> anyhow::Result<(i32, Value)> {
     status_with(cluster, &cluster.kmsctl_config(), "10s")
 }

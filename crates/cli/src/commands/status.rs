@@ -22,7 +22,7 @@ use crate::{json as message, parse};
 const CLEAR_SCREEN: &str = "\x1b[H\x1b[2J";
 
 const AFTER_HELP: &str = "\
-All contexts are queried in parallel. --timeout (default: 2s) limits the wait for a node that hangs.
+All contexts are queried in parallel. --timeout (default: 10s) limits the wait for a node that hangs.
 --context selects only the region to suggest for a failover. With --endpoint, only that node is queried.
 
 Columns:

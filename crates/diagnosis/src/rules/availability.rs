@@ -233,7 +233,7 @@ fn region_unreachable(topology: &Topology<'_>, region: &Region<'_>, links: &[Lin
             ))
             .advice(
                 "No peer could confirm the outage. Check your network, admin_endpoints in kmsctl.toml, and \
-                 whether kmsd is running on the nodes.",
+                 whether kmsd is running on the nodes. If they are only slow, raise --timeout.",
             );
     }
     let problem = problem.effect(format!(

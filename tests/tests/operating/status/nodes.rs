@@ -4,7 +4,8 @@ use super::{AT_MOST_WARNINGS, FAILING, US, expect_problem, expect_resolved, kmsc
 use anyhow::Context;
 use kms_harness::calls::create_key;
 use kms_harness::certificates::Subject;
-use kms_harness::cluster::Cluster;
+use kms_harness::cluster::{Cluster, Endpoint};
+use kms_harness::fault_proxy::FaultProxy;
 use kms_harness::faults;
 use kms_harness::faults::move_clock;
 use kms_harness::names::NodeName;
@@ -86,6 +87,27 @@ async fn builds_of_the_same_feature_level_are_reported_as_mixed() -> anyhow::Res
     for commit in [commit.as_str(), OTHER_COMMIT] {
         assert!(text.contains(&format!("commit {commit}: {US}\n")), "{text}");
     }
+    cluster.passed();
+    Ok(())
+}
+
+/// With this delay, the TLS handshake and the call take 1.6 seconds each.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn slow_region_is_not_reported_as_unreachable() -> anyhow::Result<()> {
+    let cluster = TestCluster::start("status-slow", &[US], 1).await?;
+    let port = cluster.port(&cluster.nodes()[0], Endpoint::Admin);
+    let link = FaultProxy::open(([127, 0, 0, 1], port).into()).await?;
+    link.delay(Duration::from_millis(800));
+    let output = kmsctl(&cluster, &cluster.kmsctl_config())
+        .args([
+            "status",
+            "--context",
+            US,
+            "--endpoint",
+            &format!("https://localhost:{}", link.address().port()),
+        ])
+        .output()?;
+    assert!(output.status.success(), "{output:?}");
     cluster.passed();
     Ok(())
 }

@@ -22,7 +22,7 @@ use crate::session::Session;
 /// How long a response waits for the queries that it has started.
 const WAIT: Duration = Duration::from_millis(400);
 
-/// An older observation is not shown, and its context is reported as pending instead. `--timeout` extends
+/// An older observation is not shown, and its context is reported as pending instead. The timeout extends
 /// this time, because the next query of a region that hangs takes that long.
 const OBSERVATION_LIFETIME: Duration = Duration::from_secs(10);
 
@@ -60,7 +60,7 @@ impl Monitor {
             drop(timeout_at(deadline, query).await);
         }
         let lifetime =
-            OBSERVATION_LIFETIME.saturating_add(self.session.options().timeout.unwrap_or_default());
+            OBSERVATION_LIFETIME.saturating_add(self.session.options().timeout.unwrap_or(collect::TIMEOUT));
         let (mut contexts, mut pending) = (Vec::new(), Vec::new());
         for (name, observed) in self.contexts.borrow().iter() {
             match &observed.newest {

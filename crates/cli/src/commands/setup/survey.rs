@@ -20,7 +20,7 @@ use crate::exit_code::ExitCode;
 use crate::failure::Failure;
 
 /// The time limit of one status query.
-const STATUS_TIMEOUT: Duration = Duration::from_secs(3);
+const STATUS_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The time limit of other calls. A node waits up to 15 s for the council's votes.
 pub(super) const CALL_TIMEOUT: Duration = Duration::from_secs(20);

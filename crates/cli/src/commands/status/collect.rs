@@ -22,8 +22,8 @@ use crate::exit_code::ExitCode;
 use crate::failure::Failure;
 use crate::session::Session;
 
-/// The default time limit of each call. It allows for a TLS handshake between continents.
-const TIMEOUT: Duration = Duration::from_secs(2);
+/// The default time limit of each call. It is generous, because a busy node must not look like an outage.
+pub(in crate::commands) const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Queries every context, or only the node of `--endpoint`. Fails only if the arguments select no context.
 pub(super) async fn observe(session: &Session) -> Result<Observations, Failure> {
