@@ -99,7 +99,7 @@ def a_job_has_a_role_and_a_token_and_no_secret(shop, folder):
     """Just the two variables that a Kubernetes service account brings, and where the service is."""
     file = folder / "token"
     file.write_text(shop.issuer.token(SUBJECT), encoding="utf-8")
-    endpoint = shop.kms.meta.endpoint_url
+    endpoint, trail = shop.kms.meta.endpoint_url, client(shop.region, "cloudtrail")
     for name in [name for name in os.environ if name.startswith("AWS_")]:
         if name not in ("AWS_CONFIG_FILE", "AWS_SHARED_CREDENTIALS_FILE"):
             del os.environ[name]
@@ -118,6 +118,9 @@ def a_job_has_a_role_and_a_token_and_no_secret(shop, folder):
     caller = job.client("sts", config=CLIENT).get_caller_identity()["Arn"]
     assert ":assumed-role/orders/" in caller, caller
     refused("AccessDeniedException", kms.list_keys)
+    events = trail.lookup_events(LookupAttributes=[{"AttributeKey": "EventName", "AttributeValue": "Decrypt"}])["Events"]
+    session = json.loads(events[0]["CloudTrailEvent"])["userIdentity"]["sessionContext"]
+    assert session["webIdFederationData"] == {"federatedProvider": shop.provider, "attributes": {}}, session
 
     # The provider changes its keys; the next token is signed with one of which nobody here has heard.
     shop.issuer.renew()

@@ -157,6 +157,19 @@ pub struct SessionContext {
     /// The source identity that the first caller in the role chain supplied.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub source_identity: Option<String>,
+    /// The provider of the web identity that started the session.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub web_id_federation_data: Option<WebIdFederationData>,
+}
+
+/// The provider of a web identity.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub struct WebIdFederationData {
+    /// The provider's ARN.
+    pub federated_provider: String,
+    /// Always empty, as it is in CloudTrail for an OpenID Connect provider.
+    pub attributes: std::collections::BTreeMap<String, String>,
 }
 
 /// The role or user that a session belongs to.

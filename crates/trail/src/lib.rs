@@ -59,7 +59,7 @@ pub use checkpoint::{Checkpoint, Head, Hex, signed_fields};
 pub use disk::{Disk, PlainDisk};
 pub use event::{
     Additional, CALL, Event, INTENT, INTERRUPTED, Identity, NOTE, Note, Resource, STS_SOURCE,
-    SessionAttributes, SessionContext, SessionIssuer, Term,
+    SessionAttributes, SessionContext, SessionIssuer, Term, WebIdFederationData,
 };
 pub use former_nodes::ADMIN_SOURCE;
 pub use former_trails::FormerTrails;

@@ -4,7 +4,7 @@ use jiff::Timestamp;
 use kms_authz::{Caller, Session};
 use kms_domain::State;
 use kms_domain::vocabulary::{AccountId, IamKind};
-use kms_trail::{Identity, SessionAttributes, SessionContext, SessionIssuer};
+use kms_trail::{Identity, SessionAttributes, SessionContext, SessionIssuer, WebIdFederationData};
 
 /// Describes the caller, adding the ids and names that the state has for it. `account` is the caller's.
 pub(super) fn identity_of<'a>(caller: &'a Caller, account: &'a AccountId, state: &State) -> Identity<'a> {
@@ -89,6 +89,10 @@ fn context_of(session: &Session, state: &State) -> SessionContext {
             user_name: row.map(|row| row.name.clone()).unwrap_or_default(),
         },
         source_identity: session.inherited.source_identity.clone(),
+        web_id_federation_data: session.federated.as_ref().map(|identity| WebIdFederationData {
+            federated_provider: identity.provider.clone(),
+            ..WebIdFederationData::default()
+        }),
         attributes: SessionAttributes {
             creation_date: Timestamp::from_second(issued_at).unwrap_or_default().to_string(),
             mfa_authenticated: "false".to_owned(),
