@@ -20,6 +20,15 @@ def refused(code, call, **parameters):
     raise AssertionError(f"not refused with {code}")
 
 
+def cause_of(call, **parameters):
+    """Returns the typed cause of a call that must fail, or None if it has none."""
+    try:
+        call(**parameters)
+    except REFUSAL as error:
+        return error.response["ResponseMetadata"]["HTTPHeaders"].get("x-concord-cause")
+    raise AssertionError("the call succeeded")
+
+
 def policy(*statements):
     return json.dumps({"Version": "2012-10-17", "Statement": list(statements)})
 

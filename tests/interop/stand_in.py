@@ -16,7 +16,7 @@ from typing import Any
 
 import boto3
 import http_wire as wire
-from aws_calls import CLIENT, REFUSAL, allow, policy, refused
+from aws_calls import CLIENT, REFUSAL, allow, cause_of, policy, refused
 from botocore.config import Config
 from waiting import until
 
@@ -233,6 +233,7 @@ def returned() -> None:
         direct(ADDRESSED, "home session").encrypt(KeyId=saved[key], Plaintext=b"x")
         refused(DENIED, guest.encrypt, KeyId=saved[key], Plaintext=b"x")
     refused(DENIED, guest.disable_key, KeyId=saved["linked"])
+    assert cause_of(guest.list_keys) == "GUEST_SESSION"
     refused("AccessDenied", client("iam", ADDRESSED, ADDRESSED, "app guest").create_user, UserName="new")
     sts = client("sts", ADDRESSED, ADDRESSED, "app guest")
     assert sts.get_caller_identity()["Account"] == ACCOUNT

@@ -12,7 +12,7 @@ from functools import partial
 
 import acting
 import boto3
-from aws_calls import CLIENT, allow, policy, refused
+from aws_calls import CLIENT, allow, cause_of, policy, refused
 from botocore.auth import S3SigV4Auth, SigV4Auth, SigV4QueryAuth
 from botocore.awsrequest import AWSRequest
 from botocore.httpsession import URLLib3Session
@@ -247,6 +247,28 @@ def a_presigned_request_cannot_be_altered_or_outlive_its_key():
     assert "InvalidClientTokenId" in fetch(url).text
 
 
+def errors_to_which_programs_react_have_a_typed_cause():
+    kms = ADMIN.client("kms", config=CLIENT)
+    assert cause_of(kms.create_key, Policy=policy(allow("kms:Encrypt", Principal={"AWS": ACCOUNT}))) == "POLICY_LOCKOUT"
+    assert cause_of(kms.create_key, Policy="{") is None
+    document = policy(allow("kms:ReEncryptFrom"))
+    arn = IAM.create_policy(PolicyName="versions", PolicyDocument=document)["Policy"]["Arn"]
+    add_version = partial(IAM.create_policy_version, PolicyArn=arn, PolicyDocument=document)
+    for _ in range(4):
+        add_version()
+    assert cause_of(add_version) == "POLICY_VERSION_LIMIT"
+
+    _, key = new_user("mover")
+    IAM.attach_user_policy(UserName="mover", PolicyArn=arn)
+    mover = ADMIN.client("kms", aws_access_key_id=key["AccessKeyId"], aws_secret_access_key=key["SecretAccessKey"])
+    source, target = (kms.create_key()["KeyMetadata"]["Arn"] for _ in range(2))
+    ciphertext = kms.encrypt(KeyId=source, Plaintext=b"a")["CiphertextBlob"]
+    refused("AccessDeniedException", mover.re_encrypt, CiphertextBlob=ciphertext, DestinationKeyId=target)
+    found = ADMIN.client("cloudtrail").lookup_events(LookupAttributes=[{"AttributeKey": "Username", "AttributeValue": "mover"}])
+    details = json.loads(found["Events"][0]["CloudTrailEvent"])["additionalEventData"]
+    assert (details["deniedAction"], details["deniedResource"]) == ("kms:ReEncryptTo", target), details
+
+
 def forwarded_requests_are_canonicalized_as_sigv4_specifies():
     credentials = ADMIN.get_credentials()
     prefix = "prefix=" + urllib.parse.quote("a b/c", safe="")
@@ -283,6 +305,7 @@ run_all([
     older_sdks_may_sign_for_the_global_endpoint,
     a_presigned_get_caller_identity_proves_the_identity,
     a_presigned_request_cannot_be_altered_or_outlive_its_key,
+    errors_to_which_programs_react_have_a_typed_cause,
     forwarded_requests_are_canonicalized_as_sigv4_specifies,
     a_plus_sign_is_not_a_hex_digit,
 ])

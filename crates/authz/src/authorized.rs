@@ -21,6 +21,12 @@ pub struct Ruling {
 }
 
 impl Ruling {
+    /// Returns the first resource that was denied, and the reason.
+    pub fn denial(&self) -> Option<(&Resource, &Reason)> {
+        let mut outcomes = self.resources.iter().zip(&self.decision.reasons);
+        outcomes.find(|(_, reason)| !reason.allows())
+    }
+
     /// Lists the rows that the decision depended on, including absent ones. `state` must be the one that the
     /// request was evaluated on. The list is built on demand, because only changes need it.
     pub fn guard(&self, state: &State) -> Guard {
@@ -134,9 +140,7 @@ pub fn authorize(state: &Arc<State>, request: Request<'_>) -> Result<Authorized,
 
 /// Describes the first denied resource and the type of policy that denied it, in AWS's wording.
 fn denial_detail(ruling: &Ruling, region: &RegionName) -> String {
-    let outcomes = ruling.resources.iter().zip(&ruling.decision.reasons);
-    let denial = outcomes.into_iter().find(|(_, reason)| !reason.allows());
-    let (resource, reason) = match denial {
+    let (resource, reason) = match ruling.denial() {
         Some((resource, Reason::Policies(reason))) => (resource, reason),
         Some((_, Reason::NotAllowedForGuest)) => return GUEST_DETAIL.to_owned(),
         Some((role @ Resource::Role(..), _)) => return format!("resource: {}", role.arn(region)),

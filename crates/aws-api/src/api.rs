@@ -39,6 +39,8 @@ use tracing::Instrument;
 
 /// The response header with the request id, which callers can quote when they report a problem.
 const REQUEST_ID: HeaderName = HeaderName::from_static("x-amzn-requestid");
+/// The response header with the typed cause of an error.
+pub(crate) const CAUSE: &str = "x-concord-cause";
 const JSON: HeaderValue = HeaderValue::from_static("application/x-amz-json-1.1");
 const XML: HeaderValue = HeaderValue::from_static("text/xml");
 
@@ -493,13 +495,21 @@ fn error_response(refusal: &Refusal, protocol: AwsService, request_id: &str) -> 
         }
     };
     tracing::debug!(code = error.code, request_id, "rejected a request");
-    response(
+    let mut response = response(
         error.status,
         content_type(protocol),
         request_id.to_owned(),
         HeaderMap::new(),
         body,
-    )
+    );
+    if let Refusal::Operation(error) = refusal
+        && let Some(cause) = error.cause_name()
+    {
+        response
+            .headers_mut()
+            .insert(CAUSE, HeaderValue::from_static(cause));
+    }
+    response
 }
 
 #[cfg(test)]

@@ -4,7 +4,7 @@
 //! through the primary's endpoint. Only operations without plaintext are forwarded, and only for one hop. The
 //! target region verifies the signature again and runs the operation.
 
-use crate::api::{AwsApi, ForwardedOrigin};
+use crate::api::{AwsApi, CAUSE, ForwardedOrigin};
 use crate::authenticate::Authenticator;
 use crate::refusal::Refusal;
 use crate::sigv4::{AwsService, Signed, scope_region};
@@ -36,7 +36,7 @@ const IN_FLIGHT_MAX: usize = 16;
 const STAND_IN_AFTER: Duration = Duration::from_secs(1);
 
 /// The headers of a peer region's response that are passed on to the client.
-const HEADERS_PASSED: [&str; 2] = ["content-type", "x-amzn-requestid"];
+const HEADERS_PASSED: [&str; 3] = ["content-type", "x-amzn-requestid", CAUSE];
 
 /// Forwards requests to paired regions.
 pub struct RegionForwarder {

@@ -11,7 +11,7 @@ use kms_domain::limits::POLICY_VERSIONS_MAX;
 use kms_domain::model::iam::{BUILT_IN_POLICIES, BuiltInPolicy, IamResource, PolicyVersion};
 use kms_domain::vocabulary::{AccountId, IamId, IamKind, Timestamp};
 use kms_domain::{KmsError, State};
-use kms_platform::errors::OperationError;
+use kms_platform::errors::{Cause, OperationError};
 use kms_service::authorization::Authorizer;
 
 /// The creation and update date of the AWS managed policies, which have no real one.
@@ -255,11 +255,11 @@ pub(crate) async fn create_version(iam: &Iam) -> Result<ResponseValue, Operation
     let is_default = iam.form.flag("SetAsDefault")?;
     let edit = |_: &State, row: &mut IamResource| {
         if row.versions.len() >= POLICY_VERSIONS_MAX {
-            return Err(KmsError::LimitExceeded(format!(
+            let error = KmsError::LimitExceeded(format!(
                 "A managed policy can have up to {POLICY_VERSIONS_MAX} versions. Before you create a new version, \
                  you must delete an existing version."
-            ))
-            .into());
+            ));
+            return Err(OperationError::Caused(error, Cause::PolicyVersionLimit));
         }
         row.last_version += 1;
         let version = PolicyVersion {

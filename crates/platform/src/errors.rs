@@ -1,17 +1,19 @@
 //! The error type of operations, and its mapping to AWS exceptions, gRPC statuses and HTTP statuses. No other
 //! part of the server chooses the status of an operation.
 
+mod cause;
 mod identity_codes;
 mod raft;
 mod token;
 
+pub use cause::Cause;
 pub use token::TokenError;
 
 use kms_crypto::{CryptoError, Fault};
 use kms_domain::KmsError;
 use kms_domain::vocabulary::{KeyArn, KeyStoreException, RegionName};
 use kms_kmip::Reason;
-use kms_proto::protocol_text::{CAUSE_KEY, CAUSE_UNCONFIRMED_CHANGE};
+use kms_proto::protocol_text::CAUSE_KEY;
 use std::collections::HashMap;
 use tonic::{Code, Status};
 use tonic_types::{ErrorDetails, StatusExt};
@@ -25,6 +27,9 @@ pub enum OperationError {
     /// An error that the domain layer defines. KMS, IAM, STS and admin operations all return these.
     #[error(transparent)]
     Kms(#[from] KmsError),
+    /// An error of the domain layer with a typed cause.
+    #[error("{0}")]
+    Caused(KmsError, Cause),
     /// A KMIP request is invalid, or its object does not allow it.
     #[error(transparent)]
     Kmip(#[from] kms_kmip::Failure),
@@ -108,7 +113,7 @@ impl OperationError {
     /// The name of the corresponding AWS exception.
     pub const fn exception(&self) -> &'static str {
         match self {
-            Self::Kms(error) => error.exception(),
+            Self::Kms(error) | Self::Caused(error, _) => error.exception(),
             Self::Kmip(failure) => failure.reason.name(),
             Self::NoSuchPolicy => "NotFoundException",
             Self::AliasAsKey => "InvalidArnException",
@@ -139,7 +144,7 @@ impl OperationError {
     /// The gRPC status code.
     pub const fn code(&self) -> Code {
         match self {
-            Self::Kms(error) => kms_code(error),
+            Self::Kms(error) | Self::Caused(error, _) => kms_code(error),
             Self::Kmip(failure) => match failure.reason {
                 Reason::GeneralFailure => Code::Unavailable,
                 Reason::ItemNotFound => Code::NotFound,
@@ -189,6 +194,7 @@ impl OperationError {
             Self::Kms(error) if matches!(kms_code(error), Code::Unavailable) => "unavailable",
             Self::Kmip(failure) if matches!(failure.reason, Reason::GeneralFailure) => "unavailable",
             Self::Kms(_)
+            | Self::Caused(..)
             | Self::Kmip(_)
             | Self::NoSuchPolicy
             | Self::AliasAsKey
@@ -338,8 +344,8 @@ pub(crate) fn oversized_request(bytes: usize, bytes_max: usize) -> Status {
 
 fn status_with(error: &OperationError, code: Code) -> Status {
     let mut metadata = HashMap::new();
-    if let OperationError::Unconfirmed(_) = error {
-        metadata.insert(CAUSE_KEY.to_owned(), CAUSE_UNCONFIRMED_CHANGE.to_owned());
+    if let Some(cause) = error.cause_name() {
+        metadata.insert(CAUSE_KEY.to_owned(), cause.to_owned());
     }
     let details = ErrorDetails::with_error_info(error.exception(), ERROR_DOMAIN, metadata);
     Status::with_error_details(code, error.to_string(), details)

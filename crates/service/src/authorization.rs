@@ -6,7 +6,7 @@ use crate::call::Call;
 use crate::change::AuthorizedChange;
 use crate::stand_in::{check_shared, local_reference};
 use crate::validation::{KeyForms, key_reference};
-use kms_authz::{Action, Authorized, Context, Denied, Parameters, Request, Resource};
+use kms_authz::{Action, Authorized, Context, Denied, Parameters, Reason, Request, Resource};
 use kms_domain::key_states::check_state;
 use kms_domain::model::grant::Grant;
 use kms_domain::model::key::{Key, KeyName};
@@ -16,7 +16,7 @@ use kms_domain::vocabulary::{
     RegionName,
 };
 use kms_domain::{Command, KmsError, Operation, Resolved, State};
-use kms_platform::errors::OperationError;
+use kms_platform::errors::{Cause, OperationError};
 use kms_policy::Document;
 use std::sync::Arc;
 
@@ -192,7 +192,12 @@ impl<'a, A: CallAction> Authorizer<'a, A> {
         let decided = kms_authz::authorize(self.state, self.request(resource, grant));
         self.call
             .record_ruling(decided.as_ref().map_or_else(Denied::ruling, Authorized::ruling));
-        decided.map_err(|denied| KmsError::from(denied).into())
+        decided.map_err(|denied| match denied.ruling().denial() {
+            Some((_, Reason::NotAllowedForGuest)) => {
+                OperationError::Caused(denied.into(), Cause::GuestSession)
+            }
+            _ => KmsError::from(denied).into(),
+        })
     }
 
     fn request<'r>(&'r self, resource: Resource, grant: Option<&'r Grant>) -> Request<'r> {

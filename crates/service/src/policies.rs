@@ -9,7 +9,7 @@ use kms_domain::feature_level::{IAM_LEVEL, SESSIONS_BY_ID_LEVEL};
 use kms_domain::rules::validation::check_policy;
 use kms_domain::vocabulary::AccountId;
 use kms_domain::{KmsError, State};
-use kms_platform::errors::OperationError;
+use kms_platform::errors::{Cause, OperationError};
 use kms_policy::{Document, Kind};
 use serde_json::Value;
 
@@ -109,10 +109,11 @@ impl Authorizer<'_> {
         {
             return Ok(());
         }
-        Err(KmsError::MalformedPolicyDocument(
-            "The new key policy will not allow you to update the key policy in the future.".into(),
-        )
-        .into())
+        let text = "The new key policy will not allow you to update the key policy in the future.";
+        Err(OperationError::Caused(
+            KmsError::MalformedPolicyDocument(text.into()),
+            Cause::PolicyLockout,
+        ))
     }
 }
 

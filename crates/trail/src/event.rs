@@ -102,6 +102,12 @@ pub struct Event<'a> {
 pub struct Additional {
     /// The policy statements, grants and rules that allowed or denied the call.
     pub decided_by: Vec<String>,
+    /// The permission that the caller lacked. One call can need several.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub denied_action: Option<String>,
+    /// The ARN in the record's `resources` for which that permission was missing.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub denied_resource: Option<String>,
     /// The region that the request was signed for, if this region stood in for it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub addressed_region: Option<String>,

@@ -108,10 +108,7 @@ async function call(request) {
     } catch (error) {
       if (!(error instanceof ApiError)) throw error;
       // A region that admits the session as a guest denies it every management call.
-      const isGuest =
-        error.denied &&
-        region !== config.region &&
-        error.message.includes("another Region issued the session");
+      const isGuest = error.cause === "GUEST_SESSION" && region !== config.region;
       const isRejected = isGuest || /^(UnrecognizedClient|InvalidClientTokenId)/.test(error.code);
       if (error.code.startsWith("ExpiredToken") || (isRejected && region === config.region)) {
         await renewSession(session);

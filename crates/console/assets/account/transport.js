@@ -81,13 +81,13 @@ async function sendOnce(
   };
   if (signer)
     headers = await sign(signer, { host: location.host, scope: `${region}/${service}`, headers, body }, now);
-  const { status, text } = await post({ headers, body }, signal);
+  const { status, cause, text } = await post({ headers, body }, signal);
   if (status === 200 && isJson) return JSON.parse(text || "{}");
   if (status === 200) return xmlChild(parseXml(text), `${operation}Result`);
   const { code = `HTTP${status}`, message } = readError(text);
   const denied = code.startsWith("AccessDenied");
   const fallback = `The request failed with status ${status} (${code}).`;
-  throw new ApiError(code, message || fallback, { status, requestId: invocationId, denied });
+  throw new ApiError(code, message || fallback, { status, requestId: invocationId, cause, denied });
 }
 
 /**
@@ -99,7 +99,8 @@ async function post(request, signal) {
   try {
     const response = await fetch("/", { ...request, method: "POST", signal: AbortSignal.any(signals) });
     noteServerTime(response);
-    return { status: response.status, text: await response.text() };
+    const cause = response.headers.get("x-concord-cause") ?? undefined;
+    return { status: response.status, cause, text: await response.text() };
   } catch {
     signal?.throwIfAborted();
     const text = `${location.host} did not respond. If you were changing something, check whether it took effect.`;

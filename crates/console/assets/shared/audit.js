@@ -39,7 +39,7 @@ import { badge, copyable, dash, download, facts, jsonBlock, menu, notice, time, 
  * @property {{ ARN: string, type?: string, accountId?: string }[]} [resources]
  * @property {Record<string, any> | null} [requestParameters]
  * @property {Record<string, any> | null} [responseElements]
- * @property {{ decidedBy?: string[], itemCount?: number }} [additionalEventData]
+ * @property {{ decidedBy?: string[], deniedAction?: string, deniedResource?: string, itemCount?: number }} [additionalEventData]
  *
  * @typedef {object} RecordOptions
  * @property {boolean} [account] Whether to show each record's account.

@@ -6,11 +6,12 @@ export class ApiError extends Error {
    * @param {object} details
    * @param {number} [details.status] The HTTP status.
    * @param {string} [details.requestId]
+   * @param {string} [details.cause] Distinguishes errors with the same code, such as `POLICY_LOCKOUT`.
    * @param {boolean} [details.denied] Whether the caller lacks a permission.
    * @param {string} [details.explanation] The address of a page that explains the denial.
    */
-  constructor(code, message, { status, requestId, denied = false, explanation } = {}) {
-    super(message);
+  constructor(code, message, { status, requestId, cause, denied = false, explanation } = {}) {
+    super(message, { cause });
     this.name = "ApiError";
     this.code = code;
     this.status = status;

@@ -177,7 +177,10 @@ fn named_by_ciphertext(
 ) -> Result<AuthorizedKey, OperationError> {
     let (reference, is_own) = authorizer.key_with_id(header.key_id);
     match authorizer.reference(&reference) {
-        Err(OperationError::Kms(KmsError::KeyNotFound(_) | KmsError::AccessDenied(_))) if !is_own => {
+        Err(
+            OperationError::Kms(KmsError::KeyNotFound(_) | KmsError::AccessDenied(_))
+            | OperationError::Caused(KmsError::AccessDenied(_), _),
+        ) if !is_own => {
             match authorizer.may_use_key_with_material(one_bit_away(header.key_id), &header.material_id) {
                 true => Err(KmsError::InvalidCiphertext.into()),
                 false => Err(KmsError::AccessDenied(FOREIGN_CIPHERTEXT.into()).into()),

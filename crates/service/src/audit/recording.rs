@@ -242,8 +242,17 @@ impl<'a, A: CallAction> Recording<'a, A> {
             resources.extend(named.map(|key| key_resource(key, region.as_str())));
         }
         let (code, message) = error.unzip();
+        let denial = code.as_ref().and_then(|_| {
+            decided
+                .iter()
+                .find_map(|ruling| Some((ruling.action, ruling.denial()?.0)))
+        });
         let additional = Additional {
             decided_by,
+            denied_action: denial.map(|(action, _)| action.to_string()),
+            denied_resource: denial
+                .and_then(|(_, resource)| resource_of(resource, region, &self.account))
+                .map(|resource| resource.arn.into_owned()),
             addressed_region: call.addressed_region.as_ref().map(ToString::to_string),
             log_index: call.log_index().filter(|_| code.is_none() && self.is_change),
             item_count: call.batch.and_then(|batch| batch.items).map(|items| items as u64),

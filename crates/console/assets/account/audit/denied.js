@@ -99,15 +99,13 @@ async function findRecord(query, signal) {
 
 /** @param {AuditRecord} record */
 function recordView(record) {
-  const { userIdentity: who = {}, errorMessage = "", resources = [] } = record;
-  // One call can need several permissions. The message names the one that was missing.
-  const action =
-    /to perform:? (\w+:\w+)/.exec(errorMessage)?.[1] ??
-    `${record.eventSource?.split(".")[0]}:${record.eventName}`;
+  const { userIdentity: who = {}, resources = [] } = record;
+  const { deniedAction, deniedResource } = record.additionalEventData ?? {};
+  const action = deniedAction ?? `${record.eventSource?.split(".")[0]}:${record.eventName}`;
   /** @type {Subject} */
   const subject = {
     principal: who.sessionContext?.sessionIssuer?.arn ?? who.arn ?? "",
-    resource: /on resource: (arn:\S+)/.exec(errorMessage)?.[1] ?? resources[0]?.ARN ?? "*",
+    resource: deniedResource ?? resources[0]?.ARN ?? "*",
   };
   const reason = record.additionalEventData?.decidedBy?.find((text) => text.startsWith("refused"));
   const statement = statementIn(reason ?? "");

@@ -5,7 +5,7 @@ import { fill, h, uniqueId } from "../../shared/dom.js";
 import { field, input } from "../../shared/forms.js";
 import { button, load, notice } from "../../shared/ui.js";
 import { session, xmlText } from "../api.js";
-import { confirmChange, hasCode, iamCall, settle } from "../keys/calls.js";
+import { confirmChange, iamCall, settle } from "../keys/calls.js";
 import { formatPolicy, requireJson } from "../keys/policy-text.js";
 import { diffView, findings, policyEditor } from "../keys/policy-views.js";
 import { listAll, managedDocument } from "./principals.js";
@@ -156,7 +156,7 @@ export async function editManagedPolicy(PolicyArn) {
     // Saving is tried first, so that an invalid document costs no version.
     const send = (/** @type {string | undefined} */ id) =>
       save.send(id).catch(async (error) => {
-        if (!hasCode(error, "LimitExceeded") || !/versions/i.test(error.message)) throw error;
+        if (error.cause !== "POLICY_VERSION_LIMIT") throw error;
         await prune.send();
         return save.send();
       });

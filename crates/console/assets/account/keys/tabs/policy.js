@@ -129,10 +129,7 @@ export async function review(key, stored, policy) {
       await kms("PutKeyPolicy", input(fitPolicy(policy)));
       isSaved = true;
     } catch (error) {
-      if (
-        error instanceof ApiError &&
-        error.message.includes("will not allow you to update the key policy")
-      ) {
+      if (error instanceof ApiError && error.cause === "POLICY_LOCKOUT") {
         fill(lockout, lockoutWarning(bypass));
         throw new Error("The policy was not saved, because it fails the lockout check.");
       }

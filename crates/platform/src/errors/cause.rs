@@ -1,0 +1,29 @@
+//! Typed causes, which distinguish errors that share an AWS exception. Programs decide on these, never on the
+//! wording of a message.
+
+use super::OperationError;
+use kms_proto::protocol_text::CAUSE_UNCONFIRMED_CHANGE;
+
+/// The cause of an error to which a program can react.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Cause {
+    /// The call is denied because another region issued the session.
+    GuestSession,
+    /// The new key policy would deny its author PutKeyPolicy.
+    PolicyLockout,
+    /// The managed policy has the maximum number of versions.
+    PolicyVersionLimit,
+}
+
+impl OperationError {
+    /// Returns the name of the error's cause, as callers receive it.
+    pub const fn cause_name(&self) -> Option<&'static str> {
+        match self {
+            Self::Caused(_, Cause::GuestSession) => Some("GUEST_SESSION"),
+            Self::Caused(_, Cause::PolicyLockout) => Some("POLICY_LOCKOUT"),
+            Self::Caused(_, Cause::PolicyVersionLimit) => Some("POLICY_VERSION_LIMIT"),
+            Self::Unconfirmed(_) => Some(CAUSE_UNCONFIRMED_CHANGE),
+            _ => None,
+        }
+    }
+}
