@@ -29,10 +29,7 @@ pub(crate) fn write_error(error: &ClientWriteError<TypeConfig>) -> String {
             ChangeMembershipError::LearnerNotFound(missing) => {
                 format!("node {} is not a member", missing.node_id)
             }
-            ChangeMembershipError::UnsupportedMembershipTransition(_)
-            | ChangeMembershipError::NodeMetadataChanged(_) => {
-                "the membership cannot change this way in one step".to_owned()
-            }
+            _ => "the membership cannot change this way in one step".to_owned(),
         },
     }
 }

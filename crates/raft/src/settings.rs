@@ -94,18 +94,16 @@ impl RaftSettings {
             install_snapshot_timeout: self.snapshot_timeout_s.saturating_mul(1_000),
             max_payload_entries: self.append_entries_max,
             snapshot_policy: SnapshotPolicy::LogsSinceLast(self.snapshot_every_entries),
-            // Must not be less than the snapshot interval, or sending a snapshot might never end the lag.
-            replication_lag_threshold: self.snapshot_every_entries.saturating_add(self.keep_entries),
             snapshot_max_chunk_size: SNAPSHOT_CHUNK_BYTES as u64,
             max_in_snapshot_log_to_keep: self.keep_entries,
             removed_leader_step_down: StepDownPolicy::After(self.heartbeat_ms),
             // A node that cannot win an election must not depose a working leader.
             enable_pre_vote: Some(true),
             // Reconnect quickly enough that a restarted follower is back within one election timeout.
-            backoff: "50ms 100ms 200ms ..500ms".to_owned(),
+            backoff: Some("50ms 100ms 200ms ..500ms".to_owned()),
             // A disk that lost entries counts as a different disk, with a new store id and a new node id.
             allow_log_reversion: Some(false),
-            // A restarted leader must win a new election.
+            // A restarted leader waits like any follower, instead of raising the term of a region that has moved on.
             enable_leader_restore: Some(false),
             ..defaults
         };

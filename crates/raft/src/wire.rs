@@ -5,13 +5,15 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use kms_proto::internal::raft::v1 as pb;
+use openraft::raft::{AppendEntriesRequest, AppendError, AppendResult};
 use openraft::vote::RaftLeaderId;
+use pb::append_entries_response::Outcome as AppendOutcome;
 use prost::Message;
 
 use crate::StoreId;
 use crate::type_config::{
-    Entry, LeaderId, LogId, Member, Membership, Payload, ProposalBytes, Removed, StoredMembership, Vote,
-    log_id, removed_from, term_of,
+    Entry, LeaderId, LogId, Member, Membership, Payload, ProposalBytes, Removed, StoredMembership,
+    TypeConfig, Vote, log_id, removed_from, term_of,
 };
 
 /// Input that this version cannot decode. The text names what was being decoded.
@@ -76,10 +78,51 @@ pub(crate) fn decode_vote(bytes: &[u8]) -> Result<Vote, Malformed> {
 /// openraft before 0.10.2 can pair a deposed leader's vote with the commit position of its successor
 /// (upstream #2245). A follower that is still in the old term would then apply entries that were never
 /// committed. A position in the leader's own term is always in that leader's log. Ignoring the others delays
-/// a follower only until the leader has committed the first entry of its term. Both ends apply this rule,
-/// because either end may be an older version.
+/// a follower only until the leader has committed the first entry of its term. The sender may still be a
+/// release with that fault.
 pub(crate) fn commit_of_own_term(leader: &Vote, commit: Option<LogId>) -> Option<LogId> {
     commit.filter(|commit| term_of(commit) == leader.leader_id.term)
+}
+
+/// Returns the position that a follower reaches by accepting the whole request.
+pub(crate) fn end_of(request: &AppendEntriesRequest<TypeConfig>) -> Option<LogId> {
+    request
+        .entries
+        .last()
+        .map(|entry| entry.log_id)
+        .or(request.prev_log_id)
+}
+
+/// Encodes the result of a request that ends at `end`.
+pub(crate) fn append_result_to_pb(result: AppendResult<TypeConfig>, end: Option<LogId>) -> AppendOutcome {
+    match result {
+        Ok(accepted) if accepted == end => AppendOutcome::Success(true),
+        Ok(Some(accepted)) => AppendOutcome::PartialSuccess(log_id_to_pb(&accepted)),
+        Ok(None) => AppendOutcome::PartialSuccessNone(true),
+        Err(AppendError::Conflict { .. }) => AppendOutcome::Conflict(true),
+        Err(AppendError::HigherVote(vote)) => AppendOutcome::HigherVote(vote_to_pb(&vote)),
+    }
+}
+
+pub(crate) fn append_result_from_pb(
+    request: &AppendEntriesRequest<TypeConfig>,
+    outcome: Option<AppendOutcome>,
+) -> Result<AppendResult<TypeConfig>, Malformed> {
+    const MALFORMED: Malformed = Malformed("AppendEntries response");
+    let accepted = match outcome.ok_or(MALFORMED)? {
+        AppendOutcome::Success(_) => end_of(request),
+        AppendOutcome::PartialSuccess(id) => Some(log_id_from_pb(&id)),
+        AppendOutcome::PartialSuccessNone(_) => None,
+        AppendOutcome::Conflict(_) => {
+            let log_id = request.prev_log_id.ok_or(MALFORMED)?;
+            return Ok(Err(AppendError::Conflict { log_id, hint: None }));
+        }
+        AppendOutcome::HigherVote(vote) => {
+            return Ok(Err(AppendError::HigherVote(vote_from_pb(Some(&vote))?)));
+        }
+    };
+    let sent = request.prev_log_id..=end_of(request);
+    sent.contains(&accepted).then_some(Ok(accepted)).ok_or(MALFORMED)
 }
 
 pub(crate) fn store_id_from_pb(bytes: &[u8]) -> Result<StoreId, Malformed> {

@@ -15,7 +15,7 @@ use kms_harness::cluster::{Cluster, Plan};
 use kms_harness::continuous_backup::{configure, in_folder, wait_until_covered, wait_until_restorable};
 use kms_harness::ledger::{Writers, count, verify};
 use kms_harness::names::NodeName;
-use kms_harness::replacement::{add_node, lead, remove_node, start_new_node};
+use kms_harness::replacement::{add_node, lead, leader_other_than, purge_logs, remove_node, start_new_node};
 use kms_harness::summary::{figure, skipped};
 use kms_harness::test_cluster::{TestCluster, append_config};
 use kms_harness::wait::until;
@@ -123,6 +123,8 @@ async fn upgrade_from(release: &str, level: u32) -> anyhow::Result<()> {
     restart_with_binary(&cluster, first, &new).await?;
     rotate_leadership(&cluster).await?;
     wait_for_writers(&cluster, first).await?;
+    catch_up_by_snapshot(&cluster, first, &new, second).await?;
+    catch_up_by_snapshot(&cluster, second, &old, first).await?;
     // A node can be replaced while the region runs mixed versions.
     let newcomer = start_new_node(&mut cluster, EAST).await?;
     add_node(&cluster, &newcomer).await?;
@@ -180,6 +182,33 @@ async fn upgrade_from(release: &str, level: u32) -> anyhow::Result<()> {
         ),
     );
     cluster.passed();
+    Ok(())
+}
+
+/// Kills `node` while it leads, and restarts it with `binary` once it needs a snapshot from `sender`.
+async fn catch_up_by_snapshot(
+    cluster: &Cluster,
+    node: &NodeName,
+    binary: &Path,
+    sender: &NodeName,
+) -> anyhow::Result<()> {
+    lead(cluster, node).await?;
+    cluster.kill(node)?;
+    leader_other_than(cluster, node).await?;
+    lead(cluster, sender).await?;
+    let missed = status(cluster, sender).await?.last_log_index;
+    until("the missed entries to be purged", SETTLED, || async {
+        purge_logs(cluster, EAST).await?;
+        anyhow::ensure!(status(cluster, sender).await?.purged_index > missed);
+        Ok(())
+    })
+    .await?;
+    cluster.node(node).start(binary, &[])?;
+    cluster.region_ready(EAST).await?;
+    anyhow::ensure!(
+        status(cluster, node).await?.snapshot_index > missed,
+        "{node} received no snapshot"
+    );
     Ok(())
 }
 

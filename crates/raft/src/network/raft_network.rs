@@ -10,22 +10,22 @@ use kms_proto::internal::raft::v1 as pb;
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError};
 use openraft::network::{RPCOption, stream_append_sequential};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult, TransferLeaderError,
-    TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendResult, SnapshotResponse, TransferLeaderError, TransferLeaderRequest,
+    TransferLeaderResponse, VoteRequest, VoteResponse,
 };
-use openraft::{OptionalSend, RaftNetworkFactory, RaftNetworkV2, Snapshot};
+use openraft::{OptionalSend, RaftNetworkFactory, RaftNetworkV2};
 
 use super::dial::Peers;
 use super::peer::{CallError, Peer};
 use super::piggyback::ExpectedEntries;
 use super::snapshot_sender;
-use crate::state_machine::SnapshotData;
-use crate::type_config::{CommittedLeaderId, Member, NodeId, TypeConfig, Vote};
+use crate::state_machine::{RaftSnapshot, SnapshotData};
+use crate::type_config::{Member, NodeId, TypeConfig, Vote};
 use crate::wire::{
-    Malformed, commit_of_own_term, entry_to_pb, log_id_from_pb, log_id_to_pb, vote_from_pb, vote_to_pb,
+    Malformed, append_result_from_pb, entry_to_pb, log_id_from_pb, log_id_to_pb, vote_from_pb, vote_to_pb,
 };
 
-type AppendResults<'s> = BoxStream<'s, Result<StreamAppendResult<TypeConfig>, RPCError<TypeConfig>>>;
+type AppendResults<'s> = BoxStream<'s, Result<AppendResult<TypeConfig>, RPCError<TypeConfig>>>;
 
 /// Creates the clients that openraft uses.
 pub(crate) struct NetworkFactory {
@@ -90,7 +90,7 @@ impl Peer {
             header: self.header(),
             vote: Some(vote_to_pb(&rpc.vote)),
             last_log_id: rpc.last_log_id.as_ref().map(log_id_to_pb),
-            leadership_transfer: rpc.leadership_transfer,
+            leadership_transfer: rpc.leadership_transfer_from.is_some(),
         };
         let reply: pb::VoteResponse = if pre_vote {
             self.call(message, timeout, |mut client, request| async move {
@@ -119,7 +119,7 @@ impl RaftNetworkV2<TypeConfig> for RaftPeer {
         &mut self,
         rpc: AppendEntriesRequest<TypeConfig>,
         option: RPCOption,
-    ) -> Result<AppendEntriesResponse<TypeConfig>, RPCError<TypeConfig>> {
+    ) -> Result<AppendResult<TypeConfig>, RPCError<TypeConfig>> {
         self.follow_member();
         let timeout = if rpc.entries.is_empty() {
             option.hard_ttl()
@@ -131,9 +131,7 @@ impl RaftNetworkV2<TypeConfig> for RaftPeer {
             vote: Some(vote_to_pb(&rpc.vote)),
             previous: rpc.prev_log_id.as_ref().map(log_id_to_pb),
             entries: rpc.entries.iter().map(entry_to_pb).collect(),
-            leader_committed: commit_of_own_term(&rpc.vote, rpc.leader_commit)
-                .as_ref()
-                .map(log_id_to_pb),
+            leader_committed: rpc.leader_commit.as_ref().map(log_id_to_pb),
             target_store_id: self.replication.member().store_id.0.to_vec().into(),
         };
         let reply: pb::AppendEntriesResponse = self
@@ -145,20 +143,7 @@ impl RaftNetworkV2<TypeConfig> for RaftPeer {
         self.peers
             .disks
             .record(self.replication.node_id(), reply.full_disk);
-        use pb::append_entries_response::Outcome;
-        match reply.outcome {
-            Some(Outcome::Success(_)) => Ok(AppendEntriesResponse::Success),
-            Some(Outcome::PartialSuccess(id)) => {
-                Ok(AppendEntriesResponse::PartialSuccess(Some(log_id_from_pb(&id))))
-            }
-            Some(Outcome::PartialSuccessNone(_)) => Ok(AppendEntriesResponse::PartialSuccess(None)),
-            Some(Outcome::Conflict(_)) => Ok(AppendEntriesResponse::Conflict),
-            Some(Outcome::HigherVote(vote)) => {
-                let vote = vote_from_pb(Some(&vote)).map_err(|error| malformed(&error))?;
-                Ok(AppendEntriesResponse::HigherVote(vote))
-            }
-            None => Err(malformed(&Malformed("AppendEntries response"))),
-        }
+        append_result_from_pb(&rpc, reply.outcome).map_err(|error| malformed(&error))
     }
 
     fn stream_append<'s, S>(
@@ -192,7 +177,7 @@ impl RaftNetworkV2<TypeConfig> for RaftPeer {
     async fn full_snapshot(
         &mut self,
         vote: Vote,
-        snapshot: Snapshot<CommittedLeaderId, NodeId, Member, SnapshotData>,
+        snapshot: RaftSnapshot,
         cancel: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
         option: RPCOption,
     ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {

@@ -11,8 +11,7 @@ use kms_proto::internal::raft::v1 as pb;
 use kms_proto::internal::raft::v1::raft_internal_server::{RaftInternal, RaftInternalServer};
 use openraft::errors::RaftError;
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, TransferLeaderError, TransferLeaderRequest, VoteRequest,
-    VoteResponse,
+    AppendEntriesRequest, TransferLeaderError, TransferLeaderRequest, VoteRequest, VoteResponse,
 };
 use tokio::time::Instant;
 use tonic::{Request, Response, Status, Streaming};
@@ -27,8 +26,8 @@ use crate::settings::MESSAGE_BYTES_MAX;
 use crate::state_machine::{RaftSnapshot, SnapshotData};
 use crate::type_config::{NodeId, SnapshotMeta, TypeConfig, Vote};
 use crate::wire::{
-    commit_of_own_term, entry_from_pb, log_id_from_pb, log_id_to_pb, stored_membership_from_pb, vote_from_pb,
-    vote_to_pb,
+    append_result_to_pb, commit_of_own_term, end_of, entry_from_pb, log_id_from_pb, log_id_to_pb,
+    stored_membership_from_pb, vote_from_pb, vote_to_pb,
 };
 
 /// Upper limit on the timeout that a peer may request.
@@ -72,7 +71,13 @@ impl RaftService {
             ));
         }
         let mut rpc = VoteRequest::new(vote, message.last_log_id.as_ref().map(log_id_from_pb));
-        rpc.leadership_transfer = message.leadership_transfer;
+        // The message does not name the leader that authorized a transfer. It is the one of the preceding term.
+        let precedes = |own: &Vote| own.leader_id.term.checked_add(1) == Some(vote.leader_id.term);
+        rpc.leadership_transfer_from = self
+            .node
+            .core
+            .durable_vote()
+            .filter(|own| message.leadership_transfer && precedes(own));
         Ok(rpc)
     }
 
@@ -133,17 +138,6 @@ fn require_leader(caller: NodeId, vote: &Vote) -> Result<(), Status> {
     ))
 }
 
-fn append_outcome(answer: AppendEntriesResponse<TypeConfig>) -> pb::append_entries_response::Outcome {
-    use pb::append_entries_response::Outcome;
-    match answer {
-        AppendEntriesResponse::Success => Outcome::Success(true),
-        AppendEntriesResponse::PartialSuccess(Some(id)) => Outcome::PartialSuccess(log_id_to_pb(&id)),
-        AppendEntriesResponse::PartialSuccess(None) => Outcome::PartialSuccessNone(true),
-        AppendEntriesResponse::Conflict => Outcome::Conflict(true),
-        AppendEntriesResponse::HigherVote(vote) => Outcome::HigherVote(vote_to_pb(&vote)),
-    }
-}
-
 #[tonic::async_trait]
 impl RaftInternal for RaftService {
     async fn identify(
@@ -187,13 +181,14 @@ impl RaftInternal for RaftService {
             entries: entries.map_err(malformed)?,
             leader_commit: commit_of_own_term(&vote, message.leader_committed.as_ref().map(log_id_from_pb)),
         };
+        let end = end_of(&rpc);
         let answer = self
             .node
             .core
             .append_entries_that_fit(rpc)
             .await
             .map_err(stopped)?;
-        let outcome = Some(append_outcome(answer));
+        let outcome = Some(append_result_to_pb(answer, end));
         Ok(Response::new(pb::AppendEntriesResponse {
             header: self.header(),
             outcome,

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use openraft::async_runtime::watch::WatchReceiver;
 use tokio::time::Instant;
 
 use super::Node;
@@ -27,19 +28,20 @@ impl Node {
         let applied = applied.ok_or_else(|| {
             MembershipError::Refused("cannot take a snapshot: no log entry has been applied yet".to_owned())
         })?;
+        self.shorten_log(applied, deadline).await
+    }
+
+    /// Purges the log up to the applied entry `upto`, after building a snapshot unless one covers that entry.
+    pub(super) async fn shorten_log(&self, upto: u64, deadline: Instant) -> Result<(), MembershipError> {
         let raft = &self.inner.core.raft;
+        let stopped = |error| MembershipError::Fatal(describe::fatal(&error));
         let mut triggered_at: Option<Instant> = None;
-        loop {
-            let done = self
-                .inner
-                .snapshots
-                .current()
-                .is_some_and(|info| info.last.index >= applied);
-            if done {
-                return self
-                    .purge(applied, deadline.min(Instant::now() + PURGE_TIMEOUT))
-                    .await;
-            }
+        while raft
+            .metrics()
+            .borrow_watched()
+            .snapshot
+            .is_none_or(|last| last.index < upto)
+        {
             if Instant::now() >= deadline {
                 return Err(MembershipError::Unreachable(
                     "the snapshot did not finish in time".to_owned(),
@@ -48,26 +50,14 @@ impl Node {
             // Trigger repeatedly: a snapshot that was already being built may lack the newest entries.
             if triggered_at.is_none_or(|at| at.elapsed() > 50 * POLL) {
                 self.inner.snapshot_request.set();
-                let triggered = raft.trigger().snapshot().await;
-                triggered.map_err(|error| MembershipError::Fatal(describe::fatal(&error)))?;
+                raft.trigger().snapshot().await.map_err(stopped)?;
                 triggered_at = Some(Instant::now());
             }
             tokio::time::sleep(POLL).await;
         }
-    }
-
-    /// Purges the log up to `upto`, which a durable snapshot must cover. Gives up without an error at
-    /// `deadline`.
-    async fn purge(&self, upto: u64, deadline: Instant) -> Result<(), MembershipError> {
-        let raft = &self.inner.core.raft;
-        let mut triggered_at: Option<Instant> = None;
+        raft.trigger().purge_log(upto).await.map_err(stopped)?;
+        let deadline = deadline.min(Instant::now() + PURGE_TIMEOUT);
         while self.status().purged_index < Some(upto) && Instant::now() < deadline {
-            // openraft postpones a purge while it replicates those entries, and does not retry it.
-            if triggered_at.is_none_or(|at| at.elapsed() > 10 * POLL) {
-                let triggered = raft.trigger().purge_log(upto).await;
-                triggered.map_err(|error| MembershipError::Fatal(describe::fatal(&error)))?;
-                triggered_at = Some(Instant::now());
-            }
             tokio::time::sleep(POLL).await;
         }
         Ok(())

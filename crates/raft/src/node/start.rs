@@ -5,6 +5,7 @@ use std::sync::atomic::AtomicBool;
 
 use futures_util::future::BoxFuture;
 use kms_storage::{DataFolder, DiskMonitor, ImageOptions, SnapshotOptions, SnapshotStore};
+use openraft::errors::RaftError;
 use tokio::sync::{Semaphore, mpsc};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -131,7 +132,10 @@ impl Node {
         let network = NetworkFactory::new(Arc::clone(&peers), expected.clone());
         let log = RaftLog::new(disk.log().clone(), settings.append_bytes_max);
         let raft = openraft::Raft::new(identity.node_id, config, network, log, machine).await;
-        let raft = raft.map_err(|error| StartError::State(describe::fatal(&error)))?;
+        let raft = raft.map_err(|error| match error {
+            RaftError::APIError(error) => StartError::Settings(error.to_string()),
+            RaftError::Fatal(error) => StartError::State(describe::fatal(&error)),
+        })?;
 
         let cancel = CancellationToken::new();
         let observed = observe(&raft, leads, local.watch_superseded(), cancel.clone());

@@ -12,7 +12,7 @@ use prost::Message;
 
 use crate::log_store::mark_of;
 use crate::type_config::{
-    CommittedLeaderId, LogId, Member, NodeId, SnapshotMeta, StoredMembership, TypeConfig, log_id,
+    CommittedLeaderId, LogId, Membership, SnapshotMeta, StoredMembership, TypeConfig, log_id,
 };
 use crate::wire;
 
@@ -46,7 +46,7 @@ pub(crate) enum SnapshotData {
     Received(Box<SnapshotReceiver>),
 }
 
-pub(crate) type RaftSnapshot = Snapshot<CommittedLeaderId, NodeId, Member, SnapshotData>;
+pub(crate) type RaftSnapshot = Snapshot<CommittedLeaderId, Membership, SnapshotData>;
 
 /// Encodes a snapshot's metadata, which is the membership.
 pub(crate) fn encode_meta(membership: &StoredMembership) -> Bytes {

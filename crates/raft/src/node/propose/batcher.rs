@@ -7,7 +7,7 @@
 use std::time::Duration;
 
 use futures_util::StreamExt;
-use openraft::raft::WriteResult;
+use openraft::raft::{WriteOption, WriteResult};
 use tokio::sync::{mpsc, oneshot};
 
 use crate::network::ExpectedEntries;
@@ -54,7 +54,7 @@ async fn append_batches(raft: RaftHandle, mut waiting: mpsc::Receiver<Waiting>, 
             continue;
         }
         let (proposals, callers): (Vec<_>, Vec<_>) = batch.drain(..).unzip();
-        let Ok(mut results) = raft.client_write_many(proposals).await else {
+        let Ok(mut results) = raft.client_write_many(proposals, WriteOption::default()).await else {
             return;
         };
         let replying = tokio::spawn(async move {

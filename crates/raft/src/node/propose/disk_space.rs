@@ -15,7 +15,7 @@ use kms_proto::internal::raft::v1 as pb;
 use kms_proto::protocol_text::disk_full;
 use kms_storage::Writable;
 use openraft::errors::RaftError;
-use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse};
+use openraft::raft::{AppendEntriesRequest, AppendResult};
 
 use super::{Attempt, Core};
 use crate::log_store::full_disk;
@@ -35,18 +35,13 @@ impl Core {
     pub(crate) async fn append_entries_that_fit(
         &self,
         mut rpc: AppendEntriesRequest<TypeConfig>,
-    ) -> Result<AppendEntriesResponse<TypeConfig>, RaftError<TypeConfig>> {
+    ) -> Result<AppendResult<TypeConfig>, RaftError<TypeConfig>> {
         let mut entries = rpc.entries.iter();
         let first_proposal = entries.position(|entry| matches!(entry.payload, Payload::Normal(_)));
-        let Some(fitting) = first_proposal.filter(|_| self.log.writable() == Writable::Membership) else {
-            return self.raft.append_entries(rpc).await;
-        };
-        rpc.entries.truncate(fitting);
-        let taken = rpc.entries.last().map(|entry| entry.log_id).or(rpc.prev_log_id);
-        Ok(match self.raft.append_entries(rpc).await? {
-            AppendEntriesResponse::Success => AppendEntriesResponse::PartialSuccess(taken),
-            refused => refused,
-        })
+        if let Some(fitting) = first_proposal.filter(|_| self.log.writable() == Writable::Membership) {
+            rpc.entries.truncate(fitting);
+        }
+        self.raft.append_entries(rpc).await
     }
 
     /// Rejects a proposal for which there is no disk space. Starts a leadership transfer if this node has
