@@ -8,5 +8,6 @@ mod http_proxies;
 mod mongodb;
 mod one_endpoint;
 mod rust_sdk;
+mod sdks;
 mod several_addresses;
 mod terraform;

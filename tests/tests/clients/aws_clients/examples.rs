@@ -133,8 +133,8 @@ async fn plan(place: &Workplace<'_>, example: &Example<'_>) -> anyhow::Result<Pl
         "python" => script(Runtime::Python, "example.py"),
         "javascript" => script(Runtime::Node, "example.mjs"),
         "rust" => plan_rust(place, &example.code).await,
-        "go" => Ok(Plan::Skip("the tests do not install the AWS SDK for Go")),
-        "java" => Ok(Plan::Skip("the tests do not install the AWS SDK for Java")),
+        "go" => Ok(Plan::Skip("the tests install no current AWS SDK for Go")),
+        "java" => Ok(Plan::Skip("the tests install no current AWS SDK for Java")),
         other => anyhow::bail!("cannot run an example in {other}: add a runner, or list it in NOT_RUN"),
     }
 }
