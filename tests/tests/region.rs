@@ -8,3 +8,4 @@ mod moved_region;
 mod node_failure;
 mod repeated_replacement;
 mod replacement;
+mod slow_links;

@@ -44,6 +44,6 @@ pub use node::{
 };
 pub use replay::{Replay, ReplayEntry, surviving_state};
 pub use restore::{first_free_node_id, member_ids, state_hash, write_restored_state};
-pub use settings::RaftSettings;
+pub use settings::{RaftSettings, transfer_time};
 pub use state_machine::{AppliedId, DiscardEvents, EmittedEffect, EventRecorder, View};
 pub use type_config::NodeId;

@@ -16,6 +16,15 @@ pub(crate) const SNAPSHOT_CHUNK_BYTES: usize = 1 << 20;
 /// How often a node probes each other member, and how often an idle node makes a read.
 pub(crate) const PROBE_INTERVAL: Duration = Duration::from_millis(500);
 
+/// The bandwidth of the slowest link over which every transfer finishes.
+const BYTES_PER_SECOND_MIN: u64 = 16 << 10;
+
+/// Returns the time to add to a call's timeout for a message of `bytes`. It can be generous, because a connection
+/// that makes no progress is closed much earlier.
+pub const fn transfer_time(bytes: usize) -> Duration {
+    Duration::from_millis(bytes as u64 * 1_000 / BYTES_PER_SECOND_MIN)
+}
+
 /// Settings of one region's Raft group. All nodes of a region should use the same values.
 #[derive(Debug, Clone)]
 pub struct RaftSettings {
@@ -35,7 +44,7 @@ pub struct RaftSettings {
     /// Entries kept in the log after a snapshot covers them, so that a slightly lagging follower needs no
     /// snapshot.
     pub keep_entries: u64,
-    /// Time limit for sending and installing a whole snapshot, in seconds.
+    /// Time limit for installing a snapshot that has been sent, in seconds.
     pub snapshot_timeout_s: u64,
     /// Maximum size of one encoded proposal, in bytes.
     pub proposal_bytes_max: usize,
@@ -64,7 +73,7 @@ impl Default for RaftSettings {
             election_ms_min: 300,
             election_ms_max: 600,
             append_entries_max: 512,
-            append_bytes_max: 4 << 20,
+            append_bytes_max: 1 << 20,
             snapshot_every_entries: 20_000,
             keep_entries: 5_000,
             snapshot_timeout_s: 600,

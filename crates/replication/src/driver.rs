@@ -19,6 +19,7 @@ mod peer_task;
 mod schedule;
 mod sending;
 mod unknown_material;
+mod window;
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};

@@ -1,4 +1,4 @@
-//! Silently drops packets between the nodes of a region, with nftables. Works only inside a
+//! Drops or slows packets between the nodes of a region, with nftables. Works only inside a
 //! [namespace].
 //!
 //! All nodes have the same address, so each runs under a group id of its own. One rule marks every connection
@@ -97,6 +97,63 @@ pub fn apply(cluster: &Cluster, nodes: &[NodeName], pattern: &Pattern) -> anyhow
         }
     }
     run_inside("nft", &[&rules])
+}
+
+/// Drops the packets above `bytes` on all Raft connections of `node`, as a link with a wrong MTU does.
+///
+/// # Errors
+/// As [`apply`].
+pub fn drop_large_packets(cluster: &Cluster, node: &NodeName, bytes: u16) -> anyhow::Result<()> {
+    ensure_marked(cluster, node)?;
+    let mut rules = FLUSH.to_owned();
+    for to in cluster.nodes_of(&node.region) {
+        let from = match to == *node {
+            true => String::new(),
+            false => format!("ct mark {}", node.id),
+        };
+        let port = cluster.port(&to, Endpoint::Raft);
+        for field in ["dport", "sport"] {
+            rules +=
+                &format!("add rule inet faults drops {from} tcp {field} {port} meta length > {bytes} drop;");
+        }
+    }
+    run_inside("nft", &[&rules])
+}
+
+/// A limit on the bandwidth towards one port. Dropping it removes the limit.
+#[derive(Debug)]
+pub struct BandwidthLimit(());
+
+impl BandwidthLimit {
+    /// Emulates an Ethernet link that queues packets for up to half a second.
+    ///
+    /// # Errors
+    /// Fails outside a namespace, or if `ip` or `tc` fails.
+    pub fn towards(port: u16, kbit_per_second: u32) -> anyhow::Result<Self> {
+        let (limit, queue_bytes) = (Self(()), kbit_per_second * 1_000 / 8 / 2);
+        run_script(&format!(
+            "ip link set lo mtu 1500 gso_max_segs 1
+             tc qdisc add dev lo root handle 1: htb direct_qlen 100000
+             tc class add dev lo parent 1: classid 1:1 htb rate {kbit_per_second}kbit quantum 1514
+             tc qdisc add dev lo parent 1:1 bfifo limit {queue_bytes}
+             tc filter add dev lo parent 1: protocol ip u32 match ip dport {port} 0xffff flowid 1:1"
+        ))?;
+        Ok(limit)
+    }
+}
+
+impl Drop for BandwidthLimit {
+    fn drop(&mut self) {
+        if let Err(error) =
+            run_script("ip link set lo mtu 65536 gso_max_segs 65535; tc qdisc del dev lo root")
+        {
+            eprintln!("cannot remove the bandwidth limit: {error:#}");
+        }
+    }
+}
+
+fn run_script(script: &str) -> anyhow::Result<()> {
+    run_inside("sh", &["-ec", script])
 }
 
 /// Stops dropping packets. A stalled connection resumes only at its next retransmission.

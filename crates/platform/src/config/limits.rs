@@ -18,7 +18,7 @@ pub struct Consensus {
     pub snapshot_every_entries: u64,
     /// The number of entries kept in the log although a snapshot covers them.
     pub keep_entries: u64,
-    /// Time within which a whole snapshot must be sent and installed, in seconds.
+    /// Time within which a follower must install a snapshot that it has received, in seconds.
     pub snapshot_timeout_s: u64,
     /// The time between two increments of the boot count, in milliseconds. A copy of a disk is detected as
     /// stale if it is older than this.

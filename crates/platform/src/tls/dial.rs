@@ -28,8 +28,11 @@ use tonic::transport::{Channel, Endpoint};
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// The interval between HTTP/2 keepalive pings.
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(2);
-/// The connection is closed if a ping is not acknowledged within this time.
-const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(2);
+/// The kernel closes a connection on which TCP makes no progress for this long.
+const STALL_TIMEOUT: Duration = Duration::from_secs(3);
+/// The time limit of a ping, which may wait behind a full HTTP/2 window on a slow link. It matters only if a
+/// proxy acknowledges data that it cannot deliver.
+const KEEPALIVE_TIMEOUT: Duration = kms_raft::transfer_time(1 << 20);
 
 /// Dials the raft listeners of this region's nodes.
 #[derive(Clone)]
@@ -168,6 +171,7 @@ impl Target {
     ) -> io::Result<CertificateBoundStream<TlsStream<TcpStream>>> {
         let socket = TcpStream::connect(address).await?;
         socket.set_nodelay(true)?;
+        socket2::SockRef::from(&socket).set_tcp_user_timeout(Some(STALL_TIMEOUT))?;
         let name = ServerName::try_from(self.dns_name.clone()).map_err(io::Error::other)?;
         let connector = TlsConnector::from(Arc::new(self.client_config()?));
         let stream = connector.connect(name, socket).await.map_err(|error| {

@@ -14,11 +14,13 @@ use openraft::raft::{
     TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use openraft::{OptionalSend, RaftNetworkFactory, RaftNetworkV2};
+use prost::Message as _;
 
 use super::dial::Peers;
 use super::peer::{CallError, Peer};
 use super::piggyback::ExpectedEntries;
 use super::snapshot_sender;
+use crate::settings::transfer_time;
 use crate::state_machine::{RaftSnapshot, SnapshotData};
 use crate::type_config::{Member, NodeId, TypeConfig, Vote};
 use crate::wire::{
@@ -121,11 +123,6 @@ impl RaftNetworkV2<TypeConfig> for RaftPeer {
         option: RPCOption,
     ) -> Result<AppendResult<TypeConfig>, RPCError<TypeConfig>> {
         self.follow_member();
-        let timeout = if rpc.entries.is_empty() {
-            option.hard_ttl()
-        } else {
-            self.replication.append_timeout
-        };
         let message = pb::AppendEntriesRequest {
             header: self.replication.header(),
             vote: Some(vote_to_pb(&rpc.vote)),
@@ -133,6 +130,10 @@ impl RaftNetworkV2<TypeConfig> for RaftPeer {
             entries: rpc.entries.iter().map(entry_to_pb).collect(),
             leader_committed: rpc.leader_commit.as_ref().map(log_id_to_pb),
             target_store_id: self.replication.member().store_id.0.to_vec().into(),
+        };
+        let timeout = match rpc.entries.is_empty() {
+            true => option.hard_ttl(),
+            false => self.replication.append_timeout + transfer_time(message.encoded_len()),
         };
         let reply: pb::AppendEntriesResponse = self
             .replication

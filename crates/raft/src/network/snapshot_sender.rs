@@ -6,15 +6,15 @@ use kms_proto::internal::raft::v1 as pb;
 use kms_storage::{SnapshotChunk, SnapshotReader};
 use openraft::errors::{NetworkError, StreamingError};
 use openraft::raft::SnapshotResponse;
-use tokio::time::Instant;
 
 use super::peer::{CallError, Peer};
 use super::raft_network::broken_transfer;
+use crate::settings::transfer_time;
 use crate::state_machine::{RaftSnapshot, SnapshotData, blocking};
 use crate::type_config::{TypeConfig, Vote};
 use crate::wire::{log_id_to_pb, stored_membership_to_pb, vote_from_pb, vote_to_pb};
 
-/// Timeout for one chunk.
+/// Timeout for one chunk, in addition to its transfer time.
 const CHUNK_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Consecutive failed calls after which the transfer is abandoned. openraft then starts another, which
@@ -26,14 +26,13 @@ const PAUSE: Duration = Duration::from_millis(200);
 
 type Failed = StreamingError<TypeConfig>;
 
-/// Transfers a snapshot and has the peer install it, within `timeout`.
+/// Transfers a snapshot for as long as it makes progress. The peer then has `timeout` to install it.
 pub(super) async fn send(
     peer: &Peer,
     vote: Vote,
     snapshot: RaftSnapshot,
     timeout: Duration,
 ) -> Result<SnapshotResponse<TypeConfig>, Failed> {
-    let deadline = Instant::now() + timeout;
     let SnapshotData::Stored(mut reader) = snapshot.snapshot else {
         return Err(failed("only a stored snapshot can be sent"));
     };
@@ -61,7 +60,7 @@ pub(super) async fn send(
                 failures = 0;
                 next = Some(progress.next_chunk.min(total));
             }
-            Err(error) if failures == FAILURES_MAX || Instant::now() >= deadline => {
+            Err(error) if failures == FAILURES_MAX => {
                 return Err(broken_transfer(error));
             }
             Err(error) => {
@@ -80,9 +79,8 @@ pub(super) async fn send(
         last_log_id,
         membership: Some(stored_membership_to_pb(&snapshot.meta.last_membership)),
     };
-    let left = deadline.saturating_duration_since(Instant::now());
     let installed: pb::InstallSnapshotResponse = peer
-        .call(message, left, |mut client, request| async move {
+        .call(message, timeout, |mut client, request| async move {
             client.install_snapshot(request).await
         })
         .await
@@ -115,7 +113,8 @@ async fn send_chunk(
         data: chunk.bytes,
         checksum: chunk.checksum.to_vec().into(),
     };
-    peer.call(message, CHUNK_TIMEOUT, |mut client, request| async move {
+    let timeout = CHUNK_TIMEOUT + transfer_time(message.data.len());
+    peer.call(message, timeout, |mut client, request| async move {
         client.send_snapshot_chunk(request).await
     })
     .await

@@ -20,6 +20,7 @@ use super::board::{Entry, Failure, RECORD_FAILURES_MAX};
 use super::connection::Connections;
 use super::schedule::{RecordResult, Schedule};
 use super::sending::{BatchResult, send_batch};
+use super::window::Window;
 use crate::ReplicationError;
 use crate::peer_metrics::PeerMetrics;
 
@@ -35,6 +36,7 @@ pub(super) struct PeerTask {
     batches: JoinSet<BatchResult>,
     keys_of_batches: HashMap<Id, Vec<RecordId>>,
     connections: Connections,
+    window: Window,
     back_off: BackOff,
     not_before: Instant,
     /// The peer's recovery count when the back-off was last reset.
@@ -56,6 +58,7 @@ impl PeerTask {
             batches: JoinSet::new(),
             keys_of_batches: HashMap::new(),
             connections: Connections::default(),
+            window: Window::default(),
             back_off: BackOff::new(back_off),
             not_before: Instant::now(),
             recoveries: 0,
@@ -115,7 +118,7 @@ impl PeerTask {
 
     fn launch(&mut self, state: &State, peer: &Arc<PeerRegion>) {
         while self.not_before <= Instant::now()
-            && self.batches.len() < self.shared.limits.batches_in_flight_max
+            && self.batches.len() < self.window.batches(&self.shared.limits)
         {
             let keys_max = self.shared.limits.batch_keys_max;
             let keys = self.schedule.take(state, &self.region, Instant::now(), keys_max);
@@ -140,6 +143,7 @@ impl PeerTask {
                 state.clone(),
                 Arc::clone(peer),
                 keys.clone(),
+                self.window.batch_bytes(&self.shared.limits),
                 client,
                 number,
             );
@@ -175,7 +179,8 @@ impl PeerTask {
         }
         self.schedule.put_back(done.left_over);
         match done.call {
-            Some(Ok(())) => {
+            Some(Ok(took)) => {
+                self.window.record_success(took, &self.shared.limits);
                 self.connections.succeeded();
                 self.back_off.reset();
                 self.entry.status.last_success = Some(at);
@@ -204,6 +209,7 @@ impl PeerTask {
         tracing::debug!(peer = %self.region, %error, wait_ms = wait.as_millis(), "replication failed");
         PeerMetrics::of(&self.region).failed();
         self.connections.discard();
+        self.window.record_failure();
         self.not_before = Instant::now() + wait;
         self.entry.status.last_failure = Some(Failure {
             at: (self.shared.clock)(),

@@ -9,7 +9,7 @@ use kms_domain::model::rows::PeerRegion;
 use kms_domain::{Guard, Proposal, Reply, State};
 use kms_proto::internal::replication::v1 as pb;
 use kms_proto::internal::replication::v1::replication_internal_client::ReplicationInternalClient;
-use kms_raft::decode_receipt;
+use kms_raft::{decode_receipt, transfer_time};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 use tonic::Request;
@@ -29,18 +29,19 @@ pub(crate) struct BatchResult {
     pub(crate) results: Vec<(RecordId, RecordResult)>,
     /// Records that did not fit in the request.
     pub(crate) left_over: Vec<RecordId>,
-    /// The outcome of the call, or `None` if there was nothing to send.
-    pub(crate) call: Option<Result<(), ReplicationError>>,
+    /// The duration or the error of the call, or `None` if there was nothing to send.
+    pub(crate) call: Option<Result<Duration, ReplicationError>>,
     /// The number of the connection that was used.
     pub(crate) connection: u64,
 }
 
-/// Ships records to `peer`.
+/// Ships records to `peer`, in a request of about `batch_bytes`.
 pub(crate) async fn send_batch(
     shared: Arc<Shared>,
     state: State,
     peer: Arc<PeerRegion>,
     records: Vec<RecordId>,
+    batch_bytes: usize,
     client: ReplicationInternalClient<Channel>,
     connection: u64,
 ) -> BatchResult {
@@ -64,7 +65,7 @@ pub(crate) async fn send_batch(
                 (&peer, peer_level),
                 records,
                 shared.key_ring.as_ref(),
-                shared.limits.batch_bytes(),
+                batch_bytes,
             )
         }
     };
@@ -92,10 +93,15 @@ pub(crate) async fn send_batch(
         };
     }
     PeerMetrics::of(&peer.name).sent(request.shipments.len());
-    let call = match call(client, request, shipped.len(), shared.limits.call_timeout).await {
+    // A record cannot be split, so it may exceed the size that suits the link.
+    let timeout =
+        shared.limits.call_timeout + transfer_time(request.shipments.len().saturating_sub(batch_bytes));
+    let sent_at = Instant::now();
+    let call = match call(client, request, shipped.len(), timeout).await {
         Ok(responses) => {
+            let took = sent_at.elapsed();
             results.extend(record_receipts(&shared, &state, &peer, shipped, responses).await);
-            Ok(())
+            Ok(took)
         }
         Err(error) => {
             results.extend(
