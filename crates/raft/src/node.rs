@@ -35,6 +35,7 @@ use kms_domain::Proposal;
 use kms_domain::vocabulary::Timestamp;
 use kms_proto::internal::raft::v1::raft_internal_server::RaftInternalServer;
 use kms_storage::{DataFolder, DiskMonitor, ImageProgress, LogStore, SnapshotStore, StoreId};
+use openraft::async_runtime::watch::WatchReceiver;
 use tokio::sync::{Semaphore, watch};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -122,6 +123,21 @@ impl Core {
     /// The index of the last applied entry, or zero if there is none.
     pub(crate) fn applied_index(&self) -> u64 {
         self.views.borrow().applied_index().unwrap_or(0)
+    }
+
+    pub(crate) fn last_log_index(&self) -> u64 {
+        self.log.last().map_or(0, |last| last.index)
+    }
+
+    /// On the leader: the index of the last entry that a member is known to have stored, or zero.
+    fn matched_index(&self, member: NodeId) -> u64 {
+        let metrics = self.raft.metrics();
+        let matched = metrics
+            .borrow_watched()
+            .replication
+            .as_ref()
+            .and_then(|all| *all.get(&member)?);
+        matched.map_or(0, |last| last.index)
     }
 
     /// Why this node is excluded from the region, according to a recent report by a member or to its own log.

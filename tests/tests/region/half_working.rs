@@ -5,6 +5,7 @@ use anyhow::Context;
 use kms_harness::block_device::Stall;
 use kms_harness::calls::{CALL, any_kms, create_key};
 use kms_harness::client::exception;
+use kms_harness::disk_filling::change;
 use kms_harness::faulty_region::observation::Limits;
 use kms_harness::faulty_region::{Disk, FaultyRegion, Trial};
 use kms_harness::health::{Probe, kmsctl_status};
@@ -265,4 +266,33 @@ async fn killed_leader_fails_no_call_on_the_other_nodes() -> anyhow::Result<()> 
     }
     cluster.passed();
     Ok(())
+}
+
+/// The lagging voter still responds to heartbeats, which are small.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn transfer_to_a_lagging_or_dead_voter_is_refused() -> anyhow::Result<()> {
+    isolated(3, async || {
+        let region = FaultyRegion::start("refused-transfer", 3).await?;
+        let (cluster, trial) = (&region.cluster, region.prepare(Some(1)).await?);
+        let (leader, target) = (&trial.nodes[0], NodeName::new(REGION, 3));
+        let is_refused = async |reason: &str| {
+            let term = cluster.status(leader).await?.term;
+            let transfer = cluster.kmsctl(&["region", "transfer-leader", "--to", "3"]);
+            let error = transfer.err().context("the transfer succeeded")?.to_string();
+            anyhow::ensure!(error.contains(reason), "{error}");
+            anyhow::ensure!(
+                cluster.status(leader).await?.term == term,
+                "the leader was deposed"
+            );
+            Ok(())
+        };
+        packet_filter::drop_large_packets(cluster, &target, 8_000)?;
+        change(&mut cluster.kms(leader)?, &region.key_id).await?;
+        is_refused("node 3 is behind").await?;
+        region.heal().await?;
+        cluster.kill(&target)?;
+        is_refused("node 3 does not respond").await?;
+        region.passed()
+    })
+    .await
 }

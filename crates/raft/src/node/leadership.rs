@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use kms_proto::internal::raft::v1::Fitness;
 use tokio::time::Instant;
 
 use super::Node;
@@ -27,8 +28,8 @@ impl Node {
     /// Transfers leadership to voter `to`, and waits until it is the leader.
     ///
     /// # Errors
-    /// [`MembershipError::Unreachable`] if it is not the leader by `deadline`. It may still become the leader
-    /// later.
+    /// [`MembershipError::Refused`] if it cannot take over, and [`MembershipError::Unreachable`] if it is not
+    /// the leader by `deadline`. It may then still become the leader later.
     pub async fn transfer_leader(&self, to: NodeId, deadline: Instant) -> Result<(), MembershipError> {
         self.require_leader(deadline).await?;
         if !self.voters().contains(&to) {
@@ -37,6 +38,7 @@ impl Node {
         if to == self.node_id() {
             return Ok(());
         }
+        self.require_successor(to, deadline).await?;
         let core = &self.inner.core;
         let moving = async {
             let triggered = core.raft.trigger().transfer_leader(to).await;
@@ -54,6 +56,38 @@ impl Node {
                     "node {to} did not become the leader in time"
                 )))
             })
+    }
+
+    /// Waits briefly until `to` proves that it can take over. A leader stops serving when a transfer begins.
+    async fn require_successor(&self, to: NodeId, deadline: Instant) -> Result<(), MembershipError> {
+        let (core, began) = (&self.inner.core, Instant::now());
+        let until = deadline.min(began + self.lease() * LEASES_TO_BE_CONFIRMED);
+        let last_index = core.last_log_index();
+        loop {
+            let behind = last_index.saturating_sub(core.matched_index(to));
+            let usable = core.link_report().fitness().min(Fitness::PartlyConnected);
+            let problem = if !self.responded_within(began.elapsed()).contains(&to) {
+                "does not respond".to_owned()
+            } else if behind > 0 {
+                format!("is behind, and lacks {behind} of the log's entries")
+            } else if core
+                .links()
+                .fitness_of(to)
+                .is_some_and(|fitness| fitness < usable)
+            {
+                "has a slow disk or cannot reach a majority".to_owned()
+            } else {
+                return Ok(());
+            };
+            self.require_leader_role()?;
+            if Instant::now() >= until {
+                return Err(MembershipError::Refused(format!(
+                    "node {to} {problem}, so node {} remains the leader; choose another voter, or try again later",
+                    self.node_id()
+                )));
+            }
+            tokio::time::sleep(PAUSE).await;
+        }
     }
 
     /// Transfers leadership to [`Node::successor`], if there is one. A failure is only logged.
