@@ -312,6 +312,13 @@ groups:
         annotations:
           summary: "The certificate of the proxy of key store {{ $labels.store }} expires within two weeks."
           runbook: "Have the proxy's owner renew it. Once it expires, the key store's keys cannot be used: docs/guides/external-key-stores.md."
+      - alert: KmsLogStalled
+        expr: kms_raft_stalled == 1
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "The log entries of {{ $labels.instance }} do not reach nodes that respond."
+          runbook: "Run kmsctl status. Check the MTU and the bandwidth of the links between the nodes, and their disks."
       - alert: KmsClockOff
         expr: abs(kms_clock_offset_seconds) > 1
         for: 1m

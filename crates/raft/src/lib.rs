@@ -39,7 +39,7 @@ pub use kms_encoding::{
 pub use kms_storage::StoreId;
 pub use network::{CallingNode, Dial, DialError, Exclusion, RaftService};
 pub use node::{
-    Applied, Clock, Leadership, MemberLevel, MemberStatus, NewNode, Node, NodeOptions, NodeStatus,
+    Applied, Clock, Leadership, LogStalls, MemberLevel, MemberStatus, NewNode, Node, NodeOptions, NodeStatus,
     ReadHealth, Role, Started,
 };
 pub use replay::{Replay, ReplayEntry, surviving_state};

@@ -23,6 +23,7 @@ mod read;
 mod read_queue;
 mod root_key;
 mod snapshot_now;
+mod stalls;
 mod start;
 mod status;
 
@@ -48,6 +49,7 @@ pub(crate) use observe::Observed;
 pub use propose::Applied;
 pub(crate) use quorum::is_quorum;
 pub(crate) use read::ReadIndexError;
+pub use stalls::LogStalls;
 pub use start::{NodeOptions, Started};
 pub use status::{MemberStatus, NodeStatus, Role};
 
@@ -115,6 +117,7 @@ pub(crate) struct Core {
     started_at: Instant,
     read_monitor: availability::ReadMonitor,
     links: std::sync::Mutex<links::Links>,
+    stalls: std::sync::Mutex<stalls::StallMonitor>,
     /// The disks that this node needs in order to serve.
     disks: Vec<Arc<DiskMonitor>>,
 }

@@ -3,7 +3,7 @@
 
 use anyhow::Context;
 use kms_harness::block_device::Stall;
-use kms_harness::calls::{CALL, any_kms, create_key};
+use kms_harness::calls::{CALL, any_kms, create_key, reported};
 use kms_harness::client::exception;
 use kms_harness::disk_filling::change;
 use kms_harness::faulty_region::observation::Limits;
@@ -292,6 +292,54 @@ async fn transfer_to_a_lagging_or_dead_voter_is_refused() -> anyhow::Result<()> 
         region.heal().await?;
         cluster.kill(&target)?;
         is_refused("node 3 does not respond").await?;
+        region.passed()
+    })
+    .await
+}
+
+/// The smaller size also stops TLS handshakes. The larger one is the mismatch of jumbo frames.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn leader_that_loses_large_packets_resigns_and_is_reported() -> anyhow::Result<()> {
+    isolated(3, async || {
+        let region = FaultyRegion::start("large-packets", 3).await?;
+        for (leader_id, bytes) in [(1, 1_400), (2, 8_000)] {
+            let (cluster, trial) = (&region.cluster, region.prepare(Some(leader_id)).await?);
+            packet_filter::drop_large_packets(cluster, &trial.nodes[0], bytes)?;
+            let stuck = change(&mut cluster.kms(&trial.nodes[0])?, &region.key_id).await;
+            anyhow::ensure!(stuck.is_err(), "the large change was committed");
+            ensure_served(&region, &trial, &[vec![1, 2]]).await?;
+            reported(
+                cluster,
+                "log_stalled",
+                &format!("Node {leader_id} of {REGION} resigned"),
+            )
+            .await?;
+            region.heal().await?;
+        }
+        region.passed()
+    })
+    .await
+}
+
+/// The only follower could not be elected, so a resignation would stop Encrypt too.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
+async fn stall_that_no_election_can_end_fails_the_status() -> anyhow::Result<()> {
+    isolated(3, async || {
+        let region = FaultyRegion::start("lasting-stall", 3).await?;
+        let (cluster, trial) = (&region.cluster, region.prepare(Some(1)).await?);
+        let mut kms = cluster.kms(&trial.nodes[0])?;
+        cluster.kill(&NodeName::new(REGION, 3))?;
+        packet_filter::drop_large_packets(cluster, &trial.nodes[0], 8_000)?;
+        anyhow::ensure!(
+            change(&mut kms, &region.key_id).await.is_err(),
+            "the large change was committed"
+        );
+        wait_for_status(&region, FAILING, "has committed nothing").await?;
+        reported(cluster, "log_stalled", "makes no progress on node 2").await?;
+        encrypt(kms, region.key_id.clone(), CALL).await?;
+        packet_filter::heal()?;
+        wait_for_status(&region, 0, REGION).await?;
         region.passed()
     })
     .await

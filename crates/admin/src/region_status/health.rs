@@ -24,7 +24,11 @@ impl AdminCall {
         let backup = self.config.backup.as_ref();
         let backup_age_s = self.backups.as_ref().and_then(|backups| backups.age_s());
         let backup_age = backup_age_s.and_then(|age_s| Duration::try_from_secs_f64(age_s).ok());
+        let stalls = self.raft.log_stalls();
         let health = v1::NodeHealth {
+            commits_stalled_ms: stalls.commits.map(milliseconds),
+            resigned_after_stall_ms: stalls.resigned.map(milliseconds),
+            stalled_members: stalls.members,
             has_quorum: self.raft.has_quorum(),
             disk_free_bytes: disk.free_bytes,
             disk_full: disk.refuses_changes,

@@ -8,7 +8,7 @@ use kms_proto::admin::v1::NodeHealth;
 use kms_text::count;
 
 use super::seals::is_sealed;
-use crate::text::{nodes, offset};
+use crate::text::{duration, nodes, offset};
 use crate::topology::{Region, Topology, audit_problem};
 use crate::{Build, Problem, ProblemKind};
 
@@ -21,6 +21,7 @@ const MEMBER_SILENT_MS: u64 = 5_000;
 type Rule = fn(&Topology<'_>, &Region<'_>) -> Option<Problem>;
 
 const RULES: &[Rule] = &[
+    log_stalled,
     node_down,
     node_not_serving,
     disk_full,
@@ -54,6 +55,45 @@ fn silent_members(region: &Region<'_>) -> Vec<u64> {
         .map(|member| member.node_id)
         .filter(|id| region.nodes.iter().all(|node| node.node_id != *id))
         .collect()
+}
+
+fn log_stalled(topology: &Topology<'_>, region: &Region<'_>) -> Option<Problem> {
+    let (name, mut sentences) = (&region.name, Vec::new());
+    for (id, health) in region.node_health() {
+        if let Some(ms) = health.commits_stalled_ms {
+            sentences.push(format!(
+                "Node {id} leads {name}, but has committed nothing for {}.",
+                duration(ms / 1_000)
+            ));
+        }
+        if let Some(ms) = health.resigned_after_stall_ms {
+            sentences.push(format!(
+                "Node {id} of {name} resigned {} ago, because its commits had stalled.",
+                duration(ms / 1_000)
+            ));
+        }
+        if !health.stalled_members.is_empty() {
+            sentences.push(format!(
+                "The log of {name} makes no progress on {}.",
+                nodes(&health.stalled_members)
+            ));
+        }
+    }
+    if sentences.is_empty() || !region.has_quorum() {
+        return None;
+    }
+    let rejects_changes = nodes_where(region, |health| health.commits_stalled_ms.is_some()).is_some();
+    let problem = Problem::warning(ProblemKind::LogStalled, region, sentences.join(" "))
+        .failing_if(rejects_changes)
+        .effect(match rejects_changes {
+            true => "Every change fails, including revocations.",
+            false => "Changes succeed, but may stop if another node fails.",
+        })
+        .advice(
+            "Check the MTU and the bandwidth of the links between the nodes, and their disks. A node that is \
+             receiving a large snapshot needs only time.",
+        );
+    Some(problem.show_nodes(topology, region))
 }
 
 fn node_down(topology: &Topology<'_>, region: &Region<'_>) -> Option<Problem> {

@@ -64,12 +64,16 @@ async fn probe(peer: Peer, timeout: Duration) -> (NodeId, Probe) {
     (peer.node_id(), result)
 }
 
-/// Transfers the leadership when a fitter voter has existed for a while. The delay lets all reports catch up
-/// with a fault, which may have hit that voter too.
+/// Transfers the leadership when commits stall, or when a fitter voter has existed for a while. The delay lets
+/// all reports catch up with a fault, which may have hit that voter too.
 pub(super) async fn resign_when_unfit(core: Arc<Core>) {
     let mut unfit_since = None;
     loop {
         tokio::time::sleep(COMPARISON_INTERVAL).await;
+        if let Some(to) = core.check_progress() {
+            core.resign(to, "the entries of this node do not reach a majority")
+                .await;
+        }
         let Some(to) = core.fitter_voter() else {
             unfit_since = None;
             continue;
@@ -82,14 +86,24 @@ pub(super) async fn resign_when_unfit(core: Arc<Core>) {
             report if report.slow_disk => "a disk of this node is slow or hangs",
             _ => "another node is better connected to a working majority",
         };
-        tracing::warn!(to, "transferring leadership, because {reason}");
-        if core.raft.trigger().transfer_leader(to).await.is_err() {
-            return;
-        }
+        core.resign(to, reason).await;
     }
 }
 
 impl Core {
+    /// Transfers the leadership. If `to` lacks entries, the other voters hold an ordinary election instead. This
+    /// node stays out of it, because it has the longest log and would win.
+    async fn resign(&self, to: NodeId, reason: &str) {
+        tracing::warn!(to, "transferring leadership, because {reason}");
+        self.raft.runtime_config().elect(false);
+        if self.raft.trigger().transfer_leader(to).await.is_ok() {
+            let mut leadership = self.observed.leadership.clone();
+            let replaced = leadership.wait_for(|seen| !seen.leads && seen.leader.is_some());
+            let _ = tokio::time::timeout(self.settings.outage_limit(), replaced).await;
+        }
+        self.raft.runtime_config().elect(true);
+    }
+
     pub(super) fn links(&self) -> MutexGuard<'_, Links> {
         self.links.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -98,7 +112,10 @@ impl Core {
     pub(crate) fn link_report(&self) -> pb::LinkReport {
         let slow_disk = self.disk_latency() >= self.settings.fault_limit() / 2;
         let membership = Arc::clone(&self.observed.membership.borrow());
-        self.links().report(membership.membership(), slow_disk)
+        pb::LinkReport {
+            last_log_index: self.last_log_index(),
+            ..self.links().report(membership.membership(), slow_disk)
+        }
     }
 
     /// On the leader: chooses the fittest of the other voters that `accept` allows, and among equals the one

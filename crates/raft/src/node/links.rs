@@ -45,6 +45,7 @@ impl Links {
             unreachable: probed.filter(|id| !self.reaches(self.own_id, *id)).collect(),
             slow_disk,
             fitness: self.own_fitness(membership, slow_disk).into(),
+            last_log_index: 0,
         }
     }
 
@@ -108,7 +109,7 @@ impl Links {
         report.is_none_or(|report| !report.unreachable.contains(&to))
     }
 
-    fn report_of(&self, node_id: NodeId) -> Option<&LinkReport> {
+    pub(super) fn report_of(&self, node_id: NodeId) -> Option<&LinkReport> {
         match self.probes.get(&node_id)? {
             Probe::Responded(report) => report.as_ref(),
             Probe::Failed => None,

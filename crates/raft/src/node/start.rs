@@ -166,6 +166,7 @@ impl Node {
             started_at: Instant::now(),
             read_monitor: ReadMonitor::new(),
             links: std::sync::Mutex::new(Links::new(identity.node_id)),
+            stalls: std::sync::Mutex::default(),
             disks,
         });
         read::start_read_loop(&core, cancel.clone());

@@ -100,6 +100,7 @@ kms_raft_leads 1 if the node is its region's leader and a majority confirms that
 kms_raft_members Members of the region, including learners.
 kms_raft_purged_index Index of the last entry that was purged from the node's log.
 kms_raft_snapshot_index Index of the last log entry in the node's newest snapshot.
+kms_raft_stalled 1 if the log does not reach responding nodes, or the node recently resigned for that reason, else 0.
 kms_raft_term The node's current Raft term.
 kms_raft_unreachable_members Members of the region that did not respond to this node's latest probe.
 kms_region_fenced 1 if the region was restored or rolled back and may not use its keys yet, else 0.
@@ -242,6 +243,7 @@ fn read_gauges(node: &MetricSources) {
     let serving = node.readiness.status() == ReadinessStatus::Serving;
     gauge!("kms_serving").set(flag(serving));
     gauge!("kms_standing_in").set(number(node.readiness.standing_in_for().len() as u64));
+    gauge!("kms_raft_stalled").set(flag(node.raft.log_stalls() != kms_raft::LogStalls::default()));
     gauge!("kms_raft_term").set(number(status.term));
     gauge!("kms_raft_leads").set(flag(status.role == Role::Leader && node.raft.has_quorum()));
     gauge!("kms_raft_unreachable_members").set(number(node.raft.unreachable_members().len() as u64));

@@ -87,6 +87,7 @@ const SYNTHETIC: &[(&str, &str)] = &[
         "kms_backup_proof_age_seconds 8000\nkms_backup_rehearsal_interval_seconds 3600\n",
     ),
     ("KmsBackupOld", "kms_backup_age_seconds 200000\n"),
+    ("KmsLogStalled", "kms_raft_stalled 1\n"),
     ("KmsStandingIn", "kms_standing_in 1\n"),
     ("KmsRegionFenced", "kms_region_fenced 1\n"),
     ("KmsDiskFills", "kms_disk_free_bytes 1000000\n"),

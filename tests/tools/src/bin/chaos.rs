@@ -115,8 +115,15 @@ async fn chaos(arguments: &Arguments) -> anyhow::Result<ExitCode> {
             "chaos with dropped packets and frozen disks",
             namespace::REQUIREMENTS,
         );
-        plan.steps
-            .retain(|step| !matches!(step.fault.kind, FaultKind::DropPackets | FaultKind::FreezeDisk));
+        plan.steps.retain(|step| {
+            !matches!(
+                step.fault.kind,
+                FaultKind::DropPackets
+                    | FaultKind::DropLargePackets
+                    | FaultKind::LimitFollower
+                    | FaultKind::FreezeDisk
+            )
+        });
     }
     let report = run(&mut cluster, plan, began, &mut out)
         .await

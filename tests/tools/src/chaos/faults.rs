@@ -120,6 +120,8 @@ impl<'a> FaultInjector<'a> {
             FaultKind::StopRegion => return self.stop_region(step, region).await,
             FaultKind::KillAll => return self.kill_all(step).await,
             FaultKind::DropPackets => return self.drop_packets(step, &leader).await,
+            FaultKind::DropLargePackets => return self.drop_large_packets(step, &leader).await,
+            FaultKind::LimitFollower => return self.limit_follower(step, &leader).await,
             FaultKind::FreezeDisk => return self.freeze_disk(step, any).await,
             FaultKind::DamageBackup => return self.damage_backup(step).await,
             FaultKind::UnmountBackups => return self.unmount_backups(step).await,

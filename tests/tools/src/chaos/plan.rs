@@ -64,6 +64,10 @@ pub enum FaultKind {
     PromoteCutOff,
     /// Silently drop packets between some nodes of a region, in one direction or both. Needs root.
     DropPackets,
+    /// Drop the large packets on a leader's links, as a wrong MTU does. Needs root.
+    DropLargePackets,
+    /// Limit the bandwidth towards a follower to a few megabits per second. Needs root.
+    LimitFollower,
     /// Freeze the file system of a leader or a follower, so that its writes hang. Needs root.
     FreezeDisk,
     /// Delete, empty or alter a file in a region's backup store.
@@ -103,6 +107,8 @@ impl fmt::Display for FaultKind {
             Self::PromoteNeedlessly => "healthy region failed over",
             Self::PromoteCutOff => "partition and failover",
             Self::DropPackets => "packets dropped",
+            Self::DropLargePackets => "large packets dropped",
+            Self::LimitFollower => "slow link to a follower",
             Self::FreezeDisk => "disk frozen",
             Self::DamageBackup => "backup damaged",
             Self::UnmountBackups => "backups unmounted",

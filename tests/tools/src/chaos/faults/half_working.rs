@@ -1,12 +1,14 @@
-//! Faults that leave a node half working: dropped packets within its region, and a frozen file system.
+//! Faults that leave a node half working: faulty links within its region, and a frozen file system.
 
 use super::{FaultInjector, FaultResult, done};
 use crate::chaos::plan::Step;
 use anyhow::Context;
 use kms_harness::block_device::{BlockDevice, Stall};
+use kms_harness::cluster::Endpoint;
+use kms_harness::disk_filling::change;
 use kms_harness::ledger::{encrypt, update_description};
 use kms_harness::names::NodeName;
-use kms_harness::packet_filter;
+use kms_harness::packet_filter::{self, BandwidthLimit};
 use kms_harness::pattern::Pattern;
 use kms_harness::replacement::make_leader;
 use kms_harness::wait::until;
@@ -35,6 +37,60 @@ impl FaultInjector<'_> {
         packet_filter::heal()?;
         problems.extend(self.ready(std::slice::from_ref(&leader.region)).await);
         Ok(done(step, format!("{pattern}, led by {leader}"), None, &problems))
+    }
+
+    /// Drops the leader's large packets, and gives it a change that needs one.
+    pub(super) async fn drop_large_packets(
+        &mut self,
+        step: &Step,
+        leader: &NodeName,
+    ) -> anyhow::Result<FaultResult> {
+        let bytes = self.random.random_range(1_400..9_000);
+        packet_filter::drop_large_packets(self.cluster, leader, bytes)?;
+        self.send_large_changes(leader, 1).await?;
+        let mut problems = Vec::from_iter(self.hold(step, &[self.others(leader)]).await);
+        packet_filter::heal()?;
+        problems.extend(self.ready(std::slice::from_ref(&leader.region)).await);
+        Ok(done(
+            step,
+            format!("above {bytes} bytes, on {leader}"),
+            None,
+            &problems,
+        ))
+    }
+
+    /// Gives a follower a backlog behind a slow link. It must serve again while the link is still slow.
+    pub(super) async fn limit_follower(
+        &mut self,
+        step: &Step,
+        leader: &NodeName,
+    ) -> anyhow::Result<FaultResult> {
+        let follower = self.others(leader).pop().context("the region has no followers")?;
+        let kbit_per_second = self.random.random_range(2_000..8_000);
+        let limit = BandwidthLimit::towards(self.cluster.port(&follower, Endpoint::Raft), kbit_per_second)?;
+        self.send_large_changes(leader, 40).await?;
+        let mut problems = Vec::from_iter(self.hold(step, &[self.cluster.nodes_of(&leader.region)]).await);
+        drop(limit);
+        problems.extend(self.ready(std::slice::from_ref(&leader.region)).await);
+        Ok(done(
+            step,
+            format!("{kbit_per_second} kbit/s to {follower}"),
+            None,
+            &problems,
+        ))
+    }
+
+    /// Sends changes of 32 KiB, which the fault may cause to fail.
+    async fn send_large_changes(&self, node: &NodeName, count: usize) -> anyhow::Result<()> {
+        let key_id = self
+            .probes
+            .get(&node.region)
+            .context("the region has no probe key")?;
+        let mut kms = self.cluster.kms(node)?;
+        for _ in 0..count {
+            drop(change(&mut kms, key_id).await);
+        }
+        Ok(())
     }
 
     /// Freezes the file system of a node, which is the leader in two of three cases.
