@@ -319,6 +319,13 @@ groups:
         annotations:
           summary: "The log entries of {{ $labels.instance }} do not reach nodes that respond."
           runbook: "Run kmsctl status. Check the MTU and the bandwidth of the links between the nodes, and their disks."
+      - alert: KmsLogTimeStopped
+        expr: kms_log_time_offset_seconds < -3600 or kms_log_time_offset_seconds > 60
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "The log time of {{ $labels.instance }} is {{ $value }} s off its region's clocks."
+          runbook: "Check the clocks now. After an hour, the region deletes whatever is due by them: docs/operations/monitoring.md."
       - alert: KmsClockOff
         expr: abs(kms_clock_offset_seconds) > 1
         for: 1m

@@ -149,6 +149,8 @@ catalog! {
     /// New key material cannot be used, because the backup store lacks it.
     KeysAwaitBackup = "keys_await_backup",
         "kms_backup_waiting_materials", "KmsKeysAwaitBackup", "operations/backups";
+    /// Log time is held after a jump of the clocks, or is ahead of them.
+    LogTimeStopped = "log_time_stopped", "kms_log_time_offset_seconds", "KmsLogTimeStopped", "operations/monitoring";
     /// A node's clock differs from those of the other nodes in its region.
     ClockSkew = "clock_skew", "kms_clock_offset_seconds", "KmsClockOff", "operations/monitoring";
     /// The clocks of two regions differ.

@@ -39,8 +39,8 @@ pub use kms_encoding::{
 pub use kms_storage::StoreId;
 pub use network::{CallingNode, Dial, DialError, Exclusion, RaftService};
 pub use node::{
-    Applied, Clock, Leadership, LogStalls, MemberLevel, MemberStatus, NewNode, Node, NodeOptions, NodeStatus,
-    ReadHealth, Role, Started,
+    Applied, Clock, ClockReading, Leadership, LogStalls, MemberLevel, MemberStatus, NewNode, Node,
+    NodeOptions, NodeStatus, ReadHealth, Role, Started,
 };
 pub use replay::{Replay, ReplayEntry, surviving_state};
 pub use restore::{first_free_node_id, member_ids, state_hash, write_restored_state};

@@ -33,7 +33,6 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use kms_domain::Proposal;
-use kms_domain::vocabulary::Timestamp;
 use kms_proto::internal::raft::v1::raft_internal_server::RaftInternalServer;
 use kms_storage::{DataFolder, DiskMonitor, ImageProgress, LogStore, SnapshotStore, StoreId};
 use openraft::async_runtime::watch::WatchReceiver;
@@ -42,6 +41,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 pub use availability::ReadHealth;
+pub use clocks::ClockReading;
 pub use levels::MemberLevel;
 pub use membership::NewNode;
 pub use observe::Leadership;
@@ -62,7 +62,7 @@ use crate::type_config::{NodeId, TypeConfig, removed_from};
 pub(crate) type RaftHandle = openraft::Raft<TypeConfig, StateMachine>;
 
 /// The wall clock, injected.
-pub type Clock = Arc<dyn Fn() -> Timestamp + Send + Sync>;
+pub type Clock = Arc<dyn Fn() -> ClockReading + Send + Sync>;
 
 /// Delay between retries while there is no leader or the leader does not respond.
 const RETRY_PAUSE: Duration = Duration::from_millis(20);

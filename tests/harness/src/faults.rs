@@ -72,8 +72,14 @@ pub fn set_variable(
     Ok(())
 }
 
-/// Sets a node's clock offset, with immediate effect.
+/// Sets a node's clock offset as if that time had passed, so the node never holds log time from then on.
 pub fn move_clock(cluster: &Cluster, node: &NodeName, offset_ms: i64) -> anyhow::Result<()> {
+    set(cluster, node, "fault-clock-no-hold", "")?;
+    jump_clock(cluster, node, offset_ms)
+}
+
+/// Sets a node's clock offset, as a wrong time source does.
+pub fn jump_clock(cluster: &Cluster, node: &NodeName, offset_ms: i64) -> anyhow::Result<()> {
     set(cluster, node, CLOCK_OFFSET, offset_ms).map(drop)
 }
 

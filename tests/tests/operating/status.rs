@@ -160,6 +160,8 @@ fn every_problem_in_the_manual_has_a_scenario() {
         include_str!("../recovery/backups/continuous/histories.rs"),
         include_str!("../recovery/backups/continuous/identity.rs"),
         include_str!("../recovery/backups/continuous/outage.rs"),
+        include_str!("../region/clocks/jumps.rs"),
+        include_str!("../region/half_working.rs"),
         include_str!("../security/operators/approvals.rs"),
         include_str!("../seals/lost_hsm.rs"),
         include_str!("../seals/providers.rs"),

@@ -75,7 +75,7 @@ async fn key_stays_deleted_when_abandoned_replica_returns() -> anyhow::Result<()
         // The waiting period starts at the next pulse, so the clock must keep advancing after the first jump.
         let ahead = hours.fetch_add(1, Ordering::Relaxed) * HOUR_MS + PAST_DELETION_MS;
         for node in cluster.nodes_of(here) {
-            faults::set(&cluster, &node, faults::CLOCK_OFFSET, ahead)?;
+            faults::move_clock(&cluster, &node, ahead.try_into()?)?;
         }
         ensure_deleted(&mut any_kms(&cluster, here)?, &deleted).await
     })

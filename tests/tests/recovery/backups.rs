@@ -216,7 +216,7 @@ async fn region_is_restored_from_an_online_backup() -> anyhow::Result<()> {
     // The AWS client signs with the real time, so it must call before the node's clock moves.
     let aws = client(&cluster, LOST, &credentials)?;
     Box::pin(check_fenced_over_http(&aws, &key, &kept)).await?;
-    faults::set(&cluster, &first, faults::CLOCK_OFFSET, PAST_DELETION_MS)?;
+    faults::move_clock(&cluster, &first, PAST_DELETION_MS.try_into()?)?;
     check_fenced(&cluster, LOST, &key).await?;
     let shown = json(&cluster, LOST, &["region", "unfence", "--dry-run"])?;
     assert!(

@@ -1,6 +1,8 @@
 //! One clock that is a year ahead causes no early deletion. Advancing all clocks deletes the keys that are
 //! due.
 
+mod jumps;
+
 use kms_harness::calls::{CALL, SETTLED, any_kms, create_key, describe, status};
 use kms_harness::client::exception;
 use kms_harness::cluster::Cluster;

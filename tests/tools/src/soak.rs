@@ -200,7 +200,7 @@ impl Soak<'_> {
         for _ in 0..CLOCK_STEPS_MAX {
             self.clock_offset_ms += CLOCK_STEP_MS;
             for node in self.cluster.nodes() {
-                faults::set(self.cluster, &node, faults::CLOCK_OFFSET, self.clock_offset_ms)?;
+                faults::move_clock(self.cluster, &node, self.clock_offset_ms)?;
             }
             deleted = until("the burst's keys to be deleted", DELETED_WITHIN, || async {
                 let left = self.keys().await?;

@@ -25,7 +25,13 @@ impl AdminCall {
         let backup_age_s = self.backups.as_ref().and_then(|backups| backups.age_s());
         let backup_age = backup_age_s.and_then(|age_s| Duration::try_from_secs_f64(age_s).ok());
         let stalls = self.raft.log_stalls();
+        let (now, log_time) = (self.clock.now(), Some(state.log_time()).filter(|time| time.0 > 0));
         let health = v1::NodeHealth {
+            log_time_offset_ms: log_time.and_then(|time| time.0.checked_signed_diff(now.0)),
+            log_time_hold_ms: log_time
+                .and_then(|time| self.clock.remaining_hold(time, now))
+                .map(milliseconds),
+            clocks_disputed: self.clock.is_disputed(),
             commits_stalled_ms: stalls.commits.map(milliseconds),
             resigned_after_stall_ms: stalls.resigned.map(milliseconds),
             stalled_members: stalls.members,
@@ -55,7 +61,7 @@ impl AdminCall {
             keys_with_rolled_back_changes: None,
             peers: state.peers().map(|peer| self.peer_health(state, peer)).collect(),
         };
-        let (view, now, partial) = (Arc::clone(view), self.clock.now(), health.clone());
+        let (view, partial) = (Arc::clone(view), health.clone());
         let scan = tokio::task::spawn_blocking(move || with_counts(partial, &view.state, now));
         match tokio::time::timeout(SCAN_TIMEOUT, scan).await {
             Ok(Ok(complete)) => complete,

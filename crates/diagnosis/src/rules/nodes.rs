@@ -14,6 +14,7 @@ use crate::{Build, Problem, ProblemKind};
 
 const LOW_DISK_BYTES: u64 = 2_000_000_000;
 const CLOCK_OFFSET_MAX_MS: u64 = 1_000;
+const LOG_TIME_AHEAD_MAX_MS: i64 = 60_000;
 
 /// A member that has not responded to its leader for this long is down.
 const MEMBER_SILENT_MS: u64 = 5_000;
@@ -29,6 +30,7 @@ const RULES: &[Rule] = &[
     audit_failing,
     audit_disk_low,
     audit_damaged,
+    log_time_stopped,
     clock_skew,
     version_skew,
 ];
@@ -255,7 +257,43 @@ pub(crate) fn worst_clock_offset_ms(region: &Region<'_>) -> Option<i64> {
     offsets.max_by_key(|ms| ms.unsigned_abs())
 }
 
+fn log_time_stopped(_: &Topology<'_>, region: &Region<'_>) -> Option<Problem> {
+    let health = region.health.as_ref().filter(|_| region.has_quorum())?;
+    let (name, offset_ms) = (&region.name, health.log_time_offset_ms?);
+    let gap = duration(offset_ms.unsigned_abs() / 1_000);
+    let (summary, advice) = match health.log_time_hold_ms {
+        Some(ms) => (
+            format!(
+                "The clocks of {name} are {gap} ahead of its log time, which is held for another {}.",
+                duration(ms / 1_000)
+            ),
+            "This is normal after a long downtime or a restore. Otherwise correct the clocks before the hold ends, \
+             because the region then deletes everything that is due by them.",
+        ),
+        None if offset_ms > LOG_TIME_AHEAD_MAX_MS => (
+            format!("The log time of {name} is {gap} ahead of its clocks, and waits for them."),
+            "Check NTP. If the clocks are right, they were once ahead: search the audit trail for keys that were \
+             deleted early.",
+        ),
+        None => return None,
+    };
+    let problem = Problem::warning(ProblemKind::LogTimeStopped, region, summary)
+        .effect("Keys work and replicate. Scheduled deletions and automatic rotations wait.")
+        .advice(advice);
+    Some(problem)
+}
+
 fn clock_skew(topology: &Topology<'_>, region: &Region<'_>) -> Option<Problem> {
+    if nodes_where(region, |health| health.clocks_disputed).is_some() {
+        let summary = format!(
+            "The clocks of the nodes of {} disagree, and no majority decides.",
+            region.name
+        );
+        let problem = Problem::warning(ProblemKind::ClockSkew, region, summary)
+            .effect("A node that is more than 5 minutes off may reject the signatures of AWS clients.")
+            .advice("Synchronize the machines' clocks with NTP, and start any node that is down.");
+        return Some(problem.show_nodes(topology, region));
+    }
     let nodes = region.nodes.iter();
     let sentences: Vec<String> = nodes
         .filter_map(|node| {

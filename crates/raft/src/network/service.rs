@@ -421,10 +421,12 @@ impl RaftInternal for RaftService {
             .admission
             .admit(request, CallerRequirement::Member)
             .await?;
-        let unix_ms = (self.node.core.clock)().0;
+        let reading = (self.node.core.clock)();
         Ok(Response::new(pb::ReadClockResponse {
             header: self.header(),
-            unix_ms,
+            unix_ms: reading.local.0,
+            corrected_unix_ms: Some(reading.corrected.0),
+            steady_ms: reading.steady_ms,
             links: Some(self.node.core.link_report()),
         }))
     }

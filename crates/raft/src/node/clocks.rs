@@ -16,13 +16,34 @@ use crate::type_config::NodeId;
 /// is the earlier one; with all three it is the middle one, which is more reliable.
 const REST_TIMEOUT: Duration = Duration::from_millis(100);
 
+/// The state of one node's wall clock.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct ClockReading {
+    /// The machine's time.
+    pub local: Timestamp,
+    /// The time that the node uses, which is the region's if the machine's clock is skewed.
+    pub corrected: Timestamp,
+    /// How long `corrected` has run without a jump. Releases before 0.5.0 do not report it.
+    pub steady_ms: Option<u64>,
+}
+
+impl From<pb::ReadClockResponse> for ClockReading {
+    fn from(response: pb::ReadClockResponse) -> Self {
+        Self {
+            local: Timestamp(response.unix_ms),
+            corrected: Timestamp(response.corrected_unix_ms.unwrap_or(response.unix_ms)),
+            steady_ms: response.steady_ms,
+        }
+    }
+}
+
 impl Node {
     /// Reads the clocks of at least a majority of the voters, including this node's if it is a voter. The
     /// readings are sorted by node id.
     ///
     /// # Errors
     /// [`ReadError::Unavailable`] if fewer respond by `deadline`.
-    pub async fn clocks(&self, deadline: Instant) -> Result<Vec<(NodeId, Timestamp)>, ReadError> {
+    pub async fn clocks(&self, deadline: Instant) -> Result<Vec<(NodeId, ClockReading)>, ReadError> {
         let core = &self.inner.core;
         let membership = Arc::clone(&core.observed.membership.borrow());
         let voters: Vec<NodeId> = membership.voter_ids().collect();
@@ -43,7 +64,7 @@ impl Node {
                             client.read_clock(request).await
                         })
                         .await;
-                    response.map(|response| (peer.node_id(), Timestamp(response.unix_ms)))
+                    response.map(|response| (peer.node_id(), ClockReading::from(response)))
                 });
             }
         }
@@ -66,7 +87,7 @@ impl Node {
             );
             return Err(ReadError::Unavailable(text));
         }
-        readings.sort_unstable();
+        readings.sort_unstable_by_key(|(node_id, _)| *node_id);
         Ok(readings)
     }
 }

@@ -249,7 +249,10 @@ async fn reading_clocks_needs_a_majority() {
     let readings = region.node(leader).clocks(long_deadline()).await.unwrap();
     assert!(readings.len() >= 2, "{readings:?}");
     for (node_id, time) in readings {
-        assert_eq!(time.0, 1_000_000 + node_id);
+        assert_eq!(
+            (time.local.0, time.corrected.0, time.steady_ms),
+            (1_000_000 + node_id, 1_000_000, Some(node_id))
+        );
     }
     for other in (1..=3).filter(|id| *id != leader) {
         region.kill(other).await;

@@ -343,7 +343,11 @@ impl TestRegion {
                 ..ImageOptions::default()
             },
             root_key_id: self.root_key_id,
-            clock: Arc::new(move || Timestamp(1_000_000 + node_id)),
+            clock: Arc::new(move || crate::ClockReading {
+                local: Timestamp(1_000_000 + node_id),
+                corrected: Timestamp(1_000_000),
+                steady_ms: Some(node_id),
+            }),
             recorder: Arc::clone(&self.recorder),
             feature_level: self.feature_level,
             advertise: format!("https://node-{node_id}:7104"),

@@ -81,6 +81,7 @@ kms_keys_without_primary Keys whose primary was lost and that have no new primar
 kms_kmip_objects_with_problems KMIP objects that are unconfirmed, lack a copy or share a name.
 kms_kmip_rejections_total KMIP requests that failed before their operation or caller was known, by reason.
 kms_log_lines_lost_total Log lines that were dropped because standard output was blocked or failed.
+kms_log_time_offset_seconds How far log time is ahead of the time of the region.
 kms_lost_regions Council members that were declared lost and have not returned.
 kms_material_cache_hits_total Uses of key material that was already unwrapped.
 kms_material_cache_misses_total Uses of key material that had to be unwrapped.
@@ -278,6 +279,10 @@ fn read_gauges(node: &MetricSources) {
     gauge!("kms_lost_regions").set(number(lost.count() as u64));
     gauge!("kms_split_brain_peers").set(number(split.count() as u64));
     gauge!("kms_uptime_seconds").set(node.started_at.elapsed().as_secs_f64());
+    if view.state.log_time().0 > 0 {
+        let offset_ms = number(view.state.log_time().0) - number(node.clock.now().0);
+        gauge!("kms_log_time_offset_seconds").set(offset_ms / 1_000.0);
+    }
     if let Some(offset_ms) = node.clock.offset_ms() {
         let size = number(offset_ms.unsigned_abs()) / 1_000.0;
         gauge!("kms_clock_offset_seconds").set(if offset_ms < 0 { -size } else { size });

@@ -2,7 +2,7 @@
 //!
 //! A node is ready when a call would succeed: its linearizable reads succeed, its disks complete writes, it has
 //! caught up with peer regions, it has the region's root key, its certificates for callers have not expired,
-//! and it is not shutting down.
+//! no steadier clock contradicts its own, and it is not shutting down.
 
 use kms_domain::State;
 use kms_keyring::Keyring;
@@ -13,6 +13,7 @@ use kms_service::audit::Audit;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::sync::watch;
 
 /// How often the conditions that signal no change, such as a hung disk, are checked.
 const CHECK_INTERVAL: Duration = Duration::from_millis(200);
@@ -24,6 +25,7 @@ pub(super) async fn follow(
     keyring: Arc<Keyring>,
     audit: Arc<Audit>,
     tls: ListenerTls,
+    mut clock_problem: watch::Receiver<Option<String>>,
     readiness: Readiness,
 ) {
     let mut reads = node.watch_read_health();
@@ -47,6 +49,7 @@ pub(super) async fn follow(
             exclusion: node.exclusion().map(|why| why.to_string()),
             caught_up,
             audit_problem: audit.problem(),
+            clock_problem: clock_problem.borrow_and_update().clone(),
             expired_listener: tls.expired_for_callers(),
         };
         readiness.set_fenced(view.state.check_fence().is_err());
@@ -58,6 +61,7 @@ pub(super) async fn follow(
                 Ok(())
             }
             changed = reads.changed() => changed,
+            changed = clock_problem.changed() => changed,
             changed = views.changed(), if !root_key_verified && reads_succeed => changed,
             () = tokio::time::sleep(CHECK_INTERVAL) => Ok(()),
         };
@@ -79,6 +83,8 @@ struct Conditions {
     caught_up: bool,
     /// The reason why the audit trail cannot be written, if any.
     audit_problem: Option<String>,
+    /// The reason why this node's clock is in doubt, if any.
+    clock_problem: Option<String>,
     /// A listener for callers whose certificate has expired, if any.
     expired_listener: Option<&'static str>,
 }
@@ -116,7 +122,9 @@ fn evaluate(conditions: Conditions, state: &State, root_key_check: Result<(), St
             "this node has just started and is waiting up to 5 s for changes from peer regions",
         );
     }
-    ReadinessStatus::Serving
+    conditions
+        .clock_problem
+        .map_or(ReadinessStatus::Serving, ReadinessStatus::NotServing)
 }
 
 #[cfg(test)]
@@ -138,6 +146,7 @@ mod tests {
             exclusion: None,
             caught_up: true,
             audit_problem: None,
+            clock_problem: None,
             expired_listener: None,
         }
     }

@@ -48,6 +48,7 @@ pub async fn run(mut config: Config) -> Result<(), NodeError> {
         Arc::clone(keyring),
         Arc::clone(audit),
         running.tls.clone(),
+        region_time::follow(raft.clone(), clock.clone()),
         running.readiness.clone(),
     ));
     tokio::spawn(Arc::clone(audit).sign_periodically());
@@ -64,7 +65,6 @@ pub async fn run(mut config: Config) -> Result<(), NodeError> {
         pending: Arc::clone(&running.pending_uses),
     };
     tokio::spawn(last_uses.clone().flush_periodically());
-    tokio::spawn(region_time::follow(raft.clone(), clock.clone()));
     if let Some(backups) = running.backups.clone() {
         tokio::spawn(backups.run(running.store_health.clone()));
     }

@@ -172,7 +172,7 @@ async fn start_raft(
         snapshots: SnapshotOptions::default(),
         image: ImageOptions::default(),
         root_key_id: root_key.0,
-        clock: Arc::new(move || clock.own()),
+        clock: Arc::new(move || clock.reading()),
         recorder: trail.event_recorder(config, disk),
         feature_level: feature_level::known(&config.data_dir),
         advertise: config.replication.advertise.clone(),

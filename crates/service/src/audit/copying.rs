@@ -156,7 +156,7 @@ async fn fetch(client: &Client, trail: Option<u64>, from: u64) -> Result<ReadAud
 impl Audit {
     /// Deletes the copies whose newest line is older than the retention period.
     pub(super) async fn expire_copies(&self) {
-        let Some(now) = self.clock.region() else {
+        let Some(now) = self.clock.confirmed() else {
             return;
         };
         let is_old = |ms: u64| now.0.saturating_sub(ms) > self.keep_ms;

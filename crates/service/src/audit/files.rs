@@ -86,7 +86,7 @@ impl TrailFiles {
                 .trail_head()?
                 .map(|(sequence, digest)| (sequence, Digest(digest))),
             clock: Arc::new(move || local.now().0),
-            agreed_time: Arc::new(move || Some(agreed.region()?.0)),
+            agreed_time: Arc::new(move || Some(agreed.confirmed()?.0)),
             disk: Arc::new(TrailDisk {
                 reserve: Arc::clone(&reserve),
                 timer,

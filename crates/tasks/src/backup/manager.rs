@@ -289,7 +289,9 @@ impl Backups {
     /// Returns the backup of the last successful rehearsal, if older files may be deleted now.
     fn proved(&self) -> Option<Backup> {
         let restored_at = self.creator.raft.view().state.region()?.restored_at;
-        if restored_at.is_some_and(|at| self.creator.clock.now().since_ms(at) < PRUNE_AFTER_RESTORE_MS) {
+        let (clock, log_time) = (&self.creator.clock, self.creator.raft.view().state.log_time());
+        let is_held = clock.remaining_hold(log_time, clock.now()).is_some();
+        if is_held || restored_at.is_some_and(|at| clock.now().since_ms(at) < PRUNE_AFTER_RESTORE_MS) {
             return None;
         }
         let memory = lock(&self.memory);

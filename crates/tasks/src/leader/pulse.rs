@@ -1,10 +1,11 @@
 //! Advances log time. A pulse carries the clock readings of a majority, so that one wrong clock cannot
-//! trigger a deletion early.
+//! trigger a deletion early. If all clocks jump, log time is held until the new time has lasted.
 
 use super::{Leader, propose};
 use kms_domain::model::command::Pulse;
 use kms_domain::vocabulary::{NodeId, Timestamp};
 use kms_domain::{Command, Guard};
+use kms_platform::clock::LOG_TIME_STEP_MS_MAX;
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -14,8 +15,11 @@ const CLOCKS_TIMEOUT: Duration = Duration::from_millis(800);
 /// Reads the clocks of a majority, and proposes a pulse if the state has work due at their median or the
 /// replication driver needs one.
 pub(super) async fn propose_if_needed(leader: &Leader) {
-    let readings = match leader.raft.clocks(Instant::now() + CLOCKS_TIMEOUT).await {
-        Ok(readings) => readings,
+    let readings: Vec<_> = match leader.raft.clocks(Instant::now() + CLOCKS_TIMEOUT).await {
+        Ok(readings) => readings
+            .into_iter()
+            .map(|(node, reading)| (node, reading.local))
+            .collect(),
         Err(error) => {
             tracing::debug!(%error, "cannot read the clocks of a majority of nodes");
             return;
@@ -24,8 +28,20 @@ pub(super) async fn propose_if_needed(leader: &Leader) {
     let Some(median) = lower_median(&readings) else {
         return;
     };
-    let wanted = leader.raft.view().state.wants_pulse(median) || leader.replication.wants_pulse();
-    if wanted {
+    let (log_time, is_due) = {
+        let state = &leader.raft.view().state;
+        (state.log_time(), state.wants_pulse(median))
+    };
+    // A pulse also starts waiting periods, which would end early if they started at an outdated time.
+    let is_held = leader.clock.remaining_hold(log_time, median).is_some();
+    let is_outdated = leader
+        .clock
+        .region()
+        .is_some_and(|now| now.since_ms(median) > LOG_TIME_STEP_MS_MAX);
+    if (is_held || is_outdated) && log_time != Timestamp::default() {
+        return;
+    }
+    if is_due || leader.replication.wants_pulse() {
         propose(leader, Guard::default(), Command::Pulse(Pulse { readings })).await;
     }
 }

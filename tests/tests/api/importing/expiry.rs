@@ -6,7 +6,7 @@ use kms_harness::calls::{SETTLED, any_kms, describe};
 use kms_harness::crypto_calls::{
     create, decrypt_with, encrypt_with, expected_refusal, external, mac, refusal, refused_with,
 };
-use kms_harness::faults::{DAY_MS, move_clock};
+use kms_harness::faults::{DAY_MS, jump_clock, move_clock};
 use kms_harness::imports::{
     NEVER_EXPIRES, import, import_material, import_request, materials, usual_parameters,
 };
@@ -105,29 +105,29 @@ impl Expiring {
     }
 }
 
-/// Expiry must take effect without waiting for a pulse. While the clocks of a region's two nodes disagree,
-/// log time follows the earlier one, and a restarted node has only its own clock.
+/// Expiry must take effect without waiting for a pulse. After a jump of the clocks, there is none for an hour.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn material_is_unusable_as_soon_as_it_expires() -> anyhow::Result<()> {
-    let Some(mut fixture) = Fixture::start(&[REGION], 2).await? else {
+    let Some(mut fixture) = Fixture::start(&[REGION], 1).await? else {
         return Ok(());
     };
-    let expiring = Expiring::within(&mut fixture, 2 * HOUR, SYMMETRIC, ENCRYPT).await?;
-    let id = &expiring.key.key_id;
-    let cluster = &fixture.cluster;
-    let ahead = &cluster.nodes()[1];
-    cluster.kill(ahead)?;
-    move_clock(cluster, ahead, HOUR_MS)?;
-    cluster.start(ahead)?;
-    cluster.region_ready(REGION).await?;
-    let mut kms = cluster.kms(ahead)?;
-    encrypt_with(&mut kms, id, SYMMETRIC, b"x").await?;
+    let expiring = Expiring::within(&mut fixture, HOUR, SYMMETRIC, ENCRYPT).await?;
+    let (cluster, kms) = (&fixture.cluster, fixture.kms()?);
+    let encrypt = || async { encrypt_with(&mut kms.clone(), &expiring.key.key_id, SYMMETRIC, b"x").await };
+    encrypt().await?;
 
-    move_clock(cluster, ahead, 2 * HOUR_MS)?;
-    let response = encrypt_with(&mut kms, id, SYMMETRIC, b"x").await;
-    assert_eq!(refusal(response), expiring.is_pending_import());
+    jump_clock(cluster, &cluster.nodes()[0], 2 * HOUR_MS)?;
+    until("the material to expire", SETTLED, || async {
+        encrypt().await.err().context("it still encrypts")
+    })
+    .await?;
+    assert_eq!(refusal(encrypt().await), expiring.is_pending_import());
     // No pulse has deleted the material.
-    encrypt_with(&mut fixture.kms()?, id, SYMMETRIC, b"x").await?;
+    jump_clock(cluster, &cluster.nodes()[0], 0)?;
+    until("the material to be valid again", SETTLED, || async {
+        Ok(encrypt().await?)
+    })
+    .await?;
     fixture.cluster.passed();
     Ok(())
 }

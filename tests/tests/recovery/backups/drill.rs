@@ -74,7 +74,7 @@ async fn change_after_backup(cluster: &Cluster, keys: &Keys) -> anyhow::Result<(
         // grows with real time rather than with each poll, so that a slow machine gets there too.
         let ahead = PAST_DELETION_MS + started.elapsed().as_secs() * 8 * HOUR_MS;
         for node in cluster.nodes_of(LOST) {
-            faults::set(cluster, &node, faults::CLOCK_OFFSET, ahead)?;
+            faults::move_clock(cluster, &node, ahead.try_into()?)?;
         }
         let key = status_of_access_key(cluster, OTHER)?;
         anyhow::ensure!(key["Status"] == "Inactive", "{key}");

@@ -148,7 +148,7 @@ fn node_options(config: &Config, keyring: &Keyring, clock: Clock) -> anyhow::Res
         snapshots: SnapshotOptions::default(),
         image: ImageOptions::default(),
         root_key_id: keyring.root().id().0,
-        clock: Arc::new(move || clock.own()),
+        clock: Arc::new(move || clock.reading()),
         recorder: Arc::new(kms_raft::DiscardEvents),
         feature_level: feature_level::known(&config.data_dir),
         advertise: config.replication.advertise.clone(),

@@ -1,0 +1,116 @@
+//! All clocks of a region jump, or a node starts with a wrong one.
+
+use super::{REGION, log_time_ms};
+use anyhow::Context;
+use kms_harness::calls::{
+    CALL, SETTLED, any_kms, create_key, describe, encrypt, ensure_deleted, replicate, reported, status,
+};
+use kms_harness::faults::{DAY_MS, jump_clock, move_clock};
+use kms_harness::imports::prepare_import;
+use kms_harness::ledger::within;
+use kms_harness::test_cluster::TestCluster;
+use kms_harness::wait::until;
+use kms_proto::kms::v1::{ImportKeyMaterialRequest, ScheduleKeyDeletionRequest};
+use std::time::{Duration, SystemTime};
+
+const PEER: &str = "eu-west-1";
+
+/// The leader considers a pulse every second, and the nodes compare their clocks every two.
+const SEVERAL_PULSES: Duration = Duration::from_secs(4);
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn brief_jump_of_all_clocks_deletes_nothing() -> anyhow::Result<()> {
+    let cluster = TestCluster::start("clock-jump", &[REGION, PEER], 1).await?;
+    let (node, mut kms) = (cluster.nodes_of(REGION).remove(0), any_kms(&cluster, REGION)?);
+    let schedule_deletion = async || {
+        let mut kms = any_kms(&cluster, REGION)?;
+        let key_id = create_key(&mut kms, false).await?;
+        let request = ScheduleKeyDeletionRequest {
+            key_id: key_id.clone(),
+            pending_window_in_days: Some(7),
+        };
+        kms.schedule_key_deletion(within(request, CALL)).await?;
+        anyhow::Ok(key_id)
+    };
+    let pulse_follows = async || {
+        let before = log_time_ms(&cluster, &node).await?;
+        until("a pulse", SETTLED, || async {
+            anyhow::ensure!(log_time_ms(&cluster, &node).await? > before);
+            Ok(())
+        })
+        .await
+    };
+    let expiring = ImportKeyMaterialRequest {
+        expiration_model: Some("KEY_MATERIAL_EXPIRES".to_owned()),
+        valid_to: Some((SystemTime::now() + Duration::from_secs(86_400)).into()),
+        ..prepare_import(kms.clone(), &[7; 32]).await?
+    };
+    let imported = expiring.key_id.clone();
+    kms.import_key_material(within(expiring, CALL)).await?;
+    let earlier = schedule_deletion().await?;
+    pulse_follows().await?;
+
+    jump_clock(&cluster, &node, 200 * DAY_MS)?;
+    tokio::time::sleep(SEVERAL_PULSES).await;
+    assert_eq!(describe(&mut kms, &earlier).await?.key_state, "PendingDeletion");
+    reported(&cluster, "log_time_stopped", "held for another").await?;
+    assert!(encrypt(&mut kms, &imported, b"expired").await.is_err());
+    replicate(&cluster, REGION, PEER, &create_key(&mut kms, true).await?).await?;
+
+    jump_clock(&cluster, &node, 0)?;
+    until("the material to work again", SETTLED, || async {
+        encrypt(&mut kms.clone(), &imported, b"kept").await
+    })
+    .await?;
+
+    // A waiting period that is requested during a hold starts when the hold ends.
+    jump_clock(&cluster, &node, 30 * DAY_MS)?;
+    let later = schedule_deletion().await?;
+    tokio::time::sleep(SEVERAL_PULSES).await;
+    move_clock(&cluster, &node, 30 * DAY_MS)?;
+    until("the due key to be deleted", SETTLED, || async {
+        ensure_deleted(&mut kms.clone(), &earlier).await
+    })
+    .await?;
+    assert_eq!(describe(&mut kms, &later).await?.key_state, "PendingDeletion");
+    cluster.passed();
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn node_that_starts_with_a_wrong_clock_is_not_ready() -> anyhow::Result<()> {
+    let cluster = TestCluster::start("wrong-boot", &[REGION], 3).await?;
+    let nodes = cluster.nodes();
+    let (running, wrong) = (&nodes[0], &nodes[1]);
+    cluster.kill_all(&nodes[1..])?;
+    tokio::time::sleep(SEVERAL_PULSES).await;
+    let reason_of = async |node| anyhow::Ok(status(&cluster, node).await?.not_serving_reason);
+    let is_ready = async |node| {
+        until("the node to be ready", SETTLED, || async {
+            reason_of(node)
+                .await?
+                .map_or(Ok(()), |reason| anyhow::bail!(reason))
+        })
+        .await
+    };
+    jump_clock(&cluster, wrong, DAY_MS / 12)?;
+    cluster.start(wrong)?;
+    until("the node to doubt its clock", SETTLED, || async {
+        let reason = reason_of(wrong).await?.context("the node is ready")?;
+        anyhow::ensure!(reason.contains("differs from that of node 1"), "{reason}");
+        Ok(())
+    })
+    .await?;
+    is_ready(running).await?;
+    reported(&cluster, "clock_skew", "The clock of node 2").await?;
+
+    // After a restart of both, neither clock has been running.
+    cluster.kill_all(&nodes[..2])?;
+    cluster.start(running)?;
+    cluster.start(wrong)?;
+    reported(&cluster, "clock_skew", "no majority decides").await?;
+    is_ready(running).await?;
+    is_ready(wrong).await?;
+    cluster.passed();
+    Ok(())
+}
