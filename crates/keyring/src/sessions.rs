@@ -75,8 +75,7 @@ impl Keyring {
             push(&mut token, part);
         }
         let session_at = token.len();
-        let is_valid = |peer: &&Arc<PeerRegion>| state.log_time() <= peer.hpke_valid_until;
-        for peer in peers.iter().copied().filter(is_valid) {
+        for peer in peers {
             let (source, destination) = (incarnation_of_region(region), incarnation_of_peer(peer));
             let place = SessionKeyContext {
                 cluster: &region.cluster,

@@ -15,6 +15,7 @@ pub(crate) mod council;
 mod heartbeat;
 mod hpke_key;
 mod kmip_absence;
+mod lag;
 mod peer_task;
 mod schedule;
 mod sending;

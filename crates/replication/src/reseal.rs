@@ -20,7 +20,7 @@ use kms_domain::model::key::{KeyName, Material, WrappedMaterial};
 use kms_domain::model::multi_region::HandoverProof;
 use kms_domain::model::rows::{ACCESS_KEY_ROW_FORMAT, MATERIAL_ROW_FORMAT, PeerRegion, Region};
 use kms_domain::multi_region::{MaterialBinding, PossessionContext, Reseal, ResealError, SecretBinding};
-use kms_domain::vocabulary::{Epoch, Incarnation, KeyOrigin, RegionName, WrappingKeyId};
+use kms_domain::vocabulary::{Epoch, Incarnation, KeyOrigin, RegionName, Timestamp, WrappingKeyId};
 use rand::rand_core::UnwrapErr;
 use rand::rngs::SysRng;
 
@@ -30,11 +30,24 @@ use crate::key_ring::{KeyRing, KeyRingError};
 pub(crate) struct HpkeReseal<'a> {
     state: &'a State,
     key_ring: &'a dyn KeyRing,
+    expiry_time: Timestamp,
 }
 
 impl<'a> HpkeReseal<'a> {
     pub(crate) fn new(state: &'a State, key_ring: &'a dyn KeyRing) -> Self {
-        Self { state, key_ring }
+        Self {
+            state,
+            key_ring,
+            expiry_time: state.log_time(),
+        }
+    }
+
+    /// Also consults the wall clock about the expiry of peers' keys. See [`State::hpke_expiry_time`].
+    pub(crate) fn at(self, now: Timestamp) -> Self {
+        Self {
+            expiry_time: self.state.hpke_expiry_time(now),
+            ..self
+        }
     }
 
     /// Signs the move of a key's primary role from epoch `from` to epoch `to`.
@@ -97,10 +110,9 @@ impl<'a> HpkeReseal<'a> {
         self.key_ring.hpke_key(region, row).map_err(from_key_ring)
     }
 
-    /// Returns `peer`'s pinned HPKE key unless it has expired. Expiry uses log time, because one node's clock
-    /// may be wrong.
+    /// Returns `peer`'s pinned HPKE key unless it has expired.
     fn recipient(&self, peer: &PeerRegion) -> Result<HpkePublicKey, ResealError> {
-        if self.state.log_time() > peer.hpke_valid_until {
+        if self.expiry_time > peer.hpke_valid_until {
             return Err(ResealError(format!(
                 "the HPKE key {} pinned for {} has expired; pair the regions again",
                 peer.hpke_key, peer.name

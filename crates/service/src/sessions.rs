@@ -182,6 +182,7 @@ fn accepting_peers<'s>(state: &'s State, session: &Session, stand_in: &StandIn) 
     let mut peers: Vec<_> = state
         .peers()
         .filter(|peer| is_home || stand_in.guest_regions().contains(&peer.name))
+        .filter(|peer| state.hpke_expiry_time(session.issued_at) <= peer.hpke_valid_until)
         .collect();
     peers.sort_by_key(|peer| !stand_in.regions.contains(&peer.name));
     peers

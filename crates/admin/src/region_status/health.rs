@@ -3,6 +3,7 @@
 use crate::call::AdminCall;
 use crate::certificates::{expiries, personal_expiries};
 use kms_domain::State;
+use kms_domain::limits::LOG_TIME_LAG_MS_MAX;
 use kms_domain::model::identity::AccountStatus;
 use kms_domain::model::rows::PeerRegion;
 use kms_domain::recovery::FenceReason;
@@ -81,7 +82,11 @@ impl AdminCall {
             council_member: state.is_member(&peer.name),
             lost: state.is_lost(&peer.name),
             split_brain: heartbeat.is_some_and(|heartbeat| is_split_brain(state, &peer.name, heartbeat)),
-            lag_ms: None,
+            lag_ms: self
+                .replication
+                .peer(&peer.name)
+                .and_then(|shipping| shipping.pending_since)
+                .map(|since| milliseconds(since.elapsed())),
             primary_keys: None,
             home_accounts: None,
         }
@@ -105,9 +110,13 @@ fn with_counts(mut health: v1::NodeHealth, state: &State, now: Timestamp) -> v1:
     for problem in crate::kmip_problems(state, now).into_values().flatten() {
         *health.kmip_problems.entry(problem.to_owned()).or_default() += 1;
     }
+    // The outbox's timestamps are in log time, which may be held.
+    let log_now = now.min(state.log_time().plus_ms(LOG_TIME_LAG_MS_MAX));
     for (report, peer) in health.peers.iter_mut().zip(state.peers()) {
         let oldest = state.outbox_of(&peer.name, None).map(|row| row.since).min();
-        report.lag_ms = Some(oldest.map_or(0, |since| now.since_ms(since)));
+        report.lag_ms = report
+            .lag_ms
+            .max(Some(oldest.map_or(0, |since| log_now.since_ms(since))));
         if report.problem.is_some() && !report.lost {
             let copies = state.keys().filter_map(|key| key.multi_region.as_ref());
             let keys = copies.filter(|copy| copy.epoch.region == peer.name);

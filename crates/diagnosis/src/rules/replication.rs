@@ -5,7 +5,7 @@ use crate::topology::{LinkState, Region, Topology};
 use crate::{Problem, ProblemKind};
 
 /// Replication normally takes milliseconds, but nodes can overstate the lag by 10 seconds.
-const LAG_MAX_MS: u64 = 60_000;
+const LAG_MAX_MS: u64 = 45_000;
 
 /// The offset is measured with one heartbeat, so it includes the network's latency.
 const REGION_CLOCK_OFFSET_MAX_MS: u64 = 5_000;

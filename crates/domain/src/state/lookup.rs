@@ -32,6 +32,12 @@ impl State {
         self.region.as_ref().map(|r| r.log_time).unwrap_or_default()
     }
 
+    /// The time by which a peer's HPKE key expires. Either the wall clock or log time may have run ahead, and
+    /// neither alone should stop replication.
+    pub fn hpke_expiry_time(&self, now: Timestamp) -> Timestamp {
+        self.log_time().min(now)
+    }
+
     /// Returns the wrapping key with this id, even if it is retired.
     pub fn wrapping_key(&self, id: WrappingKeyId) -> Option<&Arc<WrappingKeyRow>> {
         self.wrapping_keys.get(&id)

@@ -56,7 +56,10 @@ pub(crate) async fn get_parameters_for_import(
                 wrapping_key_spec: spec,
                 public_sha256: Sha256::digest(pair.public_key_der()).into(),
                 private_wrapped,
-                expires: token.expires,
+                // The row expires in log time, which may be ahead of the clock.
+                expires: token
+                    .expires
+                    .max(key.state().log_time().plus_ms(IMPORT_TOKEN_VALIDITY_MS)),
                 used: None,
             };
             let decided = key.to_change(Command::PutImportParameters(Box::new(parameters)));

@@ -129,7 +129,7 @@ fn parameters_of(
     let state = key.state();
     let region = state.region().ok_or(KmsError::InvalidImportToken)?;
     let token = service.import_tokens()?.verify(region, &key.name(), token)?;
-    if token.expires <= service.clock.now().max(state.log_time()) {
+    if token.expires <= service.clock.now() {
         return Err(KmsError::ExpiredImportToken.into());
     }
     let row = state.import_parameters(&key.name(), &token.id);

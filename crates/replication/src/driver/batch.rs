@@ -8,7 +8,7 @@ use kms_domain::messages::{AnyReceipt, AnyShipment, ship_record};
 use kms_domain::model::identity::{AccessKeyStatus, IdentityId};
 use kms_domain::model::multi_region::{RecordId, ShipmentBody};
 use kms_domain::model::rows::PeerRegion;
-use kms_domain::vocabulary::{Incarnation, MaterialId};
+use kms_domain::vocabulary::{Incarnation, MaterialId, Timestamp};
 use kms_proto::internal::replication::v1 as pb;
 use kms_raft::encode_sealed_shipment;
 
@@ -124,6 +124,7 @@ pub(crate) fn build_batch(
     records: Vec<RecordId>,
     key_ring: &dyn KeyRing,
     bytes: usize,
+    now: Timestamp,
 ) -> Result<Batch, ReplicationError> {
     let region = state
         .region()
@@ -136,7 +137,7 @@ pub(crate) fn build_batch(
         from: incarnation_of_region(region),
         to: incarnation_of_peer(peer),
     };
-    let reseal = HpkeReseal::new(state, key_ring);
+    let reseal = HpkeReseal::new(state, key_ring).at(now);
     let mut shipments = Vec::new();
     let mut shipped = Vec::new();
     let mut results = Vec::new();

@@ -29,6 +29,8 @@ pub struct PeerStatus {
     pub outbox_rows: u64,
     /// The log time at which the oldest of those records entered the outbox.
     pub oldest_dirty: Option<Timestamp>,
+    /// An instant since which some record has been waiting for the peer.
+    pub pending_since: Option<tokio::time::Instant>,
     /// The number of records in flight.
     pub in_flight_keys: u64,
     /// When the last call succeeded, by this node's clock.
@@ -53,6 +55,7 @@ impl Entry {
                 endpoint: None,
                 outbox_rows: 0,
                 oldest_dirty: None,
+                pending_since: None,
                 in_flight_keys: 0,
                 last_success: None,
                 last_failure: None,

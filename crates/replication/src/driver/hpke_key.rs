@@ -11,7 +11,7 @@ use kms_crypto::CryptoError;
 use kms_crypto::region::{RegionIdentity, RegionVerifyingKey, SignedHpkeKey};
 use kms_domain::model::command::RenewPeerHpkeKey;
 use kms_domain::model::rows::PeerRegion;
-use kms_domain::vocabulary::RegionName;
+use kms_domain::vocabulary::{RegionName, Timestamp};
 use kms_domain::{Command, Guard, Proposal, State};
 use kms_proto::internal::replication::v1::SealingKeyResponse;
 use kms_proto::internal::replication::v1::replication_internal_client::ReplicationInternalClient;
@@ -82,7 +82,7 @@ async fn pin_if_newer(
     peer: &PeerRegion,
     response: &SealingKeyResponse,
 ) -> Result<(), ReplicationError> {
-    let Some(renewal) = renewal(state, peer, &response.signed_hpke_key)
+    let Some(renewal) = renewal(state, peer, &response.signed_hpke_key, (shared.clock)())
         .map_err(|error| ReplicationError::HpkeKey(error.to_string()))?
     else {
         return Ok(());
@@ -103,7 +103,12 @@ async fn pin_if_newer(
         .map_err(|refusal| ReplicationError::Region(refusal.to_string()))
 }
 
-fn renewal(state: &State, peer: &PeerRegion, signed: &[u8]) -> Result<Option<RenewPeerHpkeKey>, CryptoError> {
+fn renewal(
+    state: &State,
+    peer: &PeerRegion,
+    signed: &[u8],
+    now: Timestamp,
+) -> Result<Option<RenewPeerHpkeKey>, CryptoError> {
     let signed = SignedHpkeKey::from_bytes(signed)?;
     if signed.claimed_id() == peer.hpke_key {
         return Ok(None);
@@ -117,8 +122,7 @@ fn renewal(state: &State, peer: &PeerRegion, signed: &[u8]) -> Result<Option<Ren
         issuer_spki: Vec::new(),
         signing_key: RegionVerifyingKey::from_bytes(peer.signing_public),
     };
-    // Check validity against log time, because one node's clock may be wrong.
-    let public = signed.verify(cluster, &owner, state.log_time(), peer.hpke_key)?;
+    let public = signed.verify(cluster, &owner, state.hpke_expiry_time(now), peer.hpke_key)?;
     Ok(Some(RenewPeerHpkeKey {
         peer: peer.name.clone(),
         incarnation: peer.incarnation,

@@ -18,6 +18,7 @@ use super::Shared;
 use super::back_off::BackOff;
 use super::board::{Entry, Failure, RECORD_FAILURES_MAX};
 use super::connection::Connections;
+use super::lag::LagSample;
 use super::schedule::{RecordResult, Schedule};
 use super::sending::{BatchResult, send_batch};
 use super::window::Window;
@@ -28,6 +29,9 @@ use crate::peer_metrics::PeerMetrics;
 const POLLS_AFTER_WAKE: u32 = 3;
 const POLL_AFTER_WAKE: Duration = Duration::from_millis(3);
 
+/// Log time that is further from the clock than this is not advancing.
+const LOG_TIME_OFFSET_MS_MAX: u64 = 60_000;
+
 pub(super) struct PeerTask {
     shared: Arc<Shared>,
     region: RegionName,
@@ -37,6 +41,7 @@ pub(super) struct PeerTask {
     keys_of_batches: HashMap<Id, Vec<RecordId>>,
     connections: Connections,
     window: Window,
+    lag: LagSample,
     back_off: BackOff,
     not_before: Instant,
     /// The peer's recovery count when the back-off was last reset.
@@ -59,6 +64,7 @@ impl PeerTask {
             keys_of_batches: HashMap::new(),
             connections: Connections::default(),
             window: Window::default(),
+            lag: LagSample::default(),
             back_off: BackOff::new(back_off),
             not_before: Instant::now(),
             recoveries: 0,
@@ -200,6 +206,9 @@ impl PeerTask {
     }
 
     fn record_result(&mut self, key: RecordId, result: RecordResult, now: Instant, at: Timestamp) {
+        if result == RecordResult::Settled {
+            self.lag.record_acknowledgement(&key);
+        }
         self.schedule.complete(key, result, now, at, jitter());
     }
 
@@ -232,7 +241,9 @@ impl PeerTask {
         }
         self.entry.status.outbox_rows = rows;
         self.entry.status.oldest_dirty = oldest;
+        self.entry.status.pending_since = self.lag.update(state, &self.region);
         let clock = (self.shared.clock)();
+        self.schedule.is_log_time_stopped = clock.0.abs_diff(state.log_time().0) > LOG_TIME_OFFSET_MS_MAX;
         let retry = next_retry(state, &self.region);
         self.entry.wants_pulse = retry.is_some_and(|at| state.log_time() < at && at <= clock);
         let failures = self.schedule.failures().take(RECORD_FAILURES_MAX);

@@ -50,6 +50,9 @@ pub(crate) struct Schedule {
     in_flight: BTreeMap<RecordId, Flights>,
     pauses: BTreeMap<RecordId, Pause>,
     back_off: (Duration, Duration),
+    /// Whether log time stands still, so that the back-off after a refusal would never end. The back-off in
+    /// `pauses` then applies alone.
+    pub(crate) is_log_time_stopped: bool,
 }
 
 /// One record's shipments in flight.
@@ -75,6 +78,7 @@ impl Schedule {
             in_flight: BTreeMap::new(),
             pauses: BTreeMap::new(),
             back_off,
+            is_log_time_stopped: false,
         }
     }
 
@@ -121,7 +125,12 @@ impl Schedule {
     }
 
     fn refill(&mut self, state: &State, peer: &RegionName, now: Instant) {
-        let due: Vec<RecordId> = multi_region::due(state, peer, state.log_time())
+        let until = if self.is_log_time_stopped {
+            Timestamp(u64::MAX)
+        } else {
+            state.log_time()
+        };
+        let due: Vec<RecordId> = multi_region::due(state, peer, until)
             .take(QUEUE_KEYS_MAX)
             .collect();
         if !self.pauses.is_empty() {

@@ -66,6 +66,7 @@ pub(crate) async fn send_batch(
                 records,
                 shared.key_ring.as_ref(),
                 batch_bytes,
+                (shared.clock)(),
             )
         }
     };

@@ -410,7 +410,14 @@ fn only_an_active_access_key_waits_for_its_user() {
     let (id, peer) = (access_key_id(1), source.pinned(&destination));
     let shipped = |level| {
         let records = vec![IdentityId::AccessKey(id).into()];
-        let batch = build_batch(&source.state(), (&peer, level), records, &source.keys, 1 << 20);
+        let batch = build_batch(
+            &source.state(),
+            (&peer, level),
+            records,
+            &source.keys,
+            1 << 20,
+            clock()(),
+        );
         batch.unwrap().shipped.len()
     };
     assert_eq!([Some(IAM_LEVEL), None].map(shipped), [0, 0]);

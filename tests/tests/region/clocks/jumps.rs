@@ -10,7 +10,7 @@ use kms_harness::imports::prepare_import;
 use kms_harness::ledger::within;
 use kms_harness::test_cluster::TestCluster;
 use kms_harness::wait::until;
-use kms_proto::kms::v1::{ImportKeyMaterialRequest, ScheduleKeyDeletionRequest};
+use kms_proto::kms::v1::{ImportKeyMaterialRequest, ReplicateKeyRequest, ScheduleKeyDeletionRequest};
 use std::time::{Duration, SystemTime};
 
 const PEER: &str = "eu-west-1";
@@ -111,6 +111,42 @@ async fn node_that_starts_with_a_wrong_clock_is_not_ready() -> anyhow::Result<()
     reported(&cluster, "clock_skew", "no majority decides").await?;
     is_ready(running).await?;
     is_ready(wrong).await?;
+    cluster.passed();
+    Ok(())
+}
+
+/// Log time is past the expiry of the peer's HPKE key, as a jump left it in earlier releases.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn region_whose_log_time_ran_ahead_replicates_and_shows_lag() -> anyhow::Result<()> {
+    let cluster = TestCluster::start("log-time-ahead", &[REGION, PEER], 1).await?;
+    let (node, mut kms) = (cluster.nodes_of(REGION).remove(0), any_kms(&cluster, REGION)?);
+    let far_ms = log_time_ms(&cluster, &node).await? + 200 * DAY_MS;
+    move_clock(&cluster, &node, 200 * DAY_MS)?;
+    until("log time to jump", SETTLED, || async {
+        anyhow::ensure!(log_time_ms(&cluster, &node).await? >= far_ms);
+        Ok(())
+    })
+    .await?;
+    move_clock(&cluster, &node, 0)?;
+    replicate(&cluster, REGION, PEER, &create_key(&mut kms, true).await?).await?;
+    reported(&cluster, "log_time_stopped", "ahead of its clocks").await?;
+    let request = prepare_import(kms.clone(), &[7; 32]).await?;
+    kms.import_key_material(within(request, CALL)).await?;
+
+    cluster.kill_all(&cluster.nodes_of(PEER))?;
+    let request = ReplicateKeyRequest {
+        key_id: create_key(&mut kms, true).await?,
+        replica_region: PEER.to_owned(),
+        ..Default::default()
+    };
+    kms.replicate_key(within(request, CALL)).await?;
+    until("the lag to grow", SETTLED, || async {
+        let health = status(&cluster, &node).await?.health.unwrap_or_default();
+        anyhow::ensure!(health.peers[0].lag_ms > Some(1_500), "{:?}", health.peers);
+        Ok(())
+    })
+    .await?;
+    assert!(log_time_ms(&cluster, &node).await? >= far_ms);
     cluster.passed();
     Ok(())
 }
