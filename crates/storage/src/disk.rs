@@ -197,7 +197,7 @@ impl DataFolder {
         sync_folder(path)?;
         let cipher = Arc::new(StorageCipher::new(storage_key, identity.node_id));
         let refiller = ReserveRefiller::start(&reserve)?;
-        let log = LogStore::start(Arc::new(database), Arc::clone(&cipher), options, reserve)?;
+        let log = LogStore::start(database, Arc::clone(&cipher), options, reserve)?;
         superseded::refuse_superseded(&log)?;
         let boot = BootCounter::open(&log)?;
         let peers = PeerTable::open(&log)?;

@@ -22,6 +22,10 @@ mod reserved_space;
 
 pub use reserved_space::ReservedSpace;
 
+/// The most space that is preallocated to a file each time the reserve is used, so that other processes cannot
+/// take it.
+const CHUNK_BYTES_MAX: u64 = 1 << 20;
+
 const RESERVE_FILE: &str = "reserve";
 
 /// The reserve grows in steps of this size, so that it can be partly filled on a nearly full disk.
@@ -224,7 +228,7 @@ impl Reserve {
         self.file.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn held(&self) -> u64 {
+    pub(crate) fn held(&self) -> u64 {
         self.held_bytes.load(Ordering::Relaxed)
     }
 
@@ -241,12 +245,38 @@ impl Reserve {
             Writable::Membership
         } else if self.held() < self.bytes_max / 8 {
             Writable::Accepted
-        } else if self.held() < self.bytes_max / 8 * 3 {
+        } else if self.held() < self.revocation_bytes() {
             Writable::Removals
         } else if self.held() < self.bytes_max / 2 {
             Writable::SmallRevocations
         } else {
             Writable::Revocations
+        }
+    }
+
+    /// Returns the share of the reserve that neither policies nor snapshots may use.
+    pub(crate) fn revocation_bytes(&self) -> u64 {
+        self.bytes_max / 8 * 3
+    }
+
+    /// Appends to a file. If the disk is full, uses the reserve down to `kept_bytes`.
+    pub(crate) fn write(&self, file: &File, bytes: &[u8], offset: u64, kept_bytes: u64) -> io::Result<()> {
+        loop {
+            match self.calls.write(file, bytes, offset) {
+                Err(full) if is_full(&full) => {
+                    let chunk = CHUNK_BYTES_MAX.min(self.bytes_max / 32).max(bytes.len() as u64);
+                    // The extra sixteenth is for the file system's metadata.
+                    let released = (chunk + chunk / 16).min(self.held().saturating_sub(kept_bytes));
+                    if released == 0 || !self.release(released) {
+                        return Err(full);
+                    }
+                    // If another process took the space first, the next write fails and releases more.
+                    if let Err(error) = self.calls.allocate_ahead(file, offset, chunk) {
+                        tracing::debug!(%error, "cannot preallocate space for the next writes");
+                    }
+                }
+                written => return written,
+            }
         }
     }
 

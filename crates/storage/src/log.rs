@@ -19,7 +19,8 @@ mod writer;
 use std::io;
 use std::ops::Range;
 use std::path::Path;
-use std::sync::{Arc, Mutex, mpsc};
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, Mutex, RwLockReadGuard, mpsc};
 use std::thread::JoinHandle;
 
 use bytes::Bytes;
@@ -52,13 +53,21 @@ struct Owner {
 impl LogStore {
     /// Loads the log's state and starts the writer thread. The database's tables must already exist.
     pub(crate) fn start(
-        database: Arc<Database>,
+        database: Database,
         cipher: Arc<StorageCipher>,
         options: LogOptions,
         reserve: Arc<Reserve>,
     ) -> Result<Self, StorageError> {
         let view = View::new(table::read_stored_log(&database, &cipher)?);
-        let shared = Arc::new(Shared::new(database, cipher, options, view, reserve));
+        let stored_bytes = table::entry_bytes(&database)?;
+        let shared = Arc::new(Shared::new(
+            database,
+            cipher,
+            options,
+            view,
+            reserve,
+            stored_bytes,
+        ));
         let writer = writer::spawn(Arc::clone(&shared))?;
         Ok(Self {
             owner: Arc::new(Owner {
@@ -158,7 +167,7 @@ impl LogStore {
         }
         let transaction = self
             .shared()
-            .database
+            .database()
             .begin_read()
             .map_err(StorageError::engine)?;
         Ok((plan, Some(transaction)))
@@ -275,6 +284,11 @@ impl LogStore {
         self.shared().reserve.writable()
     }
 
+    /// Returns the size of the entries in the log's file.
+    pub(crate) fn stored_bytes(&self) -> u64 {
+        self.shared().stored_bytes.load(Ordering::Relaxed)
+    }
+
     /// Returns the data folder's path, for use in messages.
     pub fn folder(&self) -> &Path {
         self.shared().reserve.folder()
@@ -286,11 +300,11 @@ impl LogStore {
     }
 
     /// Returns the database, for the unencrypted rows. redb makes their writer wait for the log's.
-    pub(crate) fn database(&self) -> &Database {
-        &self.shared().database
+    pub(crate) fn database(&self) -> RwLockReadGuard<'_, Database> {
+        self.shared().database()
     }
 
-    pub(crate) fn reserve(&self) -> &Reserve {
+    pub(crate) fn reserve(&self) -> &Arc<Reserve> {
         &self.shared().reserve
     }
 
@@ -323,7 +337,7 @@ impl LogStore {
     pub(crate) fn row(&self, name: &str) -> Result<Option<Bytes>, StorageError> {
         let transaction = self
             .shared()
-            .database
+            .database()
             .begin_read()
             .map_err(StorageError::engine)?;
         table::read_row(&transaction, &self.shared().cipher, name)
@@ -333,7 +347,7 @@ impl LogStore {
     pub(crate) fn rows(&self, prefix: &str) -> Result<Vec<(String, Bytes)>, StorageError> {
         let transaction = self
             .shared()
-            .database
+            .database()
             .begin_read()
             .map_err(StorageError::engine)?;
         table::read_rows(&transaction, &self.shared().cipher, prefix)

@@ -42,6 +42,10 @@ const ROW_SNAPSHOT: &str = "snapshot";
 /// The snapshot format version that this binary writes, and the newest that it reads.
 pub const SNAPSHOT_FORMAT_VERSION: u32 = 1;
 
+/// The bounds of the size at which a log is replaced by a snapshot. Between them, the free space decides.
+pub(crate) const LONG_LOG_BYTES_MIN: u64 = 8 << 20;
+const LONG_LOG_BYTES_MAX: u64 = 64 << 20;
+
 /// Size limits for snapshots.
 #[derive(Clone, Debug)]
 pub struct SnapshotOptions {
@@ -143,6 +147,16 @@ struct Shared {
     current: Mutex<Option<SnapshotInfo>>,
 }
 
+impl Shared {
+    /// Returns the part of the reserve that a snapshot must leave. It may use the rest only to replace a long log.
+    fn reserve_kept_bytes(&self) -> u64 {
+        match self.log.stored_bytes() >= LONG_LOG_BYTES_MIN {
+            true => self.log.reserve().revocation_bytes(),
+            false => u64::MAX,
+        }
+    }
+}
+
 impl SnapshotStore {
     /// Verifies the whole current snapshot and deletes files left over from crashes. An unreadable snapshot
     /// is discarded with a warning if the log has never been purged.
@@ -180,6 +194,18 @@ impl SnapshotStore {
     /// Returns the description of the current snapshot.
     pub fn current(&self) -> Option<SnapshotInfo> {
         self.lock().clone()
+    }
+
+    /// Whether the log has grown so large that a snapshot should replace it. May block on the file system.
+    pub fn is_log_too_long(&self) -> bool {
+        let (log, snapshot_bytes) = (&self.shared.log, self.current().map_or(0, |info| info.size_bytes));
+        // An entry can occupy twice its size in the log's file.
+        let limit = || {
+            log.reserve()
+                .free_bytes()
+                .map_or(LONG_LOG_BYTES_MAX, |free| LONG_LOG_BYTES_MAX.min(free / 4))
+        };
+        log.stored_bytes() >= LONG_LOG_BYTES_MIN.max(snapshot_bytes) && log.stored_bytes() >= limit()
     }
 
     /// Opens the current snapshot for reading. The reader stays valid if a newer snapshot replaces it.
@@ -226,8 +252,10 @@ impl SnapshotStore {
     /// Fails early if the disk is known to have no space for `bytes`, instead of filling it.
     fn check_disk_space(&self, bytes: u64) -> Result<(), StorageError> {
         let folder = &self.shared.folder;
-        match self.shared.log.reserve().free_bytes() {
-            Some(free) if free <= bytes => {
+        let reserve = self.shared.log.reserve();
+        let usable = reserve.held().saturating_sub(self.shared.reserve_kept_bytes());
+        match reserve.free_bytes() {
+            Some(free) if free.saturating_add(usable) <= bytes => {
                 let what = format!(
                     "cannot write a snapshot of about {bytes} bytes to {}",
                     folder.display()

@@ -1,4 +1,4 @@
-//! Snapshots on demand.
+//! Snapshots outside openraft's schedule, which counts only entries: on demand, and for a log of large entries.
 
 use std::time::Duration;
 
@@ -14,6 +14,29 @@ const POLL: Duration = Duration::from_millis(20);
 
 /// How long a requested snapshot waits for the log to be purged.
 const PURGE_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// How often the size of the log is checked.
+const SIZE_CHECK_INTERVAL: Duration = Duration::from_millis(250);
+
+/// How long to wait for a snapshot before the size is checked again.
+const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// Shortens the log whenever it has grown too large. Its newest entries stay for lagging followers and the archiver.
+pub(super) async fn limit_log_size(node: Node) {
+    loop {
+        tokio::time::sleep(SIZE_CHECK_INTERVAL).await;
+        let (core, snapshots) = (&node.inner.core, node.inner.snapshots.clone());
+        let is_too_long = tokio::task::spawn_blocking(move || snapshots.is_log_too_long()).await;
+        let applied = core.applied_index();
+        let entries = applied.saturating_sub(core.log.purged().map_or(0, |last| last.index));
+        if is_too_long.unwrap_or(false) && entries > 0 {
+            let upto = applied - core.settings.keep_entries.min(entries / 4);
+            if let Err(error) = node.shorten_log(upto, Instant::now() + SNAPSHOT_TIMEOUT).await {
+                tracing::debug!(%error, "cannot shorten the log yet");
+            }
+        }
+    }
+}
 
 impl Node {
     /// Builds a snapshot of the applied state, regardless of the snapshot policy, and purges the log that it
@@ -32,7 +55,7 @@ impl Node {
     }
 
     /// Purges the log up to the applied entry `upto`, after building a snapshot unless one covers that entry.
-    pub(super) async fn shorten_log(&self, upto: u64, deadline: Instant) -> Result<(), MembershipError> {
+    async fn shorten_log(&self, upto: u64, deadline: Instant) -> Result<(), MembershipError> {
         let raft = &self.inner.core.raft;
         let stopped = |error| MembershipError::Fatal(describe::fatal(&error));
         let mut triggered_at: Option<Instant> = None;

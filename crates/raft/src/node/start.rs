@@ -18,6 +18,7 @@ use super::observe::observe;
 use super::propose::ProposalBatcher;
 use super::read_queue::ReadQueue;
 use super::root_key::RootKeyIds;
+use super::snapshot_now::limit_log_size;
 use super::{Clock, Core, Inner, Node, boot_count, change, introduction, levels, read};
 use crate::describe;
 use crate::error::StartError;
@@ -189,10 +190,12 @@ impl Node {
             snapshots,
             snapshot_request,
             image: image_progress,
-            cancel,
+            cancel: cancel.clone(),
         });
+        let node = Node { inner };
+        tokio::spawn(cancel.run_until_cancelled_owned(limit_log_size(node.clone())));
         Ok(Started {
-            node: Node { inner },
+            node,
             effects: effects_rx,
         })
     }

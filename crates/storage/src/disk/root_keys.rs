@@ -17,7 +17,7 @@ impl DataFolder {
     /// # Errors
     /// [`StorageError::RootKey`], or an error of the storage engine.
     pub fn add_root_key(&self, root_key: &dyn RootKey) -> Result<(), StorageError> {
-        let mut row = format::read_identity_row(self.log.database())?;
+        let mut row = format::read_identity_row(&self.log.database())?;
         if row.copies().any(|copy| self.opens(root_key, copy)) {
             return Ok(());
         }
@@ -26,7 +26,7 @@ impl DataFolder {
             return Err(StorageError::Corrupt(reason.to_owned()));
         }
         row.other_wrapped_storage_keys.push(self.wrap(root_key)?);
-        format::write_identity_row(self.log.database(), &row)
+        format::write_identity_row(&self.log.database(), &row)
     }
 
     /// Durably makes `root_key` the only key that opens the folder. Blocks on disk I/O.
@@ -34,7 +34,7 @@ impl DataFolder {
     /// # Errors
     /// As [`DataFolder::add_root_key`].
     pub fn keep_only_root_key(&self, root_key: &dyn RootKey) -> Result<(), StorageError> {
-        let row = format::read_identity_row(self.log.database())?;
+        let row = format::read_identity_row(&self.log.database())?;
         if row.other_wrapped_storage_keys.is_empty() && self.opens(root_key, &row.wrapped_storage_key) {
             return Ok(());
         }
@@ -43,7 +43,7 @@ impl DataFolder {
             other_wrapped_storage_keys: Vec::new(),
             ..row
         };
-        format::write_identity_row(self.log.database(), &row)
+        format::write_identity_row(&self.log.database(), &row)
     }
 
     /// Wraps the storage key, and checks that the result unwraps to it.

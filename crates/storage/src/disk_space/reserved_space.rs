@@ -1,17 +1,11 @@
 //! Disk space reserved so that append-only files can still grow when the disk is full.
 
-use super::{DiskCalls, DiskSpace, Reserve, ReserveRefiller, Writable, is_full};
+use super::{DiskCalls, DiskSpace, Reserve, ReserveRefiller, Writable};
 use crate::error::StorageError;
 use std::fs::File;
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
-
-/// The space preallocated to a file each time the reserve is used, so that other processes cannot take it.
-const CHUNK_BYTES: u64 = 1 << 20;
-
-/// Extra space released for the file system's metadata.
-const SLACK_BYTES: u64 = 64 << 10;
 
 /// Reserved space in a folder. When the disk is full, writes through this type draw on it.
 pub struct ReservedSpace {
@@ -50,22 +44,7 @@ impl ReservedSpace {
     /// # Errors
     /// Any operating system error. A full disk is reported only once the reserve is exhausted.
     pub fn write(&self, file: &File, bytes: &[u8], offset: u64) -> io::Result<()> {
-        let calls = self.reserve.calls();
-        loop {
-            match calls.write(file, bytes, offset) {
-                Err(full) if is_full(&full) => {
-                    let chunk = CHUNK_BYTES.max(bytes.len() as u64);
-                    if !self.reserve.release(chunk + SLACK_BYTES) {
-                        return Err(full);
-                    }
-                    // If another process took the space first, the next write fails and releases more.
-                    if let Err(error) = calls.allocate_ahead(file, offset, chunk) {
-                        tracing::debug!(%error, "cannot preallocate space for the next writes");
-                    }
-                }
-                written => return written,
-            }
-        }
+        self.reserve.write(file, bytes, offset, 0)
     }
 
     /// Waits until the file's data is durable.

@@ -2,7 +2,8 @@
 
 use std::collections::VecDeque;
 use std::io;
-use std::sync::{Arc, Condvar, Mutex, MutexGuard};
+use std::sync::atomic::AtomicU64;
+use std::sync::{Arc, Condvar, Mutex, MutexGuard, RwLock, RwLockReadGuard};
 
 use bytes::Bytes;
 use redb::Database;
@@ -119,7 +120,10 @@ impl State {
 
 /// Everything the handles and the writer thread share.
 pub(super) struct Shared {
-    pub(super) database: Arc<Database>,
+    /// Locked exclusively only to shrink the file.
+    pub(super) database: RwLock<Database>,
+    /// The size of the stored entries.
+    pub(super) stored_bytes: AtomicU64,
     pub(super) cipher: Arc<StorageCipher>,
     pub(super) options: LogOptions,
     pub(super) reserve: Arc<Reserve>,
@@ -132,11 +136,12 @@ pub(super) struct Shared {
 
 impl Shared {
     pub(super) fn new(
-        database: Arc<Database>,
+        database: Database,
         cipher: Arc<StorageCipher>,
         options: LogOptions,
         view: View,
         reserve: Arc<Reserve>,
+        stored_bytes: u64,
     ) -> Self {
         let flushed = view.last().map(|mark| mark.index);
         let state = State {
@@ -149,7 +154,8 @@ impl Shared {
             poisoned: None,
         };
         Self {
-            database,
+            database: RwLock::new(database),
+            stored_bytes: AtomicU64::new(stored_bytes),
             cipher,
             options,
             reserve,
@@ -167,6 +173,12 @@ impl Shared {
         self.state
             .lock()
             .expect("nothing panics while holding the log's lock")
+    }
+
+    pub(super) fn database(&self) -> RwLockReadGuard<'_, Database> {
+        self.database
+            .read()
+            .unwrap_or_else(std::sync::PoisonError::into_inner)
     }
 
     pub(super) fn wake_writer(&self) {

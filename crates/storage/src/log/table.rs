@@ -85,6 +85,16 @@ pub(crate) fn create_tables(database: &Database) -> Result<(), StorageError> {
     transaction.commit().map_err(StorageError::engine)
 }
 
+/// Returns the total size of the stored entries.
+pub(super) fn entry_bytes(database: &Database) -> Result<u64, StorageError> {
+    let transaction = database.begin_read().map_err(StorageError::engine)?;
+    let entries = transaction.open_table(ENTRIES).map_err(StorageError::engine)?;
+    let sizes = entries.iter().map_err(StorageError::engine)?;
+    sizes
+        .map(|entry| Ok(entry.map_err(StorageError::engine)?.1.value().len() as u64))
+        .sum()
+}
+
 /// Encodes and encrypts a log entry for storage.
 pub(crate) fn encrypt_entry(cipher: &StorageCipher, record: &LogRecord) -> Vec<u8> {
     let mut plaintext = Vec::with_capacity(4 + record.log_id.len() + record.payload.len());

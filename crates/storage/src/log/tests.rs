@@ -107,7 +107,7 @@ pub(crate) fn log_on_test_disk(options: LogOptions) -> (LogStore, TestDisk) {
     table::create_tables(&database).unwrap();
     let cipher = Arc::new(StorageCipher::new(zeroize::Zeroizing::new([1; 32]), 1));
     (
-        LogStore::start(Arc::new(database), cipher, options, Reserve::none(Path::new(""))).unwrap(),
+        LogStore::start(database, cipher, options, Reserve::none(Path::new(""))).unwrap(),
         disk,
     )
 }

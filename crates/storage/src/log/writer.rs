@@ -2,17 +2,20 @@
 
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, PoisonError};
 use std::thread::JoinHandle;
 
 use bytes::Bytes;
-use redb::{ReadableTable, Table};
+use redb::{CompactionError, ReadableTable, Table};
 
 use super::LogMark;
 use super::queue::{Done, FlushCallback, Operation, Queued, Shared};
 use super::table::{self, ENTRIES, ROW_COMMITTED, ROW_PURGED, ROW_VOTE, ROWS};
+use crate::disk_space::Writable;
 use crate::encryption::StorageCipher;
 use crate::error::StorageError;
+use crate::snapshot::LONG_LOG_BYTES_MIN;
 
 /// The maximum number of entries purged in one commit. This delays other writes by only a few milliseconds.
 const PURGE_STEP_ENTRIES: u64 = 512;
@@ -25,14 +28,22 @@ pub(super) fn spawn(shared: Arc<Shared>) -> Result<JoinHandle<()>, StorageError>
 }
 
 fn run(shared: &Shared) {
+    let mut has_freed_pages = true;
     while let Some(batch) = shared.next_batch() {
         let sequence = batch.last().map_or(0, |queued| queued.sequence);
         let bytes = batch.iter().map(|queued| queued.bytes).sum();
         let flushed_before = *shared.flushed_index.borrow();
         let timed_commit = || {
-            shared
-                .commit_timer
-                .time(|| commit(shared, &batch, flushed_before))
+            shared.commit_timer.time(|| {
+                let outcome = commit(shared, &batch, flushed_before)?;
+                has_freed_pages |= batch
+                    .iter()
+                    .any(|queued| matches!(queued.operation, Operation::PurgeUpto { .. }));
+                if has_freed_pages && outcome.purge_further.is_none() {
+                    has_freed_pages = !shrink_on_full_disk(shared)?;
+                }
+                Ok(outcome)
+            })
         };
         // redb may panic if its file is modified externally. Treat that as a failed commit.
         let committed = catch_unwind(AssertUnwindSafe(timed_commit))
@@ -60,6 +71,26 @@ fn run(shared: &Shared) {
     }
 }
 
+/// Gives the file's free pages back to the reserve, if the disk is full and few entries have to be moved. redb
+/// alone releases only those at the end of the file. Returns whether the file was compacted.
+fn shrink_on_full_disk(shared: &Shared) -> Result<bool, StorageError> {
+    let is_long = shared.stored_bytes.load(Ordering::Relaxed) >= LONG_LOG_BYTES_MIN;
+    if is_long || shared.reserve.writable() == Writable::Everything {
+        return Ok(false);
+    }
+    let compacted = shared
+        .database
+        .write()
+        .unwrap_or_else(PoisonError::into_inner)
+        .compact();
+    if let Err(CompactionError::TransactionInProgress) = compacted {
+        return Ok(false);
+    }
+    compacted.map_err(StorageError::engine)?;
+    shared.reserve.refill();
+    Ok(true)
+}
+
 /// The effects of a commit on the in-memory state.
 struct Outcome {
     vote: Option<Bytes>,
@@ -73,13 +104,19 @@ fn commit(
     batch: &[Queued],
     mut flushed_index: Option<u64>,
 ) -> Result<Outcome, StorageError> {
-    let transaction = shared.database.begin_write().map_err(StorageError::engine)?;
+    let transaction = shared.database().begin_write().map_err(StorageError::engine)?;
     let mut vote = None;
     let mut purge_further = None;
     {
         let mut entries = transaction.open_table(ENTRIES).map_err(StorageError::engine)?;
         let mut rows = transaction.open_table(ROWS).map_err(StorageError::engine)?;
         let cipher = &shared.cipher;
+        let discard = |_: u64, value: &[u8]| {
+            shared
+                .stored_bytes
+                .fetch_sub(value.len() as u64, Ordering::Relaxed);
+            false
+        };
         for queued in batch {
             match &queued.operation {
                 Operation::Append { records, .. } => {
@@ -88,6 +125,9 @@ fn commit(
                         entries
                             .insert(record.index, value.as_slice())
                             .map_err(StorageError::engine)?;
+                        shared
+                            .stored_bytes
+                            .fetch_add(value.len() as u64, Ordering::Relaxed);
                         flushed_index = Some(record.index);
                     }
                 }
@@ -97,15 +137,13 @@ fn commit(
                 }
                 Operation::TruncateAfter { keep_index, .. } => {
                     let from = keep_index.map_or(0, |index| index + 1);
-                    entries
-                        .retain_in(from.., |_, _| false)
-                        .map_err(StorageError::engine)?;
+                    entries.retain_in(from.., discard).map_err(StorageError::engine)?;
                     flushed_index = flushed_index.min(*keep_index);
                 }
                 Operation::PurgeUpto { mark } => {
                     let step = purge_step(&entries, cipher, mark)?;
                     entries
-                        .retain_in(..=step.index, |_, _| false)
+                        .retain_in(..=step.index, discard)
                         .map_err(StorageError::engine)?;
                     put(&mut rows, cipher, ROW_PURGED, Some(&step.encode()))?;
                     flushed_index = flushed_index.max(Some(step.index));

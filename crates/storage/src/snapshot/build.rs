@@ -1,12 +1,12 @@
 //! Writes a snapshot file row by row, for both locally built and received snapshots.
 
-use std::fs::File;
 use std::io::{BufWriter, Write};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use prost::Message;
 
-use super::frame::{self, EXTENSION, Header, Kind, MAGIC, PREAMBLE_BYTES, TemporaryFile, Trailer};
+use super::frame::{self, EXTENSION, Header, Kind, MAGIC, Output, PREAMBLE_BYTES, TemporaryFile, Trailer};
 use super::{SNAPSHOT_FORMAT_VERSION, Shared, SnapshotInfo};
 use crate::error::StorageError;
 use crate::field;
@@ -23,7 +23,7 @@ pub(super) struct Builder<'a> {
 /// The state of a partly written snapshot. It holds no borrows, so a receiver can keep it between chunks.
 pub(super) struct Progress {
     temporary: TemporaryFile,
-    file: BufWriter<File>,
+    file: BufWriter<Output>,
     info: SnapshotInfo,
     chunk: Vec<u8>,
     row_frames: u64,
@@ -39,6 +39,16 @@ impl Progress {
             u64::from_be_bytes(random)
         );
         let (temporary, file) = TemporaryFile::create(shared.folder.join(format!("{file_name}.tmp")))?;
+        let reserve = Arc::clone(shared.log.reserve());
+        let file = BufWriter::with_capacity(
+            256 << 10,
+            Output {
+                file,
+                reserve,
+                kept_bytes: shared.reserve_kept_bytes(),
+                length: 0,
+            },
+        );
         let info = SnapshotInfo {
             last,
             meta,
@@ -162,7 +172,7 @@ impl<'a> Builder<'a> {
         let synced = file
             .into_inner()
             .map_err(std::io::IntoInnerError::into_error)
-            .and_then(|file| file.sync_data());
+            .and_then(|output| output.file.sync_data());
         synced.map_err(cannot)?;
         Ok((temporary, info))
     }

@@ -3,11 +3,13 @@
 use std::fs::{self, File};
 use std::io::{self, BufWriter, Read, Write};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use prost::Message;
 use sha2::{Digest, Sha256};
 
 use crate::disk::FolderOwner;
+use crate::disk_space::Reserve;
 use crate::encryption::StorageCipher;
 use crate::error::StorageError;
 use crate::field::Fields;
@@ -90,13 +92,10 @@ pub(super) struct TemporaryFile {
 }
 
 impl TemporaryFile {
-    pub(super) fn create(path: PathBuf) -> Result<(Self, BufWriter<File>), StorageError> {
+    pub(super) fn create(path: PathBuf) -> Result<(Self, File), StorageError> {
         let file =
             File::create_new(&path).map_err(StorageError::io(format!("cannot create {}", path.display())))?;
-        Ok((
-            Self { path, kept: false },
-            BufWriter::with_capacity(256 << 10, file),
-        ))
+        Ok((Self { path, kept: false }, file))
     }
 
     pub(super) fn path(&self) -> &Path {
@@ -107,6 +106,27 @@ impl TemporaryFile {
         fs::rename(&self.path, path)
             .map_err(StorageError::io(format!("cannot rename to {}", path.display())))?;
         self.kept = true;
+        Ok(())
+    }
+}
+
+/// A snapshot file that is being written. On a full disk, it uses the reserve down to `kept_bytes`.
+pub(super) struct Output {
+    pub(super) file: File,
+    pub(super) reserve: Arc<Reserve>,
+    pub(super) kept_bytes: u64,
+    pub(super) length: u64,
+}
+
+impl Write for Output {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.reserve
+            .write(&self.file, bytes, self.length, self.kept_bytes)?;
+        self.length += bytes.len() as u64;
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
         Ok(())
     }
 }
@@ -128,7 +148,7 @@ impl Drop for TemporaryFile {
 /// Encrypts `plaintext` and writes it as one frame, which is synced in pieces if it is large. Returns the
 /// number of bytes written.
 pub(super) fn write(
-    file: &mut BufWriter<File>,
+    file: &mut BufWriter<Output>,
     cipher: &StorageCipher,
     aad: &[u8],
     plaintext: &[u8],
@@ -141,7 +161,7 @@ pub(super) fn write(
         file.write_all(piece)?;
         if body.len() > SYNCED_PIECE_BYTES {
             file.flush()?;
-            file.get_ref().sync_data()?;
+            file.get_ref().file.sync_data()?;
         }
     }
     Ok(u64::from(length) + FRAME_HEADER_BYTES as u64)
