@@ -9,6 +9,7 @@
 //! | Signing the trail, and witnessing other trails | `checkpoints.rs` |
 //! | Searching and reading across the region's nodes | `search.rs`, `peers.rs` |
 //! | Size limits of a record | `size.rs` |
+//! | Calls that a full disk still admits | `rationing.rs` |
 //! | Automatic key events | `automatic.rs` |
 //! | Calls to a sealed node | `unsealing.rs` |
 //! | Trails of former nodes | `copying.rs`, `restore.rs` |
@@ -23,6 +24,7 @@ mod files;
 mod identity;
 mod payload;
 mod peers;
+mod rationing;
 mod recording;
 mod restore;
 mod search;
@@ -44,9 +46,10 @@ use kms_platform::clock::Clock;
 use kms_platform::config::{Config, Mode};
 use kms_platform::tls::NodeDialler;
 use kms_raft::Node;
-use kms_storage::{DataFolder, DiskMonitor, DiskSpace, ReservedSpace};
+use kms_storage::{DataFolder, DiskMonitor, DiskSpace, ReservedSpace, Writable};
 use kms_trail::{Entry, FormerTrails, Trail, TrailStatus, WriteError};
 use peers::Peers;
+use rationing::{RATIONED, Rations};
 use serde_json::value::RawValue;
 use std::borrow::Cow;
 use std::pin::pin;
@@ -66,6 +69,7 @@ pub struct Audit {
     /// Held while signing, so that checkpoints are written in order.
     signing: tokio::sync::Mutex<()>,
     reserve: Arc<ReservedSpace>,
+    rations: Rations,
     monitor: Arc<DiskMonitor>,
     node: Node,
     disk: Arc<DataFolder>,
@@ -98,6 +102,7 @@ impl Audit {
             signing: tokio::sync::Mutex::default(),
             trail: files.trail,
             reserve: files.reserve,
+            rations: Rations::default(),
             monitor: files.monitor,
             node,
             disk,
@@ -125,7 +130,10 @@ impl Audit {
     /// Returns the trail's size, head and current problem.
     pub fn status(&self) -> TrailStatus {
         let mut status = self.trail.status();
-        status.problem = status.problem.or_else(|| self.monitor.problem());
+        status.problem = status
+            .problem
+            .or_else(|| self.monitor.problem())
+            .or_else(|| self.problem());
         status
     }
 
@@ -151,7 +159,7 @@ impl Audit {
     /// Limits parameters or a response to `bytes_max`, or to less while the disk is full.
     fn shortened<'j>(&self, json: Option<&'j RawValue>, bytes_max: usize) -> Option<Cow<'j, RawValue>> {
         let json = json?;
-        match json.get().len() > size::FULL_DISK_BYTES_MAX && self.reserve.is_in_use() {
+        match json.get().len() > size::FULL_DISK_BYTES_MAX && self.reserve.writable() < Writable::Everything {
             true => size::shorten(json, size::FULL_DISK_BYTES_MAX, "the disk is full"),
             false => size::shorten(json, bytes_max, "too large"),
         }
@@ -164,7 +172,8 @@ impl Audit {
 
     /// Returns the reason why the trail cannot be written, if any. The node refuses calls in that case.
     pub fn problem(&self) -> Option<String> {
-        let problem = self.trail.problem()?;
+        let rationed = || Rations::apply_at(self.reserve.writable()).then(|| RATIONED.to_owned());
+        let problem = self.trail.problem().or_else(rationed)?;
         Some(format!("the audit trail cannot be written: {problem}"))
     }
 }

@@ -88,6 +88,11 @@ async fn unwritable_trail_rejects_requests_until_it_recovers() -> anyhow::Result
 async fn fill_and_fail(cluster: &Cluster, node: &NodeName, folder: &Path) -> anyhow::Result<()> {
     let mut kms = any_kms(cluster, REGION)?;
     let key_id = create_key(&mut kms, false).await?;
+    let doomed = create_key(&mut kms, false).await?;
+    let leaked = cluster
+        .create_administrator(kms_harness::cluster::ACCOUNT)
+        .await?
+        .access_key_id;
     let callers = Callers::start(std::slice::from_ref(&kms), &key_id, 3);
     let refused = async |what: &str| {
         until(what, SOON, || async {
@@ -123,6 +128,22 @@ async fn fill_and_fail(cluster: &Cluster, node: &NodeName, folder: &Path) -> any
     };
     let filler = Filler::start(folder)?;
     refused("requests to be rejected on a full disk").await?;
+    cluster.kmsctl(&["keys", "disable", &doomed])?;
+    // Revocations that are refused cannot use up the share either.
+    let mut recorded = 0;
+    for _ in 0..600 {
+        let request = kms_proto::kms::v1::DisableKeyRequest {
+            key_id: "missing".to_owned(),
+        };
+        let status = kms
+            .disable_key(request)
+            .await
+            .err()
+            .context("a missing key was disabled")?;
+        recorded += usize::from(status.code() != tonic::Code::Unavailable);
+    }
+    anyhow::ensure!(recorded == 16, "{recorded} refused calls were recorded");
+    cluster.kmsctl(&["blocks", "add", &leaked, "--reason", "leaked"])?;
     drop(filler);
     answered_again("requests to succeed once there is space").await?;
     faults::ensure_hooks(cluster)?;

@@ -211,7 +211,10 @@ fn audit_failing(_: &Topology<'_>, region: &Region<'_>) -> Option<Problem> {
         .collect();
     let summary = (!sentences.is_empty()).then(|| sentences.join(" "))?;
     let problem = Problem::failing(ProblemKind::AuditFailing, region, summary)
-        .effect("A node that cannot write its audit trail rejects every request, including Decrypt.")
+        .effect(
+            "A node that cannot write its audit trail rejects requests, including Decrypt. On a full disk, \
+             revocations and operators' commands still work if they are sent to it directly.",
+        )
         .advice("Free space on the disk of the audit trail, or repair it. The node recovers automatically.");
     Some(problem)
 }
@@ -227,7 +230,7 @@ fn audit_disk_low(_: &Topology<'_>, region: &Region<'_>) -> Option<Problem> {
         region.name
     );
     let problem = Problem::warning(ProblemKind::AuditDiskLow, region, summary)
-        .effect("When the disk is full, the node rejects every request.")
+        .effect("When the disk is full, the node accepts only revocations and operators' commands.")
         .advice("Add space, or lower keep_days or size_max_mib under [audit] in kmsd.toml.");
     Some(problem)
 }

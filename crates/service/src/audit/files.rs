@@ -23,7 +23,7 @@ const DAY_MS: u64 = 24 * 3_600 * 1_000;
 
 /// The message logged when the trail starts to use its reserved space.
 const DISK_FULL_MESSAGE: &str = "the disk is full: the audit trail is using its reserved space, and \
-                                 the node will refuse all requests when that runs out";
+                                 the node will accept only revocations once half of it is used";
 
 /// The reason why the audit trail cannot be opened.
 #[derive(Debug, thiserror::Error)]

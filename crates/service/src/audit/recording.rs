@@ -3,6 +3,7 @@
 
 use super::identity::identity_of;
 use super::payload::{AuditPayload, members_of, with_defaults};
+use super::rationing::RATIONED;
 use super::size::{AUTHORIZED_BYTES_MAX, UNAUTHORIZED_BYTES_MAX, clip};
 use super::{Audit, decisions};
 use crate::CallAction;
@@ -51,7 +52,8 @@ impl Audit {
     /// call that is not audited.
     ///
     /// # Errors
-    /// Fails if the intent cannot be written, or if the trail's disk hangs.
+    /// Fails if the intent cannot be written, if the trail's disk hangs, or if its remaining space is kept for
+    /// more urgent calls.
     pub(crate) async fn begin<'a, A: CallAction>(
         &'a self,
         call: &'a Call<A>,
@@ -64,6 +66,16 @@ impl Audit {
         }
         if let Some(problem) = self.monitor.problem() {
             return Err(OperationError::outage(&problem));
+        }
+        if !self.rations.admits(
+            self.reserve.writable(),
+            &call.context.caller,
+            action,
+            call.action.is_change(),
+        ) {
+            return Err(OperationError::Unavailable(format!(
+                "the audit trail cannot be written: {RATIONED}"
+            )));
         }
         let mut recording = Recording {
             audit: self,
@@ -109,6 +121,14 @@ impl<'a, A: CallAction> Recording<'a, A> {
         self.awaits_outcome = false;
         let is_change = self.is_change;
         let has_changed = is_change && outcome.is_ok();
+        if is_change {
+            let is_refused = outcome.is_err_and(|error| matches!(error.outcome(), "refused" | "throttled"));
+            self.audit.rations.record_outcome(
+                self.audit.reserve.writable(),
+                &self.call.context.caller,
+                is_refused,
+            );
+        }
         let entry = {
             let error = outcome.err().map(|error| describe(self.action, error));
             let shows_response = is_change || matches!(self.action, Action::Sts(_));

@@ -55,9 +55,9 @@ impl ReservedSpace {
         self.reserve.calls().sync(file)
     }
 
-    /// Returns whether the disk is full and the reserve is being used.
-    pub fn is_in_use(&self) -> bool {
-        self.reserve.writable() != Writable::Everything
+    /// Returns which writes the remaining reserve is meant for.
+    pub fn writable(&self) -> Writable {
+        self.reserve.writable()
     }
 
     /// Returns the disk's free and reserved space.
