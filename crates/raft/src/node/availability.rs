@@ -64,7 +64,12 @@ pub(super) async fn probe_reads(core: Arc<Core>) {
         }
         // Even an overdue probe gets time to succeed, because the process may have been paused.
         let deadline = (succeeded_at + limit).max(now + limit / 2);
-        match core.read(deadline).await {
+        let mut result = core.read(deadline).await;
+        if result.is_ok() && *monitor.succeeded_at() == succeeded_at {
+            // The leader changed during the read.
+            result = core.read(deadline).await;
+        }
+        match result {
             Ok(_) => continue,
             // A full queue throttles its callers. Turning them all away would overload the other nodes.
             Err(ReadError::Overloaded(_)) => {}

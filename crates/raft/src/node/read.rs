@@ -67,8 +67,12 @@ impl Core {
     /// Returns a view with every write that any node acknowledged before this call.
     pub(super) async fn read(&self, deadline: Instant) -> Result<Arc<View>, ReadError> {
         let index = self.read_index(deadline).await?;
+        let leader = self.observed.leadership.borrow().leader;
         let view = self.view_at(index, deadline).await?;
-        self.read_monitor.record_success();
+        // If one leader sent the index and another the entries, this node may be unable to read through either.
+        if self.observed.leadership.borrow().leader == leader {
+            self.read_monitor.record_success();
+        }
         Ok(view)
     }
 
