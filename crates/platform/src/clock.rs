@@ -48,7 +48,8 @@ impl Anchor {
     }
 }
 
-fn milliseconds(duration: Duration) -> u64 {
+/// Returns the whole milliseconds of a duration, saturating at `u64::MAX`.
+pub fn milliseconds(duration: Duration) -> u64 {
     u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }
 

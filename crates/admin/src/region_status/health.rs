@@ -8,6 +8,7 @@ use kms_domain::model::identity::AccountStatus;
 use kms_domain::model::rows::PeerRegion;
 use kms_domain::recovery::FenceReason;
 use kms_domain::vocabulary::{RegionName, Timestamp};
+use kms_platform::clock::milliseconds;
 use kms_proto::admin::v1;
 use kms_raft::View;
 use kms_replication::PeerHeartbeat;
@@ -128,10 +129,6 @@ fn with_counts(mut health: v1::NodeHealth, state: &State, now: Timestamp) -> v1:
         }
     }
     health
-}
-
-fn milliseconds(duration: Duration) -> u64 {
-    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }
 
 /// Whether the last heartbeat of `peer` shows a split brain: the peer holds conflicting resolutions, or it is

@@ -67,6 +67,12 @@ impl Core {
     /// Returns a view with every write that any node acknowledged before this call.
     pub(super) async fn read(&self, deadline: Instant) -> Result<Arc<View>, ReadError> {
         let index = self.read_index(deadline).await?;
+        let view = Arc::clone(&self.views.borrow());
+        if view.applied_index() >= Some(index) {
+            self.read_monitor.record_success();
+            return Ok(view);
+        }
+        drop(view);
         let leader = self.observed.leadership.borrow().leader;
         let view = self.view_at(index, deadline).await?;
         // If one leader sent the index and another the entries, this node may be unable to read through either.
@@ -78,11 +84,6 @@ impl Core {
 
     /// Waits until this node has applied the entry at `index`.
     async fn view_at(&self, index: u64, deadline: Instant) -> Result<Arc<View>, ReadError> {
-        let view = Arc::clone(&self.views.borrow());
-        if view.applied_index() >= Some(index) {
-            return Ok(view);
-        }
-        drop(view);
         let mut views = self.views.clone();
         let applied = views.wait_for(|view| view.applied_index() >= Some(index));
         match tokio::time::timeout_at(deadline, applied).await {
