@@ -323,7 +323,6 @@ async fn leader_that_loses_large_packets_resigns_and_is_reported() -> anyhow::Re
 
 /// The only follower could not be elected, so a resignation would stop Encrypt too.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "long tier"]
 async fn stall_that_no_election_can_end_fails_the_status() -> anyhow::Result<()> {
     isolated(3, async || {
         let region = FaultyRegion::start("lasting-stall", 3).await?;

@@ -8,6 +8,8 @@ use kms_harness::calls::{
 use kms_harness::faults::{DAY_MS, jump_clock, move_clock};
 use kms_harness::imports::prepare_import;
 use kms_harness::ledger::within;
+use kms_harness::operators::require_approvals;
+use kms_harness::restore::{plan_first, restore_on};
 use kms_harness::test_cluster::TestCluster;
 use kms_harness::wait::until;
 use kms_proto::kms::v1::{ImportKeyMaterialRequest, ReplicateKeyRequest, ScheduleKeyDeletionRequest};
@@ -147,6 +149,43 @@ async fn region_whose_log_time_ran_ahead_replicates_and_shows_lag() -> anyhow::R
     })
     .await?;
     assert!(log_time_ms(&cluster, &node).await? >= far_ms);
+    cluster.passed();
+    Ok(())
+}
+
+/// The waiting period in the backup has passed by the clock. The owner may have cancelled it after the backup.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn restore_of_an_old_backup_serves_and_holds_deletions() -> anyhow::Result<()> {
+    let mut cluster = TestCluster::start("old-backup", &[REGION], 1).await?;
+    let mut kms = any_kms(&cluster, REGION)?;
+    let (kept, key_id) = (
+        create_key(&mut kms, false).await?,
+        create_key(&mut kms, false).await?,
+    );
+    let request = ScheduleKeyDeletionRequest {
+        key_id: key_id.clone(),
+        pending_window_in_days: Some(7),
+    };
+    kms.schedule_key_deletion(within(request, CALL)).await?;
+    tokio::time::sleep(SEVERAL_PULSES).await;
+    let file = cluster.folder().join("region.backup").display().to_string();
+    cluster.kmsctl(&["backup", "create", "--out", &file])?;
+    cluster.kill_all(&cluster.nodes())?;
+
+    let node = plan_first(&mut cluster, REGION)?;
+    restore_on(&cluster, REGION, &node, ["--from", &file]).await?;
+    cluster.region_ready(REGION).await?;
+    jump_clock(&cluster, &node, 30 * DAY_MS)?;
+    cluster.kmsctl(&["region", "unfence", "--yes"])?;
+    cluster.kill(&node)?;
+    require_approvals(&cluster, &node)?;
+    cluster.start(&node)?;
+    cluster.region_ready(REGION).await?;
+
+    reported(&cluster, "log_time_stopped", "held for another").await?;
+    let mut kms = any_kms(&cluster, REGION)?;
+    encrypt(&mut kms, &kept, b"served").await?;
+    assert_eq!(describe(&mut kms, &key_id).await?.key_state, "PendingDeletion");
     cluster.passed();
     Ok(())
 }
