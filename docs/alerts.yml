@@ -284,6 +284,13 @@ groups:
         annotations:
           summary: "The {{ $labels.listener }} listener of {{ $labels.instance }} is rejecting client certificates."
           runbook: "The node's log gives the client's address and the reason: the certificate has expired, or belongs to another CA, cluster or listener."
+      - alert: KmsRevocationsUnchecked
+        expr: max by (region) (kms_partners_unchecked) > 0
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.region }} may accept credentials and keys that its stand-in partner has revoked."
+          runbook: "Run `kmsctl status`, and repeat recent revocations in this region: docs/guides/one-endpoint.md."
       - alert: KmsStandingIn
         expr: max by (region) (kms_standing_in) > 0
         for: 1m

@@ -300,9 +300,9 @@ def seed() -> None:
     }
     expected = {
         *itertools.product(
-            ["fails", "gains_access"], ["key_state", "iam_policy", "grant", "block"]
+            ["fails", "gains_access"], ["key_state", "iam_policy", "grant"]
         ),
-        *itertools.product(["fails"], ["single_region_key", "no_replica", "alias"]),
+        *itertools.product(["fails"], ["single_region_key", "no_replica", "alias", "block"]),
         ("gains_access", "unlinked_key"),
     }
     assert found == expected, (found ^ expected, saved["report"])
@@ -353,6 +353,8 @@ def fix() -> None:
     until("an empty report", lambda: kmsctl(*REPORT), AssertionError)
     record()
     assert not saved["report"]["Findings"], saved["report"]
+    for revoked in (Call("blocked-there", "linked", "Encrypt"), Call("app", "disabled-there", "Encrypt")):
+        assert not revoked.works(STAND_IN), f"the advice undid a revocation: {revoked}"
 
 
 saved: dict[str, Any] = (

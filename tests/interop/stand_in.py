@@ -249,6 +249,20 @@ def without_guests() -> None:
     refused("UnrecognizedClientException", direct(ADDRESSED, "app guest").generate_random, NumberOfBytes=1)
 
 
+def forwarded() -> None:
+    """Both regions have `forward_plaintexts`."""
+    until("a forwarded call", lambda: diverted().encrypt(KeyId="alias/single", Plaintext=b"x"), REFUSAL)
+    own = client("kms", STAND_IN, ADDRESSED)
+    until("a call in the other direction", lambda: own.encrypt(KeyId="alias/local", Plaintext=b"x"), REFUSAL)
+    refused("NotFoundException", diverted().encrypt, KeyId="alias/local", Plaintext=b"x")
+    results = [
+        batch("BatchEncrypt", {"KeyId": saved[key], "Items": [{"Plaintext": "eA=="}]})["Results"][0]
+        for key in ("linked", "single")
+    ]
+    decrypted = batch("BatchDecrypt", {"Items": [{"CiphertextBlob": result["CiphertextBlob"]} for result in results]})
+    assert [result["Plaintext"] for result in decrypted["Results"]] == ["eA=="] * 2, decrypted
+
+
 saved: dict[str, Any] = json.loads(pathlib.Path(FILE).read_text(encoding="utf-8"))
-{step.__name__: step for step in (prepare, compare, outage, returned, without_guests)}[STEP]()
+{step.__name__: step for step in (prepare, compare, outage, returned, without_guests, forwarded)}[STEP]()
 pathlib.Path(FILE).write_text(json.dumps(saved), encoding="utf-8")

@@ -5,6 +5,7 @@ use crate::call::AdminCall;
 use crate::convert::time;
 use kms_authz::Authorized;
 use kms_authz::key_policy::find_principal;
+use kms_domain::feature_level::SHARED_REVOCATIONS_LEVEL;
 use kms_domain::model::identity::{Block, IdentityId};
 use kms_domain::{Command, KmsError, State};
 use kms_platform::errors::OperationError;
@@ -29,9 +30,13 @@ impl AdminCall {
             .into());
         }
         let (operator, since) = (self.operator(), self.clock.now());
+        let is_shared = |state: &State| request.all_regions && state.has_level(SHARED_REVOCATIONS_LEVEL);
         let decide = |allowed: &Authorized| {
+            let state = allowed.state();
+            let of = resolve_identity(state, &request.who)?;
             let block = Block {
-                of: resolve_identity(allowed.state(), &request.who)?,
+                of,
+                all_regions: is_shared(state) || state.block(&of).is_some_and(|block| block.all_regions),
                 reason: reason.to_owned(),
                 operator: operator.to_owned(),
                 since,
@@ -41,7 +46,7 @@ impl AdminCall {
                 Command::BlockIdentity(Box::new(block)),
             ))
         };
-        self.change(&request, decide).await?;
+        let is_shared = is_shared(self.change(&request, decide).await?.state());
         tracing::warn!(
             operator,
             who = request.who,
@@ -51,6 +56,8 @@ impl AdminCall {
         let missing = self.replication.copy_blocks_to_peers(COPY_TIMEOUT).await;
         Ok(v1::BlockIdentityResponse {
             peers_without_copy: missing.iter().map(ToString::to_string).collect(),
+            partners: self.config.stand_in_partners().map(ToString::to_string).collect(),
+            is_shared,
         })
     }
 
@@ -60,7 +67,22 @@ impl AdminCall {
         request: v1::UnblockIdentityRequest,
     ) -> Result<v1::UnblockIdentityResponse, OperationError> {
         let decide = |allowed: &Authorized| {
-            let of = resolve_identity(allowed.state(), &request.who)?;
+            let state = allowed.state();
+            let of = resolve_identity(state, &request.who)?;
+            if request.lift_partners && state.has_level(SHARED_REVOCATIONS_LEVEL) {
+                return Ok(AuthorizedChange::new(allowed, Command::LiftBlocks(of)));
+            }
+            if state.block(&of).is_none()
+                && let Some(partner) = self
+                    .config
+                    .stand_in_partners()
+                    .find(|partner| state.is_blocked(of, Some(partner)))
+            {
+                return Err(KmsError::NotFound(format!(
+                    "{of} is not blocked in this region, but in its stand-in partner {partner}: remove the block there, or \
+                     pass --lift-partners, which needs feature level {SHARED_REVOCATIONS_LEVEL}"
+                )).into());
+            }
             Ok(AuthorizedChange::new(allowed, Command::UnblockIdentity(of)))
         };
         self.change(&request, decide).await?;
@@ -78,14 +100,23 @@ impl AdminCall {
         _: v1::ListBlocksRequest,
     ) -> Result<v1::ListBlocksResponse, OperationError> {
         let view = self.view().await?;
-        let blocks = view.state.blocks().map(|block| v1::Block {
+        let describe = |block: &Block, partner| v1::Block {
             who: display_name(&view.state, block.of),
             reason: block.reason.clone(),
             operator: block.operator.clone(),
             since: Some(time(block.since)),
-        });
+            partner,
+        };
+        let copies = self
+            .config
+            .stand_in_partners()
+            .flat_map(|partner| view.state.peer_blocks(partner));
         Ok(v1::ListBlocksResponse {
-            blocks: blocks.collect(),
+            blocks: view.state.blocks().map(|block| describe(block, None)).collect(),
+            partner_blocks: copies
+                .filter(|copy| !copy.is_lifted && view.state.block(&copy.block.of).is_none())
+                .map(|copy| describe(&copy.block, Some(copy.region.to_string())))
+                .collect(),
         })
     }
 }

@@ -73,7 +73,9 @@ impl AdminCall {
             deadline: Instant::now() + QUORUM_TIMEOUT,
             now: &|| self.clock.now(),
         };
-        commit_change(&self.raft, &change, |authorizer| authorizer.region(), decide).await
+        let changed = commit_change(&self.raft, &change, |authorizer| authorizer.region(), decide).await?;
+        self.replication.await_partners(None, change.deadline).await;
+        Ok(changed)
     }
 
     /// Like [`AdminCall::change`], for one of several proposals in a call. Steps are not deduplicated by the

@@ -224,6 +224,7 @@ impl AdminParts {
             source: operator.address.ip(),
             time: self.clock.now(),
             region: self.config.region.clone(),
+            addressed_region: None,
             is_secure: true,
             user_agent: grpc::user_agent(headers).map(Into::into),
             services: Default::default(),

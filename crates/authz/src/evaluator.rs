@@ -7,12 +7,12 @@ use crate::guests::is_allowed_for_guests;
 use crate::identity::Identity;
 use crate::key_policy::{find_iam_resource, find_principal};
 use crate::services::ServicePrincipals;
-use crate::{Action, Caller, Decision, Issuer, Reason, Request, Resource, Verdict};
+use crate::{Action, Caller, Context, Decision, Issuer, Reason, Request, Resource, Verdict};
 use kms_domain::model::iam::IamResource;
 use kms_domain::model::identity::IdentityId;
 use kms_domain::model::identity::{AccessKeyStatus, AccountStatus};
 use kms_domain::model::key::Key;
-use kms_domain::vocabulary::{AccessKeyId, AccountId, IamKind, Principal, Timestamp};
+use kms_domain::vocabulary::{AccessKeyId, AccountId, IamKind, Principal};
 use kms_domain::{Guard, Operation, State};
 use kms_policy::{
     CallerKind, Document, Grantee, Kind, Layer, Policies, ResourcePolicy, Services, SessionArn,
@@ -48,7 +48,7 @@ fn evaluate_with(state: &State, request: &Request<'_>, key_policy: Option<&Docum
     let caller = &request.context.caller;
     let mut depended_on = Guard::default();
     let identity = Identity::of(state, caller, &mut depended_on);
-    let denial = caller_denial(state, caller, request.context.time);
+    let denial = caller_denial(state, request.context);
     let evaluation = Evaluation {
         state,
         request,
@@ -71,7 +71,8 @@ fn evaluate_with(state: &State, request: &Request<'_>, key_policy: Option<&Docum
 }
 
 /// Returns the reason to deny every request of this caller, if there is one.
-fn caller_denial(state: &State, caller: &Caller, now: Timestamp) -> Option<Reason> {
+fn caller_denial(state: &State, context: &Context) -> Option<Reason> {
+    let (caller, now) = (&context.caller, context.time);
     match caller {
         // An operator belongs to no account and is authenticated only by a certificate.
         Caller::Operator(_) => return None,
@@ -98,22 +99,24 @@ fn caller_denial(state: &State, caller: &Caller, now: Timestamp) -> Option<Reaso
     if !account_is_active(state, caller.principal().account()) {
         return Some(Reason::AccountNotActive);
     }
-    is_blocked(state, caller).then_some(Reason::Blocked)
+    is_blocked(state, context).then_some(Reason::Blocked)
 }
 
-/// Whether the deny list contains the caller's account, access key, user or role, or an origin of its
+/// Whether a deny list contains the caller's account, access key, user or role, or an origin of its
 /// session.
-fn is_blocked(state: &State, caller: &Caller) -> bool {
-    if state.blocks().len() == 0 {
+pub fn is_blocked(state: &State, context: &Context) -> bool {
+    let (caller, addressed) = (&context.caller, context.addressed_region.as_ref());
+    if state.blocks().len() == 0 && addressed.is_none() {
         return false;
     }
+    let is_listed = |id: &IdentityId| state.is_blocked(*id, addressed);
     let account = IdentityId::Account(caller.principal().account());
     let (proof, who) = match caller {
         Caller::AccessKey { id, .. } => {
             let user = state.access_key(id).and_then(|row| row.user);
             (Some(IdentityId::AccessKey(*id)), user)
         }
-        Caller::Session(session) if session.inherited.has_blocked_origin(state) => return true,
+        Caller::Session(session) if session.inherited.origins.iter().any(is_listed) => return true,
         Caller::Session(session) => (None, Some(session.of)),
         Caller::KmipClient { user, .. } => (None, Some(*user)),
         Caller::Administrator(_)
@@ -122,7 +125,7 @@ fn is_blocked(state: &State, caller: &Caller) -> bool {
         | Caller::ProxyStore { .. } => (None, None),
     };
     let all = [Some(account), proof, who.map(IdentityId::IamResource)];
-    all.iter().flatten().any(|id| state.block(id).is_some())
+    all.iter().flatten().any(is_listed)
 }
 
 fn access_key_is_valid(state: &State, principal: &Principal, id: &AccessKeyId, revision: u64) -> bool {

@@ -43,7 +43,7 @@ mod web_identity;
 pub use authorized::{Authorized, Denied, Ruling, authorize};
 pub use condition_keys::TRAILING_DAYS;
 pub use decision::{Decision, Reason, Verdict};
-pub use evaluator::{evaluate, reads_condition_key, would_allow};
+pub use evaluator::{evaluate, is_blocked, reads_condition_key, would_allow};
 pub use guests::{has_copy_in, stand_in_serves};
 pub use parameters::{
     ConditionParameter, Parameter, Parameters, condition_parameters, iam_condition_parameter,

@@ -268,6 +268,9 @@ pub struct Context {
     pub time: Timestamp,
     /// The region that the call was sent to.
     pub region: RegionName,
+    /// The region that the request is signed for, if this region stands in for it. Its blocks apply too, but no policy
+    /// can read it.
+    pub addressed_region: Option<RegionName>,
     /// Whether the call arrived over TLS.
     pub is_secure: bool,
     /// The caller's `User-Agent` header, which is not verified.

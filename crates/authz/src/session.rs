@@ -90,11 +90,6 @@ impl InheritedAttributes {
         self.origins.dedup();
     }
 
-    /// Whether this region has blocked one of the session's origins.
-    pub(crate) fn has_blocked_origin(&self, state: &State) -> bool {
-        self.origins.iter().any(|origin| state.block(origin).is_some())
-    }
-
     /// Adds the origins to a guard, so that a change authorized before a block is not applied after it.
     pub(crate) fn guard_origins(&self, state: &State, guard: &mut Guard) {
         for origin in self.origins.iter().copied() {

@@ -37,6 +37,7 @@ fn context(caller: &Caller) -> Context {
         source: [127, 0, 0, 1].into(),
         time: Timestamp(1),
         region: "us-east-1".parse().expect("region"),
+        addressed_region: None,
         is_secure: true,
         user_agent: None,
         services: Default::default(),

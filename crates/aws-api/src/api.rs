@@ -4,6 +4,7 @@
 mod balancing;
 mod deactivated_keys;
 mod query_calls;
+mod routing;
 mod unsigned;
 
 pub use balancing::Balancing;
@@ -30,7 +31,9 @@ use kms_domain::vocabulary::{RegionName, Timestamp};
 use kms_iam::web_identity::WebIdentities;
 use kms_platform::http::{BodyError, BodyLimits, HandledRequest, ReadBody, RequestHandler};
 use kms_service::call::CALL_DURATION_MAX;
+use kms_service::stand_in::Routing;
 use kms_service::{Call, CallAction, RequestId, Service, TimedView};
+use routing::Router;
 use std::net::SocketAddr;
 use std::pin::pin;
 use std::sync::Arc;
@@ -216,7 +219,7 @@ impl AwsApi {
             *is_authenticated = true;
             return Ok(Outcome::Local(session));
         }
-        let (auth, scope) = self.parse_head(parts, protocol, forwarder)?;
+        let (auth, scope) = self.parse_head(parts, protocol)?;
         let authenticator = scope
             .as_ref()
             .map_or(&self.authenticator, OtherScope::authenticator);
@@ -240,36 +243,39 @@ impl AwsApi {
         let authenticated =
             authenticator.verify_caller(parts, std::mem::take(&mut body.bytes), &auth, key)?;
         *is_authenticated = true;
-        let mut addressed_region = None;
-        if let (Some(forwarder), Some(OtherScope::Peer(region))) = (forwarder, &scope) {
-            let forwarding = forwarder.forward_unless_standing_in(
-                region,
-                protocol,
-                &authenticated.signed,
-                (from, is_secure),
-            );
-            if let Some(response) = Box::pin(forwarding).await? {
-                return Ok(Outcome::Forwarded(response));
-            }
-            let region = region.authenticator.region();
-            self.balancing.readiness.record_standing_in(region);
-            addressed_region = Some(region);
-        }
         let Authenticated {
             caller,
             signed,
             timed_view,
         } = authenticated;
-        let incoming = AuthenticatedRequest {
+        let mut incoming = AuthenticatedRequest {
             context: self
                 .service
                 .context(caller, (from, is_secure), user_agent(&signed.parts.headers)),
             request_id,
             deadline,
-            addressed_region,
+            routing: None,
             read_at: timed_view.as_ref().map(|view| view.read_at),
             timed_view,
         };
+        let partner = scope.as_ref().map(|scope| scope.authenticator().region());
+        incoming.context.addressed_region = partner
+            .filter(|region| self.service.replication.is_partner(region))
+            .cloned();
+        let addressed = match &scope {
+            Some(OtherScope::Peer(region)) => Some(&**region),
+            _ => None,
+        };
+        if addressed.is_some() || (protocol == AwsService::Kms && self.may_go_to_primary(&signed)) {
+            let router = Router {
+                api: self,
+                forwarder,
+                addressed,
+                signed,
+                origin: (from, is_secure),
+            };
+            return Box::pin(router.run(&auth, incoming)).await;
+        }
         self.service.record_use_by(&incoming.context, protocol.as_str());
         let response = match protocol {
             AwsService::Kms => {
@@ -284,10 +290,7 @@ impl AwsApi {
             }
             AwsService::CloudTrail => Box::pin(self.look_up_events(incoming, &signed)).await,
         };
-        response.map(Outcome::Local).map_err(|refusal| match refusal {
-            Refusal::Operation(error) => self.service.error_for_caller(addressed_region, error).into(),
-            other => other,
-        })
+        response.map(Outcome::Local)
     }
 
     /// Parses the head of a request. Also returns the region that it is signed for, unless that is this one.
@@ -295,7 +298,6 @@ impl AwsApi {
         &self,
         parts: &mut Parts,
         protocol: AwsService,
-        forwarder: Option<&RegionForwarder>,
     ) -> Result<(AuthHeaders, Option<OtherScope>), Refusal> {
         let own = &self.authenticator;
         let now = own.clock().now();
@@ -303,7 +305,10 @@ impl AwsApi {
             Ok(auth) => return Ok((auth, None)),
             Err(refusal) => refusal,
         };
-        let peer = forwarder.and_then(|forwarder| forwarder.peer_in_scope(own, &parts.headers, protocol));
+        let peer = self
+            .forwarder
+            .as_ref()
+            .and_then(|forwarder| forwarder.peer_in_scope(own, &parts.headers, protocol));
         let global = || self.global_authenticator(&parts.headers, protocol).map(Box::new);
         let scope = (peer.map(OtherScope::Peer))
             .or_else(|| global().map(OtherScope::Global))
@@ -397,15 +402,15 @@ pub(crate) struct AuthenticatedRequest<'a> {
     timed_view: Option<TimedView>,
     /// When `timed_view` was read. A change keeps this, but not the view.
     read_at: Option<Instant>,
-    /// See [`Call::addressed_region`].
-    addressed_region: Option<&'a RegionName>,
+    /// See [`Call::routing`].
+    routing: Option<Arc<Routing>>,
 }
 
 impl AuthenticatedRequest<'_> {
     pub(crate) fn call<A: CallAction>(self, action: A, request_id: Option<RequestId>) -> Call<A> {
         let mut call = Call::new(action, self.context, request_id, self.deadline);
         call.timed_view = self.timed_view;
-        call.addressed_region = self.addressed_region.cloned();
+        call.routing = self.routing;
         call.read_at = self.read_at;
         call.response_id = Some(self.request_id.to_owned());
         call

@@ -1,8 +1,8 @@
 //! Forwards KMS requests that are signed for a paired region, and IAM changes to the account's home region.
 //!
 //! Tools with one endpoint for all regions send such requests, as do clients that manage a replica key
-//! through the primary's endpoint. Only operations without plaintext are forwarded, and only for one hop. The
-//! target region verifies the signature again and runs the operation.
+//! through the primary's endpoint. A request is forwarded only for one hop, and plaintexts only between stand-in
+//! partners that both allow it. The target region verifies the signature again and runs the operation.
 
 use crate::api::{AwsApi, CAUSE, ForwardedOrigin};
 use crate::authenticate::Authenticator;
@@ -12,13 +12,11 @@ use crate::{home_region, request};
 use bytes::Bytes;
 use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, Response, StatusCode, Uri};
 use http_body_util::{BodyExt, Full};
-use kms_authz::stand_in_serves;
 use kms_domain::Operation;
 use kms_domain::vocabulary::RegionName;
 use kms_platform::errors::OperationError;
 use kms_proto::internal::replication::v1::{HandOnRequest, HandOnResponse, HttpHeader};
 use kms_replication::ForwardedRequestHandler;
-use kms_service::CallAction;
 use kms_service::call::REQUEST_ID_HEADER;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -32,11 +30,15 @@ use zeroize::Zeroizing;
 /// The most requests that may wait for one peer region at a time.
 const IN_FLIGHT_MAX: usize = 16;
 
-/// How long a stand-in waits for the addressed region, before it serves a read from its own copy of the key.
-const STAND_IN_AFTER: Duration = Duration::from_secs(1);
+/// The same for cryptographic operations, which must not crowd out the others.
+const PLAINTEXTS_IN_FLIGHT_MAX: usize = 64;
 
 /// The headers of a peer region's response that are passed on to the client.
 const HEADERS_PASSED: [&str; 3] = ["content-type", "x-amzn-requestid", CAUSE];
+
+/// Names the revocation that needs no other region.
+pub(crate) const BLOCK_ADVICE: &str =
+    "have an operator run `kmsctl blocks add IDENTITY --all-regions --reason TEXT`";
 
 /// Forwards requests to paired regions.
 pub struct RegionForwarder {
@@ -52,6 +54,7 @@ pub(crate) struct PeerRegion {
     /// Verifies signatures that are scoped to this peer.
     pub(crate) authenticator: Authenticator,
     permits: Semaphore,
+    plaintext_permits: Semaphore,
 }
 
 impl PeerRegion {
@@ -96,57 +99,61 @@ impl RegionForwarder {
         self.stand_in_for.contains(region) || own.is_paired_with(region)
     }
 
-    fn peer(&self, own: &Authenticator, region: RegionName) -> Arc<PeerRegion> {
+    pub(crate) fn peer(&self, own: &Authenticator, region: RegionName) -> Arc<PeerRegion> {
         let mut known = self.regions.lock().unwrap_or_else(PoisonError::into_inner);
         known.retain(|region, _| self.knows(own, region));
         let peer = known.entry(region.clone()).or_insert_with(|| {
             Arc::new(PeerRegion {
                 authenticator: own.for_region(region),
                 permits: Semaphore::new(IN_FLIGHT_MAX),
+                plaintext_permits: Semaphore::new(PLAINTEXTS_IN_FLIGHT_MAX),
             })
         });
         Arc::clone(peer)
     }
 
-    /// Sends a verified request to the region that it is signed for, and returns that region's response.
-    /// Returns `None` if this region must serve the request as a stand-in.
-    pub(crate) async fn forward_unless_standing_in(
+    /// Sends a verified request to a peer, and returns its response.
+    pub(crate) async fn forward(
         &self,
         to: &PeerRegion,
-        protocol: AwsService,
         signed: &Signed<'_>,
         origin: (SocketAddr, bool),
-    ) -> Result<Option<Response<Full<Bytes>>>, Refusal> {
-        if protocol == AwsService::Sts {
-            return Ok(None);
-        }
-        let region = to.authenticator.region();
-        let operation = request::operation(&signed.parts.headers)?;
-        let may_stand_in = stand_in_serves(operation) && self.stand_in_for.contains(region);
-        if stays_in_its_region(operation) {
-            if may_stand_in {
-                return Ok(None);
-            }
-            return Err(Refusal::Mismatch(format!(
-                "Credential should be scoped to a valid region, not '{region}': {operation} must be sent to that \
-                 region's own endpoint."
-            )));
-        }
-        if !may_stand_in {
-            let sending = self.send(to, to.permit()?, signed, origin, operation.is_change());
-            return Ok(Some(response_of(sending.await?)));
-        }
+        is_change: bool,
+    ) -> Result<Response<Full<Bytes>>, OperationError> {
+        self.send(to, to.permit()?, signed, origin, is_change)
+            .await
+            .map(response_of)
+    }
+
+    /// Like [`RegionForwarder::forward`], for a request that is safe to repeat. Returns `None` unless the peer has served
+    /// or rejected it within `wait_max`.
+    pub(crate) async fn try_forward(
+        &self,
+        to: &PeerRegion,
+        signed: &Signed<'_>,
+        origin: (SocketAddr, bool),
+        wait_max: Duration,
+    ) -> Option<Response<Full<Bytes>>> {
+        let permits = if has_plaintext(&signed.parts.headers) {
+            &to.plaintext_permits
+        } else {
+            &to.permits
+        };
         // A full queue is no sign of an outage, so the request waits for its turn.
         let queued = async {
-            let permit = to.permits.acquire().await.ok()?;
-            self.send(to, permit, signed, origin, operation.is_change())
+            self.send(to, permits.acquire().await.ok()?, signed, origin, false)
                 .await
                 .ok()
         };
-        let reply = timeout(STAND_IN_AFTER, queued).await.ok().flatten();
-        Ok(reply
-            .map(response_of)
-            .filter(|response| !response.status().is_server_error()))
+        let reply = timeout(wait_max, queued).await.ok()??;
+        if reply.headers.is_empty() {
+            tracing::warn!(
+                partner = %to.authenticator.region(),
+                "the partner refused a forwarded call: it is not ready, or lacks stand_in.forward_plaintexts"
+            );
+            return None;
+        }
+        Some(response_of(reply)).filter(|response| !response.status().is_server_error())
     }
 
     /// Sends a verified IAM change to its account's home, and returns the response once the change is visible
@@ -160,7 +167,12 @@ impl RegionForwarder {
         deadline: Instant,
     ) -> Result<Response<Full<Bytes>>, Refusal> {
         let home = self.peer(own, home);
-        let reply = self.send(&home, home.permit()?, signed, origin, true).await?;
+        let reply = self.send(&home, home.permit()?, signed, origin, true).await;
+        let reply = reply.map_err(|error| {
+            OperationError::Timeout(format!(
+                "{error}. To revoke access during an outage, {BLOCK_ADVICE}"
+            ))
+        })?;
         home_region::await_identities(own.node(), &reply.pending_identities, deadline).await;
         Ok(response_of(reply))
     }
@@ -185,6 +197,7 @@ impl RegionForwarder {
             secure: Some(is_secure),
             query: signed.parts.uri.query().map(str::to_owned),
             is_get: signed.parts.method == Method::GET,
+            has_plaintext: has_plaintext(&signed.parts.headers),
             ..Default::default()
         };
         // A change with a request id is applied once, however often it is sent.
@@ -199,7 +212,7 @@ impl RegionForwarder {
 }
 
 fn response_of(reply: HandOnResponse) -> Response<Full<Bytes>> {
-    // The body may contain the secret of a new access key.
+    // The body may contain a plaintext, or the secret of a new access key.
     let mut response = Response::new(Full::new(Bytes::from_owner(Zeroizing::new(reply.body))));
     let status = u16::try_from(reply.status).ok();
     let status = status.and_then(|status| StatusCode::from_u16(status).ok());
@@ -210,10 +223,10 @@ fn response_of(reply: HandOnResponse) -> Response<Full<Bytes>> {
     response
 }
 
-/// Whether an operation must not be forwarded. No region may see the data that another one encrypts,
-/// decrypts, signs or generates.
-fn stays_in_its_region(operation: Operation) -> bool {
-    operation.uses_keys() || operation == Operation::GenerateRandom
+/// Whether a request or its response has data that a region encrypts, decrypts, signs or generates.
+pub(crate) fn has_plaintext(headers: &HeaderMap) -> bool {
+    request::operation(headers)
+        .is_ok_and(|operation| operation.uses_keys() || operation == Operation::GenerateRandom)
 }
 
 fn header_map(headers: Vec<HttpHeader>) -> HeaderMap {
@@ -235,15 +248,22 @@ impl ForwardedRequestHandler for AwsApi {
     ) -> Pin<Box<dyn Future<Output = HandOnResponse> + Send + '_>> {
         Box::pin(async move {
             let headers = header_map(forwarded.headers);
+            let sender = forwarded
+                .from
+                .and_then(|from| from.region.parse::<RegionName>().ok());
             // The forwarding region should have rejected such an operation, but it is not trusted to.
-            if request::operation(&headers).is_ok_and(stays_in_its_region) {
+            if has_plaintext(&headers)
+                && !sender
+                    .as_ref()
+                    .is_some_and(|sender| self.accepts_plaintexts_from(sender))
+            {
                 return HandOnResponse {
                     status: u32::from(StatusCode::FORBIDDEN.as_u16()),
                     ..Default::default()
                 };
             }
             let protocol = request::protocol(&headers, forwarded.query.as_deref());
-            let mut request = Request::new(Full::new(Bytes::from(forwarded.body)));
+            let mut request = Request::new(Full::new(Bytes::from_owner(Zeroizing::new(forwarded.body))));
             *request.method_mut() = if forwarded.is_get {
                 Method::GET
             } else {
@@ -275,9 +295,6 @@ impl ForwardedRequestHandler for AwsApi {
                 Ok(body) => body.to_bytes().to_vec(),
                 Err(never) => match never {},
             };
-            let sender = forwarded
-                .from
-                .and_then(|from| from.region.parse::<RegionName>().ok());
             let pending_identities = match sender {
                 Some(sender) if protocol == AwsService::Iam && parts.status.is_success() => {
                     home_region::pending_identities(&self.authenticator.node().view().state, &sender)

@@ -67,6 +67,9 @@ pub(crate) enum Failure {
     /// The condition that `--wait` waited for was not met in time.
     #[error("{0}")]
     NotYet(String),
+    /// Some regions have not confirmed a change. The message includes what to do next.
+    #[error("{0}")]
+    Unconfirmed(String),
     /// A rotation has not ended in time, or no node serves.
     #[error("{0}")]
     RotationWaiting(String),
@@ -181,6 +184,7 @@ impl Failure {
             Self::Unreachable { .. }
             | Self::NoResponse { .. }
             | Self::NotYet(_)
+            | Self::Unconfirmed(_)
             | Self::RotationWaiting(_)
             | Self::BackupNotStored(_)
             | Self::SetupTimedOut(_) => ExitCode::Unavailable,
@@ -247,7 +251,7 @@ impl Failure {
                 repeat,
                 ..
             } => Some(advice_for_unknown_outcome(*repeat, invocation_id)),
-            Self::SetupTimedOut(_) | Self::SetupUntrusted(_) => None,
+            Self::SetupTimedOut(_) | Self::SetupUntrusted(_) | Self::Unconfirmed(_) => None,
             Self::NotYet(_) => Some("run `kmsctl replication status` to see what is pending".to_owned()),
             Self::RotationWaiting(_) => Some("run `kmsctl status` to see what to do".to_owned()),
             Self::KeyStoreNotConnected(_) => Some(

@@ -65,6 +65,9 @@ catalog! {
         "kms_peer_region_silent_seconds", "KmsPeerRegionSilent", "operations/monitoring";
     /// The council has declared the region lost, and it has not returned.
     FailedOver = "failed_over", "kms_lost_regions", "KmsRegionFailedOver", "runbooks/lost-region";
+    /// A stand-in partner may have revocations that the region lacks.
+    RevocationsUnchecked = "revocations_unchecked",
+        "kms_partners_unchecked", "KmsRevocationsUnchecked", "guides/one-endpoint";
     /// The region serves requests that are signed for another region.
     StandingIn = "standing_in", "kms_standing_in", "KmsStandingIn", "guides/one-endpoint";
     /// A node cannot write its audit trail.

@@ -40,7 +40,7 @@ pub(crate) fn find_problems(topology: &Topology<'_>) -> Vec<Problem> {
         problems.extend(key_stores::check(topology, region));
         problems.extend(kmip::check(topology, region));
         problems.extend(recovery::check(topology, region));
-        problems.extend(stand_in::check(region));
+        problems.extend(stand_in::check(topology, region));
         problems.extend(replication::check(topology, region));
     }
     problems

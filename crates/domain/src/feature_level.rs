@@ -201,3 +201,7 @@ pub const RESENT_MATERIALS_LEVEL: u32 = 12;
 
 /// The region records its backup store, and no other store covers its log.
 pub const STORE_IDENTITY_LEVEL: u32 = 13;
+
+/// Revocations follow callers between stand-in regions: any linked copy can disable the others, a failover keeps a
+/// linked key disabled, and a block can apply to all regions.
+pub const SHARED_REVOCATIONS_LEVEL: u32 = 13;

@@ -3,7 +3,7 @@
 use kms_domain::feature_level::{
     ABANDONMENT_LEVEL, BREAK_GLASS_LEVEL, CONTINUOUS_BACKUP_LEVEL, IAM_LEVEL, KMIP_LEVEL, LOSS_LEVEL,
     LOST_COPIES_LEVEL, PUBLISHED_ENDPOINTS_LEVEL, READMISSION_LEVEL, REFORM_COUNCIL_LEVEL,
-    STORE_IDENTITY_LEVEL,
+    SHARED_REVOCATIONS_LEVEL, STORE_IDENTITY_LEVEL,
 };
 use kms_domain::model::command;
 use kms_domain::model::command::{NewMaterial, RotateKey, SetAlias};
@@ -110,6 +110,15 @@ fn level_of_record<M>(body: &ShipmentBody<M>) -> u32 {
 /// The feature level that a row inside `RewrapSecrets` needs, or 0 if that command's own level is enough.
 fn level_of_row(row: &Row) -> u32 {
     match row {
+        Row::Key(key)
+            if key
+                .link()
+                .is_some_and(|link| !link.disables.is_empty() || link.is_disable_pending) =>
+        {
+            SHARED_REVOCATIONS_LEVEL
+        }
+        Row::Block(block) if block.all_regions => SHARED_REVOCATIONS_LEVEL,
+        Row::PeerBlock(copy) if copy.is_lifted || copy.block.all_regions => SHARED_REVOCATIONS_LEVEL,
         Row::Key(key) if key.kmip.is_some() => KMIP_LEVEL,
         Row::Region(region) if region.backup_store.is_some() || !region.settled_histories.is_empty() => {
             STORE_IDENTITY_LEVEL
@@ -155,6 +164,18 @@ pub fn feature_level_of(proposal: &Proposal) -> u32 {
             .map(|row| level_of_row(&row.read))
             .max()
             .unwrap_or(0),
+        Command::BlockIdentity(block) if block.all_regions => SHARED_REVOCATIONS_LEVEL,
+        Command::RestoreBlocks(restore) if restore.blocks.iter().any(|block| block.all_regions) => {
+            SHARED_REVOCATIONS_LEVEL
+        }
+        Command::UpdatePeerBlocks(update)
+            if update
+                .store
+                .iter()
+                .any(|copy| copy.is_lifted || copy.block.all_regions) =>
+        {
+            SHARED_REVOCATIONS_LEVEL
+        }
         Command::PairRegion(peer) if peer.pinned_only => PUBLISHED_ENDPOINTS_LEVEL,
         Command::VoteForMotion(vote) if vote.motion.reforms_council() => REFORM_COUNCIL_LEVEL,
         Command::AdoptResolution(resolution) if resolution.motion.reforms_council() => REFORM_COUNCIL_LEVEL,

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use kms_domain::model::key::WrappedMaterial;
 use kms_domain::model::multi_region::{
     AcceptOutcome, HandoverProof, KnownMaterial, Link, Linked, MaterialInRecord, Possession, Receipt,
-    ReplicaCreation, SharedImport, SharedRecord, Shipment, ShipmentBody,
+    ReplicaCreation, SharedDisable, SharedImport, SharedRecord, Shipment, ShipmentBody,
 };
 use kms_domain::model::recovery::{Abandonment, Claim, RolledBackChanges, RotationSetting, Takeover};
 use kms_domain::vocabulary::{Incarnation, RegionName, Timestamp};
@@ -23,8 +23,9 @@ messages! {
         rotation_next_date, on_demand_count, pending, replicas, handover, current_rotation_date, current_rotation_kind,
         primary_incarnation, import, excluded, lost_home, lost_copies, abandoned, linked, kmip,
     } renamed { takeovers => taken };
-    Link => Link { in_force, aliases, enabled, has_disabled };
-    Linked => Linked { policy, tags, aliases, enabled };
+    Link => Link { in_force, aliases, enabled, has_disabled, disables, is_disable_pending };
+    SharedDisable => SharedDisable { region, at };
+    Linked => Linked { policy, tags, aliases, enabled, disables };
     Takeover => Taken { stamp, rotation, on_demand_count };
     RotationSetting => RotationSetting { automatic, period_days };
     RolledBackChanges => AsideRow {

@@ -86,8 +86,8 @@ messages! {
     Provider => Provider { client_ids, thumbprints, key_set };
     ProviderKeys => ProviderKeysRow { id, key_set, fetched };
     LastUse => LastUseRow { of, at, region, service };
-    Block => BlockRow { of, reason, operator, since };
-    PeerBlock => PeerBlockRow { region, tag, incarnation, block };
+    Block => BlockRow { of, reason, operator, since, all_regions };
+    PeerBlock => PeerBlockRow { region, tag, incarnation, block, is_lifted };
     Grant => GrantRow {
         key, id, name, creation_date, grantee, retiring, issuing_account, operations, constraint,
     };

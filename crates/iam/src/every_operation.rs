@@ -214,6 +214,7 @@ impl Account<'_> {
             source: [127, 0, 0, 1].into(),
             time: Timestamp(2),
             region: home(),
+            addressed_region: None,
             is_secure: true,
             user_agent: None,
             services: Default::default(),

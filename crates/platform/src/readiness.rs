@@ -24,7 +24,7 @@ pub enum ReadinessStatus {
 pub struct Readiness {
     status: Arc<watch::Sender<ReadinessStatus>>,
     closing: Arc<AtomicBool>,
-    fenced: Arc<AtomicBool>,
+    outdated: Arc<AtomicBool>,
     /// The time of the last request for each region in `stand_in.regions`.
     stood_in_at: Arc<Mutex<BTreeMap<RegionName, Instant>>>,
 }
@@ -35,7 +35,7 @@ impl Default for Readiness {
         Self {
             status: Arc::new(status),
             closing: Arc::default(),
-            fenced: Arc::default(),
+            outdated: Arc::default(),
             stood_in_at: Arc::default(),
         }
     }
@@ -47,14 +47,14 @@ impl Readiness {
         self.status.borrow().clone()
     }
 
-    /// Whether callers can use keys here. A node of a fenced region is serving, but rejects such calls.
+    /// Whether callers should use keys here. An outdated region is serving, because operators and peers must reach it.
     pub fn serves_keys(&self) -> bool {
-        *self.status.borrow() == ReadinessStatus::Serving && !self.fenced.load(Ordering::SeqCst)
+        *self.status.borrow() == ReadinessStatus::Serving && !self.outdated.load(Ordering::SeqCst)
     }
 
-    /// Records whether the region is fenced.
-    pub fn set_fenced(&self, is_fenced: bool) {
-        self.fenced.store(is_fenced, Ordering::SeqCst);
+    /// Records whether the region is fenced, or a stand-in partner's break-glass resolution has superseded it.
+    pub fn set_outdated(&self, is_outdated: bool) {
+        self.outdated.store(is_outdated, Ordering::SeqCst);
     }
 
     /// Records that the node serves a request that is signed for `region`.

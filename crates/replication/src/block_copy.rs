@@ -12,7 +12,10 @@ use kms_raft::{decode_row, encode_row};
 
 /// Encodes a block. A copy's authentication tag covers these bytes.
 pub(crate) fn encode_block(block: &Block) -> Vec<u8> {
-    encode_row(&Row::Block(Arc::new(block.clone())))
+    encode_row(&Row::Block(Arc::new(Block {
+        all_regions: false,
+        ..block.clone()
+    })))
 }
 
 pub(crate) fn encode_copy(copy: &PeerBlock) -> pb::BlockCopy {
@@ -20,6 +23,7 @@ pub(crate) fn encode_copy(copy: &PeerBlock) -> pb::BlockCopy {
         incarnation: copy.incarnation.0.to_vec(),
         row: encode_block(&copy.block),
         tag: copy.tag.to_vec(),
+        all_regions: false,
     }
 }
 
@@ -33,5 +37,6 @@ pub(crate) fn decode_copy(region: &RegionName, copy: &pb::BlockCopy) -> Option<P
         tag: copy.tag.as_slice().try_into().ok()?,
         incarnation: Incarnation(copy.incarnation.as_slice().try_into().ok()?),
         block: Arc::unwrap_or_clone(block),
+        is_lifted: false,
     })
 }

@@ -9,6 +9,7 @@ mod back_off;
 mod batch;
 mod block_copies;
 mod board;
+mod break_glass;
 mod catch_up;
 mod connection;
 pub(crate) mod council;
@@ -16,6 +17,7 @@ mod heartbeat;
 mod hpke_key;
 mod kmip_absence;
 mod lag;
+mod partners;
 mod peer_task;
 mod schedule;
 mod sending;
@@ -31,7 +33,7 @@ use kms_domain::model::key::KeyName;
 use kms_domain::model::multi_region::RecordId;
 use kms_domain::model::rows::PeerRegion;
 use kms_domain::vocabulary::{RegionName, Timestamp};
-use tokio::sync::{Notify, Semaphore};
+use tokio::sync::{Notify, Semaphore, watch};
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
@@ -48,12 +50,14 @@ pub(crate) use {
 };
 
 use crate::dial::DialRegion;
+use crate::forwarding::ForwardingClient;
 use crate::key_ring::KeyRing;
 use crate::limits::Limits;
 use crate::local_region::LocalRegion;
 use crate::witness::Witness;
 use board::StatusBoard;
 use heartbeat::Heartbeats;
+use partners::Partners;
 use peer_task::PeerTask;
 
 /// How often the driver checks for changes of leadership and of the paired regions.
@@ -76,6 +80,8 @@ pub struct Options {
     pub limits: Limits,
     /// Receives the audit trail heads in other regions' heartbeat responses, if set.
     pub witness: Option<Arc<dyn Witness>>,
+    /// The regions that stand in for this one, and for which it stands in.
+    pub partners: Vec<RegionName>,
 }
 
 /// What all tasks of the driver share.
@@ -88,12 +94,15 @@ pub(crate) struct Shared {
     witness: Option<Arc<dyn Witness>>,
     board: StatusBoard,
     pub(crate) heartbeats: Heartbeats,
+    partners: Partners,
+    pub(crate) forwarding_clients: Mutex<BTreeMap<RegionName, ForwardingClient>>,
     inquiries: Semaphore,
     kmip_searches: Semaphore,
     /// Wakes a peer's task when its outbox changes. Contains only peers with a running task.
     wakes: Mutex<BTreeMap<RegionName, Arc<Notify>>>,
     /// A latch, which [`Handle::catch_up`] sets by cancelling it.
     caught_up: CancellationToken,
+    renewed_catch_up: watch::Sender<catch_up::Progress>,
 }
 
 impl Shared {
@@ -135,8 +144,11 @@ pub fn start(options: Options) -> Handle {
         clock,
         limits,
         witness,
+        partners,
     } = options;
     let shared = Arc::new(Shared {
+        partners: Partners::load(region.as_ref(), partners),
+        forwarding_clients: Mutex::default(),
         region,
         key_ring,
         dial,
@@ -149,6 +161,7 @@ pub fn start(options: Options) -> Handle {
         kmip_searches: Semaphore::new(kmip_absence::SEARCHES_AT_ONCE_MAX),
         wakes: Mutex::default(),
         caught_up: CancellationToken::new(),
+        renewed_catch_up: watch::Sender::default(),
     });
     let cancel = CancellationToken::new();
     let shipping = supervise(Arc::clone(&shared), cancel.clone());

@@ -4,20 +4,28 @@
 use std::error::Error;
 use std::future::Future;
 use std::pin::Pin;
+use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
+use kms_domain::model::rows::PeerRegion;
 use kms_domain::vocabulary::RegionName;
+use kms_proto::internal::replication::v1::replication_internal_client::ReplicationInternalClient;
 use kms_proto::internal::replication::v1::{HandOnRequest, HandOnResponse};
+use tonic::transport::Channel;
 use tonic::{ConnectError, Status};
 
 use crate::ReplicationError;
 use crate::driver::{Handle, call_with_timeout, client};
 use crate::frame::Route;
+use crate::limits::FORWARDED_RESPONSE_BYTES_MAX;
 use crate::reseal::{incarnation_of_peer, incarnation_of_region};
 
 /// Time limit for a forwarded request. It keeps the response within the 5 seconds that callers are
 /// guaranteed.
 const RESPONSE_TIMEOUT: Duration = Duration::from_millis(4_500);
+
+/// The client that last forwarded a request, with the pinned identity and the endpoint that it was created for.
+pub(crate) type ForwardingClient = (Arc<PeerRegion>, String, ReplicationInternalClient<Channel>);
 
 /// Handles AWS requests that another region has forwarded.
 pub trait ForwardedRequestHandler: Send + Sync + 'static {
@@ -53,9 +61,24 @@ impl Handle {
         };
         route.set_route_of(&mut request);
         let deadline = tokio::time::Instant::now() + RESPONSE_TIMEOUT;
-        for endpoint in shared.endpoints_of(peer) {
-            let mut client = match client(peer, &endpoint, shared.dial.as_ref()) {
-                Ok(client) => client,
+        let clients = || {
+            shared
+                .forwarding_clients
+                .lock()
+                .unwrap_or_else(PoisonError::into_inner)
+        };
+        let mut endpoints = shared.endpoints_of(peer);
+        // An open connection may have broken unnoticed, so only a repeatable request uses it.
+        let mut open = clients().get(region).filter(|_| repeatable).cloned();
+        open = open.filter(|(pinned, endpoint, _)| pinned == peer && endpoints.first() == Some(endpoint));
+        endpoints.extend(open.iter().map(|(_, endpoint, _)| endpoint.clone()));
+        for endpoint in endpoints {
+            let connected = match open.take() {
+                Some((.., client)) => Ok(client),
+                None => client(peer, &endpoint, shared.dial.as_ref()),
+            };
+            let mut client = match connected {
+                Ok(client) => client.max_decoding_message_size(FORWARDED_RESPONSE_BYTES_MAX),
                 Err(error) => {
                     last = error;
                     continue;
@@ -75,9 +98,13 @@ impl Handle {
                 outcome
             };
             match call_with_timeout(left, call).await {
-                Ok(response) => return Ok(response),
+                Ok(response) => {
+                    clients().insert(region.clone(), (Arc::clone(peer), endpoint, client));
+                    return Ok(response);
+                }
                 Err(error) => last = error,
             }
+            clients().remove(region);
             if (was_sent && !repeatable) || tokio::time::Instant::now() >= deadline {
                 break;
             }

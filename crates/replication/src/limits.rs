@@ -9,12 +9,18 @@ pub const REQUEST_BYTES_MAX: usize = 4 << 20;
 /// each.
 pub const RESPONSE_BYTES_MAX: usize = 1 << 20;
 
+/// Maximum size of the response to a forwarded request, in bytes. It fits a full batch of the largest data keys.
+pub(crate) const FORWARDED_RESPONSE_BYTES_MAX: usize = 4 << 20;
+
+/// Maximum cryptographic operations that a node runs for its stand-in partners at a time.
+pub(crate) const FORWARDED_PLAINTEXTS_MAX: usize = 512;
+
 /// Maximum size of an HPKE key response, in bytes. A valid one has 1,308.
 pub(crate) const HPKE_KEY_RESPONSE_BYTES_MAX: usize = 4 << 10;
 
-/// Maximum size of a heartbeat response, in bytes. It can include audit trail heads, and the resolution that
-/// replaced the caller's incarnation.
-pub(crate) const HEARTBEAT_RESPONSE_BYTES_MAX: usize = 16 << 10;
+/// Maximum size of a heartbeat response, in bytes. It can include audit trail heads, pending disables, and the
+/// resolution that replaced the caller's incarnation.
+pub(crate) const HEARTBEAT_RESPONSE_BYTES_MAX: usize = 64 << 10;
 
 /// Maximum shipments per request that a receiver accepts.
 pub const REQUEST_SHIPMENTS_MAX: usize = 256;

@@ -26,7 +26,7 @@ use crate::driver::{Clock, Handle};
 use crate::forwarding::ForwardedRequestHandler;
 use crate::frame::Route;
 use crate::key_ring::KeyRing;
-use crate::limits::{Limits, REQUEST_BYTES_MAX, RESPONSE_BYTES_MAX};
+use crate::limits::{FORWARDED_PLAINTEXTS_MAX, FORWARDED_RESPONSE_BYTES_MAX, Limits, REQUEST_BYTES_MAX};
 use crate::local_region::LocalRegion;
 use crate::reseal::{incarnation_of_peer, incarnation_of_region};
 use crate::witness::Witness;
@@ -63,6 +63,8 @@ pub struct Receiver {
     permits: Semaphore,
     /// A separate limit for forwarded AWS requests, which can be slow and must not crowd out replication.
     forwarded_permits: Semaphore,
+    /// Another for forwarded cryptographic operations, which can be numerous.
+    plaintext_permits: Semaphore,
 }
 
 /// Creates the service for the replication listener. The server's TLS layer must add a [`CallingRegion`] to
@@ -70,7 +72,7 @@ pub struct Receiver {
 pub fn receiver(options: ReceiverOptions) -> ReplicationInternalServer<Receiver> {
     ReplicationInternalServer::new(Receiver::new(options))
         .max_decoding_message_size(REQUEST_BYTES_MAX)
-        .max_encoding_message_size(RESPONSE_BYTES_MAX)
+        .max_encoding_message_size(FORWARDED_RESPONSE_BYTES_MAX)
 }
 
 impl Receiver {
@@ -96,6 +98,7 @@ impl Receiver {
             driver,
             permits,
             forwarded_permits,
+            plaintext_permits: Semaphore::new(FORWARDED_PLAINTEXTS_MAX),
         }
     }
 
@@ -244,7 +247,10 @@ impl ReplicationInternal for Receiver {
         &self,
         request: Request<pb::HandOnRequest>,
     ) -> Result<Response<pb::HandOnResponse>, Status> {
-        let _permit = acquire_permit(&self.forwarded_permits)?;
+        let _permit = acquire_permit(match request.get_ref().has_plaintext {
+            true => &self.plaintext_permits,
+            false => &self.forwarded_permits,
+        })?;
         let deadline = Instant::now() + self.limits.region_timeout;
         let admitted = self.admit(&request, deadline, |r| {
             (&r.cluster, r.from.as_ref(), r.to.as_ref())

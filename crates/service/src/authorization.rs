@@ -4,7 +4,7 @@
 use crate::CallAction;
 use crate::call::Call;
 use crate::change::AuthorizedChange;
-use crate::stand_in::{check_shared, local_reference};
+use crate::stand_in::{check_manageable, check_shared, local_reference};
 use crate::validation::{KeyForms, key_reference};
 use kms_authz::{Action, Authorized, Context, Denied, Parameters, Reason, Request, Resource};
 use kms_domain::key_states::check_state;
@@ -284,11 +284,13 @@ impl<'a> Authorizer<'a> {
 
     /// Authorizes the action on the key that an alias currently points to, if any. Updating or deleting an
     /// alias needs permission on that key.
-    pub fn key_of_alias(&self, alias: &AliasName) -> Result<(), OperationError> {
+    pub fn key_of_alias(&self, alias: &AliasName) -> Result<Option<KeyName>, OperationError> {
         let found = self
             .state
             .resolve(self.call.account(), &KeyReference::Alias(alias.clone()));
-        found.map_or(Ok(()), |resolved| self.resolved(resolved, None).map(drop))
+        found.map_or(Ok(None), |resolved| {
+            Ok(Some(self.resolved(resolved, None)?.name()))
+        })
     }
 
     /// Parses a key identifier, resolves it and authorizes the action on the key. `member` is the name of the
@@ -301,7 +303,7 @@ impl<'a> Authorizer<'a> {
 
     /// Translates a caller's reference if this region stands in for another.
     fn localize(&self, reference: KeyReference) -> Result<KeyReference, KmsError> {
-        match &self.call.addressed_region {
+        match &self.context.addressed_region {
             Some(addressed) => local_reference(reference, addressed, &self.context.region),
             None => Ok(reference),
         }
@@ -358,12 +360,16 @@ impl<'a> Authorizer<'a> {
     fn resolved(&self, resolved: Resolved, grant: Option<&Grant>) -> Result<AuthorizedKey, OperationError> {
         let allowed = self.authorize_with_grant(Resource::Key(resolved.clone()), grant)?;
         let mut addressed_arn = None;
-        if let Some(addressed) = &self.call.addressed_region {
+        if let Some(addressed) = &self.context.addressed_region {
             check_shared(&resolved, addressed)?;
+            check_manageable(&resolved, self.call.action)?;
             addressed_arn = Some(Box::new(KeyArn {
                 region: addressed.clone(),
                 ..resolved.arn
             }));
+        }
+        if let Some(routing) = &self.call.routing {
+            routing.record_key(self.call, &resolved.key);
         }
         Ok(AuthorizedKey {
             allowed,
@@ -428,6 +434,11 @@ impl AuthorizedKey {
     /// stores it in messages and compares it later.
     pub fn arn(&self) -> &KeyArn {
         self.addressed_arn.as_deref().unwrap_or(&self.resolved.arn)
+    }
+
+    /// The ARN of this region's copy of the key.
+    pub fn local_arn(&self) -> &KeyArn {
+        &self.resolved.arn
     }
 
     /// The key's stored row.

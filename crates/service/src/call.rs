@@ -3,10 +3,11 @@
 use crate::CallAction;
 use crate::batch::Batch;
 use crate::conditions::{Members, parameters_of};
+use crate::stand_in::Routing;
 use http::{HeaderMap, HeaderName};
 use kms_authz::{Context, Parameters, Ruling};
 use kms_domain::limits::REQUEST_ID_BYTES_MAX;
-use kms_domain::vocabulary::{AccountId, Principal, RegionName};
+use kms_domain::vocabulary::{AccountId, Principal};
 use kms_domain::{KmsError, Operation};
 use kms_platform::errors::OperationError;
 use kms_raft::View;
@@ -32,9 +33,8 @@ pub struct Call<A = Operation> {
     pub action: A,
     /// The caller, its address and the arrival time.
     pub context: Context,
-    /// The region that the request is signed for, if this region stands in for it. It is not part of
-    /// `context`, so it cannot affect the evaluation of policies.
-    pub addressed_region: Option<RegionName>,
+    /// Collects the facts that decide whether a failed call goes to a stand-in partner, if it could.
+    pub routing: Option<Arc<Routing>>,
     /// The caller's id for this request, which stays the same across retries.
     pub request_id: Option<RequestId>,
     /// The request id returned to the caller and written to the audit record, if it differs from
@@ -144,7 +144,7 @@ impl<A: CallAction> Call<A> {
             context,
             request_id,
             response_id: None,
-            addressed_region: None,
+            routing: None,
             began: Instant::now(),
             deadline,
             timed_view: None,

@@ -43,8 +43,15 @@ impl ChangeTarget for AuthorizedKey {
 /// Authorizes an account or an alias, so it identifies no existing key.
 impl ChangeTarget for Authorized {}
 
+/// Authorizes an alias, and names the key that it points to.
+impl ChangeTarget for (Authorized, Option<KeyName>) {
+    fn changed_key(&self) -> Option<KeyName> {
+        self.1
+    }
+}
+
 /// Whether the operation changes a key's shared state and must be confirmed. Operations that only revoke
-/// access never wait for other regions.
+/// access succeed without other regions.
 const fn needs_confirmation(operation: Operation) -> bool {
     matches!(
         operation,

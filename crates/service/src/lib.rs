@@ -207,6 +207,7 @@ impl Service {
             source: source.ip(),
             time: self.clock.now(),
             region: self.region.clone(),
+            addressed_region: None,
             is_secure,
             user_agent: user_agent.map(|agent| agent.get(..USER_AGENT_BYTES_MAX).unwrap_or(agent).into()),
             services: Arc::clone(&self.services),
@@ -337,6 +338,15 @@ impl Service {
         });
         let changed = changed.await?;
         self.confirm(call, &changed, decide).await?;
+        let key = changed.allowed.changed_key();
+        if key.is_some_and(|key| {
+            changed
+                .state()
+                .key(&key)
+                .is_some_and(|key| key.link_in_force().is_some())
+        }) {
+            self.replication.await_partners(key, call.deadline).await;
+        }
         let with_new_material = match (call.action, &changed.reply) {
             (_, &Reply::KeyCreated { key_id }) => Some(KeyName {
                 account: call.principal().account(),
@@ -372,7 +382,9 @@ impl Service {
             deadline: call.deadline,
             now: &|| self.clock.now(),
         };
-        commit_change(&self.node, &change, authorize, decide).await
+        let changed = commit_change(&self.node, &change, authorize, decide).await?;
+        self.replication.await_partners(None, call.deadline).await;
+        Ok(changed)
     }
 
     /// Like [`Service::change`], for the common case of one command on one key. `member` is the name of the

@@ -1,13 +1,72 @@
 //! The rules for calls that this region serves in place of the **addressed region**, for which they are signed.
 //!
-//! Such a call is authorized as a direct call on this region's copy of the key. These rules only translate
-//! ARNs, reject further keys and replace errors.
+//! Such a call is authorized as a direct call on this region's copy of the key, and the addressed region's
+//! blocks apply too. These rules only translate ARNs, reject further keys and replace errors.
 
-use crate::Service;
-use kms_authz::has_copy_in;
+use crate::{Call, Service};
+use kms_authz::{has_copy_in, stand_in_serves};
+use kms_domain::model::key::Key;
 use kms_domain::vocabulary::{KeyReference, RegionName};
-use kms_domain::{KmsError, Resolved};
+use kms_domain::{KmsError, Operation, Resolved};
 use kms_platform::errors::OperationError;
+use std::sync::OnceLock;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+/// The facts that decide whether another region should run a failed call.
+#[derive(Debug, Default)]
+pub struct Routing {
+    primary: OnceLock<RegionName>,
+    is_unserved: AtomicBool,
+    met_disabled_copy: AtomicBool,
+}
+
+impl Routing {
+    /// Records the primary of a linked replica that the caller is authorized for, if its callers manage the key through
+    /// this copy. They do after a failover, and to undo a DisableKey, which has reached the primary too.
+    pub(crate) fn record_key(&self, call: &Call, key: &Key) {
+        let addressed = call
+            .context
+            .addressed_region
+            .as_ref()
+            .unwrap_or(&call.context.region);
+        if let Some(copy) = &key.multi_region
+            && key.is_replica()
+            && key.link_in_force().is_some()
+            && (call.action == Operation::EnableKey || copy.lost_home.as_ref() == Some(addressed))
+        {
+            self.primary.get_or_init(|| copy.epoch.region.clone());
+        }
+    }
+
+    /// The region that can make a change which this region's replica has rejected.
+    pub fn primary(&self) -> Option<&RegionName> {
+        self.primary.get()
+    }
+
+    /// Records the error of the call, or of an item of its batch.
+    pub fn record_error(&self, error: &OperationError) {
+        self.is_unserved
+            .fetch_or(depends_on_region(error), Ordering::Relaxed);
+        self.met_disabled_copy.fetch_or(
+            matches!(error, OperationError::Kms(KmsError::Disabled(_))),
+            Ordering::Relaxed,
+        );
+    }
+
+    /// Whether the addressed region might serve what this region could not, without bypassing a disabled copy.
+    pub fn needs_addressed_region(&self) -> bool {
+        self.is_unserved.load(Ordering::Relaxed) && !self.met_disabled_copy.load(Ordering::Relaxed)
+    }
+}
+
+/// Checks that a key which the operation manages is linked. A change to another key would not reach the addressed
+/// region's copy.
+pub(crate) fn check_manageable(resolved: &Resolved, operation: Operation) -> Result<(), KmsError> {
+    if stand_in_serves(operation) || resolved.key.link_in_force().is_some() {
+        return Ok(());
+    }
+    Err(KmsError::NotFound(format!("{} is not linked.", resolved.arn)))
+}
 
 /// Translates an ARN of the addressed region to `own`. As there, the ARNs of all other regions are rejected.
 pub(crate) fn local_reference(

@@ -17,6 +17,7 @@ pub(crate) fn call(operation: Operation, allowed: Duration) -> Call {
         source: [127, 0, 0, 1].into(),
         time: Timestamp(1),
         region: "us-east-1".parse().unwrap(),
+        addressed_region: None,
         is_secure: true,
         user_agent: None,
         services: Default::default(),

@@ -70,6 +70,7 @@ create_folder = false           # Optional: false fails while the folder is miss
 # [stand_in]                    # Optional: these regions serve each other's endpoints during an outage
 # regions = ["us-east-1", "eu-west-1"]
 # guest_sessions = false        # Optional: true makes them accept each other's sessions
+# forward_plaintexts = false    # Optional: true forwards the calls that a stand-in cannot serve
 
 # [settings]                    # Optional: your own settings for every kmsd.toml
 # log.format = "json"

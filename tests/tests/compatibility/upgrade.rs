@@ -2,6 +2,7 @@
 //! downgraded and one is replaced, while the other region still runs the release.
 
 mod access;
+mod stand_in;
 
 use access::Access;
 use anyhow::Context;
@@ -32,11 +33,19 @@ const GUARANTEE: &str = "rolling upgrades";
 /// How many keys the writers must create after each step of the upgrade.
 const KEYS_PER_STEP: u64 = 6;
 
-/// Returns the path of `RELEASE-kmsd-ARCHITECTURE.xz` in the folder `CONCORD_RELEASED_PROGRAMS`, if it
-/// exists.
+/// Returns the path of `RELEASE-kmsd-ARCHITECTURE.xz` in the folder `CONCORD_RELEASED_PROGRAMS`, or reports
+/// a skip.
 fn released_binary(release: &str) -> Option<PathBuf> {
-    let folder = PathBuf::from(std::env::var_os("CONCORD_RELEASED_PROGRAMS")?);
-    Some(folder.join(format!("{release}-kmsd-{ARCH}.xz"))).filter(|file| file.is_file())
+    let found = std::env::var_os("CONCORD_RELEASED_PROGRAMS")
+        .map(|folder| PathBuf::from(folder).join(format!("{release}-kmsd-{ARCH}.xz")))
+        .filter(|file| file.is_file());
+    if found.is_none() {
+        skipped(
+            GUARANTEE,
+            &format!("CONCORD_RELEASED_PROGRAMS has no kmsd of {release} for {ARCH}"),
+        );
+    }
+    found
 }
 
 fn unpack(packed: &Path, to: &Path) -> anyhow::Result<()> {
@@ -83,8 +92,6 @@ async fn rolling_upgrade_from_2e288734_loses_no_write() -> anyhow::Result<()> {
 /// `level` is the newest feature level that the release supports.
 async fn upgrade_from(release: &str, level: u32) -> anyhow::Result<()> {
     let Some(packed) = released_binary(release) else {
-        let reason = format!("CONCORD_RELEASED_PROGRAMS has no kmsd of {release} for {ARCH}");
-        skipped(GUARANTEE, &reason);
         return Ok(());
     };
     let one_in_the_west = |plan: &mut Plan| {

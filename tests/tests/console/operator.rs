@@ -240,7 +240,7 @@ async fn server_refuses_foreign_unsigned_and_unconfirmed_requests() -> anyhow::R
     let blocks = console
         .post("/api/call", token, &read(US, json!({ "Blocks": {} })))
         .await?;
-    assert_eq!(blocks, (200, json!({ "Blocks": [] })));
+    assert_eq!(blocks, (200, json!({ "Blocks": [], "PartnerBlocks": [] })));
 
     for option in [
         "--invocation-id=a",

@@ -104,12 +104,17 @@ async fn ciphertexts_and_guest_sessions_outlast_an_outage() -> anyhow::Result<()
     cluster.region_ready(ADDRESSED).await?;
     run(&cluster, "returned").await?;
 
-    cluster.kill(&addressed)?;
-    let config = cluster.node(&addressed).config();
-    fs::write(&config, fs::read_to_string(&config)?.replace(GUEST_SESSIONS, ""))?;
-    cluster.start(&addressed)?;
-    cluster.region_ready(ADDRESSED).await?;
-    run(&cluster, "without_guests").await?;
+    for (node, step) in [(&addressed, "without_guests"), (&stand_in, "forwarded")] {
+        cluster.kill(node)?;
+        let config = cluster.node(node).config();
+        fs::write(
+            &config,
+            fs::read_to_string(&config)?.replace(GUEST_SESSIONS, "forward_plaintexts = true"),
+        )?;
+        cluster.start(node)?;
+        cluster.region_ready(&node.region).await?;
+        run(&cluster, step).await?;
+    }
     cluster.passed();
     Ok(())
 }

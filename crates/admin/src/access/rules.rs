@@ -152,7 +152,11 @@ rules! {
     SetAccountStatus: Operator,
         |call, _| only_if(call.enabled, format!("Enable account {:?}.", call.account_id));
     UnblockIdentity: Operator,
-        |call, _| always(format!("Remove the block of {:?}.", call.who));
+        |call, _| always(format!(
+            "Remove the block of {:?}{}.",
+            call.who,
+            if call.lift_partners { ", and lift the stand-in partners' blocks of it" } else { "" }
+        ));
     UnpairRegion: Operator,
         |call, _| always(format!("Stop trusting region {:?}.", call.region));
 }

@@ -56,6 +56,12 @@ impl AdminCall {
                 loss.motion.is_break_glass() && !loss.motion.lost.contains(&self.config.region)
             }),
             standing_in_for: self.readiness.standing_in_for(),
+            unchecked_partners: self.replication.unchecked_partners(state),
+            superseded_by: self
+                .replication
+                .superseded_by(state)
+                .as_ref()
+                .map(ToString::to_string),
             key_stores: self.key_stores.health(state),
             object_store_failures: self.store_health.report(),
             kmip_problems: Default::default(),

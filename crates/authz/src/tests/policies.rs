@@ -111,6 +111,7 @@ impl Account {
             .map(|(name, value)| ((*name).to_owned(), (*value).to_owned()));
         let pairs = EncryptionContext::new(pairs.collect()).expect("context");
         let context = Context {
+            addressed_region: None,
             caller: caller.clone(),
             source: [127, 0, 0, 1].into(),
             time: Timestamp(1),

@@ -52,7 +52,7 @@ impl AwsApi {
             deadline: Instant::now() + CALL_DURATION_MAX,
             timed_view: None,
             read_at: None,
-            addressed_region: None,
+            routing: None,
         };
         match auth.service {
             AwsService::Kms => {

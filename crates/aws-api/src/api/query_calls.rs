@@ -44,7 +44,7 @@ impl AwsApi {
                 &incoming.context.caller,
             );
             let call = incoming.call(operation, None);
-            if call.addressed_region.is_some() && operation.is_change() {
+            if call.context.addressed_region.is_some() && operation.is_change() {
                 let text = format!("A stand-in does not serve {}.", operation.0);
                 return Err(self
                     .service

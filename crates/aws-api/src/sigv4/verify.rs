@@ -16,6 +16,7 @@ const MISMATCH: &str = "The request signature we calculated does not match the s
                         Consult the service documentation for details.";
 
 /// A request whose signature has been verified.
+#[derive(Clone)]
 pub(crate) struct Signed<'a> {
     pub(crate) parts: &'a Parts,
     pub(crate) body: Bytes,

@@ -1,11 +1,63 @@
-//! Regions that serve the callers of another region.
+//! Regions that serve the callers of another region, or may lack its revocations.
 
 use crate::text::list;
-use crate::topology::Region;
+use crate::topology::{Region, Topology};
 use crate::{Problem, ProblemKind};
 use std::collections::BTreeSet;
 
-pub(super) fn check(region: &Region<'_>) -> Option<Problem> {
+pub(super) fn check(topology: &Topology<'_>, region: &Region<'_>) -> impl Iterator<Item = Problem> {
+    let outdated = match region
+        .node_health()
+        .find_map(|(_, health)| health.superseded_by.as_ref())
+    {
+        Some(partner) => superseded(topology, region, partner),
+        None => unchecked(region),
+    };
+    outdated.into_iter().chain(standing_in(region))
+}
+
+/// While the partner responds, the rules for recovery report the split brain.
+fn superseded(topology: &Topology<'_>, region: &Region<'_>, partner: &str) -> Option<Problem> {
+    if topology
+        .others(region)
+        .iter()
+        .any(|other| other.name == partner && other.best_node().is_some())
+    {
+        return None;
+    }
+    let name = &region.name;
+    let summary = format!("{partner} declared {name} lost with break-glass, and cannot be queried now.");
+    let promote = ["disaster", "promote", "--lost", partner, "--break-glass"];
+    let problem = Problem::failing(ProblemKind::SplitBrain, region, summary)
+        .effect(format!("Load balancers send no callers to {name}, because it lacks the revocations of {partner}."))
+        .advice(format!(
+            "Settle when {partner} returns. Otherwise, two operators can break the glass here too, and must then repeat \
+             the revocations that were made there."
+        ))
+        .run(&format!("continue without {partner}"), [topology.command(region, &promote)]);
+    Some(problem)
+}
+
+fn unchecked(region: &Region<'_>) -> Option<Problem> {
+    let partners: BTreeSet<&String> = region
+        .node_health()
+        .flat_map(|(_, health)| &health.unchecked_partners)
+        .collect();
+    if partners.is_empty() || !region.is_serving() {
+        return None;
+    }
+    let partners = list(partners);
+    let summary = format!(
+        "{} serves callers, but has not caught up with {partners}.",
+        region.name
+    );
+    let problem = Problem::warning(ProblemKind::RevocationsUnchecked, region, summary)
+        .effect(format!("Credentials and keys that were revoked in {partners} may still work here."))
+        .advice("Repeat recent revocations here. The warning ends when the regions reach each other and have the same feature level.");
+    Some(problem)
+}
+
+fn standing_in(region: &Region<'_>) -> Option<Problem> {
     let addressed: BTreeSet<&String> = region
         .node_health()
         .flat_map(|(_, health)| &health.standing_in_for)
@@ -20,7 +72,7 @@ pub(super) fn check(region: &Region<'_>) -> Option<Problem> {
     );
     let problem = Problem::warning(ProblemKind::StandingIn, region, summary)
         .effect(format!(
-            "These callers can use multi-Region keys, but not the other keys of {addressed}."
+            "These callers can use multi-Region keys, but the other keys of {addressed} only if their calls can be forwarded."
         ))
         .advice("If no region is down, check the load balancer's health checks and the callers' endpoint.");
     Some(problem)

@@ -173,6 +173,15 @@ pub struct CreateServiceKey {
     pub alias: AliasName,
 }
 
+/// Disables this region's copy of a linked key on behalf of all its copies.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct DisableLinkedKey {
+    /// The key to disable.
+    pub key: KeyName,
+    /// The disables that a stand-in partner reports. Empty for a call in this region.
+    pub reported: Vec<super::multi_region::SharedDisable>,
+}
+
 /// Links or unlinks this region's copy of a multi-Region key.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LinkKey {

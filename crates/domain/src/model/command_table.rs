@@ -230,6 +230,10 @@ macro_rules! every_command {
             12 RecoverKmipObject(KeyName) by kmip::recover(proposal);
             /// Records the identity of the backup store.
             13 AdoptBackupStore(AdoptBackupStore) { store, settled_histories } by backup::adopt_store();
+            /// DisableKey of a linked key in a region with stand-in partners, or a partner's report of one.
+            13 DisableLinkedKey(DisableLinkedKey) { key, reported } by disable_key::handle_linked(proposal);
+            /// Removes an identity from this region's deny list, and stops enforcing the peers' blocks of it.
+            13 LiftBlocks(IdentityId) by block_identity::lift();
         }
     };
 }

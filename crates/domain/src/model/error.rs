@@ -139,7 +139,9 @@ pub enum KmsError {
     #[error("{0} does not exist")]
     IdentityNotFound(IdentityId),
     /// The identity can be changed only in its home region, which is another region.
-    #[error("{0} can be changed only in its home region, {1}")]
+    #[error(
+        "{0} can be changed only in its home region, {1}. While that region is down, `kmsctl blocks add` can revoke access"
+    )]
     NotHomeRegion(IdentityId, RegionName),
     /// The current state forbids a change to an identity, or an operator's action. For example, an account is
     /// disabled, an account or IAM resource to delete is still in use, the region is fenced, a failover is in

@@ -82,7 +82,7 @@ pub enum AccessKeyStatus {
 /// An entry in this region's deny list. The region rejects all requests of the identity, regardless of its
 /// status in its home region. A block takes effect at once, even while the home region is unreachable.
 ///
-/// No other region enforces it, but peers store a copy ([`crate::model::peer_blocks`]).
+/// Peers store a copy, which they enforce when they stand in ([`crate::model::peer_blocks`]).
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Block {
     /// The blocked account, access key, user or role.
@@ -93,6 +93,8 @@ pub struct Block {
     pub operator: String,
     /// When the block was added.
     pub since: Timestamp,
+    /// Whether the stand-in partners add the block to their own lists when they receive its copy.
+    pub all_regions: bool,
 }
 
 macro_rules! identity_id {

@@ -188,4 +188,8 @@ impl Key {
             copy.link = link.map(Box::new);
         }
     }
+
+    pub(crate) fn link_mut(&mut self) -> Option<&mut Link> {
+        self.multi_region.as_mut()?.link.as_deref_mut()
+    }
 }

@@ -10,7 +10,7 @@ mod shipment;
 
 pub use copy::{Handover, MultiRegion, Role, Tombstone};
 pub use identity_shipment::{AccessKeyRecord, AccountRecord, IdentityRecord, IdentityShipment, RecordId};
-pub use link::{Link, Linked};
+pub use link::{Link, Linked, SharedDisable};
 pub use proofs::{HandoverProof, Possession, RecordStamp};
 pub use receipt::{AcceptOutcome, IdentityOutcome, IdentityReceipt, Receipt};
 pub use replica::{Replica, ReplicaCreation, ReplicaPhase};

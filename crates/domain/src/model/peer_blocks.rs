@@ -1,8 +1,8 @@
 //! Copies of the blocks of peer regions.
 //!
-//! A block is regional, so a restore would lose those that were added after the backup. Each region therefore
-//! keeps a copy of its blocks in every peer, which stores it without enforcing it. A restored region is a new
-//! incarnation: it fetches the copies from its earlier incarnations before its fence is lifted.
+//! Each region keeps a copy of its blocks in every peer. The peer enforces it only on calls that it serves as that
+//! region's stand-in. The copies also let blocks survive a restore: a restored region is a new incarnation, and
+//! fetches the copies from its earlier incarnations before its fence is lifted.
 
 use super::identity::Block;
 use crate::vocabulary::{Incarnation, RegionName};
@@ -22,4 +22,6 @@ pub struct PeerBlock {
     pub incarnation: Incarnation,
     /// The entry of the peer's deny list.
     pub block: Block,
+    /// Whether an operator of this region has ended the enforcement of the copy.
+    pub is_lifted: bool,
 }

@@ -6,6 +6,7 @@
 
 pub(crate) mod confirmation;
 pub(crate) mod describe;
+pub(crate) mod disables;
 pub(crate) mod epoch_chain;
 pub(crate) mod examine;
 pub(crate) mod follow;

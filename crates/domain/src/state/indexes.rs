@@ -5,7 +5,7 @@ use super::kmip::KmipIndex;
 use crate::limits::HANDOVER_WAIT_MS;
 use crate::model::grant::{Grant, GrantPrincipal};
 use crate::model::iam::IamResource;
-use crate::model::identity::{AccessKey, AccessKeyStatus, AccountStatus};
+use crate::model::identity::{AccessKey, AccessKeyStatus, AccountStatus, IdentityId};
 use crate::model::key::{DeletionDeadline, Key, KeyName, Material};
 use crate::model::policy_text::PolicyText;
 use crate::model::rows::{Answer, ImportParameters, Row};
@@ -31,6 +31,10 @@ pub(crate) struct Indexes {
     pub(crate) keys_by_holder: OrdSet<(RegionName, u64, KeyName)>,
     /// Copies that came from a backup and are not yet confirmed.
     pub(crate) unconfirmed: OrdSet<KeyName>,
+    /// Linked copies with a disable that their primary has yet to show.
+    pub(crate) pending_disables: OrdSet<KeyName>,
+    /// The number of copies of each peer's blocks, excluding lifted ones.
+    pub(crate) peer_blocks: OrdMap<(IdentityId, RegionName), u64>,
     pub(crate) deadlines: OrdSet<(Timestamp, Deadline)>,
     pub(crate) deletions_to_start: OrdSet<KeyName>,
     pub(crate) answers_by_age: OrdMap<(Timestamp, u64), Arc<Answer>>,
@@ -108,6 +112,9 @@ impl Indexes {
                 if key.multi_region.as_deref().is_some_and(|copy| copy.unconfirmed) {
                     self.unconfirmed.insert(key.name);
                 }
+                if key.link().is_some_and(|link| link.is_disable_pending) {
+                    self.pending_disables.insert(key.name);
+                }
             }
             Row::Material(row) => {
                 if row.sequence > 0 {
@@ -145,6 +152,12 @@ impl Indexes {
             Row::AccessKey(row) => self.add_access_key(row),
             Row::IamResource(row) => self.add_iam_resource(row),
             Row::Grant(row) => self.add_grant(row),
+            Row::PeerBlock(row) if !row.is_lifted => {
+                *self
+                    .peer_blocks
+                    .entry((row.block.of, row.region.clone()))
+                    .or_insert(0) += 1;
+            }
             _ => {}
         }
     }
@@ -167,6 +180,7 @@ impl Indexes {
                 }
                 self.deletions_to_start.remove(&key.name);
                 self.unconfirmed.remove(&key.name);
+                self.pending_disables.remove(&key.name);
                 self.kmip.remove(key);
                 if let Some(entry) = store_entry(key) {
                     self.keys_by_store.remove(&entry);
@@ -205,6 +219,9 @@ impl Indexes {
             Row::AccessKey(row) => self.remove_access_key(row),
             Row::IamResource(row) => self.remove_iam_resource(row),
             Row::Grant(row) => self.remove_grant(row),
+            Row::PeerBlock(row) if !row.is_lifted => {
+                decrement(&mut self.peer_blocks, &(row.block.of, row.region.clone()));
+            }
             _ => {}
         }
     }

@@ -11,3 +11,4 @@ pub(crate) mod restored_region;
 pub(crate) mod restored_together;
 pub(crate) mod rolled_back_changes;
 pub(crate) mod split_brain;
+pub(crate) mod stand_ins;

@@ -488,6 +488,7 @@ fn linked_key() -> Key {
         aliases: [alias()].into(),
         enabled: true,
         has_disabled: true,
+        ..Link::default()
     }));
     key
 }
@@ -500,6 +501,7 @@ fn linked_shipment() -> Shipment<WrappedMaterial> {
             tags: tags(),
             aliases: [alias()].into(),
             enabled: true,
+            disables: Vec::new(),
         }));
     }
     shipment

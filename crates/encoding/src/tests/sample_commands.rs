@@ -4,16 +4,17 @@ use kms_domain::messages::{AnyReceipt, AnyShipment};
 use kms_domain::model::backup::{AdoptBackupStore, AdoptedStore, SettledHistory};
 use kms_domain::model::command::{
     AbandonReplicas, Bootstrap, CreateAccessKey, CreateAccount, CreateKey, CreateServiceKey, DeleteAlias,
-    DeleteImportedKeyMaterial, EnableKeyRotation, EndGrant, ExcludeReplicas, ImportKeyMaterial, JoinCouncil,
-    LiftFence, LinkKey, NewMaterial, NoteKeyUsage, PledgeBallot, Pulse, PutKeyPolicy, RaiseFeatureLevel,
-    RecordBackupProgress, RecordLastUses, RemakeReplicas, RenewPeerHpkeKey, ReplicateKey, RequireBackup,
-    RestoreBlocks, RotateKey, ScheduleKeyDeletion, SetAccessKeyStatus, SetAccountStatus, SetAlias,
-    SettleAside, SettleLoss, TagResource, TakeHomes, UntagResource, UpdateKeyDescription, UpdatePeerBlocks,
-    UpdatePrimaryRegion, VoteForMotion,
+    DeleteImportedKeyMaterial, DisableLinkedKey, EnableKeyRotation, EndGrant, ExcludeReplicas,
+    ImportKeyMaterial, JoinCouncil, LiftFence, LinkKey, NewMaterial, NoteKeyUsage, PledgeBallot, Pulse,
+    PutKeyPolicy, RaiseFeatureLevel, RecordBackupProgress, RecordLastUses, RemakeReplicas, RenewPeerHpkeKey,
+    ReplicateKey, RequireBackup, RestoreBlocks, RotateKey, ScheduleKeyDeletion, SetAccessKeyStatus,
+    SetAccountStatus, SetAlias, SettleAside, SettleLoss, TagResource, TakeHomes, UntagResource,
+    UpdateKeyDescription, UpdatePeerBlocks, UpdatePrimaryRegion, VoteForMotion,
 };
 use kms_domain::model::multi_region::{
     AccessKeyRecord, AccountRecord, IdentityReceipt, IdentityRecord, IdentityShipment, KnownMaterial, Link,
-    Linked, MaterialInRecord, Possession, Receipt, SharedImport, SharedRecord, Shipment, ShipmentBody,
+    Linked, MaterialInRecord, Possession, Receipt, SharedDisable, SharedImport, SharedRecord, Shipment,
+    ShipmentBody,
 };
 use kms_domain::model::recovery::{Abandonment, Claim};
 use kms_domain::{Command, Guard, Proposal, RequestKey};
@@ -39,8 +40,8 @@ sampled! {
     NewMaterial { material_id, wrapped }
     CreateServiceKey { key, alias }
     LinkKey { key, links }
-    Link { in_force, aliases, enabled, has_disabled }
-    Linked { policy, tags, aliases, enabled }
+    Link { in_force, aliases, enabled, has_disabled, disables, is_disable_pending }
+    Linked { policy, tags, aliases, enabled, disables }
     CreateKey { name, spec, usage, origin, description, policy, tags, multi_region, material }
     UpdateKeyDescription { key, description }
     PutKeyPolicy { key, policy }
@@ -56,6 +57,8 @@ sampled! {
     LiftFence { alone }
     UpdatePeerBlocks { region, store, discard }
     RestoreBlocks { blocks }
+    DisableLinkedKey { key, reported }
+    SharedDisable { region, at }
     TakeHomes { resolution, identities }
     Claim { resolution, takes_role, incarnation, stamp, materials, replicas, possession, proofs, unconfirmed }
     Possession { material_id, tag }
@@ -191,7 +194,7 @@ impl<M: Sample> Sample for AccessKeyRecord<M> {
 }
 
 /// The number of `Command` variants.
-pub(super) const COMMAND_KINDS: usize = 91;
+pub(super) const COMMAND_KINDS: usize = 93;
 
 /// The number of a command's kind, below [`COMMAND_KINDS`].
 pub(super) const fn command_kind(command: &Command) -> usize {
@@ -287,6 +290,8 @@ pub(super) const fn command_kind(command: &Command) -> usize {
         Command::ReplicateKmipObject(_) => 88,
         Command::RecoverKmipObject(_) => 89,
         Command::AdoptBackupStore(_) => 90,
+        Command::DisableLinkedKey(_) => 91,
+        Command::LiftBlocks(_) => 92,
     }
 }
 
@@ -383,6 +388,8 @@ impl Sample for Command {
             88 => Self::ReplicateKmipObject(source.draw()),
             89 => Self::RecoverKmipObject(source.draw()),
             90 => Self::AdoptBackupStore(source.draw()),
+            91 => Self::DisableLinkedKey(source.draw()),
+            92 => Self::LiftBlocks(source.draw()),
             _ => Self::RecordLastUses(source.draw()),
         }
     }

@@ -80,8 +80,8 @@ sampled! {
     Provider { client_ids, thumbprints, key_set }
     ProviderKeys { id, key_set, fetched }
     LastUse { of, at, region, service }
-    Block { of, reason, operator, since }
-    PeerBlock { region, tag, incarnation, block }
+    Block { of, reason, operator, since, all_regions }
+    PeerBlock { region, tag, incarnation, block, is_lifted }
     PolicyVersion { document, creation_date }
     Grant { key, id, name, creation_date, grantee, retiring, issuing_account, operations, constraint }
     GrantPrincipal { arn, id }

@@ -28,7 +28,10 @@ pub fn enable_stand_in(cluster: &Cluster) -> anyhow::Result<()> {
     };
     for node in regions.iter().flat_map(|region| cluster.nodes_of(region)) {
         let path = cluster.node(&node).config();
-        let text = format!("{}\n{SECTION}\nregions = {regions:?}\n", read_text(&path)?);
+        let text = format!(
+            "{}\n{SECTION}\nregions = {regions:?}\nforward_plaintexts = true\n",
+            read_text(&path)?
+        );
         write_private(&path, text.as_bytes())?;
     }
     Ok(())

@@ -23,10 +23,10 @@ pub(crate) async fn delete_alias(
             call,
             &request,
             |authorizer| {
-                authorizer.key_of_alias(&alias)?;
-                authorizer.alias(&alias)
+                let key = authorizer.key_of_alias(&alias)?;
+                Ok((authorizer.alias(&alias)?, key))
             },
-            |allowed| {
+            |(allowed, _)| {
                 let state = allowed.state();
                 if state.alias(account, &alias).is_none() {
                     let region = region_of(state)?.clone();

@@ -1,5 +1,6 @@
 //! The ListAliases operation.
 
+use kms_domain::KmsError;
 use kms_domain::model::key::Alias;
 use kms_domain::vocabulary::{AliasArn, AliasName, RegionName};
 use kms_platform::errors::OperationError;
@@ -23,10 +24,16 @@ pub(crate) async fn list_aliases(
         .read(call, |authorizer| {
             let allowed = authorizer.account()?;
             let state = allowed.state();
-            let region = region_of(state)?;
+            let addressed = call.context.addressed_region.as_ref();
+            let region = addressed.unwrap_or(region_of(state)?);
             let position_of = |alias: &&std::sync::Arc<Alias>| alias.alias.to_string();
             let entry = |alias: &std::sync::Arc<Alias>| entry(alias, region);
             let page = match &request.key_id {
+                // Tools would create the aliases that seem to be missing.
+                None if addressed.is_some() => Err(KmsError::NotFound(
+                    "A stand-in lists only the aliases of one linked key.".into(),
+                )
+                .into()),
                 None => service.page(
                     &listing,
                     state.aliases_of(account, after.as_ref()),
@@ -36,6 +43,13 @@ pub(crate) async fn list_aliases(
                 Some(key_id) => {
                     let key = authorizer.key("keyId", key_id, KeyForms::IdOrArn)?;
                     let name = key.name();
+                    let link = key.row().link_in_force().filter(|_| addressed.is_some());
+                    if link.is_some_and(|link| !link.aliases.iter().eq(state.aliases_of_key(&name))) {
+                        return Err(KmsError::NotFound(
+                            "This copy's aliases differ from the linked ones.".into(),
+                        )
+                        .into());
+                    }
                     let rows = state
                         .aliases_of_key(&name)
                         .filter(|name| after.as_ref().is_none_or(|after| *name > after))

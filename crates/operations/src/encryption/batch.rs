@@ -96,11 +96,14 @@ pub(super) async fn run_batch<Q: BatchRequest + Members + 'static>(
         let items = Items::new(&*request, items, unreadable).await;
         Ok(run_items(service, &call, &request, items).await)
     };
-    let addressed = call.addressed_region.clone();
+    let (addressed, routing) = (call.context.addressed_region.clone(), call.routing.clone());
     let finished = service.handle(call, Ok(shared), execute).await?;
-    Ok(finished
-        .result?
-        .into_results(|error| service.error_for_caller(addressed.as_ref(), error)))
+    Ok(finished.result?.into_results(|error| {
+        if let Some(routing) = &routing {
+            routing.record_error(&error);
+        }
+        service.error_for_caller(addressed.as_ref(), error)
+    }))
 }
 
 /// Rate-limits and runs the items. If the batch fails or times out, it keeps the decisions for the audit trail.

@@ -34,7 +34,7 @@ pub(crate) async fn describe_key(
                 .await?,
         ),
     };
-    if let Some(addressed) = &call.addressed_region
+    if let Some(addressed) = &call.context.addressed_region
         && let Some(metadata) = &mut key_metadata
         && let Some(copies) = &mut metadata.multi_region_configuration
     {
@@ -51,7 +51,7 @@ pub(crate) async fn describe_key(
 /// alias.
 fn service_alias<'a>(service: &'a Service, call: &Call, key_id: &str) -> Option<(&'a str, AliasName)> {
     // A stand-in must not create a key for another region.
-    if call.addressed_region.is_some() {
+    if call.context.addressed_region.is_some() {
         return None;
     }
     let alias = match key_id.parse().ok()? {

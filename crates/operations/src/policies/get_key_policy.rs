@@ -17,7 +17,8 @@ pub(crate) async fn get_key_policy(
             let key = authorizer.key("keyId", &request.key_id, KeyForms::IdOrArn)?;
             policy_name(request.policy_name.as_deref())?;
             Ok(v1::GetKeyPolicyResponse {
-                policy: display_policy(key.state(), &key.row().policy, key.name().account),
+                policy: display_policy(key.state(), &key.row().policy, key.name().account)
+                    .replace(&key.local_arn().to_text(), &key.arn().to_text()),
                 policy_name: POLICY_NAME.to_owned(),
             })
         })

@@ -4,6 +4,7 @@ use kms_domain::model::command::PutKeyPolicy;
 use kms_domain::{Command, KmsError};
 use kms_platform::errors::OperationError;
 use kms_proto::kms::v1;
+use kms_service::authorization::AuthorizedKey;
 use kms_service::policies::SubmittedPolicy;
 use kms_service::validation::{KeyForms, policy_name};
 use kms_service::{Call, Service};
@@ -17,13 +18,18 @@ pub(crate) async fn put_key_policy(
     policy_name(request.policy_name.as_deref())?;
     let given = SubmittedPolicy::read(Some(&request.policy), service.stores_sessions_by_id())?;
     let given = given.ok_or_else(|| KmsError::Internal("the policy is missing after parsing".into()))?;
+    // At a stand-in, the policy names the key by its ARN in the addressed region.
+    let stored_text = |key: &AuthorizedKey| {
+        let text = given.stored_text(key.state(), key.name().account);
+        text.map(|text| text.replace(&key.arn().to_text(), &key.local_arn().to_text()))
+    };
     service
         .change(
             call,
             &request,
             |authorizer| {
                 let key = authorizer.key("keyId", &request.key_id, KeyForms::IdOrArn)?;
-                let stored_text = given.stored_text(key.state(), key.name().account)?;
+                let stored_text = stored_text(&key)?;
                 let bypass = request.bypass_policy_lockout_safety_check;
                 authorizer.check_lockout(&key.resource(), &stored_text, bypass)?;
                 Ok(key)
@@ -31,7 +37,7 @@ pub(crate) async fn put_key_policy(
             |key| {
                 Ok(key.to_change(Command::PutKeyPolicy(PutKeyPolicy {
                     key: key.name(),
-                    policy: given.stored_text(key.state(), key.name().account)?,
+                    policy: stored_text(key)?,
                 })))
             },
         )

@@ -14,6 +14,9 @@ pub struct StandIn {
     /// Whether these regions accept each other's sessions for accounts whose home is elsewhere.
     #[serde(default)]
     pub guest_sessions: bool,
+    /// Whether a stand-in forwards the cryptographic operations that it cannot serve, and so sees their plaintexts.
+    #[serde(default)]
+    pub forward_plaintexts: bool,
 }
 
 impl StandIn {
@@ -35,9 +38,15 @@ fn region_names<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<Region
 }
 
 impl Config {
+    /// The other regions in `stand_in.regions`.
+    pub fn stand_in_partners(&self) -> impl Iterator<Item = &RegionName> {
+        let listed = self.stand_in.iter().flat_map(|section| &section.regions);
+        listed.filter(|region| **region != self.region)
+    }
+
     pub(super) fn stand_in_problem(&self) -> Option<(&'static str, String)> {
-        let stand_in = self.stand_in.as_ref()?;
-        if stand_in.regions.iter().all(|region| *region == self.region) {
+        self.stand_in.as_ref()?;
+        if self.stand_in_partners().next().is_none() {
             return Some((
                 "stand_in.regions",
                 format!("must list a region other than {}", self.region),

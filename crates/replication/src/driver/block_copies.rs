@@ -271,6 +271,7 @@ fn difference(
                 incarnation,
                 row,
                 tag,
+                all_regions: block.all_regions,
             });
         }
     }

@@ -149,7 +149,11 @@ async fn send_resolution(shared: &Shared, state: &State, member: &CouncilMember,
 }
 
 /// Fetches all of a region's resolutions and verifies their signatures.
-async fn chain_of(shared: &Shared, state: &State, from: &RegionName) -> Result<Vec<Resolution>, String> {
+pub(super) async fn chain_of(
+    shared: &Shared,
+    state: &State,
+    from: &RegionName,
+) -> Result<Vec<Resolution>, String> {
     let region = state.region().ok_or("the region is not bootstrapped")?;
     let peer = pinned_member(state, from)?;
     let mut chain: Vec<Resolution> = Vec::new();

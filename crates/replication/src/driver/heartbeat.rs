@@ -1,8 +1,8 @@
 //! Sends heartbeats to the paired regions, to track their reachability, feature level and log position.
 //! Heartbeats also carry this region's [endpoints](crate::endpoints).
 //!
-//! Every node sends them, so that the history survives the loss of the leader. The leader sends them most
-//! often.
+//! Every node sends them, so that the history survives the loss of the leader. Followers send them less
+//! often, except to stand-in partners.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -19,8 +19,8 @@ use tokio_util::sync::CancellationToken;
 use tonic::transport::Channel;
 use tonic::{Code, Response};
 
-use super::Shared;
 use super::connection::{Connections, call_with_timeout};
+use super::{Shared, partners};
 use crate::ReplicationError;
 use crate::endpoints::signed_own;
 use crate::limits::HEARTBEAT_RESPONSE_BYTES_MAX;
@@ -184,6 +184,8 @@ struct HeartbeatTask {
     /// The pinned incarnation that `known` refers to.
     incarnation: Option<Incarnation>,
     log_position: PeerLogPosition,
+    /// The cursor for the next page of a stand-in partner's pending disables.
+    disables_after: Option<pb::KeyName>,
 }
 
 impl HeartbeatTask {
@@ -206,6 +208,7 @@ impl HeartbeatTask {
             connections: Connections::default(),
             known,
             incarnation: None,
+            disables_after: None,
         }
     }
 
@@ -225,7 +228,8 @@ impl HeartbeatTask {
             let published = state.published_endpoints(&peer.name).cloned();
             let is_searching =
                 self.connections.current().is_none() && self.known.since.elapsed() < SILENT_AFTER;
-            let is_urgent = published != last_published || is_searching;
+            let is_partner = self.shared.partners.contains(&peer.name);
+            let is_urgent = published != last_published || is_searching || is_partner;
             if leads || is_urgent || last.is_none_or(|last| last.elapsed() >= following) {
                 (last, last_published) = (Some(Instant::now()), published);
                 let response = self.send_heartbeat(&peer, &own).await;
@@ -238,7 +242,16 @@ impl HeartbeatTask {
                         record_rollback_report(region, clock, &state, &witness).await;
                     }
                 }
+                let of_partner = response.as_ref().ok().filter(|_| is_partner).cloned().flatten();
                 self.record_outcome(&own, &peer, response, leads).await;
+                if let Some(response) = of_partner.filter(|_| self.known.problem.is_none()) {
+                    partners::follow(&self.shared, &peer, &response, leads).await;
+                    self.disables_after = partners::next_cursor(&response);
+                }
+                let superseded = self.shared.partners.superseded(&peer.name);
+                self.log_position
+                    .save_superseded(self.shared.region.as_ref(), &peer, superseded)
+                    .await;
             }
             tokio::time::sleep(leading).await;
         }
@@ -258,6 +271,7 @@ impl HeartbeatTask {
             incarnation: own.incarnation.0.to_vec(),
             known_incarnation: known.map(|_| peer.incarnation.0.to_vec()).unwrap_or_default(),
             known_position: known.cloned(),
+            disables_after: self.disables_after.take(),
             endpoints: signed_own(&self.shared.region.state(), self.shared.key_ring.as_ref()),
             ..Default::default()
         };

@@ -1,8 +1,9 @@
 //! Stores a copy of a peer region's blocks (deny list entries), and returns it after that region is restored.
 
 use kms_domain::feature_level::PEER_BLOCKS_LEVEL;
-use kms_domain::limits::BLOCKS_PER_COMMAND_MAX;
-use kms_domain::model::command::UpdatePeerBlocks;
+use kms_domain::limits::{BLOCKS_MAX, BLOCKS_PER_COMMAND_MAX, PEER_BLOCK_TEXT_BYTES_MAX};
+use kms_domain::model::command::{RestoreBlocks, UpdatePeerBlocks};
+use kms_domain::model::identity::Block;
 use kms_domain::model::peer_blocks::BlockTag;
 use kms_domain::model::rows::PeerRegion;
 use kms_domain::{Command, Guard, Proposal};
@@ -32,19 +33,31 @@ impl Receiver {
         if !update.discard.is_empty() && self.is_rolled_back(&peer, request) {
             update.discard.clear();
         }
+        // The copies are stored last, because they record that their blocks have been adopted.
+        let is_partner = self
+            .driver
+            .as_ref()
+            .is_some_and(|driver| driver.is_partner(&peer.name));
+        let blocks: Vec<Block> = (update.store.iter().zip(&request.store))
+            .filter(|(copy, sent)| is_partner && sent.all_regions && state.must_adopt(copy))
+            .map(|(copy, _)| copy.block.clone())
+            .collect();
+        if !blocks.is_empty() {
+            let is_oversized =
+                |block: &Block| block.reason.len() + block.operator.len() > PEER_BLOCK_TEXT_BYTES_MAX;
+            if state.blocks().len() + blocks.len() > BLOCKS_MAX || blocks.iter().any(is_oversized) {
+                return Err(Status::failed_precondition(
+                    "the blocks do not fit into this region's deny list",
+                ));
+            }
+            for block in &blocks {
+                tracing::warn!(partner = %peer.name, who = %block.of, "adopting a block for all regions");
+            }
+            self.commit(Command::RestoreBlocks(RestoreBlocks { blocks }), deadline)
+                .await?;
+        }
         if !(update.store.is_empty() && update.discard.is_empty()) {
-            let proposal = Proposal {
-                time: (self.clock)(),
-                principal: None,
-                request: None,
-                guard: Guard::default(),
-                command: Command::UpdatePeerBlocks(update),
-            };
-            let applied = self.region.propose(proposal, deadline).await;
-            let reply = applied
-                .map_err(|error| Status::unavailable(error.to_string()))?
-                .reply;
-            reply.map_err(|refusal| Status::failed_precondition(refusal.to_string()))?;
+            self.commit(Command::UpdatePeerBlocks(update), deadline).await?;
             state = self.confirmed_state(deadline).await?;
         }
         let present = state
@@ -55,6 +68,23 @@ impl Receiver {
             tags: present.map(|copy| copy.tag.to_vec()).collect(),
             former: former.map(|copy| encode_copy(copy)).collect(),
         })
+    }
+
+    async fn commit(&self, command: Command, deadline: Instant) -> Result<(), Status> {
+        let proposal = Proposal {
+            time: (self.clock)(),
+            principal: None,
+            request: None,
+            guard: Guard::default(),
+            command,
+        };
+        let applied = self.region.propose(proposal, deadline).await;
+        let reply = applied
+            .map_err(|error| Status::unavailable(error.to_string()))?
+            .reply;
+        reply
+            .map(drop)
+            .map_err(|refusal| Status::failed_precondition(refusal.to_string()))
     }
 
     fn is_rolled_back(&self, peer: &PeerRegion, request: &pb::CopyBlocksRequest) -> bool {

@@ -55,6 +55,8 @@ impl Receiver {
         };
         Ok(pb::GreetResponse {
             kmip_matches,
+            revocations: (self.driver.as_ref())
+                .and_then(|driver| driver.revocations_for(&state, &peer.name, message)),
             lacks_material: sought.is_some_and(|(key, id)| state.material(&key, &MaterialId(id)).is_none()),
             responder: Some(pb::RegionIncarnation {
                 region: region.name.to_string(),

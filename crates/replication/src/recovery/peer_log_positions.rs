@@ -82,11 +82,28 @@ impl PeerLogPosition {
         if self.of(peer) == position.as_ref() {
             return;
         }
-        let incarnation = peer.incarnation.0.to_vec();
-        self.0 = pb::SavedLogPosition {
-            incarnation,
-            position,
-        };
+        (self.0.incarnation, self.0.position) = (peer.incarnation.0.to_vec(), position);
+        self.write(local, peer).await;
+    }
+
+    /// The saved digest of this region's resolution that the peer has superseded by break-glass.
+    pub(crate) fn superseded(&self) -> Option<[u8; 32]> {
+        self.0.superseded_digest.as_slice().try_into().ok()
+    }
+
+    pub(crate) async fn save_superseded(
+        &mut self,
+        local: &dyn LocalRegion,
+        peer: &PeerRegion,
+        digest: Option<[u8; 32]>,
+    ) {
+        if self.superseded() != digest {
+            self.0.superseded_digest = digest.map(Vec::from).unwrap_or_default();
+            self.write(local, peer).await;
+        }
+    }
+
+    async fn write(&self, local: &dyn LocalRegion, peer: &PeerRegion) {
         if let Err(error) = local.save_peer_position(&peer.name, self.0.encode_to_vec()).await {
             tracing::warn!(peer = %peer.name, %error, "failed to save the peer region's log position");
         }

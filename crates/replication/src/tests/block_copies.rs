@@ -25,6 +25,7 @@ fn block(account: u32) -> Block {
         reason: "INC-4211".to_owned(),
         operator: "carol".to_owned(),
         since: Timestamp(1),
+        all_regions: false,
     }
 }
 
@@ -45,6 +46,7 @@ async fn connect(source: &Arc<TestRegion>, peer: &Arc<TestRegion>) -> Handle {
     let dial = Arc::new(TestDial::default());
     dial.set(LIVE, peer.serve(source).await);
     start(Options {
+        partners: Vec::new(),
         witness: None,
         region: Arc::clone(source) as Arc<dyn LocalRegion>,
         key_ring: Arc::new(source.keys.clone()),
@@ -63,6 +65,7 @@ async fn forged_copy_is_discarded_and_not_enforced() {
     let (former, restored, peer) = (region("us-east-1"), region("us-east-1"), region("eu-west-1"));
     peer.pin(&former, &["https://us"]);
     let forged = PeerBlock {
+        is_lifted: false,
         region: former.row().name.clone(),
         tag: [7; 32],
         incarnation: former.row().incarnation,
@@ -98,6 +101,7 @@ async fn long_list_is_copied_and_a_rollback_discards_none_of_it() {
     assert_eq!((peer.state().blocks().len(), copies(&peer, &source)), (0, 300));
 
     let seen = pb::SavedLogPosition {
+        superseded_digest: Vec::new(),
         incarnation: source.row().incarnation.0.to_vec(),
         position: Some(pb::LogPosition {
             log_index: source.applied_index(),

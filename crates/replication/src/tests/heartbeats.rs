@@ -16,6 +16,7 @@ const LIVE: &str = "https://live";
 
 pub(super) fn start_driver(source: &Arc<TestRegion>, dial: &Arc<TestDial>) -> Handle {
     start(Options {
+        partners: Vec::new(),
         witness: None,
         region: Arc::clone(source) as Arc<dyn LocalRegion>,
         key_ring: Arc::new(source.keys.clone()),

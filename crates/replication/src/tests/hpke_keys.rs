@@ -19,6 +19,7 @@ async fn polling_pair() -> (Arc<TestRegion>, Arc<TestRegion>, Handle) {
     let dial = TestDial::default();
     dial.set("https://live", destination.serve(&source).await);
     let handle = start(Options {
+        partners: Vec::new(),
         witness: None,
         region: Arc::clone(&source) as Arc<dyn LocalRegion>,
         key_ring: Arc::new(source.keys.clone()),

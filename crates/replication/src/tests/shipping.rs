@@ -47,6 +47,7 @@ impl World {
         destination.pin(&source, &["https://us"]);
         let dial = Arc::new(TestDial::default());
         let handle = start(Options {
+            partners: Vec::new(),
             witness: None,
             region: Arc::clone(&source) as Arc<dyn LocalRegion>,
             key_ring: Arc::new(source.keys.clone()),
@@ -67,6 +68,7 @@ impl World {
         let address = self.source.serve(&self.destination).await;
         self.dial.set("https://us", address);
         start(Options {
+            partners: Vec::new(),
             witness: None,
             region: Arc::clone(&self.destination) as Arc<dyn LocalRegion>,
             key_ring: Arc::new(self.destination.keys.clone()),
@@ -191,6 +193,7 @@ async fn region_paired_later_receives_all_accounts_and_access_keys() {
     let dial = Arc::new(TestDial::default());
     dial.set("https://live", destination.serve(&source).await);
     let handle = start(Options {
+        partners: Vec::new(),
         witness: None,
         region: Arc::clone(&source) as Arc<dyn LocalRegion>,
         key_ring: Arc::new(source.keys.clone()),

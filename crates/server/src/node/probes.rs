@@ -1,38 +1,100 @@
-//! `/livez`, `/readyz` and `/readyz/keys`, for kubelets and load balancers, which have no client certificate.
+//! The probes for kubelets and load balancers, which have no client certificate.
 //!
 //! Liveness depends on nothing but the process, because a restart cures neither a lost quorum nor a closed
 //! seal. Anyone can connect, so the responses omit the reason why a node is not ready.
 
-use super::{NodeError, Readiness, ReadinessStatus, plain_http};
+use super::{NodeError, ReadinessStatus, Running, plain_http};
 use axum::Router;
-use axum::extract::State;
+use axum::extract::{Path, State};
 use axum::routing::get;
-use http::StatusCode;
+use http::{HeaderMap, StatusCode};
 use kms_platform::config::Config;
+use std::sync::{Arc, OnceLock, Weak};
+use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 
+/// The header in which a load balancer says how many nodes of this region it uses.
+const NODES_IN_USE: &str = "x-concord-nodes-in-use";
+
+/// The header in which a load balancer says how many nodes of each partner report this region as lost, such as
+/// `eu-west-1=3,ap-southeast-1=0`.
+const LOST_AT: &str = "x-concord-lost-at";
+
+/// How long one probe waits for a catch-up.
+const CATCH_UP_WAIT_MAX: Duration = Duration::from_millis(300);
+
+/// The node, once it has started.
+type Probed = Arc<OnceLock<Weak<Running>>>;
+
 /// Serves the probes in the background until the process exits, if they are configured.
-pub(super) async fn serve(config: &Config, readiness: Readiness) -> Result<(), NodeError> {
-    let Some(probes) = &config.probes else {
-        return Ok(());
+pub(super) async fn serve(config: &Config) -> Result<Probed, NodeError> {
+    let probed = Probed::default();
+    if let Some(probes) = &config.probes {
+        let routes = Router::new()
+            .route("/livez", get(async || "ok\n"))
+            .route("/readyz", get(ready))
+            .route("/readyz/keys", get(ready_for_keys))
+            .route("/lost/{region}", get(lost))
+            .with_state(Arc::clone(&probed));
+        let never = CancellationToken::new();
+        tokio::spawn(plain_http::listen("probes", probes.listen, routes, &config.limits, never).await?);
+    }
+    Ok(probed)
+}
+
+async fn ready(State(probed): State<Probed>) -> (StatusCode, &'static str) {
+    let node = probed.get().and_then(Weak::upgrade);
+    response(node.is_some_and(|node| node.readiness.status() == ReadinessStatus::Serving))
+}
+
+/// Also fails while the region may lack revocations. `/readyz` must not, because operators and peers have to reach such
+/// a region. The headers can only fail the probe that carries them, so they need no authentication.
+async fn ready_for_keys(State(probed): State<Probed>, headers: HeaderMap) -> (StatusCode, &'static str) {
+    let Some(node) = serving_keys(&probed) else {
+        return response(false);
     };
-    let routes = Router::new()
-        .route("/livez", get(async || "ok\n"))
-        .route("/readyz", get(ready))
-        .route("/readyz/keys", get(ready_for_keys))
-        .with_state(readiness);
-    let never = CancellationToken::new();
-    tokio::spawn(plain_http::listen("probes", probes.listen, routes, &config.limits, never).await?);
-    Ok(())
+    let header = |name| {
+        headers
+            .get(name)
+            .and_then(|value| value.to_str().ok())
+            .unwrap_or_default()
+    };
+    // A region that is cut off cannot know that it was declared lost. If both sides have failed over, both stay ready.
+    let mut reports = header(LOST_AT)
+        .split(',')
+        .filter_map(|report| report.split_once('='));
+    if reports
+        .any(|(partner, nodes)| nodes.parse().is_ok_and(|nodes: u32| nodes > 0) && !is_lost(&node, partner))
+    {
+        return response(false);
+    }
+    // The callers may have been at a stand-in, and have revoked something there.
+    if header(NODES_IN_USE) == "0" {
+        let caught_up = tokio::time::timeout(CATCH_UP_WAIT_MAX, node.replication.renew_catch_up()).await;
+        return response(caught_up.is_ok() && node.readiness.serves_keys());
+    }
+    response(true)
 }
 
-async fn ready(State(readiness): State<Readiness>) -> (StatusCode, &'static str) {
-    response(readiness.status() == ReadinessStatus::Serving)
+/// Succeeds only if a stand-in partner is declared lost, so that no failure can look like that report.
+async fn lost(State(probed): State<Probed>, Path(region): Path<String>) -> (StatusCode, &'static str) {
+    if serving_keys(&probed).is_some_and(|node| is_lost(&node, &region)) {
+        (StatusCode::OK, "lost\n")
+    } else {
+        (StatusCode::NOT_FOUND, "not known to be lost\n")
+    }
 }
 
-/// Also fails in a fenced region. `/readyz` must not, because operators and peers have to reach such a region.
-async fn ready_for_keys(State(readiness): State<Readiness>) -> (StatusCode, &'static str) {
-    response(readiness.serves_keys())
+fn serving_keys(probed: &Probed) -> Option<Arc<Running>> {
+    probed
+        .get()?
+        .upgrade()
+        .filter(|node| node.readiness.serves_keys())
+}
+
+fn is_lost(node: &Running, partner: &str) -> bool {
+    let mut partners = node.config.stand_in_partners();
+    partners.any(|region| region.as_str() == partner && node.raft.view().state.is_lost(region))
 }
 
 fn response(is_ready: bool) -> (StatusCode, &'static str) {

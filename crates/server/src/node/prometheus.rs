@@ -90,6 +90,7 @@ kms_object_store_failing 1 if the node's last use of an object store failed, els
 kms_operation_seconds Request duration, by operation.
 kms_operations_total Requests, by operation and outcome.
 kms_outbox_rows Records that other regions have not acknowledged.
+kms_partners_unchecked Stand-in partners that may have revocations which this region lacks.
 kms_peer_region_clock_offset_seconds How far a peer region's time is ahead of this region's.
 kms_peer_region_silent_seconds Time since a peer region last responded to the node's heartbeats.
 kms_peer_regions Regions that this region is paired with.
@@ -243,6 +244,8 @@ fn read_gauges(node: &MetricSources) {
     let view = node.raft.view();
     let serving = node.readiness.status() == ReadinessStatus::Serving;
     gauge!("kms_serving").set(flag(serving));
+    let unchecked = node.replication.unchecked_partners(&node.raft.view().state);
+    gauge!("kms_partners_unchecked").set(number(unchecked.len() as u64));
     gauge!("kms_standing_in").set(number(node.readiness.standing_in_for().len() as u64));
     gauge!("kms_raft_stalled").set(flag(node.raft.log_stalls() != kms_raft::LogStalls::default()));
     gauge!("kms_raft_term").set(number(status.term));

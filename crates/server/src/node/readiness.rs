@@ -52,7 +52,9 @@ pub(super) async fn follow(
             clock_problem: clock_problem.borrow_and_update().clone(),
             expired_listener: tls.expired_for_callers(),
         };
-        readiness.set_fenced(view.state.check_fence().is_err());
+        readiness.set_outdated(
+            view.state.check_fence().is_err() || replication.superseded_by(&view.state).is_some(),
+        );
         readiness.set(evaluate(conditions, &view.state, root_key_check));
         // After the root key is verified, only the fence depends on the view, and polling notices that.
         let changed = tokio::select! {

@@ -31,7 +31,7 @@ pub async fn run(mut config: Config) -> Result<(), NodeError> {
         hangup,
     ));
     let readiness = Readiness::default();
-    probes::serve(&config, readiness.clone()).await?;
+    let probed = probes::serve(&config).await?;
     let unsealed = tokio::select! {
         unsealed = Box::pin(sealed::unseal(&config, &tls, &recorder)) => unsealed?,
         () = signals.received() => {
@@ -40,6 +40,7 @@ pub async fn run(mut config: Config) -> Result<(), NodeError> {
         }
     };
     let StartedNode { running, effects } = start(config, tls, unsealed, readiness).await?;
+    probed.get_or_init(|| Arc::downgrade(&running));
     let (raft, replication, clock) = (&running.raft, &running.replication, &running.clock);
     let (keyring, audit) = (&running.keyring, &running.audit);
     tokio::spawn(readiness::follow(

@@ -196,6 +196,7 @@ fn start_replication(
         clock: Arc::new(move || clock.now()),
         limits: replication_limits(config),
         witness: Some(Arc::<Audit>::clone(audit)),
+        partners: config.stand_in_partners().cloned().collect(),
     })
 }
 

@@ -273,7 +273,7 @@ impl<'a, A: CallAction> Recording<'a, A> {
             denied_resource: denial
                 .and_then(|(_, resource)| resource_of(resource, region, &self.account))
                 .map(|resource| resource.arn.into_owned()),
-            addressed_region: call.addressed_region.as_ref().map(ToString::to_string),
+            addressed_region: call.context.addressed_region.as_ref().map(ToString::to_string),
             log_index: call.log_index().filter(|_| code.is_none() && self.is_change),
             item_count: call.batch.and_then(|batch| batch.items).map(|items| items as u64),
         };

@@ -27,6 +27,9 @@ pub(crate) struct StandIn {
     regions: Vec<String>,
     #[serde(default)]
     guest_sessions: bool,
+    /// Omitted unless it is set, because nodes of release 0.4.0 reject it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    forward_plaintexts: bool,
 }
 
 /// The `[balancer]` section.

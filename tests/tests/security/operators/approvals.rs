@@ -109,6 +109,23 @@ async fn approval_binds_two_people_subject_region_and_time() -> anyhow::Result<(
 
     mutual_pairing_waits_for_both_approvals(&cluster, &alice, &bob)?;
 
+    // A block needs no approval, but its removal needs one in every region.
+    alice.run(&format!(
+        "-c {US} blocks add {ACCOUNT} --all-regions --reason test"
+    ))?;
+    let is_blocked = |region| {
+        anyhow::Ok(
+            auditor
+                .run(&format!("-c {region} blocks list"))?
+                .contains(ACCOUNT),
+        )
+    };
+    let unblock = format!("-c {US} blocks remove {ACCOUNT} --all-regions");
+    let codes = request(&alice, &unblock)?;
+    assert!(is_blocked(US)? && is_blocked(EU)?);
+    alice.run(&format!("{unblock} {}", approve(&bob, &codes)?))?;
+    assert!(!is_blocked(US)? && !is_blocked(EU)?);
+
     move_clock(&cluster, &NodeName::new(US, 1), 16 * 60_000)?;
     until("the approval to expire", SETTLED, || async {
         alice.fail(&create(US, "app", &approval), 4, "has expired")

@@ -1,5 +1,5 @@
 //! Explains what decided a sample, and how to fix it if the other region decides differently. A fix makes the
-//! stand-in behave like the lost region.
+//! stand-in behave like the lost region, but never undoes a block or enables a disabled key.
 
 use super::Outage;
 use super::policies::{IamPolicy, add_region};
@@ -159,16 +159,13 @@ impl Outage<'_> {
     fn key_state(&self, key: &Key) -> AccessCause {
         let id = key.name.key_id;
         let key_state = self.state.key_state(key);
-        let enable = format!("keys enable {id}");
+        let spreads = !self.is_stand_in() || key_state == KeyState::Disabled;
+        let region = if spreads { self.other_region() } else { &self.own };
         let (advice, lines) = match key_state {
             KeyState::Creating => return self.lag(),
-            _ if !self.is_stand_in() => (
+            _ if spreads => (
                 "Disable the other copy too, unless it is still in use.",
                 vec![format!("keys disable {id}")],
-            ),
-            KeyState::Disabled => (
-                "Enable that copy, unless it was disabled on purpose.",
-                vec![enable],
             ),
             KeyState::PendingImport => (
                 "Import the same material there. `kmsctl import --help` has the remaining steps.",
@@ -178,13 +175,13 @@ impl Outage<'_> {
             ),
             _ => (
                 "Cancel the deletion, unless it is intended.",
-                vec![format!("keys cancel-deletion {id}"), enable],
+                vec![format!("keys cancel-deletion {id}"), format!("keys enable {id}")],
             ),
         };
         AccessCause {
             summary: format!("{id} has the state {} in {}.", key_state.as_str(), self.own),
             advice: advice.to_owned(),
-            commands: lines.iter().map(|line| command(&self.stand_in, line)).collect(),
+            commands: lines.iter().map(|line| command(region, line)).collect(),
             manual: self.is_stand_in() && key_state == KeyState::PendingImport,
             ..about_key("key_state", key.name)
         }
@@ -367,23 +364,15 @@ impl Outage<'_> {
 
     fn block(&self, id: IdentityId) -> AccessCause {
         let who = display_name(self.state, id);
-        let lost = &self.lost;
-        let (advice, line) = if self.is_stand_in() {
-            (
-                format!("Remove the block if it is obsolete. Otherwise, add it in {lost} instead."),
-                format!("blocks remove {who}"),
-            )
-        } else {
-            (
-                "Block it in both regions.".to_owned(),
-                format!("blocks add {who} --reason blocked-in-{lost}"),
-            )
-        };
+        if self.state.block(&id).is_none() {
+            return self.lag();
+        }
+        let line = format!("blocks add {who} --reason blocked-in-{}", self.own);
         AccessCause {
             code: "block".to_owned(),
             summary: format!("{who} is blocked only in {}.", self.own),
-            advice,
-            commands: vec![command(&self.stand_in, &line)],
+            advice: "Block it in both regions.".to_owned(),
+            commands: vec![command(self.other_region(), &line)],
             ..Default::default()
         }
     }

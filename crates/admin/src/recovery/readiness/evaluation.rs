@@ -144,6 +144,7 @@ impl<'s> Outage<'s> {
             source: UNLISTED_ADDRESS.into(),
             time: self.now,
             region: self.own.clone(),
+            addressed_region: self.is_stand_in().then(|| self.lost.clone()),
             is_secure: true,
             user_agent: None,
             services: Arc::clone(&self.services),
@@ -281,7 +282,10 @@ impl<'s> Outage<'s> {
                 let blocked = [Some(account), principal.map(IdentityId::IamResource)]
                     .into_iter()
                     .flatten()
-                    .find(|id| self.state.block(id).is_some());
+                    .find(|id| {
+                        self.state
+                            .is_blocked(*id, actor.context.addressed_region.as_ref())
+                    });
                 Cause::Block(blocked.unwrap_or(actor.id))
             }
             (Reason::NotAllowedForGuest, _) => Cause::GuestSession,

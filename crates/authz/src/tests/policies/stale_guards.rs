@@ -68,6 +68,7 @@ impl Account {
     fn block(&mut self, of: IdentityId) {
         let (reason, operator, since) = (String::new(), String::new(), Timestamp(1));
         self.identities.run(Command::BlockIdentity(Box::new(Block {
+            all_regions: false,
             of,
             reason,
             operator,

@@ -10,7 +10,7 @@ use crate::commands::recovery::failback::{self, KeySelection};
 use crate::commands::recovery::failover;
 use crate::failure::Failure;
 use crate::json as message;
-use crate::session::Session;
+use crate::session::{Session, TIMEOUT};
 
 /// The most regions that one failover may name. It keeps the whole prompt on the screen.
 const LOST_REGIONS_MAX: usize = 8;
@@ -148,7 +148,7 @@ impl Change {
             Self::Block { who, reason } => (
                 "Block an identity",
                 vec![("identity", who.to_string()), ("reason", reason.quoted())],
-                "This region will reject every request of this identity. Other regions are not affected."
+                "This region will reject every request of this identity. Other regions do so only when they stand in for it."
                     .to_owned(),
             ),
             Self::Unblock { who } => (
@@ -185,11 +185,11 @@ impl Change {
                 access_key_id,
                 enabled,
             } => message::of(&access_keys::set_status(session, &access_key_id.to_string(), *enabled).await?),
-            Self::Block { who, reason } => {
-                message::of(&blocks::add(session, &who.to_string(), &reason.text()).await?)
-            }
+            Self::Block { who, reason } => message::of(
+                &blocks::add(&session.admin(TIMEOUT)?, &who.to_string(), &reason.text(), false).await?,
+            ),
             Self::Unblock { who } => {
-                blocks::remove(session, &who.to_string()).await?;
+                blocks::remove(&session.admin(TIMEOUT)?, &who.to_string(), false).await?;
                 json!({})
             }
         })

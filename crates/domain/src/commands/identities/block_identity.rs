@@ -4,6 +4,7 @@
 use crate::commands::Outcome;
 use crate::limits::{BLOCKS_MAX, REASON_CHARS_MAX};
 use crate::model::identity::{Block, IdentityId};
+use crate::model::peer_blocks::PeerBlock;
 use crate::model::rows::{Row, RowKey};
 use crate::rules::region::current_region;
 use crate::vocabulary::IamKind;
@@ -45,5 +46,19 @@ pub(crate) fn unblock(state: &State, of: &IdentityId) -> Outcome {
     }
     let mut changes = Changes::none();
     changes.remove(RowKey::Block(*of));
+    Ok((Reply::Done, changes))
+}
+
+/// Removes this region's block, if there is one, and lifts the copies of the peers' blocks. The copies remain, because
+/// the peers would otherwise send them again.
+pub(crate) fn lift(state: &State, of: &IdentityId) -> Outcome {
+    let mut changes = Changes::none();
+    changes.remove(RowKey::Block(*of));
+    for copy in state.peer_blocks.values().filter(|copy| copy.block.of == *of) {
+        changes.put(Row::PeerBlock(Arc::new(PeerBlock {
+            is_lifted: true,
+            ..PeerBlock::clone(copy)
+        })));
+    }
     Ok((Reply::Done, changes))
 }

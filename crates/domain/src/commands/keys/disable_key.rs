@@ -1,9 +1,12 @@
 //! DisableKey.
 
 use crate::commands::Outcome;
+use crate::model::command::DisableLinkedKey;
 use crate::model::key::KeyName;
+use crate::model::multi_region::SharedDisable;
+use crate::multi_region::keys::disables::{disable_all_copies, lacks_any};
 use crate::rules::keys::{key_for_revocation, replace_key};
-use crate::{Changes, Effect, Operation, Reply, State};
+use crate::{Changes, Effect, Operation, Proposal, Reply, State};
 
 /// Disables the key, unless it already is. A handover blocks this only for a limited time.
 pub(crate) fn handle(state: &State, name: &KeyName) -> Outcome {
@@ -19,5 +22,33 @@ pub(crate) fn handle(state: &State, name: &KeyName) -> Outcome {
             material: None,
         });
     }
+    Ok((Reply::Done, changes))
+}
+
+/// Disables a linked key on behalf of all its copies. A report applies in any key state, but only once.
+pub(crate) fn handle_linked(state: &State, proposal: &Proposal, command: &DisableLinkedKey) -> Outcome {
+    let (key, arn) = state.existing_key(&command.key)?;
+    let changes = match (key.link_in_force(), command.reported.as_slice()) {
+        (None, []) => return handle(state, &command.key),
+        (Some(link), []) => {
+            key_for_revocation(state, &command.key, Operation::DisableKey)?;
+            let previous = link.disables.iter().find(|disable| disable.region == arn.region);
+            let at = previous.map_or(proposal.time, |previous| {
+                proposal.time.max(previous.at.plus_ms(1))
+            });
+            disable_all_copies(
+                state,
+                key,
+                &[SharedDisable {
+                    region: arn.region,
+                    at,
+                }],
+            )
+        }
+        (Some(link), reported) if lacks_any(state, &link.disables, reported) => {
+            disable_all_copies(state, key, reported)
+        }
+        _ => Changes::none(),
+    };
     Ok((Reply::Done, changes))
 }

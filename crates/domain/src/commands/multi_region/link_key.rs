@@ -44,6 +44,7 @@ pub(crate) fn handle(state: &State, command: &LinkKey) -> Outcome {
                 .collect(),
             enabled: held.enabled,
             has_disabled: false,
+            ..held.link().cloned().unwrap_or_default()
         }
     }));
     check_text_bytes(&key)?;

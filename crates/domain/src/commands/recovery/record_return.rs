@@ -1,9 +1,10 @@
 //! Records that a lost region is reachable again and has learned that it was declared lost.
 
 use crate::commands::Outcome;
-use crate::feature_level::DISMISSED_STAY_LOST_LEVEL;
+use crate::feature_level::{DISMISSED_STAY_LOST_LEVEL, SHARED_REVOCATIONS_LEVEL};
 use crate::model::recovery::Loss;
 use crate::model::rows::Row;
+use crate::multi_region::outbox::mark_dirty;
 use crate::vocabulary::RegionName;
 use crate::{Changes, Reply, State};
 use std::sync::Arc;
@@ -18,6 +19,13 @@ pub(crate) fn handle(state: &State, region: &RegionName) -> Outcome {
             is_lost: false,
             ..loss.as_ref().clone()
         })));
+        // The region refused these records while it did not know of the failover. They may hold revocations, which
+        // must not wait for a back-off of minutes.
+        if state.has_level(SHARED_REVOCATIONS_LEVEL) {
+            for row in state.outbox_of(region, None).filter(|row| row.refusal.is_some()) {
+                mark_dirty(state, &mut changes, region, row.record);
+            }
+        }
     }
     Ok((Reply::Done, changes))
 }

@@ -1,7 +1,7 @@
 //! The settings that linked copies of a key share.
 
-use crate::vocabulary::AliasName;
 use crate::vocabulary::tags::Tags;
+use crate::vocabulary::{AliasName, RegionName, Timestamp};
 use std::collections::BTreeSet;
 
 /// The state of a copy that an operator has linked. While the link is in force, the copy's policy and tags
@@ -15,8 +15,13 @@ pub struct Link {
     pub aliases: BTreeSet<AliasName>,
     /// Whether the primary allows its linked copies to be enabled.
     pub enabled: bool,
-    /// Whether this copy is disabled only because the primary is.
+    /// Whether this copy is disabled only because all linked copies are, so that the primary can enable it.
     pub has_disabled: bool,
+    /// The newest known disable of all linked copies from each region, in order of region. The times of different
+    /// regions are never compared, so a wrong clock cannot hide a disable.
+    pub disables: Vec<SharedDisable>,
+    /// Whether the primary's record has yet to show one of them. Until then, no record enables this copy.
+    pub is_disable_pending: bool,
 }
 
 /// The additional settings in the record of a linked primary.
@@ -30,4 +35,15 @@ pub struct Linked {
     pub aliases: BTreeSet<AliasName>,
     /// Whether linked copies may be enabled.
     pub enabled: bool,
+    /// The primary's [`Link::disables`].
+    pub disables: Vec<SharedDisable>,
+}
+
+/// Identifies a DisableKey that applies to all linked copies.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct SharedDisable {
+    /// The region that acknowledged it.
+    pub region: RegionName,
+    /// Its time, which is later than that of the region's previous one. A counter would repeat after a restore.
+    pub at: Timestamp,
 }

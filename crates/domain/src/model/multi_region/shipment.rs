@@ -5,6 +5,7 @@ use super::proofs::{HandoverProof, Possession, RecordStamp};
 use super::replica::ReplicaCreation;
 use crate::feature_level::{
     ABANDONMENT_LEVEL, KMIP_LEVEL, LINKING_LEVEL, LOST_COPIES_LEVEL, ROLLED_BACK_CHANGES_LEVEL,
+    SHARED_REVOCATIONS_LEVEL,
 };
 use crate::model::key::{KeyName, PendingRotation, RotationKind};
 use crate::model::kmip::KmipObject;
@@ -74,6 +75,13 @@ impl SharedRecord {
         let has_recovery_fields =
             !self.excluded.is_empty() || !self.takeovers.is_empty() || self.lost_home.is_some();
         match (self.lost_copies.is_empty(), has_recovery_fields) {
+            _ if self
+                .linked
+                .as_ref()
+                .is_some_and(|linked| !linked.disables.is_empty()) =>
+            {
+                SHARED_REVOCATIONS_LEVEL
+            }
             _ if self.kmip.is_some() => KMIP_LEVEL,
             _ if self.linked.is_some() => LINKING_LEVEL,
             _ if !self.abandoned.is_empty() => ABANDONMENT_LEVEL,
@@ -95,6 +103,9 @@ impl SharedRecord {
         }
         if level < LINKING_LEVEL {
             self.linked = None;
+        }
+        if let Some(linked) = self.linked.as_mut().filter(|_| level < SHARED_REVOCATIONS_LEVEL) {
+            linked.disables.clear();
         }
         if level < ABANDONMENT_LEVEL {
             self.abandoned.clear();

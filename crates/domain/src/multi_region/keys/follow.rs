@@ -140,7 +140,7 @@ pub(super) fn follow(
         set_object(key, object);
     }
     date_materials(state, changes, &key.name, view);
-    follow_link(state, changes, key, record.linked.as_deref());
+    follow_link(state, changes, key, record);
     let has_dropped_bytes = follow_import(state, changes, key, record);
     let Some(multi_region) = &mut key.multi_region else {
         return;

@@ -4,11 +4,14 @@
 //! Each copy must be linked by an operator of its own region, so that a compromised region cannot grant
 //! itself access elsewhere. A linked replica can be disabled locally, but cannot be more permissive than its
 //! primary. All other linked settings are changed at the primary.
+//!
+//! Between stand-in regions, any copy can also disable all the others. See [`super::disables`].
 
+use super::disables::{lacks_any, merge};
 use super::shared_change::shared_change;
 use crate::limits::ALIASES_PER_KEY_MAX;
 use crate::model::key::{Alias, Key, KeyName};
-use crate::model::multi_region::{Link, Linked};
+use crate::model::multi_region::{Link, Linked, SharedRecord};
 use crate::model::rows::{Row, RowKey};
 use crate::rules::aliases::{check_account_quota, next_revision, record_alias_change};
 use crate::rules::validation::{check_policy, check_tags, check_text_bytes};
@@ -70,6 +73,7 @@ fn touch(state: &State, changes: &mut Changes, name: &KeyName, how: Touch<'_>) -
     let decides = state.is_active_primary(held);
     let mut link = before.clone();
     link.has_disabled &= !matches!(how, Touch::Enables | Touch::Disables | Touch::SchedulesDeletion);
+    link.is_disable_pending &= !matches!(how, Touch::Enables);
     match how {
         _ if !link.in_force => {}
         Touch::GainsAlias(alias) => drop(link.aliases.insert(alias.clone())),
@@ -105,15 +109,25 @@ fn touch(state: &State, changes: &mut Changes, name: &KeyName, how: Touch<'_>) -
 }
 
 /// Applies the linked settings of the primary's record, if this copy is linked.
-pub(super) fn follow_link(state: &State, changes: &mut Changes, key: &mut Key, linked: Option<&Linked>) {
+pub(super) fn follow_link(state: &State, changes: &mut Changes, key: &mut Key, record: &SharedRecord) {
     let Some(mut link) = key.link().cloned() else {
         return;
     };
     let before = key.clone();
     link.in_force = false;
-    let Some(linked) = linked else {
+    let Some(linked) = record.linked.as_deref() else {
+        link.is_disable_pending = false;
         return key.set_link(Some(link));
     };
+    // A new primary may have missed the last disable of the lost one.
+    let has_new_primary = key
+        .multi_region
+        .as_ref()
+        .is_some_and(|copy| copy.epoch != record.stamp.epoch);
+    link.is_disable_pending |= has_new_primary && linked.enabled && !link.enabled && !key.enabled;
+    link.is_disable_pending &= lacks_any(state, &linked.disables, &link.disables);
+    merge(state, &mut link.disables, &linked.disables);
+    let may_enable = linked.enabled && !link.is_disable_pending;
     link.enabled = linked.enabled;
     if key.enabled && !linked.enabled && key.deletion.is_none() {
         (key.enabled, link.has_disabled) = (false, true);
@@ -123,7 +137,7 @@ pub(super) fn follow_link(state: &State, changes: &mut Changes, key: &mut Key, l
         });
     }
     let mut following = Key {
-        enabled: key.enabled || (linked.enabled && link.has_disabled),
+        enabled: key.enabled || (may_enable && link.has_disabled),
         tags: linked.tags.clone(),
         ..key.clone()
     };
@@ -134,8 +148,9 @@ pub(super) fn follow_link(state: &State, changes: &mut Changes, key: &mut Key, l
     following.set_link(Some(Link {
         in_force: true,
         aliases: linked.aliases.clone(),
-        enabled: linked.enabled,
-        has_disabled: link.has_disabled && !linked.enabled,
+        has_disabled: link.has_disabled && !may_enable,
+        disables: link.disables.clone(),
+        ..link
     }));
     // Settings that exceed this region's limits are not applied. Operators then see that the link is not in
     // force.
@@ -235,6 +250,7 @@ impl Linked {
             tags: key.tags.clone(),
             aliases: link.aliases.clone(),
             enabled: link.enabled,
+            disables: link.disables.clone(),
         }))
     }
 

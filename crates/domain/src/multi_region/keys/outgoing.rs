@@ -4,7 +4,7 @@ use crate::State;
 use crate::limits::MATERIALS_PER_SHIPMENT_MAX;
 use crate::model::key::{Key, KeyName, Material};
 use crate::model::multi_region::{
-    KnownMaterial, MaterialInRecord, MultiRegion, Possession, ReplicaCreation, Role, SharedImport,
+    KnownMaterial, Linked, MaterialInRecord, MultiRegion, Possession, ReplicaCreation, Role, SharedImport,
     SharedRecord, ShipmentBody,
 };
 use crate::model::rows::{PeerRegion, Region};
@@ -47,7 +47,11 @@ pub fn shared_record(state: &State, key: &Key) -> Option<SharedRecord> {
         lost_home: multi_region.lost_home.clone(),
         lost_copies: multi_region.lost_copies.clone(),
         abandoned: multi_region.abandoned.clone(),
-        linked: crate::model::multi_region::Linked::of(key),
+        linked: Linked::of(key).map(|mut linked| {
+            // An orphan ships its record too. Its pending disable must not look as if it had been lifted.
+            linked.enabled &= !key.link().is_some_and(|link| link.is_disable_pending);
+            linked
+        }),
         kmip: key.kmip_object().cloned().map(Box::new),
     })
 }

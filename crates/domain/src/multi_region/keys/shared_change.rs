@@ -8,12 +8,17 @@ use crate::{Changes, Reply, State};
 use std::sync::Arc;
 
 /// Writes `key` with an incremented shared revision, and queues it for every replica. Returns the new stamp
-/// as a reply. A key that is not multi-Region is only written.
+/// as a reply. A key that is not multi-Region is only written. A pending disable of a linked key becomes part
+/// of the change.
 ///
 /// The caller must have checked that this copy may change shared state, unless it is itself moving the
 /// primary role.
 pub(crate) fn shared_change(state: &State, changes: &mut Changes, mut key: Key) -> Reply {
     let mut reply = Reply::Done;
+    let decides = state.is_active_primary(&key);
+    if let Some(link) = key.link_mut().filter(|link| decides && link.is_disable_pending) {
+        (link.enabled, link.is_disable_pending) = (false, false);
+    }
     if let Some(multi_region) = &mut key.multi_region {
         multi_region.shared_revision = multi_region.shared_revision.saturating_add(1);
         // The region of an abandoned replica may no longer be paired.

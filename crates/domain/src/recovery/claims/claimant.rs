@@ -5,7 +5,7 @@ use super::eligibility::{
 };
 use crate::council::electors::{electors, electors_of, taken_epoch, yielded_epoch};
 use crate::fault_injection::{Fault, is_injected};
-use crate::feature_level::{READMISSION_LEVEL, REVOKED_TAKEOVER_LEVEL};
+use crate::feature_level::{READMISSION_LEVEL, REVOKED_TAKEOVER_LEVEL, SHARED_REVOCATIONS_LEVEL};
 use crate::limits::{HANDOVER_PROOFS_MAX, PENDING_WINDOW_DAYS_DEFAULT};
 use crate::model::key::{Deletion, DeletionDeadline, Key};
 use crate::model::multi_region::{HandoverProof, MultiRegion, Role};
@@ -226,6 +226,13 @@ fn take_primary_role(
     }
     if incarnations.is_empty() && state.has_level(READMISSION_LEVEL) {
         start_waiting_period(&mut key, time);
+    }
+    // Linked replicas must not be more permissive than their new primary.
+    if let Some(link) = key
+        .link_mut()
+        .filter(|_| state.has_level(SHARED_REVOCATIONS_LEVEL))
+    {
+        link.enabled &= held.enabled || held.deletion.is_some();
     }
     count_authz_change(held, &mut key);
     reset_holders(state, changes, &key, &BTreeSet::new());

@@ -11,7 +11,7 @@ use kms_domain::model::key::{Key, KeyName};
 use kms_domain::{Command, KmsError};
 
 /// Creates two keys in region 0, and links their copies in `regions`.
-fn linked_in(seed: u64, regions: &[usize]) -> (World, [KeyName; 2]) {
+pub(crate) fn linked_in(seed: u64, regions: &[usize]) -> (World, [KeyName; 2]) {
     let mut world = World::new(seed, 3, NetworkQuality::RELIABLE);
     world.form_council();
     let keys = [key_of(&mut world, 0), key_of(&mut world, 0)];

@@ -12,7 +12,7 @@ use crate::simulation::harness::levels::Levels;
 use crate::simulation::harness::network::NetworkQuality;
 use crate::simulation::harness::world::World;
 use crate::simulation::seeds;
-use kms_domain::feature_level::STORE_IDENTITY_LEVEL;
+use kms_domain::feature_level::{SHARED_REVOCATIONS_LEVEL, STORE_IDENTITY_LEVEL};
 use kms_domain::model::backup::{AdoptBackupStore, AdoptedStore};
 use kms_domain::model::command::{
     CreateKey, CreateServiceKey, DeleteAlias, EndGrant, NoteKeyUsage, PutKeyPolicy, RecordBackupProgress,
@@ -291,7 +291,11 @@ fn identity_command(world: &mut World, here: usize) -> Option<Command> {
             reason: "incident".into(),
             operator: "alice".into(),
             since: now,
+            all_regions: false,
         })),
+        (1, _) if state.block(&of).is_none() && state.has_level(SHARED_REVOCATIONS_LEVEL) => {
+            Command::LiftBlocks(of)
+        }
         (1, _) => Command::UnblockIdentity(of),
         (_, Some(provider)) => Command::PutProviderKeys(Box::new(ProviderKeys {
             id: provider.id,

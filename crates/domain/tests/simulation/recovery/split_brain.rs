@@ -38,7 +38,7 @@ impl World {
         self.declare_others_lost(here);
     }
 
-    fn declare_others_lost(&mut self, here: usize) {
+    pub(crate) fn declare_others_lost(&mut self, here: usize) {
         let own = self.regions[here].name.clone();
         let others = self.others(here).into_iter();
         let mut lost: Vec<RegionName> = others.map(|there| self.regions[there].name.clone()).collect();
@@ -100,7 +100,7 @@ impl World {
     }
 
     /// Has every other region adopt the resolutions of `keep`.
-    fn settle_for(&mut self, keep: usize) {
+    pub(crate) fn settle_for(&mut self, keep: usize) {
         for here in self.others(keep) {
             let resolutions = self.unknown_to(here, keep).unwrap();
             let join = Command::JoinCouncil(Box::new(JoinCouncil { resolutions }));

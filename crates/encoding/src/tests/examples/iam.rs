@@ -4,12 +4,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use kms_domain::model::command::RecordLastUses;
-use kms_domain::model::command::{CreateAccessKey, EndGrant, RestoreBlocks, UpdatePeerBlocks};
+use kms_domain::model::command::{
+    CreateAccessKey, DisableLinkedKey, EndGrant, RestoreBlocks, UpdatePeerBlocks,
+};
 use kms_domain::model::grant::{Grant, GrantConstraint, GrantPrincipal};
 use kms_domain::model::iam::{IamResource, PolicyVersion, Provider, ProviderKeys};
 use kms_domain::model::identity::{AccessKey, AccessKeyStatus};
 use kms_domain::model::identity::{Block, IdentityId};
 use kms_domain::model::last_use::LastUse;
+use kms_domain::model::multi_region::SharedDisable;
 use kms_domain::model::multi_region::{IdentityRecord, IdentityShipment};
 use kms_domain::model::peer_blocks::PeerBlock;
 use kms_domain::model::rows::Answer;
@@ -100,6 +103,7 @@ fn peer_block() -> PeerBlock {
         tag: [0x7a; 32],
         incarnation: Incarnation([0x1c; 16]),
         block: block(),
+        is_lifted: false,
     }
 }
 
@@ -109,6 +113,7 @@ fn block() -> Block {
         reason: "INC-4211".to_owned(),
         operator: "carol".to_owned(),
         since: NOW,
+        all_regions: false,
     }
 }
 
@@ -171,6 +176,24 @@ pub(super) fn iam_commands() -> Vec<(&'static str, Command)> {
         ("create-grant", Command::CreateGrant(Box::new(grant()))),
         ("end-grant", Command::EndGrant(end)),
         ("block-identity", Command::BlockIdentity(Box::new(block()))),
+        ("lift-blocks", Command::LiftBlocks(block().of)),
+        (
+            "block-in-all-regions",
+            Command::BlockIdentity(Box::new(Block {
+                all_regions: true,
+                ..block()
+            })),
+        ),
+        (
+            "disable-linked-key",
+            Command::DisableLinkedKey(DisableLinkedKey {
+                key: grant().key,
+                reported: vec![SharedDisable {
+                    region: other_region(),
+                    at: NOW,
+                }],
+            }),
+        ),
         ("unblock-identity", Command::UnblockIdentity(block().of)),
         (
             "record-last-uses",

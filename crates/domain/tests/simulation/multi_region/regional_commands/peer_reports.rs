@@ -28,6 +28,7 @@ pub(super) fn command(world: &mut World, here: usize) -> Option<Command> {
         reason: "incident".into(),
         operator: "bob".into(),
         since: now,
+        all_regions: false,
     };
     Some(match world.prng.below(4) {
         0 => Command::RecordLastUses(RecordLastUses {
@@ -41,6 +42,7 @@ pub(super) fn command(world: &mut World, here: usize) -> Option<Command> {
         1 => Command::UpdatePeerBlocks(UpdatePeerBlocks {
             region: sender.name.clone(),
             store: vec![PeerBlock {
+                is_lifted: false,
                 region: sender.name,
                 tag: [world.prng.below(3) as u8; 32],
                 incarnation,

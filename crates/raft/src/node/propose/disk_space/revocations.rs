@@ -71,6 +71,7 @@ fn may_use_reserve(state: &State, command: &Command) -> bool {
         // Log time ends waiting periods and expires key material.
         Command::Pulse(_)
         | Command::DisableKey(_)
+        | Command::DisableLinkedKey(_)
         | Command::DisableKeyRotation(_)
         | Command::ScheduleKeyDeletion(_)
         | Command::DeleteImportedKeyMaterial(_)
@@ -84,6 +85,7 @@ fn may_use_reserve(state: &State, command: &Command) -> bool {
         | Command::SetAccessKeyStatus(SetAccessKeyStatus { enabled: false, .. })
         | Command::BlockIdentity(_)
         | Command::UnblockIdentity(_)
+        | Command::LiftBlocks(_)
         | Command::UpdatePeerBlocks(_)
         | Command::RestoreBlocks(_)
         | Command::UnpairRegion(_)

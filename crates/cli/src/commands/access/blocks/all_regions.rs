@@ -1,0 +1,142 @@
+//! `kmsctl blocks add` and `remove` with `--all-regions`.
+
+use kms_proto::admin::v1::RegionStatusResponse;
+use serde_json::json;
+use tokio::task::LocalSet;
+use tonic::Code;
+
+use crate::commands::region::status::query_node;
+use crate::commands::status::collect::in_parallel;
+use crate::connection::Connection;
+use crate::failure::Failure;
+use crate::output;
+use crate::session::{Session, TIMEOUT};
+
+/// The outcome in each region, by name.
+type Outcomes<T> = Vec<(String, Result<T, Failure>)>;
+
+pub(super) async fn add(session: &Session, who: &str, reason: &str) -> Result<(), Failure> {
+    let (identity, reason) = (who.to_owned(), reason.to_owned());
+    let outcomes = in_all_regions(session, async move |region| {
+        super::add(&region, &identity, &reason, true).await
+    })
+    .await?;
+    let shared_with: Vec<String> = (outcomes.iter())
+        .filter_map(|(_, outcome)| outcome.as_ref().ok().filter(|response| response.is_shared))
+        .flat_map(|response| response.partners.clone())
+        .collect();
+    report(session, outcomes, &format!("{who} is blocked"), &shared_with)
+}
+
+pub(super) async fn remove(session: &Session, who: &str) -> Result<(), Failure> {
+    let identity = who.to_owned();
+    let remove = async move |region| match super::remove(&region, &identity, true).await {
+        // Below feature level 13, a region rejects the removal of a block that it does not have.
+        Err(Failure::Service {
+            code: Code::NotFound, ..
+        }) => Ok(()),
+        outcome => outcome,
+    };
+    let outcomes = in_all_regions(session, remove).await?;
+    report(session, outcomes, &format!("{who} is no longer blocked"), &[])
+}
+
+/// Makes a call in the selected region and in all its peers at the same time.
+async fn in_all_regions<T: 'static>(
+    session: &Session,
+    call: impl AsyncFnOnce(Connection) -> Result<T, Failure> + Clone + 'static,
+) -> Result<Outcomes<T>, Failure> {
+    let (connection, known) = first_region(session).await?;
+    let peers = peers_of(&known).map(|peer| (peer.to_owned(), session.admin_of(peer, TIMEOUT)));
+    let regions = std::iter::once((known.region.clone(), Ok(connection))).chain(peers);
+    let calls = regions.map(|(region, connection)| {
+        let (call, cluster) = (call.clone(), known.cluster.clone());
+        async move {
+            let checked = async {
+                let connection = connection?;
+                let node = query_node(&connection).await?;
+                if node.cluster != cluster || node.region != region {
+                    return Err(Failure::Usage(format!(
+                        "that context belongs to {} of {}",
+                        node.region, node.cluster
+                    )));
+                }
+                call(connection).await
+            };
+            let outcome = Box::pin(checked).await;
+            (region, outcome)
+        }
+    });
+    Ok(LocalSet::new().run_until(in_parallel(calls)).await)
+}
+
+/// Queries the selected region or, if that is down, one that is paired with it.
+async fn first_region(session: &Session) -> Result<(Connection, RegionStatusResponse), Failure> {
+    let (selected, connection) = (session.context_name()?, session.admin(TIMEOUT)?);
+    let failure = match query_node(&connection).await {
+        Ok(node) if node.health.is_some() => return Ok((connection, node)),
+        Ok(_) => Failure::Incomplete("Health"),
+        Err(failure) => failure,
+    };
+    for name in session.config().contexts.keys().filter(|name| *name != selected) {
+        if let Ok(connection) = session.admin_of(name, TIMEOUT)
+            && let Ok(node) = query_node(&connection).await
+            && node.region == *name
+            && peers_of(&node).any(|peer| peer == selected)
+        {
+            return Ok((connection, node));
+        }
+    }
+    Err(failure)
+}
+
+fn peers_of(node: &RegionStatusResponse) -> impl Iterator<Item = &str> {
+    node.health
+        .iter()
+        .flat_map(|health| &health.peers)
+        .map(|peer| peer.region.as_str())
+}
+
+/// Prints the regions that have confirmed the change, and fails unless all have. Those in `shared_with` receive it from
+/// a stand-in partner later.
+fn report<T>(
+    session: &Session,
+    outcomes: Outcomes<T>,
+    result: &str,
+    shared_with: &[String],
+) -> Result<(), Failure> {
+    let (mut confirmed, mut failed, mut approvals) = (Vec::new(), Vec::new(), Vec::new());
+    for (region, outcome) in outcomes {
+        match outcome {
+            Ok(_) => confirmed.push(region),
+            Err(Failure::ApprovalRequired(requests)) => approvals.extend(requests),
+            Err(failure) => failed.push((region, failure)),
+        }
+    }
+    if !approvals.is_empty() {
+        if !confirmed.is_empty() {
+            output::print_stderr(&format!("note: {result} in {}", confirmed.join(", ")));
+        }
+        return Err(Failure::ApprovalRequired(approvals));
+    }
+    if confirmed.is_empty() && !failed.is_empty() {
+        return Err(failed.swap_remove(0).1);
+    }
+    let unconfirmed: Vec<&String> = failed.iter().map(|(region, _)| region).collect();
+    output::print(
+        session.format(),
+        &json!({ "Confirmed": confirmed, "Unconfirmed": unconfirmed }),
+        || format!("{result} in {}", confirmed.join(", ")),
+    )?;
+    if failed.is_empty() {
+        return Ok(());
+    }
+    let lines = failed.iter().map(|(region, failure)| {
+        let next = match shared_with.contains(region) {
+            true => "Its stand-in partner sends it the block. Repeat the command later to confirm that.",
+            false => "Repeat the command when it is reachable.",
+        };
+        format!("{region} has not confirmed: {failure}\n  {next}")
+    });
+    Err(Failure::Unconfirmed(lines.collect::<Vec<_>>().join("\n")))
+}

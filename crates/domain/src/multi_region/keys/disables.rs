@@ -1,0 +1,61 @@
+//! Disables of all linked copies of a key, which any copy can start.
+//!
+//! The disable stays *pending* at that copy until the primary's record lists it. Stand-in partners fetch pending
+//! disables from each other, and apply those that their own list lacks. Each therefore applies once, and wins over an
+//! EnableKey that did not know of it.
+
+use super::shared_change::shared_change;
+use crate::model::key::Key;
+use crate::model::multi_region::SharedDisable;
+use crate::model::rows::Row;
+use crate::{Changes, Effect, State};
+use std::cmp::Reverse;
+use std::sync::Arc;
+
+/// Disables a linked copy on behalf of all copies. An active primary queues that for its replicas immediately.
+pub(crate) fn disable_all_copies(state: &State, held: &Key, disables: &[SharedDisable]) -> Changes {
+    let (mut key, mut changes) = (held.clone(), Changes::none());
+    if let Some(link) = key.link_mut() {
+        merge(state, &mut link.disables, disables);
+        link.is_disable_pending = true;
+        link.has_disabled |= held.enabled && held.deletion.is_none();
+    }
+    if held.enabled {
+        key.enabled = false;
+        key.raise_authz_revision();
+        changes.effect(Effect::Evict {
+            key: key.name,
+            material: None,
+        });
+    }
+    if state.is_active_primary(held) {
+        shared_change(state, &mut changes, key);
+    } else {
+        changes.put(Row::Key(Arc::new(key)));
+    }
+    changes
+}
+
+/// Whether `others` has a disable that is newer than the one of its region in `known`.
+pub(crate) fn lacks_any(state: &State, known: &[SharedDisable], others: &[SharedDisable]) -> bool {
+    let is_known = |other: &SharedDisable| {
+        known
+            .iter()
+            .any(|own| own.region == other.region && own.at >= other.at)
+    };
+    others
+        .iter()
+        .any(|other| counts(state, other) && !is_known(other))
+}
+
+/// Keeps each region's newest disable of both lists.
+pub(super) fn merge(state: &State, known: &mut Vec<SharedDisable>, others: &[SharedDisable]) {
+    known.extend(others.iter().filter(|other| counts(state, other)).cloned());
+    known.sort_by_key(|disable| (disable.region.clone(), Reverse(disable.at)));
+    known.dedup_by(|older, newer| older.region == newer.region);
+}
+
+/// Only this region and its peers count, which limits the list.
+fn counts(state: &State, disable: &SharedDisable) -> bool {
+    state.peer(&disable.region).is_some() || state.region().is_some_and(|own| own.name == disable.region)
+}

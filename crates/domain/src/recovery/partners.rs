@@ -1,0 +1,80 @@
+//! The revocations that **stand-in partners** share. Partners are regions between which a load balancer moves callers.
+//!
+//! Identities and linked settings replicate as usual. Two further revocations work while the home or the primary is
+//! down: a region copies its blocks to its partners, and they fetch its pending disables of linked keys. The list of
+//! partners is part of the nodes' configuration, so the replication driver decides whom these rules apply to.
+
+use crate::State;
+use crate::model::identity::{Block, IdentityId};
+use crate::model::key::KeyName;
+use crate::model::multi_region::SharedDisable;
+use crate::model::peer_blocks::PeerBlock;
+use crate::model::rows::PeerRegion;
+use crate::multi_region::keys::disables::lacks_any;
+use crate::state::copies::is_known_to_hold;
+use crate::vocabulary::RegionName;
+use std::ops::Bound;
+
+impl State {
+    /// Whether this region blocks the identity, or else the region for which it is standing in.
+    pub fn is_blocked(&self, id: IdentityId, addressed: Option<&RegionName>) -> bool {
+        self.block(&id).is_some()
+            || addressed.is_some_and(|region| self.derived.peer_blocks.contains_key(&(id, region.clone())))
+    }
+
+    /// Whether a partner's block for all regions must be added to this region's list. That happens only when its
+    /// first copy arrives, so a block that this region's operators have removed stays removed.
+    pub fn must_adopt(&self, copy: &PeerBlock) -> bool {
+        self.block(&copy.block.of).is_none()
+            && self
+                .peer_blocks(&copy.region)
+                .all(|held| held.block != copy.block)
+    }
+
+    /// A checksum of this region's blocks, for [`State::has_copies_of_blocks`].
+    pub fn blocks_checksum(&self) -> u64 {
+        checksum(self.blocks().map(|block| &**block))
+    }
+
+    /// Whether this region's copy of a peer's blocks is current.
+    pub fn has_copies_of_blocks(&self, peer: &PeerRegion, blocks_checksum: u64) -> bool {
+        let copies = self
+            .peer_blocks(&peer.name)
+            .filter(|copy| copy.incarnation == peer.incarnation);
+        checksum(copies.map(|copy| &copy.block)) == blocks_checksum
+    }
+
+    /// The pending disables of the keys that `partner` has a copy of, in order of key name.
+    pub fn pending_disables(
+        &self,
+        partner: &RegionName,
+        after: Option<KeyName>,
+    ) -> impl Iterator<Item = (KeyName, &[SharedDisable])> {
+        let start = after.map_or(Bound::Unbounded, Bound::Excluded);
+        let names = self.derived.pending_disables.range((start, Bound::Unbounded));
+        names.filter_map(move |name| Some((*name, self.disables_of(name, partner)?)))
+    }
+
+    /// Whether this region must apply a disable that `partner` reports.
+    pub fn lacks_disable(&self, partner: &RegionName, key: &KeyName, reported: &[SharedDisable]) -> bool {
+        self.disables_of(key, partner)
+            .is_some_and(|known| lacks_any(self, known, reported))
+    }
+
+    /// Returns `None` unless the key is linked here and has a copy in `partner`.
+    fn disables_of(&self, name: &KeyName, partner: &RegionName) -> Option<&[SharedDisable]> {
+        let key = self.key(name)?;
+        is_known_to_hold(key.multi_region.as_deref()?, partner).then_some(&key.link_in_force()?.disables)
+    }
+
+    /// Whether a failover has left keys or identities here that do not follow `partner` yet. This region refuses
+    /// their records until it has reported its own versions, so the partner may not count them as pending.
+    pub fn awaits_successor(&self, partner: &RegionName) -> bool {
+        self.generation() > 0 && (!self.has_settled() || self.has_homes_to_take(partner))
+    }
+}
+
+/// Every new or replaced block has a new time, so it changes the sum.
+fn checksum<'a>(blocks: impl Iterator<Item = &'a Block>) -> u64 {
+    blocks.fold(0, |sum, block| sum.wrapping_add(block.since.0))
+}

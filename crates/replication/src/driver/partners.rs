@@ -1,0 +1,253 @@
+//! Exchanges revocations with the stand-in partners in heartbeats, and tracks whether this region may lack any.
+//! [`kms_domain::recovery::partners`] has the rules.
+
+use std::collections::BTreeMap;
+use std::sync::{Mutex, PoisonError};
+use std::time::Duration;
+
+use kms_domain::feature_level::PEER_BLOCKS_LEVEL;
+use kms_domain::model::command::DisableLinkedKey;
+use kms_domain::model::key::KeyName;
+use kms_domain::model::multi_region::{RecordId, SharedDisable};
+use kms_domain::model::rows::PeerRegion;
+use kms_domain::vocabulary::{RegionName, Timestamp};
+use kms_domain::{Command, State};
+use kms_proto::internal::replication::v1 as pb;
+use tokio::time::Instant;
+
+use super::catch_up::is_behind;
+use super::council::propose;
+use super::{Handle, Shared, break_glass};
+use crate::key_name::{decode_key_name, encode_key_name};
+use crate::local_region::LocalRegion;
+use crate::recovery::peer_log_positions::PeerLogPosition;
+
+const DISABLES_PER_PAGE: usize = 32;
+
+/// How far a reported disable may lie in the future. This tolerates wrong clocks, but always leaves room for a later one.
+const DISABLE_AHEAD_DAYS_MAX: u32 = 36_500;
+
+/// How long a partner's blocks or disables may be missing before status reports it.
+const LAG_MAX: Duration = Duration::from_secs(15);
+
+/// The longest time that a response waits for the partners to receive its change.
+const SHARING_WAIT_MAX: Duration = Duration::from_secs(2);
+
+/// A peer whose heartbeats have failed for this long counts as unreachable.
+const UNREACHABLE_AFTER: Duration = Duration::from_secs(3);
+
+/// The most records in a partner's outbox that one change examines.
+const AWAITED_RECORDS_MAX: usize = 10_000;
+
+/// This node's view of one partner.
+#[derive(Default)]
+pub(super) struct Partner {
+    /// Whether the last catch-up with it failed, and no heartbeat has made up for that.
+    pub(super) is_unchecked: bool,
+    /// Since when its heartbeats have shown blocks or disables that are missing here.
+    lagging_since: Option<Instant>,
+    /// The digests of both sides' newest resolutions when they were last compared.
+    pub(super) compared: Option<([u8; 32], Vec<u8>)>,
+    /// The digest of this region's resolution that the partner has superseded by break-glass.
+    pub(super) superseded: Option<[u8; 32]>,
+}
+
+/// The configured partners, which need not be paired yet.
+pub(super) struct Partners(BTreeMap<RegionName, Mutex<Partner>>);
+
+impl Partners {
+    pub(super) fn load(local: &dyn LocalRegion, names: Vec<RegionName>) -> Self {
+        let partners = names.into_iter().map(|name| {
+            let partner = Partner {
+                superseded: PeerLogPosition::load(local, &name).superseded(),
+                ..Partner::default()
+            };
+            (name, Mutex::new(partner))
+        });
+        Self(partners.collect())
+    }
+
+    pub(super) fn contains(&self, region: &RegionName) -> bool {
+        self.0.contains_key(region)
+    }
+
+    /// Returns `None` if the region is not a partner.
+    pub(super) fn update<T>(&self, region: &RegionName, update: impl FnOnce(&mut Partner) -> T) -> Option<T> {
+        Some(update(
+            &mut self.0.get(region)?.lock().unwrap_or_else(PoisonError::into_inner),
+        ))
+    }
+
+    pub(super) fn superseded(&self, region: &RegionName) -> Option<[u8; 32]> {
+        self.update(region, |partner| partner.superseded)?
+    }
+}
+
+impl Handle {
+    /// Whether a peer is a stand-in partner.
+    pub fn is_partner(&self, peer: &RegionName) -> bool {
+        self.shared.partners.contains(peer)
+    }
+
+    /// Whether a peer may respond: it is not declared lost, and its heartbeats have not been failing for seconds. A failure
+    /// of the first heartbeat is not enough, because that tries only one of the peer's nodes.
+    pub fn may_reach(&self, peer: &RegionName) -> bool {
+        let has_failed = self
+            .heartbeat(peer)
+            .is_some_and(|last| last.problem.is_some() && last.silent_for >= UNREACHABLE_AFTER);
+        !has_failed && !self.shared.region.state().is_lost(peer)
+    }
+
+    /// Returns the partners that may have revocations which this region lacks.
+    pub fn unchecked_partners(&self, state: &State) -> Vec<String> {
+        let is_unchecked = |partner: &mut Partner| {
+            partner.is_unchecked
+                || partner
+                    .lagging_since
+                    .is_some_and(|since| since.elapsed() >= LAG_MAX)
+        };
+        state
+            .peers()
+            .filter(|peer| self.shared.partners.update(&peer.name, is_unchecked) == Some(true))
+            .map(|peer| peer.name.to_string())
+            .collect()
+    }
+
+    /// Waits briefly until the reachable partners have a committed change: that of the linked `key`, or else of
+    /// identities. The change may be a revocation, so it succeeds without them.
+    pub async fn await_partners(&self, key: Option<KeyName>, deadline: Instant) {
+        let region = &self.shared.region;
+        let now = Instant::now();
+        let deadline = now + SHARING_WAIT_MAX.min(deadline.saturating_duration_since(now) / 2);
+        let mut awaited = self.awaited_records(&region.state(), key);
+        while !awaited.is_empty() && Instant::now() < deadline {
+            let next_index = region.applied_index() + 1;
+            let state = region.state();
+            let is_pending = key
+                .and_then(|key| state.key(&key)?.link())
+                .is_some_and(|link| link.is_disable_pending);
+            awaited.retain(|(partner, record)| {
+                is_pending
+                    || state
+                        .outbox_row(partner, record)
+                        .is_some_and(|row| row.refusal.is_none())
+            });
+            if awaited.is_empty() || region.state_at(next_index, deadline).await.is_err() {
+                return;
+            }
+        }
+    }
+
+    fn awaited_records(&self, state: &State, key: Option<KeyName>) -> Vec<(RegionName, RecordId)> {
+        let mut awaited = Vec::new();
+        for peer in state
+            .peers()
+            .filter(|peer| self.is_partner(&peer.name) && self.may_reach(&peer.name))
+        {
+            let records: Vec<RecordId> = match key {
+                Some(key) => vec![key.into()],
+                None => state
+                    .outbox_of(&peer.name, None)
+                    .take(AWAITED_RECORDS_MAX)
+                    .map(|row| row.record)
+                    .filter(|record| matches!(record, RecordId::Identity(_)))
+                    .collect(),
+            };
+            awaited.extend(records.into_iter().map(|record| (peer.name.clone(), record)));
+        }
+        awaited
+    }
+
+    /// Returns this region's part of the response to a partner's heartbeat.
+    pub(crate) fn revocations_for(
+        &self,
+        state: &State,
+        peer: &RegionName,
+        request: &pb::GreetRequest,
+    ) -> Option<pb::Revocations> {
+        self.is_partner(peer).then(|| pb::Revocations {
+            blocks_checksum: state.blocks_checksum(),
+            disables: state
+                .pending_disables(peer, decode_key_name(request.disables_after.as_ref()))
+                .take(DISABLES_PER_PAGE)
+                .map(|(key, disables)| pb::PendingDisable {
+                    key: Some(encode_key_name(&key)),
+                    times: disables
+                        .iter()
+                        .map(|disable| (disable.region.to_string(), disable.at.0))
+                        .collect(),
+                })
+                .collect(),
+        })
+    }
+}
+
+/// Returns the cursor for the page of pending disables after this response, if there may be one.
+pub(super) fn next_cursor(response: &pb::GreetResponse) -> Option<pb::KeyName> {
+    response
+        .revocations
+        .as_ref()?
+        .disables
+        .get(DISABLES_PER_PAGE - 1)?
+        .key
+        .clone()
+}
+
+/// Processes a partner's heartbeat response, and proposes the disables in it if `proposes` is set. Returns whether this
+/// region now has the blocks and disables that the response shows.
+pub(super) async fn follow(
+    shared: &Shared,
+    peer: &PeerRegion,
+    response: &pb::GreetResponse,
+    proposes: bool,
+) -> bool {
+    let mut is_current = break_glass::examine(shared, peer, response).await.is_ok();
+    let state = shared.region.state();
+    if let Some(revocations) = &response.revocations {
+        is_current &= !state.has_level(PEER_BLOCKS_LEVEL)
+            || state.has_copies_of_blocks(peer, revocations.blocks_checksum);
+        let latest = (shared.clock)().plus_days(DISABLE_AHEAD_DAYS_MAX);
+        let missing: Vec<DisableLinkedKey> = (revocations.disables.iter())
+            .filter_map(decode_disable)
+            .filter(|command| command.reported.iter().all(|disable| disable.at <= latest))
+            .filter(|command| state.lacks_disable(&peer.name, &command.key, &command.reported))
+            .collect();
+        is_current &= missing.is_empty() || (proposes && disable(shared, &peer.name, missing).await);
+    }
+    let has_made_up = is_current
+        && shared.partners.update(&peer.name, |partner| partner.is_unchecked) == Some(true)
+        && next_cursor(response).is_none()
+        && !is_behind(&state, response)
+        && !state.awaits_successor(&peer.name);
+    shared.partners.update(&peer.name, |partner| {
+        partner.is_unchecked &= !has_made_up;
+        partner.lagging_since = (!is_current).then(|| partner.lagging_since.unwrap_or_else(Instant::now));
+    });
+    is_current
+}
+
+fn decode_disable(pending: &pb::PendingDisable) -> Option<DisableLinkedKey> {
+    let reported = pending.times.iter().map(|(region, at)| {
+        Some(SharedDisable {
+            region: region.parse().ok()?,
+            at: Timestamp(*at),
+        })
+    });
+    Some(DisableLinkedKey {
+        key: decode_key_name(pending.key.as_ref())?,
+        reported: reported.collect::<Option<_>>()?,
+    })
+}
+
+/// Returns whether all keys were disabled.
+async fn disable(shared: &Shared, partner: &RegionName, commands: Vec<DisableLinkedKey>) -> bool {
+    for command in commands {
+        let (key, command) = (command.key, Command::DisableLinkedKey(command));
+        if let Err(error) = propose(shared, command, Instant::now() + shared.limits.region_timeout).await {
+            tracing::warn!(%partner, %key, %error, "failed to disable a linked key that the partner has disabled");
+            return false;
+        }
+        tracing::info!(%partner, %key, "disabled a linked key that the partner has disabled");
+    }
+    true
+}
