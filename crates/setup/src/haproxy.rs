@@ -4,7 +4,10 @@
 //! that are still trying to reach it, so each failing node could cost an attempt. After a failure, connections
 //! therefore wait in the frontend, where they belong to no node, until the health checks have settled.
 
-use crate::topology::{Balancer, Endpoint, Listener, Topology, host_and_port};
+mod checks;
+
+use crate::topology::{Balancer, Endpoint, Listener, Topology};
+use checks::{Server, check_backends, checked_servers, servers};
 use std::fmt::Write as _;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
@@ -12,6 +15,16 @@ const GLOBAL: &str = "\
 # Written by `kmsctl setup`, which overwrites it. See docs/operations/load-balancer.md.
 global
     log stdout format short daemon notice
+    # After a reload, the old process no longer checks the nodes, so it keeps connections only to finish their calls.
+    hard-stop-after 5s
+    set-var proc.started date
+";
+
+/// Debian's package creates these folders and the user.
+const PRODUCTION: &str = "    chroot /var/lib/haproxy
+    stats socket /run/haproxy/admin.sock mode 660 level admin
+    user haproxy
+    group haproxy
 ";
 
 const DEFAULTS: &str = "
@@ -33,8 +46,8 @@ defaults
     timeout server 1h
     timeout client-fin 10s
     option tcpka
-    option httpchk GET /readyz/keys
-    default-server check inter 500ms fall 2 rise 20 on-marked-down shutdown-sessions
+    option tcp-check
+    default-server check inter 500ms fall 2 rise 2 on-marked-down shutdown-sessions
     # The balancer also starts if a lost region's names do not resolve.
     default-server send-proxy-v2 init-addr libc,none
 ";
@@ -48,7 +61,7 @@ pub(crate) fn haproxy_config(
 ) -> anyhow::Result<String> {
     let mut text = GLOBAL.to_owned();
     if !topology.is_development() {
-        text += "    user haproxy\n    group haproxy\n";
+        text += PRODUCTION;
     }
     text += DEFAULTS;
     if let Some(source) = balancer.source {
@@ -62,17 +75,71 @@ pub(crate) fn haproxy_config(
     };
     let bind = endpoint.bind.unwrap_or(default_bind);
 
-    let own = servers(topology, region, Listener::Http)?;
-    let url = endpoint.url();
-    let address = SocketAddr::new(bind, endpoint.port());
+    let address = |port| SocketAddr::new(bind, port);
+    write_https(
+        &mut text,
+        topology,
+        region,
+        address(endpoint.port()),
+        &endpoint.url(),
+    )?;
+
+    let grpc = (
+        "grpc",
+        Listener::Client,
+        endpoint.grpc_port(),
+        "gRPC calls name no region, so they never go to a stand-in.",
+    );
+    let kmip = (
+        "kmip",
+        Listener::Kmip,
+        endpoint.kmip_port(),
+        "A stand-in may lack a KMIP object, and its client might then create a new key.",
+    );
+    for (name, listener, port, comment) in std::iter::once(grpc).chain(topology.kmip.then_some(kmip)) {
+        writeln!(
+            text,
+            "
+# {comment}
+listen {region}-{name}
+    bind {}
+    tcp-request inspect-delay 4s
+    tcp-request content accept if {{ nbsrv({region}-{name}) eq 0 }} WAIT_END
+{}",
+            address(port),
+            checked_servers(topology, region, region, listener)?
+        )?;
+    }
+    Ok(text + &check_backends(topology, region)?)
+}
+
+/// Writes the sections for AWS clients.
+fn write_https(
+    text: &mut String,
+    topology: &Topology,
+    region: &str,
+    address: SocketAddr,
+    url: &str,
+) -> anyhow::Result<()> {
+    let own = servers(topology, region, region, Listener::Http)?;
     let again = format!("abns@concord-{address}");
     let choice = choice_of_node(&own);
     let minority = own.len() / 2;
-    let counts = format!(
-        "    tcp-request content set-var(sess.ready) nbsrv({region}-grpc)
+    let mut conditions = format!(
+        "    tcp-request content set-var(sess.ready) nbsrv({region}-nodes-of-{region})
     acl has_nodes var(sess.ready) -m int gt 0
-    acl just_lost_node nbsrv({region}-recent),sub(sess.ready) gt 0"
+    acl just_lost_node nbsrv({region}-recent),sub(sess.ready) gt 0
+    # A condition on the date itself would wait for the date to change.
+    tcp-request content set-var(sess.uptime) date,sub(proc.started)
+    acl is_starting var(sess.uptime) -m int lt 5
+    tcp-request content accept if {{ nbsrv({region}-https) eq 0 }} WAIT_END"
     );
+    for stand_in in topology.stand_ins_of(region) {
+        write!(
+            conditions,
+            "\n    tcp-request content accept if is_starting has_nodes {{ nbsrv({region}-{region}-lost-at-{stand_in}) gt 0 }} WAIT_END"
+        )?;
+    }
 
     writeln!(
         text,
@@ -82,12 +149,12 @@ frontend {region}
     bind {address}
     bind {again} accept-proxy name again
     acl was_refused so_name -m str again
-    # After a failure, connections wait until the checks have found every failed node.
+    # Connections wait while no node is ready, and until the checks have found every failed or outdated node.
     tcp-request inspect-delay 2s
-{counts}
+{conditions}
     tcp-request content accept if was_refused WAIT_END
     tcp-request content accept if has_nodes just_lost_node WAIT_END
-    use_backend {region}-first-try if has_nodes !just_lost_node !was_refused
+    use_backend {region}-first-try if has_nodes !just_lost_node !was_refused !is_starting
     default_backend {region}-https
 
 # If the chosen node does not accept a connection, it returns to the frontend.
@@ -97,7 +164,7 @@ backend {region}-first-try
     server again {again} no-check"
     )?;
     for server in &own {
-        writeln!(text, "    {} weight 0", server.tracking(region))?;
+        writeln!(text, "    {} weight 0", server.tracking)?;
     }
 
     writeln!(
@@ -106,7 +173,7 @@ backend {region}-first-try
 backend {region}-https
     # Nodes stay ready for three seconds after they have lost their majority, so connections wait for that too.
     tcp-request inspect-delay 2500ms
-{counts}
+{conditions}
     tcp-request content accept if has_nodes just_lost_node {{ var(sess.ready) -m int le {minority} }} WAIT_END
 {choice}"
     )?;
@@ -114,45 +181,15 @@ backend {region}-https
         writeln!(
             text,
             "    {} on-marked-up shutdown-backup-sessions",
-            server.checked()
+            server.tracking
         )?;
     }
     for stand_in in topology.stand_ins_of(region) {
-        for server in servers(topology, stand_in, Listener::Http)? {
-            writeln!(text, "    {} backup", server.checked())?;
+        for server in servers(topology, region, stand_in, Listener::Http)? {
+            writeln!(text, "    {} backup", server.tracking)?;
         }
     }
-
-    writeln!(
-        text,
-        "\n# gRPC calls name no region, so they never go to a stand-in.\nlisten {region}-grpc\n    bind {}",
-        SocketAddr::new(bind, endpoint.grpc_port())
-    )?;
-    for server in servers(topology, region, Listener::Client)? {
-        writeln!(text, "    {}", server.tracking(region))?;
-    }
-
-    if topology.kmip {
-        writeln!(
-            text,
-            "\n# A stand-in may lack a KMIP object, and its client might then create a new key.\n\
-             listen {region}-kmip\n    bind {}",
-            SocketAddr::new(bind, endpoint.kmip_port())
-        )?;
-        for server in servers(topology, region, Listener::Kmip)? {
-            writeln!(text, "    {}", server.tracking(region))?;
-        }
-    }
-
-    writeln!(
-        text,
-        "\n# Carries no calls. Its slower checks count the nodes that were ready a few seconds ago.\n\
-         backend {region}-recent"
-    )?;
-    for server in &own {
-        writeln!(text, "    {} fall 10 rise 22", server.checked())?;
-    }
-    Ok(text)
+    Ok(())
 }
 
 /// Returns rules that choose a node by the caller's address, or else the next node that is ready.
@@ -165,45 +202,4 @@ fn choice_of_node(servers: &[Server]) -> String {
         .iter()
         .map(|Server { name, .. }| format!("    use-server {name} if TRUE"));
     by_address.chain(from_start).collect::<Vec<_>>().join("\n")
-}
-
-/// A destination of connections.
-struct Server {
-    name: String,
-    address: String,
-    probes_port: u16,
-}
-
-impl Server {
-    /// Returns a `server` line with its own health check.
-    fn checked(&self) -> String {
-        format!("server {} {} port {}", self.name, self.address, self.probes_port)
-    }
-
-    /// Returns a `server` line that follows the check in the region's main backend.
-    fn tracking(&self, region: &str) -> String {
-        let Self { name, address, .. } = self;
-        format!("server {name} {address} no-check track {region}-https/{name}")
-    }
-}
-
-/// Returns a server for each node of a region, or one for its Service on Kubernetes.
-fn servers(topology: &Topology, region: &str, listener: Listener) -> anyhow::Result<Vec<Server>> {
-    let mut servers = Vec::new();
-    for node in topology.nodes_of(region)? {
-        let probes_port = node.port(Listener::Probes);
-        if let Some(service) = topology.service_host_of(&node) {
-            return Ok(vec![Server {
-                name: region.to_owned(),
-                address: host_and_port(&service, node.port(listener)),
-                probes_port,
-            }]);
-        }
-        servers.push(Server {
-            name: format!("{region}.{}", node.id),
-            address: node.address(listener),
-            probes_port,
-        });
-    }
-    Ok(servers)
 }

@@ -1,6 +1,9 @@
 //! Applications with default settings keep working through the HAProxy configuration of `kmsctl setup`, over TLS.
 
 mod applications;
+mod caller;
+mod maintenance;
+mod revocations;
 mod site;
 
 use anyhow::{Context, ensure};
@@ -9,7 +12,7 @@ use kms_harness::namespace::isolated;
 use kms_harness::summary::{figure, skipped};
 use kms_harness::test_cluster::NODES_AT_ONCE;
 use nix::sys::signal::Signal;
-use site::Site;
+use site::{Layout, Site};
 use std::time::{Duration, Instant};
 
 const GUARANTEE: &str = "one endpoint";
@@ -49,14 +52,17 @@ enum Region {
     StandIn,
 }
 
-fn has_tools() -> bool {
+/// Runs a test in its own network namespace. A stalled machine can fail the health checks of both regions, so no other
+/// cluster runs beside it.
+async fn alone(body: impl AsyncFnOnce() -> anyhow::Result<()>) -> anyhow::Result<()> {
     let missing = ["CONCORD_HAPROXY", "CONCORD_PYTHON", "CONCORD_NODE_MODULES"]
         .into_iter()
         .find(|name| std::env::var_os(name).is_none());
     if let Some(name) = missing {
         skipped(GUARANTEE, &format!("{name} is not set"));
+        return Ok(());
     }
-    missing.is_none()
+    isolated(NODES_AT_ONCE.into(), body).await
 }
 
 /// Repeats a command of the applications until `region` has served it without a failed call.
@@ -106,14 +112,10 @@ fn ensure_no_failures(fault: &str, outage: &Report, recovery: &Report) -> anyhow
     Ok(())
 }
 
-/// A stalled machine can fail the health checks of both regions, so no other cluster runs beside this one.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn applications_and_source_ip_rules_follow_the_balancer() -> anyhow::Result<()> {
-    if !has_tools() {
-        return Ok(());
-    }
-    isolated(NODES_AT_ONCE.into(), async || {
-        let mut site = Site::start(1).await?;
+    alone(async || {
+        let mut site = Site::start(Layout::TWO_SITES).await?;
         let mut applications = Applications::start(&site, &CREDENTIALS)?;
         site.check_source_ip("AccessDeniedException").await?;
         warm_up(&site, &mut applications).await?;
@@ -135,11 +137,8 @@ async fn applications_and_source_ip_rules_follow_the_balancer() -> anyhow::Resul
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "long tier"]
 async fn no_call_fails_in_any_fault_or_recovery() -> anyhow::Result<()> {
-    if !has_tools() {
-        return Ok(());
-    }
-    isolated(5, async || {
-        let mut site = Site::start(3).await?;
+    alone(async || {
+        let mut site = Site::start(Layout::THREE_NODES).await?;
         let mut applications = Applications::start(&site, &CREDENTIALS)?;
         warm_up(&site, &mut applications).await?;
         for fault in [

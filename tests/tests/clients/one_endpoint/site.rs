@@ -15,6 +15,7 @@ use nix::sys::signal::Signal;
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::ops::RangeInclusive;
+use std::os::unix::process::CommandExt;
 use std::path::Path;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -24,28 +25,59 @@ pub(super) const ENDPOINT_PORT: u16 = 8443;
 const ISSUER_PORT: u16 = 9443;
 const STAND_IN_BASE: u16 = 7210;
 const THIRD_REGION_BASE: u16 = 7310;
+/// The group id of the nodes of us-east-1, by which the packet filter recognizes their connections.
+const ADDRESSED_GROUP: u32 = 7100;
 
 // The listeners' offsets from a node's base port.
+const ADMIN: u16 = 2;
 const RAFT: u16 = 3;
 const REPLICATION: u16 = 4;
 const METRICS: u16 = 5;
-const HTTP: u16 = 6;
-const PROBES: u16 = 7;
+pub(super) const HTTP: u16 = 6;
+pub(super) const PROBES: u16 = 7;
+
+#[derive(Clone, Copy)]
+pub(super) struct Layout {
+    /// The number of nodes of us-east-1.
+    pub(super) nodes: u16,
+    /// Whether a third region provides a majority.
+    pub(super) has_third_region: bool,
+    /// The setting `forward_plaintexts`.
+    pub(super) forwards: bool,
+}
+
+impl Layout {
+    pub(super) const TWO_SITES: Self = Self {
+        nodes: 1,
+        has_third_region: false,
+        forwards: false,
+    };
+    pub(super) const THREE_SITES: Self = Self {
+        has_third_region: true,
+        ..Self::TWO_SITES
+    };
+    pub(super) const THREE_NODES: Self = Self {
+        nodes: 3,
+        has_third_region: true,
+        forwards: true,
+    };
+}
 
 pub(super) struct Site {
+    forwards: bool,
     /// The node ids of us-east-1.
     ids: RangeInclusive<u16>,
     /// The other regions, each with the base port of its only node.
     peers: Vec<(&'static str, u16)>,
     key_arn: String,
     account: Program,
-    haproxy: Option<Child>,
+    /// The current HAProxy process is the last.
+    haproxy: Vec<Child>,
     scratch: Scratch,
 }
 
 impl Site {
-    /// Starts us-east-1 with this many nodes. With several, a third region provides a majority for its restore.
-    pub(super) async fn start(nodes: u16) -> anyhow::Result<Self> {
+    pub(super) async fn start(layout: Layout) -> anyhow::Result<Self> {
         ensure!(namespace::is_inside(), "the site needs its own network namespace");
         let scratch = Scratch::new("one-endpoint")?;
         let mut account = python_command("one_endpoint_account.py")?;
@@ -54,31 +86,30 @@ impl Site {
             .env("AWS_CONFIG_FILE", "prod/aws/config")
             .env("AWS_SHARED_CREDENTIALS_FILE", "prod/aws/credentials");
         let mut site = Self {
-            ids: 1..=nodes,
+            forwards: layout.forwards,
+            ids: 1..=layout.nodes,
             peers: vec![("eu-west-1", STAND_IN_BASE)],
             key_arn: String::new(),
             account: Program::start(&mut account, scratch.path())?,
-            haproxy: None,
+            haproxy: Vec::new(),
             scratch,
         };
-        if nodes > 1 {
+        if layout.has_third_region {
             site.peers.push(("ap-southeast-1", THIRD_REGION_BASE));
         }
         site.account.run("ready").await?;
         site.generate().await?;
+        site.run(&format!(
+            "'{}' -c -dW -f prod/us-east-1/haproxy.cfg",
+            std::env::var("CONCORD_HAPROXY")?
+        ))
+        .await?;
         site.start_nodes()?;
         site.run("kmsctl setup apply topology.toml --out prod").await?;
 
-        let created = site
-            .run("kmsctl --timeout 60s --output json keys create --replica eu-west-1")
-            .await?;
-        let key: serde_json::Value = serde_json::from_str(&created)?;
-        let arn = key["KeyMetadata"]["Arn"].as_str().context(created)?;
-        site.retry(&format!("kmsctl replication link {arn} --yes"))
-            .await?;
-        site.start_haproxy()?;
-        site.account.run(&format!("create {arn}")).await?;
-        arn.clone_into(&mut site.key_arn);
+        site.key_arn = site.create_linked_key().await?;
+        site.start_haproxy("prod")?;
+        site.account.run(&format!("create {}", site.key_arn)).await?;
         site.heal().await?;
         Ok(site)
     }
@@ -87,16 +118,20 @@ impl Site {
         let mut topology = format!(
             "cluster = 'prod'
             account = '111122223333'
-            operators = ['alice']
+            operators = ['alice', 'bob']
             home_region = 'us-east-1'
             mode = 'development'
             data_dir = 'data'
             endpoints.us-east-1 = {{ host = 'localhost', port = {ENDPOINT_PORT} }}
             balancer = {{ networks = ['127.0.0.2/32'], source = '127.0.0.2' }}
-            stand_in = {{ regions = ['us-east-1', 'eu-west-1'], guest_sessions = true }}
+            stand_in.regions = ['us-east-1', 'eu-west-1']
+            stand_in.guest_sessions = true
             settings.web_identity = {{ hosts = ['localhost:{ISSUER_PORT}'], ca = '{}/ca.pem' }}\n",
             self.folder().display()
         );
+        if self.forwards {
+            topology += "stand_in.forward_plaintexts = true\n";
+        }
         for id in self.ids.clone() {
             topology += &format!("regions.us-east-1.{id} = '127.0.0.1:{}'\n", self.base(id));
         }
@@ -107,22 +142,54 @@ impl Site {
         self.run("kmsctl setup topology.toml --out prod").await.map(drop)
     }
 
-    fn start_haproxy(&mut self) -> anyhow::Result<()> {
-        let child = programs::command(std::env::var("CONCORD_HAPROXY")?)
-            .args(["-db", "-f", "prod/us-east-1/haproxy.cfg"])
-            .current_dir(self.folder())
-            .stdout(File::create(self.folder().join("haproxy.log"))?)
-            .spawn()?;
-        self.haproxy = Some(child);
+    /// Starts or reloads HAProxy with the file in an output folder of `kmsctl setup`.
+    pub(super) fn start_haproxy(&mut self, out: &str) -> anyhow::Result<()> {
+        let mut command = programs::command(std::env::var("CONCORD_HAPROXY")?);
+        command.args(["-db", "-f", &format!("{out}/us-east-1/haproxy.cfg")]);
+        if let Some(previous) = self.haproxy.last().and_then(Child::id) {
+            command.args(["-sf", &previous.to_string()]);
+        }
+        let log = File::create(
+            self.folder()
+                .join(format!("haproxy-{}.log", self.haproxy.len() + 1)),
+        )?;
+        self.haproxy
+            .push(command.current_dir(self.folder()).stdout(log).spawn()?);
         Ok(())
     }
 
+    /// Waits until the first HAProxy process has exited.
+    pub(super) async fn await_reload(&mut self) -> anyhow::Result<()> {
+        tokio::time::timeout(WITHIN, self.haproxy[0].wait()).await??;
+        Ok(())
+    }
+
+    /// Waits until HAProxy has marked the servers whose names contain `part` as `UP` or `DOWN`.
+    pub(super) async fn await_balancer(&self, part: &str, wanted: &str) -> anyhow::Result<()> {
+        until(&format!("HAProxy to mark {part:?} {wanted}"), WITHIN, || async {
+            let log = fs::read_to_string(self.folder().join(format!("haproxy-{}.log", self.haproxy.len())))?;
+            let states: BTreeMap<&str, &str> = log
+                .lines()
+                .filter_map(|line| line.split_once("Server ")?.1.split_once(" is "))
+                .filter(|(server, _)| server.contains(part))
+                .collect();
+            // Servers start as UP, which is not logged.
+            let is_known = wanted == "UP" || !states.is_empty();
+            ensure!(
+                is_known && states.values().all(|state| state.starts_with(wanted)),
+                "{states:#?}"
+            );
+            Ok(())
+        })
+        .await
+    }
+
     /// Returns a node's base port. Restored nodes take over the ports of the lost ones.
-    fn base(&self, id: u16) -> u16 {
+    pub(super) fn base(&self, id: u16) -> u16 {
         7110 + 10 * (id - self.ids.start())
     }
 
-    fn node(&self, region: &str, id: u16) -> NodeFiles {
+    pub(super) fn node(&self, region: &str, id: u16) -> NodeFiles {
         NodeFiles {
             folder: self.folder().join(format!("prod/{region}/node-{id}")),
         }
@@ -133,11 +200,11 @@ impl Site {
         self.ids.clone().map(|id| self.node("us-east-1", id)).chain(peers)
     }
 
-    fn start_nodes(&self) -> anyhow::Result<()> {
+    pub(super) fn start_nodes(&self) -> anyhow::Result<()> {
         for node in self.nodes() {
             node.signal(Signal::SIGCONT)?;
             if node.running().is_none() {
-                node.start(&binaries()?.kmsd, &[])?;
+                start_node(&node)?;
             }
         }
         Ok(())
@@ -160,8 +227,50 @@ impl Site {
         shell(self.folder(), &script).await
     }
 
-    async fn retry(&self, script: &str) -> anyhow::Result<()> {
-        until(script, WITHIN, || self.run(script)).await.map(drop)
+    pub(super) async fn retry(&self, script: &str) -> anyhow::Result<String> {
+        until(script, WITHIN, || self.run(script)).await
+    }
+
+    /// Waits until `kmsctl status` prints the text.
+    pub(super) async fn reports(&self, text: &str) -> anyhow::Result<()> {
+        self.retry(&format!(
+            "kmsctl status > status || true; cat status >&2; grep -F '{text}' status"
+        ))
+        .await
+        .map(drop)
+    }
+
+    /// Creates a key in us-east-1, and returns its ARN.
+    pub(super) async fn create_key(&self, options: &str) -> anyhow::Result<String> {
+        let created = self
+            .run(&format!(
+                "kmsctl --timeout 60s --output json keys create {options}"
+            ))
+            .await?;
+        let key: serde_json::Value = serde_json::from_str(&created)?;
+        Ok(key["KeyMetadata"]["Arn"].as_str().context(created)?.to_owned())
+    }
+
+    pub(super) async fn create_linked_key(&self) -> anyhow::Result<String> {
+        let arn = self.create_key("--replica eu-west-1").await?;
+        self.retry(&format!("kmsctl replication link {arn} --yes"))
+            .await?;
+        Ok(arn)
+    }
+
+    /// Stops a node of us-east-1 if it runs, starts it, and waits until it is ready.
+    pub(super) async fn restart(&self, id: u16) -> anyhow::Result<()> {
+        let node = self.node("us-east-1", id);
+        node.signal(Signal::SIGTERM)?;
+        node.wait_gone(WITHIN)?;
+        start_node(&node)?;
+        until("the node", WITHIN, || http_get(self.base(id) + PROBES, "/readyz"))
+            .await
+            .map(drop)
+    }
+
+    pub(super) async fn serves_keys(&self, id: u16) -> bool {
+        http_get(self.base(id) + PROBES, "/readyz/keys").await.is_ok()
     }
 
     /// Checks that a Deny on the caller's address fails a call with `code`, and one on the balancer's does not.
@@ -205,14 +314,29 @@ impl Site {
             .try_for_each(|id| self.node("us-east-1", *id).signal(signal))
     }
 
-    /// Drops the packets between us-east-1 and the balancer, and between all regions. Each keeps its quorum.
+    /// Drops the packets between us-east-1 and everything else. It keeps its quorum.
     pub(super) async fn cut_off(&self) -> anyhow::Result<()> {
         let own = self
             .ids
             .clone()
-            .flat_map(|id| [HTTP, PROBES, REPLICATION].map(|offset| self.base(id) + offset));
-        self.drop_packets(own.chain(self.peers.iter().map(|(_, base)| base + REPLICATION)))
-            .await
+            .flat_map(|id| [ADMIN, HTTP, PROBES].map(|offset| self.base(id) + offset));
+        self.drop_packets(own).await?;
+        self.cut_links().await
+    }
+
+    /// Drops the packets between us-east-1 and its peers.
+    pub(super) async fn cut_links(&self) -> anyhow::Result<()> {
+        self.drop_packets(self.ids.clone().map(|id| self.base(id) + REPLICATION))
+            .await?;
+        for (_, base) in &self.peers {
+            let port = base + REPLICATION;
+            self.run(&format!(
+                "nft 'add chain inet site links {{ type filter hook output priority 0; }}; \
+                 add rule inet site links meta skgid {ADDRESSED_GROUP} tcp dport {port} drop'"
+            ))
+            .await?;
+        }
+        Ok(())
     }
 
     /// Drops the packets between the nodes of us-east-1.
@@ -221,14 +345,26 @@ impl Site {
             .await
     }
 
-    async fn drop_packets(&self, ports: impl Iterator<Item = u16>) -> anyhow::Result<()> {
-        let ports = ports.map(|port| port.to_string()).collect::<Vec<_>>().join(", ");
-        let script = format!(
-            "nft 'add chain inet site drops {{ type filter hook input priority 0; }}; \
-             add rule inet site drops tcp dport {{ {ports} }} drop; \
-             add rule inet site drops tcp sport {{ {ports} }} drop'"
-        );
-        self.run(&script).await.map(drop)
+    pub(super) async fn drop_packets(&self, ports: impl IntoIterator<Item = u16>) -> anyhow::Result<()> {
+        let ports = ports
+            .into_iter()
+            .map(|port| port.to_string())
+            .collect::<Vec<_>>()
+            .join(", ");
+        self.drop_matching(&[
+            &format!("tcp dport {{ {ports} }}"),
+            &format!("tcp sport {{ {ports} }}"),
+        ])
+        .await
+    }
+
+    /// Drops the packets that match any of these nftables expressions.
+    pub(super) async fn drop_matching(&self, expressions: &[&str]) -> anyhow::Result<()> {
+        let mut script = "add chain inet site drops { type filter hook input priority 0; }".to_owned();
+        for expression in expressions {
+            script += &format!("; add rule inet site drops {expression} drop");
+        }
+        self.run(&format!("nft '{script}'")).await.map(drop)
     }
 
     /// Ends all faults, and waits until HAProxy uses every node.
@@ -236,22 +372,10 @@ impl Site {
         self.run("nft 'add table inet site; flush table inet site'")
             .await?;
         self.start_nodes()?;
-        until("HAProxy to use every node", WITHIN, || async {
-            for id in self.ids.clone() {
-                http_get(self.base(id) + PROBES, "/readyz/keys").await?;
-            }
-            let log = fs::read_to_string(self.folder().join("haproxy.log"))?;
-            let states: BTreeMap<&str, &str> = log
-                .lines()
-                .filter_map(|line| line.split_once("Server ")?.1.split_once(" is "))
-                .collect();
-            ensure!(
-                states.values().all(|state| state.starts_with("UP")),
-                "{states:#?}"
-            );
-            Ok(())
-        })
-        .await
+        for base in self.ids.clone().map(|id| self.base(id)).chain([STAND_IN_BASE]) {
+            until("the node", WITHIN, || http_get(base + PROBES, "/readyz/keys")).await?;
+        }
+        self.await_balancer("", "UP").await
     }
 
     /// Follows docs/runbooks/lost-disks.md until us-east-1 runs on new nodes, and is fenced.
@@ -289,6 +413,7 @@ impl Site {
         }
         self.retry("kmsctl -c eu-west-1 disaster readmit us-east-1 --reason test --yes")
             .await
+            .map(drop)
     }
 }
 
@@ -299,6 +424,20 @@ impl Drop for Site {
             drop(node.signal(Signal::SIGKILL).and_then(|()| node.wait_gone(WITHIN)));
         }
     }
+}
+
+fn start_node(node: &NodeFiles) -> anyhow::Result<()> {
+    let mut command = std::process::Command::new(binaries()?.kmsd);
+    if node
+        .folder
+        .parent()
+        .is_some_and(|region| region.ends_with("us-east-1"))
+    {
+        command.gid(ADDRESSED_GROUP);
+    }
+    let log = File::options().create(true).append(true).open(node.log())?;
+    command.stdout(log.try_clone()?).stderr(log);
+    node.start_by(command).map(drop)
 }
 
 /// Returns the whole response, or fails unless its status is 200.

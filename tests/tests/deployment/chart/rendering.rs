@@ -187,7 +187,8 @@ async fn balancer_and_own_settings_reach_the_pods() -> anyhow::Result<()> {
     run(folder, &binaries()?.kmsd, "check-config --config kmsd.toml").await?;
     let haproxy = fs::read_to_string(folder.join("prod/us-east-1/haproxy.cfg"))?;
     ensure!(
-        haproxy.contains("server us-east-1 kms.us.example.com:7106 port 7107"),
+        haproxy.contains("server us-east-1 kms.us.example.com:7106")
+            && haproxy.contains("chroot /var/lib/haproxy"),
         "{haproxy}"
     );
     scratch.passed();

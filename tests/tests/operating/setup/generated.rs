@@ -44,12 +44,14 @@ async fn shared_host_reaches_certificates_configurations_and_haproxy() -> anyhow
         }
     }
     assert_contains(folder, "operators/bob/kmsctl.toml", "https://kms.test:8443");
-    assert_contains(folder, "us-east-1/haproxy.cfg", "127.0.0.1:7126 port 7127 backup");
     assert_contains(
         folder,
         "us-east-1/haproxy.cfg",
-        "bind 127.0.0.1:5696\n    server us-east-1.1 127.0.0.1:7118",
+        "127.0.0.1:7126 no-check track us-east-1-nodes-of-eu-west-1/eu-west-1.1 backup",
     );
+    for line in ["bind 127.0.0.1:5696", "server us-east-1.1 127.0.0.1:7118"] {
+        assert_contains(folder, "us-east-1/haproxy.cfg", line);
+    }
     assert_contains(
         folder,
         US_CONFIG,
