@@ -110,12 +110,23 @@ pub fn kmip_requests(mut bytes: &[u8]) -> bool {
         .and_then(|header| bytes.split_at_checked(request_length(*header).ok()?))
     {
         let mut batch = Batch::decode(message);
+        let mut has_changed = Vec::new();
         while let Some(request) = batch.next_request() {
+            let is_change = request
+                .as_ref()
+                .is_ok_and(|request| request.operation.is_change());
             let result = request.and_then(|request| server.run(&request, &scopes[0]));
             has_failed |= result.is_err();
+            has_changed.push(is_change && result.is_ok());
             batch.record(result);
         }
         let response = batch.finish(NOW);
+        for (result, has_changed) in response.all(tag::BATCH_ITEM).zip(has_changed) {
+            assert!(
+                !has_changed || result.field(tag::RESPONSE_PAYLOAD).is_ok(),
+                "a change was reported as a failure"
+            );
+        }
         assert_eq!(Item::decode(&response.encode()), Ok(response));
         scopes.reverse();
         bytes = rest;

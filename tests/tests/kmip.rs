@@ -3,6 +3,7 @@
 mod absence;
 mod clients;
 mod isolation;
+mod lifecycle;
 mod limits;
 mod outages;
 mod profiles;

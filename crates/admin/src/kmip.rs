@@ -113,6 +113,7 @@ impl AdminCall {
             operation: KmipOperation::Create,
             version: Version(4),
             id: None,
+            response_bytes_max: usize::MAX,
             payload: requests::create(request.bits, &attributes)
                 .field(tag::REQUEST_PAYLOAD)?
                 .clone(),

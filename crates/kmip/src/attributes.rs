@@ -251,6 +251,11 @@ pub(crate) fn stored<'a>(object: &KmipObject, name: &'a str) -> impl Iterator<It
         })
 }
 
+/// Returns a date that a client has set.
+pub(crate) fn stored_date(object: &KmipObject, name: &str) -> Option<Timestamp> {
+    stored(object, name).find_map(|held| timestamp(&held.value).ok())
+}
+
 fn derive(key: &Key, object: &KmipObject, name: &str, now: Timestamp) -> Option<Value> {
     let content = object.content;
     let has_lifecycle = content.object_type != KmipObjectType::OpaqueObject;

@@ -1,6 +1,9 @@
 //! The operations that change an object's state or attributes.
 
-use crate::attributes::{self, ACTIVATION_DATE, Attribute, DEACTIVATION_DATE, USAGE_MASK, timestamp};
+use crate::attributes::{
+    self, ACTIVATION_DATE, Attribute, DEACTIVATION_DATE, PROCESS_START_DATE, PROTECT_STOP_DATE, USAGE_MASK,
+    timestamp,
+};
 use crate::ttlv::Item;
 use crate::{Failure, Reason, Request, Scope, tag};
 use kms_domain::model::kmip::{ChangeKmipObject, KmipObject, KmipRevocation};
@@ -31,10 +34,11 @@ impl Scope<'_> {
             KmipOperation::Destroy => destroy(&mut object, payload, self.now)?,
             KmipOperation::DeleteAttribute => response.push(delete_attribute(&mut object, payload)?),
             KmipOperation::AddAttribute | KmipOperation::ModifyAttribute => {
-                response.push(set_attribute(&mut object, request)?)
+                response.push(set_attribute(&mut object, request, self.now)?)
             }
             other => return Err(Reason::GeneralFailure.because(format!("{other} does not change an object"))),
         }
+        request.check_response_size(&response)?;
         object.state = object.state_at(self.now);
         Ok((
             ChangeKmipObject {
@@ -71,6 +75,11 @@ fn read_revocation(payload: &Item, created: Timestamp) -> Result<KmipRevocation,
     ])?;
     let reason = payload.field(tag::REVOCATION_REASON)?;
     let code = reason.field(tag::REVOCATION_REASON_CODE)?.enumeration()?;
+    if !matches!(code, 1..=7 | 0x8000_0000..=0x8fff_ffff) {
+        return Err(Reason::InvalidField.because(format!(
+            "the Revocation Reason Code must be 1 to 7 or an extension, not {code}"
+        )));
+    }
     let given = payload.optional(tag::COMPROMISE_OCCURRENCE_DATE, timestamp)?;
     Ok(KmipRevocation {
         code,
@@ -83,6 +92,8 @@ fn read_revocation(payload: &Item, created: Timestamp) -> Result<KmipRevocation,
 
 fn revoke(object: &mut KmipObject, revocation: KmipRevocation, now: Timestamp) -> Result<(), Failure> {
     match object.state {
+        // A client may repeat its report, but the record of the first one is evidence.
+        KmipState::Compromised if COMPROMISES.contains(&revocation.code) => return Ok(()),
         _ if COMPROMISES.contains(&revocation.code) => {
             object.state = KmipState::Compromised;
             object.compromise_date.get_or_insert(now);
@@ -110,7 +121,7 @@ fn destroy(object: &mut KmipObject, payload: &Item, now: Timestamp) -> Result<()
     Ok(())
 }
 
-fn set_attribute(object: &mut KmipObject, request: &Request) -> Result<Item, Failure> {
+fn set_attribute(object: &mut KmipObject, request: &Request, now: Timestamp) -> Result<Item, Failure> {
     request
         .payload
         .allow_only(&[tag::UNIQUE_IDENTIFIER, tag::ATTRIBUTE])?;
@@ -118,6 +129,13 @@ fn set_attribute(object: &mut KmipObject, request: &Request) -> Result<Item, Fai
     match (attribute.name, object.state) {
         (ACTIVATION_DATE, KmipState::PreActive)
         | (DEACTIVATION_DATE, KmipState::PreActive | KmipState::Active) => {}
+        (name @ (PROCESS_START_DATE | PROTECT_STOP_DATE), KmipState::PreActive | KmipState::Active) => {
+            if attributes::stored_date(object, name).is_some_and(|date| date <= now) {
+                return Err(
+                    Reason::PermissionDenied.because(format!("the {name} has passed, so it cannot change"))
+                );
+            }
+        }
         (name, _) => check_changeable(name, object)?,
     }
     if request.operation == KmipOperation::AddAttribute {
@@ -143,7 +161,7 @@ fn delete_attribute(object: &mut KmipObject, payload: &Item) -> Result<Item, Fai
 }
 
 fn check_changeable(name: &str, object: &KmipObject) -> Result<(), Failure> {
-    if attributes::is_derived(name) || name == USAGE_MASK {
+    if attributes::is_derived(name) || matches!(name, USAGE_MASK | PROCESS_START_DATE | PROTECT_STOP_DATE) {
         return Err(Reason::PermissionDenied.because(format!(
             "attribute {name:?} of this {} object is read-only",
             object.state

@@ -1,6 +1,6 @@
 //! Encrypt and Decrypt, with AES-CBC and PKCS#5 padding.
 
-use crate::attributes::{PARAMETERS, PROCESS_START_DATE, PROTECT_STOP_DATE, USAGE_MASK, stored, timestamp};
+use crate::attributes::{PARAMETERS, PROCESS_START_DATE, PROTECT_STOP_DATE, USAGE_MASK, stored, stored_date};
 use crate::ttlv::Item;
 use crate::{Failure, Reason, Request, codes, tag};
 use kms_crypto::CryptoRng;
@@ -59,7 +59,7 @@ fn check_usable(object: &KmipObject, encrypts: bool, now: Timestamp) -> Result<(
         return Err(Reason::IllegalOperation.because("the object is not a symmetric key"));
     }
     let state = object.state_at(now);
-    let date = |name| stored(object, name).find_map(|held| timestamp(&held.value).ok());
+    let date = |name| stored_date(object, name);
     let usage = if encrypts { codes::ENCRYPT } else { codes::DECRYPT };
     let obstacle = if state == KmipState::PreActive || (encrypts && state != KmipState::Active) {
         format!("state, {state},")

@@ -53,7 +53,10 @@ impl NewObject {
         } else {
             SecretBytes::copy_of(draft.read_value(payload)?)
         };
-        draft.finish(value.expose(), scope, now)
+        let new = draft.finish(value.expose(), scope, now)?;
+        // All ids have the same length.
+        request.check_response_size(&new.response(KeyId::multi_region([0; 16])))?;
+        Ok(new)
     }
 
     /// Returns the fields of the Response Payload, once the object is stored under `id`.

@@ -46,12 +46,23 @@ pub struct Request {
     pub id: Option<String>,
     /// The Request Payload.
     pub payload: Item,
+    /// The space that the response message has left for the fields of this request's Response Payload.
+    pub response_bytes_max: usize,
 }
 
 impl Request {
     /// The id of the object, if it has the form of this service's ids.
     pub fn key_id(&self) -> Option<KeyId> {
         self.id.as_ref()?.parse().ok()
+    }
+
+    /// Rejects a change whose response would not fit. The client would otherwise take its success for a failure.
+    pub(crate) fn check_response_size(&self, fields: &[Item]) -> Result<(), Failure> {
+        if fields.iter().map(Item::encoded_len).sum::<usize>() > self.response_bytes_max {
+            return Err(Reason::ResponseTooLarge
+                .because("nothing was changed, because the response would be too large"));
+        }
+        Ok(())
     }
 
     /// Whether this is a Locate without an offset, so that an empty result means that no object matches.
@@ -199,11 +210,13 @@ impl Batch {
                 .or(self.placeholder.as_deref())
                 .map(str::to_owned),
         };
+        let used_bytes = self.response_bytes + result_item(&self.echoed, Ok(Vec::new())).encoded_len();
         Ok(Request {
             operation,
             version: self.version,
             id,
             payload,
+            response_bytes_max: self.response_bytes_max.saturating_sub(used_bytes),
         })
     }
 
