@@ -14,7 +14,8 @@ use kms_domain::model::command::{CreateKmipObject, NewMaterial};
 use kms_domain::model::key::{Key, KeyName, WrappedMaterial};
 use kms_domain::vocabulary::{Incarnation, KmipOperation, KmipScope, MaterialId};
 use kms_kmip::requests::{
-    cbc, create, item, message, name, register_opaque, register_secret, revocation_reason, text_attribute,
+    cbc, create, gcm, item, message, name, register_opaque, register_opaque_key, register_secret,
+    revocation_reason, text_attribute,
 };
 use kms_kmip::ttlv::Item;
 use kms_kmip::{Batch, Failure, NewObject, Reason, Request, Scope, Version, request_length, tag};
@@ -140,6 +141,7 @@ pub fn seeds() -> Vec<Seed> {
         create(256, &[name("master")]),
         item(KmipOperation::Activate, []),
         item(KmipOperation::Encrypt, [cbc(), tag::DATA.bytes(b"data")]),
+        item(KmipOperation::Encrypt, [gcm(), tag::DATA.bytes(b"data")]),
         item(KmipOperation::AddAttribute, [text_attribute("x-host", "a")]),
         item(KmipOperation::ModifyAttribute, [name("old")]),
         item(
@@ -152,6 +154,12 @@ pub fn seeds() -> Vec<Seed> {
         item(KmipOperation::Query, [tag::QUERY_FUNCTION.enumeration(1)]),
         register_secret(b"password", &[name("old")]),
         register_opaque(b"opaque", &[]),
+        register_opaque_key(b"passphrase"),
+        item(KmipOperation::Get, []),
+        item(
+            KmipOperation::Locate,
+            [tag::TEMPLATE_ATTRIBUTE.structure([name("old")])],
+        ),
         item(
             KmipOperation::Get,
             [tag::UNIQUE_IDENTIFIER.text(multi_region_key(1).key_id.to_string())],

@@ -2,6 +2,7 @@
 
 use crate::wrap::{MaterialContext, WrappingKey};
 use crate::{CryptoError, SecretBytes};
+use aws_lc_rs::aead::{AES_128_GCM, AES_192_GCM, AES_256_GCM, Aad, LessSafeKey, Nonce, UnboundKey};
 use aws_lc_rs::cipher::{
     AES_128, AES_192, AES_256, DecryptionContext, EncryptionContext, PaddedBlockDecryptingKey,
     PaddedBlockEncryptingKey, UnboundCipherKey,
@@ -14,6 +15,12 @@ use zeroize::Zeroizing;
 
 /// The size of an AES block and of a CBC initialization vector.
 pub const BLOCK_BYTES: usize = 16;
+
+/// The size of a GCM initialization vector.
+pub const GCM_IV_BYTES: usize = 12;
+
+/// The size of a GCM authentication tag.
+pub const GCM_TAG_BYTES: usize = 16;
 
 /// An AES key, a secret or opaque bytes.
 pub struct KmipMaterial(SecretBytes);
@@ -84,6 +91,49 @@ impl KmipMaterial {
             .and_then(|key| key.decrypt(buffer.expose_mut(), DecryptionContext::Iv128(iv.into())))
             .map(|plaintext| SecretBytes::copy_of(plaintext))
             .map_err(|_| CryptoError::InvalidCiphertext)
+    }
+
+    /// Encrypts with AES-GCM, and appends the tag.
+    ///
+    /// # Errors
+    /// [`CryptoError::Library`] if the value is not an AES key.
+    pub fn encrypt_gcm(
+        &self,
+        iv: [u8; GCM_IV_BYTES],
+        aad: &[u8],
+        plaintext: &[u8],
+    ) -> Result<Vec<u8>, CryptoError> {
+        let (nonce, mut buffer) = (Nonce::assume_unique_for_key(iv), SecretBytes::copy_of(plaintext));
+        let tag = self
+            .gcm_key()
+            .and_then(|key| key.seal_in_place_separate_tag(nonce, Aad::from(aad), buffer.expose_mut()))
+            .map_err(|_| CryptoError::Library("AES-GCM"))?;
+        Ok([buffer.expose(), tag.as_ref()].concat())
+    }
+
+    /// Reverses [`KmipMaterial::encrypt_gcm`].
+    ///
+    /// # Errors
+    /// [`CryptoError::InvalidCiphertext`] if the tag does not match.
+    pub fn decrypt_gcm(
+        &self,
+        iv: [u8; GCM_IV_BYTES],
+        aad: &[u8],
+        ciphertext: &[u8],
+    ) -> Result<SecretBytes, CryptoError> {
+        let (nonce, mut buffer) = (Nonce::assume_unique_for_key(iv), SecretBytes::copy_of(ciphertext));
+        self.gcm_key()
+            .and_then(|key| key.open_in_place(nonce, Aad::from(aad), buffer.expose_mut()))
+            .map(|plaintext| SecretBytes::copy_of(plaintext))
+            .map_err(|_| CryptoError::InvalidCiphertext)
+    }
+
+    fn gcm_key(&self) -> Result<LessSafeKey, Unspecified> {
+        let algorithm = [&AES_128_GCM, &AES_192_GCM, &AES_256_GCM]
+            .into_iter()
+            .find(|algorithm| algorithm.key_len() == self.0.len())
+            .ok_or(Unspecified)?;
+        UnboundKey::new(algorithm, self.export()).map(LessSafeKey::new)
     }
 
     fn aes_key(&self) -> Result<UnboundCipherKey, Unspecified> {

@@ -205,3 +205,6 @@ pub const STORE_IDENTITY_LEVEL: u32 = 13;
 /// Revocations follow callers between stand-in regions: any linked copy can disable the others, a failover keeps a
 /// linked key disabled, and a block can apply to all regions.
 pub const SHARED_REVOCATIONS_LEVEL: u32 = 13;
+
+/// Nodes serve KMIP keys in the Opaque format.
+pub const KMIP_OPAQUE_KEYS_LEVEL: u32 = 13;

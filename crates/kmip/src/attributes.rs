@@ -301,7 +301,9 @@ pub(crate) fn constant(object: &KmipObject, name: &str) -> Option<Value> {
     Some(match name {
         "Object Type" => Value::Enumeration(codes::object_type(content.object_type)),
         ALGORITHM if is_key => Value::Enumeration(codes::AES),
-        LENGTH if is_key => Value::Integer(content.length_bytes.saturating_mul(8).cast_signed()),
+        LENGTH if is_key && content.key_format == codes::RAW => {
+            Value::Integer(content.length_bytes.saturating_mul(8).cast_signed())
+        }
         GENERATOR if content.is_generated => {
             Value::Structure(vec![tag::RNG_ALGORITHM.enumeration(UNSPECIFIED_GENERATOR)])
         }

@@ -1,12 +1,20 @@
-//! Encrypt and Decrypt, with AES-CBC and PKCS#5 padding.
+//! Encrypt and Decrypt, with AES-GCM, or AES-CBC and PKCS#5 padding.
 
 use crate::attributes::{PARAMETERS, PROCESS_START_DATE, PROTECT_STOP_DATE, USAGE_MASK, stored, stored_date};
 use crate::ttlv::Item;
-use crate::{Failure, Reason, Request, codes, tag};
-use kms_crypto::CryptoRng;
-use kms_crypto::kmip::{BLOCK_BYTES, KmipMaterial};
+use crate::{Failure, Reason, Request, Version, codes, tag};
+use kms_crypto::kmip::{GCM_IV_BYTES, GCM_TAG_BYTES, KmipMaterial};
+use kms_crypto::{CryptoError, CryptoRng};
 use kms_domain::model::kmip::KmipObject;
 use kms_domain::vocabulary::{KmipObjectType, KmipOperation, KmipState, Timestamp};
+
+/// The fields of a request in any mode.
+const FIELDS: [tag::Tag; 4] = [
+    tag::UNIQUE_IDENTIFIER,
+    tag::CRYPTOGRAPHIC_PARAMETERS,
+    tag::DATA,
+    tag::IV_COUNTER_NONCE,
+];
 
 /// Returns the fields of the response after the Unique Identifier.
 pub(crate) fn run(
@@ -16,47 +24,126 @@ pub(crate) fn run(
     now: Timestamp,
     rng: &mut dyn CryptoRng,
 ) -> Result<Vec<Item>, Failure> {
-    let payload = &request.payload;
-    payload.allow_only(&[
-        tag::UNIQUE_IDENTIFIER,
-        tag::CRYPTOGRAPHIC_PARAMETERS,
-        tag::DATA,
-        tag::IV_COUNTER_NONCE,
-    ])?;
     let encrypts = request.operation == KmipOperation::Encrypt;
     check_usable(object, encrypts, now)?;
-    let parameters = parameters(payload, object)?;
-    let data = payload.field(tag::DATA)?.bytes()?;
-    let given_iv = payload.optional(tag::IV_COUNTER_NONCE, Item::bytes)?;
-    let mut iv = [0; BLOCK_BYTES];
-    match given_iv {
-        Some(_) if encrypts && parameters.optional(tag::RANDOM_IV, Item::boolean)? == Some(true) => {
-            return Err(Reason::InvalidField.because("the request has both Random IV and an IV"));
-        }
-        Some(given) => {
-            iv = given
-                .try_into()
-                .map_err(|_| Reason::InvalidField.because("the IV must have 16 bytes"))?
-        }
-        None if encrypts => rng.fill_bytes(&mut iv),
-        None => return Err(Reason::MissingData.because("Decrypt needs the IV")),
-    }
-    let output = if encrypts {
-        material.encrypt_cbc(iv, data)
-    } else {
-        material.decrypt_cbc(iv, data)
+    let parameters = &parameters(&request.payload, object)?;
+    let cipher = Cipher {
+        request,
+        parameters,
+        material,
+        encrypts,
     };
-    let output = output.map_err(|error| Reason::CryptographicFailure.because(error.to_string()))?;
-    let mut fields = vec![tag::DATA.bytes(output.expose())];
-    if given_iv.is_none() {
-        fields.push(tag::IV_COUNTER_NONCE.bytes(&iv));
+    let code = |tag| parameters.optional(tag, Item::enumeration);
+    match (
+        code(tag::CRYPTOGRAPHIC_ALGORITHM)?.unwrap_or(codes::AES),
+        code(tag::BLOCK_CIPHER_MODE)?,
+        code(tag::PADDING_METHOD)?,
+    ) {
+        (codes::AES, Some(codes::CBC), Some(codes::PKCS5)) => cipher.cbc(rng),
+        (codes::AES, Some(codes::GCM), None | Some(codes::NO_PADDING)) => cipher.gcm(rng),
+        _ => Err(Reason::FeatureNotSupported
+            .because("only AES-GCM without padding and AES-CBC with PKCS5 padding are supported")),
     }
-    Ok(fields)
+}
+
+/// One request with its key.
+struct Cipher<'a> {
+    request: &'a Request,
+    parameters: &'a Item,
+    material: &'a KmipMaterial,
+    encrypts: bool,
+}
+
+impl Cipher<'_> {
+    fn cbc(&self, rng: &mut dyn CryptoRng) -> Result<Vec<Item>, Failure> {
+        self.request.payload.allow_only(&FIELDS)?;
+        let data = self.request.payload.field(tag::DATA)?.bytes()?;
+        let (iv, generated_iv) = self.iv(rng)?;
+        let output = if self.encrypts {
+            self.material.encrypt_cbc(iv, data)?
+        } else {
+            self.material.decrypt_cbc(iv, data)?
+        };
+        Ok([tag::DATA.bytes(output.expose())]
+            .into_iter()
+            .chain(generated_iv)
+            .collect())
+    }
+
+    /// Before KMIP 1.4, the tag has no field, and follows the ciphertext.
+    fn gcm(&self, rng: &mut dyn CryptoRng) -> Result<Vec<Item>, Failure> {
+        let payload = &self.request.payload;
+        let mut allowed = [&FIELDS[..], &[tag::AUTHENTICATED_ENCRYPTION_ADDITIONAL_DATA]].concat();
+        allowed.extend((!self.encrypts).then_some(tag::AUTHENTICATED_ENCRYPTION_TAG));
+        payload.allow_only(&allowed)?;
+        let given_tag = payload.optional(tag::AUTHENTICATED_ENCRYPTION_TAG, Item::bytes)?;
+        let length = |tag| self.parameters.optional(tag, |field| Ok(field.count()? as usize));
+        // The specification counts the IV in bits, but OpenBao counts it in bytes.
+        if length(tag::IV_LENGTH)?.is_some_and(|length| ![GCM_IV_BYTES, GCM_IV_BYTES * 8].contains(&length))
+            || length(tag::TAG_LENGTH)?.is_some_and(|length| length != GCM_TAG_BYTES)
+            || given_tag.is_some_and(|given| given.len() != GCM_TAG_BYTES)
+        {
+            return Err(Reason::InvalidField.because("GCM needs an IV of 12 bytes and a tag of 16 bytes"));
+        }
+        let data = payload.field(tag::DATA)?.bytes()?;
+        let aad = payload
+            .optional(tag::AUTHENTICATED_ENCRYPTION_ADDITIONAL_DATA, Item::bytes)?
+            .unwrap_or_default();
+        let (iv, generated_iv) = self.iv(rng)?;
+        if !self.encrypts {
+            let ciphertext = [data, given_tag.unwrap_or_default()].concat();
+            let plaintext = self.material.decrypt_gcm(iv, aad, &ciphertext)?;
+            return Ok(vec![tag::DATA.bytes(plaintext.expose())]);
+        }
+        let mut ciphertext = self.material.encrypt_gcm(iv, aad, data)?;
+        let separate_tag = (self.request.version >= Version(4))
+            .then(|| tag::AUTHENTICATED_ENCRYPTION_TAG.bytes(&ciphertext.split_off(data.len())));
+        Ok([tag::DATA.bytes(&ciphertext)]
+            .into_iter()
+            .chain(generated_iv)
+            .chain(separate_tag)
+            .collect())
+    }
+
+    /// Returns the request's IV, or else a random one and the field that reports it.
+    fn iv<const BYTES: usize>(
+        &self,
+        rng: &mut dyn CryptoRng,
+    ) -> Result<([u8; BYTES], Option<Item>), Failure> {
+        match self
+            .request
+            .payload
+            .optional(tag::IV_COUNTER_NONCE, Item::bytes)?
+        {
+            Some(_)
+                if self.encrypts
+                    && self.parameters.optional(tag::RANDOM_IV, Item::boolean)? == Some(true) =>
+            {
+                Err(Reason::InvalidField.because("the request has both Random IV and an IV"))
+            }
+            Some(given) => given
+                .try_into()
+                .map(|iv| (iv, None))
+                .map_err(|_| Reason::InvalidField.because(format!("the IV must have {BYTES} bytes"))),
+            None if self.encrypts => {
+                let mut iv = [0; BYTES];
+                rng.fill_bytes(&mut iv);
+                Ok((iv, Some(tag::IV_COUNTER_NONCE.bytes(&iv))))
+            }
+            None => Err(Reason::MissingData.because("Decrypt needs the IV")),
+        }
+    }
+}
+
+impl From<CryptoError> for Failure {
+    fn from(error: CryptoError) -> Self {
+        Reason::CryptographicFailure.because(error.to_string())
+    }
 }
 
 fn check_usable(object: &KmipObject, encrypts: bool, now: Timestamp) -> Result<(), Failure> {
-    if object.content.object_type != KmipObjectType::SymmetricKey {
-        return Err(Reason::IllegalOperation.because("the object is not a symmetric key"));
+    if object.content.object_type != KmipObjectType::SymmetricKey || object.content.key_format != codes::RAW {
+        return Err(Reason::IllegalOperation.because("the object is not a symmetric key in the Raw format"));
     }
     let state = object.state_at(now);
     let date = |name| stored_date(object, name);
@@ -75,23 +162,13 @@ fn check_usable(object: &KmipObject, encrypts: bool, now: Timestamp) -> Result<(
     Err(Reason::PermissionDenied.because(format!("the key's {obstacle} does not allow this operation")))
 }
 
-/// Returns the request's Cryptographic Parameters, or else the key's, if they are supported.
+/// Returns the request's Cryptographic Parameters, or else the key's.
 fn parameters(payload: &Item, object: &KmipObject) -> Result<Item, Failure> {
-    let parameters = payload
+    payload
         .optional(tag::CRYPTOGRAPHIC_PARAMETERS, Ok)?
         .cloned()
         .or_else(|| Some(stored(object, PARAMETERS).min_by_key(|held| held.index)?.value))
         .ok_or_else(|| {
             Reason::MissingData.because("neither the request nor the key has Cryptographic Parameters")
-        })?;
-    let code = |tag| parameters.optional(tag, Item::enumeration);
-    if code(tag::CRYPTOGRAPHIC_ALGORITHM)?.is_some_and(|algorithm| algorithm != codes::AES)
-        || code(tag::BLOCK_CIPHER_MODE)? != Some(codes::CBC)
-        || code(tag::PADDING_METHOD)? != Some(codes::PKCS5)
-    {
-        return Err(
-            Reason::FeatureNotSupported.because("only AES in CBC mode with PKCS5 padding is supported")
-        );
-    }
-    Ok(parameters)
+        })
 }

@@ -10,6 +10,10 @@ pub const RAW: u32 = 1;
 pub const OPAQUE: u32 = 2;
 /// The Block Cipher Mode CBC.
 pub const CBC: u32 = 1;
+/// The Block Cipher Mode GCM.
+pub const GCM: u32 = 9;
+/// The Padding Method None.
+pub const NO_PADDING: u32 = 1;
 /// The Padding Method PKCS5.
 pub const PKCS5: u32 = 3;
 /// The bit of the Cryptographic Usage Mask that allows Encrypt.

@@ -5,6 +5,7 @@ use crate::ttlv::{Item, Value};
 use crate::{Failure, Reason, Request, codes, tag};
 use kms_crypto::kmip::KmipMaterial;
 use kms_crypto::{CryptoRng, KeyMaterial, SecretBytes};
+use kms_domain::feature_level::{KMIP_LEVEL, KMIP_OPAQUE_KEYS_LEVEL};
 use kms_domain::limits::{KMIP_ATTRIBUTES_MAX, KMIP_VALUE_BYTES_MAX};
 use kms_domain::model::kmip::{KmipContent, KmipObject};
 use kms_domain::vocabulary::{KeyId, KmipObjectType, KmipOperation, KmipScope, Timestamp};
@@ -57,6 +58,14 @@ impl NewObject {
         // All ids have the same length.
         request.check_response_size(&new.response(KeyId::multi_region([0; 16])))?;
         Ok(new)
+    }
+
+    /// The feature level that a region needs to serve the object.
+    pub const fn feature_level(&self) -> u32 {
+        match (self.object.content.object_type, self.object.content.key_format) {
+            (KmipObjectType::SymmetricKey, codes::OPAQUE) => KMIP_OPAQUE_KEYS_LEVEL,
+            _ => KMIP_LEVEL,
+        }
     }
 
     /// Returns the fields of the Response Payload, once the object is stored under `id`.
@@ -123,14 +132,17 @@ impl<'a> Draft<'a> {
         };
         match self.content.object_type {
             KmipObjectType::SymmetricKey => {
-                let value = self.read_key_block(object(tag::SYMMETRIC_KEY)?, &[codes::RAW])?;
-                self.check_aes_key(value.len() * 8)?;
+                let value = self.read_key_block(object(tag::SYMMETRIC_KEY)?)?;
+                self.check_aes_key(match self.content.key_format {
+                    codes::RAW => value.len() * 8,
+                    _ => self.required(LENGTH)?.count()? as usize,
+                })?;
                 Ok(value)
             }
             KmipObjectType::SecretData => {
                 let secret = object(tag::SECRET_DATA)?;
                 self.content.data_type = secret.field(tag::SECRET_DATA_TYPE)?.enumeration()?;
-                self.read_key_block(secret, &[codes::RAW, codes::OPAQUE])
+                self.read_key_block(secret)
             }
             KmipObjectType::OpaqueObject => {
                 let opaque = object(tag::OPAQUE_OBJECT)?;
@@ -140,7 +152,7 @@ impl<'a> Draft<'a> {
         }
     }
 
-    fn read_key_block(&mut self, object: &'a Item, formats: &[u32]) -> Result<&'a [u8], Failure> {
+    fn read_key_block(&mut self, object: &'a Item) -> Result<&'a [u8], Failure> {
         let block = object.field(tag::KEY_BLOCK)?;
         // libkmip sends a Key Compression Type, although only elliptic curve keys have one.
         block.allow_only(&[
@@ -151,7 +163,7 @@ impl<'a> Draft<'a> {
             tag::CRYPTOGRAPHIC_LENGTH,
         ])?;
         self.content.key_format = block.field(tag::KEY_FORMAT_TYPE)?.enumeration()?;
-        if !formats.contains(&self.content.key_format) {
+        if !matches!(self.content.key_format, codes::RAW | codes::OPAQUE) {
             return Err(unsupported_format());
         }
         let value = block.field(tag::KEY_VALUE)?;
@@ -205,5 +217,6 @@ impl<'a> Draft<'a> {
 }
 
 pub(crate) fn unsupported_format() -> Failure {
-    Reason::KeyFormatTypeNotSupported.because("the Key Format Type must be Raw or, for secret data, Opaque")
+    Reason::KeyFormatTypeNotSupported
+        .because("the Key Format Type must be Raw or Opaque, and that of a key cannot change")
 }

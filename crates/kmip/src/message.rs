@@ -199,10 +199,19 @@ impl Batch {
                 );
             }
         }
-        let payload = item
+        let mut fields = Vec::new();
+        for field in item
             .optional(tag::REQUEST_PAYLOAD, Item::fields)?
-            .unwrap_or_default();
-        let payload = tag::REQUEST_PAYLOAD.structure(payload.to_vec());
+            .unwrap_or_default()
+        {
+            // FortiGate wraps the attributes of a search in this structure.
+            if operation == Locate && field.tag == tag::TEMPLATE_ATTRIBUTE {
+                fields.extend_from_slice(field.fields()?);
+            } else {
+                fields.push(field.clone());
+            }
+        }
+        let payload = tag::REQUEST_PAYLOAD.structure(fields);
         let id = match operation {
             Create | Register | Locate | Query | DiscoverVersions => None,
             _ => payload

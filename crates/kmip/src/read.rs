@@ -137,7 +137,9 @@ impl Scope<'_> {
             tag::KEY_BLOCK.structure(fields)
         };
         Ok(match (content.object_type, format) {
-            (KmipObjectType::SymmetricKey, codes::RAW) => tag::SYMMETRIC_KEY.structure([key_block()]),
+            (KmipObjectType::SymmetricKey, _) if format == content.key_format => {
+                tag::SYMMETRIC_KEY.structure([key_block()])
+            }
             (KmipObjectType::SecretData, codes::RAW | codes::OPAQUE) => tag::SECRET_DATA
                 .structure([tag::SECRET_DATA_TYPE.enumeration(content.data_type), key_block()]),
             (KmipObjectType::OpaqueObject, codes::RAW | codes::OPAQUE) => tag::OPAQUE_OBJECT.structure([

@@ -63,6 +63,16 @@ pub fn cbc() -> Item {
     ])
 }
 
+/// Returns the Cryptographic Parameters for GCM, as OpenBao sends them.
+pub fn gcm() -> Item {
+    tag::CRYPTOGRAPHIC_PARAMETERS.structure([
+        tag::BLOCK_CIPHER_MODE.enumeration(codes::GCM),
+        tag::CRYPTOGRAPHIC_ALGORITHM.enumeration(codes::AES),
+        tag::IV_LENGTH.integer(12),
+        tag::TAG_LENGTH.integer(16),
+    ])
+}
+
 /// Returns a Create item for an AES key.
 pub fn create(bits: i32, attributes: &[Item]) -> Item {
     item(
@@ -84,6 +94,22 @@ pub fn register_key(key: &[u8], attributes: &[Item]) -> Item {
     register(
         KmipObjectType::SymmetricKey,
         &aes_attributes(bits, attributes),
+        tag::SYMMETRIC_KEY.structure([block]),
+    )
+}
+
+/// Returns a Register item that declares any bytes as an AES-256 key in the Opaque format, as Rook does.
+pub fn register_opaque_key(bytes: &[u8]) -> Item {
+    const EXPORT: i32 = 0x40;
+    let block = tag::KEY_BLOCK.structure([
+        tag::KEY_FORMAT_TYPE.enumeration(codes::OPAQUE),
+        tag::KEY_VALUE.structure([tag::KEY_MATERIAL.bytes(bytes)]),
+        tag::CRYPTOGRAPHIC_ALGORITHM.enumeration(codes::AES),
+        tag::CRYPTOGRAPHIC_LENGTH.integer(256),
+    ]);
+    register(
+        KmipObjectType::SymmetricKey,
+        &[attribute(USAGE_MASK, Value::Integer(EXPORT))],
         tag::SYMMETRIC_KEY.structure([block]),
     )
 }

@@ -85,6 +85,16 @@ impl Service {
             .cloned()
             .collect();
         self.check_kmip_quorum(state, object.regions.iter())?;
+        let level = new.feature_level();
+        let is_older = |region| {
+            self.replication
+                .feature_level(region)
+                .is_some_and(|theirs| theirs < level)
+        };
+        if level > KMIP_LEVEL && (!state.has_level(level) || object.regions.iter().any(is_older)) {
+            let message = format!("this kind of object needs feature level {level} in all its regions");
+            return Err(Reason::GeneralFailure.because(message).into());
+        }
         let material_id = MaterialId(self.keyring.random_bytes());
         let wrapped = self
             .keyring

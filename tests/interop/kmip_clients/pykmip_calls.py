@@ -4,6 +4,7 @@ import os
 from typing import Any
 
 from cryptography.hazmat.primitives.ciphers import Cipher, algorithms, modes
+from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 from guide import blocks, connect, refused, run
 from kmip.core import enums
 from kmip.core.factories.attributes import AttributeFactory
@@ -28,6 +29,13 @@ def check_encryption(client: ProxyKmipClient, key_id: str) -> None:
     cipher = Cipher(algorithms.AES(client.get(key_id).value), modes.CBC(iv))
     assert cipher.decryptor().update(ciphertext) == b"fourteen bytes\x02\x02"
     assert client.decrypt(ciphertext, key_id, CBC, iv) == b"fourteen bytes"
+
+    gcm = {"block_cipher_mode": enums.BlockCipherMode.GCM, "iv_length": 96, "tag_length": 16}
+    ciphertext, iv = client.encrypt(b"fourteen bytes", key_id, gcm)
+    expected = AESGCM(client.get(key_id).value).encrypt(iv, b"fourteen bytes", None)
+    # This client discards the tag's own field.
+    assert ciphertext == (expected if client.kmip_version < enums.KMIPVersion.KMIP_1_4 else expected[:-16])
+    assert client.decrypt(expected, key_id, gcm, iv) == b"fourteen bytes"
 
 
 def check_created_key(client: ProxyKmipClient, bits: int) -> None:

@@ -1,6 +1,9 @@
 //! The sequences of requests that products send, each in its protocol version.
 
 use super::*;
+use kms_domain::feature_level::KMIP_LEVEL;
+use kms_harness::faults;
+use kms_kmip::requests::{gcm, register_opaque_key};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn request_sequences_of_products_succeed() -> anyhow::Result<()> {
@@ -182,5 +185,122 @@ async fn delegated_encryption(client: &mut Client) -> anyhow::Result<()> {
         .call(on(&id, Decrypt, [&[cbc()], &encrypted.fields()?[1..]].concat()))
         .await?;
     assert_eq!(decrypted.field(tag::DATA)?.bytes()?, [9; 96]);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn openbao_encrypts_and_decrypts_with_gcm() -> anyhow::Result<()> {
+    let cluster = start("kmip-gcm", &[REGION], 1).await?;
+    let client = &mut new_client(&cluster, "openbao").await?;
+    let id = client.add(register_key(&[0; 32], &[])).await?;
+    client.call(on(&id, Activate, [])).await?;
+    let request = |operation, fields: &[Item]| {
+        on(
+            &id,
+            operation,
+            [&[gcm(), tag::IV_COUNTER_NONCE.bytes(&[0; 12])], fields].concat(),
+        )
+    };
+    // This is test case 14 of the GCM specification.
+    let plaintext = [tag::DATA.bytes(&[0; 16])];
+    let ciphertext = 0xcea7_403d_4d60_6b6e_074e_c5d3_baf3_9d18_u128.to_be_bytes();
+    let mac = 0xd0d1_c8a7_9999_6bf0_265b_98b5_d48a_b919_u128.to_be_bytes();
+    let separate = |mac: &[u8]| {
+        vec![
+            tag::DATA.bytes(&ciphertext),
+            tag::AUTHENTICATED_ENCRYPTION_TAG.bytes(mac),
+        ]
+    };
+    for (minor, expected) in [
+        (2, vec![tag::DATA.bytes(&[ciphertext, mac].concat())]),
+        (4, separate(&mac)),
+    ] {
+        client.version = Version(minor);
+        assert_eq!(
+            client.call(request(Encrypt, &plaintext)).await?.fields()?[1..],
+            expected
+        );
+        assert_eq!(
+            client.call(request(Decrypt, &expected)).await?.fields()?[1..],
+            plaintext
+        );
+    }
+    let aad = tag::AUTHENTICATED_ENCRYPTION_ADDITIONAL_DATA.bytes(b"context");
+    for (fields, reason) in [
+        (separate(&[0; 16]), Reason::CryptographicFailure),
+        (separate(&mac[..12]), Reason::InvalidField),
+        (vec![tag::DATA.bytes(b"short")], Reason::CryptographicFailure),
+        (
+            [separate(&mac), vec![aad.clone()]].concat(),
+            Reason::CryptographicFailure,
+        ),
+    ] {
+        refused(client, request(Decrypt, &fields), reason, "").await?;
+    }
+
+    let with_aad =
+        |operation, mode, fields: &[Item]| on(&id, operation, [&[mode, aad.clone()], fields].concat());
+    let encrypted = client.call(with_aad(Encrypt, gcm(), &plaintext)).await?;
+    let decrypted = client
+        .call(with_aad(Decrypt, gcm(), &encrypted.fields()?[1..]))
+        .await?;
+    assert_eq!(decrypted.fields()?[1..], plaintext);
+    refused(
+        client,
+        with_aad(Encrypt, cbc(), &plaintext),
+        Reason::FeatureNotSupported,
+        "ADDITIONAL_DATA",
+    )
+    .await?;
+    cluster.passed();
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn rook_gets_its_opaque_key_back_unchanged() -> anyhow::Result<()> {
+    let cluster = start("kmip-rook", &[REGION], 1).await?;
+    let client = &mut new_client(&cluster, "rook").await?;
+    let register = register_opaque_key(&[5; 128]);
+    let id = client.add(register.clone()).await?;
+    assert_eq!(
+        client.call(on(&id, Get, [])).await?.field(tag::SYMMETRIC_KEY)?,
+        register.field(tag::REQUEST_PAYLOAD)?.field(tag::SYMMETRIC_KEY)?
+    );
+    refused(client, on(&id, Encrypt, [cbc()]), Reason::IllegalOperation, "Raw").await?;
+    client.call(on(&id, Destroy, [])).await?;
+    cluster.passed();
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn opaque_key_is_refused_while_older_nodes_could_not_serve_it() -> anyhow::Result<()> {
+    let cluster = TestCluster::make("kmip-rook-level", &[REGION], 1, |_| ()).await?;
+    let node = &cluster.nodes()[0];
+    enable(&cluster, node)?;
+    faults::set(&cluster, node, faults::NEWEST_LEVEL, KMIP_LEVEL)?;
+    cluster.bring_up().await?;
+    cluster.create_administrator(ACCOUNT).await?;
+    let client = &mut new_client(&cluster, "rook").await?;
+    refused(
+        client,
+        register_opaque_key(&[5; 128]),
+        Reason::GeneralFailure,
+        "feature level 13",
+    )
+    .await?;
+    cluster.passed();
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn fortigate_locates_with_a_template_attribute() -> anyhow::Result<()> {
+    let cluster = start("kmip-fortigate", &[REGION], 1).await?;
+    let client = &mut new_client(&cluster, "fortigate").await?;
+    client.add(create(256, &[name("other")])).await?;
+    let search = [tag::TEMPLATE_ATTRIBUTE.structure([name("tunnel")])];
+    assert!(client.locate(&search).await?.is_empty());
+    let id = client.add(create(256, &[name("tunnel")])).await?;
+    assert_eq!(client.locate(&search).await?, [id]);
+    cluster.passed();
     Ok(())
 }
