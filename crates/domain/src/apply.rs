@@ -67,13 +67,7 @@ impl State {
     /// Whether `command` would change the settings that the linked copies of `key` share. If so, the change
     /// that it requests is not currently in effect.
     pub fn would_change_linked(&self, key: &KeyName, command: Command) -> bool {
-        let proposal = Proposal {
-            time: self.log_time(),
-            principal: None,
-            request: None,
-            guard: Guard::default(),
-            command,
-        };
+        let proposal = Proposal::internal(self.log_time(), command);
         let Ok((_, mut changes)) = dispatch(self, &proposal) else {
             return false;
         };

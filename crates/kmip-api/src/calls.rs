@@ -13,7 +13,6 @@ use kms_service::Service;
 use kms_service::authorization::Authorizer;
 use kms_service::call::deadline;
 use kms_service::change::AuthorizedChange;
-use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -184,10 +183,7 @@ impl ClientRequest<'_> {
                 Command::ChangeKmipObject(Box::new(command)),
             ))
         };
-        let changed = self
-            .service
-            .change_iam(call, &BTreeMap::new(), authorize, decide)
-            .await?;
+        let changed = self.service.commit(call, &(), authorize, decide).await?;
         let (name, response) = last_attempt
             .into_inner()
             .unwrap_or_else(PoisonError::into_inner)

@@ -17,7 +17,7 @@ use kms_domain::model::endpoints::{
 use kms_domain::model::rows::PeerRegion;
 use kms_domain::recovery::FenceReason;
 use kms_domain::vocabulary::NodeId;
-use kms_domain::{Command, Guard, Proposal, State};
+use kms_domain::{Command, Proposal, State};
 use kms_proto::internal::replication::v1 as pb;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -104,13 +104,7 @@ pub(crate) async fn store(
     deadline: Instant,
 ) -> Result<(), ReplicationError> {
     let (of, endpoints) = (list.region.clone(), list.distinct().join(", "));
-    let proposal = Proposal {
-        time: clock(),
-        principal: None,
-        request: None,
-        guard: Guard::default(),
-        command: Command::PutEndpoints(Box::new(list)),
-    };
+    let proposal = Proposal::internal(clock(), Command::PutEndpoints(Box::new(list)));
     let reply = region.propose(proposal, deadline).await?.reply;
     reply.map_err(|refusal| ReplicationError::Region(refusal.to_string()))?;
     tracing::info!(%of, %endpoints, "recorded the replication endpoints of a region");

@@ -7,7 +7,7 @@ use kms_domain::model::command::RecordLastUses;
 use kms_domain::model::identity::IdentityId;
 use kms_domain::model::last_use::LastUse;
 use kms_domain::vocabulary::{RegionName, Timestamp};
-use kms_domain::{Command, Guard, Proposal};
+use kms_domain::{Command, Proposal};
 use kms_proto::internal::replication::v1 as pb;
 use tonic::Status;
 
@@ -78,11 +78,8 @@ pub(crate) fn proposal(
     let uses = uses.collect::<Option<_>>();
     let uses = uses
         .ok_or_else(|| Status::invalid_argument("a reported use names neither an access key nor a role"))?;
-    Ok(Proposal {
-        time: now,
-        principal: None,
-        request: None,
-        guard: Guard::default(),
-        command: Command::RecordLastUses(RecordLastUses { uses }),
-    })
+    Ok(Proposal::internal(
+        now,
+        Command::RecordLastUses(RecordLastUses { uses }),
+    ))
 }

@@ -13,13 +13,8 @@ use kms_domain::vocabulary::{Incarnation, KeyOrigin, KmipOperation, KmipScope, M
 use kms_domain::{Command, Reply, State};
 use kms_kmip::{NewObject, Reason, Request, Scope};
 use kms_platform::errors::OperationError;
-use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
 use tokio::time::timeout;
-
-/// A region whose heartbeats have failed for this long counts as unreachable.
-const SILENCE_MAX: Duration = Duration::from_secs(3);
 
 impl Service {
     /// Stores a new object under `name`, which must have a random multi-Region id. `authorize` also returns the
@@ -34,9 +29,8 @@ impl Service {
         new: &NewObject,
         authorize: impl Fn(&Authorizer<'_, A>) -> Result<(Authorized, Vec<RegionName>), OperationError>,
     ) -> Result<KeyName, OperationError> {
-        let parameters = BTreeMap::new();
         let changed = self
-            .change_iam(call, &parameters, authorize, |(allowed, regions)| {
+            .commit(call, &(), authorize, |(allowed, regions)| {
                 self.creation(allowed, name, new, regions)
             })
             .await?;
@@ -122,7 +116,7 @@ impl Service {
         let obstacles: Vec<String> = regions
             .iter()
             .filter_map(|region| {
-                if self.is_unreachable(region) {
+                if self.replication.is_unreachable(region) {
                     return Some(format!("{region} cannot be reached"));
                 }
                 (self.replication.feature_level(region)? < KMIP_LEVEL)
@@ -187,13 +181,5 @@ impl Service {
             Authorizer::new(call, &latest.view.state).kmip(scope, request.key_id())?;
         }
         Ok(())
-    }
-
-    /// Whether a peer region's heartbeats have been failing for some time, or since this node started.
-    fn is_unreachable(&self, region: &RegionName) -> bool {
-        self.replication.heartbeat(region).is_some_and(|heartbeat| {
-            heartbeat.problem.is_some()
-                && (heartbeat.last_response_at.is_none() || heartbeat.silent_for >= SILENCE_MAX)
-        })
     }
 }

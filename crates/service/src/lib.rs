@@ -370,21 +370,32 @@ impl Service {
         authorize: impl Fn(&Authorizer<'_, A>) -> Result<T, OperationError>,
         decide: impl Fn(&T) -> Result<AuthorizedChange, OperationError>,
     ) -> Result<AppliedChange<T>, OperationError> {
-        self.rates.count(call)?;
-        self.await_ready(call.deadline).await?;
         let parameters = v1::IamRequest {
             action: String::new(),
             parameters: parameters.clone(),
         };
+        let changed = self.commit(call, &parameters, authorize, decide).await?;
+        self.replication.await_partners(None, call.deadline).await;
+        Ok(changed)
+    }
+
+    /// Like [`Service::change`], for any kind of action, and without waiting for other regions.
+    pub async fn commit<A: CallAction, T>(
+        &self,
+        call: &Call<A>,
+        parameters: &impl Message,
+        authorize: impl Fn(&Authorizer<'_, A>) -> Result<T, OperationError>,
+        decide: impl Fn(&T) -> Result<AuthorizedChange, OperationError>,
+    ) -> Result<AppliedChange<T>, OperationError> {
+        self.rates.count(call)?;
+        self.await_ready(call.deadline).await?;
         let change = ChangeRequest {
             call,
-            request: request_key(call, &parameters),
+            request: request_key(call, parameters),
             deadline: call.deadline,
             now: &|| self.clock.now(),
         };
-        let changed = commit_change(&self.node, &change, authorize, decide).await?;
-        self.replication.await_partners(None, call.deadline).await;
-        Ok(changed)
+        commit_change(&self.node, &change, authorize, decide).await
     }
 
     /// Like [`Service::change`], for the common case of one command on one key. `member` is the name of the

@@ -10,7 +10,7 @@ use kms_domain::council::{Proposer, Step, is_known_as};
 use kms_domain::model::command::{JoinCouncil, PledgeBallot, VoteForMotion};
 use kms_domain::model::council::{BallotResponse, CouncilMember, Motion, Resolution, Vote};
 use kms_domain::vocabulary::RegionName;
-use kms_domain::{Command, Guard, Proposal, Reply, State};
+use kms_domain::{Command, Proposal, Reply, State};
 use kms_proto::internal::replication::v1 as pb;
 use kms_raft::{decode_ballot_response, decode_resolution, encode_motion, encode_resolution};
 use pb::council_request::{Accept, Prepare, Question};
@@ -447,13 +447,7 @@ pub(crate) async fn propose(
     command: Command,
     deadline: Instant,
 ) -> Result<BallotResponse, CouncilError> {
-    let proposal = Proposal {
-        time: (shared.clock)(),
-        principal: None,
-        request: None,
-        guard: Guard::default(),
-        command,
-    };
+    let proposal = Proposal::internal((shared.clock)(), command);
     let applied = shared.region.propose(proposal, deadline).await.map_err(too_few)?;
     match applied.reply {
         Ok(Reply::Council(response)) => Ok(response),

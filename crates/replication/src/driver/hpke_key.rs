@@ -12,7 +12,7 @@ use kms_crypto::region::{RegionIdentity, RegionVerifyingKey, SignedHpkeKey};
 use kms_domain::model::command::RenewPeerHpkeKey;
 use kms_domain::model::rows::PeerRegion;
 use kms_domain::vocabulary::{RegionName, Timestamp};
-use kms_domain::{Command, Guard, Proposal, State};
+use kms_domain::{Command, Proposal, State};
 use kms_proto::internal::replication::v1::SealingKeyResponse;
 use kms_proto::internal::replication::v1::replication_internal_client::ReplicationInternalClient;
 use tokio::time::Instant;
@@ -88,13 +88,7 @@ async fn pin_if_newer(
         return Ok(());
     };
     tracing::info!(peer = %peer.name, id = renewal.hpke_key, "the peer has a new HPKE key");
-    let proposal = Proposal {
-        time: (shared.clock)(),
-        principal: None,
-        request: None,
-        guard: Guard::default(),
-        command: Command::RenewPeerHpkeKey(Box::new(renewal)),
-    };
+    let proposal = Proposal::internal((shared.clock)(), Command::RenewPeerHpkeKey(Box::new(renewal)));
     let deadline = Instant::now() + shared.limits.region_timeout;
     let outcome = shared.region.propose(proposal, deadline).await?;
     outcome

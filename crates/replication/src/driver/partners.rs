@@ -98,6 +98,14 @@ impl Handle {
         !has_failed && !self.shared.region.state().is_lost(peer)
     }
 
+    /// Whether a peer's heartbeats have been failing for seconds, or since this node started.
+    pub fn is_unreachable(&self, peer: &RegionName) -> bool {
+        self.heartbeat(peer).is_some_and(|last| {
+            last.problem.is_some()
+                && (last.last_response_at.is_none() || last.silent_for >= UNREACHABLE_AFTER)
+        })
+    }
+
     /// Returns the partners that may have revocations which this region lacks.
     pub fn unchecked_partners(&self, state: &State) -> Vec<String> {
         let is_unchecked = |partner: &mut Partner| {

@@ -6,7 +6,7 @@ use std::time::Duration;
 use kms_domain::messages::{AnyOutcome, AnyReceipt};
 use kms_domain::model::multi_region::{AcceptOutcome, IdentityOutcome, RecordId};
 use kms_domain::model::rows::PeerRegion;
-use kms_domain::{Guard, Proposal, Reply, State};
+use kms_domain::{Proposal, Reply, State};
 use kms_proto::internal::replication::v1 as pb;
 use kms_proto::internal::replication::v1::replication_internal_client::ReplicationInternalClient;
 use kms_raft::{decode_receipt, transfer_time};
@@ -213,13 +213,7 @@ async fn record_receipt(shared: &Shared, shipped: &Shipped, receipt: AnyReceipt)
             receipt.stamp.is_none() && receipt.outcome == AcceptOutcome::GoneRecorded,
         ),
     };
-    let proposal = Proposal {
-        time: (shared.clock)(),
-        principal: None,
-        request: None,
-        guard: Guard::default(),
-        command: receipt.into_command(),
-    };
+    let proposal = Proposal::internal((shared.clock)(), receipt.into_command());
     let deadline = Instant::now() + shared.limits.region_timeout;
     let recorded = match shared.region.propose(proposal, deadline).await {
         Ok(outcome) => outcome.reply,

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use kms_crypto::region::RegionVerifyingKey;
 use kms_domain::messages::{AnyOutcome, AnyShipment, any_outcome, any_receipt, receive_record};
 use kms_domain::model::rows::PeerRegion;
-use kms_domain::{Command, Guard, KmsError, Proposal, State};
+use kms_domain::{Command, KmsError, Proposal, State};
 use kms_proto::internal::replication::v1 as pb;
 use kms_raft::{decode_sealed_shipment, encode_receipt};
 use pb::shipment_response::Outcome;
@@ -170,12 +170,6 @@ impl Call {
     }
 
     fn proposal(&self, command: Command) -> Proposal {
-        Proposal {
-            time: (self.clock)(),
-            principal: None,
-            request: None,
-            guard: Guard::default(),
-            command,
-        }
+        Proposal::internal((self.clock)(), command)
     }
 }

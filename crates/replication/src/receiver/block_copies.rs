@@ -6,7 +6,7 @@ use kms_domain::model::command::{RestoreBlocks, UpdatePeerBlocks};
 use kms_domain::model::identity::Block;
 use kms_domain::model::peer_blocks::BlockTag;
 use kms_domain::model::rows::PeerRegion;
-use kms_domain::{Command, Guard, Proposal};
+use kms_domain::{Command, Proposal};
 use kms_proto::internal::replication::v1 as pb;
 use tokio::time::Instant;
 use tonic::Status;
@@ -71,13 +71,7 @@ impl Receiver {
     }
 
     async fn commit(&self, command: Command, deadline: Instant) -> Result<(), Status> {
-        let proposal = Proposal {
-            time: (self.clock)(),
-            principal: None,
-            request: None,
-            guard: Guard::default(),
-            command,
-        };
+        let proposal = Proposal::internal((self.clock)(), command);
         let applied = self.region.propose(proposal, deadline).await;
         let reply = applied
             .map_err(|error| Status::unavailable(error.to_string()))?

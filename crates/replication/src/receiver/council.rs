@@ -8,7 +8,7 @@ use kms_domain::model::command::{PledgeBallot, VoteForMotion};
 use kms_domain::model::council::{BallotId, BallotResponse, CouncilMember, Motion, Resolution};
 use kms_domain::model::rows::Region;
 use kms_domain::vocabulary::RegionName;
-use kms_domain::{Command, Guard, Proposal, Reply, State};
+use kms_domain::{Command, Proposal, Reply, State};
 use kms_proto::internal::replication::v1 as pb;
 use kms_raft::{decode_motion, decode_resolution, encode_ballot_response, encode_resolution};
 use pb::council_request::{Accept, Question, Survey};
@@ -69,13 +69,7 @@ impl Receiver {
             }
             None => return Err(Status::invalid_argument("the council request is empty")),
         };
-        let proposal = Proposal {
-            time: (self.clock)(),
-            principal: None,
-            request: None,
-            guard: Guard::default(),
-            command: command.clone(),
-        };
+        let proposal = Proposal::internal((self.clock)(), command.clone());
         let applied = self.region.propose(proposal, deadline).await;
         match applied
             .map_err(|error| Status::unavailable(error.to_string()))?
@@ -122,13 +116,7 @@ impl Receiver {
         if let Some(reason) = state.reason_to_reject(&resolution) {
             return Ok(refusal(&reason));
         }
-        let proposal = Proposal {
-            time: (self.clock)(),
-            principal: None,
-            request: None,
-            guard: Guard::default(),
-            command: Command::AdoptResolution(Box::new(resolution)),
-        };
+        let proposal = Proposal::internal((self.clock)(), Command::AdoptResolution(Box::new(resolution)));
         let applied = self.region.propose(proposal, deadline).await;
         let applied = applied.map_err(|error| Status::unavailable(error.to_string()))?;
         Ok(match applied.reply {

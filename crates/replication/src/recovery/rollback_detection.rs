@@ -8,7 +8,7 @@ use kms_crypto::region::{RegionVerifyingKey, Signature, log_position_fields};
 use kms_domain::feature_level::{READMISSION_LEVEL, SIGNED_ROLLBACK_LEVEL};
 use kms_domain::model::rows::Region;
 use kms_domain::vocabulary::RegionName;
-use kms_domain::{Command, Guard, Proposal, State};
+use kms_domain::{Command, Proposal, State};
 use kms_proto::internal::replication::v1 as pb;
 use kms_raft::decode_resolution;
 use tokio::time::Instant;
@@ -150,13 +150,7 @@ pub(crate) async fn record_rollback_report(
         peer = %by,
         "this region may have been rolled back: a peer has seen a later log position or incarnation"
     );
-    let proposal = Proposal {
-        time: clock(),
-        principal: None,
-        request: None,
-        guard: Guard::default(),
-        command: Command::NoteDoubt(by.clone()),
-    };
+    let proposal = Proposal::internal(clock(), Command::NoteDoubt(by.clone()));
     if let Err(error) = region.propose(proposal, Instant::now() + PROPOSE_TIMEOUT).await {
         tracing::warn!(%error, "failed to record the rollback report; retrying");
     }
