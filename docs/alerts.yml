@@ -291,6 +291,13 @@ groups:
         annotations:
           summary: "{{ $labels.region }} may accept credentials and keys that its stand-in partner has revoked."
           runbook: "Run `kmsctl status`, and repeat recent revocations in this region: docs/guides/one-endpoint.md."
+      - alert: KmsStandInIncomplete
+        expr: max by (region) (kms_stand_in_incomplete) > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "A switch between {{ $labels.region }} and its stand-in partner may undo revocations."
+          runbook: "`kmsctl status` names the partner or the load balancer's fault: docs/guides/one-endpoint.md."
       - alert: KmsStandingIn
         expr: max by (region) (kms_standing_in) > 0
         for: 1m

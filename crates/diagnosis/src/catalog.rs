@@ -68,6 +68,9 @@ catalog! {
     /// A stand-in partner may have revocations that the region lacks.
     RevocationsUnchecked = "revocations_unchecked",
         "kms_partners_unchecked", "KmsRevocationsUnchecked", "guides/one-endpoint";
+    /// A node, a stand-in partner or a load balancer is not set up to keep revocations in force.
+    StandInIncomplete = "stand_in_incomplete",
+        "kms_stand_in_incomplete", "KmsStandInIncomplete", "guides/one-endpoint";
     /// The region serves requests that are signed for another region.
     StandingIn = "standing_in", "kms_standing_in", "KmsStandingIn", "guides/one-endpoint";
     /// A node cannot write its audit trail.

@@ -7,8 +7,8 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 use tokio::sync::watch;
 
-/// A node counts as standing in for a region for this long after a request.
-const STANDING_IN_WINDOW: Duration = Duration::from_secs(60);
+/// How long a node reports a request for another region, or an outdated health check.
+const REPORTED_FOR: Duration = Duration::from_secs(60);
 
 /// Whether the node is serving requests.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -27,6 +27,7 @@ pub struct Readiness {
     outdated: Arc<AtomicBool>,
     /// The time of the last request for each region in `stand_in.regions`.
     stood_in_at: Arc<Mutex<BTreeMap<RegionName, Instant>>>,
+    outdated_check_at: Arc<Mutex<Option<Instant>>>,
 }
 
 impl Default for Readiness {
@@ -37,6 +38,7 @@ impl Default for Readiness {
             closing: Arc::default(),
             outdated: Arc::default(),
             stood_in_at: Arc::default(),
+            outdated_check_at: Arc::default(),
         }
     }
 }
@@ -64,7 +66,7 @@ impl Readiness {
         let mut times = self.stood_in_at.lock().unwrap_or_else(PoisonError::into_inner);
         let previous = times.insert(region.clone(), Instant::now());
         drop(times);
-        if previous.is_none_or(|at| at.elapsed() >= STANDING_IN_WINDOW) {
+        if previous.is_none_or(|at| at.elapsed() >= REPORTED_FOR) {
             tracing::warn!(addressed_region = %region, "standing in for another region");
         }
     }
@@ -74,9 +76,26 @@ impl Readiness {
         let times = self.stood_in_at.lock().unwrap_or_else(PoisonError::into_inner);
         times
             .iter()
-            .filter(|(_, at)| at.elapsed() < STANDING_IN_WINDOW)
+            .filter(|(_, at)| at.elapsed() < REPORTED_FOR)
             .map(|(region, _)| region.to_string())
             .collect()
+    }
+
+    /// Records a load balancer's health check that lacks the headers for stand-in regions.
+    pub fn record_outdated_check(&self) {
+        *self
+            .outdated_check_at
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner) = Some(Instant::now());
+    }
+
+    /// Whether such a check has arrived during the last minute.
+    pub fn has_outdated_balancer(&self) -> bool {
+        let last = self
+            .outdated_check_at
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
+        last.is_some_and(|at| at.elapsed() < REPORTED_FOR)
     }
 
     /// Subscribes to changes of the status.

@@ -57,6 +57,8 @@ impl AdminCall {
             }),
             standing_in_for: self.readiness.standing_in_for(),
             unchecked_partners: self.replication.unchecked_partners(state),
+            stand_in_partners: self.replication.stand_in_partners(state).into_iter().collect(),
+            balancer_outdated: self.readiness.has_outdated_balancer(),
             superseded_by: self
                 .replication
                 .superseded_by(state)

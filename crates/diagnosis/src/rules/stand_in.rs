@@ -13,7 +13,47 @@ pub(super) fn check(topology: &Topology<'_>, region: &Region<'_>) -> impl Iterat
         Some(partner) => superseded(topology, region, partner),
         None => unchecked(region),
     };
-    outdated.into_iter().chain(standing_in(region))
+    outdated
+        .into_iter()
+        .chain(incomplete(region))
+        .chain(standing_in(region))
+}
+
+fn incomplete(region: &Region<'_>) -> Option<Problem> {
+    let name = &region.name;
+    let reports = || {
+        region
+            .node_health()
+            .flat_map(|(_, health)| &health.stand_in_partners)
+    };
+    let partners: BTreeSet<&String> = reports().map(|(partner, _)| partner).collect();
+    let (summary, advice) = if let Some((node, _)) = region
+        .node_health()
+        .find(|(_, health)| health.stand_in_partners.len() < partners.len())
+    {
+        (
+            format!("Node {node} of {name} lacks stand-in partners that other nodes have."),
+            "Give all nodes the same release and the same [stand_in] section.",
+        )
+    } else if let Some((partner, _)) = reports().find(|(_, is_set_up)| !**is_set_up) {
+        (
+            format!("{name} stands in for {partner}, but the two do not exchange all revocations."),
+            "The regions must be paired, run at feature level 13, and list each other under [stand_in] on every node.",
+        )
+    } else if region.node_health().any(|(_, health)| health.balancer_outdated) {
+        (
+            format!(
+                "A load balancer checked {name} during the last minute without reporting on its stand-in partners."
+            ),
+            "Run `kmsctl setup`, and install its haproxy.cfg on every balancer. Other monitors should check /readyz instead of /readyz/keys.",
+        )
+    } else {
+        return None;
+    };
+    let problem = Problem::warning(ProblemKind::StandInIncomplete, region, summary)
+        .effect("A revoked credential or key may work again when callers move between the regions.")
+        .advice(advice);
+    region.is_serving().then_some(problem)
 }
 
 /// While the partner responds, the rules for recovery report the split brain.

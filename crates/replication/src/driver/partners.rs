@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
-use kms_domain::feature_level::PEER_BLOCKS_LEVEL;
+use kms_domain::feature_level::{PEER_BLOCKS_LEVEL, SHARED_REVOCATIONS_LEVEL};
 use kms_domain::model::command::DisableLinkedKey;
 use kms_domain::model::key::KeyName;
 use kms_domain::model::multi_region::{RecordId, SharedDisable};
@@ -44,6 +44,8 @@ const AWAITED_RECORDS_MAX: usize = 10_000;
 pub(super) struct Partner {
     /// Whether the last catch-up with it failed, and no heartbeat has made up for that.
     pub(super) is_unchecked: bool,
+    /// Whether its last response showed that it does not exchange revocations with this region.
+    ignores_revocations: bool,
     /// Since when its heartbeats have shown blocks or disables that are missing here.
     lagging_since: Option<Instant>,
     /// The digests of both sides' newest resolutions when they were last compared.
@@ -104,6 +106,21 @@ impl Handle {
             last.problem.is_some()
                 && (last.last_response_at.is_none() || last.silent_for >= UNREACHABLE_AFTER)
         })
+    }
+
+    /// Returns each configured partner, and whether the two regions are set up to exchange revocations.
+    pub fn stand_in_partners(&self, state: &State) -> BTreeMap<String, bool> {
+        let partners = &self.shared.partners;
+        let is_set_up = |name| {
+            state.has_level(SHARED_REVOCATIONS_LEVEL)
+                && state.peer(name).is_some()
+                && partners.update(name, |partner| partner.ignores_revocations) == Some(false)
+        };
+        partners
+            .0
+            .keys()
+            .map(|name| (name.to_string(), is_set_up(name)))
+            .collect()
     }
 
     /// Returns the partners that may have revocations which this region lacks.
@@ -229,6 +246,8 @@ pub(super) async fn follow(
         && !state.awaits_successor(&peer.name);
     shared.partners.update(&peer.name, |partner| {
         partner.is_unchecked &= !has_made_up;
+        partner.ignores_revocations =
+            response.revocations.is_none() || response.feature_level < SHARED_REVOCATIONS_LEVEL;
         partner.lagging_since = (!is_current).then(|| partner.lagging_since.unwrap_or_else(Instant::now));
     });
     is_current

@@ -8,6 +8,7 @@ use axum::Router;
 use axum::extract::{Path, State};
 use axum::routing::get;
 use http::{HeaderMap, StatusCode};
+use kms_domain::vocabulary::RegionName;
 use kms_platform::config::Config;
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
@@ -48,7 +49,7 @@ async fn ready(State(probed): State<Probed>) -> (StatusCode, &'static str) {
 }
 
 /// Also fails while the region may lack revocations. `/readyz` must not, because operators and peers have to reach such
-/// a region. The headers can only fail the probe that carries them, so they need no authentication.
+/// a region. The headers can only fail their own probe or cause a warning, so they need no authentication.
 async fn ready_for_keys(State(probed): State<Probed>, headers: HeaderMap) -> (StatusCode, &'static str) {
     let Some(node) = serving_keys(&probed) else {
         return response(false);
@@ -59,6 +60,12 @@ async fn ready_for_keys(State(probed): State<Probed>, headers: HeaderMap) -> (St
             .and_then(|value| value.to_str().ok())
             .unwrap_or_default()
     };
+    let is_checked = |partner: &RegionName| {
+        !header(NODES_IN_USE).is_empty() && header(LOST_AT).contains(&format!("{partner}="))
+    };
+    if !node.config.stand_in_partners().all(is_checked) {
+        node.readiness.record_outdated_check();
+    }
     // A region that is cut off cannot know that it was declared lost. If both sides have failed over, both stay ready.
     let mut reports = header(LOST_AT)
         .split(',')

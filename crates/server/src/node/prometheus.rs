@@ -125,6 +125,7 @@ kms_secrets_to_rewrap Secrets that a replaced wrapping key still wraps.
 kms_serving 1 if the node serves callers, else 0.
 kms_snapshot_bytes Size of the node's newest snapshot.
 kms_split_brain_peers Reachable peer regions whose failover decisions conflict with this region's.
+kms_stand_in_incomplete 1 if a stand-in partner or a load balancer is not set up to keep revocations in force.
 kms_stand_in_requests_total Requests that the node handled in place of the region that they were signed for.
 kms_standing_in Regions for which the node has stood in during the last minute.
 kms_undone_changes Keys with changes that a failover rolled back, and that were not adopted or discarded yet.
@@ -246,6 +247,10 @@ fn read_gauges(node: &MetricSources) {
     gauge!("kms_serving").set(flag(serving));
     let unchecked = node.replication.unchecked_partners(&node.raft.view().state);
     gauge!("kms_partners_unchecked").set(number(unchecked.len() as u64));
+    let partners = node.replication.stand_in_partners(&node.raft.view().state);
+    let is_incomplete =
+        partners.values().any(|is_set_up| !is_set_up) || node.readiness.has_outdated_balancer();
+    gauge!("kms_stand_in_incomplete").set(flag(is_incomplete));
     gauge!("kms_standing_in").set(number(node.readiness.standing_in_for().len() as u64));
     gauge!("kms_raft_stalled").set(flag(node.raft.log_stalls() != kms_raft::LogStalls::default()));
     gauge!("kms_raft_term").set(number(status.term));

@@ -5,6 +5,7 @@ use super::site::{HTTP, Layout, PROBES, Site};
 use super::{GUARANTEE, alone};
 use anyhow::ensure;
 use kms_harness::summary::figure;
+use kms_harness::test_cluster::rounds;
 use nix::sys::signal::Signal;
 use serde_json::{Value, json};
 use std::time::Duration;
@@ -132,7 +133,6 @@ async fn stand_in_forwards_calls_after_a_false_alarm() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "long tier"]
 async fn maintenance_fails_no_call() -> anyhow::Result<()> {
     alone(async || {
         let mut site = Site::start(Layout::THREE_NODES).await?;
@@ -164,7 +164,7 @@ async fn maintenance_fails_no_call() -> anyhow::Result<()> {
         .await?;
         site.heal().await?;
         without_failures("Flapping", &mut caller, &single, async {
-            for _ in 0..6 {
+            for _ in 0..rounds(1, 6) {
                 site.drop_packets((1..=3).flat_map(|id| [HTTP, PROBES].map(|offset| site.base(id) + offset)))
                     .await?;
                 site.await_balancer("nodes-of-us-east-1/", "DOWN").await?;
@@ -186,7 +186,6 @@ async fn maintenance_fails_no_call() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "long tier"]
 async fn balancer_uses_a_region_once_its_names_resolve() -> anyhow::Result<()> {
     alone(async || {
         let mut site = Site::start(Layout::TWO_SITES).await?;
@@ -204,6 +203,41 @@ async fn balancer_uses_a_region_once_its_names_resolve() -> anyhow::Result<()> {
         let dns = tokio::spawn(serve_dns(UdpSocket::bind("127.0.0.1:5353").await?));
         caller.succeeds_soon(&single).await?;
         dns.abort();
+        site.passed();
+        Ok(())
+    })
+    .await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn status_reports_a_balancer_or_a_node_that_was_left_out() -> anyhow::Result<()> {
+    alone(async || {
+        let mut site = Site::start(Layout {
+            nodes: 3,
+            ..Layout::TWO_SITES
+        })
+        .await?;
+        site.retry("kmsctl status > status && ! grep stand_in_incomplete status")
+            .await?;
+        site.run("sed -i s/X-Concord-/X-Other-/g prod/us-east-1/haproxy.cfg")
+            .await?;
+        site.start_haproxy("prod")?;
+        site.reports("install its haproxy.cfg").await?;
+
+        let remove_section = r"sed -i '/^\[stand_in\]/,/^$/d'";
+        site.run(&format!("{remove_section} prod/eu-west-1/node-1/kmsd.toml"))
+            .await?;
+        let partner = site.node("eu-west-1", 1);
+        partner.signal(Signal::SIGKILL)?;
+        partner.wait_gone(super::WITHIN)?;
+        site.start_nodes()?;
+        site.reports("us-east-1 stands in for eu-west-1, but").await?;
+
+        site.run(&format!("{remove_section} prod/us-east-1/node-2/kmsd.toml"))
+            .await?;
+        site.restart(2).await?;
+        site.reports("Node 2 of us-east-1 lacks stand-in partners")
+            .await?;
         site.passed();
         Ok(())
     })

@@ -4,6 +4,7 @@ use super::alone;
 use super::caller::{ADMIN, Caller, RETRYABLE, encrypt, on_key};
 use super::site::{Layout, Site};
 use anyhow::{Context, ensure};
+use kms_harness::test_cluster::rounds;
 use nix::sys::signal::Signal;
 use serde_json::{Value, json};
 
@@ -193,7 +194,6 @@ async fn outdated_site_gets_no_callers_after_break_glass() -> anyhow::Result<()>
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "long tier"]
 async fn site_is_ready_again_after_breaking_the_glass_too() -> anyhow::Result<()> {
     alone(async || {
         let mut site = Site::start(Layout::TWO_SITES).await?;
@@ -297,13 +297,12 @@ async fn failover_moves_callers_and_the_management_of_linked_keys() -> anyhow::R
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "long tier"]
 async fn revocations_hold_after_a_partition_a_freeze_and_a_restore() -> anyhow::Result<()> {
     alone(async || {
         let mut site = Site::start(Layout::THREE_NODES).await?;
         let mut caller = Caller::start(&site)?;
         let key = site.key_arn().to_owned();
-        for fault in ["partition", "freeze", "restore"] {
+        for fault in ["partition", "freeze", "restore"].into_iter().skip(rounds(2, 0)) {
             let (user, disabled) = (caller.create_user(fault).await?, site.create_linked_key().await?);
             let revoked = [encrypt(user.clone(), &key), encrypt(ADMIN, &disabled)];
             site.run(&format!("kmsctl backup create --out {fault}.backup"))

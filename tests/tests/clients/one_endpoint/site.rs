@@ -443,8 +443,9 @@ fn start_node(node: &NodeFiles) -> anyhow::Result<()> {
 /// Returns the whole response, or fails unless its status is 200.
 async fn http_get(port: u16, path: &str) -> anyhow::Result<String> {
     let mut stream = TcpStream::connect(("127.0.0.1", port)).await?;
+    let headers = "X-Concord-Nodes-In-Use: 1\r\nX-Concord-Lost-At: us-east-1=0,eu-west-1=0";
     stream
-        .write_all(format!("GET {path} HTTP/1.0\r\n\r\n").as_bytes())
+        .write_all(format!("GET {path} HTTP/1.0\r\n{headers}\r\n\r\n").as_bytes())
         .await?;
     let mut response = String::new();
     stream.read_to_string(&mut response).await?;

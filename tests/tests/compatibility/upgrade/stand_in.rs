@@ -3,7 +3,7 @@
 use super::{EAST, WEST, released_binary, restart_with_binary, unpack};
 use anyhow::ensure;
 use kms_harness::aws_client::{AwsClient, signer};
-use kms_harness::calls::{SETTLED, any_kms, create_key, replicate};
+use kms_harness::calls::{SETTLED, any_kms, create_key, replicate, reported};
 use kms_harness::cluster::ACCOUNT;
 use kms_harness::failover::enable_stand_in;
 use kms_harness::names::NodeName;
@@ -45,6 +45,8 @@ async fn revocations_work_beside_a_partner_of_release_2e288734() -> anyhow::Resu
         );
         Ok(())
     };
+
+    reported(&cluster, "stand_in_incomplete", "do not exchange").await?;
 
     // The release refuses forwarded plaintexts, but copies its blocks.
     expect(WEST, "Encrypt", &single, "DependencyTimeout").await?;
