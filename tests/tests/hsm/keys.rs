@@ -42,6 +42,16 @@ async fn key_is_in_both_hsms_or_in_none() -> anyhow::Result<()> {
     round_trip(&cluster, &key).await?;
     assert_eq!((pair.a.login_attempts(), pair.b.login_attempts()), (1, 1));
 
+    // An unexplained refusal leaves the HSM in service, so the caller may try again.
+    pair.b.inject(Fault::Failing(
+        "C_FindObjects",
+        kms_harness::softhsm::Code::GeneralError,
+    ));
+    let result = cluster.create_key("refused").await;
+    assert!(matches!(result, Err(HsmError::Unavailable(_))), "{result:?}");
+    pair.b.heal();
+    wait_for(&cluster, &[None, None]).await?;
+
     // The second HSM fails after the first has stored the key, and is still down for the next attempt.
     let fail = |step| {
         if step == stored(1) {

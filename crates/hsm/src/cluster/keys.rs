@@ -33,7 +33,7 @@ impl Cluster {
     ///
     /// # Errors
     /// Returns [`HsmError::TooFewMembers`] after removing what it has stored, as far as the members respond.
-    /// If a member failed only temporarily, the error is [`HsmError::Unavailable`].
+    /// If a member refused or failed only temporarily, the error is [`HsmError::Unavailable`].
     pub async fn create_key(&self, name: &str) -> Result<HsmKey, HsmError> {
         self.create_key_with_progress(name, |_| {}).await
     }
@@ -75,7 +75,12 @@ impl Cluster {
                 .await;
         }
         let reasons = join(&creation.failures);
-        if creation.failures.iter().any(|error| error.cause.is_temporary()) {
+        // A member stays in service after a refusal, whose code may name no reason.
+        if creation
+            .failures
+            .iter()
+            .any(|error| error.cause.is_temporary() || error.cause == Cause::Refused)
+        {
             return Err(HsmError::Unavailable(reasons));
         }
         Err(HsmError::TooFewMembers(reasons))

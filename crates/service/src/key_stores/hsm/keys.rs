@@ -76,7 +76,10 @@ impl HsmStores {
             Err(HsmError::Busy) => Err(use_error(store.id, HsmError::Busy)),
             Err(HsmError::Unavailable(reason)) => {
                 tracing::warn!(store = %store.id, %reason, "cannot create an HSM key at the moment");
-                let text = format!("An HSM of custom key store {} is busy; try again.", store.id);
+                let text = format!(
+                    "An HSM of custom key store {} is busy or has refused the key; try again. The node's log has the reason.",
+                    store.id
+                );
                 Err(OperationError::Unavailable(text))
             }
             Err(error) => Err(too_few(error.to_string())),
