@@ -14,10 +14,10 @@ use kms_domain::model::command::{CreateKmipObject, NewMaterial};
 use kms_domain::model::key::{Key, KeyName, WrappedMaterial};
 use kms_domain::vocabulary::{Incarnation, KmipOperation, KmipScope, MaterialId};
 use kms_kmip::requests::{
-    cbc, create, gcm, item, message, name, register_opaque, register_opaque_key, register_secret,
-    revocation_reason, text_attribute,
+    attribute, cbc, create, gcm, import, item, message, name, register_key, register_opaque,
+    register_opaque_key, register_secret, revocation_reason, text_attribute,
 };
-use kms_kmip::ttlv::Item;
+use kms_kmip::ttlv::{Item, Value};
 use kms_kmip::{Batch, Failure, NewObject, Reason, Request, Scope, Version, request_length, tag};
 use std::collections::BTreeMap;
 
@@ -41,9 +41,17 @@ impl Server {
             assert_eq!(owner, own, "a request reached another scope");
             value
         };
-        if request.operation.creates() {
-            let new = NewObject::from_request(request, own, NOW, rng)?;
+        if request.operation.creates() || request.operation == KmipOperation::ReKey {
+            let new = match request.operation {
+                KmipOperation::ReKey => scope.replacement(request, rng)?,
+                _ => NewObject::from_request(request, own, NOW, rng)?,
+            };
+            new.object.replaces.as_ref().map(value_of);
             let name = multi_region_key(self.created.len() as u8);
+            let retirement = new
+                .object
+                .replaces
+                .map(|_| scope.retirement(request, name.key_id).expect("a replaceable key"));
             let wrapped = WrappedMaterial {
                 wrapping_key: WRAPPING_KEY,
                 bytes: [0; 48].into(),
@@ -59,6 +67,10 @@ impl Server {
             })))?;
             self.created
                 .insert(name, (own.clone(), new.material.bytes().to_vec()));
+            if let Some(command) = retirement {
+                self.commit(Command::ChangeKmipObject(Box::new(command)))
+                    .expect("the second step of Re-key");
+            }
             Ok(new.response(name.key_id))
         } else if request.operation.is_change() {
             let (command, response) = scope.change(request)?;
@@ -72,10 +84,7 @@ impl Server {
             };
             let fields = scope.read(request, unwrap, rng)?;
             for id in fields.iter().filter(|field| field.tag == tag::UNIQUE_IDENTIFIER) {
-                value_of(&KeyName {
-                    account: account_here(),
-                    key_id: id.text()?.parse().expect("an id"),
-                });
+                value_of(&scope.resolve(id.text()?).expect("an object of the scope").0.name);
             }
             Ok(fields)
         }
@@ -84,7 +93,6 @@ impl Server {
     fn commit(&mut self, command: Command) -> Result<(), Failure> {
         self.log.index += 1;
         let (state, applied) = apply(&self.log.state, self.log.index, &proposal(command));
-        assert_eq!(state.duplicate_kmip_names().count(), 0);
         assert!(
             state
                 .kmip_objects()
@@ -116,8 +124,33 @@ pub fn kmip_requests(mut bytes: &[u8]) -> bool {
             let is_change = request
                 .as_ref()
                 .is_ok_and(|request| request.operation.is_change());
+            if let Ok(request) = &request
+                && is_change
+                && !request.operation.creates()
+            {
+                let forwarded = Batch::decode(&request.to_message().encode())
+                    .next_request()
+                    .expect("an item")
+                    .expect("a valid item");
+                assert_eq!(
+                    (&forwarded.id, forwarded.response_bytes_max),
+                    (&request.id, request.response_bytes_max)
+                );
+            }
             let result = request.and_then(|request| server.run(&request, &scopes[0]));
             has_failed |= result.is_err();
+            let state = &server.log.state;
+            for pair in state.duplicate_kmip_labels() {
+                let [one, other] = pair.map(|name| {
+                    state
+                        .kmip_object(&name)
+                        .and_then(|(_, object)| object.identifier.as_ref())
+                });
+                assert!(
+                    one.is_some() && other.is_some() && one != other,
+                    "only imported objects may share a name"
+                );
+            }
             has_changed.push(is_change && result.is_ok());
             batch.record(result);
         }
@@ -178,5 +211,23 @@ pub fn seeds() -> Vec<Seed> {
     ];
     let messages =
         [&first[..], &second, &third].map(|items| message(Version(4), &[], items).encode().to_vec());
-    vec![Seed::new("lifecycle", messages.concat())]
+    let history = [
+        name("moved"),
+        attribute("State", Value::Enumeration(2)),
+        attribute("Initial Date", Value::DateTime(5)),
+    ];
+    let moved = [
+        import("150", &register_key(&[1; 32], &history)),
+        item(KmipOperation::Check, [tag::CRYPTOGRAPHIC_USAGE_MASK.integer(4)]),
+        item(KmipOperation::ReKey, [tag::OFFSET.with(Value::Interval(60))]),
+        item(KmipOperation::Locate, [name("moved")]),
+        item(KmipOperation::Get, [tag::UNIQUE_IDENTIFIER.text("150")]),
+    ];
+    vec![
+        Seed::new("lifecycle", messages.concat()),
+        Seed::new(
+            "import-and-rekey",
+            message(Version(4), &[], &moved).encode().to_vec(),
+        ),
+    ]
 }

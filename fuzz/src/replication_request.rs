@@ -92,6 +92,7 @@ fn ship(request: pb::ShipRequest) -> Result<Vec<pb::ShipmentResponse>, Status> {
     let service = receiver(ReceiverOptions {
         witness: None,
         forwarded_requests: None,
+        forwarded_kmip: None,
         driver: None,
         region: Arc::new(here),
         key_ring: Arc::new(Keys),

@@ -2,21 +2,23 @@
 
 mod absence;
 mod clients;
+mod import;
 mod isolation;
 mod lifecycle;
 mod limits;
 mod outages;
 mod profiles;
+mod regions;
 mod sequences;
 mod survival;
 
 use kms_domain::vocabulary::KmipOperation::{
-    Activate, AddAttribute, Decrypt, DeleteAttribute, Destroy, DiscoverVersions, Encrypt, Get,
-    GetAttributeList, GetAttributes, Locate, ModifyAttribute, Query, Revoke,
+    Activate, AddAttribute, Check, Decrypt, DeleteAttribute, Destroy, DiscoverVersions, Encrypt, Get,
+    GetAttributeList, GetAttributes, Locate, ModifyAttribute, Query, ReKey, Revoke,
 };
 use kms_harness::calls::SETTLED;
 use kms_harness::cluster::{ACCOUNT, Cluster};
-use kms_harness::kmip::{Client, add_client, add_user, enable, issue, payload_of};
+use kms_harness::kmip::{Client, add_client, add_user, enable, issue, payload_of, wait_for_coverage};
 use kms_harness::test_cluster::TestCluster;
 use kms_harness::wait::until;
 use kms_kmip::requests::{

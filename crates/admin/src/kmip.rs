@@ -4,7 +4,7 @@ mod listing;
 
 pub use listing::kmip_problems;
 
-use crate::call::AdminCall;
+use crate::call::{AdminCall, QUORUM_TIMEOUT};
 use crate::identities::parse_field;
 use kms_authz::Authorized;
 use kms_domain::model::command::ReplicateKmipObject;
@@ -80,13 +80,20 @@ impl AdminCall {
         let new = self
             .new_kmip_key(&scope, &request)
             .map_err(|failure| KmsError::Validation(failure.message))?;
-        let created = Box::pin(
+        let creation = Box::pin(
             self.service
                 .create_kmip_object(&*self.call, name, &new, |authorizer| {
                     Ok((authorizer.region()?, replicas.clone()))
                 }),
-        )
-        .await?;
+        );
+        // The deadline of an admin call would outlast the reservation of the name.
+        let created = tokio::time::timeout(QUORUM_TIMEOUT, creation)
+            .await
+            .map_err(|_| {
+                OperationError::Unconfirmed(
+                    "the object was not confirmed in time; see `kmsctl kmip list`".into(),
+                )
+            })??;
         let object = self.current_kmip_object(created)?;
         // The service recognizes a repeated request by its id alone.
         if object.scope != request.scope || !object.names.contains(&request.name) {

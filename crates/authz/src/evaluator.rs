@@ -146,9 +146,12 @@ fn is_allowed_for_services(action: Action) -> bool {
     match action {
         Action::Kms(operation) => operation.uses_keys() || operation == Operation::DescribeKey,
         Action::ReEncryptFrom | Action::ReEncryptTo | Action::GetCallerIdentity => true,
-        Action::Kmip(_) | Action::Iam(_) | Action::Sts(_) | Action::Operate(_) | Action::LookupEvents => {
-            false
-        }
+        Action::Kmip(_)
+        | Action::KmipUnknown
+        | Action::Iam(_)
+        | Action::Sts(_)
+        | Action::Operate(_)
+        | Action::LookupEvents => false,
     }
 }
 

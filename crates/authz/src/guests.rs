@@ -43,8 +43,11 @@ pub(crate) fn is_allowed_for_guests(issuer: &RegionName, action: Action, resourc
         Action::GetCallerIdentity | Action::Kms(Operation::GenerateRandom) => true,
         Action::Kms(operation) => stand_in_serves(operation) && issuer_has_material,
         Action::ReEncryptFrom | Action::ReEncryptTo => issuer_has_material,
-        Action::Kmip(_) | Action::Iam(_) | Action::Sts(_) | Action::Operate(_) | Action::LookupEvents => {
-            false
-        }
+        Action::Kmip(_)
+        | Action::KmipUnknown
+        | Action::Iam(_)
+        | Action::Sts(_)
+        | Action::Operate(_)
+        | Action::LookupEvents => false,
     }
 }

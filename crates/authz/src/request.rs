@@ -96,6 +96,8 @@ pub enum Action {
     Kms(Operation),
     /// A KMIP operation.
     Kmip(KmipOperation),
+    /// A KMIP request that is malformed or unsupported. It is only audited.
+    KmipUnknown,
     /// ReEncrypt, on the source key.
     ReEncryptFrom,
     /// ReEncrypt, on the destination key.
@@ -118,6 +120,7 @@ impl Action {
         match self {
             Self::Kms(operation) => operation.as_str(),
             Self::Kmip(operation) => operation.as_str(),
+            Self::KmipUnknown => "KmipUnknown",
             Self::ReEncryptFrom => "ReEncryptFrom",
             Self::ReEncryptTo => "ReEncryptTo",
             Self::Operate(name) | Self::Iam(name) | Self::Sts(name) => name,
@@ -143,7 +146,9 @@ impl fmt::Display for Action {
     /// Formats the action as policies write it, such as `kms:Encrypt`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let service = match self {
-            Self::Kms(_) | Self::Kmip(_) | Self::ReEncryptFrom | Self::ReEncryptTo => "kms",
+            Self::Kms(_) | Self::Kmip(_) | Self::KmipUnknown | Self::ReEncryptFrom | Self::ReEncryptTo => {
+                "kms"
+            }
             Self::Iam(_) => "iam",
             Self::Operate(_) => "operate",
             Self::Sts(_) | Self::GetCallerIdentity => "sts",

@@ -302,6 +302,7 @@ impl ForwardedRequestHandler for AwsApi {
                 _ => Vec::new(),
             };
             HandOnResponse {
+                kmip_revision: 0,
                 status: u32::from(parts.status.as_u16()),
                 headers: headers.collect(),
                 body,

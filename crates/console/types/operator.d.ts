@@ -329,6 +329,7 @@ export interface Progress {
 
 export interface KmipObject {
   Id: string;
+  ImportedIdentifier?: string;
   AccountId: string;
   Scope: string;
   Names: string[];

@@ -60,6 +60,11 @@ impl KmipMaterial {
         self.0.expose()
     }
 
+    /// Compares the value with `other` in constant time.
+    pub fn equals(&self, other: &[u8]) -> bool {
+        aws_lc_rs::constant_time::verify_slices_are_equal(self.export(), other).is_ok()
+    }
+
     /// The SHA-256 digest of the value.
     pub fn sha256(&self) -> Vec<u8> {
         digest(&SHA256, self.export()).as_ref().to_vec()

@@ -106,6 +106,9 @@ catalog! {
     /// A region lacks its copy of a KMIP object, and none is requested.
     KmipCopyMissing = "kmip_copy_missing",
         "kms_kmip_objects_with_problems", "KmsKmipObjectProblems", "operations/kmip";
+    /// A KMIP object has fewer copies than others of its scope, so searches there need its region.
+    KmipTooFewCopies = "kmip_too_few_copies",
+        "kms_kmip_objects_with_problems", "KmsKmipObjectProblems", "operations/kmip";
     /// Several KMIP objects of a scope have the same name.
     KmipDuplicateName = "kmip_duplicate_name",
         "kms_kmip_objects_with_problems", "KmsKmipObjectProblems", "operations/kmip";

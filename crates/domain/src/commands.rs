@@ -12,6 +12,7 @@ mod key_hierarchy;
 mod key_stores;
 mod keys;
 pub(crate) mod kmip;
+mod kmip_regions;
 mod messages;
 mod multi_region;
 mod proxy_stores;

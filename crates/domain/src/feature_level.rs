@@ -206,5 +206,8 @@ pub const STORE_IDENTITY_LEVEL: u32 = 13;
 /// linked key disabled, and a block can apply to all regions.
 pub const SHARED_REVOCATIONS_LEVEL: u32 = 13;
 
-/// Nodes serve KMIP keys in the Opaque format.
-pub const KMIP_OPAQUE_KEYS_LEVEL: u32 = 13;
+/// A KMIP object can be a key in the Opaque format, keep an imported identifier, or replace another key.
+pub const KMIP_EXTENSIONS_LEVEL: u32 = 13;
+
+/// Regions record each other's KMIP coverage, reserve names, merge searches and forward changes.
+pub const KMIP_QUORUM_LEVEL: u32 = 13;

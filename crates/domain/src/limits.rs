@@ -256,5 +256,14 @@ pub const KMIP_ATTRIBUTES_MAX: usize = 64;
 /// Maximum total size of the names and encoded values of those attributes, in bytes.
 pub const KMIP_ATTRIBUTE_BYTES_MAX: usize = 4_096;
 
+/// Maximum size of an imported KMIP identifier, in bytes.
+pub const KMIP_IDENTIFIER_BYTES_MAX: usize = 256;
+
+/// Maximum number of scopes that a region's KMIP coverage lists as exceptions. With more, it guarantees nothing.
+pub const KMIP_EXCEPTIONS_MAX: usize = 256;
+
+/// Maximum number of KMIP reservations that are stored for one region.
+pub const KMIP_RESERVATIONS_MAX: usize = 256;
+
 /// Maximum size of the message with which a KMIP object is revoked, in bytes.
 pub const KMIP_REVOCATION_BYTES_MAX: usize = 1_024;

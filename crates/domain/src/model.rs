@@ -21,6 +21,7 @@ pub mod key_event;
 pub mod key_hierarchy;
 pub mod key_store;
 pub mod kmip;
+pub mod kmip_regions;
 pub mod last_use;
 pub mod multi_region;
 pub mod peer_blocks;

@@ -13,6 +13,7 @@ pub(crate) mod peer_crypto;
 
 pub use keys::confirmation::Confirmation;
 pub use keys::describe::{KeyReplication, PeerReplication, describe};
+pub use keys::kmip_search::{KmipGap, KmipMatch, KmipReply};
 pub use keys::outgoing::shared_record;
 pub use keys::rotation::{is_protected, may_hold_more, rotation_blocked_by};
 pub use outbox::{due, next_retry};

@@ -22,7 +22,6 @@ mod status;
 pub use grant_index::GrantQuery;
 pub use indexes::Deadline;
 pub use key_hierarchy::hierarchy_events;
-pub use kmip::DuplicateName;
 pub use resolve::Resolved;
 pub use status::{ClaimStatus, CopyStatus, LossStatus, RegionStatus};
 

@@ -1,7 +1,7 @@
 //! The encoding of commands, and the feature level that each proposal needs.
 
 use kms_domain::feature_level::{
-    ABANDONMENT_LEVEL, BREAK_GLASS_LEVEL, CONTINUOUS_BACKUP_LEVEL, IAM_LEVEL, KMIP_LEVEL, LOSS_LEVEL,
+    ABANDONMENT_LEVEL, BREAK_GLASS_LEVEL, CONTINUOUS_BACKUP_LEVEL, IAM_LEVEL, KMIP_QUORUM_LEVEL, LOSS_LEVEL,
     LOST_COPIES_LEVEL, PUBLISHED_ENDPOINTS_LEVEL, READMISSION_LEVEL, REFORM_COUNCIL_LEVEL,
     SHARED_REVOCATIONS_LEVEL, STORE_IDENTITY_LEVEL,
 };
@@ -9,6 +9,7 @@ use kms_domain::model::command;
 use kms_domain::model::command::{NewMaterial, RotateKey, SetAlias};
 use kms_domain::model::council::{Motion, Resolution};
 use kms_domain::model::identity::IdentityId;
+use kms_domain::model::kmip::KmipObject;
 use kms_domain::model::multi_region::AcceptOutcome::{MaterialsWanted, Yielded};
 use kms_domain::model::multi_region::{IdentityRecord, ShipmentBody};
 use kms_domain::vocabulary::{NodeId, Principal, Timestamp};
@@ -119,7 +120,8 @@ fn level_of_row(row: &Row) -> u32 {
         }
         Row::Block(block) if block.all_regions => SHARED_REVOCATIONS_LEVEL,
         Row::PeerBlock(copy) if copy.is_lifted || copy.block.all_regions => SHARED_REVOCATIONS_LEVEL,
-        Row::Key(key) if key.kmip.is_some() => KMIP_LEVEL,
+        Row::Key(key) => key.kmip_object().map_or(0, KmipObject::feature_level),
+        Row::KmipRegion(_) => KMIP_QUORUM_LEVEL,
         Row::Region(region) if region.backup_store.is_some() || !region.settled_histories.is_empty() => {
             STORE_IDENTITY_LEVEL
         }
@@ -176,6 +178,8 @@ pub fn feature_level_of(proposal: &Proposal) -> u32 {
         {
             SHARED_REVOCATIONS_LEVEL
         }
+        Command::CreateKmipObject(create) => create.object.feature_level(),
+        Command::ChangeKmipObject(change) => change.object.feature_level(),
         Command::PairRegion(peer) if peer.pinned_only => PUBLISHED_ENDPOINTS_LEVEL,
         Command::VoteForMotion(vote) if vote.motion.reforms_council() => REFORM_COUNCIL_LEVEL,
         Command::AdoptResolution(resolution) if resolution.motion.reforms_council() => REFORM_COUNCIL_LEVEL,

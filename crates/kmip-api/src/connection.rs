@@ -1,6 +1,6 @@
 //! Reads the messages of a connection one at a time, within limits on size, memory and time.
 
-use crate::calls::ClientRequest;
+use crate::calls::Session;
 use kms_kmip::ttlv::{HEADER_BYTES, Item};
 use kms_kmip::{Batch, Failure, Reason, rejection, request_length};
 use kms_platform::config::Limits;
@@ -81,6 +81,7 @@ impl KmipServer {
         } else {
             self.transfer_time
         };
+        let mut has_warned = false;
         while let Some(first) = self
             .stop
             .run_until_cancelled(timeout(idle_max, stream.read_u8()))
@@ -92,7 +93,7 @@ impl KmipServer {
             let length = match request_length(header) {
                 Ok(length) => length,
                 Err(failure) => {
-                    count_rejection(&failure, client);
+                    report_rejection(&failure, client, &mut has_warned);
                     self.send(stream, rejection(&failure, self.service.clock.now()))
                         .await?;
                     return timeout(LINGER_MAX, tokio::io::copy(stream, &mut tokio::io::sink()))
@@ -108,7 +109,7 @@ impl KmipServer {
             let mut message = Zeroizing::new(vec![0; length]);
             message[..HEADER_BYTES].copy_from_slice(&header);
             timeout_at(deadline, stream.read_exact(&mut message[HEADER_BYTES..])).await??;
-            let response = Box::pin(self.respond(Batch::decode(&message), client)).await;
+            let response = Box::pin(self.respond(Batch::decode(&message), client, &mut has_warned)).await;
             self.send(stream, response).await?;
             if client.identity.is_err() {
                 break;
@@ -117,25 +118,23 @@ impl KmipServer {
         Ok(())
     }
 
-    async fn respond(&self, mut batch: Batch, client: &Client) -> Item {
+    async fn respond(&self, mut batch: Batch, client: &Client, has_warned: &mut bool) -> Item {
+        let session = client.identity.as_ref().map(|identity| Session {
+            service: &self.service,
+            client: identity,
+            address: client.address,
+            forwarded_by: None,
+        });
         while let Some(request) = batch.next_request() {
-            let identity = client
-                .identity
-                .as_ref()
-                .map_err(|error| Reason::AuthenticationNotSuccessful.because(error.to_string()));
-            let result = match (identity, request) {
-                (Ok(identity), Ok(request)) => {
-                    ClientRequest {
-                        service: &self.service,
-                        client: identity,
-                        address: client.address,
-                        request: &request,
-                    }
-                    .handle()
-                    .await
+            let result = match (&session, request) {
+                (Ok(session), Ok(request)) => session.handle(&request).await,
+                (Ok(session), Err(failure)) => {
+                    report_rejection(&failure, client, has_warned);
+                    Err(session.reject(failure).await)
                 }
-                (Err(failure), _) | (_, Err(failure)) => {
-                    count_rejection(&failure, client);
+                (Err(error), _) => {
+                    let failure = Reason::AuthenticationNotSuccessful.because(error.to_string());
+                    report_rejection(&failure, client, has_warned);
                     Err(failure)
                 }
             };
@@ -155,8 +154,10 @@ impl KmipServer {
     }
 }
 
-/// Counts a failure that has no audit record, because its operation or its caller is unknown.
-fn count_rejection(failure: &Failure, client: &Client) {
+/// Counts a failure whose operation or caller is unknown, and logs the first one of each connection.
+fn report_rejection(failure: &Failure, client: &Client, has_warned: &mut bool) {
     metrics::counter!("kms_kmip_rejections_total", "reason" => failure.reason.name()).increment(1);
-    tracing::debug!(peer = %client.address, reason = ?failure.message, "KMIP request rejected");
+    if !std::mem::replace(has_warned, true) {
+        tracing::warn!(peer = %client.address, reason = ?failure.message, "KMIP request rejected");
+    }
 }

@@ -4,6 +4,10 @@
 
 mod audit;
 mod calls;
+mod changes;
 mod connection;
+mod forwarding;
+mod reads;
 
 pub use connection::KmipServer;
+pub use forwarding::ForwardedChanges;

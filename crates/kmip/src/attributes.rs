@@ -12,6 +12,7 @@ pub(crate) const ALGORITHM: &str = "Cryptographic Algorithm";
 pub(crate) const DEACTIVATION_DATE: &str = "Deactivation Date";
 pub(crate) const DIGEST: &str = "Digest";
 pub(crate) const GENERATOR: &str = "Random Number Generator";
+pub(crate) const INITIAL_DATE: &str = "Initial Date";
 pub(crate) const LENGTH: &str = "Cryptographic Length";
 pub(crate) const NAME: &str = "Name";
 pub(crate) const ORIGINAL_CREATION_DATE: &str = "Original Creation Date";
@@ -37,7 +38,7 @@ const DERIVED: [&str; 22] = [
     DIGEST,
     "Extractable",
     "Fresh",
-    "Initial Date",
+    INITIAL_DATE,
     "Last Change Date",
     "Lease Time",
     "Never Extractable",
@@ -48,7 +49,7 @@ const DERIVED: [&str; 22] = [
     "State",
 ];
 
-const LEASE_SECONDS: u32 = 3_600;
+pub(crate) const LEASE_SECONDS: u32 = 3_600;
 const UNSPECIFIED_GENERATOR: u32 = 1;
 
 /// One instance of an attribute.
@@ -87,7 +88,7 @@ impl<'a> Attribute<'a> {
     }
 
     /// Checks that clients may set this attribute to this value. Returns whether it can have several instances.
-    fn check(&self) -> Result<bool, Failure> {
+    pub(crate) fn check(&self) -> Result<bool, Failure> {
         let value = &self.value;
         let checked = match self.name {
             NAME => value
@@ -160,7 +161,7 @@ impl<'a> Attribute<'a> {
         held.index == self.index && held.name == self.name
     }
 
-    fn store_in(&self, object: &mut KmipObject) -> Result<(), Failure> {
+    pub(crate) fn store_in(&self, object: &mut KmipObject) -> Result<(), Failure> {
         match self.name {
             ACTIVATION_DATE | DEACTIVATION_DATE
                 if object.content.object_type == KmipObjectType::OpaqueObject =>
@@ -260,8 +261,8 @@ fn derive(key: &Key, object: &KmipObject, name: &str, now: Timestamp) -> Option<
     let content = object.content;
     let has_lifecycle = content.object_type != KmipObjectType::OpaqueObject;
     Some(match name {
-        UNIQUE_IDENTIFIER => Value::Text(key.name.key_id.to_string()),
-        "Initial Date" => date(key.creation_date),
+        UNIQUE_IDENTIFIER => Value::Text(key.unique_identifier()),
+        INITIAL_DATE if stored(object, name).next().is_none() => date(key.creation_date),
         ORIGINAL_CREATION_DATE if content.is_generated && stored(object, name).next().is_none() => {
             date(key.creation_date)
         }

@@ -23,12 +23,15 @@ impl Scope<'_> {
             ..before.clone()
         };
         let payload = &request.payload;
-        let mut response = vec![tag::UNIQUE_IDENTIFIER.text(key.name.key_id.to_string())];
+        let mut response = vec![tag::UNIQUE_IDENTIFIER.text(key.unique_identifier())];
         match request.operation {
             KmipOperation::Activate => activate(&mut object, payload, self.now)?,
             KmipOperation::Revoke => revoke(
                 &mut object,
-                read_revocation(payload, key.creation_date)?,
+                read_revocation(
+                    payload,
+                    attributes::stored_date(before, attributes::INITIAL_DATE).unwrap_or(key.creation_date),
+                )?,
                 self.now,
             )?,
             KmipOperation::Destroy => destroy(&mut object, payload, self.now)?,
@@ -67,6 +70,16 @@ fn activate(object: &mut KmipObject, payload: &Item, now: Timestamp) -> Result<(
     Ok(())
 }
 
+pub(crate) fn reason_code(reason: &Item) -> Result<u32, Failure> {
+    let code = reason.field(tag::REVOCATION_REASON_CODE)?.enumeration()?;
+    if !matches!(code, 1..=7 | 0x8000_0000..=0x8fff_ffff) {
+        return Err(Reason::InvalidField.because(format!(
+            "the Revocation Reason Code must be 1 to 7 or an extension, not {code}"
+        )));
+    }
+    Ok(code)
+}
+
 fn read_revocation(payload: &Item, created: Timestamp) -> Result<KmipRevocation, Failure> {
     payload.allow_only(&[
         tag::UNIQUE_IDENTIFIER,
@@ -74,12 +87,7 @@ fn read_revocation(payload: &Item, created: Timestamp) -> Result<KmipRevocation,
         tag::COMPROMISE_OCCURRENCE_DATE,
     ])?;
     let reason = payload.field(tag::REVOCATION_REASON)?;
-    let code = reason.field(tag::REVOCATION_REASON_CODE)?.enumeration()?;
-    if !matches!(code, 1..=7 | 0x8000_0000..=0x8fff_ffff) {
-        return Err(Reason::InvalidField.because(format!(
-            "the Revocation Reason Code must be 1 to 7 or an extension, not {code}"
-        )));
-    }
+    let code = reason_code(reason)?;
     let given = payload.optional(tag::COMPROMISE_OCCURRENCE_DATE, timestamp)?;
     Ok(KmipRevocation {
         code,

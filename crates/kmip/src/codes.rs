@@ -26,7 +26,9 @@ pub const fn operation(operation: KmipOperation) -> u32 {
     match operation {
         KmipOperation::Create => 0x01,
         KmipOperation::Register => 0x03,
+        KmipOperation::ReKey => 0x04,
         KmipOperation::Locate => 0x08,
+        KmipOperation::Check => 0x09,
         KmipOperation::Get => 0x0a,
         KmipOperation::GetAttributes => 0x0b,
         KmipOperation::GetAttributeList => 0x0c,
@@ -40,6 +42,7 @@ pub const fn operation(operation: KmipOperation) -> u32 {
         KmipOperation::DiscoverVersions => 0x1e,
         KmipOperation::Encrypt => 0x1f,
         KmipOperation::Decrypt => 0x20,
+        KmipOperation::Import => 0x2a,
     }
 }
 

@@ -1,14 +1,13 @@
-//! Create and Register.
+//! Create and Register, on which Import and Re-key build.
 
 use crate::attributes::{ALGORITHM, Attribute, LENGTH, constant};
 use crate::ttlv::{Item, Value};
 use crate::{Failure, Reason, Request, codes, tag};
 use kms_crypto::kmip::KmipMaterial;
 use kms_crypto::{CryptoRng, KeyMaterial, SecretBytes};
-use kms_domain::feature_level::{KMIP_LEVEL, KMIP_OPAQUE_KEYS_LEVEL};
 use kms_domain::limits::{KMIP_ATTRIBUTES_MAX, KMIP_VALUE_BYTES_MAX};
 use kms_domain::model::kmip::{KmipContent, KmipObject};
-use kms_domain::vocabulary::{KeyId, KmipObjectType, KmipOperation, KmipScope, Timestamp};
+use kms_domain::vocabulary::{KeyId, KmipObjectType, KmipOperation, KmipScope, KmipState, Timestamp};
 
 /// An object that is not stored yet.
 pub struct NewObject {
@@ -19,14 +18,35 @@ pub struct NewObject {
 }
 
 impl NewObject {
-    /// Builds the object of a Create or Register request.
+    /// Builds the object of a Create, Register or Import request.
     pub fn from_request(
         request: &Request,
         scope: &KmipScope,
         now: Timestamp,
         rng: &mut dyn CryptoRng,
     ) -> Result<Self, Failure> {
-        let payload = &request.payload;
+        let new = match request.operation {
+            KmipOperation::Import => crate::import::read(&request.payload, scope, now, rng)?,
+            operation => Self::from_payload(operation, &request.payload, scope, now, rng)?,
+        };
+        new.checked_for(request)
+    }
+
+    /// Checks that the response will fit. All ids have the same length.
+    pub(crate) fn checked_for(self, request: &Request) -> Result<Self, Failure> {
+        request
+            .check_response_size(&self.response(KeyId::multi_region([0; 16])))
+            .and(Ok(self))
+    }
+
+    /// Reads the payload of a Create or a Register.
+    pub(crate) fn from_payload(
+        operation: KmipOperation,
+        payload: &Item,
+        scope: &KmipScope,
+        now: Timestamp,
+        rng: &mut dyn CryptoRng,
+    ) -> Result<Self, Failure> {
         let code = payload.field(tag::OBJECT_TYPE)?.enumeration()?;
         let object_type = *KmipObjectType::ALL
             .iter()
@@ -41,7 +61,7 @@ impl NewObject {
                 data_type: 0,
                 key_format: codes::RAW,
                 length_bytes: 0,
-                is_generated: request.operation == KmipOperation::Create,
+                is_generated: operation == KmipOperation::Create,
             },
             attributes: Vec::new(),
         };
@@ -54,29 +74,36 @@ impl NewObject {
         } else {
             SecretBytes::copy_of(draft.read_value(payload)?)
         };
-        let new = draft.finish(value.expose(), scope, now)?;
-        // All ids have the same length.
-        request.check_response_size(&new.response(KeyId::multi_region([0; 16])))?;
-        Ok(new)
+        draft.finish(value.expose(), scope, now)
     }
 
-    /// The feature level that a region needs to serve the object.
-    pub const fn feature_level(&self) -> u32 {
-        match (self.object.content.object_type, self.object.content.key_format) {
-            (KmipObjectType::SymmetricKey, codes::OPAQUE) => KMIP_OPAQUE_KEYS_LEVEL,
-            _ => KMIP_LEVEL,
-        }
+    /// Whether an earlier attempt of the same request may have stored `held`, whose value is `value`. Register does not
+    /// return a revoked key, which its client would take for a new one.
+    pub fn repeats(&self, held: &KmipObject, value: &KmipMaterial, now: Timestamp) -> bool {
+        let new = &self.object;
+        let is_same = match new.identifier {
+            Some(_) => !held.is_destroyed(),
+            None => {
+                [new.state, KmipState::Active].contains(&held.state_at(now))
+                    && new.names().all(|name| held.names().any(|other| other == name))
+            }
+        };
+        is_same
+            && held.content == new.content
+            && held.identifier == new.identifier
+            && value.equals(self.material.bytes())
     }
 
     /// Returns the fields of the Response Payload, once the object is stored under `id`.
     pub fn response(&self, id: KeyId) -> Vec<Item> {
         let content = self.object.content;
-        let object_type = content
-            .is_generated
+        let object_type = (content.is_generated && self.object.replaces.is_none())
             .then(|| tag::OBJECT_TYPE.enumeration(codes::object_type(content.object_type)));
         object_type
             .into_iter()
-            .chain([tag::UNIQUE_IDENTIFIER.text(id.to_string())])
+            .chain([
+                tag::UNIQUE_IDENTIFIER.text(self.object.identifier.clone().unwrap_or_else(|| id.to_string()))
+            ])
             .collect()
     }
 }

@@ -1,6 +1,6 @@
 //! The failure of a message or of one of its items.
 
-/// A Result Reason (KMIP 1.4, section 9.1.3.2.29). All of these exist in KMIP 1.0.
+/// A Result Reason (KMIP 1.4, section 9.1.3.2.29). Only Import uses one that KMIP 1.0 lacks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Reason {
     /// The scope has no such object, or the object has no such attribute.
@@ -27,11 +27,35 @@ pub enum Reason {
     PermissionDenied = 12,
     /// The server does not use this key format.
     KeyFormatTypeNotSupported = 16,
+    /// Another object has the identifier or a name of an imported one.
+    ObjectAlreadyExists = 24,
     /// The node cannot serve the request now.
     GeneralFailure = 256,
 }
 
 impl Reason {
+    /// Reads another server's reason. One that this server never sends becomes General Failure.
+    pub(crate) fn from_code(code: u32) -> Self {
+        [
+            Self::ItemNotFound,
+            Self::ResponseTooLarge,
+            Self::AuthenticationNotSuccessful,
+            Self::InvalidMessage,
+            Self::OperationNotSupported,
+            Self::MissingData,
+            Self::InvalidField,
+            Self::FeatureNotSupported,
+            Self::CryptographicFailure,
+            Self::IllegalOperation,
+            Self::PermissionDenied,
+            Self::KeyFormatTypeNotSupported,
+            Self::ObjectAlreadyExists,
+        ]
+        .into_iter()
+        .find(|known| *known as u32 == code)
+        .unwrap_or(Self::GeneralFailure)
+    }
+
     /// The name in audit records and metrics.
     pub const fn name(self) -> &'static str {
         match self {
@@ -47,6 +71,7 @@ impl Reason {
             Self::IllegalOperation => "IllegalOperation",
             Self::PermissionDenied => "PermissionDenied",
             Self::KeyFormatTypeNotSupported => "KeyFormatTypeNotSupported",
+            Self::ObjectAlreadyExists => "ObjectAlreadyExists",
             Self::GeneralFailure => "GeneralFailure",
         }
     }

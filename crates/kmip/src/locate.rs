@@ -5,7 +5,8 @@ use crate::ttlv::{Item, Value};
 use crate::{Failure, Reason, Request, Scope, tag};
 use kms_domain::limits::KMIP_ATTRIBUTES_MAX;
 use kms_domain::model::key::Key;
-use kms_domain::model::kmip::KmipObject;
+use kms_domain::model::kmip::{KmipLabel, KmipObject};
+use kms_domain::multi_region::KmipMatch;
 use kms_domain::vocabulary::KmipOperation;
 
 const IDS_PER_RESPONSE_MAX: usize = 1_000;
@@ -36,10 +37,8 @@ impl<'a> Scope<'a> {
         let id = filters
             .iter()
             .find(|filter| filter.attribute.name == UNIQUE_IDENTIFIER);
-        let name = filters
-            .iter()
-            .find_map(|filter| filter.attribute.object_name().ok().flatten());
-        let with_id = id.and_then(|id| self.find(id.attribute.value.text().ok()?.parse().ok()?));
+        let name = filters.iter().find_map(Filter::name);
+        let with_id = id.and_then(|id| self.resolve(id.attribute.value.text().ok()?));
         let listed = id
             .is_none()
             .then(|| self.state.kmip_objects_in(self.account, self.name, name));
@@ -60,23 +59,28 @@ impl<'a> Scope<'a> {
         let includes_pending = filters
             .iter()
             .any(|filter| matches!(filter.attribute.name, NAME | UNIQUE_IDENTIFIER));
+        let hidden = self.hidden_by_rekey(filters.iter().find_map(Filter::name));
         Ok(self
             .candidates(&filters)
             .take_while(move |_| is_online)
             .filter(|(key, object)| !object.is_destroyed() && !key.was_destroyed())
+            .filter(move |(key, _)| !hidden.contains(&key.name))
             .filter(move |(key, _)| includes_pending || !self.state.is_kmip_object_pending(key))
             .filter(move |(key, object)| {
                 filters.iter().all(|filter| {
-                    attributes::instances(key, object, filter.attribute.name, self.now)
-                        .iter()
-                        .any(|held| filter.matches(&held.value.value))
+                    // An imported object also matches its internal id.
+                    filter.attribute.name == UNIQUE_IDENTIFIER
+                        && filter.matches(&Value::Text(key.name.key_id.to_string()))
+                        || attributes::instances(key, object, filter.attribute.name, self.now)
+                            .iter()
+                            .any(|held| filter.matches(&held.value.value))
                 })
             })
             .map(|(key, _)| key))
     }
 
-    /// Returns the ids of one page of the matching objects.
-    pub(crate) fn locate(&self, payload: &Item) -> Result<Vec<Item>, Failure> {
+    /// Searches this region as far as the end of the requested page.
+    pub fn locate(&self, payload: &Item) -> Result<Located, Failure> {
         payload.allow_only(&[
             tag::MAXIMUM_ITEMS,
             tag::OFFSET_ITEMS,
@@ -88,23 +92,56 @@ impl<'a> Scope<'a> {
             .optional(tag::MAXIMUM_ITEMS, Item::count)?
             .filter(|maximum| *maximum > 0)
             .map_or(usize::MAX, |maximum| maximum as usize);
-        let offset = payload.optional(tag::OFFSET_ITEMS, Item::count)?.unwrap_or(0);
-        let found: Vec<_> = self
-            .search(payload)?
-            .skip(offset as usize)
-            .take(maximum.min(IDS_PER_RESPONSE_MAX + 1))
-            .collect();
-        if found.len() > IDS_PER_RESPONSE_MAX {
+        let offset = payload.optional(tag::OFFSET_ITEMS, Item::count)?.unwrap_or(0) as usize;
+        let count = offset + maximum.min(IDS_PER_RESPONSE_MAX + 1);
+        let found: Vec<_> = self.search(payload)?.take(count).collect();
+        found
+            .iter()
+            .skip(offset)
+            .try_for_each(|key| self.check_available(key))?;
+        let is_unique = |filter: &Filter<'_>| {
+            filter.attribute.name == UNIQUE_IDENTIFIER || filter.name().is_some_and(|name| name.is_unique())
+        };
+        Ok(Located {
+            is_conclusive: !found.is_empty() && read_filters(payload)?.iter().any(is_unique),
+            matches: found.into_iter().map(KmipMatch::of).collect(),
+            count,
+            offset,
+        })
+    }
+}
+
+/// The result of a Locate in one region.
+pub struct Located {
+    /// The oldest matches, including those before the page.
+    pub matches: Vec<KmipMatch>,
+    /// The number of matches up to the end of a full page.
+    pub count: usize,
+    /// Whether an object matches by its identifier or a unique name, so that other regions can add nothing.
+    pub is_conclusive: bool,
+    offset: usize,
+}
+
+impl Located {
+    /// Returns the fields of the Response Payload.
+    pub fn page(&self) -> Result<Vec<Item>, Failure> {
+        let page = self.matches.iter().skip(self.offset);
+        if page.len() > IDS_PER_RESPONSE_MAX {
             return Err(Reason::ResponseTooLarge.because(format!("more than {IDS_PER_RESPONSE_MAX} objects match; request pages with Maximum Items and Offset Items")));
         }
-        found
-            .into_iter()
-            .map(|key| {
-                self.check_available(key)?;
-                Ok(tag::UNIQUE_IDENTIFIER.text(key.name.key_id.to_string()))
-            })
-            .collect()
+        Ok(page
+            .map(|found| tag::UNIQUE_IDENTIFIER.text(found.unique_identifier()))
+            .collect())
     }
+}
+
+/// Returns the payload of a Locate for the objects that have a label.
+pub fn search_for(label: &KmipLabel) -> Item {
+    let attribute = match label {
+        KmipLabel::Name(name) => Attribute::new(NAME, Value::Structure(vec![tag::NAME_VALUE.text(name)])),
+        KmipLabel::Identifier(id) => Attribute::new(UNIQUE_IDENTIFIER, Value::Text(id.clone())),
+    };
+    tag::REQUEST_PAYLOAD.structure([attribute.into_item()])
 }
 
 fn read_filters(payload: &Item) -> Result<Vec<Filter<'_>>, Failure> {
@@ -138,6 +175,10 @@ fn read_filters(payload: &Item) -> Result<Vec<Filter<'_>>, Failure> {
 }
 
 impl Filter<'_> {
+    fn name(&self) -> Option<KmipLabel> {
+        Some(KmipLabel::Name(self.attribute.object_name().ok()??.to_owned()))
+    }
+
     fn matches(&self, held: &Value) -> bool {
         match (&self.attribute.value.value, held) {
             (Value::DateTime(start), Value::DateTime(held)) => {

@@ -1,8 +1,8 @@
 //! Request and response messages: versions, batches, the ID placeholder and size limits.
 
-use crate::attributes::{Attribute, UNIQUE_IDENTIFIER, date};
-use crate::ttlv::{HEADER_BYTES, Item, Value, parse_header};
-use crate::{Failure, Reason, codes, tag};
+use crate::attributes::date;
+use crate::ttlv::{HEADER_BYTES, Item, parse_header};
+use crate::{Failure, Reason, codes, requests, tag};
 use kms_domain::vocabulary::{KeyId, KmipOperation, Timestamp};
 use std::collections::VecDeque;
 
@@ -65,22 +65,28 @@ impl Request {
         Ok(())
     }
 
-    /// Whether this is a Locate without an offset, so that an empty result means that no object matches.
-    pub fn is_first_page(&self) -> bool {
-        self.operation == KmipOperation::Locate
-            && self
-                .payload
-                .all(tag::OFFSET_ITEMS)
-                .all(|offset| offset.count() == Ok(0))
-    }
-
-    /// Returns the payload of a Locate that finds the objects which this request is about.
-    pub fn to_search(&self) -> Item {
-        if self.operation == KmipOperation::Locate {
-            return self.payload.clone();
-        }
-        let id = self.key_id().map(|id| id.to_string()).unwrap_or_default();
-        tag::REQUEST_PAYLOAD.structure([Attribute::new(UNIQUE_IDENTIFIER, Value::Text(id)).into_item()])
+    /// Returns a message with only this request, for another region.
+    pub fn to_message(&self) -> Item {
+        let operation = tag::OPERATION.enumeration(codes::operation(self.operation));
+        let empty = response(
+            self.version,
+            vec![result_item(&[operation], Ok(Vec::new()))],
+            Timestamp(0),
+        );
+        let limit = self.response_bytes_max.min(RESPONSE_BYTES_MAX) + empty.encoded_len();
+        let id = self.id.iter().map(|id| tag::UNIQUE_IDENTIFIER.text(id));
+        let others = self
+            .payload
+            .fields()
+            .unwrap_or_default()
+            .iter()
+            .filter(|field| field.tag != tag::UNIQUE_IDENTIFIER);
+        let item = requests::item(self.operation, id.chain(others.cloned()));
+        requests::message(
+            self.version,
+            &[tag::MAXIMUM_RESPONSE_SIZE.integer(limit as i32)],
+            &[item],
+        )
     }
 }
 
@@ -231,6 +237,7 @@ impl Batch {
 
     /// Records the fields of the current request's Response Payload, or its failure.
     pub fn record(&mut self, result: Result<Vec<Item>, Failure>) {
+        use KmipOperation::{Check, Create, Import, Locate, ReKey, Register};
         let mut item = match result {
             Ok(fields) => result_item(&self.echoed, Ok(fields)),
             Err(failure) => result_item(&self.echoed, Err(&failure)),
@@ -243,16 +250,13 @@ impl Batch {
             item = result_item(&self.echoed, Err(&failure));
         }
         let payload = item.field(tag::RESPONSE_PAYLOAD).ok();
-        let sets_placeholder = [
-            KmipOperation::Create,
-            KmipOperation::Register,
-            KmipOperation::Locate,
-        ]
-        .into_iter()
-        .any(|operation| {
-            self.echoed
-                .contains(&tag::OPERATION.enumeration(codes::operation(operation)))
-        });
+        let sets_placeholder =
+            [Create, Register, Import, ReKey, Locate, Check]
+                .into_iter()
+                .any(|operation| {
+                    self.echoed
+                        .contains(&tag::OPERATION.enumeration(codes::operation(operation)))
+                });
         // A failure or an ambiguous result clears the placeholder, so that Destroy cannot hit another object.
         if sets_placeholder {
             self.placeholder = payload

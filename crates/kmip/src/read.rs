@@ -1,6 +1,8 @@
 //! The operations that change nothing.
 
-use crate::attributes::{self, ALGORITHM, Attribute, DIGEST, GENERATOR, LENGTH, REVOCATION_REASON};
+use crate::attributes::{
+    self, ALGORITHM, Attribute, DIGEST, GENERATOR, LEASE_SECONDS, LENGTH, REVOCATION_REASON, USAGE_MASK,
+};
 use crate::create::unsupported_format;
 use crate::ttlv::{Item, Value};
 use crate::{Failure, Reason, Request, Scope, Version, cipher, codes, tag};
@@ -30,12 +32,12 @@ impl Scope<'_> {
         self.check_fence()?;
         let payload = &request.payload;
         let (key, object) = match request.operation {
-            KmipOperation::Locate => return Ok(self.locate(payload)?),
+            KmipOperation::Locate => return Ok(self.locate(payload)?.page()?),
             KmipOperation::Query => return Ok(query(request)?),
             KmipOperation::DiscoverVersions => return Ok(discover_versions(payload)?),
             _ => self.object(request)?,
         };
-        let mut fields = vec![tag::UNIQUE_IDENTIFIER.text(key.name.key_id.to_string())];
+        let mut fields = vec![tag::UNIQUE_IDENTIFIER.text(key.unique_identifier())];
         match request.operation {
             KmipOperation::Get => {
                 fields.insert(
@@ -44,6 +46,7 @@ impl Scope<'_> {
                 );
                 fields.push(self.managed_object(payload, key, object, &unwrap(key)?)?);
             }
+            KmipOperation::Check => check(payload, object)?,
             KmipOperation::GetAttributeList => {
                 payload.allow_only(&[tag::UNIQUE_IDENTIFIER])?;
                 let names = attributes::names(key, object, self.now)
@@ -151,6 +154,31 @@ impl Scope<'_> {
     }
 }
 
+/// Objects have no Usage Limits, so any count is allowed.
+fn check(payload: &Item, object: &KmipObject) -> Result<(), Failure> {
+    payload.allow_only(&[
+        tag::UNIQUE_IDENTIFIER,
+        tag::USAGE_LIMITS_COUNT,
+        tag::CRYPTOGRAPHIC_USAGE_MASK,
+        tag::LEASE_TIME,
+    ])?;
+    let wanted = payload
+        .optional(tag::CRYPTOGRAPHIC_USAGE_MASK, Item::integer)?
+        .unwrap_or(0);
+    if attributes::stored(object, USAGE_MASK).any(|held| held.value.integer().unwrap_or(0) & wanted != wanted)
+    {
+        return Err(
+            Reason::PermissionDenied.because(format!("the object's {USAGE_MASK} lacks a bit of {wanted:#x}"))
+        );
+    }
+    if payload.optional(tag::LEASE_TIME, Item::interval)? > Some(LEASE_SECONDS) {
+        return Err(
+            Reason::PermissionDenied.because(format!("the object's Lease Time is {LEASE_SECONDS} seconds"))
+        );
+    }
+    Ok(())
+}
+
 /// The digest is never stored, because it would allow guessing a weak secret from the state.
 fn digest(object: &KmipObject, material: &KmipMaterial, version: Version) -> Attribute<'static> {
     let mut fields = vec![
@@ -175,6 +203,7 @@ fn query(request: &Request) -> Result<Vec<Item>, Failure> {
         let defined = KmipOperation::ALL.iter().filter(|operation| match operation {
             KmipOperation::DiscoverVersions => request.version >= Version(1),
             KmipOperation::Encrypt | KmipOperation::Decrypt => request.version >= Version(2),
+            KmipOperation::Import => request.version >= Version(4),
             _ => true,
         });
         fields.extend(defined.map(|operation| tag::OPERATION.enumeration(codes::operation(*operation))));

@@ -1,4 +1,4 @@
-//! Builds requests as a client would, for tests, fuzzing and benchmarks.
+//! Builds requests as a client would.
 
 use crate::attributes::{ALGORITHM, Attribute, LENGTH, NAME, USAGE_MASK};
 use crate::ttlv::{Item, Value};
@@ -125,6 +125,18 @@ pub fn register_secret(secret: &[u8], attributes: &[Item]) -> Item {
         attributes,
         tag::SECRET_DATA.structure([tag::SECRET_DATA_TYPE.enumeration(1), block]),
     )
+}
+
+/// Turns a Register item into an Import under this identifier.
+pub fn import(id: &str, register: &Item) -> Item {
+    let fields = register
+        .all(tag::REQUEST_PAYLOAD)
+        .flat_map(|payload| payload.fields().unwrap_or_default());
+    let flattened = fields.flat_map(|field| match field.tag {
+        tag::TEMPLATE_ATTRIBUTE => field.fields().unwrap_or_default(),
+        _ => std::slice::from_ref(field),
+    });
+    on(id, KmipOperation::Import, flattened.cloned())
 }
 
 /// Returns a Register item for an opaque object.

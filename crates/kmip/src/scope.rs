@@ -3,7 +3,8 @@
 use crate::{Failure, Reason, Request};
 use kms_domain::State;
 use kms_domain::model::key::{Key, KeyName};
-use kms_domain::model::kmip::KmipObject;
+use kms_domain::model::kmip::{KmipLabel, KmipObject};
+use kms_domain::model::kmip_regions::AccountScope;
 use kms_domain::vocabulary::{AccountId, KeyId, KmipOperation, KmipScope, Timestamp};
 
 /// One scope in one view of the state.
@@ -30,13 +31,39 @@ impl<'a> Scope<'a> {
             .filter(|(_, object)| object.scope == *self.name)
     }
 
+    /// Returns the object with this id, or else with this imported identifier.
+    pub fn resolve(&self, identifier: &str) -> Option<(&'a Key, &'a KmipObject)> {
+        identifier.parse().ok().and_then(|id| self.find(id)).or_else(|| {
+            self.with_label(KmipLabel::Identifier(identifier.to_owned()))
+                .min_by_key(|(_, object)| object.is_destroyed())
+        })
+    }
+
+    /// Returns the object that a request names, in any state.
+    pub fn target(&self, request: &Request) -> Option<(&'a Key, &'a KmipObject)> {
+        self.resolve(request.id.as_ref()?)
+    }
+
+    /// Returns the objects that have a label, oldest first.
+    pub fn with_label(&self, label: KmipLabel) -> impl Iterator<Item = (&'a Key, &'a KmipObject)> + use<'a> {
+        self.state.kmip_objects_in(self.account, self.name, Some(label))
+    }
+
+    /// The account and the name together.
+    pub fn qualified_name(&self) -> AccountScope {
+        AccountScope {
+            account: self.account,
+            scope: self.name.clone(),
+        }
+    }
+
     /// Returns the object of a request, if the operation may use it.
     pub(crate) fn object(&self, request: &Request) -> Result<(&'a Key, &'a KmipObject), Failure> {
         if request.id.is_none() {
             return Err(Reason::MissingData
                 .because("the request has no Unique Identifier, and the ID placeholder is empty"));
         }
-        let (key, object) = request.key_id().and_then(|id| self.find(id)).ok_or_else(|| {
+        let (key, object) = self.target(request).ok_or_else(|| {
             Reason::ItemNotFound.because(format!("scope {} has no object with this identifier", self.name))
         })?;
         if !object.is_destroyed() {

@@ -114,6 +114,7 @@ impl Item {
         boolean -> bool, "a Boolean": Value::Boolean(truth) => *truth;
         text -> &str, "a Text String": Value::Text(text) => text;
         bytes -> &[u8], "a Byte String": Value::Bytes(bytes) => &bytes.0;
+        interval -> u32, "an Interval": Value::Interval(seconds) => *seconds;
         seconds -> u64, "a Date-Time from 1970 on": Value::DateTime(seconds @ 0..) => seconds.unsigned_abs();
     }
 

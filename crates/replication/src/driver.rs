@@ -15,7 +15,8 @@ mod connection;
 pub(crate) mod council;
 mod heartbeat;
 mod hpke_key;
-mod kmip_absence;
+pub(crate) mod kmip_reservations;
+mod kmip_search;
 mod lag;
 mod partners;
 mod peer_task;
@@ -158,7 +159,7 @@ pub fn start(options: Options) -> Handle {
         board: StatusBoard::default(),
         heartbeats: Heartbeats::default(),
         inquiries: Semaphore::new(unknown_material::INQUIRIES_AT_ONCE_MAX),
-        kmip_searches: Semaphore::new(kmip_absence::SEARCHES_AT_ONCE_MAX),
+        kmip_searches: Semaphore::new(kmip_search::SEARCHES_AT_ONCE_MAX),
         wakes: Mutex::default(),
         caught_up: CancellationToken::new(),
         renewed_catch_up: watch::Sender::default(),

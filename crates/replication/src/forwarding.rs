@@ -1,5 +1,5 @@
-//! Forwards AWS requests that arrive in one region but must run in another. They are passed on unchanged,
-//! and the target region authenticates and handles them.
+//! Forwards requests that arrive in one region but must run in another. AWS requests are passed on unchanged,
+//! and the target region authenticates them. KMIP changes name the client that this region has authenticated.
 
 use std::error::Error;
 use std::future::Future;
@@ -27,7 +27,7 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_millis(4_500);
 /// The client that last forwarded a request, with the pinned identity and the endpoint that it was created for.
 pub(crate) type ForwardingClient = (Arc<PeerRegion>, String, ReplicationInternalClient<Channel>);
 
-/// Handles AWS requests that another region has forwarded.
+/// Handles requests that another region has forwarded.
 pub trait ForwardedRequestHandler: Send + Sync + 'static {
     /// Handles a request as if its client had sent it here. Must not forward it again.
     fn respond_to_forwarded(

@@ -102,6 +102,16 @@ impl Route {
         }
     }
 
+    /// Builds the request for a KMIP reservation.
+    pub(crate) fn reservation_request(&self, row: Vec<u8>) -> pb::ReserveKmipChangeRequest {
+        pb::ReserveKmipChangeRequest {
+            cluster: self.cluster.clone(),
+            from: Some(incarnation_message(&self.from)),
+            to: Some(incarnation_message(&self.to)),
+            row,
+        }
+    }
+
     /// Sets the cluster, sender and recipient of a forwarded request.
     pub(crate) fn set_route_of(&self, request: &mut pb::HandOnRequest) {
         request.cluster.clone_from(&self.cluster);

@@ -21,6 +21,7 @@ mod forwarding;
 mod frame;
 mod key_name;
 mod key_ring;
+mod kmip_messages;
 mod last_uses;
 mod limits;
 mod local_region;

@@ -12,6 +12,7 @@ mod kmip_search;
 use std::sync::Arc;
 
 use kms_domain::State;
+use kms_domain::model::command::ReserveKmipChange;
 use kms_domain::model::rows::Region;
 use kms_proto::internal::replication::v1 as pb;
 use kms_proto::internal::replication::v1::replication_internal_server::{
@@ -22,10 +23,11 @@ use tokio::time::Instant;
 use tonic::{Request, Response, Status};
 
 use crate::calling_region::{CallingRegion, pinned_region};
-use crate::driver::{Clock, Handle};
+use crate::driver::{Clock, Handle, kmip_reservations};
 use crate::forwarding::ForwardedRequestHandler;
 use crate::frame::Route;
 use crate::key_ring::KeyRing;
+use crate::kmip_messages::decode_region;
 use crate::limits::{FORWARDED_PLAINTEXTS_MAX, FORWARDED_RESPONSE_BYTES_MAX, Limits, REQUEST_BYTES_MAX};
 use crate::local_region::LocalRegion;
 use crate::reseal::{incarnation_of_peer, incarnation_of_region};
@@ -45,6 +47,8 @@ pub struct ReceiverOptions {
     pub limits: Limits,
     /// Handles AWS requests that other regions forward. If `None`, they are rejected.
     pub forwarded_requests: Option<Arc<dyn ForwardedRequestHandler>>,
+    /// Handles KMIP changes that other regions forward. If `None`, they are rejected.
+    pub forwarded_kmip: Option<Arc<dyn ForwardedRequestHandler>>,
     /// Supplies this region's signed audit trail heads for heartbeat responses, if set.
     pub witness: Option<Arc<dyn Witness>>,
     /// This node's driver. It is used to reject calls from regions that were rolled back.
@@ -58,13 +62,14 @@ pub struct Receiver {
     clock: Clock,
     limits: Limits,
     forwarded_requests: Option<Arc<dyn ForwardedRequestHandler>>,
+    forwarded_kmip: Option<Arc<dyn ForwardedRequestHandler>>,
     witness: Option<Arc<dyn Witness>>,
     driver: Option<Handle>,
     permits: Semaphore,
     /// A separate limit for forwarded AWS requests, which can be slow and must not crowd out replication.
     forwarded_permits: Semaphore,
-    /// Another for forwarded cryptographic operations, which can be numerous.
-    plaintext_permits: Semaphore,
+    /// Another for forwarded cryptographic operations and KMIP searches, which can be numerous.
+    frequent_permits: Semaphore,
 }
 
 /// Creates the service for the replication listener. The server's TLS layer must add a [`CallingRegion`] to
@@ -83,6 +88,7 @@ impl Receiver {
             clock,
             limits,
             forwarded_requests,
+            forwarded_kmip,
             witness,
             driver,
         } = options;
@@ -94,11 +100,12 @@ impl Receiver {
             clock,
             limits,
             forwarded_requests,
+            forwarded_kmip,
             witness,
             driver,
             permits,
             forwarded_permits,
-            plaintext_permits: Semaphore::new(FORWARDED_PLAINTEXTS_MAX),
+            frequent_permits: Semaphore::new(FORWARDED_PLAINTEXTS_MAX),
         }
     }
 
@@ -248,7 +255,7 @@ impl ReplicationInternal for Receiver {
         request: Request<pb::HandOnRequest>,
     ) -> Result<Response<pb::HandOnResponse>, Status> {
         let _permit = acquire_permit(match request.get_ref().has_plaintext {
-            true => &self.plaintext_permits,
+            true => &self.frequent_permits,
             false => &self.forwarded_permits,
         })?;
         let deadline = Instant::now() + self.limits.region_timeout;
@@ -256,14 +263,41 @@ impl ReplicationInternal for Receiver {
             (&r.cluster, r.from.as_ref(), r.to.as_ref())
         });
         admitted.await?;
-        let forwarded_requests = self.forwarded_requests.as_ref();
-        let forwarded_requests = forwarded_requests
-            .ok_or_else(|| Status::unimplemented("this node does not serve the AWS API"))?;
+        let (handler, api) = match request.get_ref().kmip {
+            Some(_) => (&self.forwarded_kmip, "KMIP"),
+            None => (&self.forwarded_requests, "the AWS API"),
+        };
+        let handler = handler
+            .as_ref()
+            .ok_or_else(|| Status::unimplemented(format!("this node does not serve {api}")))?;
         Ok(Response::new(
-            forwarded_requests
-                .respond_to_forwarded(request.into_inner())
-                .await,
+            handler.respond_to_forwarded(request.into_inner()).await,
         ))
+    }
+
+    async fn reserve_kmip_change(
+        &self,
+        request: Request<pb::ReserveKmipChangeRequest>,
+    ) -> Result<Response<pb::ReserveKmipChangeResponse>, Status> {
+        let _permit = acquire_permit(&self.frequent_permits)?;
+        let deadline = Instant::now() + self.limits.region_timeout;
+        let admitted = self.admit(&request, deadline, |r| {
+            (&r.cluster, r.from.as_ref(), r.to.as_ref())
+        });
+        let peer = admitted.await?.peer;
+        let mut reservation = decode_region(&request.get_ref().row)
+            .and_then(|mut row| row.reservations.pop())
+            .ok_or_else(|| Status::invalid_argument("the reservation is malformed"))?;
+        reservation.at = (self.clock)();
+        let command = ReserveKmipChange {
+            region: peer.name.clone(),
+            incarnation: peer.incarnation,
+            reservation,
+        };
+        let stored = kmip_reservations::store(self.region.as_ref(), command, deadline).await;
+        stored
+            .map(Response::new)
+            .map_err(|error| Status::unavailable(error.to_string()))
     }
 
     async fn report_last_uses(
@@ -286,7 +320,10 @@ impl ReplicationInternal for Receiver {
     }
 
     async fn greet(&self, request: Request<pb::GreetRequest>) -> Result<Response<pb::GreetResponse>, Status> {
-        let _permit = self.permit()?;
+        let _permit = acquire_permit(match request.get_ref().kmip_search {
+            Some(_) => &self.frequent_permits,
+            None => &self.permits,
+        })?;
         self.handle_heartbeat(&request).await.map(Response::new)
     }
 }

@@ -1,19 +1,18 @@
-//! Commits KMIP objects and their changes, and waits until they would survive the loss of this region. Also
-//! confirms with the other regions that an object does not exist.
+//! Commits KMIP objects and their changes, and waits until they would survive the loss of this region.
 
 use crate::authorization::Authorizer;
 use crate::change::{AppliedChange, AuthorizedChange};
 use crate::confirmation::{names, wait_limit};
-use crate::{Call, CallAction, DECISION_AGE_MAX, Service};
+use crate::{Call, CallAction, Service};
 use kms_authz::Authorized;
 use kms_domain::feature_level::KMIP_LEVEL;
 use kms_domain::model::command::{CreateKmipObject, NewMaterial};
 use kms_domain::model::key::KeyName;
-use kms_domain::vocabulary::{Incarnation, KeyOrigin, KmipOperation, KmipScope, MaterialId, RegionName};
+use kms_domain::model::kmip::KmipObject;
+use kms_domain::vocabulary::{Incarnation, KeyOrigin, MaterialId, RegionName};
 use kms_domain::{Command, Reply, State};
-use kms_kmip::{NewObject, Reason, Request, Scope};
+use kms_kmip::{NewObject, Reason, Scope};
 use kms_platform::errors::OperationError;
-use std::sync::Arc;
 use tokio::time::timeout;
 
 impl Service {
@@ -29,31 +28,78 @@ impl Service {
         new: &NewObject,
         authorize: impl Fn(&Authorizer<'_, A>) -> Result<(Authorized, Vec<RegionName>), OperationError>,
     ) -> Result<KeyName, OperationError> {
-        let changed = self
-            .commit(call, &(), authorize, |(allowed, regions)| {
-                self.creation(allowed, name, new, regions)
-            })
-            .await?;
-        if let Reply::KeyCreated { key_id } = changed.reply {
+        let (allowed, regions) = self.read(call, &authorize).await?;
+        self.reserve_kmip_change(
+            allowed.state(),
+            name,
+            &self.placed(allowed.state(), new, &regions)?,
+        )
+        .await?;
+        let changed = self.commit(call, &(), authorize, |(allowed, latest)| {
+            if *latest != regions {
+                return Err(OperationError::Unavailable(
+                    "the object's regions have just changed; try again".into(),
+                ));
+            }
+            self.creation(allowed, name, new, latest)
+        });
+        if let Reply::KeyCreated { key_id } = changed.await?.reply {
             name.key_id = key_id;
         }
-        let is_released = |state: &State| {
-            state
-                .key(&name)
-                .is_some_and(|key| !state.is_kmip_object_pending(key))
+        self.await_kmip_release(call, name).await.and(Ok(name))
+    }
+
+    /// Makes the reservations for a change, unless apply will reject it anyway or find that it is a repetition.
+    pub async fn reserve_kmip_change(
+        &self,
+        state: &State,
+        name: KeyName,
+        object: &KmipObject,
+    ) -> Result<(), OperationError> {
+        object.check_limits()?;
+        if state.check_kmip_labels(&name, object).is_err() {
+            return Ok(());
+        }
+        let scope = Scope {
+            state,
+            account: name.account,
+            name: &object.scope,
+            now: self.clock.now(),
         };
+        self.replication.reserve_kmip_change(scope, name, object).await
+    }
+
+    /// Waits until this node's state meets a condition, for as long as a call waits for other regions.
+    pub async fn await_state<A>(&self, call: &Call<A>, condition: impl Fn(&State) -> bool) -> bool {
         let mut views = self.node.watch_views();
         drop(
             timeout(
                 wait_limit(call.deadline).0,
-                views.wait_for(|view| is_released(&view.state)),
+                views.wait_for(|view| condition(&view.state)),
             )
             .await,
         );
-        if is_released(&self.node.view().state) {
-            return Ok(name);
+        condition(&self.node.view().state)
+    }
+
+    /// Waits until clients may use an object that this region has created.
+    pub async fn await_kmip_release<A>(&self, call: &Call<A>, name: KeyName) -> Result<(), OperationError> {
+        if self
+            .await_state(call, |state| {
+                state
+                    .key(&name)
+                    .is_some_and(|key| !state.is_kmip_object_pending(key))
+            })
+            .await
+        {
+            return Ok(());
         }
-        let awaited = match self.node.view().state.kmip_quorum(changed.allowed.1.iter()) {
+        let state = &self.node.view().state;
+        let regions = state
+            .kmip_object(&name)
+            .into_iter()
+            .flat_map(|(_, object)| &object.regions);
+        let awaited = match state.kmip_quorum(regions.filter(|region| **region != self.region)) {
             (0, _) => "the backup store".to_owned(),
             (_, regions) => names(&regions),
         };
@@ -61,6 +107,34 @@ impl Service {
             "object {} has not reached {awaited}, so do not use its value yet; it becomes available once it has",
             name.key_id
         )))
+    }
+
+    /// Returns a new object with the regions of its replicas, if enough of them can store it.
+    fn placed(
+        &self,
+        state: &State,
+        new: &NewObject,
+        regions: &[RegionName],
+    ) -> Result<KmipObject, OperationError> {
+        let mut object = new.object.clone();
+        // After a failover, only members of the council can verify a primary.
+        object.regions = regions
+            .iter()
+            .filter(|region| state.generation() == 0 || state.is_member(region))
+            .cloned()
+            .collect();
+        self.check_kmip_quorum(state, object.regions.iter())?;
+        let level = object.feature_level();
+        let is_older = |region| {
+            self.replication
+                .feature_level(region)
+                .is_some_and(|theirs| theirs < level)
+        };
+        if level > KMIP_LEVEL && (!state.has_level(level) || object.regions.iter().any(is_older)) {
+            let message = format!("this kind of object needs feature level {level} in all its regions");
+            return Err(Reason::GeneralFailure.because(message).into());
+        }
+        Ok(object)
     }
 
     fn creation(
@@ -71,24 +145,7 @@ impl Service {
         regions: &[RegionName],
     ) -> Result<AuthorizedChange, OperationError> {
         let state = allowed.state();
-        let mut object = new.object.clone();
-        // After a failover, only members of the council can verify a primary.
-        object.regions = regions
-            .iter()
-            .filter(|region| state.generation() == 0 || state.is_member(region))
-            .cloned()
-            .collect();
-        self.check_kmip_quorum(state, object.regions.iter())?;
-        let level = new.feature_level();
-        let is_older = |region| {
-            self.replication
-                .feature_level(region)
-                .is_some_and(|theirs| theirs < level)
-        };
-        if level > KMIP_LEVEL && (!state.has_level(level) || object.regions.iter().any(is_older)) {
-            let message = format!("this kind of object needs feature level {level} in all its regions");
-            return Err(Reason::GeneralFailure.because(message).into());
-        }
+        let object = self.placed(state, new, regions)?;
         let material_id = MaterialId(self.keyring.random_bytes());
         let wrapped = self
             .keyring
@@ -144,42 +201,5 @@ impl Service {
         };
         self.await_confirmation(call, |state| state.kmip_confirmation(&name, stamp))
             .await
-    }
-
-    /// Fails unless "not found" is also the answer to `request` in every other region that the client may call
-    /// and that is not lost. `state` must be the one that was read when the request arrived.
-    pub async fn confirm_kmip_absence(
-        &self,
-        call: &Call<KmipOperation>,
-        state: &Arc<State>,
-        scope: &KmipScope,
-        request: &Request,
-    ) -> Result<(), OperationError> {
-        if !state.has_level(KMIP_LEVEL) {
-            let message = format!(
-                "this region receives no objects below feature level {KMIP_LEVEL}; try another region"
-            );
-            return Err(Reason::GeneralFailure.because(message).into());
-        }
-        let mut regions = Authorizer::new(call, state).kmip_regions(scope, request.key_id());
-        regions.retain(|region| !state.is_lost(region));
-        let searched = Scope {
-            state,
-            account: call.account(),
-            name: scope,
-            now: self.clock.now(),
-        };
-        self.replication
-            .confirm_kmip_absence(&regions, searched, &request.to_search())
-            .await?;
-        if call
-            .read_at
-            .is_some_and(|read_at| read_at.elapsed() > DECISION_AGE_MAX)
-        {
-            let latest = self.read_view(call.deadline).await?;
-            call.clear_rulings();
-            Authorizer::new(call, &latest.view.state).kmip(scope, request.key_id())?;
-        }
-        Ok(())
     }
 }

@@ -260,10 +260,10 @@ impl Service {
 
     /// Like [`Service::read`], but always reads a new view, which includes changes made since the call
     /// arrived.
-    pub async fn read_latest<T>(
+    pub async fn read_latest<A: CallAction, T>(
         &self,
-        call: &Call,
-        respond: impl Fn(&Authorizer<'_>) -> Result<T, OperationError>,
+        call: &Call<A>,
+        respond: impl Fn(&Authorizer<'_, A>) -> Result<T, OperationError>,
     ) -> Result<T, OperationError> {
         let timed_view = self.read_view(call.deadline).await?;
         call.clear_rulings();

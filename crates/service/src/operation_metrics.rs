@@ -86,7 +86,7 @@ fn label(action: Action) -> Option<SharedString> {
     match action {
         Action::Operate(_) => None,
         Action::Kms(operation) => Some(operation.as_str().into()),
-        Action::Kmip(operation) => Some(operation.as_str().into()),
+        Action::Kmip(_) | Action::KmipUnknown => Some(action.name().into()),
         _ => Some(action.to_string().into()),
     }
 }

@@ -1,8 +1,10 @@
 //! Adds the KMIP listener to a cluster, and calls it. [`kms_kmip::requests`] builds the requests.
 
+use crate::calls::SETTLED;
 use crate::certificates::{CertificateFiles, Subject};
 use crate::cluster::{ACCOUNT, Cluster, Endpoint};
 use crate::names::NodeName;
+use crate::wait::until;
 use anyhow::Context;
 use kms_domain::vocabulary::KmipOperation;
 use kms_kmip::ttlv::{HEADER_BYTES, Item, parse_header};
@@ -210,15 +212,7 @@ impl Client {
     /// Returns an object's value.
     pub async fn get(&mut self, id: &str) -> anyhow::Result<Vec<u8>> {
         let payload = self.call(requests::on(id, KmipOperation::Get, [])).await?;
-        let object = payload.fields()?.last().context("the payload is empty")?;
-        let value = match object.tag {
-            tag::OPAQUE_OBJECT => object.field(tag::OPAQUE_DATA_VALUE)?,
-            _ => object
-                .field(tag::KEY_BLOCK)?
-                .field(tag::KEY_VALUE)?
-                .field(tag::KEY_MATERIAL)?,
-        };
-        Ok(value.bytes()?.to_vec())
+        Ok(kms_kmip::responses::value(&payload)?.to_vec())
     }
 
     /// Returns the ids that a Locate with these fields finds.
@@ -240,4 +234,34 @@ pub fn payload_of(result: &Item) -> anyhow::Result<&Item> {
         "the request failed: {result:?}"
     );
     Ok(result.field(tag::RESPONSE_PAYLOAD)?)
+}
+
+/// Waits until every region has shipped its records, and has then recorded its peers' coverage. A leader does that before
+/// its next heartbeat, so the third response from now proves it.
+pub async fn wait_for_coverage(cluster: &Cluster) -> anyhow::Result<()> {
+    for _ in 0..3 {
+        let since = std::time::Instant::now();
+        until("a heartbeat between all regions", SETTLED, || async {
+            for region in cluster.regions() {
+                let waited_ms = since.elapsed().as_millis() as u64;
+                for peer in cluster
+                    .status(&cluster.leader(region).await?)
+                    .await?
+                    .health
+                    .unwrap_or_default()
+                    .peers
+                {
+                    anyhow::ensure!(
+                        peer.problem.is_none()
+                            && peer.lag_ms == Some(0)
+                            && peer.last_heard_ms.is_some_and(|ms| ms < waited_ms),
+                        "{peer:?}"
+                    );
+                }
+            }
+            Ok(())
+        })
+        .await?;
+    }
+    Ok(())
 }

@@ -10,30 +10,30 @@ use kms_harness::region_links::RegionLinks;
 use kms_harness::test_cluster::THREE_REGIONS;
 use kms_proto::admin::v1::PromoteAfterLossRequest;
 
-const SECOND: &str = THREE_REGIONS[1];
-const THIRD: &str = THREE_REGIONS[2];
+pub(super) const SECOND: &str = THREE_REGIONS[1];
+pub(super) const THIRD: &str = THREE_REGIONS[2];
 
 /// Several objects may have this name, so a Register that was confirmed too late can be repeated.
 const NAME: &str = "Symmetric Key";
 const VALUE: [u8; 32] = [7; 32];
 
 /// The client of one scope, in any region.
-struct User<'a> {
+pub(super) struct User<'a> {
     cluster: &'a Cluster,
     files: CertificateFiles,
 }
 
 impl<'a> User<'a> {
-    fn add(cluster: &'a Cluster, scope: &str) -> anyhow::Result<Self> {
+    pub(super) fn add(cluster: &'a Cluster, scope: &str) -> anyhow::Result<Self> {
         let files = add_client(cluster, scope, scope)?;
         Ok(Self { cluster, files })
     }
 
-    async fn connect(&self, region: &str) -> anyhow::Result<Client> {
+    pub(super) async fn connect(&self, region: &str) -> anyhow::Result<Client> {
         Client::connect(self.cluster, &self.cluster.nodes_of(region)[0], &self.files).await
     }
 
-    async fn register(&self, attributes: &[Item]) -> anyhow::Result<String> {
+    pub(super) async fn register(&self, attributes: &[Item]) -> anyhow::Result<String> {
         until("an acknowledged object", SETTLED, || async {
             let request = register_key(&VALUE, attributes);
             self.connect(REGION).await?.add(request).await
@@ -41,7 +41,7 @@ impl<'a> User<'a> {
         .await
     }
 
-    async fn wait_until_found(&self, region: &str, id: &str) -> anyhow::Result<()> {
+    pub(super) async fn wait_until_found(&self, region: &str, id: &str) -> anyhow::Result<()> {
         until(&format!("{region} to have the object"), SETTLED, || async {
             assert_eq!(self.connect(region).await?.get(id).await?, VALUE);
             Ok(())
@@ -50,7 +50,7 @@ impl<'a> User<'a> {
     }
 
     /// Waits until a region reports that neither the id nor the name exists.
-    async fn wait_until_absent(&self, region: &str, id: &str, text: &str) -> anyhow::Result<()> {
+    pub(super) async fn wait_until_absent(&self, region: &str, id: &str, text: &str) -> anyhow::Result<()> {
         until(&format!("{region} to report the absence"), SETTLED, || async {
             let client = &mut self.connect(region).await?;
             assert!(client.locate(&[name(text)]).await?.is_empty());
@@ -60,7 +60,12 @@ impl<'a> User<'a> {
     }
 
     /// Asserts that every attempt to find the object is a General Failure, and waits until `cause` is its cause.
-    async fn assert_never_absent(&self, region: &str, id: &str, cause: &str) -> anyhow::Result<()> {
+    pub(super) async fn assert_never_absent(
+        &self,
+        region: &str,
+        id: &str,
+        cause: &str,
+    ) -> anyhow::Result<()> {
         until(cause, SETTLED, || async {
             let client = &mut self.connect(region).await?;
             for request in [
@@ -83,7 +88,7 @@ fn group() -> Item {
     text_attribute("Object Group", "masters")
 }
 
-async fn start_council(test: &str) -> anyhow::Result<(TestCluster, RegionLinks)> {
+pub(super) async fn start_council(test: &str) -> anyhow::Result<(TestCluster, RegionLinks)> {
     let cluster = start(test, &THREE_REGIONS, 1).await?;
     let links = RegionLinks::between(&cluster).await?;
     cluster.kmsctl(&["--context", REGION, "council", "form"])?;
@@ -110,7 +115,10 @@ async fn lagging_or_newly_isolated_region_never_answers_not_found() -> anyhow::R
     }
     links.from_to(REGION, THIRD)?.iter().for_each(FaultProxy::cut);
     let id = user.register(&[name(NAME), group()]).await?;
-    user.assert_never_absent(THIRD, &id, "exists in").await?;
+    user.wait_until_found(THIRD, &id).await?;
+    for filter in [name(NAME), group(), of_type(2)] {
+        assert!(user.connect(THIRD).await?.locate(&[filter]).await?.contains(&id));
+    }
 
     // The third region's outdated copy does not hide a destruction.
     user.connect(REGION).await?.call(on(&old, Destroy, [])).await?;
@@ -148,8 +156,7 @@ async fn unsettled_failover_hides_no_object_and_frees_unused_names() -> anyhow::
     });
     let checks = async {
         user.wait_until_absent(THIRD, UNUSED_ID, "free").await?;
-        user.assert_never_absent(THIRD, &id, &format!("exists in {SECOND}"))
-            .await?;
+        assert!(user.connect(THIRD).await?.locate(&[group()]).await?.contains(&id));
         links.repair(THIRD);
         user.wait_until_found(THIRD, &id).await
     };
@@ -173,8 +180,17 @@ async fn region_added_later_never_answers_not_found_for_older_objects() -> anyho
     user.assert_never_absent(SECOND, &id, &format!("exists in {REGION}"))
         .await?;
     neighbour.wait_until_absent(SECOND, &id, NAME).await?;
+    wait_for_coverage(&cluster).await?;
+    cluster.kill_all(&cluster.nodes_of(REGION))?;
+    user.assert_never_absent(SECOND, &id, "cannot be reached").await?;
+    neighbour.wait_until_absent(SECOND, &id, NAME).await?;
+    cluster.start_all()?;
+    cluster.region_ready(REGION).await?;
     cluster.kmsctl(&["--context", REGION, "kmip", "replicate", &id, SECOND])?;
     user.wait_until_found(SECOND, &id).await?;
+    wait_for_coverage(&cluster).await?;
+    cluster.kill_all(&cluster.nodes_of(REGION))?;
+    user.wait_until_absent(SECOND, UNUSED_ID, "free").await?;
     cluster.passed();
     Ok(())
 }

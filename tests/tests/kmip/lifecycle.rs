@@ -87,3 +87,163 @@ async fn change_applies_only_if_its_response_fits() -> anyhow::Result<()> {
     cluster.passed();
     Ok(())
 }
+
+/// VAST checks its key, and rotates it with Re-key.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn rekey_moves_the_name_and_the_schedule_to_a_new_key() -> anyhow::Result<()> {
+    let cluster = start("kmip-rekey", &[REGION], 1).await?;
+    let client = &mut new_client(&cluster, "vast").await?;
+    let dates = ["Activation Date", "Protect Stop Date"];
+    let old = client
+        .add(create(
+            192,
+            &[
+                name("master"),
+                text_attribute("x-tenant", "a"),
+                attribute(dates[0], DateTime(100)),
+                attribute(dates[1], DateTime(900)),
+            ],
+        ))
+        .await?;
+    let check = |mask| on(&old, Check, [tag::CRYPTOGRAPHIC_USAGE_MASK.integer(mask)]);
+    assert_eq!(client.add(check(12)).await?, old);
+    refused(client, check(5), Reason::PermissionDenied, "Usage Mask").await?;
+
+    let value = client.get(&old).await?;
+    let new = client
+        .add(on(&old, ReKey, [tag::OFFSET.with(Value::Interval(0))]))
+        .await?;
+    assert_eq!(client.locate(&[name("master")]).await?, [new.as_str()]);
+    assert_eq!(client.get(&old).await?, value);
+    assert_ne!(client.get(&new).await?, value);
+    let link = |kind, id: &str| {
+        Value::Structure(vec![
+            tag::LINK_TYPE.enumeration(kind),
+            tag::LINKED_OBJECT_IDENTIFIER.text(id),
+        ])
+    };
+    assert_eq!(
+        values(client, &old, &["Name", "Link"]).await?,
+        [link(0x106, &new)]
+    );
+    assert_eq!(
+        values(
+            client,
+            &new,
+            &["Link", "State", "Cryptographic Length", "x-tenant"]
+        )
+        .await?,
+        [
+            link(0x107, &old),
+            Value::Enumeration(2),
+            Value::Integer(192),
+            Value::Text("a".into())
+        ]
+    );
+    let moved = values(client, &new, &dates).await?;
+    assert!(
+        matches!(moved[..], [DateTime(start @ 901..), DateTime(stop)] if stop - start == 800),
+        "{moved:?}"
+    );
+    refused(client, on(&old, ReKey, []), Reason::IllegalOperation, &new).await?;
+    cluster.passed();
+    Ok(())
+}
+
+/// The backup store disappears, so that neither request is confirmed in time.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn repeated_register_and_rekey_return_their_first_objects() -> anyhow::Result<()> {
+    use kms_harness::continuous_backup::{configure, in_folder, wait_until_covered};
+    let cluster = TestCluster::make("kmip-retries", &[REGION], 1, |_| ()).await?;
+    let (store, moved) = (
+        cluster.folder().join("backups"),
+        cluster.folder().join("unmounted"),
+    );
+    enable(&cluster, &cluster.nodes()[0])?;
+    configure(&cluster, &in_folder(&store)?)?;
+    cluster.bring_up().await?;
+    cluster.create_administrator(ACCOUNT).await?;
+    let client = &mut new_client(&cluster, "orders").await?;
+    let old = client.add(create(256, &[name("rotated")])).await?;
+    wait_until_covered(&cluster, REGION).await?;
+    cluster.kmsctl(&["backup", "require", "on"])?;
+    wait_until_covered(&cluster, REGION).await?;
+
+    std::fs::rename(&store, &moved)?;
+    let requests = [
+        (register_key(&[1; 32], &[name("registered")]), "registered"),
+        (on(&old, ReKey, []), "rotated"),
+    ];
+    for (request, _) in [&requests[0], &requests[0], &requests[1]] {
+        refused(client, request.clone(), Reason::GeneralFailure, "has not reached").await?;
+    }
+    assert_eq!(client.locate(&[name("rotated")]).await?, [old.as_str()]);
+    std::fs::rename(&moved, &store)?;
+    wait_until_covered(&cluster, REGION).await?;
+    for (request, text) in &requests {
+        assert_eq!(
+            client.locate(&[name(text)]).await?,
+            [client.add(request.clone()).await?]
+        );
+    }
+    let all = client.locate(&[]).await?;
+    assert_eq!(all.len(), 3);
+    client.call(on(&all[1], Revoke, [revocation_reason(2)])).await?;
+    refused(
+        client,
+        requests[0].0.clone(),
+        Reason::InvalidField,
+        "already has the name",
+    )
+    .await?;
+
+    // A client that locates its key first never repeats the interrupted request.
+    std::fs::rename(&store, &moved)?;
+    refused(
+        client,
+        on(&all[2], ReKey, []),
+        Reason::GeneralFailure,
+        "has not reached",
+    )
+    .await?;
+    std::fs::rename(&moved, &store)?;
+    wait_until_covered(&cluster, REGION).await?;
+    let current = client.locate(&[name("rotated")]).await?.remove(0);
+    assert_ne!(current, all[2]);
+    let newest = client.add(on(&current, ReKey, [])).await?;
+    assert_eq!(client.locate(&[name("rotated")]).await?, [newest]);
+    cluster.passed();
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn unsupported_operation_is_logged_and_audited() -> anyhow::Result<()> {
+    let cluster = start("kmip-unsupported", &[REGION], 1).await?;
+    let client = &mut new_client(&cluster, "veeam").await?;
+    let words = "operation 0x02 is not supported";
+    for _ in 0..2 {
+        refused(
+            client,
+            tag::BATCH_ITEM.structure([tag::OPERATION.enumeration(2)]),
+            Reason::OperationNotSupported,
+            words,
+        )
+        .await?;
+    }
+    let trail = cluster.kmsctl(&["audit", "search", "--lines"])?;
+    let records = trail.lines().filter(|line| {
+        ["KmipUnknown", "user/veeam", words]
+            .iter()
+            .all(|part| line.contains(part))
+    });
+    assert_eq!(records.count(), 2, "{trail}");
+    cluster.stop(&cluster.nodes()[0])?;
+    assert_eq!(
+        std::fs::read_to_string(cluster.node(&cluster.nodes()[0]).log())?
+            .matches(words)
+            .count(),
+        1
+    );
+    cluster.passed();
+    Ok(())
+}

@@ -70,7 +70,7 @@ async fn node_without_quorum_never_answers_not_found() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn isolated_region_serves_its_copies_and_never_answers_not_found() -> anyhow::Result<()> {
+async fn one_of_two_regions_starts_databases_but_confirms_no_key() -> anyhow::Result<()> {
     let cluster = start("kmip-regions", &[REGION, OTHER], 1).await?;
     let resident = add_user(
         &cluster,
@@ -96,6 +96,11 @@ async fn isolated_region_serves_its_copies_and_never_answers_not_found() -> anyh
             .await
     })
     .await?;
+    let first = Client::connect(&cluster, there, &resident)
+        .await?
+        .add(create(256, &[]))
+        .await?;
+    wait_for_coverage(&cluster).await?;
     cluster.kill(here)?;
 
     let client = &mut Client::connect(&cluster, there, &files).await?;
@@ -115,27 +120,21 @@ async fn isolated_region_serves_its_copies_and_never_answers_not_found() -> anyh
         REGION,
     )
     .await?;
+    assert!(client.locate(&[name("early")]).await?.is_empty());
+    refused(client, on(UNUSED_ID, Get, []), Reason::ItemNotFound, "").await?;
     refused(
         client,
-        item(Locate, [name("early")]),
+        on(&id, Destroy, []),
         Reason::GeneralFailure,
-        "reached",
+        "kmsctl blocks add",
     )
     .await?;
-    until("the outage to be noticed", SETTLED, || async {
-        fails_generally(
-            &mut Client::connect(&cluster, there, &files).await?,
-            UNUSED_ID,
-            "cannot be reached",
-        )
-        .await
-    })
-    .await?;
+    assert!(super::regions::mysql_start_up(client).await?.contains(&largest));
 
     // The objects of a user that is limited to one region need no other.
     let mut resident = Client::connect(&cluster, there, &resident).await?;
-    assert!(resident.locate(&[]).await?.is_empty());
-    resident.add(create(256, &[])).await?;
+    assert_eq!(resident.locate(&[]).await?, [first]);
+    resident.add(create(256, &[name("second")])).await?;
     cluster.passed();
     Ok(())
 }

@@ -106,7 +106,7 @@ async fn vsphere(client: &mut Client) -> anyhow::Result<()> {
             [1, 2, 3].map(|function| tag::QUERY_FUNCTION.enumeration(function)),
         ))
         .await?;
-    assert_eq!(server.all(tag::OPERATION).count(), 14);
+    assert_eq!(server.all(tag::OPERATION).count(), 16);
     assert_eq!(server.field(tag::VENDOR_IDENTIFICATION)?.text()?, "Concord KMS");
     let id = client.add(create(256, &[])).await?;
     let names = ["x-Product", "x-Vendor", "x-Product_Version"];

@@ -5,8 +5,9 @@ use crate::convert::time;
 use crate::identities::{Page, parse_field};
 use kms_domain::model::key::{Key, KeyName};
 use kms_domain::model::kmip::KmipObject;
+use kms_domain::model::kmip_regions::AccountScope;
 use kms_domain::model::multi_region::ReplicaPhase;
-use kms_domain::vocabulary::{AccountId, KeyId, KmipScope, Timestamp};
+use kms_domain::vocabulary::{AccountId, KmipScope, Timestamp};
 use kms_domain::{KmsError, State};
 use kms_platform::errors::OperationError;
 use kms_proto::admin::v1;
@@ -29,10 +30,7 @@ pub fn kmip_problems(state: &State, now: Timestamp) -> Problems {
             problems.entry(key.name).or_default().insert(problem);
         }
     }
-    for name in state
-        .duplicate_kmip_names()
-        .flat_map(|duplicate| duplicate.objects)
-    {
+    for name in state.duplicate_kmip_labels().flatten() {
         problems.entry(name).or_default().insert(DUPLICATE_NAME);
     }
     problems
@@ -48,20 +46,32 @@ fn problems_with_copies(
     let lacks_copy = !state.missing_kmip_copies(key).is_empty();
     [
         lacks_copy.then_some("MissingCopy"),
+        has_too_few_copies(state, key, object).then_some("TooFewCopies"),
         is_unconfirmed.then_some("Unconfirmed"),
     ]
     .into_iter()
     .flatten()
 }
 
+/// Whether an object makes its scope depend on this region, although other objects of the scope are replicated.
+fn has_too_few_copies(state: &State, key: &Key, object: &KmipObject) -> bool {
+    !object.is_destroyed()
+        && !key.is_replica()
+        && state.are_too_few_kmip_copies(object.regions.iter())
+        && state.has_replicated_kmip_object(&AccountScope {
+            account: key.name.account,
+            scope: object.scope.clone(),
+        })
+}
+
 /// Returns the problems of one object, without a scan.
 fn problems_of(state: &State, key: &Key, object: &KmipObject, now: Timestamp) -> Vec<String> {
-    let has_duplicate = !object.is_destroyed()
-        && object.names().any(|name| {
-            state
-                .other_kmip_name_holder(&key.name, &object.scope, name)
-                .is_some()
-        });
+    let has_duplicate = object.labels().any(|label| {
+        state
+            .other_kmip_holders(&key.name, &object.scope, label)
+            .next()
+            .is_some()
+    });
     has_duplicate
         .then_some(DUPLICATE_NAME)
         .into_iter()
@@ -99,26 +109,40 @@ impl AdminCall {
         let (key, object) = view
             .state
             .kmip_object(&name)
-            .ok_or_else(|| not_found(name.key_id))?;
+            .ok_or_else(|| not_found(&name.key_id.to_string()))?;
         Ok(describe(&view.state, key, object, now))
     }
 }
 
-/// Finds an object in any account. It never returns a KMS key.
+/// Finds an object in any account, by its id or else its imported identifier. It never returns a KMS key.
 pub(super) fn find(state: &State, id: &str) -> Result<KeyName, OperationError> {
-    let id: KeyId = parse_field("id", id)?;
-    state
-        .accounts()
-        .map(|account| KeyName {
-            account: account.id,
-            key_id: id,
-        })
-        .find(|name| state.kmip_object(name).is_some())
-        .ok_or_else(|| not_found(id).into())
+    let with_id = id.parse().ok().and_then(|key_id| {
+        state
+            .accounts()
+            .map(|account| KeyName {
+                account: account.id,
+                key_id,
+            })
+            .find(|name| state.kmip_object(name).is_some())
+    });
+    if let Some(name) = with_id {
+        return Ok(name);
+    }
+    let mut imported = state
+        .kmip_objects()
+        .filter(|(_, object)| object.identifier.as_deref() == Some(id));
+    match (imported.next(), imported.next()) {
+        (Some((key, _)), None) => Ok(key.name),
+        (None, _) => Err(not_found(id).into()),
+        _ => Err(KmsError::Validation(format!(
+            "several objects were imported as {id:?}; use the ID that `kmsctl kmip list` shows"
+        ))
+        .into()),
+    }
 }
 
-fn not_found(id: KeyId) -> KmsError {
-    KmsError::NotFound(format!("this region has no KMIP object {id}"))
+fn not_found(id: &str) -> KmsError {
+    KmsError::NotFound(format!("this region has no KMIP object {id:.256}"))
 }
 
 fn is_pending(state: &State, key: &Key, object: &KmipObject) -> bool {
@@ -225,6 +249,7 @@ fn describe(state: &State, key: &Key, object: &KmipObject, now: Timestamp) -> v1
             .map(|attribute| attribute.name.clone())
             .collect(),
         primary_region,
+        imported_identifier: object.identifier.clone(),
         copies,
         problems: problems_of(state, key, object, now),
     }

@@ -97,10 +97,12 @@ const COLUMNS: &[Column] = &[
     ("STATE", "/State"),
     ("PRIMARY", "/PrimaryRegion"),
     ("PROBLEMS", "/Problems"),
+    ("IMPORTED AS", "/ImportedIdentifier"),
 ];
 
 const LINES: &[Column] = &[
     ("ID", "/Object/Id"),
+    ("Imported as", "/Object/ImportedIdentifier"),
     ("Account", "/Object/AccountId"),
     ("Scope", "/Object/Scope"),
     ("Names", "/Object/Names"),

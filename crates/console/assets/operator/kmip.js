@@ -23,9 +23,10 @@ const COLUMNS = [
   {
     label: "Object",
     class: "wide",
-    cell: ({ Names, Id }) => [
+    cell: ({ Names, Id, ImportedIdentifier }) => [
       Names.map((name) => h("div", { class: "break" }, name)),
       h("div", { class: "mono small muted" }, Id),
+      ImportedIdentifier ? h("div", { class: "small muted break" }, `Imported as ${ImportedIdentifier}`) : [],
     ],
   },
   {

@@ -23,6 +23,9 @@ pub(super) fn check(topology: &Topology<'_>, region: &Region<'_>) -> Vec<Problem
             "MissingCopy" => warning(ProblemKind::KmipCopyMissing, "with a missing copy")
                 .effect("Clients do not find such an object in the region that lacks it.")
                 .advice("Check the account's key quota there, and then use `kmsctl kmip replicate`."),
+            "TooFewCopies" => warning(ProblemKind::KmipTooFewCopies, "with too few copies in a replicated scope")
+                .effect("Clients in other regions cannot list that scope, nor name a new key there while this region is down.")
+                .advice("Copy the objects with `kmsctl kmip replicate`. Give regional keys a scope of their own."),
             "DuplicateName" => warning(ProblemKind::KmipDuplicateName, "with duplicate names")
                 .effect("A client that searches by name may fail, or use the wrong key.")
                 .advice("Rename one with a KMIP client. Destroy neither, because both may protect data."),

@@ -8,6 +8,7 @@ fn each_known_kmip_problem_is_one_warning() {
         ("FromALaterRelease", &[][..]),
         ("Unconfirmed", &[(Kind::KmipUnconfirmed, Warning, US)]),
         ("MissingCopy", &[(Kind::KmipCopyMissing, Warning, US)]),
+        ("TooFewCopies", &[(Kind::KmipTooFewCopies, Warning, US)]),
         ("DuplicateName", &[(Kind::KmipDuplicateName, Warning, US)]),
     ] {
         let mut world = World::healthy();

@@ -19,7 +19,6 @@ use super::keys::{
     cancel_key_deletion, create_key, create_service_key, disable_key, enable_key, put_key_policy,
     record_key_usage, schedule_key_deletion, tag_resource, untag_resource, update_key_description,
 };
-use super::kmip;
 use super::messages::{accept_identity, accept_shipment, record_identity_receipt, record_receipt};
 use super::multi_region::{link_key, replicate_key, update_primary_region};
 use super::proxy_stores;
@@ -35,6 +34,7 @@ use super::rotation::{
     disable_key_rotation, enable_key_rotation, rotate_key_automatically, rotate_key_on_demand,
     rotate_to_imported_material,
 };
+use super::{kmip, kmip_regions};
 use crate::{Command, Proposal, State};
 
 /// Calls a handler, passing the whole proposal if the command table specifies that.

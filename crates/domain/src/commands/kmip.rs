@@ -5,10 +5,12 @@ use super::keys::create_key::{insert, new_key};
 use super::recovery::remake_replicas::creation;
 use crate::model::command::CreateKey;
 use crate::model::key::{Key, KeyName};
-use crate::model::kmip::{ChangeKmipObject, CreateKmipObject, KmipCopy, KmipObject, ReplicateKmipObject};
+use crate::model::kmip::{
+    ChangeKmipObject, CreateKmipObject, KmipCopy, KmipLabel, KmipObject, ReplicateKmipObject,
+};
 use crate::multi_region::keys::replica_set::request_replica;
 use crate::multi_region::keys::shared_change::shared_change;
-use crate::rules::kmip::{check_limits, set_object};
+use crate::rules::kmip::set_object;
 use crate::rules::primary::{check_target, deciding_primary};
 use crate::rules::region::current_region;
 use crate::vocabulary::tags::Tags;
@@ -116,10 +118,12 @@ pub(crate) fn recover(state: &State, proposal: &Proposal, name: &KeyName) -> Out
     object.last_change_date = proposal.time;
     // The value matters more than a name that another object has taken since.
     object.attributes.retain(|attribute| {
-        attribute
-            .object_name
-            .as_ref()
-            .is_none_or(|text| state.other_kmip_name_holder(name, &object.scope, text).is_none())
+        attribute.object_name.as_ref().is_none_or(|text| {
+            state
+                .other_kmip_holders(name, &object.scope, KmipLabel::Name(text.clone()))
+                .next()
+                .is_none()
+        })
     });
     write(state, key, &object)
 }
@@ -202,21 +206,9 @@ fn write(state: &State, mut key: Key, object: &KmipObject) -> Outcome {
     Ok((reply, changes))
 }
 
-/// Checks the limits, and that the names which the object gains are free. An object with a duplicate name can
-/// therefore still be changed.
 fn check_object(state: &State, key: &KeyName, object: &KmipObject) -> Result<(), KmsError> {
-    check_limits(object)?;
-    let before = state.kmip_object(key);
-    for name in object.names() {
-        let is_new = before.is_none_or(|(_, before)| before.names().all(|held| held != name));
-        if is_new && let Some(holder) = state.other_kmip_name_holder(key, &object.scope, name) {
-            return Err(KmsError::AlreadyExists(format!(
-                "object {} already has the name {name:?}",
-                holder.key_id
-            )));
-        }
-    }
-    Ok(())
+    object.check_limits()?;
+    state.check_kmip_labels(key, object)
 }
 
 fn add_replica(

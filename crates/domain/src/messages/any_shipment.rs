@@ -3,7 +3,7 @@
 use super::identities::{identity_receipt, receive_identity, ship_identity};
 use super::receive_key::{receipt, receive};
 use super::ship_key::ship;
-use crate::feature_level::{ABANDONMENT_LEVEL, FAILOVER_RECORDS_LEVEL, IAM_LEVEL, KMIP_LEVEL};
+use crate::feature_level::{ABANDONMENT_LEVEL, FAILOVER_RECORDS_LEVEL, IAM_LEVEL};
 use crate::model::identity::AccessKeyStatus;
 use crate::model::key::KeyName;
 use crate::model::multi_region::{
@@ -50,7 +50,7 @@ impl<M> AnyShipment<M> {
         match self {
             Self::Key(shipment) => match &shipment.body {
                 ShipmentBody::Abandoned(_) => ABANDONMENT_LEVEL,
-                ShipmentBody::Record { record, .. } if record.kmip.is_some() => KMIP_LEVEL,
+                ShipmentBody::Record { record, .. } if record.kmip.is_some() => record.feature_level(),
                 _ => 0,
             },
             _ => 0,

@@ -2,7 +2,7 @@
 //! rewraps its materials, so that apply needs no cryptography.
 
 use crate::State;
-use crate::feature_level::{ABANDONMENT_LEVEL, FAILOVER_RECORDS_LEVEL, KMIP_LEVEL, LOST_COPIES_LEVEL};
+use crate::feature_level::{ABANDONMENT_LEVEL, FAILOVER_RECORDS_LEVEL, LOST_COPIES_LEVEL};
 use crate::model::key::{KeyName, WrappedMaterial};
 use crate::model::multi_region::{
     AcceptOutcome, HandoverProof, MaterialInRecord, Possession, Receipt, ReplicaCreation, SharedRecord,
@@ -99,10 +99,10 @@ pub fn receive<R: Reseal>(
             let verified = verified_suffix(state, region, &shipment.key, proofs, reseal);
             view.proofs = verified;
             examine(state, &view)?;
-            if record.kmip.is_some() && !state.has_level(KMIP_LEVEL) {
-                return Err(refused(format!(
-                    "a KMIP object needs feature level {KMIP_LEVEL} here"
-                )));
+            if let Some(level) = record.kmip.as_ref().map(|object| object.feature_level())
+                && !state.has_level(level)
+            {
+                return Err(refused(format!("a KMIP object needs feature level {level} here")));
             }
             let begins_disabled = creation.as_ref().is_some_and(|creation| creation.disabled);
             if begins_disabled && !state.has_level(LOST_COPIES_LEVEL) {

@@ -11,6 +11,7 @@ pub use super::key_store::{
     UpdateKeyStore,
 };
 pub use super::kmip::{ChangeKmipObject, CreateKmipObject, ReplicateKmipObject};
+pub use super::kmip_regions::{RecordKmipCoverage, ReserveKmipChange};
 use super::last_use::LastUse;
 use super::peer_blocks::{BlockTag, PeerBlock};
 pub use super::proxy_store::{

@@ -234,6 +234,12 @@ macro_rules! every_command {
             13 DisableLinkedKey(DisableLinkedKey) { key, reported } by disable_key::handle_linked(proposal);
             /// Removes an identity from this region's deny list, and stops enforcing the peers' blocks of it.
             13 LiftBlocks(IdentityId) by block_identity::lift();
+            /// Stores which other regions hold a peer's KMIP objects.
+            13 RecordKmipCoverage(Box<RecordKmipCoverage>) {
+                region, incarnation, coverage, sent_at, has_shipped_all
+            } by kmip_regions::record_coverage();
+            /// Records that a region is about to name a KMIP object, or to create one with too few copies.
+            13 ReserveKmipChange(Box<ReserveKmipChange>) { region, incarnation, reservation } by kmip_regions::reserve();
         }
     };
 }

@@ -6,7 +6,10 @@
 use super::command::NewMaterial;
 use super::error::KmsError;
 use super::key::{Key, KeyName};
-use crate::vocabulary::{Incarnation, KeyArn, KmipObjectType, KmipScope, KmipState, RegionName, Timestamp};
+use crate::feature_level::{KMIP_EXTENSIONS_LEVEL, KMIP_LEVEL};
+use crate::vocabulary::{
+    Incarnation, KeyArn, KeyId, KmipObjectType, KmipScope, KmipState, RegionName, Timestamp,
+};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -45,6 +48,36 @@ pub struct KmipObject {
     pub revocation: Option<KmipRevocation>,
     /// The attributes that clients have set.
     pub attributes: Vec<KmipAttribute>,
+    /// The Unique Identifier that Import gave the object, which clients see instead of its id. It never changes.
+    pub identifier: Option<String>,
+    /// The key whose names this one took in a Re-key. It never changes.
+    pub replaces: Option<KeyName>,
+}
+
+/// A text by which clients find an object in its scope.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub enum KmipLabel {
+    /// A value of the attribute Name.
+    Name(String),
+    /// An imported Unique Identifier.
+    Identifier(String),
+}
+
+impl KmipLabel {
+    /// Whether only one object may have this label. Client libraries send the other names for unnamed objects.
+    pub fn is_unique(&self) -> bool {
+        !matches!(self, Self::Name(name) if ["", "Symmetric Key", "Secret Data", "Opaque Object"].contains(&name.as_str()))
+    }
+
+    /// Returns the error for another object that asks for this label.
+    pub fn taken_by(&self, holder: KeyId) -> KmsError {
+        KmsError::AlreadyExists(match self {
+            Self::Name(name) => format!("object {holder} already has the name {name:?}"),
+            Self::Identifier(identifier) => {
+                format!("object {holder} already has the identifier {identifier:?}")
+            }
+        })
+    }
 }
 
 /// Describes the value of a KMIP object.
@@ -101,6 +134,8 @@ impl KmipObject {
             destroy_date: None,
             revocation: None,
             attributes: Vec::new(),
+            identifier: None,
+            replaces: None,
         }
     }
 
@@ -135,21 +170,67 @@ impl KmipObject {
             .filter_map(|attribute| attribute.object_name.as_deref())
     }
 
+    /// The object's identifier and then its names. Destroy frees the names, but not the identifier.
+    pub fn labels(&self) -> impl Iterator<Item = KmipLabel> {
+        let names = self
+            .names()
+            .filter(|_| !self.is_destroyed())
+            .map(|name| KmipLabel::Name(name.to_owned()));
+        self.identifier
+            .clone()
+            .map(KmipLabel::Identifier)
+            .into_iter()
+            .chain(names)
+    }
+
+    /// Whether a new object may have a label although `holder` has it. A replacement takes its key's names, and imported
+    /// objects keep the duplicate names that their previous server allowed.
+    pub fn may_share(&self, label: &KmipLabel, holder: KeyId, is_holder_imported: bool) -> bool {
+        let are_imported = is_holder_imported && self.identifier.is_some();
+        matches!(label, KmipLabel::Name(_))
+            && (are_imported || self.replaces.is_some_and(|replaced| replaced.key_id == holder))
+    }
+
+    /// The feature level that a region needs to store and serve the object.
+    pub const fn feature_level(&self) -> u32 {
+        const OPAQUE_FORMAT: u32 = 2;
+        let is_opaque_key = matches!(
+            (self.content.object_type, self.content.key_format),
+            (KmipObjectType::SymmetricKey, OPAQUE_FORMAT)
+        );
+        if is_opaque_key || self.identifier.is_some() || self.replaces.is_some() {
+            KMIP_EXTENSIONS_LEVEL
+        } else {
+            KMIP_LEVEL
+        }
+    }
+
     /// Whether `other` has the same fields that can never change.
     pub(crate) fn is_same_object(&self, other: &Self) -> bool {
-        self.scope == other.scope && self.content == other.content
+        self.scope == other.scope
+            && self.content == other.content
+            && self.identifier == other.identifier
+            && self.replaces == other.replaces
     }
-}
-
-/// Whether only one object of a scope may have this name. Client libraries send the others for unnamed objects.
-pub(crate) fn must_be_unique(name: &str) -> bool {
-    !["", "Symmetric Key", "Secret Data", "Opaque Object"].contains(&name)
 }
 
 impl Key {
     /// The KMIP object, if this key is one.
     pub fn kmip_object(&self) -> Option<&KmipObject> {
         self.kmip.as_deref().map(|copy| &copy.object)
+    }
+
+    /// The Unique Identifier by which KMIP clients know this object.
+    pub fn unique_identifier(&self) -> String {
+        let imported = self.kmip_object().and_then(|object| object.identifier.clone());
+        imported.unwrap_or_else(|| self.name.key_id.to_string())
+    }
+
+    /// Whether this copy's record lists another region as the primary or a replica.
+    pub fn is_shared_with(&self, region: &RegionName) -> bool {
+        self.multi_region
+            .as_deref()
+            .is_some_and(|copy| copy.epoch.region == *region || copy.replicas.contains_key(region))
     }
 
     /// Hides a KMIP object from an operation on KMS keys.

@@ -72,6 +72,8 @@ macro_rules! every_row_kind {
             180 Endpoints(region: RegionName) $crate::model::endpoints::PublishedEndpoints in endpoints wraps [];
             /// Key material that is neither in the backup store nor in another region yet.
             190 WaitingMaterial(key: KeyName, material_id: MaterialId) $crate::model::backup::WaitingMaterial in waiting_materials wraps [];
+            /// The KMIP coverage and reservations of this region or a peer.
+            210 KmipRegion(region: RegionName) $crate::model::kmip_regions::KmipRegion in kmip_regions wraps [];
         }
     };
 }

@@ -13,6 +13,7 @@ pub(crate) mod follow;
 pub(crate) mod handover;
 pub(crate) mod incoming;
 pub(crate) mod kmip;
+pub(crate) mod kmip_search;
 pub(crate) mod linking;
 pub(crate) mod materials;
 pub(crate) mod outgoing;

@@ -77,6 +77,8 @@ impl State {
             match &row {
                 // The old keys are replaced, and the old incarnation's Paxos promises do not bind the new one.
                 Row::HpkeKey(_) | Row::Ballot(_) => removed.push(row.key()),
+                // The peers may have added exceptions to their coverage since the backup.
+                Row::KmipRegion(_) => removed.push(row.key()),
                 // The new incarnation has other members.
                 Row::Endpoints(list) if list.region == name => removed.push(row.key()),
                 // Drop the old incarnation's claims. Every copy claims again after readmission.

@@ -2,45 +2,52 @@
 
 use crate::KmsError;
 use crate::limits::{
-    KMIP_ATTRIBUTE_BYTES_MAX, KMIP_ATTRIBUTES_MAX, KMIP_REVOCATION_BYTES_MAX, PENDING_WINDOW_DAYS_DEFAULT,
-    REPLICAS_PER_KEY_MAX,
+    KMIP_ATTRIBUTE_BYTES_MAX, KMIP_ATTRIBUTES_MAX, KMIP_IDENTIFIER_BYTES_MAX, KMIP_REVOCATION_BYTES_MAX,
+    PENDING_WINDOW_DAYS_DEFAULT, REPLICAS_PER_KEY_MAX,
 };
 use crate::model::key::{Deletion, DeletionDeadline, Key};
 use crate::model::kmip::{KmipCopy, KmipObject};
 
-/// Checks the size of an object from a client or from another region.
-pub(crate) fn check_limits(object: &KmipObject) -> Result<(), KmsError> {
-    let attribute_bytes: usize = object
-        .attributes
-        .iter()
-        .map(|attribute| attribute.name.len() + attribute.value.len())
-        .sum();
-    let message = object
-        .revocation
-        .as_ref()
-        .and_then(|revocation| revocation.message.as_ref());
-    for (what, count, limit) in [
-        ("attributes", object.attributes.len(), KMIP_ATTRIBUTES_MAX),
-        ("bytes of attributes", attribute_bytes, KMIP_ATTRIBUTE_BYTES_MAX),
-        (
-            "bytes of names",
-            object.names().map(str::len).sum(),
-            KMIP_ATTRIBUTE_BYTES_MAX,
-        ),
-        (
-            "bytes in its revocation message",
-            message.map_or(0, String::len),
-            KMIP_REVOCATION_BYTES_MAX,
-        ),
-        ("regions", object.regions.len(), REPLICAS_PER_KEY_MAX + 1),
-    ] {
-        if count > limit {
-            return Err(KmsError::Validation(format!(
-                "the object would have {count} {what}, but the limit is {limit}"
-            )));
+impl KmipObject {
+    /// Checks the size of an object from a client or from another region.
+    pub fn check_limits(&self) -> Result<(), KmsError> {
+        let attribute_bytes: usize = self
+            .attributes
+            .iter()
+            .map(|attribute| attribute.name.len() + attribute.value.len())
+            .sum();
+        let message = self
+            .revocation
+            .as_ref()
+            .and_then(|revocation| revocation.message.as_ref());
+        for (what, count, limit) in [
+            ("attributes", self.attributes.len(), KMIP_ATTRIBUTES_MAX),
+            ("bytes of attributes", attribute_bytes, KMIP_ATTRIBUTE_BYTES_MAX),
+            (
+                "bytes of names",
+                self.names().map(str::len).sum(),
+                KMIP_ATTRIBUTE_BYTES_MAX,
+            ),
+            (
+                "bytes in its revocation message",
+                message.map_or(0, String::len),
+                KMIP_REVOCATION_BYTES_MAX,
+            ),
+            (
+                "bytes in its identifier",
+                self.identifier.as_ref().map_or(0, String::len),
+                KMIP_IDENTIFIER_BYTES_MAX,
+            ),
+            ("regions", self.regions.len(), REPLICAS_PER_KEY_MAX + 1),
+        ] {
+            if count > limit {
+                return Err(KmsError::Validation(format!(
+                    "the object would have {count} {what}, but the limit is {limit}"
+                )));
+            }
         }
+        Ok(())
     }
-    Ok(())
 }
 
 /// Stores `object` in this copy. Its destruction schedules the copy's deletion, and its recovery cancels that.

@@ -298,7 +298,7 @@ fn iam_name(row: &IamResource) -> (AccountId, IamKind, String, IamId) {
 }
 
 /// Decrements a count and removes it at zero, so that equal rows always produce equal indexes.
-fn decrement<K: Ord + Clone>(counts: &mut OrdMap<K, u64>, key: &K) {
+pub(super) fn decrement<K: Ord + Clone>(counts: &mut OrdMap<K, u64>, key: &K) {
     let left = counts.get(key).copied().unwrap_or(0).saturating_sub(1);
     if left == 0 {
         counts.remove(key);

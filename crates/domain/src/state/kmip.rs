@@ -1,27 +1,64 @@
 //! The indexes of KMIP objects, and queries about them.
 
 use super::State;
-use crate::model::key::{Key, KeyName};
-use crate::model::kmip::{KmipObject, must_be_unique};
-use crate::vocabulary::{AccountId, KmipScope, RegionName, Timestamp};
-use imbl::OrdSet;
+use super::indexes::decrement;
+use crate::KmsError;
+use crate::model::key::{Key, KeyName, Material};
+use crate::model::kmip::{KmipLabel, KmipObject};
+use crate::model::kmip_regions::AccountScope;
+use crate::model::rows::{Row, RowKey};
+use crate::vocabulary::{AccountId, Epoch, KmipScope, RegionName, Timestamp};
+use imbl::{OrdMap, OrdSet};
+use std::collections::BTreeSet;
+use std::sync::Arc;
 
-/// An object's account and scope, one of its names or `None` for the whole scope, and its position.
-type Entry = ((AccountId, KmipScope, Option<String>), Timestamp, KeyName);
+/// An object's account and scope, one of its labels or `None` for the whole scope, and its position.
+type Entry = ((AccountId, KmipScope, Option<KmipLabel>), Timestamp, KeyName);
 
-/// Lists every object under its scope and, unless it is destroyed, under each of its names.
+/// Where the copies of an object are. Most objects of a scope have the same placement.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Placement {
+    pub(crate) epoch: Epoch,
+    /// The regions that should have a copy.
+    pub(crate) intended: BTreeSet<RegionName>,
+    /// For a primary that clients can use, the regions that have confirmed a copy. Otherwise, all regions in the record.
+    pub(crate) holders: Vec<RegionName>,
+}
+
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(crate) struct KmipIndex(OrdSet<Entry>);
+pub(crate) struct KmipIndex {
+    /// Lists every object under its scope and under each of its labels.
+    entries: OrdSet<Entry>,
+    /// Counts the objects that are not destroyed. `None` serves only as the start of a range.
+    placements: OrdMap<(AccountScope, Option<Placement>), u64>,
+}
 
 impl KmipIndex {
     pub(super) fn insert(&mut self, key: &Key) {
-        self.0.extend(entries_of(key));
+        self.entries.extend(entries_of(key));
+        if let Some(placement) = placement_of(key) {
+            *self.placements.entry(placement).or_insert(0) += 1;
+        }
     }
 
     pub(super) fn remove(&mut self, key: &Key) {
         for entry in entries_of(key) {
-            self.0.remove(&entry);
+            self.entries.remove(&entry);
         }
+        if let Some(placement) = placement_of(key) {
+            decrement(&mut self.placements, &placement);
+        }
+    }
+
+    pub(crate) fn placements(&self) -> impl Iterator<Item = (&AccountScope, &Placement)> {
+        self.placements
+            .keys()
+            .filter_map(|(scope, placement)| Some((scope, placement.as_ref()?)))
+    }
+
+    pub(crate) fn placements_in(&self, scope: &AccountScope) -> impl Iterator<Item = &Placement> {
+        (self.placements.range((scope.clone(), None)..))
+            .map_while(move |((listed, placement), _)| placement.as_ref().filter(|_| listed == scope))
     }
 }
 
@@ -29,29 +66,35 @@ fn entries_of(key: &Key) -> Vec<Entry> {
     let Some(object) = key.kmip_object() else {
         return Vec::new();
     };
-    let entry = |name| {
+    let entry = |label| {
         (
-            (key.name.account, object.scope.clone(), name),
+            (key.name.account, object.scope.clone(), label),
             key.creation_date,
             key.name,
         )
     };
-    let mut entries = vec![entry(None)];
-    if !object.is_destroyed() {
-        entries.extend(object.names().map(|name| entry(Some(name.to_owned()))));
-    }
-    entries
+    object.labels().map(Some).chain([None]).map(entry).collect()
 }
 
-/// A name that two objects have, because two regions assigned it concurrently.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct DuplicateName<'a> {
-    /// The scope of the objects.
-    pub scope: &'a KmipScope,
-    /// The name, as a client chose it.
-    pub name: &'a str,
-    /// The older and the newer object.
-    pub objects: [KeyName; 2],
+fn placement_of(key: &Key) -> Option<(AccountScope, Option<Placement>)> {
+    let kmip = key
+        .kmip
+        .as_deref()
+        .filter(|kmip| !kmip.object.is_destroyed() && !key.was_destroyed())?;
+    let copy = key.multi_region.as_deref()?;
+    let replicas = (copy.replicas.iter())
+        .filter(|(_, replica)| replica.acknowledged.is_some() || key.is_replica() || kmip.copies_needed > 0)
+        .map(|(region, _)| region);
+    let scope = AccountScope {
+        account: key.name.account,
+        scope: kmip.object.scope.clone(),
+    };
+    let placement = Placement {
+        epoch: copy.epoch.clone(),
+        intended: kmip.object.regions.clone(),
+        holders: replicas.chain([&copy.epoch.region]).cloned().collect(),
+    };
+    Some((scope, Some(placement)))
 }
 
 impl State {
@@ -65,23 +108,23 @@ impl State {
     pub fn kmip_objects(&self) -> impl Iterator<Item = (&Key, &KmipObject)> {
         self.derived
             .kmip
-            .0
+            .entries
             .iter()
-            .filter(|((.., name), ..)| name.is_none())
+            .filter(|((.., label), ..)| label.is_none())
             .filter_map(|(.., key)| self.kmip_object(key))
     }
 
-    /// The objects of a scope, by creation date and id. With a name, only those that have it and are not destroyed.
+    /// The objects of a scope, by creation date and id. With a label, only those that have it.
     pub fn kmip_objects_in<'a>(
         &'a self,
         account: AccountId,
         scope: &KmipScope,
-        name: Option<&str>,
+        label: Option<KmipLabel>,
     ) -> impl Iterator<Item = (&'a Key, &'a KmipObject)> + use<'a> {
-        let wanted = (account, scope.clone(), name.map(str::to_owned));
+        let wanted = (account, scope.clone(), label);
         self.derived
             .kmip
-            .0
+            .entries
             .range((wanted.clone(), Timestamp(0), KeyName::FIRST)..)
             .take_while(move |(list, ..)| *list == wanted)
             .filter_map(|(.., key)| self.kmip_object(key))
@@ -92,31 +135,74 @@ impl State {
         key.kmip.as_ref().is_some_and(|copy| copy.copies_needed > 0) || self.awaits_backup(key.name)
     }
 
-    /// Returns another object of the scope that prevents `key` from having this name.
-    pub fn other_kmip_name_holder(&self, key: &KeyName, scope: &KmipScope, name: &str) -> Option<KeyName> {
-        if !must_be_unique(name) {
-            return None;
-        }
-        self.kmip_objects_in(key.account, scope, Some(name))
-            .map(|(other, _)| other.name)
-            .find(|other| other != key)
+    /// The other objects of the scope that have a label, if it must be unique.
+    pub fn other_kmip_holders<'a>(
+        &'a self,
+        key: &'a KeyName,
+        scope: &KmipScope,
+        label: KmipLabel,
+    ) -> impl Iterator<Item = (&'a Key, &'a KmipObject)> + use<'a> {
+        let is_unique = label.is_unique();
+        self.kmip_objects_in(key.account, scope, Some(label))
+            .take_while(move |_| is_unique)
+            .filter(move |(other, _)| other.name != *key)
     }
 
-    /// The names that several objects of a scope have. This scans all objects.
-    pub fn duplicate_kmip_names(&self) -> impl Iterator<Item = DuplicateName<'_>> {
-        let entries = &self.derived.kmip.0;
+    /// The unique labels that `key` gains if it becomes `object`. An object with a duplicate name can therefore still change.
+    pub fn new_kmip_labels(&self, key: &KeyName, object: &KmipObject) -> Vec<KmipLabel> {
+        let before = self.kmip_object(key);
+        let is_new =
+            |label: &KmipLabel| before.is_none_or(|(_, before)| before.labels().all(|held| held != *label));
+        object
+            .labels()
+            .filter(KmipLabel::is_unique)
+            .filter(is_new)
+            .collect()
+    }
+
+    /// Checks that no object in this region has a label which `key` gains if it becomes `object`.
+    pub fn check_kmip_labels(&self, key: &KeyName, object: &KmipObject) -> Result<(), KmsError> {
+        let is_new = self.key(key).is_none();
+        for label in self.new_kmip_labels(key, object) {
+            let as_id = match &label {
+                KmipLabel::Identifier(text) => text.parse().ok().map(|key_id| KeyName { key_id, ..*key }),
+                KmipLabel::Name(_) => None,
+            };
+            let with_id = as_id
+                .and_then(|name| self.kmip_object(&name))
+                .filter(|(_, other)| other.scope == object.scope);
+            for (holder, held) in self
+                .other_kmip_holders(key, &object.scope, label.clone())
+                .chain(with_id)
+            {
+                if !(is_new && object.may_share(&label, holder.name.key_id, held.identifier.is_some())) {
+                    return Err(label.taken_by(holder.name.key_id));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// The pairs of objects that share a unique label, older first. This scans all objects.
+    pub fn duplicate_kmip_labels(&self) -> impl Iterator<Item = [KeyName; 2]> {
+        let entries = &self.derived.kmip.entries;
         entries
             .iter()
             .zip(entries.iter().skip(1))
             .filter_map(|((list, _, older), (next_list, _, newer))| {
-                let (_, scope, name) = list;
-                let name = name.as_deref()?;
-                (list == next_list && must_be_unique(name)).then_some(DuplicateName {
-                    scope,
-                    name,
-                    objects: [*older, *newer],
-                })
+                (list == next_list && list.2.as_ref()?.is_unique()).then_some([*older, *newer])
             })
+    }
+
+    /// Returns a copy of this state with an object from another region, for serving one request.
+    #[must_use]
+    pub fn with_kmip_object(&self, key: Arc<Key>, material: Material) -> Self {
+        let mut state = self.clone();
+        state.write_row(RowKey::WaitingMaterial(key.name, material.material_id), None);
+        for row in [Row::Key(key), Row::Material(material.into())] {
+            state.write_row(row.key(), Some(row));
+        }
+        state
     }
 
     /// The paired regions that should have a copy of an object, but for which none is even requested. The region

@@ -68,6 +68,12 @@ names!(
         Create = "KmipCreate",
         /// Stores a value that the client supplies.
         Register = "KmipRegister",
+        /// Generates a key that takes over another key's names and attributes.
+        ReKey = "KmipReKey",
+        /// Stores an object of another server, with its identifier and state.
+        Import = "KmipImport",
+        /// Tests whether an object's usage mask and lease allow a use.
+        Check = "KmipCheck",
         /// Finds objects by their attributes.
         Locate = "KmipLocate",
         /// Returns an object's value.
@@ -101,9 +107,9 @@ names!(
 );
 
 impl KmipOperation {
-    /// Whether the operation creates an object.
+    /// Whether the operation creates an object, and needs no existing one.
     pub const fn creates(self) -> bool {
-        matches!(self, Self::Create | Self::Register)
+        matches!(self, Self::Create | Self::Register | Self::Import)
     }
 
     /// Whether the operation creates or changes an object.
@@ -111,7 +117,8 @@ impl KmipOperation {
         self.creates()
             || matches!(
                 self,
-                Self::AddAttribute
+                Self::ReKey
+                    | Self::AddAttribute
                     | Self::ModifyAttribute
                     | Self::DeleteAttribute
                     | Self::Activate

@@ -3,6 +3,7 @@
 pub(crate) mod abandoned_replicas;
 pub(crate) mod failover;
 pub(crate) mod kmip_objects;
+mod kmip_searches;
 pub(crate) mod lost_primary;
 pub(crate) mod reformed_council;
 pub(crate) mod restored_alone;

@@ -464,6 +464,7 @@ pub(super) fn rows() -> Vec<(&'static str, Row)> {
     rows.extend(key_store_rows());
     rows.push(proxy_store_row());
     rows.push(("kmip-object", kmip::row()));
+    rows.push(("kmip-region", kmip::region_row()));
     rows.push(("endpoints", Row::Endpoints(Arc::new(published_endpoints()))));
     let waiting = WaitingMaterial {
         key: key(),

@@ -194,7 +194,7 @@ impl<M: Sample> Sample for AccessKeyRecord<M> {
 }
 
 /// The number of `Command` variants.
-pub(super) const COMMAND_KINDS: usize = 93;
+pub(super) const COMMAND_KINDS: usize = 95;
 
 /// The number of a command's kind, below [`COMMAND_KINDS`].
 pub(super) const fn command_kind(command: &Command) -> usize {
@@ -292,6 +292,8 @@ pub(super) const fn command_kind(command: &Command) -> usize {
         Command::AdoptBackupStore(_) => 90,
         Command::DisableLinkedKey(_) => 91,
         Command::LiftBlocks(_) => 92,
+        Command::RecordKmipCoverage(_) => 93,
+        Command::ReserveKmipChange(_) => 94,
     }
 }
 
@@ -390,6 +392,8 @@ impl Sample for Command {
             90 => Self::AdoptBackupStore(source.draw()),
             91 => Self::DisableLinkedKey(source.draw()),
             92 => Self::LiftBlocks(source.draw()),
+            93 => Self::RecordKmipCoverage(source.draw()),
+            94 => Self::ReserveKmipChange(source.draw()),
             _ => Self::RecordLastUses(source.draw()),
         }
     }

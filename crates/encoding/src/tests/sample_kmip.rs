@@ -4,6 +4,9 @@ use kms_domain::model::kmip::{
     ChangeKmipObject, CreateKmipObject, KmipAttribute, KmipContent, KmipCopy, KmipObject, KmipRevocation,
     ReplicateKmipObject,
 };
+use kms_domain::model::kmip_regions::{
+    AccountScope, KmipCoverage, KmipRegion, KmipReservation, RecordKmipCoverage, ReserveKmipChange,
+};
 use kms_domain::vocabulary::{KmipObjectType, KmipScope, KmipState};
 
 use super::sample::{Sample, Source, sampled};
@@ -12,7 +15,7 @@ sampled! {
     KmipCopy { object, copies_needed }
     KmipObject {
         scope, content, regions, state, last_change_date, activation_date, deactivation_date,
-        compromise_date, destroy_date, revocation, attributes,
+        compromise_date, destroy_date, revocation, attributes, identifier, replaces,
     }
     KmipContent { object_type, data_type, key_format, length_bytes, is_generated }
     KmipRevocation { code, message, occurrence_date }
@@ -20,6 +23,12 @@ sampled! {
     CreateKmipObject { name, object, incarnation, material }
     ChangeKmipObject { key, revision, object }
     ReplicateKmipObject { key, region, incarnation }
+    KmipRegion { region, incarnation, coverage, reservations }
+    KmipCoverage { log_index, copies, holders, exceptions }
+    AccountScope { account, scope }
+    KmipReservation { key, scope, revision, labels, has_too_few_copies, at }
+    RecordKmipCoverage { region, incarnation, coverage, sent_at, has_shipped_all }
+    ReserveKmipChange { region, incarnation, reservation }
 }
 
 impl Sample for KmipScope {
@@ -37,5 +46,11 @@ impl Sample for KmipState {
 impl Sample for KmipObjectType {
     fn sample(source: &mut Source) -> Self {
         source.one_of(Self::ALL)
+    }
+}
+
+impl Sample for std::collections::BTreeSet<AccountScope> {
+    fn sample(source: &mut Source) -> Self {
+        source.draw::<Vec<_>>().into_iter().collect()
     }
 }

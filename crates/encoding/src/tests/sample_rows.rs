@@ -227,7 +227,7 @@ impl Sample for StateProblem {
 }
 
 /// The number of `Row` variants.
-pub(super) const ROW_KINDS: usize = 31;
+pub(super) const ROW_KINDS: usize = 32;
 
 /// The number of a row's kind, below [`ROW_KINDS`].
 pub(super) const fn row_kind(row: &Row) -> usize {
@@ -263,6 +263,7 @@ pub(super) const fn row_kind(row: &Row) -> usize {
         Row::KeyHierarchy(_) => 28,
         Row::Endpoints(_) => 29,
         Row::WaitingMaterial(_) => 30,
+        Row::KmipRegion(_) => 31,
     }
 }
 
@@ -299,6 +300,7 @@ impl Sample for Row {
             28 => Self::KeyHierarchy(Arc::new(source.draw())),
             29 => Self::Endpoints(Arc::new(source.draw())),
             30 => Self::WaitingMaterial(Arc::new(source.draw())),
+            31 => Self::KmipRegion(Arc::new(source.draw())),
             _ => Self::LastUse(Arc::new(source.draw())),
         }
     }

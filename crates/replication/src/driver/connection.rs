@@ -112,6 +112,30 @@ where
     Err(first_error.unwrap_or_else(no_endpoints))
 }
 
+/// Like [`call_any`], but tries the open connection of the heartbeats first. `timeout` applies to all attempts together.
+pub(super) async fn call_promptly<T, Calling>(
+    shared: &Shared,
+    peer: &PeerRegion,
+    timeout: Duration,
+    call: impl Fn(ReplicationInternalClient<Channel>) -> Calling,
+) -> Option<T>
+where
+    Calling: Future<Output = Result<Response<T>, Status>>,
+{
+    let send = |client| call_with_timeout(timeout, call(client));
+    let attempts = async {
+        // Pairing again may have removed the endpoint of that connection.
+        if shared.heartbeats.endpoint_of(&peer.name).as_ref() == shared.endpoints_of(peer).first()
+            && let Some(client) = shared.heartbeats.client_of(&peer.name)
+            && let Ok(response) = send(client).await
+        {
+            return Some(response);
+        }
+        call_any(shared, peer, send).await.ok()
+    };
+    tokio::time::timeout(timeout, attempts).await.ok().flatten()
+}
+
 /// Creates a client for one endpoint. It connects on first use.
 pub(crate) fn client(
     peer: &PeerRegion,

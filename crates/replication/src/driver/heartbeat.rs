@@ -20,6 +20,7 @@ use tonic::transport::Channel;
 use tonic::{Code, Response};
 
 use super::connection::{Connections, call_with_timeout};
+use super::kmip_search::record_coverage;
 use super::{Shared, partners};
 use crate::ReplicationError;
 use crate::endpoints::signed_own;
@@ -232,6 +233,7 @@ impl HeartbeatTask {
             let is_urgent = published != last_published || is_searching || is_partner;
             if leads || is_urgent || last.is_none_or(|last| last.elapsed() >= following) {
                 (last, last_published) = (Some(Instant::now()), published);
+                let sent_at = (self.shared.clock)();
                 let response = self.send_heartbeat(&peer, &own).await;
                 if let Ok(Some(response)) = &response
                     && leads
@@ -242,11 +244,16 @@ impl HeartbeatTask {
                         record_rollback_report(region, clock, &state, &witness).await;
                     }
                 }
-                let of_partner = response.as_ref().ok().filter(|_| is_partner).cloned().flatten();
+                let received = response.as_ref().ok().cloned().flatten();
                 self.record_outcome(&own, &peer, response, leads).await;
-                if let Some(response) = of_partner.filter(|_| self.known.problem.is_none()) {
-                    partners::follow(&self.shared, &peer, &response, leads).await;
-                    self.disables_after = partners::next_cursor(&response);
+                if let Some(response) = received.filter(|_| self.known.problem.is_none()) {
+                    if is_partner {
+                        partners::follow(&self.shared, &peer, &response, leads).await;
+                        self.disables_after = partners::next_cursor(&response);
+                    }
+                    if leads {
+                        record_coverage(&self.shared, &peer, &response, sent_at).await;
+                    }
                 }
                 let superseded = self.shared.partners.superseded(&peer.name);
                 self.log_position

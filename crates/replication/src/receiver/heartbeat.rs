@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use kms_domain::State;
+use kms_domain::feature_level::KMIP_QUORUM_LEVEL;
 use kms_domain::model::rows::PeerRegion;
 use kms_domain::recovery::FenceReason;
 use kms_domain::vocabulary::MaterialId;
@@ -11,9 +12,10 @@ use kms_raft::encode_resolution;
 use tokio::time::Instant;
 use tonic::{Request, Status};
 
-use super::{Receiver, kmip_search};
+use super::Receiver;
 use crate::calling_region::pinned_region;
 use crate::key_name::decode_key_name;
+use crate::kmip_messages::encode_own;
 use crate::recovery::rollback_detection::{LogPosition, record_rollback_report, rollback_reporter};
 use crate::{ReplicationError, endpoints};
 
@@ -29,6 +31,7 @@ impl Receiver {
         let identity = Self::identity(request)?;
         // Fail before the caller times out, so that it can report the lack of a quorum.
         let deadline = Instant::now() + self.limits.heartbeat_timeout / 2;
+        let index_before = self.region.applied_index();
         let state = self.confirmed_state(deadline).await?;
         let peer = pinned_region(&state, identity)?;
         let region = Arc::clone(Self::bootstrapped(&state)?);
@@ -48,13 +51,18 @@ impl Receiver {
         let sought =
             decode_key_name(message.key.as_ref()).zip(message.material_id.as_slice().try_into().ok());
         let kmip_matches = match message.kmip_search.clone() {
-            Some(search) if !region.fenced => {
-                Some(kmip_search::search(Arc::clone(&state), search, (self.clock)()).await?)
-            }
+            Some(search) if !region.fenced => Some(
+                self.search_kmip(Arc::clone(&state), Arc::clone(&peer), search)
+                    .await?,
+            ),
             _ => None,
         };
         Ok(pb::GreetResponse {
             kmip_matches,
+            kmip_coverage: match state.has_level(KMIP_QUORUM_LEVEL) && message.kmip_search.is_none() {
+                true => encode_own(&region, Some(state.kmip_coverage(index_before)), None),
+                false => Vec::new(),
+            },
             revocations: (self.driver.as_ref())
                 .and_then(|driver| driver.revocations_for(&state, &peer.name, message)),
             lacks_material: sought.is_some_and(|(key, id)| state.material(&key, &MaterialId(id)).is_none()),

@@ -1,49 +1,124 @@
-//! Repeats a search for KMIP objects that found none in the caller's region.
+//! Repeats another region's search for KMIP objects.
 
 use std::sync::Arc;
 
-use kms_domain::State;
-use kms_domain::vocabulary::Timestamp;
+use kms_domain::model::key::Key;
+use kms_domain::model::rows::PeerRegion;
+use kms_domain::multi_region::{KmipMatch, Reseal};
+use kms_domain::{Row, State};
 use kms_kmip::Scope;
 use kms_kmip::ttlv::Item;
 use kms_proto::internal::replication::v1 as pb;
+use kms_raft::encode_row;
+use prost::Message;
 use tonic::Status;
 
-const MATCHES_MAX: usize = 64;
+use super::Receiver;
+use crate::KeyRing;
+use crate::kmip_messages::{binding_of, digest_of};
+use crate::limits::FORWARDED_RESPONSE_BYTES_MAX;
+use crate::reseal::HpkeReseal;
 
-/// Runs the search on a thread of its own, because it may examine a whole scope.
-pub(super) async fn search(
-    state: Arc<State>,
-    search: pb::KmipSearch,
-    now: Timestamp,
-) -> Result<pb::KmipMatches, Status> {
-    tokio::task::spawn_blocking(move || find_matches(&state, &search, now))
-        .await
-        .map_err(|_| Status::internal("the KMIP search was interrupted"))?
-        .ok_or_else(|| Status::invalid_argument("the KMIP search is malformed"))
+/// The matches beyond those that the caller needs, because it discards the ones that it knows to be outdated.
+const SPARE_MATCHES: usize = 64;
+
+/// Leaves room for the rest of the heartbeat response. It fits about 60,000 matches.
+const MATCHES_BYTES_MAX: usize = FORWARDED_RESPONSE_BYTES_MAX - (512 << 10);
+
+impl Receiver {
+    /// Runs the search on a thread of its own, because it may examine a whole scope.
+    pub(super) async fn search_kmip(
+        &self,
+        state: Arc<State>,
+        peer: Arc<PeerRegion>,
+        search: pb::KmipSearch,
+    ) -> Result<pb::KmipMatches, Status> {
+        let (key_ring, now) = (Arc::clone(&self.key_ring), (self.clock)());
+        let run = move || {
+            let scope = Scope {
+                state: &state,
+                account: search.account.parse().ok()?,
+                name: &search.scope.parse().ok()?,
+                now,
+            };
+            find_matches(scope, &peer, &search, key_ring.as_ref())
+        };
+        tokio::task::spawn_blocking(run)
+            .await
+            .map_err(|_| Status::internal("the KMIP search was interrupted"))?
+            .ok_or_else(|| Status::invalid_argument("the KMIP search is malformed"))
+    }
 }
 
-fn find_matches(state: &State, search: &pb::KmipSearch, now: Timestamp) -> Option<pb::KmipMatches> {
+fn find_matches(
+    scope: Scope<'_>,
+    peer: &PeerRegion,
+    search: &pb::KmipSearch,
+    key_ring: &dyn KeyRing,
+) -> Option<pb::KmipMatches> {
     if search.locate.len() > kms_kmip::REQUEST_BYTES_MAX {
         return None;
     }
-    let name = search.scope.parse().ok()?;
+    let (state, count) = (scope.state, search.count as usize);
     let payload = Item::decode(&search.locate).ok()?;
-    let scope = Scope {
-        state,
-        account: search.account.parse().ok()?,
-        name: &name,
-        now,
+    let mut remaining = scope.search(&payload).ok()?;
+    let mut found: Vec<_> = remaining.by_ref().take(count).collect();
+    if digest_of(found.iter().map(|key| key.name.key_id)) == search.digest {
+        found.clear();
+    } else {
+        found.extend(remaining.take(SPARE_MATCHES + 1));
+    }
+    let is_shared = |key: &Key| key.is_shared_with(&peer.name) && !state.is_lost(&peer.name);
+    let describe = |key: &&Key| {
+        let found = KmipMatch::of(key);
+        pb::KmipMatch {
+            key_id: found.key_id.to_string(),
+            epoch_counter: found.version.0,
+            shared_revision: found.version.1,
+            creation_date: found.created.0,
+            imported_identifier: found.identifier,
+            is_shared: is_shared(key),
+        }
     };
-    let mut found = scope.search(&payload).ok()?.filter_map(|key| {
-        let copy = key.multi_region.as_deref()?;
-        Some(pb::KmipMatch {
-            key_id: key.name.key_id.to_string(),
-            epoch_counter: copy.epoch.counter,
-            shared_revision: copy.shared_revision,
-        })
-    });
-    let objects = found.by_ref().take(MATCHES_MAX).collect();
-    let is_complete = found.next().is_none();
-    Some(pb::KmipMatches { objects, is_complete })
+    let mut bytes = 0;
+    let fits = |found: &pb::KmipMatch| {
+        bytes += found.encoded_len();
+        bytes <= MATCHES_BYTES_MAX
+    };
+    let objects: Vec<_> = found
+        .iter()
+        .take(count + SPARE_MATCHES)
+        .map(describe)
+        .take_while(fits)
+        .collect();
+    let coverage = state.kmip_coverage_in(&scope.qualified_name()).into_iter();
+    let wanted = found
+        .first()
+        .filter(|key| search.fetches && is_shared(key) && !state.is_kmip_object_pending(key));
+    Some(pb::KmipMatches {
+        is_complete: objects.len() == found.len(),
+        objects,
+        coverage: coverage
+            .map(|row| encode_row(&Row::KmipRegion(row.into())))
+            .collect(),
+        fetched: wanted.and_then(|key| encrypt_for(peer, key, scope, key_ring)),
+    })
+}
+
+fn encrypt_for(
+    peer: &PeerRegion,
+    key: &Key,
+    scope: Scope<'_>,
+    key_ring: &dyn KeyRing,
+) -> Option<pb::FetchedKmipObject> {
+    let (state, binding) = (scope.state, binding_of(key)?);
+    let material = HpkeReseal::new(state, key_ring)
+        .at(scope.now)
+        .seal(state.region()?, peer, &binding, state.material(&key.name, &binding.material_id)?)
+        .inspect_err(|error| tracing::warn!(peer = %peer.name, error = error.0, "cannot encrypt a KMIP object for a peer"))
+        .ok()?;
+    Some(pb::FetchedKmipObject {
+        row: encode_row(&Row::Key(Arc::new(key.clone()))),
+        material: material.to_vec(),
+    })
 }

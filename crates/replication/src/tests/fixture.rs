@@ -383,6 +383,7 @@ impl TestRegion {
     pub(super) fn receiver_options(self: &Arc<Self>) -> ReceiverOptions {
         ReceiverOptions {
             forwarded_requests: None,
+            forwarded_kmip: None,
             driver: None,
             witness: None,
             region: Arc::clone(self) as Arc<dyn LocalRegion>,

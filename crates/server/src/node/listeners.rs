@@ -8,7 +8,7 @@ use kms_aws_api::{Authenticator, AwsApi, Balancing, RegionForwarder, WithConsole
 use kms_grpc_api::KmsService;
 use kms_iam::web_identity::WebIdentities;
 use kms_keyring::Keyring;
-use kms_kmip_api::KmipServer;
+use kms_kmip_api::{ForwardedChanges, KmipServer};
 use kms_platform::config::HttpListener;
 use kms_platform::grpc::{
     Handler, MessageLimits, Router, {self},
@@ -85,7 +85,7 @@ pub(super) async fn listen(running: &Running) -> Result<Listeners, NodeError> {
     let forwarded_requests = http.as_ref().map(|(_, api)| Arc::clone(api));
     listeners
         .internal
-        .push(replication(running, forwarded_requests, stop.clone()).await?);
+        .push(replication(running, &service, forwarded_requests, stop.clone()).await?);
     let stop = &listeners.stop_public;
     listeners
         .public
@@ -353,6 +353,7 @@ async fn raft(running: &Running, stop: CancellationToken) -> Result<JoinHandle<(
 
 async fn replication(
     running: &Running,
+    service: &Arc<Service>,
     forwarded_requests: Option<Arc<AwsApi>>,
     stop: CancellationToken,
 ) -> Result<JoinHandle<()>, NodeError> {
@@ -363,6 +364,7 @@ async fn replication(
         clock: Arc::new(move || clock.now()),
         limits: replication_limits(&running.config),
         forwarded_requests: forwarded_requests.map(|api| api as Arc<dyn ForwardedRequestHandler>),
+        forwarded_kmip: Some(Arc::new(ForwardedChanges(Arc::clone(service)))),
         driver: Some(running.replication.clone()),
         witness: Some(Arc::<Audit>::clone(&running.audit)),
     });

@@ -356,7 +356,11 @@ fn text_of(json: &RawValue) -> Option<String> {
 
 const fn source_of(action: Action) -> &'static str {
     match action {
-        Action::Kms(_) | Action::Kmip(_) | Action::ReEncryptFrom | Action::ReEncryptTo => KMS_SOURCE,
+        Action::Kms(_)
+        | Action::Kmip(_)
+        | Action::KmipUnknown
+        | Action::ReEncryptFrom
+        | Action::ReEncryptTo => KMS_SOURCE,
         Action::Iam(_) => "iam.amazonaws.com",
         Action::Sts(_) | Action::GetCallerIdentity => STS_SOURCE,
         Action::LookupEvents => "cloudtrail.amazonaws.com",

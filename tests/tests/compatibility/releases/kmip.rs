@@ -9,7 +9,7 @@ use kms_harness::cluster::{ACCOUNT, Cluster};
 use kms_harness::kmip::{Client, issue, payload_of};
 use kms_kmip::ttlv::{HEADER_BYTES, Item};
 use kms_kmip::{Reason, requests, tag};
-use serde_json::Value;
+use serde_json::{Value, json};
 
 fn list(cluster: &Cluster, region: &str) -> anyhow::Result<Value> {
     Ok(keyed_by(
@@ -53,7 +53,13 @@ fn request_of(exchange: &Value) -> anyhow::Result<Item> {
 
 /// Checks that a region lists the release's objects, and repeats the release's responses byte for byte.
 pub(super) async fn check_objects(cluster: &Cluster, region: &str, expected: &Value) -> anyhow::Result<()> {
-    assert_same_entries("objects", &expected["objects"][region], &list(cluster, region)?)?;
+    let mut shown = list(cluster, region)?;
+    // The release did not warn of its one object without replicas.
+    let mut objects = shown.as_object_mut().into_iter().flatten();
+    if let Some((_, object)) = objects.find(|(_, object)| object["Problems"] == json!(["TooFewCopies"])) {
+        object["Problems"] = json!([]);
+    }
+    assert_same_entries("objects", &expected["objects"][region], &shown)?;
     for exchange in array(&expected["exchanges"])?
         .iter()
         .filter(|exchange| exchange["region"] == region)

@@ -51,6 +51,9 @@ pub(crate) fn handle(state: &State, _proposal: &Proposal, peer: &RegionName) -> 
     if state.published_endpoints(peer).is_some() {
         changes.remove(RowKey::Endpoints(peer.clone()));
     }
+    if state.kmip_regions.contains_key(peer) {
+        changes.remove(RowKey::KmipRegion(peer.clone()));
+    }
     changes.remove(RowKey::Peer(peer.clone()));
     Ok((Reply::Done, changes))
 }

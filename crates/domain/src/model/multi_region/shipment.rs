@@ -4,8 +4,7 @@ use super::link::Linked;
 use super::proofs::{HandoverProof, Possession, RecordStamp};
 use super::replica::ReplicaCreation;
 use crate::feature_level::{
-    ABANDONMENT_LEVEL, KMIP_LEVEL, LINKING_LEVEL, LOST_COPIES_LEVEL, ROLLED_BACK_CHANGES_LEVEL,
-    SHARED_REVOCATIONS_LEVEL,
+    ABANDONMENT_LEVEL, LINKING_LEVEL, LOST_COPIES_LEVEL, ROLLED_BACK_CHANGES_LEVEL, SHARED_REVOCATIONS_LEVEL,
 };
 use crate::model::key::{KeyName, PendingRotation, RotationKind};
 use crate::model::kmip::KmipObject;
@@ -82,7 +81,7 @@ impl SharedRecord {
             {
                 SHARED_REVOCATIONS_LEVEL
             }
-            _ if self.kmip.is_some() => KMIP_LEVEL,
+            _ if self.kmip.is_some() => self.kmip.as_deref().map_or(0, KmipObject::feature_level),
             _ if self.linked.is_some() => LINKING_LEVEL,
             _ if !self.abandoned.is_empty() => ABANDONMENT_LEVEL,
             (false, _) => LOST_COPIES_LEVEL,

@@ -13,7 +13,6 @@ use crate::model::protocol_text::bounded_reason;
 use crate::model::recovery::rolled_back::TAKEOVERS_MAX;
 use crate::model::rows::Region;
 use crate::multi_region::addresses::address_problem;
-use crate::rules::kmip::check_limits;
 use crate::rules::validation::{check_description, check_policy, check_tags};
 use crate::vocabulary::{Epoch, Incarnation, KeyOrigin, KeySpec, MaterialId, RegionName};
 use std::sync::Arc;
@@ -193,7 +192,7 @@ fn check_kmip_form(record: &SharedRecord) -> Result<(), AcceptOutcome> {
     if rotates || record.linked.is_some() || record.current_material.is_none() {
         return Err(refused("a KMIP object must have one value, and cannot be linked"));
     }
-    check_limits(object).map_err(|error| refused(error.to_string()))
+    object.check_limits().map_err(|error| refused(error.to_string()))
 }
 
 /// Applies the same limits to a new replica's parameters as to those from a local caller.

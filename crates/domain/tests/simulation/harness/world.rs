@@ -26,7 +26,13 @@ use std::rc::Rc;
 /// The true time at which a simulation starts, in milliseconds.
 const START_MS: u64 = 1_700_000_000_000;
 /// The region names. A simulation of `n` regions uses the first `n`.
-const NAMES: [&str; 4] = ["us-east-1", "eu-west-1", "ap-southeast-1", "sa-east-1"];
+const NAMES: [&str; 5] = [
+    "us-east-1",
+    "eu-west-1",
+    "ap-southeast-1",
+    "sa-east-1",
+    "af-south-1",
+];
 
 /// The state of a simulation run.
 pub(crate) struct World {

@@ -13,14 +13,22 @@ use kms_domain::vocabulary::{Incarnation, KeyId, KmipObjectType, KmipState, Time
 use kms_domain::{Command, KmsError, Reply};
 use std::collections::BTreeSet;
 
-fn council(seed: u64, regions: usize, quality: NetworkQuality) -> World {
+pub(super) fn council(seed: u64, regions: usize, quality: NetworkQuality) -> World {
     let mut world = World::new(seed, regions, quality);
     world.form_council();
     world
 }
 
-/// Creates an object with a copy in every region.
 fn create(world: &mut World, here: usize, text: &str) -> Result<KeyName, KmsError> {
+    let command = creation(world, here, text);
+    let name = command.name;
+    world
+        .propose_now(here, Command::CreateKmipObject(Box::new(command)))
+        .and(Ok(name))
+}
+
+/// Returns the command for an object with a copy in every region.
+pub(super) fn creation(world: &mut World, here: usize, text: &str) -> CreateKmipObject {
     let content = KmipContent {
         object_type: KmipObjectType::SymmetricKey,
         data_type: 0,
@@ -40,15 +48,12 @@ fn create(world: &mut World, here: usize, text: &str) -> Result<KeyName, KmsErro
         account: world.principal.account(),
         key_id: KeyId::multi_region(world.prng.bytes()),
     };
-    let command = CreateKmipObject {
+    CreateKmipObject {
         name,
         object,
         incarnation: Incarnation(world.prng.bytes()),
         material: world.material(here),
-    };
-    world
-        .propose_now(here, Command::CreateKmipObject(Box::new(command)))
-        .and(Ok(name))
+    }
 }
 
 fn set_state(world: &mut World, here: usize, name: KeyName, state: KmipState) -> Result<Reply, KmsError> {
@@ -64,7 +69,7 @@ fn set_state(world: &mut World, here: usize, name: KeyName, state: KmipState) ->
     world.propose_now(here, Command::ChangeKmipObject(Box::new(command)))
 }
 
-fn serves(world: &World, here: usize, name: KeyName) -> bool {
+pub(super) fn serves(world: &World, here: usize, name: KeyName) -> bool {
     let state = &world.regions[here].state;
     state
         .key(&name)
@@ -203,14 +208,10 @@ fn concurrent_names_are_reported_until_one_object_is_destroyed() {
         create(&mut world, 0, "Symmetric Key").unwrap();
     }
     world.converge();
-    let names: Vec<_> = world.regions[0]
-        .state
-        .duplicate_kmip_names()
-        .map(|duplicate| duplicate.name)
-        .collect();
-    assert_eq!(names, ["master"]);
+    let pairs: Vec<_> = world.regions[0].state.duplicate_kmip_labels().collect();
+    assert!(matches!(pairs[..], [pair] if pair.contains(&first)), "{pairs:?}");
     set_state(&mut world, 0, first, KmipState::Destroyed).unwrap();
-    assert_eq!(world.regions[0].state.duplicate_kmip_names().count(), 0);
+    assert_eq!(world.regions[0].state.duplicate_kmip_labels().count(), 0);
 }
 
 #[test]

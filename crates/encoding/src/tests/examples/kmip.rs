@@ -5,6 +5,9 @@ use kms_domain::model::kmip::{
     ChangeKmipObject, CreateKmipObject, KmipAttribute, KmipContent, KmipCopy, KmipObject, KmipRevocation,
     ReplicateKmipObject,
 };
+use kms_domain::model::kmip_regions::{
+    AccountScope, KmipCoverage, KmipRegion, KmipReservation, RecordKmipCoverage, ReserveKmipChange,
+};
 use kms_domain::vocabulary::{KmipObjectType, KmipState};
 
 fn object() -> KmipObject {
@@ -35,10 +38,12 @@ fn object() -> KmipObject {
             value: bytes(7),
             object_name: Some("master".into()),
         }],
+        identifier: None,
+        replaces: None,
     }
 }
 
-pub(super) fn commands() -> [(&'static str, Command); 4] {
+pub(super) fn commands() -> [(&'static str, Command); 7] {
     let create = CreateKmipObject {
         name: key(),
         object: object(),
@@ -55,7 +60,36 @@ pub(super) fn commands() -> [(&'static str, Command); 4] {
         region: other_region(),
         incarnation: incarnation(),
     };
+    let import = CreateKmipObject {
+        object: KmipObject {
+            identifier: Some("150".into()),
+            replaces: Some(key()),
+            ..object()
+        },
+        ..create.clone()
+    };
+    let record = RecordKmipCoverage {
+        region: other_region(),
+        incarnation: incarnation(),
+        coverage: coverage(),
+        sent_at: Timestamp(8),
+        has_shipped_all: true,
+    };
+    let reserve = ReserveKmipChange {
+        region: other_region(),
+        incarnation: incarnation(),
+        reservation: reservation(),
+    };
     [
+        ("import-kmip-object", Command::CreateKmipObject(Box::new(import))),
+        (
+            "record-kmip-coverage",
+            Command::RecordKmipCoverage(Box::new(record)),
+        ),
+        (
+            "reserve-kmip-change",
+            Command::ReserveKmipChange(Box::new(reserve)),
+        ),
         ("create-kmip-object", Command::CreateKmipObject(Box::new(create))),
         ("change-kmip-object", Command::ChangeKmipObject(Box::new(change))),
         ("replicate-kmip-object", Command::ReplicateKmipObject(replicate)),
@@ -73,5 +107,38 @@ pub(super) fn row() -> Row {
             copies_needed: 1,
         })),
         ..key_row()
+    }))
+}
+
+fn coverage() -> KmipCoverage {
+    KmipCoverage {
+        log_index: 9,
+        copies: 1,
+        holders: vec![incarnation()],
+        exceptions: [AccountScope {
+            account: key().account,
+            scope: object().scope,
+        }]
+        .into(),
+    }
+}
+
+fn reservation() -> KmipReservation {
+    KmipReservation {
+        key: key(),
+        scope: object().scope,
+        revision: 1,
+        labels: vec![[5; 32]],
+        has_too_few_copies: true,
+        at: Timestamp(7),
+    }
+}
+
+pub(super) fn region_row() -> Row {
+    Row::KmipRegion(Arc::new(KmipRegion {
+        region: other_region(),
+        incarnation: incarnation(),
+        coverage: Some(coverage()),
+        reservations: vec![reservation()],
     }))
 }

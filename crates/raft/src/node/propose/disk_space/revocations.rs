@@ -105,6 +105,8 @@ fn may_use_reserve(state: &State, command: &Command) -> bool {
         | Command::AdoptBackupStore(_)
         // Revocations reach a peer region only while its endpoints are known.
         | Command::PutEndpoints(_)
+        // An outdated coverage could hide a peer's KMIP objects.
+        | Command::RecordKmipCoverage(_)
         // The provider may have withdrawn a signing key.
         | Command::PutProviderKeys(_)
         // This command fences a region that was rolled back.

@@ -1,0 +1,74 @@
+//! An upgraded region shares KMIP objects with one that still runs release 0.4.0.
+
+use super::{EAST, WEST, released_binary, restart_with_binary, unpack};
+use kms_harness::calls::SETTLED;
+use kms_harness::cluster::ACCOUNT;
+use kms_harness::kmip::{Client, add_client, enable, wait_for_coverage};
+use kms_harness::names::NodeName;
+use kms_harness::test_cluster::TestCluster;
+use kms_harness::wait::until;
+use kms_kmip::KmipOperation::Activate;
+use kms_kmip::requests::{import, name, on, register_key};
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn objects_are_shared_with_release_2e288734_and_survive_an_outage_after_its_upgrade()
+-> anyhow::Result<()> {
+    let Some(packed) = released_binary("2e288734") else {
+        return Ok(());
+    };
+    let cluster = TestCluster::make("old_kmip_peer", &[EAST, WEST], 1, |_| ()).await?;
+    let (old, [east, west]) = (
+        cluster.folder().join("released-kmsd"),
+        [EAST, WEST].map(|region| NodeName::new(region, 1)),
+    );
+    unpack(&packed, &old)?;
+    enable(&cluster, &east)?;
+    enable(&cluster, &west)?;
+    cluster.node(&east).start(&old, &[])?;
+    cluster.bring_up().await?;
+    cluster.create_administrator(ACCOUNT).await?;
+    let files = add_client(&cluster, "orders", "orders")?;
+    let (released, current) = (
+        &mut Client::connect(&cluster, &east, &files).await?,
+        &mut Client::connect(&cluster, &west, &files).await?,
+    );
+    until("the user to arrive", SETTLED, || async {
+        Client::connect(&cluster, &west, &files).await?.locate(&[]).await
+    })
+    .await?;
+
+    let ids = [
+        released.add(register_key(&[1; 32], &[name("old")])).await?,
+        current.add(register_key(&[2; 32], &[name("new")])).await?,
+    ];
+    for client in [released, &mut *current] {
+        assert_eq!(client.locate(&[]).await?, ids);
+        assert!(client.locate(&[name("free")]).await?.is_empty());
+        assert_eq!(
+            [client.get(&ids[0]).await?, client.get(&ids[1]).await?],
+            [[1; 32], [2; 32]]
+        );
+    }
+    let requests = [
+        on(&ids[0], Activate, []),
+        import("150", &register_key(&[3; 32], &[])),
+    ];
+    for request in &requests {
+        let error = current.call(request.clone()).await.unwrap_err().to_string();
+        assert!(
+            error.contains("level 13") || error.contains("primary region"),
+            "{error}"
+        );
+    }
+
+    restart_with_binary(&cluster, &east, &cluster.binaries().kmsd).await?;
+    cluster.kmsctl(&["--context", EAST, "region", "raise-feature-level"])?;
+    wait_for_coverage(&cluster).await?;
+    for request in requests {
+        current.call(request).await?;
+    }
+    cluster.kill(&east)?;
+    assert_eq!(current.locate(&[]).await?, [&ids[0], &ids[1], "150"]);
+    cluster.passed();
+    Ok(())
+}
