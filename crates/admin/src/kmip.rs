@@ -7,12 +7,13 @@ pub use listing::kmip_problems;
 use crate::call::{AdminCall, QUORUM_TIMEOUT};
 use crate::identities::parse_field;
 use kms_authz::Authorized;
-use kms_domain::model::command::ReplicateKmipObject;
 use kms_domain::model::iam::IamResource;
 use kms_domain::model::identity::AccountStatus;
 use kms_domain::model::key::KeyName;
+use kms_domain::model::kmip::{ChangeKmipObject, KmipObject, ReplicateKmipObject};
 use kms_domain::vocabulary::{
-    AccountId, IamId, IamKind, Incarnation, KeyId, KmipOperation, KmipScope, RegionName,
+    AccountId, IamId, IamKind, Incarnation, KeyId, KmipObjectType, KmipOperation, KmipScope, KmipState,
+    RegionName, Timestamp,
 };
 use kms_domain::{Command, KmsError, State};
 use kms_kmip::ttlv::Value;
@@ -155,12 +156,31 @@ impl AdminCall {
         &self,
         request: v1::RecoverKmipObjectRequest,
     ) -> Result<v1::RecoverKmipObjectResponse, OperationError> {
-        let key = find(&self.view().await?.state, &request.id)?;
+        let view = self.view().await?;
+        let key = find(&view.state, &request.id)?;
         let mut dropped_names = self.current_kmip_object(key)?.names;
-        let changed = self.command(&request, Command::RecoverKmipObject(key)).await?;
-        self.service
-            .confirm_kmip_change(&*self.call, key, &changed)
-            .await?;
+        if request.activate {
+            reactivation(&view.state, key, self.clock.now())?;
+        }
+        if !request.activate || view.state.key(&key).is_some_and(|key| key.deletion.is_some()) {
+            let changed = self.command(&request, Command::RecoverKmipObject(key)).await?;
+            self.service
+                .confirm_kmip_change(&*self.call, key, &changed)
+                .await?;
+        }
+        if request.activate {
+            let changed = self
+                .step(|allowed| {
+                    Ok(AuthorizedChange::new(
+                        allowed,
+                        reactivation(allowed.state(), key, self.clock.now())?,
+                    ))
+                })
+                .await?;
+            self.service
+                .confirm_kmip_change(&*self.call, key, &changed)
+                .await?;
+        }
         let object = self.current_kmip_object(key)?;
         dropped_names.retain(|name| !object.names.contains(name));
         Ok(v1::RecoverKmipObjectResponse {
@@ -207,6 +227,33 @@ impl AdminCall {
             object: Some(self.current_kmip_object(key)?),
         })
     }
+}
+
+/// Returns the command that makes an object Active again, which no client can do.
+fn reactivation(state: &State, name: KeyName, now: Timestamp) -> Result<Command, KmsError> {
+    let (key, before) = state
+        .kmip_object(&name)
+        .ok_or_else(|| KmsError::NotFound(format!("object {} was erased", name.key_id)))?;
+    if before.compromise_date.is_some() || before.content.object_type == KmipObjectType::OpaqueObject {
+        return Err(KmsError::Validation(
+            "a compromised or opaque object cannot become Active; recover it without --activate".into(),
+        ));
+    }
+    let object = KmipObject {
+        state: KmipState::Active,
+        activation_date: Some(before.activation_date.map_or(now, |date| date.min(now))),
+        deactivation_date: before
+            .deactivation_date
+            .filter(|date| *date > now && before.state != KmipState::Deactivated),
+        revocation: None,
+        last_change_date: now,
+        ..before.clone()
+    };
+    Ok(Command::ChangeKmipObject(Box::new(ChangeKmipObject {
+        key: name,
+        revision: key.revisions.authz,
+        object,
+    })))
 }
 
 /// Returns the requested account, or else the only active one.

@@ -247,3 +247,41 @@ async fn unsupported_operation_is_logged_and_audited() -> anyhow::Result<()> {
     cluster.passed();
     Ok(())
 }
+
+/// Percona Server for MongoDB starts only with an Active key.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn operator_reactivates_a_recovered_key_unless_it_is_compromised() -> anyhow::Result<()> {
+    let cluster = start("kmip-reactivation", &[REGION], 1).await?;
+    let client = &mut new_client(&cluster, "mongodb").await?;
+    for (reason, is_recovered_first, state) in [(1, false, 2), (1, true, 2), (2, false, 6)] {
+        let id = client.add(create(256, &[])).await?;
+        numbered_batch(
+            client,
+            &[],
+            &[
+                on(&id, Activate, []),
+                on(&id, Revoke, [revocation_reason(reason)]),
+                on(&id, Destroy, []),
+            ],
+        )
+        .await?;
+        if is_recovered_first {
+            cluster.kmsctl(&["kmip", "recover", &id])?;
+            refused(
+                client,
+                on(&id, Activate, []),
+                Reason::PermissionDenied,
+                "Deactivated",
+            )
+            .await?;
+        }
+        let result = cluster.kmsctl(&["kmip", "recover", &id, "--activate"]);
+        assert_eq!(result.is_ok(), state == 2, "{result:?}");
+        assert_eq!(
+            values(client, &id, &["State"]).await?,
+            [Value::Enumeration(state)]
+        );
+    }
+    cluster.passed();
+    Ok(())
+}

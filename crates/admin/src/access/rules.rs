@@ -135,8 +135,7 @@ rules! {
     LinkKey: Operator, subjects::link_key;
     OfferKey: Operator, subjects::offer_key;
     PairRegion: Operator, subjects::pair_region;
-    RecoverKmipObject: Operator,
-        |call, _| always(format!("Recover the destroyed KMIP object {:?}.", call.id));
+    RecoverKmipObject: Operator, subjects::recover_kmip_object;
     RemakeReplicas: Operator, subjects::remake_replicas;
     RemoveSeal: Operator, |call, _| {
         let risk = if call.compromised { ", even if no remaining seal opens a backup" } else { "" };

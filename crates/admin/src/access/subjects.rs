@@ -62,6 +62,16 @@ pub(super) fn add_kmip_client(request: &v1::AddKmipClientRequest, _: &State) -> 
     ))
 }
 
+pub(super) fn recover_kmip_object(request: &v1::RecoverKmipObjectRequest, _: &State) -> Subject {
+    let v1::RecoverKmipObjectRequest { id, activate } = request;
+    let activation = if *activate {
+        ", undo its revocation and make it Active"
+    } else {
+        ""
+    };
+    always(format!("Recover the destroyed KMIP object {id:?}{activation}."))
+}
+
 pub(super) fn reset_key_policy(request: &v1::ResetKeyPolicyRequest, _: &State) -> Subject {
     let v1::ResetKeyPolicyRequest { key_arn, reason } = request;
     always(format!(

@@ -39,6 +39,9 @@ pub(crate) enum KmipCommand {
     Recover {
         /// The object's Unique Identifier
         id: String,
+        /// Also undo its revocation and make it Active, even if it was recovered before. A compromised key is refused
+        #[arg(long)]
+        activate: bool,
     },
     /// Request a copy of an object in another region; run this in its primary region
     Replicate {
@@ -137,13 +140,24 @@ impl KmipCommand {
                 };
                 message::of(&admin_call!(admin, Safe, create_kmip_object, request).await?)
             }
-            Self::Recover { id } => {
-                let request = v1::RecoverKmipObjectRequest { id: id.clone() };
+            Self::Recover { id, activate } => {
+                let request = v1::RecoverKmipObjectRequest {
+                    id: id.clone(),
+                    activate: *activate,
+                };
                 let response = admin_call!(admin, Safe, recover_kmip_object, request).await?;
                 for name in &response.dropped_names {
                     output::print_stderr(&format!(
                         "note: the object has lost the name {name:?}, which another object has taken."
                     ));
+                }
+                if *activate
+                    && response
+                        .object
+                        .as_ref()
+                        .is_none_or(|object| object.state != "Active")
+                {
+                    return Err(Failure::PartlyDone("the object is recovered, but not Active. Upgrade the nodes, and run the command again.".into()));
                 }
                 message::of(&response)
             }

@@ -292,6 +292,7 @@ async fn exactly_the_listed_calls_need_approval() -> anyhow::Result<()> {
         PairRegion: PairRegionRequest { identity: peer(1) };
         PairRegion: PairRegionRequest { identity: peer(2) };
         RecoverKmipObject: RecoverKmipObjectRequest {};
+        RecoverKmipObject: RecoverKmipObjectRequest { activate: true };
         RemakeReplicas: RemakeReplicasRequest {};
         RemoveSeal: RemoveSealRequest {};
         ReplicateKmipObject: ReplicateKmipObjectRequest {};
