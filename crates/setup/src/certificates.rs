@@ -14,7 +14,7 @@ use crate::files::{private_folder, write_private, write_public};
 use anyhow::Context;
 use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyIdMethod, KeyPair,
-    KeyUsagePurpose, PKCS_ECDSA_P256_SHA256, PublicKeyData, SanType, SerialNumber,
+    KeyUsagePurpose, PKCS_ECDSA_P256_SHA256, PublicKeyData, SanType, SerialNumber, SignatureAlgorithm,
 };
 use rustls_pki_types::CertificateDer;
 use rustls_pki_types::pem::PemObject;
@@ -228,7 +228,8 @@ impl Authority {
     ) -> anyhow::Result<CertificateFiles> {
         private_folder(folder)?;
         let names = [&[subject.dns.to_owned()], aliases].concat();
-        let (certificate, key) = self.generate(names, &subject.uri, subject.valid_for)?;
+        let (certificate, key) =
+            self.generate(&PKCS_ECDSA_P256_SHA256, names, &subject.uri, subject.valid_for)?;
         let files = CertificateFiles::in_folder(folder, name);
         write_private(&files.key, key.as_bytes())?;
         write_public(&files.certificate, certificate.as_bytes())?;
@@ -238,11 +239,12 @@ impl Authority {
     /// Generates a key, and returns its first certificate and the key in PEM.
     pub(crate) fn generate(
         &self,
+        algorithm: &'static SignatureAlgorithm,
         names: Vec<String>,
         uri: &str,
         valid_for: Duration,
     ) -> anyhow::Result<(String, Zeroizing<String>)> {
-        let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?;
+        let key = KeyPair::generate_for(algorithm)?;
         let certificate = leaf_params(names, uri, valid_for)?.signed_by(&key, &self.issuer)?;
         Ok((certificate.pem(), Zeroizing::new(key.serialize_pem())))
     }

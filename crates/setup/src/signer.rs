@@ -54,8 +54,12 @@ impl Signer<'_> {
     pub fn temporary_operator(&self) -> anyhow::Result<TemporaryOperator> {
         let authority = Authority::open(self.authorities, "admin")?;
         let uri = self.topology.personal_uri(OPERATOR, RENEWAL_OPERATOR);
-        let (certificate, key) =
-            authority.generate(vec!["localhost".to_owned()], &uri, RENEWAL_OPERATOR_VALID_FOR)?;
+        let (certificate, key) = authority.generate(
+            &rcgen::PKCS_ECDSA_P256_SHA256,
+            vec!["localhost".to_owned()],
+            &uri,
+            RENEWAL_OPERATOR_VALID_FOR,
+        )?;
         Ok(TemporaryOperator {
             server_ca: authority.certificate().to_owned(),
             certificate,

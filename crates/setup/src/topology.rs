@@ -40,6 +40,7 @@ viewers = []                    # Optional: people who may only read the status
 auditors = []                   # Optional: viewers who may also read the audit trail
 approvals = false               # Optional: true makes dangerous calls need a second operator
 kmip = false                    # Optional: true serves KMIP on port 5696, or on PORT+8 if PORT is not 7100
+kmip_rsa = false                # Optional: true gives the KMIP listeners RSA keys, which some appliances need
 home_region = "us-east-1"       # Optional: manages the first account [default: first region by name]
 mode = "production"             # Optional: "development" listens on loopback only [default: production]
 data_dir = "/var/lib/concord"   # Optional: each node's data folder [default: /var/lib/concord]
@@ -128,6 +129,9 @@ pub struct Topology {
     /// Whether the nodes serve KMIP.
     #[serde(default)]
     pub(crate) kmip: bool,
+    /// Whether the KMIP listeners have RSA keys.
+    #[serde(default)]
+    pub(crate) kmip_rsa: bool,
     /// See [`Topology::home_region`].
     home_region: Option<String>,
     /// The data folder of every node. A relative path starts at the node's `kmsd.toml`.

@@ -19,7 +19,7 @@ mod people;
 pub use people::{awaited_requests, leftover_certificates, operator_folder};
 
 use crate::certificates::{
-    AUTHORITY_VALID_FOR, Authority, Certificate, MARK, RevocationList, Subject, expiry_if_issued_to,
+    AUTHORITY_VALID_FOR, Authority, Certificate, MARK, RevocationList, expiry_if_issued_to,
     has_authority_key_identifier,
 };
 use crate::files::{private_folder, read_text, remove_if_present, write_private, write_public};
@@ -30,7 +30,6 @@ use crate::node_config::node_config;
 use crate::root_key::generate_root_key;
 use crate::signer::{Renewal, Signer, update_file};
 use crate::topology::{Node, Topology};
-use anyhow::Context;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 use zeroize::Zeroizing;
@@ -254,7 +253,13 @@ impl Writer<'_> {
         let is_requested = profile.request(&paths.out).exists();
         let is_key_elsewhere =
             is_requested || (self.topology.approvals && !is_in_secret && !files.key.exists());
-        if (is_key_elsewhere || files.key.exists()) && is_verifiable && profile.names.iter().all(is_valid_for)
+        let needs_rsa = self.topology.kmip_rsa && name == crate::kmip::KMIP;
+        let is_key_suitable =
+            !needs_rsa || Certificate::read(&files.certificate).is_ok_and(|current| current.key.is_rsa());
+        if (is_key_elsewhere || files.key.exists())
+            && is_key_suitable
+            && is_verifiable
+            && profile.names.iter().all(is_valid_for)
         {
             return Ok(());
         }
@@ -265,7 +270,10 @@ impl Writer<'_> {
         };
         if let Ok(current) = Certificate::read(&files.certificate) {
             signer.record(&current)?;
-            if is_key_elsewhere && let Renewal::Renewed(renewed) = signer.renew(profile, &current, true)? {
+            if is_key_elsewhere
+                && is_key_suitable
+                && let Renewal::Renewed(renewed) = signer.renew(profile, &current, true)?
+            {
                 update_file(&files.certificate, &renewed)?;
                 self.written.push(files.certificate);
                 return Ok(());
@@ -274,17 +282,20 @@ impl Writer<'_> {
         if is_requested {
             return Ok(());
         }
-        let (dns, aliases) = profile
-            .names
-            .split_first()
-            .context("a certificate needs a name")?;
-        let subject = Subject {
-            dns,
-            uri: profile.uri.clone(),
-            valid_for: profile.valid_for,
+        let algorithm = if needs_rsa {
+            &rcgen::PKCS_RSA_SHA256
+        } else {
+            &rcgen::PKCS_ECDSA_P256_SHA256
         };
-        self.authority(&profile.authority)?
-            .issue_with_aliases(&folder, name, &subject, aliases)?;
+        let (certificate, key) = self.authority(&profile.authority)?.generate(
+            algorithm,
+            profile.names.clone(),
+            &profile.uri,
+            profile.valid_for,
+        )?;
+        private_folder(&folder)?;
+        write_private(&files.key, key.as_bytes())?;
+        write_public(&files.certificate, certificate.as_bytes())?;
         signer.record(&Certificate::read(&files.certificate)?)?;
         self.written.push(files.certificate);
         Ok(())

@@ -126,9 +126,23 @@ impl PublicKey {
 
     /// Returns the key of a CSR, if that key has signed it. The requested names and extensions are ignored.
     pub(crate) fn from_request(pem: &str) -> anyhow::Result<Self> {
+        // Java's keytool and Windows use the older label, which RFC 7468 allows parsers to accept.
+        let pem = pem.replace(" NEW CERTIFICATE REQUEST-----", " CERTIFICATE REQUEST-----");
         let der = CertificateSigningRequestDer::from_pem_slice(pem.as_bytes())
             .context("it has no CERTIFICATE REQUEST section")?;
         let (_, request) = X509CertificationRequest::from_der(&der)?;
+        let weak_hash = match request.signature_algorithm.algorithm.to_id_string().as_str() {
+            // With RSA under both its identifiers, with ECDSA and with DSA.
+            "1.2.840.113549.1.1.5" | "1.3.14.3.2.29" | "1.2.840.10045.4.1" | "1.2.840.10040.4.3" => {
+                Some("SHA-1")
+            }
+            "1.2.840.113549.1.1.14" | "1.2.840.10045.4.3.1" => Some("SHA-224"),
+            "1.2.840.113549.1.1.4" => Some("MD5"),
+            _ => None,
+        };
+        if let Some(hash) = weak_hash {
+            anyhow::bail!("it is signed with {hash}. Create the request again with SHA-256");
+        }
         let info = &request.certification_request_info;
         let key = Self::new(&info.subject_pki);
         ensure!(
@@ -144,6 +158,11 @@ impl PublicKey {
         let mut serial = digest(&SHA256, &self.bits).as_ref()[..20].to_vec();
         serial[0] &= 0x7f;
         without_leading_zeros(&serial)
+    }
+
+    pub(crate) fn is_rsa(&self) -> bool {
+        self.to_subject_key()
+            .is_ok_and(|key| *key.algorithm == rcgen::PKCS_RSA_SHA256)
     }
 
     pub(super) fn to_subject_key(&self) -> anyhow::Result<SubjectKey<'_>> {

@@ -59,6 +59,7 @@ impl Topology {
         for node in nodes.iter().filter(|node| self.serves_shared_host(&node.region)) {
             check_probes_port(node, &nodes)?;
         }
+        anyhow::ensure!(self.kmip || !self.kmip_rsa, "kmip_rsa needs kmip = true");
         if self.kmip {
             nodes.iter().try_for_each(|node| check_kmip_port(node, &nodes))?;
         }

@@ -95,10 +95,32 @@ async fn manual_leads_from_a_topology_to_a_renewed_and_revoked_client() -> anyho
     if Command::new("openssl").arg("version").output().is_ok() {
         let script = "openssl rsa -noout -in prod/kmip/orders/orders-db/kmip-key.pem
             openssl req -new -newkey rsa:2048 -nodes -subj /CN=nas -keyout nas.key -out nas.csr
+            openssl req -new -sha1 -key nas.key -subj /CN=nas -out old.csr
+            (! kmsctl kmip clients add orders nas --topology topology.toml --out prod --csr old.csr 2>&1) | grep SHA-1
+            sed -i 's/CERTIFICATE REQUEST/NEW &/' nas.csr
             kmsctl kmip clients add orders nas --topology topology.toml --out prod --csr nas.csr
             ln nas.key prod/kmip/orders/nas/kmip-key.pem";
         as_alice(folder, script).await?;
         assert_eq!(master_key(port, &folder.join("prod/kmip/orders/nas")).await?, key);
+
+        let handshake = format!(
+            "cd prod/kmip/orders/nas
+             openssl s_client -connect 127.0.0.1:{port} -tls1_2 -cipher ECDHE-RSA-AES256-GCM-SHA384 \
+                 -verify_return_error -CAfile kmip-ca.pem -cert kmip.pem -key kmip-key.pem < /dev/null"
+        );
+        assert!(shell(folder, &handshake).await.is_err());
+        shell(
+            folder,
+            "echo 'kmip_rsa = true' >> topology.toml; kmsctl setup topology.toml --out prod",
+        )
+        .await?;
+        until("the RSA certificate", WITHIN, || shell(folder, &handshake)).await?;
+        as_alice(
+            folder,
+            "kmsctl certificates renew topology.toml --out prod --force",
+        )
+        .await?;
+        shell(folder, &handshake).await?;
     } else {
         skipped("a KMIP client's signing request", "there is no openssl");
     }
