@@ -2,6 +2,7 @@
 
 mod absence;
 mod clients;
+mod devices;
 mod import;
 mod isolation;
 mod lifecycle;

@@ -101,7 +101,7 @@ impl<T> Page<T> {
         marker: Option<&str>,
     ) -> Result<Self, OperationError>
     where
-        I: Ord + FromStr<Err = Malformed> + ToString,
+        I: Ord + FromStr + ToString,
     {
         let limit = limit.unwrap_or(PAGE_DEFAULT);
         if !(1..=PAGE_MAX).contains(&limit) {

@@ -1,19 +1,17 @@
-//! The calls that add KMIP clients, and create, recover and move KMIP objects.
+//! The calls that create, recover and move KMIP objects.
 
+mod clients;
 mod listing;
 
 pub use listing::kmip_problems;
 
 use crate::call::{AdminCall, QUORUM_TIMEOUT};
 use crate::identities::parse_field;
-use kms_authz::Authorized;
-use kms_domain::model::iam::IamResource;
 use kms_domain::model::identity::AccountStatus;
 use kms_domain::model::key::KeyName;
 use kms_domain::model::kmip::{ChangeKmipObject, KmipObject, ReplicateKmipObject};
 use kms_domain::vocabulary::{
-    AccountId, IamId, IamKind, Incarnation, KeyId, KmipObjectType, KmipOperation, KmipScope, KmipState,
-    RegionName, Timestamp,
+    AccountId, Incarnation, KeyId, KmipObjectType, KmipOperation, KmipScope, KmipState, RegionName, Timestamp,
 };
 use kms_domain::{Command, KmsError, State};
 use kms_kmip::ttlv::Value;
@@ -22,48 +20,8 @@ use kms_platform::errors::OperationError;
 use kms_proto::admin::v1;
 use kms_service::change::AuthorizedChange;
 use listing::find;
-use serde_json::json;
 
 impl AdminCall {
-    /// Keeps an existing policy, so that replacing a certificate does not undo an administrator's restrictions.
-    pub(crate) async fn add_kmip_client(
-        &self,
-        request: v1::AddKmipClientRequest,
-    ) -> Result<v1::AddKmipClientResponse, OperationError> {
-        let account: AccountId = parse_field("account_id", &request.account_id)?;
-        let scope: KmipScope = parse_field("scope", &request.scope)?;
-        let name = &request.user_name;
-        let resource = format!("arn:aws:kms:*:{account}:kmip/{scope}/*");
-        let statement = json!({ "Effect": "Allow", "Action": "kms:Kmip*", "Resource": resource });
-        let policy = json!({ "Version": "2012-10-17", "Statement": [statement] });
-        let id = IamId::from_random(IamKind::User, self.keyring.random_bytes());
-        let decide = |allowed: &Authorized| {
-            let mut user = match allowed.state().iam_named(account, IamKind::User, name) {
-                Some(user) if user.name == *name => IamResource::clone(user),
-                _ => IamResource::new(id, account, name, self.clock.now(), self.config.region.clone()),
-            };
-            user.inline_policies
-                .entry(format!("kmip-{scope}"))
-                .or_insert_with(|| policy.to_string().into());
-            Ok(AuthorizedChange::new(
-                allowed,
-                Command::PutIamResource(Box::new(user)),
-            ))
-        };
-        let changed = self.change(&request, decide).await?;
-        let user = changed
-            .state()
-            .iam_named(account, IamKind::User, name)
-            .ok_or_else(|| KmsError::NotFound(format!("account {account} has no user named {name}")))?;
-        Ok(v1::AddKmipClientResponse {
-            user_arn: user.arn(),
-            uri: format!(
-                "spiffe://{}/account/{account}/kmip/{scope}/user/{}",
-                self.config.cluster, user.id
-            ),
-        })
-    }
-
     pub(crate) async fn create_kmip_object(
         &self,
         request: v1::CreateKmipObjectRequest,

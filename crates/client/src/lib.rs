@@ -11,6 +11,7 @@ mod connection;
 mod credentials;
 mod endpoint;
 mod error;
+mod fingerprint;
 mod kms;
 
 #[cfg(test)]
@@ -21,6 +22,7 @@ pub use client::{Client, PoolLimits, Response};
 pub use credentials::read_aws_credentials;
 pub use endpoint::Endpoint;
 pub use error::{Error, HttpError, Result};
+pub use fingerprint::Fingerprint;
 pub use kms::{Encrypted, EncryptionContext, KmsClient, KmsSettings};
 
 use std::sync::{Mutex, MutexGuard, PoisonError};

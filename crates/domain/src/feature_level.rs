@@ -209,5 +209,8 @@ pub const SHARED_REVOCATIONS_LEVEL: u32 = 13;
 /// A KMIP object can be a key in the Opaque format, keep an imported identifier, or replace another key.
 pub const KMIP_EXTENSIONS_LEVEL: u32 = 13;
 
+/// An IAM user can have KMIP devices.
+pub const KMIP_DEVICES_LEVEL: u32 = 13;
+
 /// Regions record each other's KMIP coverage, reserve names, merge searches and forward changes.
 pub const KMIP_QUORUM_LEVEL: u32 = 13;

@@ -262,6 +262,9 @@ pub const KMIP_IDENTIFIER_BYTES_MAX: usize = 256;
 /// Maximum number of scopes that a region's KMIP coverage lists as exceptions. With more, it guarantees nothing.
 pub const KMIP_EXCEPTIONS_MAX: usize = 256;
 
+/// Maximum number of KMIP devices per IAM user.
+pub const KMIP_DEVICES_PER_USER_MAX: usize = 64;
+
 /// Maximum number of KMIP reservations that are stored for one region.
 pub const KMIP_RESERVATIONS_MAX: usize = 256;
 

@@ -1,9 +1,9 @@
 //! The encoding of commands, and the feature level that each proposal needs.
 
 use kms_domain::feature_level::{
-    ABANDONMENT_LEVEL, BREAK_GLASS_LEVEL, CONTINUOUS_BACKUP_LEVEL, IAM_LEVEL, KMIP_QUORUM_LEVEL, LOSS_LEVEL,
-    LOST_COPIES_LEVEL, PUBLISHED_ENDPOINTS_LEVEL, READMISSION_LEVEL, REFORM_COUNCIL_LEVEL,
-    SHARED_REVOCATIONS_LEVEL, STORE_IDENTITY_LEVEL,
+    ABANDONMENT_LEVEL, BREAK_GLASS_LEVEL, CONTINUOUS_BACKUP_LEVEL, IAM_LEVEL, KMIP_DEVICES_LEVEL,
+    KMIP_QUORUM_LEVEL, LOSS_LEVEL, LOST_COPIES_LEVEL, PUBLISHED_ENDPOINTS_LEVEL, READMISSION_LEVEL,
+    REFORM_COUNCIL_LEVEL, SHARED_REVOCATIONS_LEVEL, STORE_IDENTITY_LEVEL,
 };
 use kms_domain::model::command;
 use kms_domain::model::command::{NewMaterial, RotateKey, SetAlias};
@@ -122,6 +122,7 @@ fn level_of_row(row: &Row) -> u32 {
         Row::PeerBlock(copy) if copy.is_lifted || copy.block.all_regions => SHARED_REVOCATIONS_LEVEL,
         Row::Key(key) => key.kmip_object().map_or(0, KmipObject::feature_level),
         Row::KmipRegion(_) => KMIP_QUORUM_LEVEL,
+        Row::IamResource(row) if !row.kmip_devices.is_empty() => KMIP_DEVICES_LEVEL,
         Row::Region(region) if region.backup_store.is_some() || !region.settled_histories.is_empty() => {
             STORE_IDENTITY_LEVEL
         }
@@ -133,6 +134,10 @@ fn level_of_row(row: &Row) -> u32 {
         Row::WaitingMaterial(_) => CONTINUOUS_BACKUP_LEVEL,
         _ => 0,
     }
+}
+
+fn has_devices<M>(record: &IdentityRecord<M>) -> bool {
+    matches!(record, IdentityRecord::IamResource(row) if !row.kmip_devices.is_empty())
 }
 
 /// Whether the proposal refers to an IAM resource or comes from a session.
@@ -180,6 +185,8 @@ pub fn feature_level_of(proposal: &Proposal) -> u32 {
         }
         Command::CreateKmipObject(create) => create.object.feature_level(),
         Command::ChangeKmipObject(change) => change.object.feature_level(),
+        Command::PutIamResource(row) if !row.kmip_devices.is_empty() => KMIP_DEVICES_LEVEL,
+        Command::AcceptIdentity(shipment) if has_devices(&shipment.record) => KMIP_DEVICES_LEVEL,
         Command::PairRegion(peer) if peer.pinned_only => PUBLISHED_ENDPOINTS_LEVEL,
         Command::VoteForMotion(vote) if vote.motion.reforms_council() => REFORM_COUNCIL_LEVEL,
         Command::AdoptResolution(resolution) if resolution.motion.reforms_council() => REFORM_COUNCIL_LEVEL,

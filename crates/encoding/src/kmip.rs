@@ -1,6 +1,6 @@
 //! The encoding of KMIP objects.
 
-use kms_domain::model::kmip::{KmipAttribute, KmipContent, KmipCopy, KmipObject, KmipRevocation};
+use kms_domain::model::kmip::{KmipAttribute, KmipContent, KmipCopy, KmipDevice, KmipObject, KmipRevocation};
 use kms_domain::model::kmip_regions::{AccountScope, KmipCoverage, KmipRegion, KmipReservation};
 use kms_proto::internal::state::v1 as pb;
 
@@ -16,6 +16,7 @@ messages! {
     KmipContent => KmipContent { object_type, data_type, key_format, length_bytes, is_generated };
     KmipRevocation => KmipRevocation { code, message, occurrence_date };
     KmipAttribute => KmipAttribute { name, index, value, object_name };
+    KmipDevice => KmipDevice { fingerprint, scope };
     KmipRegion => KmipRegionRow { region, incarnation, coverage, reservations };
     KmipCoverage => KmipCoverage { log_index, copies, holders, exceptions };
     AccountScope => AccountScope { account, scope };

@@ -82,6 +82,7 @@ messages! {
     IamResource => IamResourceRow {
         id, account, path, name, creation_date, home, revision, changed, deleted, description, tags, inline_policies,
         attached_policies, boundary, groups, trust, session_seconds_max, versions, default_version, last_version, provider,
+        kmip_devices,
     };
     Provider => Provider { client_ids, thumbprints, key_set };
     ProviderKeys => ProviderKeysRow { id, key_set, fetched };

@@ -96,7 +96,8 @@ impl Session<'_> {
             .map_or_else(|| format!("arn:aws:iam::{account}:user/{user}"), |row| row.arn())
             .parse()
             .map_err(|_| Reason::AuthenticationNotSuccessful.because("the user's ARN is invalid"))?;
-        let agent = self.forwarded_by.map(|region| format!("forwarded by {region}"));
+        let agent = (self.forwarded_by.map(|region| format!("forwarded by {region}")))
+            .or_else(|| Some(format!("device {}", self.client.fingerprint?)));
         Ok(self.service.context(
             Caller::KmipClient { principal, user },
             (self.address, true),
@@ -128,7 +129,16 @@ impl ClientRequest<'_> {
         authorizer: &Authorizer<'_, KmipOperation>,
         id: Option<KeyId>,
     ) -> Result<Authorized, OperationError> {
-        authorizer.kmip(&self.session.client.scope, id)
+        let client = self.session.client;
+        let allowed = authorizer.kmip(&client.scope, id)?;
+        match client.fingerprint {
+            Some(device) if KmipClient::enrolled(allowed.state(), device).as_ref() != Some(client) => {
+                Err(Reason::PermissionDenied
+                    .because(format!("certificate {device} is no longer enrolled"))
+                    .into())
+            }
+            _ => Ok(allowed),
+        }
     }
 
     /// Authorizes the request for the object that its identifier denotes in the authorizer's state.

@@ -3,6 +3,8 @@
 //! rustls has already verified the chain, the validity period and, for servers, the DNS name. This module
 //! checks only the kind of peer and its cluster. It verifies no signatures.
 
+use kms_client::Fingerprint;
+use kms_domain::State;
 use kms_domain::model::proxy_store::ProxyStore;
 use kms_domain::vocabulary::{AccountId, IamId, IamKind, KmipScope, NodeId, Principal, RegionName};
 use rustls_pki_types::CertificateDer;
@@ -95,6 +97,23 @@ pub struct KmipClient {
     pub scope: KmipScope,
     /// The IAM user whose policies apply. A new user with the same name has another id.
     pub user: IamId,
+    /// The certificate's fingerprint, if the client is an enrolled device.
+    pub fingerprint: Option<Fingerprint>,
+}
+
+impl KmipClient {
+    /// Identifies the device with this certificate. One that two users have is nobody's, so that another account's home
+    /// region cannot divert its keys.
+    pub fn enrolled(state: &State, fingerprint: Fingerprint) -> Option<Self> {
+        let mut enrolments = state.kmip_devices(Some(fingerprint.0));
+        let (user, device) = enrolments.next().filter(|_| enrolments.next().is_none())?;
+        Some(Self {
+            account: user.account,
+            scope: device.scope.clone(),
+            user: user.id,
+            fingerprint: Some(fingerprint),
+        })
+    }
 }
 
 /// An authenticated client of the admin API.
@@ -171,6 +190,7 @@ impl FromStr for Identity {
             }
             [cluster, "account", account, "kmip", scope, "user", user] => {
                 let client = KmipClient {
+                    fingerprint: None,
                     account: account.parse().map_err(|_| malformed())?,
                     scope: scope.parse().map_err(|_| malformed())?,
                     user: user

@@ -8,6 +8,7 @@ mod accept;
 mod coalesce;
 mod common_name;
 mod credentials;
+mod devices;
 mod dial;
 mod lifetime;
 mod listeners;
@@ -24,7 +25,9 @@ pub(crate) use credentials::certificates;
 pub use credentials::{
     Clients, Credentials, DEVELOPMENT_CA_ORGANIZATION, TlsError, TlsFiles, authorities, is_development_ca,
 };
+pub use devices::Devices;
 pub use dial::{NodeDialler, RegionDialler};
+pub use kms_client::Fingerprint;
 pub(crate) use lifetime::CertificateBoundStream;
 pub use listeners::ListenerTls;
 pub use reload::{ReloadingTls, check, reload_periodically};

@@ -9,7 +9,9 @@ use anyhow::Context;
 use kms_domain::vocabulary::KmipOperation;
 use kms_kmip::ttlv::{HEADER_BYTES, Item, parse_header};
 use kms_kmip::{Version, requests, tag};
-use rustls::{ClientConfig, RootCertStore};
+use rustls::crypto::aws_lc_rs::sign::any_supported_type;
+use rustls::sign::{CertifiedKey, SingleCertAndKey};
+use rustls::{ClientConfig, RootCertStore, SupportedProtocolVersion};
 use rustls_pki_types::pem::PemObject;
 use rustls_pki_types::{CertificateDer, PrivateKeyDer};
 use serde_json::{Value, json};
@@ -136,16 +138,25 @@ impl Client {
 
     /// Connects to any server on loopback whose certificate for `localhost` is from `ca`.
     pub async fn connect_to(port: u16, ca: &Path, files: &CertificateFiles) -> anyhow::Result<Self> {
+        Self::connect_with(rustls::DEFAULT_VERSIONS, port, ca, files).await
+    }
+
+    /// Like [`Self::connect_to`], with these TLS versions. The certificate is sent unchecked, so it need not match the key.
+    pub async fn connect_with(
+        versions: &[&'static SupportedProtocolVersion],
+        port: u16,
+        ca: &Path,
+        files: &CertificateFiles,
+    ) -> anyhow::Result<Self> {
+        let key = any_supported_type(&PrivateKeyDer::from_pem_file(&files.key)?)?;
+        let identity = CertifiedKey::new(vec![CertificateDer::from_pem_file(&files.certificate)?], key);
         let mut roots = RootCertStore::empty();
         roots.add(CertificateDer::from_pem_file(ca)?)?;
         let config =
             ClientConfig::builder_with_provider(Arc::new(rustls::crypto::aws_lc_rs::default_provider()))
-                .with_safe_default_protocol_versions()?
+                .with_protocol_versions(versions)?
                 .with_root_certificates(roots)
-                .with_client_auth_cert(
-                    vec![CertificateDer::from_pem_file(&files.certificate)?],
-                    PrivateKeyDer::from_pem_file(&files.key)?,
-                )?;
+                .with_client_cert_resolver(Arc::new(SingleCertAndKey::from(identity)));
         let socket = TcpStream::connect(("127.0.0.1", port)).await?;
         socket.set_nodelay(true)?;
         let stream = TlsConnector::from(Arc::new(config))

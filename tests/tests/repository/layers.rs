@@ -42,6 +42,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
         &[
             "kms-backup",
             "kms-object-store",
+            "kms-client",
             "kms-console",
             "kms-diagnosis",
             "kms-kubernetes-plugin",

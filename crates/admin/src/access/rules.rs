@@ -44,6 +44,7 @@ rules! {
     ListAccounts: Viewer;
     ListBackups: Viewer;
     ListBlocks: Viewer;
+    ListKmipDevices: Viewer;
     ListKmipObjects: Viewer;
     ListOrphanedObjects: Viewer;
     ListProxyStores: Viewer;
@@ -85,6 +86,7 @@ rules! {
     BlockIdentity: Operator;
     DeleteAccessKey: Operator;
     EndSessions: Operator;
+    RemoveKmipDevice: Operator;
     RemoveProxyCredential: Operator;
     WithdrawKey: Operator;
 
@@ -118,6 +120,7 @@ rules! {
     AbandonReplicas: Operator, subjects::abandon_replicas;
     AcknowledgeAuditTrailLoss: Operator, subjects::acknowledge_audit_trail_loss;
     AddKmipClient: Operator, subjects::add_kmip_client;
+    AddKmipDevice: Operator, subjects::add_kmip_device;
     AddProxyCredential: Operator, subjects::add_proxy_credential;
     AdoptBackupStore: Operator, |call, _| only_if(
         call.take_over && !call.dry_run,

@@ -62,6 +62,22 @@ pub(super) fn add_kmip_client(request: &v1::AddKmipClientRequest, _: &State) -> 
     ))
 }
 
+pub(super) fn add_kmip_device(request: &v1::AddKmipDeviceRequest, _: &State) -> Subject {
+    let v1::AddKmipDeviceRequest {
+        account_id,
+        scope,
+        user_name,
+        fingerprint,
+    } = request;
+    let account = account_id
+        .as_ref()
+        .map_or_else(|| "the only account".to_owned(), |id| format!("account {id:?}"));
+    always(format!(
+        "Let the holder of the certificate {fingerprint:?}, as user {user_name:?}, read, change and destroy every KMIP \
+         object in scope {scope:?} of {account}."
+    ))
+}
+
 pub(super) fn recover_kmip_object(request: &v1::RecoverKmipObjectRequest, _: &State) -> Subject {
     let v1::RecoverKmipObjectRequest { id, activate } = request;
     let activation = if *activate {

@@ -1,6 +1,7 @@
 //! `kmsctl kmip`: manages KMIP objects and clients. No command prints an object's value.
 
 mod clients;
+mod devices;
 
 use std::time::Duration;
 
@@ -26,6 +27,9 @@ pub(crate) enum KmipCommand {
     /// Give databases and storage systems access to a scope
     #[command(subcommand)]
     Clients(clients::ClientsCommand),
+    /// Admit appliances that keep a certificate of their own
+    #[command(subcommand)]
+    Devices(devices::DevicesCommand),
     /// List the objects in this region
     List(List),
     /// Show an object's state, names and copies
@@ -125,6 +129,7 @@ impl KmipCommand {
         let admin = session.admin(TIMEOUT)?;
         let response = match self {
             Self::Clients(clients::ClientsCommand::Add(add)) => return Box::pin(add.run(session)).await,
+            Self::Devices(command) => return Box::pin(command.run(session)).await,
             Self::List(list) => return Box::pin(list.run(session)).await,
             Self::Show { id } => {
                 let request = v1::DescribeKmipObjectRequest { id: id.clone() };

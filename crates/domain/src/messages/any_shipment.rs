@@ -3,7 +3,7 @@
 use super::identities::{identity_receipt, receive_identity, ship_identity};
 use super::receive_key::{receipt, receive};
 use super::ship_key::ship;
-use crate::feature_level::{ABANDONMENT_LEVEL, FAILOVER_RECORDS_LEVEL, IAM_LEVEL};
+use crate::feature_level::{ABANDONMENT_LEVEL, FAILOVER_RECORDS_LEVEL, IAM_LEVEL, KMIP_DEVICES_LEVEL};
 use crate::model::identity::AccessKeyStatus;
 use crate::model::key::KeyName;
 use crate::model::multi_region::{
@@ -53,7 +53,10 @@ impl<M> AnyShipment<M> {
                 ShipmentBody::Record { record, .. } if record.kmip.is_some() => record.feature_level(),
                 _ => 0,
             },
-            _ => 0,
+            Self::Identity(shipment) => match &shipment.record {
+                IdentityRecord::IamResource(row) if !row.kmip_devices.is_empty() => KMIP_DEVICES_LEVEL,
+                _ => 0,
+            },
         }
     }
 

@@ -62,6 +62,8 @@ pub struct IamResource {
     pub last_version: u32,
     /// The settings of an OIDC provider.
     pub provider: Option<Provider>,
+    /// The devices that act as a user. Only operators change them.
+    pub kmip_devices: Vec<super::kmip::KmipDevice>,
 }
 
 /// The settings that determine which of an OIDC provider's tokens are accepted.
@@ -139,6 +141,7 @@ impl IamResource {
             default_version: 0,
             last_version: 0,
             provider: None,
+            kmip_devices: Vec::new(),
         }
     }
 

@@ -242,6 +242,15 @@ impl Key {
     }
 }
 
+/// A client with a certificate of its own, which an operator has enrolled.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct KmipDevice {
+    /// The SHA-256 of its certificate.
+    pub fingerprint: [u8; 32],
+    /// The only scope that it can reach.
+    pub scope: KmipScope,
+}
+
 /// Creates an object, and requests a replica in each of its other regions.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CreateKmipObject {

@@ -4,8 +4,8 @@
 use super::validation::check_tags;
 use crate::limits::{
     ATTACHED_POLICIES_MAX, CLIENT_ID_CHARS_MAX, CLIENT_IDS_MAX, GROUPS_PER_USER_MAX, IAM_NAME_CHARS_MAX,
-    IAM_PATH_CHARS_MAX, IAM_TEXT_BYTES_MAX, KEY_SET_BYTES_MAX, POLICY_VERSIONS_MAX,
-    PROVIDER_ADDRESS_CHARS_MAX, THUMBPRINTS_MAX, USER_NAME_CHARS_MAX,
+    IAM_PATH_CHARS_MAX, IAM_TEXT_BYTES_MAX, KEY_SET_BYTES_MAX, KMIP_DEVICES_PER_USER_MAX,
+    POLICY_VERSIONS_MAX, PROVIDER_ADDRESS_CHARS_MAX, THUMBPRINTS_MAX, USER_NAME_CHARS_MAX,
 };
 use crate::model::iam::{BuiltInPolicy, IamResource, Provider};
 use crate::vocabulary::IamKind;
@@ -32,6 +32,11 @@ pub(crate) fn check_resource(row: &IamResource) -> Result<(), KmsError> {
     };
     let attached = row.attached_policies.len();
     over("PoliciesPerPrincipal", attached, ATTACHED_POLICIES_MAX)?;
+    over(
+        "KmipDevicesPerUser",
+        row.kmip_devices.len(),
+        KMIP_DEVICES_PER_USER_MAX,
+    )?;
     over("GroupsPerUser", row.groups.len(), GROUPS_PER_USER_MAX)?;
     over("VersionsPerPolicy", row.versions.len(), POLICY_VERSIONS_MAX)?;
     if let Some(provider) = &row.provider {

@@ -60,6 +60,8 @@ pub(crate) struct Indexes {
     /// Keys by their custom key store and external key id.
     pub(crate) keys_by_store: OrdSet<(KeyStoreId, Option<String>, KeyName)>,
     pub(crate) kmip: KmipIndex,
+    /// Users by the fingerprints of their KMIP devices. `None` serves only as the start of a range.
+    pub(crate) kmip_devices: OrdSet<([u8; 32], Option<IamId>)>,
 }
 
 /// An event that is scheduled for a log time.
@@ -262,6 +264,11 @@ impl Indexes {
     fn add_iam_resource(&mut self, row: &IamResource) {
         if !row.deleted {
             self.iam_names.insert(iam_name(row));
+            self.kmip_devices.extend(
+                row.kmip_devices
+                    .iter()
+                    .map(|device| (device.fingerprint, Some(row.id))),
+            );
             self.iam_references
                 .extend(row.references().map(|named| (named, row.id)));
         }
@@ -269,6 +276,9 @@ impl Indexes {
 
     fn remove_iam_resource(&mut self, row: &IamResource) {
         self.iam_names.remove(&iam_name(row));
+        for device in &row.kmip_devices {
+            self.kmip_devices.remove(&(device.fingerprint, Some(row.id)));
+        }
         for named in row.references() {
             self.iam_references.remove(&(named, row.id));
         }

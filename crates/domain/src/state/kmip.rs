@@ -3,8 +3,9 @@
 use super::State;
 use super::indexes::decrement;
 use crate::KmsError;
+use crate::model::iam::IamResource;
 use crate::model::key::{Key, KeyName, Material};
-use crate::model::kmip::{KmipLabel, KmipObject};
+use crate::model::kmip::{KmipDevice, KmipLabel, KmipObject};
 use crate::model::kmip_regions::AccountScope;
 use crate::model::rows::{Row, RowKey};
 use crate::vocabulary::{AccountId, Epoch, KmipScope, RegionName, Timestamp};
@@ -128,6 +129,27 @@ impl State {
             .range((wanted.clone(), Timestamp(0), KeyName::FIRST)..)
             .take_while(move |(list, ..)| *list == wanted)
             .filter_map(|(.., key)| self.kmip_object(key))
+    }
+
+    /// The enrolled devices with their users, by fingerprint: all, or those with this one.
+    pub fn kmip_devices(
+        &self,
+        fingerprint: Option<[u8; 32]>,
+    ) -> impl Iterator<Item = (&IamResource, &KmipDevice)> {
+        (self
+            .derived
+            .kmip_devices
+            .range((fingerprint.unwrap_or_default(), None)..))
+        .take_while(move |(listed, _)| fingerprint.is_none_or(|wanted| wanted == *listed))
+        .filter_map(|(listed, user)| {
+            let user: &IamResource = self.iam_resource(user.as_ref()?)?;
+            Some((
+                user,
+                user.kmip_devices
+                    .iter()
+                    .find(|device| device.fingerprint == *listed)?,
+            ))
+        })
     }
 
     /// Whether clients must not use a new object yet, because the loss of this region would lose it.

@@ -1,8 +1,8 @@
 //! Random KMIP objects and commands.
 
 use kms_domain::model::kmip::{
-    ChangeKmipObject, CreateKmipObject, KmipAttribute, KmipContent, KmipCopy, KmipObject, KmipRevocation,
-    ReplicateKmipObject,
+    ChangeKmipObject, CreateKmipObject, KmipAttribute, KmipContent, KmipCopy, KmipDevice, KmipObject,
+    KmipRevocation, ReplicateKmipObject,
 };
 use kms_domain::model::kmip_regions::{
     AccountScope, KmipCoverage, KmipRegion, KmipReservation, RecordKmipCoverage, ReserveKmipChange,
@@ -20,6 +20,7 @@ sampled! {
     KmipContent { object_type, data_type, key_format, length_bytes, is_generated }
     KmipRevocation { code, message, occurrence_date }
     KmipAttribute { name, index, value, object_name }
+    KmipDevice { fingerprint, scope }
     CreateKmipObject { name, object, incarnation, material }
     ChangeKmipObject { key, revision, object }
     ReplicateKmipObject { key, region, incarnation }

@@ -76,6 +76,7 @@ sampled! {
     IamResource {
         id, account, path, name, creation_date, home, revision, changed, deleted, description, tags, inline_policies,
         attached_policies, boundary, groups, trust, session_seconds_max, versions, default_version, last_version, provider,
+        kmip_devices,
     }
     Provider { client_ids, thumbprints, key_set }
     ProviderKeys { id, key_set, fetched }

@@ -27,7 +27,9 @@ impl Config {
             ("xks", self.xks.as_ref().map(super::XksListener::tls_files)),
             (
                 "kmip",
-                self.kmip.as_ref().map(|kmip| kmip.tls_files(Clients::Kmip)),
+                self.kmip
+                    .as_ref()
+                    .map(|kmip| kmip.tls_files(Clients::Kmip(Default::default()))),
             ),
             ("admin", Some((&self.admin).into())),
             ("raft", Some(self.node_tls_files(&self.raft))),

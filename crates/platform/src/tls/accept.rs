@@ -157,9 +157,9 @@ impl<I: Clone + Send + Sync + 'static> Acceptor<I> {
             .peer_certificates()
             .unwrap_or_default()
             .to_vec();
-        let identified = match self.tls.issuer_spki_sha256(&chain) {
-            Some(_) => (self.identify)(&self.tls, &chain, address),
-            None => Err(IdentityError::Revoked),
+        let identified = match self.tls.accepts(&chain) {
+            true => (self.identify)(&self.tls, &chain, address),
+            false => Err(IdentityError::Revoked),
         };
         let identity = match identified {
             Ok(identity) => identity,

@@ -1,6 +1,7 @@
 //! Loads and validates a listener's certificate files, and builds rustls configurations from them.
 
 use super::common_name::CommonNameVerifier;
+use super::devices::{DeviceVerifier, Devices};
 use super::renewal;
 use super::revocation::{
     RevocationList, {self},
@@ -91,7 +92,7 @@ pub enum Clients {
     /// AWS clients, over HTTP/2 or HTTP/1.1.
     Aws,
     /// KMIP clients, which do not use HTTP.
-    Kmip,
+    Kmip(Devices),
     /// Callers of the XKS proxy, over HTTP/1.1. The specification does not define exactly how an HTTP/2 request
     /// is signed.
     Xks {
@@ -270,7 +271,11 @@ impl Credentials {
                     roots(self.issuers.iter().map(|i| &i.certificate)).map_err(|e| self.mismatch(e))?;
                 let chains = client_verifier(roots, Vec::new()).map_err(|e| file(ca, e))?;
                 builder.with_client_cert_verifier(match &self.files.clients {
-                    Clients::Grpc | Clients::Aws | Clients::Kmip => chains,
+                    Clients::Grpc | Clients::Aws => chains,
+                    Clients::Kmip(devices) => Arc::new(DeviceVerifier {
+                        chains,
+                        devices: devices.clone(),
+                    }),
                     Clients::Xks { common_names } => Arc::new(CommonNameVerifier {
                         chains,
                         names: common_names.clone(),
@@ -284,7 +289,7 @@ impl Credentials {
         config.alpn_protocols = match self.files.clients {
             Clients::Grpc => vec![b"h2".to_vec()],
             Clients::Aws => vec![b"h2".to_vec(), b"http/1.1".to_vec()],
-            Clients::Kmip => Vec::new(),
+            Clients::Kmip(_) => Vec::new(),
             Clients::Xks { .. } => vec![b"http/1.1".to_vec()],
         };
         // Disable session resumption. It skips the verifier, so an expired certificate or a removed CA would

@@ -37,7 +37,7 @@ impl<S> CertificateBoundStream<S> {
         let rejected = async move {
             loop {
                 let changed = tls.changed();
-                if tls.issuer_spki_sha256(&chain).is_none() {
+                if !tls.accepts(&chain) {
                     return;
                 }
                 // Both a reload and a timeout lead to another check.

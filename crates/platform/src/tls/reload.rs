@@ -3,10 +3,11 @@
 //! If the new files are invalid or expired, the previous ones stay in use. An open connection continues for
 //! as long as its peer's certificate is accepted (`lifetime.rs`).
 
-use super::credentials::{Credentials, TlsError, TlsFiles};
+use super::credentials::{Clients, Credentials, TlsError, TlsFiles};
 use super::peers::Peers;
 use super::renewal::{self, RenewalError};
 use crate::config::Mode;
+use crate::identity::KmipClient;
 use rustls::{ClientConfig, ServerConfig};
 use rustls_pki_types::{CertificateDer, UnixTime};
 use sha2::{Digest, Sha256};
@@ -108,6 +109,26 @@ impl ReloadingTls {
     pub fn issuer_spki_sha256(&self, chain: &[CertificateDer<'_>]) -> Option<[u8; 32]> {
         let now = UnixTime::now();
         self.current().credentials.issuer_spki_sha256(chain, now)
+    }
+
+    /// Whether a peer's certificate is from a trusted CA and not revoked, or is enrolled.
+    pub(super) fn accepts(&self, chain: &[CertificateDer<'_>]) -> bool {
+        self.issuer_spki_sha256(chain).is_some() || self.device(chain).is_some()
+    }
+
+    /// Makes the KMIP listener admit the devices that are enrolled in a node's state.
+    pub fn admit_devices(&self, node: &kms_raft::Node) {
+        if let Clients::Kmip(devices) = &self.files.clients {
+            devices.0.get_or_init(|| node.watch_views());
+        }
+    }
+
+    /// Identifies an enrolled device.
+    pub fn device(&self, chain: &[CertificateDer<'_>]) -> Option<KmipClient> {
+        match &self.files.clients {
+            Clients::Kmip(devices) => devices.find(chain.first()?),
+            _ => None,
+        }
     }
 
     /// See [`Credentials::own_issuer_spki_sha256`].

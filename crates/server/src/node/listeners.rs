@@ -221,8 +221,11 @@ async fn kmip(
         return Ok(None);
     };
     let cluster = config.cluster.clone();
-    let identify: Identify<_> = Arc::new(move |_, chain, address| {
-        let identity = identity::kmip_client(&cluster, chain);
+    tls.admit_devices(&running.raft);
+    let identify: Identify<_> = Arc::new(move |tls, chain, address| {
+        let identity = tls
+            .device(chain)
+            .map_or_else(|| identity::kmip_client(&cluster, chain), Ok);
         Ok(Peer { identity, address })
     });
     let socket = bind("kmip", kmip.listen).await?;

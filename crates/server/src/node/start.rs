@@ -128,7 +128,7 @@ pub(super) fn load_tls(config: &Config) -> Result<ListenerTls, NodeError> {
         kmip: config
             .kmip
             .as_ref()
-            .map(|kmip| load("kmip", kmip.tls_files(Clients::Kmip)))
+            .map(|kmip| load("kmip", kmip.tls_files(Clients::Kmip(Default::default()))))
             .transpose()?,
         client: load("client", config.client.tls_files(Clients::Grpc))?,
         admin: load("admin", (&config.admin).into())?,

@@ -36,6 +36,7 @@ const FOR_VIEWERS: &[&str] = &[
     "ListAccounts",
     "ListBackups",
     "ListBlocks",
+    "ListKmipDevices",
     "ListKmipObjects",
     "ListOrphanedObjects",
     "ListProxyStores",
@@ -291,6 +292,8 @@ async fn exactly_the_listed_calls_need_approval() -> anyhow::Result<()> {
         OfferKey: OfferKeyRequest { store: "aws".into(), key: key.clone(), encrypt: true, decrypt: true };
         PairRegion: PairRegionRequest { identity: peer(1) };
         PairRegion: PairRegionRequest { identity: peer(2) };
+        AddKmipDevice: AddKmipDeviceRequest { fingerprint: "a".into() };
+        AddKmipDevice: AddKmipDeviceRequest { fingerprint: "b".into() };
         RecoverKmipObject: RecoverKmipObjectRequest {};
         RecoverKmipObject: RecoverKmipObjectRequest { activate: true };
         RemakeReplicas: RemakeReplicasRequest {};

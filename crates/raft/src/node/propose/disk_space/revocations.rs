@@ -46,7 +46,7 @@ pub(super) fn space_needed(state: &State, command: &Command, bytes: usize) -> Wr
     }
 }
 
-/// Whether `new` deletes the stored row, or has fewer policies, groups, tags and client ids.
+/// Whether `new` deletes the stored row, or has fewer policies, groups, tags, devices and client ids.
 fn removes_from_row(state: &State, new: &IamResource) -> bool {
     let items = |row: &IamResource| {
         let policies = row.inline_policies.len() + row.attached_policies.len() + row.versions.len();
@@ -54,7 +54,12 @@ fn removes_from_row(state: &State, new: &IamResource) -> bool {
             .provider
             .as_ref()
             .map_or(0, |provider| provider.client_ids.len());
-        policies + usize::from(row.boundary.is_some()) + row.groups.len() + row.tags.len() + client_ids
+        policies
+            + usize::from(row.boundary.is_some())
+            + row.groups.len()
+            + row.tags.len()
+            + row.kmip_devices.len()
+            + client_ids
     };
     new.deleted
         || state
