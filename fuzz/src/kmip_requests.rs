@@ -106,6 +106,21 @@ impl Server {
     }
 }
 
+/// Passes every structure to the functions with which `kmsctl kmip import` reads another server's responses.
+fn read_as_response(message: &[u8]) {
+    let mut items = Vec::from_iter(Item::decode(message));
+    while let Some(item) = items.pop() {
+        drop((
+            kms_kmip::responses::payload(&item),
+            kms_kmip::responses::value(&item),
+        ));
+        if let Ok(Some(adapted)) = kms_kmip::import::adapt(&item) {
+            assert_eq!(kms_kmip::import::adapt(&adapted), Ok(Some(adapted)));
+        }
+        items.extend_from_slice(item.fields().unwrap_or_default());
+    }
+}
+
 /// Runs consecutive messages, from the two scopes in turn. Returns whether all requests succeeded.
 pub fn kmip_requests(mut bytes: &[u8]) -> bool {
     let mut server = Server {
@@ -118,6 +133,7 @@ pub fn kmip_requests(mut bytes: &[u8]) -> bool {
         .first_chunk()
         .and_then(|header| bytes.split_at_checked(request_length(*header).ok()?))
     {
+        read_as_response(message);
         let mut batch = Batch::decode(message);
         let mut has_changed = Vec::new();
         while let Some(request) = batch.next_request() {

@@ -55,6 +55,7 @@ fn main() -> process::ExitCode {
         Command::Certificates(certificates) => certificates.run(&options),
         Command::Setup(setup) => setup.run(&options),
         Command::KubernetesPlugin(plugin) => plugin.run(&options),
+        Command::Kmip(commands::kmip::KmipCommand::Import(import)) => block_on(import.run(format)),
         command => run(options, &command),
     };
     process::ExitCode::from(report(format, result) as u8)

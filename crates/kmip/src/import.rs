@@ -6,7 +6,7 @@ use crate::attributes::{
 use crate::ttlv::Item;
 use crate::{Failure, NewObject, Reason, codes, responses, tag};
 use kms_crypto::CryptoRng;
-use kms_domain::model::kmip::{KmipObject, KmipRevocation};
+use kms_domain::model::kmip::{KmipLabel, KmipObject, KmipRevocation};
 use kms_domain::vocabulary::{KmipObjectType, KmipOperation, KmipScope, KmipState, Timestamp};
 
 /// The attributes that only Import can set.
@@ -51,6 +51,12 @@ pub fn adapt(item: &Item) -> Result<Option<Item>, Failure> {
         attribute.name = &custom;
     }
     Ok(Some(attribute.into_item()))
+}
+
+/// Returns the text of an Attribute if it is a Name by which clients find one object.
+pub fn unique_name(item: &Item) -> Option<String> {
+    let text = Attribute::parse(item).ok()?.object_name().ok()??.to_owned();
+    KmipLabel::Name(text.clone()).is_unique().then_some(text)
 }
 
 /// Replace Existing is accepted, but an existing object with another value still fails the request.

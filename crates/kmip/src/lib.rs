@@ -25,6 +25,7 @@ pub mod ttlv;
 
 pub use create::NewObject;
 pub use failure::{Failure, Reason};
+pub use kms_domain::vocabulary::KmipOperation;
 pub use locate::{Located, search_for};
 pub use message::{Batch, REQUEST_BYTES_MAX, Request, Version, rejection, request_length};
 pub use scope::Scope;

@@ -22,6 +22,7 @@ PAGE = Path(__file__).parents[3] / "docs/guides/kmip.md"
 KMIP_PORT = int(os.environ["KMIP_PORT"])
 SPARE_PORT = int(os.environ["SPARE_PORT"])
 REPLACEMENTS = {
+    "old-kms.internal:5696": f"localhost:{SPARE_PORT + 1}",
     "kms.us-east-1.internal": "localhost",
     "5696": str(KMIP_PORT),
     "db.internal:27017": f"127.0.0.1:{SPARE_PORT}",

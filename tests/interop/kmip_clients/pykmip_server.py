@@ -1,4 +1,4 @@
-"""Runs PyKMIP's server on loopback as the baseline of `scripts/bench kmip`, until standard input is closed.
+"""Runs PyKMIP's server on loopback, until standard input is closed.
 
 usage: pykmip_server.py FOLDER PORT CERTIFICATE KEY CLIENT_CA
 """

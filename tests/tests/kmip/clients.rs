@@ -12,7 +12,7 @@ use std::time::Duration;
 
 pub(super) const PYTHON: &str = "CONCORD_PYTHON";
 /// Names a Python that has Barbican and PyMongo.
-const KMIP_PYTHON: &str = "CONCORD_KMIP_PYTHON";
+pub(super) const KMIP_PYTHON: &str = "CONCORD_KMIP_PYTHON";
 const SCRIPT_WITHIN: Duration = Duration::from_secs(600);
 
 /// Returns whether all these variables are set, and otherwise reports a skip.

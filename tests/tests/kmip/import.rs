@@ -1,7 +1,11 @@
 //! Objects that keep the identifiers which another server gave them.
 
 use super::absence::{SECOND, User};
+use super::clients::{KMIP_PYTHON, Scripts, has_tools};
 use super::*;
+use kms_harness::kmip::port;
+use kms_harness::restore::{plan_first, restore_on};
+use kms_harness::test_cluster::rounds;
 use kms_kmip::requests::import;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -70,6 +74,123 @@ async fn imported_identifier_is_unique_in_its_scope_and_never_overwritten() -> a
     );
     let error = cluster.kmsctl(&["kmip", "show", "150"]).unwrap_err().to_string();
     assert!(error.contains("several objects"), "{error}");
+    cluster.passed();
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn mongodb_decrypts_after_an_import_from_pykmip_and_a_restore() -> anyhow::Result<()> {
+    if !has_tools("import", &[KMIP_PYTHON, "CONCORD_MONGODB"]) {
+        return Ok(());
+    }
+    let mut cluster = start("kmip-migration", &[REGION], 1).await?;
+    let (scripts, node) = (Scripts::new(&cluster, KMIP_PYTHON)?, &cluster.nodes()[0]);
+    let (listener, caller) = (cluster.listener_files(node, "client"), cluster.caller_files());
+    let arguments = [
+        "move".into(),
+        cluster.binaries().kmsctl.clone(),
+        listener.certificate,
+        listener.key,
+        caller.certificate,
+        caller.key,
+    ];
+    scripts
+        .run("migration.py", &arguments.map(|path| path.display().to_string()))
+        .await?;
+
+    let backup = cluster.folder().join("kmip.backup").display().to_string();
+    cluster.kmsctl(&["backup", "create", "--out", &backup])?;
+    cluster.kill(node)?;
+    let restored = plan_first(&mut cluster, REGION)?;
+    enable(&cluster, &restored)?;
+    restore_on(&cluster, REGION, &restored, ["--from", &backup]).await?;
+    cluster.kmsctl(&["--context", REGION, "region", "unfence", "--yes"])?;
+    scripts
+        .run(
+            "migration.py",
+            &["decrypt".to_owned(), port(&cluster, &restored).to_string()],
+        )
+        .await?;
+    cluster.passed();
+    Ok(())
+}
+
+/// The source is another scope. In the long tier, it has more objects than one Locate returns.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn killed_import_is_repeated_and_reports_a_taken_identifier() -> anyhow::Result<()> {
+    let cluster = start("kmip-repetition", &[REGION], 1).await?;
+    let (node, folder) = (&cluster.nodes()[0], cluster.folder());
+    let (old, new) = (
+        add_client(&cluster, "old", "old")?,
+        add_client(&cluster, "new", "new")?,
+    );
+    let (source, target) = (
+        &mut Client::connect(&cluster, node, &old).await?,
+        &mut Client::connect(&cluster, node, &new).await?,
+    );
+    source.add(import("150", &register_key(&[1; 32], &[]))).await?;
+    target.add(import("150", &register_key(&[2; 32], &[]))).await?;
+    let mut ids = vec![source.add(create(256, &[name("master")])).await?];
+    for _ in 0..rounds(30, 1_100) {
+        ids.push(source.add(create(256, &[])).await?);
+    }
+    for (from, to) in [
+        (cluster.client_ca(), "kmip-ca"),
+        (new.certificate, "kmip"),
+        (new.key, "kmip-key"),
+        (old.certificate, "old"),
+        (old.key, "old-key"),
+    ] {
+        std::fs::copy(from, folder.join(format!("{to}.pem")))?;
+    }
+    let line = format!(
+        "kmip import --from localhost:{0} --from-ca kmip-ca.pem --from-certificate old.pem --from-key old-key.pem \
+         --to localhost:{0} --client .",
+        port(&cluster, node)
+    );
+    let mut command = kms_harness::programs::command(&cluster.binaries().kmsctl);
+    let mut first = command
+        .args(line.split(' '))
+        .current_dir(folder)
+        .stdout(std::process::Stdio::piped())
+        .spawn()?;
+    tokio::io::AsyncReadExt::read_exact(first.stdout.as_mut().unwrap(), &mut [0; 300]).await?;
+    first.kill().await?;
+
+    let output = command.output().await?;
+    let printed = String::from_utf8(output.stdout)?;
+    assert!(
+        !output.status.success()
+            && printed.contains("150  the scope has another value")
+            && printed.contains("Unchanged"),
+        "{printed}"
+    );
+    assert!(
+        printed.contains(&format!("{} of {} objects", ids.len(), ids.len() + 1))
+            && !printed.contains("differs"),
+        "{printed}"
+    );
+    assert_eq!(target.get("150").await?, [2; 32]);
+    for id in &ids {
+        assert_eq!(target.get(id).await?, source.get(id).await?);
+    }
+
+    // The source moves a name, adds another, and revokes a new key.
+    let replacement = source.add(on(&ids[0], ReKey, [])).await?;
+    source
+        .call(on(&replacement, Revoke, [revocation_reason(5)]))
+        .await?;
+    source.call(on(&ids[1], AddAttribute, [name("late")])).await?;
+    let printed = String::from_utf8(command.args([&replacement, &ids[1]]).output().await?.stdout)?;
+    assert!(
+        printed.contains("1 of 2 objects") && printed.contains(r#""Name" differs"#),
+        "{printed}"
+    );
+    assert_eq!(target.locate(&[name("master")]).await?, [replacement.as_str()]);
+    assert_eq!(
+        values(target, &replacement, &["Revocation Reason"]).await?,
+        [revocation_reason(5).value]
+    );
     cluster.passed();
     Ok(())
 }

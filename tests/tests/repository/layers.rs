@@ -45,6 +45,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "kms-client",
             "kms-console",
             "kms-diagnosis",
+            "kms-kmip",
             "kms-kubernetes-plugin",
             "kms-proto",
             "kms-seal",

@@ -1,7 +1,10 @@
 //! `kmsctl kmip`: manages KMIP objects and clients. No command prints an object's value.
 
 mod clients;
+mod connection;
 mod devices;
+mod import;
+mod transfer;
 
 use std::time::Duration;
 
@@ -39,6 +42,8 @@ pub(crate) enum KmipCommand {
     },
     /// Create an active AES key, for a client that finds its keys by name
     Create(Create),
+    /// Copy objects from another KMIP server, with their identifiers, attributes and states
+    Import(Box<import::Import>),
     /// Restore a destroyed object during its waiting period; run this in its primary region
     Recover {
         /// The object's Unique Identifier
@@ -126,16 +131,18 @@ const LINES: &[Column] = &[
 
 impl KmipCommand {
     pub(crate) async fn run(&self, session: &Session) -> Result<(), Failure> {
-        let admin = session.admin(TIMEOUT)?;
         let response = match self {
             Self::Clients(clients::ClientsCommand::Add(add)) => return Box::pin(add.run(session)).await,
             Self::Devices(command) => return Box::pin(command.run(session)).await,
+            Self::Import(import) => return Box::pin(import.run(session.format())).await,
             Self::List(list) => return Box::pin(list.run(session)).await,
             Self::Show { id } => {
+                let admin = session.admin(TIMEOUT)?;
                 let request = v1::DescribeKmipObjectRequest { id: id.clone() };
                 message::of(&admin_call!(admin, Reads, describe_kmip_object, request).await?)
             }
             Self::Create(create) => {
+                let admin = session.admin(TIMEOUT)?;
                 let request = v1::CreateKmipObjectRequest {
                     account_id: create.account.clone(),
                     scope: create.scope.clone(),
@@ -146,6 +153,7 @@ impl KmipCommand {
                 message::of(&admin_call!(admin, Safe, create_kmip_object, request).await?)
             }
             Self::Recover { id, activate } => {
+                let admin = session.admin(TIMEOUT)?;
                 let request = v1::RecoverKmipObjectRequest {
                     id: id.clone(),
                     activate: *activate,
@@ -167,6 +175,7 @@ impl KmipCommand {
                 message::of(&response)
             }
             Self::Replicate { id, region } => {
+                let admin = session.admin(TIMEOUT)?;
                 let request = v1::ReplicateKmipObjectRequest {
                     id: id.clone(),
                     region: region.clone(),
@@ -174,6 +183,7 @@ impl KmipCommand {
                 message::of(&admin_call!(admin, Safe, replicate_kmip_object, request).await?)
             }
             Self::Promote { id, region } => {
+                let admin = session.admin(TIMEOUT)?;
                 let request = v1::PromoteKmipObjectRequest {
                     id: id.clone(),
                     region: region.clone(),

@@ -1,0 +1,147 @@
+//! `kmsctl kmip import`. It is a KMIP client of both servers, so it can do nothing that those clients could not.
+
+use std::path::PathBuf;
+
+use clap::{ArgGroup, Args};
+use kms_client::{Authorities, Fingerprint};
+use kms_kmip::tag;
+use kms_text::secret_file::read_private_text;
+use kms_text::{count, printable};
+use serde_json::json;
+
+use super::connection::{CallError, Connection};
+use super::transfer::Transfer;
+use crate::commands::setup::usage;
+use crate::failure::Failure;
+use crate::output::{self, Format};
+
+/// The Credential Type Username and Password.
+const USERNAME_AND_PASSWORD: u32 = 1;
+
+/// Arguments of `kmsctl kmip import`.
+#[derive(Args, Debug)]
+#[command(group(ArgGroup::new("trust").required(true)), after_help = "\
+The source is only read, and no key is written to a file. Each value is read back and compared. A repeated run copies new objects,
+activations and revocations, and never replaces or revives an object.")]
+pub(crate) struct Import {
+    /// Unique Identifiers to copy [default: all that the source lists]
+    ids: Vec<String>,
+    /// Number of objects that the source must list. A source that cannot page its list requires this
+    #[arg(long, value_name = "COUNT", conflicts_with = "ids")]
+    expect: Option<usize>,
+    /// Address of the other KMIP server
+    #[arg(long, value_name = "HOST:PORT")]
+    from: String,
+    /// CA of that server (PEM)
+    #[arg(long, value_name = "FILE", group = "trust")]
+    from_ca: Option<PathBuf>,
+    /// Trust that server's certificate by its SHA-256 fingerprint instead, whatever its issuer, names and dates
+    #[arg(long, value_name = "HEX", group = "trust")]
+    from_fingerprint: Option<Fingerprint>,
+    /// Certificate of a client that may read the objects there (PEM)
+    #[arg(long, value_name = "FILE")]
+    from_certificate: PathBuf,
+    /// Private key of that client (PEM) [default: the certificate's file]
+    #[arg(long, value_name = "FILE")]
+    from_key: Option<PathBuf>,
+    /// User name, if that server requires one
+    #[arg(long, value_name = "NAME")]
+    from_user: Option<String>,
+    /// File with that user's password
+    #[arg(long, value_name = "FILE", requires = "from_user")]
+    from_password_file: Option<PathBuf>,
+    /// Address of a Concord KMIP listener
+    #[arg(long, value_name = "HOST:PORT")]
+    to: String,
+    /// Folder that `kmsctl kmip clients add` wrote. The objects go to that client's scope
+    #[arg(long, value_name = "FOLDER")]
+    client: PathBuf,
+}
+
+impl Import {
+    pub(crate) async fn run(&self, format: Format) -> Result<(), Failure> {
+        let mut transfer = self.transfer()?;
+        let not_started = |error: CallError| Failure::PartlyDone(format!("{error}\nNothing was copied."));
+        transfer.connect().await.map_err(not_started)?;
+        let (ids, is_complete) = match self.ids.is_empty() {
+            true => transfer.list().await.map_err(not_started)?,
+            false => (self.ids.clone(), true),
+        };
+        if ids.is_empty() {
+            return Err(Failure::PartlyDone(format!(
+                "{} lists no object for this client. Use the certificate of the client that owns the keys, or name their identifiers.",
+                self.from
+            )));
+        }
+        let is_complete = self.expect.map_or(is_complete, |expected| expected == ids.len());
+        let (mut rows, mut left) = (Vec::new(), ids.len());
+        for id in &ids {
+            let copied = transfer.copy(id).await;
+            let is_disconnected = matches!(copied, Err(CallError::Connection(..)));
+            left -= usize::from(copied.is_ok());
+            let (result, notes) = match copied {
+                Ok((outcome, notes)) => (format!("{outcome:?}"), notes),
+                Err(error) => ("Failed".to_owned(), vec![error.to_string()]),
+            };
+            if matches!(format, Format::Table) {
+                output::print_text(
+                    format!("{result:<9}  {}  {}", printable(id, 256), notes.join("; ")).trim_end(),
+                )?;
+            }
+            rows.push(json!({ "Id": id, "Result": result, "Notes": notes }));
+            if is_disconnected {
+                break;
+            }
+        }
+        let report = json!({ "Objects": rows, "Remaining": left, "IsListComplete": is_complete });
+        output::print(format, &report, || {
+            format!("{} of {} done.", ids.len() - left, count(ids.len(), "object"))
+        })?;
+        match left {
+            0 if is_complete => Ok(()),
+            0 => Err(Failure::PartlyDone(format!(
+                "the source lists {}, but may have more. Count them there, and confirm the number with --expect, or name the identifiers.",
+                count(ids.len(), "object")
+            ))),
+            _ => Err(Failure::PartlyDone(format!(
+                "{} could not be copied and compared. Keep the source, fix the cause, and run the command again.",
+                count(left, "object")
+            ))),
+        }
+    }
+
+    fn transfer(&self) -> Result<Transfer, Failure> {
+        let trust = match self.from_fingerprint {
+            Some(fingerprint) => fingerprint.tls(),
+            None => Authorities::read(self.from_ca.as_deref()).and_then(|ca| ca.tls("--from-ca")),
+        };
+        let key = self.from_key.as_ref().unwrap_or(&self.from_certificate);
+        let mut source = Connection::new(&self.from, trust.map_err(usage)?, &self.from_certificate, key)?;
+        if let Some(user) = &self.from_user {
+            let mut fields = vec![tag::USERNAME.text(user)];
+            if let Some(file) = &self.from_password_file {
+                fields.push(
+                    tag::PASSWORD.text(
+                        read_private_text("password file", file)
+                            .map_err(usage)?
+                            .trim_end_matches(['\r', '\n']),
+                    ),
+                );
+            }
+            let credential = [
+                tag::CREDENTIAL_TYPE.enumeration(USERNAME_AND_PASSWORD),
+                tag::CREDENTIAL_VALUE.structure(fields),
+            ];
+            source.authentication =
+                Some(tag::AUTHENTICATION.structure([tag::CREDENTIAL.structure(credential)]));
+        }
+        let file = |name| self.client.join(name);
+        let trust = Authorities::read(Some(&file("kmip-ca.pem")))
+            .and_then(|ca| ca.tls("kmip-ca.pem"))
+            .map_err(usage)?;
+        Ok(Transfer {
+            source,
+            target: Connection::new(&self.to, trust, &file("kmip.pem"), &file("kmip-key.pem"))?,
+        })
+    }
+}
