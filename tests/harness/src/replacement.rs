@@ -66,6 +66,9 @@ pub async fn start_new_node(cluster: &mut Cluster, region: &str) -> anyhow::Resu
     if region_store(cluster, region).exists() {
         use_region_store(cluster, &newcomer)?;
     }
+    if crate::kmip::revocation_list(cluster).exists() {
+        crate::kmip::enable(cluster, &newcomer)?;
+    }
     start_node(cluster, &newcomer)?;
     until(
         &format!("{newcomer} to serve the admin API"),

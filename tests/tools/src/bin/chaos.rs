@@ -86,6 +86,7 @@ async fn chaos(arguments: &Arguments) -> anyhow::Result<ExitCode> {
     enable_probes(&cluster)?;
     for node in cluster.nodes() {
         use_region_store(&cluster, &node)?;
+        kms_harness::kmip::enable(&cluster, &node)?;
     }
     packet_filter::start_all_nodes(&cluster)?;
     cluster

@@ -53,6 +53,10 @@ pub struct Checks {
     pub watched: u64,
     /// Health checks that were compared with the nodes' responses.
     pub health: HealthCounts,
+    /// Acknowledged KMIP keys, which every region had to serve at the end.
+    pub kmip_keys: usize,
+    /// Lists of KMIP keys that were checked during the run.
+    pub kmip_lists: u64,
 }
 
 /// A finished run.
@@ -157,6 +161,12 @@ impl Report {
                 self.checks.watched
             ));
         }
+        if self.checks.kmip_lists < watched {
+            missing.push(format!(
+                "KMIP lists: {} checked, {watched} needed",
+                self.checks.kmip_lists
+            ));
+        }
         missing
     }
 
@@ -237,7 +247,13 @@ impl Report {
             claims,
             watched,
             health,
+            kmip_keys,
+            kmip_lists,
         } = self.checks;
+        writeln!(
+            text,
+            "checked: {kmip_keys} KMIP keys in {kmip_lists} lists, at the end and after a restore"
+        )?;
         writeln!(
             text,
             "checked: {} responses of /readyz, wrong for at most {} ms; {} runs of kmsctl status during outages",

@@ -3,6 +3,7 @@
 use crate::chaos::history::{Finding, History};
 use crate::chaos::roster::roster;
 use crate::chaos::settle::decrypt_all;
+use crate::chaos::traffic::kmip::KmipLoad;
 use crate::chaos::validate::observed::Observed;
 use kms_harness::cluster::Cluster;
 use kms_harness::continuous_backup::{use_region_store, wait_until_covered};
@@ -16,6 +17,7 @@ pub(super) async fn restore_and_decrypt(
     region: &str,
     history: &History,
     mut observed: Observed,
+    kmip: &KmipLoad,
 ) -> anyhow::Result<(u64, Vec<Finding>)> {
     // The checks have just enabled keys, and such changes do not wait for the store.
     wait_until_covered(cluster, region).await?;
@@ -26,6 +28,7 @@ pub(super) async fn restore_and_decrypt(
 
     let first = plan_first(cluster, region)?;
     use_region_store(cluster, &first)?;
+    kms_harness::kmip::enable(cluster, &first)?;
     let config = format!("--config={}", cluster.node(&first).config().display());
     kmsd(cluster, &["restore", &config, "--from-newest"])?;
     cluster.start(&first)?;
@@ -35,5 +38,6 @@ pub(super) async fn restore_and_decrypt(
 
     observed.retain(|(holder, _), _| **holder == *region);
     let (_publisher, roster) = roster(cluster)?;
+    kmip.check_region(&roster, region).await;
     Ok(decrypt_all(&roster, history, &observed).await)
 }

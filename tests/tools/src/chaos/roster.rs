@@ -21,6 +21,8 @@ pub struct Node {
     pub admin: Admin,
     /// `/readyz`.
     pub probe: Probe,
+    /// The port of the KMIP listener.
+    pub kmip_port: u16,
 }
 
 type Lists = Arc<BTreeMap<Name, Vec<Node>>>;
@@ -80,6 +82,7 @@ fn lists(cluster: &Cluster) -> anyhow::Result<Lists> {
                     kms: cluster.kms(&name)?,
                     admin: cluster.admin(&name)?,
                     probe: Probe::of(cluster, &name),
+                    kmip_port: kms_harness::kmip::port(cluster, &name),
                     name,
                 })
             })

@@ -10,6 +10,7 @@ use crate::chaos::sampler::Sampler;
 use crate::chaos::settle::{decrypt_all, enable_all, heal, observe, read_trails};
 use crate::chaos::traffic::callers::Load;
 use crate::chaos::traffic::keys::Keys;
+use crate::chaos::traffic::kmip::KmipLoad;
 use crate::chaos::validate::observed::Observed;
 use crate::chaos::validate::{audit_counts, convergence, disabled_keys, lost_changes, primaries, readiness};
 use crate::chaos::watch::Watch;
@@ -40,6 +41,7 @@ pub async fn run(
     let history = Arc::new(History::default());
     let keys = Arc::new(Keys::default());
     let mut injector = FaultInjector::new(cluster, publisher, &plan).await?;
+    let (kmip, kmip_clients) = KmipLoad::start(injector.cluster(), plan.seed, &history, &roster).await?;
     let load = Load::start(&plan, &history, &keys, &roster);
     let watch = Watch::start(plan.seed, &history, &keys, &roster);
     let sampler = Sampler::start(injector.cluster(), &history, &roster);
@@ -83,6 +85,7 @@ pub async fn run(
     }
     tokio::time::sleep(plan.quiet_at_the_end).await;
     wait_for_enough_calls(&plan, &history).await;
+    drop(kmip_clients);
     load.stop().await?;
     let (untruthful, health) = readiness::check(&sampler.stop().await?);
     writeln!(
@@ -95,6 +98,9 @@ pub async fn run(
         ..Checks::default()
     };
     let (mut found, observed) = check_end_state(injector.cluster(), &roster, &history, &mut checks).await;
+    for region in roster.regions() {
+        (checks.kmip_keys, checks.kmip_lists) = kmip.check_region(&roster, &region).await;
+    }
     checks.watched = watch.stop().await;
     drop(injector);
     let damaged = plan
@@ -107,6 +113,7 @@ pub async fn run(
             &step.fault.region,
             &history,
             observed,
+            &kmip,
         ))
         .await
         {

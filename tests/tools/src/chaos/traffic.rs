@@ -4,3 +4,4 @@ pub mod batches;
 pub mod callers;
 pub mod calls;
 pub mod keys;
+pub mod kmip;
