@@ -111,6 +111,13 @@ groups:
         annotations:
           summary: "The nodes of {{ $labels.region }} run different versions."
           runbook: "Finish the rolling upgrade: docs/operations/upgrades.md."
+      - alert: KmsRevocationMissing
+        expr: kms_revoked_serial_numbers{listener!="raft"} < on (job, listener) group_left max by (job, listener) (kms_revoked_serial_numbers)
+        for: 5m
+        labels: { severity: critical }
+        annotations:
+          summary: "A node of {{ $labels.region }} accepts {{ $labels.listener }} certificates that other nodes reject."
+          runbook: "Send the revocation lists again: docs/operations/certificates.md."
       - alert: KmsApprovalsDiffer
         expr: min by (job, region) (kms_approvals_required) == 0 and on (job) kms_approvals_required == 1
         for: 1h

@@ -35,6 +35,7 @@ mod region_identity;
 mod region_pairs;
 mod region_status;
 mod require_backup;
+mod revocation_lists;
 mod seals;
 mod trigger_snapshot;
 
@@ -42,6 +43,7 @@ pub use access::{error_status, role_denial};
 pub use certificates::{get_certificates, install_certificates};
 pub use kmip::kmip_problems;
 pub use region_status::is_split_brain;
+pub use revocation_lists::{install_revocation_lists, revoked_certificates};
 
 use access::{AuditedRequest, Rule, rules};
 use call::{AdminCall, OperatorCall};

@@ -65,6 +65,7 @@ impl AdminCall {
             key_hierarchy: kms_tasks::hierarchy::status(&view.state, &self.raft.member_ids()),
             health: Some(self.health(&view).await),
             approvals: self.config.admin.approvals,
+            revoked_certificates: crate::revoked_certificates(&self.tls),
             seals: Some(self.seals.status()),
             audit_trail: {
                 let trail = self.audit.status();

@@ -167,6 +167,9 @@ catalog! {
         "kms_peer_region_clock_offset_seconds", "KmsRegionClockOff", "operations/monitoring";
     /// The nodes of a region run different versions.
     VersionSkew = "version_skew", "kms_newest_feature_level", "KmsVersionsDiffer", "operations/upgrades";
+    /// A node accepts certificates that another one knows to be revoked.
+    RevocationMissing = "revocation_missing",
+        "kms_revoked_serial_numbers", "KmsRevocationMissing", "operations/certificates";
     /// Some nodes of the cluster require two-person approval, and others do not.
     ApprovalsDiffer = "approvals_differ", "kms_approvals_required", "KmsApprovalsDiffer", "operations/operators";
     /// A rotation of the root key or the wrapping key, or a destruction, has not finished.

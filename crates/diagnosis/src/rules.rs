@@ -12,6 +12,7 @@ mod nodes;
 mod object_stores;
 mod recovery;
 mod replication;
+mod revocations;
 mod rotation;
 mod seals;
 mod stand_in;
@@ -36,6 +37,7 @@ pub(crate) fn find_problems(topology: &Topology<'_>) -> Vec<Problem> {
         problems.extend(object_stores::check(region));
         problems.extend(seals::check(topology, region));
         problems.extend(approvals::check(topology, region));
+        problems.extend(revocations::check(topology, region));
         problems.extend(rotation::check(topology, region));
         problems.extend(key_stores::check(topology, region));
         problems.extend(kmip::check(topology, region));

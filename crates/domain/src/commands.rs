@@ -18,6 +18,7 @@ mod multi_region;
 mod proxy_stores;
 mod recovery;
 mod regions;
+mod revocation_lists;
 mod rotation;
 
 use crate::{Changes, KmsError, Reply};

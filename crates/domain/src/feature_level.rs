@@ -214,3 +214,6 @@ pub const KMIP_DEVICES_LEVEL: u32 = 13;
 
 /// Regions record each other's KMIP coverage, reserve names, merge searches and forward changes.
 pub const KMIP_QUORUM_LEVEL: u32 = 13;
+
+/// The state holds certificate revocation lists.
+pub const REVOCATION_LISTS_LEVEL: u32 = 13;

@@ -268,5 +268,8 @@ pub const KMIP_DEVICES_PER_USER_MAX: usize = 64;
 /// Maximum number of KMIP reservations that are stored for one region.
 pub const KMIP_RESERVATIONS_MAX: usize = 256;
 
+/// The total size of a region's certificate revocation lists. It fits about 10,000 certificates.
+pub const REVOCATION_LISTS_BYTES_MAX: usize = 768 << 10;
+
 /// Maximum size of the message with which a KMIP object is revoked, in bytes.
 pub const KMIP_REVOCATION_BYTES_MAX: usize = 1_024;

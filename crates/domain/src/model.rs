@@ -31,5 +31,6 @@ pub mod protocol_text;
 pub mod proxy_store;
 pub mod recovery;
 pub mod reply;
+pub mod revocation_lists;
 mod row_kinds;
 pub mod rows;

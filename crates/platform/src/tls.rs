@@ -10,6 +10,7 @@ mod common_name;
 mod credentials;
 mod devices;
 mod dial;
+mod kept_lists;
 mod lifetime;
 mod listeners;
 mod peers;
@@ -27,6 +28,7 @@ pub use credentials::{
 };
 pub use devices::Devices;
 pub use dial::{NodeDialler, RegionDialler};
+pub use kept_lists::{Revoked, SignedList};
 pub use kms_client::Fingerprint;
 pub(crate) use lifetime::CertificateBoundStream;
 pub use listeners::ListenerTls;

@@ -20,6 +20,7 @@ mod kmip_search;
 mod lag;
 mod partners;
 mod peer_task;
+mod revocation_lists;
 mod schedule;
 mod sending;
 mod unknown_material;

@@ -4,9 +4,9 @@ use crate::certificates::{Authority, Certificate, RevocationList};
 use crate::files::remove_if_present;
 use crate::inventory::PERSONAL_KINDS;
 use crate::signer::{ISSUED_FOLDER, Signer};
-use crate::topology::Topology;
+use crate::topology::{Node, Topology};
 use anyhow::{Context, bail, ensure};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::path::{Path, PathBuf};
 
@@ -71,12 +71,54 @@ impl<'a> Revocation<'a> {
         distinct.into_iter().collect()
     }
 
-    /// Extends the revocation lists, and returns their paths. It then deletes the revoked certificates and
-    /// their keys from the output folder, so that setup replaces those that the topology still calls for.
+    /// Returns the regions that would lose their quorum under the written lists. `running` has the Raft certificates that
+    /// the reachable nodes use.
+    ///
+    /// # Errors
+    /// If a list cannot be read.
+    pub fn endangered_regions(&self, running: &[(&Node, Certificate)]) -> anyhow::Result<Vec<String>> {
+        let mut regions = Vec::new();
+        for (name, authority) in &self.authorities {
+            let list = authority.read_list(&RevocationList::path(self.signer.authorities, name))?;
+            let own = running
+                .iter()
+                .filter(|(_, certificate)| authority.has_signed(certificate));
+            let (revoked, left): (Vec<_>, Vec<_>) =
+                own.partition(|(_, certificate)| list.revokes(certificate));
+            if let Some((node, _)) = revoked.first()
+                && left.len() * 2 <= self.signer.topology.nodes_of(&node.region)?.len()
+            {
+                regions.push(node.region.clone());
+            }
+        }
+        Ok(regions)
+    }
+
+    /// Returns the written lists of the CAs that a node trusts, in DER, except those of the `withheld` regions' own CAs.
+    ///
+    /// # Errors
+    /// If a list cannot be read.
+    pub fn lists_for(&self, node: &Node, withheld: &[String]) -> anyhow::Result<Vec<Vec<u8>>> {
+        let topology = self.signer.topology;
+        (topology.node_profiles(node).iter())
+            .flat_map(|profile| topology.trusted_by(profile))
+            .filter(|name| {
+                name.rsplit_once('-')
+                    .is_none_or(|(region, _)| withheld.iter().all(|other| other != region))
+            })
+            .filter_map(|name| {
+                RevocationList::read_der(&RevocationList::path(self.signer.authorities, &name)).transpose()
+            })
+            .collect()
+    }
+
+    /// Extends the revocation lists, also by the nodes' `kept` lists, and returns the paths of those that changed. It
+    /// then deletes the revoked certificates and their keys
+    /// from the output folder, so that setup replaces those that the topology still calls for.
     ///
     /// # Errors
     /// If a file cannot be read, written or deleted. Repeating the revocation completes it.
-    pub fn write(&self) -> anyhow::Result<Vec<PathBuf>> {
+    pub fn write(&self, kept: &BTreeSet<Vec<u8>>) -> anyhow::Result<Vec<PathBuf>> {
         // Without the lock, one of two concurrent revocations could be lost.
         let folder = self.signer.authorities;
         let _lock = File::create(folder.join("revoke.lock"))
@@ -89,11 +131,17 @@ impl<'a> Revocation<'a> {
                 .iter()
                 .filter(|found| authority.has_signed(found))
                 .collect();
-            if own.is_empty() {
-                continue;
-            }
             let path = RevocationList::path(folder, name);
             let mut list = authority.read_list(&path)?;
+            let mut is_changed = own.iter().any(|certificate| {
+                !list.contains(&certificate.serial) || !list.contains(&certificate.key.first_serial())
+            });
+            for der in kept.iter().filter(|der| authority.has_signed_list(der)) {
+                is_changed |= list.merge(der)?;
+            }
+            if !is_changed {
+                continue;
+            }
             for certificate in own {
                 self.signer.record(certificate)?;
                 list.add(certificate);
@@ -124,6 +172,11 @@ fn select(
     // The names of people and regions have no dots.
     if target.contains('.') {
         let given = Certificate::read(Path::new(target))?;
+        ensure!(
+            !given.uri.is_empty(),
+            "{target} identifies no holder, so nothing was revoked. A CA cannot be revoked, but must be replaced: see \
+             docs/runbooks/lost-ca-keys.md"
+        );
         known.retain(|found| found.key == given.key);
         known.push(given);
         return Ok(known);
@@ -176,6 +229,38 @@ pub(crate) fn file_name(path: &Path) -> &str {
     path.file_name()
         .and_then(|name| name.to_str())
         .unwrap_or_default()
+}
+
+/// Returns the newest valid certificate of each person and kind that the topology no longer has, by `KIND/NAME`.
+///
+/// # Errors
+/// If a file cannot be read.
+pub fn unlisted_certificates(
+    signer: &Signer<'_>,
+    out: &Path,
+) -> anyhow::Result<BTreeMap<String, Certificate>> {
+    let mut revoked = RevocationList::default();
+    for name in ["admin", "client"] {
+        if let Some(der) = RevocationList::read_der(&RevocationList::path(signer.authorities, name))? {
+            revoked.merge(&der)?;
+        }
+    }
+    let listed = signer.topology.personal_profiles();
+    let mut known = known_certificates(signer, out)?;
+    known.retain(|found| {
+        !found.time_left().is_zero()
+            && !revoked.revokes(found)
+            && listed.iter().all(|profile| profile.uri != found.uri)
+    });
+    known.sort_by_key(|found| found.expires_at_s);
+    let with_holder = |found: Certificate| {
+        let name = found.uri.rsplit('/').next()?;
+        let kind = PERSONAL_KINDS
+            .iter()
+            .find(|kind| signer.topology.personal_uri(kind, name) == found.uri)?;
+        Some((format!("{kind}/{name}"), found))
+    };
+    Ok(known.into_iter().filter_map(with_holder).collect())
 }
 
 /// Returns the certificates in the output folder, and the copies of all that were issued since.

@@ -6,15 +6,13 @@ use crate::inventory::Profile;
 use crate::topology::{OPERATOR, Topology};
 use anyhow::{Context, ensure};
 use std::path::{Path, PathBuf};
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 use zeroize::Zeroizing;
 
 /// The folder, beside the CAs, with a copy of every issued certificate. Revocation needs their serial numbers.
 pub(crate) const ISSUED_FOLDER: &str = "issued";
 
-/// The operator name under which the audit trail records renewals.
-const RENEWAL_OPERATOR: &str = "certificate-renewal";
-const RENEWAL_OPERATOR_VALID_FOR: Duration = Duration::from_secs(3_600);
+const TEMPORARY_OPERATOR_VALID_FOR: Duration = Duration::from_secs(3_600);
 
 /// The CAs of an installation.
 pub struct Signer<'a> {
@@ -47,18 +45,18 @@ pub struct TemporaryOperator {
 }
 
 impl Signer<'_> {
-    /// Issues the credentials with which a renewal calls the nodes, so that it needs no person's key.
+    /// Issues the credentials with which a command calls the nodes without a person's key. The audit trail shows `name`.
     ///
     /// # Errors
     /// If the admin CA cannot be read.
-    pub fn temporary_operator(&self) -> anyhow::Result<TemporaryOperator> {
+    pub fn temporary_operator(&self, name: &str) -> anyhow::Result<TemporaryOperator> {
         let authority = Authority::open(self.authorities, "admin")?;
-        let uri = self.topology.personal_uri(OPERATOR, RENEWAL_OPERATOR);
+        let uri = self.topology.personal_uri(OPERATOR, name);
         let (certificate, key) = authority.generate(
             &rcgen::PKCS_ECDSA_P256_SHA256,
             vec!["localhost".to_owned()],
             &uri,
-            RENEWAL_OPERATOR_VALID_FOR,
+            TEMPORARY_OPERATOR_VALID_FOR,
         )?;
         Ok(TemporaryOperator {
             server_ca: authority.certificate().to_owned(),
@@ -79,7 +77,7 @@ impl Signer<'_> {
         }
         let revoked = authority.read_list(&RevocationList::path(self.authorities, &profile.authority))?;
         ensure!(
-            !revoked.contains(&current.serial) && !revoked.contains(&current.key.first_serial()),
+            !revoked.revokes(current),
             "the {} certificate of {} is revoked. Replace it as docs/operations/certificates.md describes",
             profile.kind,
             profile.holder
@@ -92,8 +90,7 @@ impl Signer<'_> {
                 .filter(|name| !current.names.contains(name))
                 .cloned(),
         );
-        let end = SystemTime::UNIX_EPOCH + Duration::from_secs(current.expires_at_s.max(0).unsigned_abs());
-        let left = end.duration_since(SystemTime::now()).unwrap_or_default();
+        let left = current.time_left();
         if !force && names == current.names && left > self.topology.renewal_window() {
             return Ok(Renewal::NotDue);
         }

@@ -7,3 +7,4 @@
 pub mod backup;
 pub mod hierarchy;
 pub mod leader;
+pub mod revocation_lists;

@@ -86,6 +86,7 @@ rules! {
     BlockIdentity: Operator;
     DeleteAccessKey: Operator;
     EndSessions: Operator;
+    InstallRevocationLists: Operator;
     RemoveKmipDevice: Operator;
     RemoveProxyCredential: Operator;
     WithdrawKey: Operator;

@@ -2,18 +2,17 @@
 
 mod list;
 mod renew;
+mod revoke;
 
 use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
-use kms_setup::revocation::Revocation;
 use kms_setup::signer::Signer;
 use kms_setup::topology::Topology;
 use serde_json::{Value, json};
 use tonic::Code;
 
 use super::setup::{has_target_options, usage};
-use crate::confirm::confirm;
 use crate::failure::Failure;
 use crate::options::Options;
 use crate::output::{self, Format};
@@ -28,8 +27,8 @@ pub(crate) enum CertificatesCommand {
     Renew(renew::Renew),
     /// Issue a personal certificate for a key that stays with its owner
     Issue(Issue),
-    /// Add the certificates of people, nodes or KMIP clients to the revocation lists
-    Revoke(Revoke),
+    /// Revoke the certificates of people, nodes or KMIP clients on all running nodes
+    Revoke(revoke::Revoke),
 }
 
 impl CertificatesCommand {
@@ -46,7 +45,7 @@ impl CertificatesCommand {
                 .with_signer(|signer| issue.run(signer, options.output)),
             Self::Revoke(revoke) => revoke
                 .files
-                .with_signer(|signer| revoke.run(signer, options.output)),
+                .with_signer(|signer| block_on(revoke.run(signer, options))),
         }
     }
 }
@@ -133,47 +132,6 @@ impl Issue {
     }
 }
 
-/// Arguments of `kmsctl certificates revoke`.
-#[derive(Args, Debug)]
-pub(crate) struct Revoke {
-    #[command(flatten)]
-    files: SetupFiles,
-    /// NAME for all certificates of a person; operator/NAME, auditor/NAME, viewer/NAME or caller/NAME for one
-    /// kind; REGION/node-ID for a node; kmip/SCOPE/USER for a KMIP client; or FILE.pem for one key
-    #[arg(required = true, value_name = "HOLDER")]
-    holders: Vec<String>,
-    /// Do not ask for confirmation
-    #[arg(long)]
-    yes: bool,
-}
-
-const AFTER_REVOKING: &str = "The nodes still accept these certificates until they have the lists. Run `kmsctl setup` \
-    again, and install the files that it writes on every node. A node whose kmsd.toml changes needs a restart.";
-
-impl Revoke {
-    fn run(&self, signer: &Signer<'_>, format: Format) -> Result<(), Failure> {
-        let revocation = Revocation::prepare(signer, &self.files.out, &self.holders).map_err(usage)?;
-        let identities = revocation.identities();
-        let listed = identities.join("\n  ");
-        let question = format!(
-            "This permanently revokes certificates of these identities, and deletes them and their keys from {}:\n  {listed}",
-            self.files.out.display()
-        );
-        confirm(&question, self.yes)?;
-        let written = revocation.write().map_err(|error| {
-            Failure::PartlyDone(format!("{error:#}\nFix this and run the command again."))
-        })?;
-        let written: Vec<String> = written.iter().map(|path| path.display().to_string()).collect();
-        let value = json!({ "Revoked": identities, "Written": written, "Next": AFTER_REVOKING });
-        output::print(format, &value, || {
-            format!(
-                "Revoked:\n  {listed}\nWritten:\n  {}\n\n{AFTER_REVOKING}",
-                written.join("\n  ")
-            )
-        })
-    }
-}
-
 fn seconds_until(time_s: i64) -> i64 {
     time_s.saturating_sub(jiff::Timestamp::now().as_second())
 }
@@ -197,7 +155,7 @@ fn explain(holder: &str, failure: &Failure) -> String {
             ..
         } => {
             format!(
-                "{holder}: this node is older than 0.4.0. Upgrade it, or renew its files with `kmsctl setup`"
+                "{holder}: this node's release is too old. Upgrade it, or install its files from `kmsctl setup`"
             )
         }
         _ if crate::connection::expiry_in_error(&text).is_some() => {

@@ -99,7 +99,7 @@ impl Setup {
             seals::leftover_files(&topology, &paths.out),
             seals::missing_files(&topology, &paths.out, &written),
             awaited_requests(&topology, &paths.out),
-            leftover_certificates(&topology, &paths.out),
+            leftover_certificates(&topology, &paths).map_err(usage)?,
         ]
         .concat();
         let value = json!({ "Written": written, "Next": next, "Warnings": warnings });

@@ -170,6 +170,7 @@ impl Admin for Service {
         trigger_snapshot: admin::TriggerSnapshotRequest => admin::TriggerSnapshotResponse,
         get_certificates: admin::GetCertificatesRequest => admin::GetCertificatesResponse,
         install_certificates: admin::InstallCertificatesRequest => admin::InstallCertificatesResponse,
+        install_revocation_lists: admin::InstallRevocationListsRequest => admin::InstallRevocationListsResponse,
         store_backup: admin::StoreBackupRequest => admin::StoreBackupResponse,
         adopt_backup_store: admin::AdoptBackupStoreRequest => admin::AdoptBackupStoreResponse,
         list_backups: admin::ListBackupsRequest => admin::ListBackupsResponse,

@@ -17,6 +17,7 @@ use super::peer_blocks::{BlockTag, PeerBlock};
 pub use super::proxy_store::{
     AddProxyCredential, CreateProxyStore, DeleteProxyStore, OfferKey, RemoveProxyCredential, WithdrawKey,
 };
+pub use super::revocation_lists::PutRevocationList;
 use super::rows::{HpkeKeyRow, ImportParameters, KeyUsageRow, PeerRegion, WrappingKeyRow};
 use crate::model::iam::{IamResource, ProviderKeys};
 use crate::model::key::{KeyName, WrappedMaterial};

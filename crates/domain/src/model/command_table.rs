@@ -240,6 +240,8 @@ macro_rules! every_command {
             } by kmip_regions::record_coverage();
             /// Records that a region is about to name a KMIP object, or to create one with too few copies.
             13 ReserveKmipChange(Box<ReserveKmipChange>) { region, incarnation, reservation } by kmip_regions::reserve();
+            /// Stores a certificate revocation list.
+            13 PutRevocationList(Box<PutRevocationList>) { list, replaces } by revocation_lists::put();
         }
     };
 }

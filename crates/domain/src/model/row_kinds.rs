@@ -74,6 +74,8 @@ macro_rules! every_row_kind {
             190 WaitingMaterial(key: KeyName, material_id: MaterialId) $crate::model::backup::WaitingMaterial in waiting_materials wraps [];
             /// The KMIP coverage and reservations of this region or a peer.
             210 KmipRegion(region: RegionName) $crate::model::kmip_regions::KmipRegion in kmip_regions wraps [];
+            /// A certificate revocation list.
+            211 RevocationList(id: [u8; 32]) $crate::model::revocation_lists::RevocationList in revocation_lists wraps [];
         }
     };
 }

@@ -24,6 +24,7 @@ use kms_domain::model::multi_region::{
 };
 use kms_domain::model::protocol_text::StoredReason;
 use kms_domain::model::recovery::{FailoverProgress, Yield};
+use kms_domain::model::revocation_lists::{PutRevocationList, RevocationList};
 use kms_domain::model::rows::{Answer, HpkeKeyRow, OutboxRow, PeerRegion, Refusal, Region, WrappingKeyRow};
 use kms_domain::vocabulary::tags::Tags;
 use kms_domain::vocabulary::{
@@ -62,6 +63,13 @@ fn principal() -> Principal {
 
 fn region() -> RegionName {
     "us-east-1".parse().unwrap()
+}
+
+fn revocation_list() -> RevocationList {
+    RevocationList {
+        id: [7; 32],
+        der: [0x30, 0].into(),
+    }
 }
 
 fn other_region() -> RegionName {
@@ -338,6 +346,11 @@ pub(super) fn proposals() -> Vec<(&'static str, Proposal)> {
     };
     commands.push(("adopt-backup-store", Command::AdoptBackupStore(adoption)));
     commands.extend(kmip::commands());
+    let put = PutRevocationList {
+        list: revocation_list(),
+        replaces: vec![[8; 32]],
+    };
+    commands.push(("put-revocation-list", Command::PutRevocationList(Box::new(put))));
     let mut proposals: Vec<_> = commands
         .into_iter()
         .map(|(name, command)| (name, proposal(command)))
@@ -464,6 +477,10 @@ pub(super) fn rows() -> Vec<(&'static str, Row)> {
     rows.extend(key_store_rows());
     rows.push(proxy_store_row());
     rows.push(("kmip-object", kmip::row()));
+    rows.push((
+        "revocation-list",
+        Row::RevocationList(Arc::new(revocation_list())),
+    ));
     rows.push(("kmip-region", kmip::region_row()));
     rows.push(("endpoints", Row::Endpoints(Arc::new(published_endpoints()))));
     let waiting = WaitingMaterial {

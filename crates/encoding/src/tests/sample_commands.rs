@@ -194,7 +194,7 @@ impl<M: Sample> Sample for AccessKeyRecord<M> {
 }
 
 /// The number of `Command` variants.
-pub(super) const COMMAND_KINDS: usize = 95;
+pub(super) const COMMAND_KINDS: usize = 96;
 
 /// The number of a command's kind, below [`COMMAND_KINDS`].
 pub(super) const fn command_kind(command: &Command) -> usize {
@@ -294,6 +294,7 @@ pub(super) const fn command_kind(command: &Command) -> usize {
         Command::LiftBlocks(_) => 92,
         Command::RecordKmipCoverage(_) => 93,
         Command::ReserveKmipChange(_) => 94,
+        Command::PutRevocationList(_) => 95,
     }
 }
 
@@ -393,6 +394,7 @@ impl Sample for Command {
             91 => Self::DisableLinkedKey(source.draw()),
             92 => Self::LiftBlocks(source.draw()),
             93 => Self::RecordKmipCoverage(source.draw()),
+            95 => Self::PutRevocationList(source.draw()),
             94 => Self::ReserveKmipChange(source.draw()),
             _ => Self::RecordLastUses(source.draw()),
         }

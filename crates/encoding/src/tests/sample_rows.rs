@@ -24,6 +24,7 @@ use kms_domain::model::multi_region::{
 use kms_domain::model::peer_blocks::PeerBlock;
 use kms_domain::model::recovery::{FailoverProgress, Loss, Yield};
 use kms_domain::model::recovery::{RolledBackChanges, RotationSetting, Takeover};
+use kms_domain::model::revocation_lists::{PutRevocationList, RevocationList};
 use kms_domain::model::rows::{
     Answer, HpkeKeyRow, ImportParameters, KeyUsageRow, OutboxRow, PeerRegion, Refusal, Region, UsedFor,
     WrappingKeyRow,
@@ -35,6 +36,8 @@ use kms_domain::{KmsError, Reply, Row};
 use super::sample::{Sample, Source, sampled};
 
 sampled! {
+    RevocationList { id, der }
+    PutRevocationList { list, replaces }
     WaitingMaterial { key, material_id, log_index, is_reimport }
     Region {
         cluster, name, incarnation, feature_level, log_time, wrapping_key, hpke_key, signing_public,
@@ -228,7 +231,7 @@ impl Sample for StateProblem {
 }
 
 /// The number of `Row` variants.
-pub(super) const ROW_KINDS: usize = 32;
+pub(super) const ROW_KINDS: usize = 33;
 
 /// The number of a row's kind, below [`ROW_KINDS`].
 pub(super) const fn row_kind(row: &Row) -> usize {
@@ -265,6 +268,7 @@ pub(super) const fn row_kind(row: &Row) -> usize {
         Row::Endpoints(_) => 29,
         Row::WaitingMaterial(_) => 30,
         Row::KmipRegion(_) => 31,
+        Row::RevocationList(_) => 32,
     }
 }
 
@@ -302,6 +306,7 @@ impl Sample for Row {
             29 => Self::Endpoints(Arc::new(source.draw())),
             30 => Self::WaitingMaterial(Arc::new(source.draw())),
             31 => Self::KmipRegion(Arc::new(source.draw())),
+            32 => Self::RevocationList(Arc::new(source.draw())),
             _ => Self::LastUse(Arc::new(source.draw())),
         }
     }

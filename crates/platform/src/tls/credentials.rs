@@ -58,14 +58,6 @@ struct Issuer {
     revoked_serials: BTreeSet<Vec<u8>>,
 }
 
-impl Issuer {
-    fn has_revoked_key_of(&self, certificate: &[u8]) -> bool {
-        !self.revoked_serials.is_empty()
-            && revocation::serial_of_key(certificate)
-                .is_some_and(|serial| self.revoked_serials.contains(&serial))
-    }
-}
-
 /// The paths of one listener's TLS files.
 #[derive(Debug, Clone)]
 pub struct TlsFiles {
@@ -155,6 +147,7 @@ pub struct Credentials {
     key: PrivateKeyDer<'static>,
     validity: Validity,
     issuers: Vec<Issuer>,
+    pub(super) lists: Vec<RevocationList>,
     files: TlsFiles,
 }
 
@@ -170,11 +163,16 @@ impl Credentials {
         check_own_uri(files, &chain)?;
         check_key_permissions(&files.key)?;
         let key = read_pem(&files.key, "private key")?.swap_remove(0);
+        let lists = match (&files.crl, &files.ca) {
+            (Some(crl), Some(ca)) => revocation::load(crl, ca)?,
+            _ => Vec::new(),
+        };
         Ok(Self {
             chain,
             key,
             validity,
-            issuers: issuers(files)?,
+            issuers: issuers(files, &lists)?,
+            lists,
             files: files.clone(),
         })
     }
@@ -204,6 +202,13 @@ impl Credentials {
             .chain(&self.chain[1..])
             .cloned()
             .collect()
+    }
+
+    /// The serial numbers in the configured lists, for the SHA-256 of each CA's SubjectPublicKeyInfo.
+    pub(super) fn revoked_serials(&self) -> impl Iterator<Item = ([u8; 32], &BTreeSet<Vec<u8>>)> {
+        self.issuers
+            .iter()
+            .map(|issuer| (issuer.spki_sha256, &issuer.revoked_serials))
     }
 
     /// When the CA of the listener's own certificate expires. A bundle may also have its earlier versions.
@@ -334,7 +339,7 @@ impl Credentials {
         self.issuers
             .iter()
             .find(|i| i.verifier.verify_client_cert(own, intermediates, now).is_ok())
-            .filter(|i| !i.has_revoked_key_of(own))
+            .filter(|i| !revocation::is_listed(own, &i.revoked_serials))
             .map(|i| i.spki_sha256)
     }
 
@@ -399,19 +404,13 @@ fn client_verifier(
         .map_err(|error| error.to_string())
 }
 
-fn issuers(files: &TlsFiles) -> Result<Vec<Issuer>, TlsError> {
+fn issuers(files: &TlsFiles, lists: &[RevocationList]) -> Result<Vec<Issuer>, TlsError> {
     let Some(ca) = &files.ca else {
         return Ok(Vec::new());
     };
-    let lists = files
-        .crl
-        .as_ref()
-        .map(|crl| revocation::load(crl, ca))
-        .transpose()?;
-    let lists = lists.unwrap_or_default();
     certificates(ca)?
         .into_iter()
-        .map(|certificate| issuer(ca, certificate, &lists))
+        .map(|certificate| issuer(ca, certificate, lists))
         .collect()
 }
 

@@ -1,6 +1,7 @@
 //! The certificates of all of a node's listeners.
 
-use super::{ReloadingTls, RenewalError};
+use super::{ReloadingTls, RenewalError, SignedList};
+use rustls_pki_types::CertificateDer;
 use std::sync::Arc;
 use std::time::SystemTime;
 
@@ -34,8 +35,35 @@ impl ListenerTls {
             .find(|tls| tls.name() == listener)
             .ok_or(RenewalError::Rejected("this node has no such listener with TLS"))?;
         // The HTTP listener has no CAs of its own.
-        let authorities: Vec<_> = self.all().flat_map(|tls| tls.authorities()).collect();
-        tls.install(der, &authorities)
+        tls.install(der, &self.authorities())
+    }
+
+    fn authorities(&self) -> Vec<CertificateDer<'static>> {
+        self.all().flat_map(|tls| tls.authorities()).collect()
+    }
+
+    /// Returns a revocation list if this node would keep it.
+    pub fn verify_list(&self, der: &[u8]) -> Option<SignedList> {
+        SignedList::verify(der, &self.authorities())
+    }
+
+    /// Enforces a revocation list on the listeners that trust its CA, and returns whether there is one. The next reload
+    /// saves the list.
+    pub fn keep_list(&self, der: &[u8]) -> bool {
+        self.all().filter(|tls| tls.keep_list(der)).count() > 0
+    }
+
+    /// Blocks until the kept lists are durable.
+    ///
+    /// # Errors
+    /// If a file cannot be written.
+    pub fn save_lists(&self) -> Result<(), RenewalError> {
+        self.all().try_for_each(|tls| tls.save_lists())
+    }
+
+    /// Returns the kept lists of all listeners.
+    pub fn kept_lists(&self) -> Vec<SignedList> {
+        self.all().flat_map(|tls| tls.kept_lists()).collect()
     }
 
     /// Returns the name of the client or HTTP listener if its certificate has expired.

@@ -4,6 +4,7 @@
 //! as long as its peer's certificate is accepted (`lifetime.rs`).
 
 use super::credentials::{Clients, Credentials, TlsError, TlsFiles};
+use super::kept_lists::KeptLists;
 use super::peers::Peers;
 use super::renewal::{self, RenewalError};
 use crate::config::Mode;
@@ -22,8 +23,8 @@ use zeroize::Zeroizing;
 /// the same size, and some deployment tools give all files a fixed time.
 type Stamp = [Option<[u8; 32]>; 5];
 
-struct Loaded {
-    credentials: Credentials,
+pub(super) struct Loaded {
+    pub(super) credentials: Credentials,
     server: Arc<ServerConfig>,
     ca_expires_at: Option<SystemTime>,
 }
@@ -40,6 +41,7 @@ pub struct ReloadingTls {
     /// reloads and installations.
     last_error: Mutex<String>,
     pub(super) peers: Peers,
+    pub(super) kept: Mutex<KeptLists>,
 }
 
 impl ReloadingTls {
@@ -76,7 +78,7 @@ impl ReloadingTls {
         if let Err(error) = loaded.credentials.check_validity_period() {
             tracing::error!(listener = name, %error, "peers will reject this listener's certificate");
         }
-        Ok(Self {
+        let tls = Self {
             name,
             files,
             renewed,
@@ -84,7 +86,30 @@ impl ReloadingTls {
             mode,
             loaded: watch::Sender::new((stamp, Arc::new(loaded))),
             last_error: Mutex::default(),
-        })
+            kept: Mutex::default(),
+        };
+        tls.read_kept_lists();
+        tls.keep_configured_lists();
+        Ok(tls)
+    }
+
+    fn keep_configured_lists(&self) {
+        for list in &self.current().credentials.lists {
+            self.keep_list(&list.der);
+        }
+    }
+
+    pub(super) fn kept_path(&self) -> Option<PathBuf> {
+        Some(self.renewed.as_ref()?.with_extension("crl"))
+    }
+
+    pub(super) fn save_lists(&self) -> Result<(), RenewalError> {
+        let _turn = self.last_error.lock().unwrap_or_else(PoisonError::into_inner);
+        self.write_kept_lists()
+    }
+
+    pub(super) fn recheck_connections(&self) {
+        self.loaded.send_modify(|_| ());
     }
 
     /// The listener's name.
@@ -107,8 +132,11 @@ impl ReloadingTls {
 
     /// See [`Credentials::issuer_spki_sha256`].
     pub fn issuer_spki_sha256(&self, chain: &[CertificateDer<'_>]) -> Option<[u8; 32]> {
-        let now = UnixTime::now();
-        self.current().credentials.issuer_spki_sha256(chain, now)
+        let issuer = self
+            .current()
+            .credentials
+            .issuer_spki_sha256(chain, UnixTime::now())?;
+        (!self.has_revoked(&issuer, chain.first()?)).then_some(issuer)
     }
 
     /// Whether a peer's certificate is from a trusted CA and not revoked, or is enrolled.
@@ -183,6 +211,9 @@ impl ReloadingTls {
     pub fn reload(&self) {
         let mut last_error = self.last_error.lock().unwrap_or_else(PoisonError::into_inner);
         self.reload_locked(&mut last_error);
+        if let Err(error) = self.write_kept_lists() {
+            tracing::warn!(listener = self.name, %error, "cannot save the revocation lists; will retry");
+        }
     }
 
     fn reload_locked(&self, last_error: &mut String) {
@@ -193,6 +224,7 @@ impl ReloadingTls {
         match load_valid(&self.files, self.renewed.as_ref(), self.mode) {
             Ok(loaded) => {
                 self.loaded.send_replace((stamp, Arc::new(loaded)));
+                self.keep_configured_lists();
                 last_error.clear();
                 tracing::info!(listener = self.name, "certificates reloaded");
             }
@@ -205,7 +237,7 @@ impl ReloadingTls {
         }
     }
 
-    /// Completes after the next successful reload.
+    /// Completes after the next successful reload or new revocation.
     pub(super) fn changed(&self) -> impl Future<Output = ()> + use<> {
         let mut loaded = self.loaded.subscribe();
         async move {
@@ -214,7 +246,7 @@ impl ReloadingTls {
         }
     }
 
-    fn current(&self) -> Arc<Loaded> {
+    pub(super) fn current(&self) -> Arc<Loaded> {
         Arc::clone(&self.loaded.borrow().1)
     }
 }

@@ -8,6 +8,7 @@ use super::renewal;
 use rustls_pki_types::CertificateRevocationListDer;
 use sha2::{Digest, Sha256};
 use std::cmp::Reverse;
+use std::collections::BTreeSet;
 use std::path::Path;
 use x509_parser::prelude::{CertificateRevocationList, FromDer, X509Certificate};
 
@@ -69,9 +70,7 @@ impl RevocationList {
         let Ok((_, list)) = CertificateRevocationList::from_der(&self.der) else {
             return Vec::new();
         };
-        list.iter_revoked_certificates()
-            .map(|entry| without_leading_zeros(entry.raw_serial()))
-            .collect()
+        serials_in(&list).collect()
     }
 
     pub(super) fn is_signed_by(&self, authority: &X509Certificate<'_>) -> bool {
@@ -82,14 +81,23 @@ impl RevocationList {
     }
 }
 
-/// Returns the serial number that `kmsctl setup` derives from a certificate's public key. Listing it revokes
-/// the key, including renewals of which the list's author has no record.
-pub(super) fn serial_of_key(certificate: &[u8]) -> Option<Vec<u8>> {
-    let certificate = renewal::parse(certificate).ok()?;
-    let key: &[u8] = &certificate.public_key().subject_public_key.data;
-    let mut hash: [u8; 32] = Sha256::digest(key).into();
-    hash[0] &= 0x7f;
-    Some(without_leading_zeros(&hash[..20]))
+pub(super) fn serials_in(list: &CertificateRevocationList<'_>) -> impl Iterator<Item = Vec<u8>> {
+    list.iter_revoked_certificates()
+        .map(|entry| without_leading_zeros(entry.raw_serial()))
+}
+
+/// Whether `serials` has a certificate's serial number, or the one that `kmsctl setup` derives from its public key. That
+/// revokes the key, including renewals of which the list's author has no record.
+pub(super) fn is_listed(certificate: &[u8], serials: &BTreeSet<Vec<u8>>) -> bool {
+    !serials.is_empty()
+        && renewal::parse(certificate).is_ok_and(|certificate| {
+            let key: &[u8] = &certificate.public_key().subject_public_key.data;
+            let mut hash: [u8; 32] = Sha256::digest(key).into();
+            hash[0] &= 0x7f;
+            [certificate.raw_serial(), &hash[..20]]
+                .iter()
+                .any(|serial| serials.contains(&without_leading_zeros(serial)))
+        })
 }
 
 fn without_leading_zeros(number: &[u8]) -> Vec<u8> {

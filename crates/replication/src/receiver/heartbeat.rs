@@ -59,6 +59,15 @@ impl Receiver {
         };
         Ok(pb::GreetResponse {
             kmip_matches,
+            revocation_lists: (state.revocation_lists())
+                .filter(|list| {
+                    message
+                        .known_revocation_lists
+                        .as_ref()
+                        .is_some_and(|ids| !ids.as_chunks().0.contains(&list.id))
+                })
+                .map(|list| list.der.to_vec())
+                .collect(),
             kmip_coverage: match state.has_level(KMIP_QUORUM_LEVEL) && message.kmip_search.is_none() {
                 true => encode_own(&region, Some(state.kmip_coverage(index_before)), None),
                 false => Vec::new(),

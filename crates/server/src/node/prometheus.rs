@@ -113,6 +113,7 @@ kms_replication_lag_seconds Age of the oldest record that another region has not
 kms_replication_outbox_rows Records that this peer region has not acknowledged.
 kms_replication_received_total Replication messages received from a peer region, by outcome.
 kms_replication_shipments_total Replication messages that a peer region has responded to, by outcome.
+kms_revoked_serial_numbers Serial numbers of certificates that a listener rejects.
 kms_rotation_waiting 1 if a root key rotation, a destruction or re-wrapping is waiting, else 0.
 kms_rotations_blocked Keys whose rotation is waiting for a lagging replica.
 kms_seal_wrong_secrets_total Shares and passphrases that did not open a seal.
@@ -299,6 +300,12 @@ fn read_gauges(node: &MetricSources) {
         let expires_at = tls.expires_at().duration_since(UNIX_EPOCH).unwrap_or_default();
         gauge!("kms_certificate_expires_timestamp_seconds", "listener" => tls.name())
             .set(expires_at.as_secs_f64());
+        gauge!("kms_revoked_serial_numbers", "listener" => tls.name()).set(number(
+            tls.revoked()
+                .iter()
+                .map(|revoked| revoked.count as u64)
+                .sum::<u64>(),
+        ));
         if let Some(end) = tls.ca_expires_at() {
             gauge!("kms_ca_expires_timestamp_seconds", "listener" => tls.name())
                 .set(end.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs_f64());

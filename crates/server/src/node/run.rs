@@ -83,6 +83,7 @@ pub async fn run(mut config: Config) -> Result<(), NodeError> {
     };
     let duties = leader.start();
     running.hierarchy().start();
+    kms_tasks::revocation_lists::start(raft, replication, &running.tls, clock);
     let listeners = listeners::listen(&running).await?;
     prometheus::serve(recorder, &running.config, running.as_ref().into()).await?;
     tracing::info!(

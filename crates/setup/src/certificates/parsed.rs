@@ -10,6 +10,7 @@ use rustls_pki_types::CertificateSigningRequestDer;
 use rustls_pki_types::pem::PemObject;
 use std::net::IpAddr;
 use std::path::Path;
+use std::time::{Duration, SystemTime};
 use x509_parser::certification_request::X509CertificationRequest;
 use x509_parser::prelude::{FromDer, GeneralName, X509Certificate};
 use x509_parser::x509::SubjectPublicKeyInfo;
@@ -73,6 +74,12 @@ impl Certificate {
             serial: without_leading_zeros(parsed.raw_serial()),
             key: PublicKey::new(parsed.public_key()),
         })
+    }
+
+    /// The time until it expires.
+    pub(crate) fn time_left(&self) -> Duration {
+        let end = SystemTime::UNIX_EPOCH + Duration::from_secs(self.expires_at_s.max(0).unsigned_abs());
+        end.duration_since(SystemTime::now()).unwrap_or_default()
     }
 
     pub(crate) fn pem(&self) -> String {

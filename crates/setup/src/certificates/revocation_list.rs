@@ -29,6 +29,40 @@ impl RevocationList {
         self.revoked.contains_key(serial)
     }
 
+    /// Whether a certificate or its key is revoked.
+    pub(crate) fn revokes(&self, certificate: &Certificate) -> bool {
+        self.contains(&certificate.serial) || self.contains(&certificate.key.first_serial())
+    }
+
+    /// Reads the list in a PEM file, if that exists.
+    pub(crate) fn read_der(path: &Path) -> anyhow::Result<Option<Vec<u8>>> {
+        let read = || {
+            if !path.try_exists()? {
+                return Ok(None);
+            }
+            let pem = kms_text::read_pem(path)?;
+            let sections = CertificateRevocationListDer::pem_slice_iter(pem.as_bytes())
+                .collect::<Result<Vec<_>, _>>()?;
+            ensure!(sections.len() == 1, "the file must contain exactly one list");
+            CertificateRevocationList::from_der(&sections[0])?;
+            Ok(Some(sections[0].to_vec()))
+        };
+        read().with_context(|| format!("cannot read the revocation list {}", path.display()))
+    }
+
+    /// Adds the entries of a list without verifying its signature, and returns whether any was new.
+    pub(crate) fn merge(&mut self, der: &[u8]) -> anyhow::Result<bool> {
+        let ((_, parsed), before) = (CertificateRevocationList::from_der(der)?, self.revoked.len());
+        let number = parsed.crl_number().and_then(|number| u64::try_from(number).ok());
+        self.number = self.number.max(number.unwrap_or(0));
+        for entry in parsed.iter_revoked_certificates() {
+            self.revoked
+                .entry(without_leading_zeros(entry.raw_serial()))
+                .or_insert_with(|| entry.revocation_date.to_datetime().into());
+        }
+        Ok(self.revoked.len() > before)
+    }
+
     /// Revokes a certificate and its key.
     pub(crate) fn add(&mut self, certificate: &Certificate) {
         for serial in [certificate.serial.clone(), certificate.key.first_serial()] {
@@ -52,33 +86,26 @@ impl Authority {
 
     /// Reads a list that this CA has signed. A missing file is an empty list.
     pub(crate) fn read_list(&self, path: &Path) -> anyhow::Result<RevocationList> {
-        let read = || -> anyhow::Result<RevocationList> {
-            let mut list = RevocationList::default();
-            if !path.try_exists()? {
-                return Ok(list);
-            }
-            let pem = kms_text::read_pem(path)?;
-            let sections = CertificateRevocationListDer::pem_slice_iter(pem.as_bytes())
-                .collect::<Result<Vec<_>, _>>()?;
-            ensure!(sections.len() == 1, "the file must contain exactly one list");
-            let (_, parsed) = CertificateRevocationList::from_der(&sections[0])?;
-            let key = self.issuer.key().der_bytes();
+        let mut list = RevocationList::default();
+        if let Some(der) = RevocationList::read_der(path)? {
             ensure!(
-                verifies(key, parsed.tbs_cert_list.as_ref(), &parsed.signature_value.data),
-                "another CA has signed it"
+                self.has_signed_list(&der),
+                "cannot read the revocation list {}: another CA has signed it",
+                path.display()
             );
-            list.number = parsed
-                .crl_number()
-                .and_then(|number| u64::try_from(number).ok())
-                .unwrap_or(0);
-            for entry in parsed.iter_revoked_certificates() {
-                let time = entry.revocation_date.to_datetime().into();
-                list.revoked
-                    .insert(without_leading_zeros(entry.raw_serial()), time);
-            }
-            Ok(list)
-        };
-        read().with_context(|| format!("cannot read the revocation list {}", path.display()))
+            list.merge(&der)?;
+        }
+        Ok(list)
+    }
+
+    pub(crate) fn has_signed_list(&self, der: &[u8]) -> bool {
+        CertificateRevocationList::from_der(der).is_ok_and(|(_, list)| {
+            verifies(
+                self.issuer.key().der_bytes(),
+                list.tbs_cert_list.as_ref(),
+                &list.signature_value.data,
+            )
+        })
     }
 
     /// Signs and writes the next version of a list.

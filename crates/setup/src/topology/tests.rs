@@ -231,7 +231,6 @@ fn invalid_endpoints_roles_and_settings_are_rejected_by_name() {
         ("\"eu-west-1\"", "\"x\"", "in stand_in.regions"),
         ("\"b\"", "\"kms-1.example.com:7106\"", "7 apart"),
         ("viewers = []", "viewers = ['bob']", "Choose one role"),
-        ("\"bob\"", "\"alice\"", "at least two operators"),
         ("log.format", "admin.approvals", "cannot set admin.approvals"),
         ("us-east-1.1]", "us-east-1.9]", "names no node"),
     ] {

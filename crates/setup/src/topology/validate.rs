@@ -77,10 +77,6 @@ impl Topology {
                 );
             }
         }
-        anyhow::ensure!(
-            !self.approvals || BTreeSet::from_iter(&self.operators).len() >= 2,
-            "approvals needs at least two operators, because an operator cannot approve their own request"
-        );
         Ok(())
     }
 
@@ -121,6 +117,9 @@ impl Topology {
                  region; it need not hold keys."
                     .to_owned(),
             );
+        }
+        if self.approvals && BTreeSet::from_iter(&self.operators).len() < 2 {
+            warnings.push("approvals need two operators, so no request can be approved. Add a second name to operators.".to_owned());
         }
         if self.regions.len() > 1 && self.operators.len() == 1 {
             warnings

@@ -1,8 +1,10 @@
 //! Generates the folders of operators, auditors and viewers.
 
-use super::Writer;
+use super::{Paths, Writer};
 use crate::files::private_folder;
 use crate::inventory::person_folder;
+use crate::revocation::unlisted_certificates;
+use crate::signer::Signer;
 use crate::topology::{Listener, OPERATOR, Topology};
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
@@ -28,30 +30,25 @@ pub fn awaited_requests(topology: &Topology, out: &Path) -> Vec<String> {
         .collect()
 }
 
-/// Returns a warning for each certificate of an earlier run that grants a person more than the topology does.
-pub fn leftover_certificates(topology: &Topology, out: &Path) -> Vec<String> {
-    let mut files = Vec::new();
-    for (role, name) in topology.people() {
-        if !topology.gets_caller_certificate(role) {
-            files.push(operator_folder(out, name).join("caller.pem"));
-        }
-        for stronger in [OPERATOR, "auditor"]
-            .into_iter()
-            .take_while(|other| *other != role)
-        {
-            files.push(person_folder(out, stronger, name).join(format!("{stronger}.pem")));
-        }
-    }
-    files
-        .iter()
-        .filter(|file| file.exists())
-        .map(|file| {
-            format!(
-                "{} grants more than the topology now allows. Revoke it with `kmsctl certificates revoke`.",
-                file.display()
-            )
-        })
-        .collect()
+/// Returns a warning for each valid certificate that grants a person more than the topology does.
+///
+/// # Errors
+/// If a certificate or a revocation list cannot be read.
+pub fn leftover_certificates(topology: &Topology, paths: &Paths) -> anyhow::Result<Vec<String>> {
+    let signer = Signer {
+        topology,
+        authorities: &paths.authorities,
+        keeps_copies: false,
+    };
+    let warn = |holder| {
+        format!(
+            "{holder} is no longer in the topology, but still has access. Revoke it with `kmsctl certificates revoke`."
+        )
+    };
+    Ok(unlisted_certificates(&signer, &paths.out)?
+        .keys()
+        .map(warn)
+        .collect())
 }
 
 impl Writer<'_> {

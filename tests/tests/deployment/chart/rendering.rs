@@ -336,7 +336,7 @@ async fn cron_job_and_revocation_lists_appear_only_on_request() -> anyhow::Resul
     let folder = scratch.path();
     let before = render(folder, &helm, "", "").await?;
     for command in [
-        "certificates revoke topology.toml --out prod us-east-1/node-2 --yes",
+        "certificates revoke topology.toml --out prod us-east-1/node-2 --offline --yes",
         SETUP,
     ] {
         run(folder, &binaries()?.kmsctl, command).await?;

@@ -68,6 +68,10 @@ const SYNTHETIC: &[(&str, &str)] = &[
         "KmsSealsDiffer",
         "kms_sealed{node=\"b\"} 0\nkms_seals{node=\"b\"} 1\n",
     ),
+    (
+        "KmsRevocationMissing",
+        "kms_revoked_serial_numbers{listener=\"x\",node=\"a\"} 0\nkms_revoked_serial_numbers{listener=\"x\",node=\"b\"} 1\n",
+    ),
     ("KmsRotationWaiting", "kms_rotation_waiting 1\n"),
     (
         "KmsApprovalsDiffer",

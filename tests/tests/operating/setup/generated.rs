@@ -132,7 +132,10 @@ async fn roles_and_approvals_withhold_caller_certificates() -> anyhow::Result<()
     set_up(folder, "viewers = ['vera']\nauditors = ['aldo']").await?;
     fs::remove_dir_all(folder.join("out/operators/bob"))?;
     let printed = set_up(folder, "approvals = true").await?;
-    assert!(printed.contains("alice/caller.pem grants more"), "{printed}");
+    assert!(
+        printed.contains("caller/alice is no longer in the topology"),
+        "{printed}"
+    );
     assert_contains(folder, US_CONFIG, "approvals = true");
     for (role, name) in [("viewer", "vera"), ("auditor", "aldo"), ("operator", "bob")] {
         let own = folder.join(format!("out/{role}s/{name}"));

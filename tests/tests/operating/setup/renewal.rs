@@ -2,6 +2,7 @@
 //! receive a renewal only through the admin API.
 
 mod people;
+mod revocation;
 
 use super::manual::code_blocks;
 use super::{HEADER, Nodes, WITHIN};
@@ -146,16 +147,21 @@ impl Site {
         Ok(times)
     }
 
-    async fn restart(&self, node: &str) -> anyhow::Result<()> {
-        let files = NodeFiles {
+    fn node(&self, node: &str) -> NodeFiles {
+        NodeFiles {
             folder: self.path("machines").join(node),
-        };
+        }
+    }
+
+    async fn stop(&self, node: &str) -> anyhow::Result<()> {
+        let files = self.node(node);
         files.signal(Signal::SIGTERM)?;
-        tokio::task::spawn_blocking(move || {
-            files.wait_gone(WITHIN)?;
-            files.start(&binaries()?.kmsd, &[]).map(drop)
-        })
-        .await?
+        tokio::task::spawn_blocking(move || files.wait_gone(WITHIN)).await?
+    }
+
+    async fn restart(&self, node: &str) -> anyhow::Result<()> {
+        self.stop(node).await?;
+        self.node(node).start(&binaries()?.kmsd, &[]).map(drop)
     }
 
     /// Generates and decrypts a data key on a new connection, without any retry.

@@ -1,11 +1,13 @@
 //! `kmsctl certificates list`: the certificates that the nodes present, and those in local files.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
 use clap::Args;
 use kms_proto::admin::v1::GetCertificatesRequest;
 use kms_setup::certificates::Certificate;
+use kms_setup::revocation::unlisted_certificates;
+use kms_setup::signer::Signer;
 use kms_setup::topology::Topology;
 use serde_json::{Value, json};
 use tokio::task::LocalSet;
@@ -26,6 +28,7 @@ const COLUMNS: &[Column] = &[
     ("EXPIRES", "/ExpiresAt"),
     ("DAYS LEFT", "/DaysLeft"),
     ("CA EXPIRES", "/CaExpiresAt"),
+    ("NOTE", "/Note"),
 ];
 
 /// Arguments of `kmsctl certificates list`.
@@ -37,14 +40,32 @@ pub(crate) struct List {
     /// Output folder of `kmsctl setup`
     #[arg(long, value_name = "FOLDER", requires = "plan")]
     out: Option<PathBuf>,
+    /// Folder of the certificate authorities, which also records former holders [default: OUT/authorities]
+    #[arg(long, value_name = "FOLDER", requires = "plan")]
+    authorities: Option<PathBuf>,
 }
 
 impl List {
     pub(super) async fn run(&self, session: &Session) -> Result<(), Failure> {
-        let mut files = BTreeSet::new();
+        let (mut files, mut unlisted) = (BTreeSet::new(), BTreeMap::new());
         if let (Some(plan), Some(out)) = (&self.plan, &self.out) {
             check_out(out)?;
             let topology = Topology::read(plan).map_err(usage)?;
+            let authorities = self
+                .authorities
+                .clone()
+                .unwrap_or_else(|| out.join("authorities"));
+            if !authorities.is_dir() {
+                output::print_stderr(
+                    "warning: people who have left the topology may be missing. Pass the CAs' folder with --authorities.",
+                );
+            }
+            let signer = Signer {
+                topology: &topology,
+                authorities: &authorities,
+                keeps_copies: false,
+            };
+            unlisted = unlisted_certificates(&signer, out).map_err(usage)?;
             let clients = topology.kmip_profiles(out).map_err(usage)?;
             for profile in topology.personal_profiles().into_iter().chain(clients) {
                 files.insert((
@@ -99,6 +120,12 @@ impl List {
                 }
                 Err(error) => errors.push(format!("{error:#}")),
             }
+        }
+        for (holder, certificate) in unlisted {
+            let (kind, name) = holder.split_once('/').unwrap_or_default();
+            let mut value = row(name, kind, certificate.expires_at_s);
+            value["Note"] = json!("not in the topology; revoke it");
+            rows.push(value);
         }
         let value = json!({ "Certificates": rows, "Errors": errors });
         output::print(session.format(), &value, || output::list(&rows, COLUMNS))?;

@@ -95,7 +95,10 @@ impl Renew {
             errors: Vec::new(),
             to_send: Vec::new(),
         };
-        let operator = run.signer.temporary_operator().map_err(usage)?;
+        let operator = run
+            .signer
+            .temporary_operator("certificate-renewal")
+            .map_err(usage)?;
         for node in nodes.map_err(usage)? {
             let url = if self.in_cluster {
                 format!("https://{}", node.address(Listener::Admin))

@@ -1,8 +1,9 @@
-//! The admin API of a sealed node. It implements six calls, and rejects the others with the reason.
+//! The admin API of a sealed node. It implements seven calls, and rejects the others with the reason.
 
 use http::Request;
 use kms_admin::{
-    PATH_PREFIX, error_status, get_certificates, install_certificates, log_outcome, respond, role_denial,
+    PATH_PREFIX, error_status, get_certificates, install_certificates, install_revocation_lists, log_outcome,
+    respond, revoked_certificates, role_denial,
 };
 use kms_domain::KmsError;
 use kms_keyring::seal::manager::{SealManager, refusal, secret};
@@ -65,6 +66,7 @@ impl SealedService {
         v1::RegionStatusResponse {
             uptime_s: self.started_at.elapsed().as_secs(),
             not_serving_reason: Some(self.seals.sealed_reason()),
+            revoked_certificates: revoked_certificates(&self.tls),
             seals: Some(self.seals.status()),
             ..self.identity.clone()
         }
@@ -125,6 +127,11 @@ impl Handler<Peer<Operator>> for SealedService {
                     install_certificates(tls, request)
                 };
                 return self.run("InstallCertificates", (operator, request), install);
+            }
+            Some("InstallRevocationLists") => {
+                let tls = self.tls.clone();
+                let install = move |_, request| install_revocation_lists(tls, request);
+                return self.run("InstallRevocationLists", (operator, request), install);
             }
             Some("GetCertificates") => respond(get_certificates(&self.tls)),
             Some("RegionStatus") => respond(self.report()),

@@ -103,6 +103,7 @@ fn may_use_reserve(state: &State, command: &Command) -> bool {
         | Command::CountEncryptions(_)
         | Command::DeleteProxyStore(_)
         | Command::WithdrawKey(_)
+        | Command::PutRevocationList(_)
         | Command::RemoveProxyCredential(_)
         // Key material that is already stored may wait for these.
         | Command::RecordBackupProgress(_)

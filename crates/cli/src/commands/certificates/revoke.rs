@@ -1,0 +1,221 @@
+//! `kmsctl certificates revoke`: extends the revocation lists, and sends them to every node.
+
+use std::collections::BTreeSet;
+
+use clap::Args;
+use kms_proto::admin::v1::{GetCertificatesRequest, InstallRevocationListsRequest};
+use kms_setup::certificates::Certificate;
+use kms_setup::revocation::Revocation;
+use kms_setup::signer::Signer;
+use kms_setup::topology::{Listener, Node};
+use kms_text::count;
+use serde_json::json;
+use tokio::task::LocalSet;
+
+use super::{SetupFiles, explain};
+use crate::commands::setup::installation::admin_call;
+use crate::commands::setup::usage;
+use crate::commands::status::in_parallel;
+use crate::confirm::confirm;
+use crate::connection::Connection;
+use crate::failure::Failure;
+use crate::options::Options;
+use crate::output;
+use crate::session::TIMEOUT;
+
+const BY_FILES: &str = "The nodes still accept these certificates until they have the lists. Run `kmsctl setup` \
+    again, and install the files that it writes on every node. A node whose kmsd.toml changes needs a restart.";
+
+const PARTLY: &str = "The other nodes may still accept these certificates. At feature level 13, they get the lists when they \
+    rejoin. Check that with `kmsctl status`, or run this command again without a holder.";
+
+const NEW_KEYS_FIRST: &str = "Run `kmsctl setup`, and install the nodes' new certificates and keys, but not yet the lists or \
+    kmsd.toml. Then run this command again without a holder.";
+
+const OLDER_FOLDER: &str = "the nodes know of revocations that this folder lacked. If it is an older copy, it may also lack newer \
+    nodes and certificates, so repeat the command in the current one.";
+
+const DONE: &str = "Every node in the topology rejects these certificates. Remove a holder who is leaving from the topology, and run \
+    `kmsctl setup`, which gives any other holder a new key.";
+
+/// Arguments of `kmsctl certificates revoke`.
+#[derive(Args, Debug)]
+#[command(after_help = "\
+The command needs the CAs' keys, but no root key, operator's key, quorum or restart. It names the nodes that it has missed.
+Without a HOLDER, it merges and sends the existing lists, and fails if it misses a node.")]
+pub(crate) struct Revoke {
+    #[command(flatten)]
+    pub(super) files: SetupFiles,
+    /// NAME for all certificates of a person; operator/NAME, auditor/NAME, viewer/NAME or caller/NAME for one
+    /// kind; REGION/node-ID for a node; kmip/SCOPE/USER for a KMIP client; or FILE.pem for one key
+    #[arg(value_name = "HOLDER")]
+    holders: Vec<String>,
+    /// Only write the lists, and contact no node
+    #[arg(long, requires = "holders")]
+    offline: bool,
+    /// Do not ask for confirmation
+    #[arg(long, short, requires = "holders")]
+    yes: bool,
+}
+
+/// The results of sending the lists.
+#[derive(Default)]
+struct Delivery {
+    confirmed: Vec<String>,
+    missed: Vec<String>,
+    /// The regions whose own lists were not sent.
+    withheld: Vec<String>,
+    /// The lists that the nodes have.
+    kept: BTreeSet<Vec<u8>>,
+}
+
+impl Revoke {
+    pub(super) async fn run(&self, signer: &Signer<'_>, options: &Options) -> Result<(), Failure> {
+        let revocation = Revocation::prepare(signer, &self.files.out, &self.holders).map_err(usage)?;
+        let identities = revocation.identities();
+        let question = format!(
+            "This permanently revokes certificates of these identities, and deletes them and their keys from {}:\n  {}",
+            self.files.out.display(),
+            identities.join("\n  ")
+        );
+        confirm(&question, self.yes || self.holders.is_empty())?;
+        let write = |kept: &_| {
+            revocation.write(kept).map_err(|error| {
+                Failure::PartlyDone(format!("{error:#}\nFix this and run the command again."))
+            })
+        };
+        let mut written = BTreeSet::from_iter(write(&BTreeSet::new())?);
+        let (mut delivery, mut warnings) = (Delivery::default(), Vec::new());
+        if !self.offline {
+            delivery = send(signer, &revocation, options).await?;
+            let merged = write(&delivery.kept)?;
+            if !merged.is_empty() {
+                warnings.push(OLDER_FOLDER.to_owned());
+                written.extend(merged);
+                delivery = send(signer, &revocation, options).await?;
+            }
+        }
+        let Delivery {
+            confirmed,
+            missed,
+            withheld,
+            ..
+        } = delivery;
+        let is_complete = missed.is_empty() && withheld.is_empty();
+        if !missed.is_empty() {
+            warnings.push(format!(
+                "{} may still accept revoked certificates.",
+                count(missed.len(), "node")
+            ));
+        }
+        warnings.extend(withheld.iter().map(|region| {
+            format!("{region} would lose its quorum, so the revocations of its nodes were not sent.")
+        }));
+        let next = if confirmed.is_empty() {
+            BY_FILES
+        } else if !withheld.is_empty() {
+            NEW_KEYS_FIRST
+        } else if is_complete {
+            DONE
+        } else {
+            PARTLY
+        };
+        let written: Vec<String> = written.iter().map(|path| path.display().to_string()).collect();
+        let value = json!({ "Revoked": identities, "Written": written, "Confirmed": confirmed, "Missed": missed, "Warnings": warnings, "Next": next });
+        output::print(options.output, &value, || {
+            let sections = [
+                ("Revoked", identities.join("\n  ")),
+                ("Written", written.join("\n  ")),
+                ("Confirmed by", confirmed.join("\n  ")),
+                ("NOT confirmed by", missed.join("\n  ")),
+            ];
+            let sections = sections.iter().filter(|(_, lines)| !lines.is_empty());
+            sections
+                .map(|(title, lines)| format!("{title}:\n  {lines}\n"))
+                .collect::<String>()
+                + "\n"
+                + next
+        })?;
+        for warning in warnings {
+            output::print_stderr(&format!("warning: {warning}"));
+        }
+        // Scripts for 0.4.0 revoke on machines that reach no node, and then install the files.
+        if self.holders.is_empty() && !is_complete {
+            return Err(Failure::PartlyDone(
+                "the lists have not reached every node".to_owned(),
+            ));
+        }
+        Ok(())
+    }
+}
+
+async fn send(
+    signer: &Signer<'_>,
+    revocation: &Revocation<'_>,
+    options: &Options,
+) -> Result<Delivery, Failure> {
+    let operator = signer
+        .temporary_operator("certificate-revocation")
+        .map_err(usage)?;
+    let nodes = signer.topology.nodes().map_err(usage)?;
+    let connect = |node: &Node| {
+        Connection::temporary(
+            &node.region,
+            node.url(Listener::Admin),
+            &operator,
+            options.timeout.unwrap_or(TIMEOUT),
+        )
+    };
+    let queries = nodes.iter().map(connect).map(|connection| async move {
+        let connection = connection.ok()?;
+        let response = Box::pin(admin_call!(
+            connection,
+            Reads,
+            get_certificates,
+            GetCertificatesRequest {}
+        ))
+        .await
+        .ok()?;
+        Certificate::parse(
+            &response
+                .certificates
+                .iter()
+                .find(|found| found.listener == "raft")?
+                .certificate,
+        )
+        .ok()
+    });
+    let running = nodes
+        .iter()
+        .zip(LocalSet::new().run_until(in_parallel(queries)).await);
+    let running: Vec<_> = running
+        .filter_map(|(node, certificate)| Some((node, certificate?)))
+        .collect();
+    let mut delivery = Delivery {
+        withheld: revocation.endangered_regions(&running).map_err(usage)?,
+        ..Delivery::default()
+    };
+    let mut calls = Vec::new();
+    for node in &nodes {
+        let connection = connect(node)?;
+        let request = InstallRevocationListsRequest {
+            lists: revocation.lists_for(node, &delivery.withheld).map_err(usage)?,
+        };
+        calls.push(async move {
+            Box::pin(admin_call!(connection, Safe, install_revocation_lists, request)).await
+        });
+    }
+    for (node, result) in nodes
+        .iter()
+        .zip(LocalSet::new().run_until(in_parallel(calls)).await)
+    {
+        match result {
+            Ok(response) => {
+                delivery.confirmed.push(node.to_string());
+                delivery.kept.extend(response.lists);
+            }
+            Err(failure) => delivery.missed.push(explain(&node.to_string(), &failure)),
+        }
+    }
+    Ok(delivery)
+}

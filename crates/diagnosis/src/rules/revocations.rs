@@ -1,0 +1,44 @@
+//! Nodes that accept a certificate which another node of the cluster rejects.
+
+use kms_proto::admin::v1::{RegionStatusResponse, RevokedCertificates};
+
+use crate::text::nodes;
+use crate::topology::{Region, Topology};
+use crate::{Problem, ProblemKind};
+
+pub(super) fn check(topology: &Topology<'_>, region: &Region<'_>) -> Option<Problem> {
+    let known: Vec<&RevokedCertificates> = (topology.regions.iter())
+        .filter(|other| other.cluster == region.cluster)
+        .flat_map(|other| &other.nodes)
+        .flat_map(|node| &node.revoked_certificates)
+        .filter(|revoked| revoked.count > 0)
+        .collect();
+    let is_incomplete = |own: &RevokedCertificates| {
+        known.iter().any(|other| {
+            (&other.listener, &other.issuer) == (&own.listener, &own.issuer)
+                && other.count >= own.count
+                && other.digest != own.digest
+        })
+    };
+    let ids = |test: &dyn Fn(&RegionStatusResponse) -> bool| -> Vec<u64> {
+        region
+            .nodes
+            .iter()
+            .filter(|node| test(node))
+            .map(|node| node.node_id)
+            .collect()
+    };
+    let lacking = ids(&|node| node.revoked_certificates.iter().any(is_incomplete));
+    let older = ids(&|node| node.revoked_certificates.is_empty() && !known.is_empty());
+    let (kind, name) = (ProblemKind::RevocationMissing, &region.name);
+    let problem = if !lacking.is_empty() {
+        Problem::failing(kind, region, format!("A certificate revocation has not reached {} of {name}.", nodes(&lacking)))
+            .advice("Run `kmsctl certificates revoke` again without a holder. If the CA is your own, install its list on every node.")
+    } else if !older.is_empty() {
+        Problem::warning(kind, region, format!("Certificate revocations cannot be checked on {} of {name}.", nodes(&older)))
+            .advice("Upgrade nodes that are older than 0.5.0. Until then, install the lists from `kmsctl setup` there.")
+    } else {
+        return None;
+    };
+    Some(problem.effect("The holder of a revoked certificate may still have access there."))
+}

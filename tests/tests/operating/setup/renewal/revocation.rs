@@ -1,0 +1,179 @@
+//! One command revokes a person on every node, and nothing readmits them.
+
+use super::*;
+use kms_proto::admin::v1::RegionStatusRequest;
+use kms_proto::admin::v1::admin_client::AdminClient;
+use tonic::transport::Channel;
+
+const REVOKE: &str = "kmsctl certificates revoke topology.toml --out prod";
+
+impl Site {
+    fn bob_at(&self, region: u16, node: u16) -> anyhow::Result<AdminClient<Channel>> {
+        let [certificate, key, ca] = ["operator", "operator-key", "admin-ca"]
+            .map(|name| self.path(&format!("machines/operators/bob/{name}.pem")));
+        let credentials = Credentials {
+            identity: Some((&certificate, &key)),
+            server_ca: &ca,
+            server_name: "localhost",
+        };
+        Ok(AdminClient::new(credentials.lazy_channel(&format!(
+            "https://localhost:{}",
+            self.port_base(region, node) + 2
+        ))?))
+    }
+
+    /// Waits until a node says that Bob is revoked. Unless it `may_lag`, it must never accept him.
+    async fn rejects_bob(&self, region: u16, node: u16, may_lag: bool) -> anyhow::Result<()> {
+        until("the node to reject Bob", WITHIN, || async {
+            let result = self
+                .bob_at(region, node)?
+                .region_status(RegionStatusRequest {})
+                .await
+                .map(drop);
+            assert!(
+                may_lag || result.is_err(),
+                "node {node} of region {region} accepts Bob"
+            );
+            ensure!(format!("{result:?}").contains("revoked"), "{result:?}");
+            Ok(())
+        })
+        .await
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn revocation_reaches_open_connections_and_returning_nodes() -> anyhow::Result<()> {
+    let mut site = Site::generate(&[3, 1]).await?;
+    site.start_nodes()?;
+    site.run(APPLY).await?;
+    let mut open = site.bob_at(0, 1)?;
+    open.region_status(RegionStatusRequest {}).await?;
+    for node in ["ap-south-1/node-3", "eu-west-1/node-1"] {
+        site.stop(node).await?;
+    }
+    let report: Value = serde_json::from_str(&site.run(&format!("{REVOKE} bob --yes -o json")).await?)?;
+    assert!(open.region_status(RegionStatusRequest {}).await.is_err());
+    site.rejects_bob(0, 2, false).await?;
+    assert_eq!(report["Missed"].as_array().map(Vec::len), Some(2), "{report}");
+    site.fails(
+        "kmsctl --config machines/operators/bob/kmsctl.toml keys list",
+        &["revoked"],
+    )
+    .await?;
+    site.start_nodes()?;
+    site.rejects_bob(0, 3, true).await?;
+    site.rejects_bob(1, 1, true).await?;
+    site.retry("kmsctl status && test -s machines/ap-south-1/node-3/data/certificates/admin.crl")
+        .await?;
+
+    // A sealed node knows the earlier revocation, and needs the command for the one that it has missed.
+    site.stop("ap-south-1/node-3").await?;
+    site.run(&format!(
+        "{REVOKE} vera --yes\nmv machines/ap-south-1/node-3/root.key ."
+    ))
+    .await?;
+    site.start_nodes()?;
+    site.rejects_bob(0, 3, false).await?;
+    site.fails(
+        "kmsctl status -o json",
+        &["revocation_missing", "has not reached node 3"],
+    )
+    .await?;
+    let status = site.run(&format!("{REVOKE}\nkmsctl status || true")).await?;
+    assert!(!status.contains("revocation_missing"), "{status}");
+    site.scratch.passed();
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn neither_an_older_folder_nor_a_restore_readmits_an_operator() -> anyhow::Result<()> {
+    let mut site = Site::generate(&[1]).await?;
+    site.start_nodes()?;
+    site.run(&format!("{APPLY}\ncp -Rp prod older\n{REVOKE} bob --yes"))
+        .await?;
+    site.retry(&format!(
+        "test $(grep -c 'shared a revocation list' {}) = 2",
+        site.node(FIRST_NODE).log().display()
+    ))
+    .await?;
+    site.run(&format!(
+        "rm -r prod\nmv older prod\n{REVOKE} vera --offline --yes\n{SETUP}\n{INSTALL}"
+    ))
+    .await?;
+    site.restart(FIRST_NODE).await?;
+    site.rejects_bob(0, 1, false).await?;
+
+    // The folder learns of the revocation from the node.
+    site.run(REVOKE).await?;
+    site.fails(
+        "kmsctl certificates renew topology.toml --out prod",
+        &["certificate of bob is revoked"],
+    )
+    .await?;
+
+    site.retry("kmsctl backup create --out region.backup").await?;
+    site.stop(FIRST_NODE).await?;
+    // The new node has no list in its files.
+    site.sizes = vec![2];
+    site.write_topology(YEAR_S, "")?;
+    site.run(&format!(
+        "rm prod/authorities/*-crl.pem
+        {SETUP}
+        cd machines/ap-south-1
+        cp -Rp ../../prod/ap-south-1/node-2 . && mv node-1/root.key node-2 && rm -r node-1
+        kmsd restore --config node-2/kmsd.toml --from ../../region.backup --raft-address localhost:{}",
+        site.port_base(0, 2) + 3
+    ))
+    .await?;
+    site.start_nodes()?;
+    site.rejects_bob(0, 2, false).await?;
+    site.scratch.passed();
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn setup_names_a_removed_operator_until_the_revocation() -> anyhow::Result<()> {
+    let mut site = Site::generate(&[1]).await?;
+    site.start_nodes()?;
+    site.write_topology(YEAR_S, "approvals = true")?;
+    let printed = site
+        .run(&format!(
+            "sed -i 's/, \"bob\"//' topology.toml\nrm -r prod/operators/bob\n{SETUP}"
+        ))
+        .await?;
+    assert!(
+        printed.contains("operator/bob is no longer in") && printed.contains("no request can be approved"),
+        "{printed}"
+    );
+    site.retry(
+        "kmsctl certificates list topology.toml --out prod | grep 'bob.*operator.*not in the topology'",
+    )
+    .await?;
+    site.fails(
+        &format!("{REVOKE} prod/authorities/admin-ca.pem -y"),
+        &["A CA cannot be revoked"],
+    )
+    .await?;
+    site.run(&format!("{REVOKE} bob -y")).await?;
+    site.rejects_bob(0, 1, false).await?;
+    assert!(!site.run(SETUP).await?.contains("/bob"));
+
+    // No later command sends a list that would end the quorum, until the node has a new key.
+    for holder in [FIRST_NODE, "vera"] {
+        assert!(
+            site.run(&format!("{REVOKE} {holder} -y -o json"))
+                .await?
+                .contains("would lose its quorum")
+        );
+    }
+    site.fails(
+        "kmsctl --config machines/viewers/vera/kmsctl.toml certificates list",
+        &["revoked"],
+    )
+    .await?;
+    site.fails(REVOKE, &["would lose its quorum"]).await?;
+    site.run(&format!("{SETUP}\n{INSTALL}")).await?;
+    site.retry(REVOKE).await?;
+    site.scratch.passed();
+    Ok(())
+}
