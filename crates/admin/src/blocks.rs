@@ -135,11 +135,9 @@ fn resolve_identity(state: &State, who: &str) -> Result<IdentityId, OperationErr
         .ok()
         .or_else(|| user_or_role().map(IdentityId::IamResource));
     named.ok_or_else(|| {
-        let who: String = who.chars().take(256).collect();
-        let text = format!(
-            "{who:?} is not an account id, an access key id, or the ARN of a user or role in this region"
-        );
-        KmsError::Validation(text).into()
+        // The text may be a secret, so the error does not quote it.
+        let text = "the identity is not an account id, an access key id, or the ARN of a user or role in this region";
+        KmsError::Validation(text.to_owned()).into()
     })
 }
 

@@ -68,10 +68,13 @@ fn serde_attribute(field: &FieldDescriptor) -> String {
     };
     let is_time =
         matches!(field.kind(), Kind::Message(message) if message.full_name() == "google.protobuf.Timestamp");
-    let written = if is_time {
-        ", serialize_with = \"crate::audit_serde::time\""
-    } else {
-        ""
+    let is_admin_text =
+        field.kind() == Kind::String && field.parent_message().package_name() == "concord.kms.admin.v1";
+    let written = match field.name() {
+        _ if is_time => ", serialize_with = \"crate::audit_serde::time\"",
+        "break_glass" if is_admin_text => ", serialize_with = \"crate::audit_serde::code\"",
+        "who" | "access_key_id" if is_admin_text => ", serialize_with = \"crate::audit_serde::identity\"",
+        _ => "",
     };
     let name = field.json_name();
     format!("#[serde(rename = \"{name}\"{absent}{written})]")

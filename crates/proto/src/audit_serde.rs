@@ -10,6 +10,29 @@ pub(crate) fn time<S: Serializer>(time: &Option<Timestamp>, serializer: S) -> Re
     seconds.serialize(serializer)
 }
 
+const REDACTED: &str = "(redacted)";
+
+/// Shows only whether a break-glass request has a code, which stays valid after a refusal.
+pub(crate) fn code<S: Serializer>(code: &Option<String>, serializer: S) -> Result<S::Ok, S::Error> {
+    code.as_ref()
+        .map(|code| if code.is_empty() { "" } else { REDACTED })
+        .serialize(serializer)
+}
+
+/// Hides anything but an id or an ARN, because an operator may paste the secret of an access key instead.
+pub(crate) fn identity<S: Serializer>(
+    text: &(impl Clone + Into<Option<String>>),
+    serializer: S,
+) -> Result<S::Ok, S::Error> {
+    let text = text.clone().into().unwrap_or_default();
+    let is_id = text.len() <= 32
+        && text
+            .bytes()
+            .all(|byte| byte.is_ascii_uppercase() || byte.is_ascii_digit());
+    let is_arn = text.starts_with("arn:") && !text.contains(char::is_whitespace);
+    serializer.serialize_str(if is_id || is_arn { &text } else { REDACTED })
+}
+
 #[cfg(test)]
 mod tests {
     use crate::{admin, kms};

@@ -2,6 +2,7 @@
 
 mod approvals;
 mod calls;
+mod secrets;
 
 use kms_harness::calls::SETTLED;
 use kms_harness::cluster::Cluster;

@@ -70,7 +70,7 @@ fn every_call() -> anyhow::Result<Vec<String>> {
 
 /// Makes a call, and returns its error if access was denied. The request need not be valid, so every other
 /// exception from the node counts as permission.
-async fn denial<Q: Message + 'static>(
+pub(super) async fn denial<Q: Message + 'static>(
     channel: &Channel,
     call: &str,
     message: Q,
