@@ -249,7 +249,7 @@ impl Authority {
         Ok((certificate.pem(), Zeroizing::new(key.serialize_pem())))
     }
 
-    /// Issues a certificate for an existing key.
+    /// Issues a certificate for an existing key. It expires no later than the CA.
     pub(crate) fn certify(
         &self,
         key: &PublicKey,
@@ -263,6 +263,9 @@ impl Authority {
             .ok()
             .context("cannot generate a serial number")?;
         let mut params = leaf_params(names, uri, valid_for)?;
+        if let Some(end) = expiry(&self.certificate) {
+            params.not_after = params.not_after.min(end.into());
+        }
         params.serial_number = Some(SerialNumber::from_slice(&serial));
         let signed = params.signed_by(&key.to_subject_key()?, &self.issuer)?;
         Certificate::parse(signed.der())
@@ -316,10 +319,10 @@ fn authority_params(existing: &Path, name: &str, mark: &str, valid_for: Duration
     params
 }
 
-/// Starts the validity one minute in the past, for peers whose clocks are slightly behind.
+/// Starts the validity in the past, because this machine's clock may be ahead of the nodes'.
 fn set_validity(params: &mut CertificateParams, valid_for: Duration) {
     let now = SystemTime::now();
-    params.not_before = (now - Duration::from_secs(60)).into();
+    params.not_before = (now - Duration::from_mins(15)).into();
     params.not_after = (now + valid_for).into();
 }
 

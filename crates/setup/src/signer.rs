@@ -1,6 +1,6 @@
 //! Certifies keys whose private halves stay with their holders: renewals and signing requests.
 
-use crate::certificates::{Authority, Certificate, PublicKey, RevocationList};
+use crate::certificates::{AUTHORITY_VALID_FOR, Authority, Certificate, PublicKey, RevocationList};
 use crate::files::{private_folder, write_public};
 use crate::inventory::Profile;
 use crate::topology::{OPERATOR, Topology};
@@ -26,7 +26,7 @@ pub struct Signer<'a> {
 
 /// The result of examining a certificate for renewal.
 pub enum Renewal {
-    /// The certificate has all its names and enough time left.
+    /// The certificate has all its names and enough time left, or lasts as long as its CA.
     NotDue,
     /// The certificate is from another CA, or for another identity.
     External,
@@ -65,6 +65,11 @@ impl Signer<'_> {
         })
     }
 
+    /// Whether a CA with this many seconds left shortens renewals, and is due in `kmsctl setup`.
+    pub fn is_authority_due(&self, left_s: i64) -> bool {
+        left_s.max(0).unsigned_abs() < self.topology.lifetime().min(AUTHORITY_VALID_FOR / 3).as_secs()
+    }
+
     /// Renews `current` for the same key, if it is due, lacks a name, or `force` is set. As nodes require, the
     /// renewal keeps all names and expires later.
     ///
@@ -96,6 +101,15 @@ impl Signer<'_> {
         }
         let valid_for = profile.valid_for.max(left + Duration::from_secs(1));
         let renewed = authority.certify(&current.key, names, &profile.uri, valid_for)?;
+        if renewed.expires_at_s <= current.expires_at_s && renewed.names == current.names {
+            return Ok(Renewal::NotDue);
+        }
+        ensure!(
+            renewed.expires_at_s > current.expires_at_s,
+            "the {} certificate of {} needs a new name, but already lasts as long as its CA. Delete it, and run `kmsctl setup`",
+            profile.kind,
+            profile.holder
+        );
         self.record(current)?;
         self.record(&renewed)?;
         Ok(Renewal::Renewed(renewed))

@@ -19,19 +19,20 @@ mod people;
 pub use people::{awaited_requests, leftover_certificates, operator_folder};
 
 use crate::certificates::{
-    AUTHORITY_VALID_FOR, Authority, Certificate, MARK, RevocationList, expiry_if_issued_to,
-    has_authority_key_identifier,
+    AUTHORITY_VALID_FOR, Authority, Certificate, MARK, RevocationList, has_authority_key_identifier,
 };
 use crate::files::{private_folder, read_text, remove_if_present, write_private, write_public};
 use crate::haproxy::haproxy_config;
 use crate::inventory::Profile;
 use crate::kmip::KMIP;
 use crate::node_config::node_config;
+use crate::record::RegionRecord;
+use crate::revocation::entries;
 use crate::root_key::generate_root_key;
 use crate::signer::{Renewal, Signer, update_file};
 use crate::topology::{Node, Topology};
 use std::path::{Path, PathBuf};
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 use zeroize::Zeroizing;
 
 const DAY: Duration = Duration::from_secs(86_400);
@@ -64,6 +65,7 @@ pub fn write(topology: &Topology, paths: &Paths) -> anyhow::Result<Vec<PathBuf>>
         paths,
         written: Vec::new(),
     };
+    writer.check_cluster_name()?;
     for region in topology.regions.keys() {
         writer.check_secrets_are_present(region)?;
     }
@@ -99,6 +101,35 @@ impl Writer<'_> {
             .authorities
             .join(format!("{region}-raft-ca-key.pem"))
             .exists()
+            || RegionRecord::path(&self.paths.out, region).exists()
+            || entries(&self.paths.out.join(region))
+                .iter()
+                .flatten()
+                .any(|node| node.join("kmsd.toml").exists())
+    }
+
+    /// The name is part of every identity and every data folder, so it cannot change.
+    fn check_cluster_name(&self) -> anyhow::Result<()> {
+        for profile in self
+            .topology
+            .nodes()?
+            .iter()
+            .flat_map(|node| self.topology.node_profiles(node))
+            .filter(|profile| profile.kind == "raft")
+        {
+            if let Ok(current) = Certificate::read(&profile.files(&self.paths.out).certificate)
+                && let Some(existing) = current.uri.split('/').nth(2)
+            {
+                anyhow::ensure!(
+                    existing == self.topology.cluster,
+                    "{} has the files of the cluster {existing:?}, which cannot be renamed to {:?}, so no file was changed. \
+                     Restore the name, or give a new installation another --out",
+                    self.paths.out.display(),
+                    self.topology.cluster
+                );
+            }
+        }
+        Ok(())
     }
 
     /// Fails if an existing region's CA keys are missing, because its nodes would reject new CAs. Its root key
@@ -120,7 +151,7 @@ impl Writer<'_> {
                 anyhow::ensure!(
                     has_key(&authority) || !tls.join(format!("{listener}-ca.pem")).exists(),
                     "node {} in {region} trusts a CA whose private key, {authority}-ca-key.pem, is not in {}. Put it \
-                     back, or pass its folder with --authorities",
+                     back, or pass its folder with --authorities. If it is lost, see docs/runbooks/lost-ca-keys.md",
                     node.id,
                     self.paths.authorities.display()
                 );
@@ -231,16 +262,13 @@ impl Writer<'_> {
         }
     }
 
-    /// Issues a certificate, unless the existing one has all its names and is not due for renewal.
+    /// Issues a certificate, unless the existing one has all its names and is not due. One that is only due keeps its key.
     fn issue(&mut self, profile: &Profile) -> anyhow::Result<()> {
         let paths = self.paths;
         let name = profile.kind;
         let folder = paths.out.join(&profile.folder);
         let files = profile.files(&paths.out);
-        let is_valid_for = |dns: &String| {
-            expiry_if_issued_to(&files.certificate, dns, &profile.uri)
-                .is_some_and(|end| end > SystemTime::now() + self.topology.renewal_window())
-        };
+        let current = Certificate::read(&files.certificate).ok();
         // Only the client listeners face strict verifiers.
         let is_verifiable = name != "client" || has_authority_key_identifier(&files.certificate);
         // With approvals, private keys are deleted here once their owners have them. Only the Secrets of
@@ -254,28 +282,40 @@ impl Writer<'_> {
         let is_key_elsewhere =
             is_requested || (self.topology.approvals && !is_in_secret && !files.key.exists());
         let needs_rsa = self.topology.kmip_rsa && name == crate::kmip::KMIP;
-        let is_key_suitable =
-            !needs_rsa || Certificate::read(&files.certificate).is_ok_and(|current| current.key.is_rsa());
-        if (is_key_elsewhere || files.key.exists())
+        let is_key_suitable = !needs_rsa || current.as_ref().is_some_and(|current| current.key.is_rsa());
+        let fits = (is_key_elsewhere || files.key.exists())
             && is_key_suitable
             && is_verifiable
-            && profile.names.iter().all(is_valid_for)
+            && current.as_ref().is_some_and(|current| {
+                current.uri == profile.uri && profile.names.iter().all(|name| current.names.contains(name))
+            });
+        if fits
+            && current
+                .as_ref()
+                .is_some_and(|current| current.time_left() > self.topology.renewal_window())
         {
             return Ok(());
         }
+        let authority = self.authority(&profile.authority)?;
         let signer = Signer {
             topology: self.topology,
             authorities: &paths.authorities,
             keeps_copies: true,
         };
-        if let Ok(current) = Certificate::read(&files.certificate) {
+        if let Some(current) = current {
             signer.record(&current)?;
-            if is_key_elsewhere
+            let is_revoked = authority
+                .read_list(&RevocationList::path(&paths.authorities, &profile.authority))?
+                .revokes(&current);
+            if (is_key_elsewhere || fits && !is_revoked)
                 && is_key_suitable
-                && let Renewal::Renewed(renewed) = signer.renew(profile, &current, true)?
+                && let renewal @ (Renewal::Renewed(_) | Renewal::NotDue) =
+                    signer.renew(profile, &current, true)?
             {
-                update_file(&files.certificate, &renewed)?;
-                self.written.push(files.certificate);
+                if let Renewal::Renewed(renewed) = renewal {
+                    update_file(&files.certificate, &renewed)?;
+                    self.written.push(files.certificate);
+                }
                 return Ok(());
             }
         }
@@ -287,17 +327,13 @@ impl Writer<'_> {
         } else {
             &rcgen::PKCS_ECDSA_P256_SHA256
         };
-        let (certificate, key) = self.authority(&profile.authority)?.generate(
-            algorithm,
-            profile.names.clone(),
-            &profile.uri,
-            profile.valid_for,
-        )?;
+        let (certificate, key) =
+            authority.generate(algorithm, profile.names.clone(), &profile.uri, profile.valid_for)?;
         private_folder(&folder)?;
         write_private(&files.key, key.as_bytes())?;
         write_public(&files.certificate, certificate.as_bytes())?;
         signer.record(&Certificate::read(&files.certificate)?)?;
-        self.written.push(files.certificate);
+        self.written.extend([files.certificate, files.key]);
         Ok(())
     }
 

@@ -161,6 +161,11 @@ fn explain(holder: &str, failure: &Failure) -> String {
         _ if crate::connection::expiry_in_error(&text).is_some() => {
             format!("{holder}: its admin certificate has expired. See docs/runbooks/expired-certificates.md")
         }
+        Failure::Unreachable { .. }
+            if text.contains("CertificateExpired") && text.contains("(temporary)") =>
+        {
+            format!("{holder}: its clock differs from this machine's by more than 15 minutes")
+        }
         Failure::Unreachable { attempts, .. } => format!("{holder}: {}", attempts.concat().trim()),
         _ => format!("{holder}: {text}"),
     }

@@ -1,6 +1,7 @@
 //! Renewal and expiry of certificates. The nodes run in `machines`, a copy of the output folder, so that they
 //! receive a renewal only through the admin API.
 
+mod mistakes;
 mod people;
 mod revocation;
 
@@ -120,8 +121,14 @@ impl Site {
             .lines()
             .find_map(|line| line.strip_prefix("ExecStart=/usr/bin/"))
             .context("no ExecStart")?;
+        let variable = SERVICE
+            .lines()
+            .find_map(|line| line.strip_prefix("Environment="))
+            .context("no Environment")?;
         Ok(serde_json::from_str(
-            &self.run(&format!("{command} -o json {options}")).await?,
+            &self
+                .run(&format!("{variable}\n{command} -o json {options}"))
+                .await?,
         )?)
     }
 
@@ -162,6 +169,37 @@ impl Site {
     async fn restart(&self, node: &str) -> anyhow::Result<()> {
         self.stop(node).await?;
         self.node(node).start(&binaries()?.kmsd, &[]).map(drop)
+    }
+
+    /// Runs a runbook's commands, and those for a node on every node.
+    async fn follow(&self, page: &str) -> anyhow::Result<()> {
+        for block in runbook_blocks(page)? {
+            let text = &block.text;
+            if block.language == "sh" {
+                if block.is_repeated {
+                    self.retry(text).await?;
+                } else {
+                    self.run(text).await?;
+                }
+                continue;
+            }
+            let on_node = text
+                .replace("# ", "")
+                .replace("node-1", "$node")
+                .replace("/etc/concord", "machines/${node#prod/}")
+                .replace("chown -R kmsd:", "test -d")
+                .replace("systemctl restart kmsd", "");
+            self.run(&format!("for node in prod/*/node-*; do\n{on_node}done"))
+                .await?;
+            if text.contains("systemctl restart") {
+                for (region, size) in REGIONS.iter().zip(&self.sizes) {
+                    for id in 1..=*size {
+                        self.restart(&format!("{region}/node-{id}")).await?;
+                    }
+                }
+            }
+        }
+        Ok(())
     }
 
     /// Generates and decrypts a data key on a new connection, without any retry.
@@ -325,24 +363,7 @@ async fn expired_installation_recovers_by_the_runbook() -> anyhow::Result<()> {
     let renew = "kmsctl certificates renew topology.toml --authorities prod/authorities";
     site.fails(renew, &["expired-certificates.md"]).await?;
 
-    for block in runbook_blocks(RUNBOOK)? {
-        let text = &block.text;
-        if block.language == "sh" {
-            if block.is_repeated {
-                site.retry(text).await?;
-            } else {
-                site.run(text).await?;
-            }
-            continue;
-        }
-        let on_node = text
-            .replace("# ", "")
-            .replace("node-1", "$node")
-            .replace("/etc/concord", "machines/${node#prod/}")
-            .replace("chown -R kmsd:", "test -d");
-        site.run(&format!("for node in prod/*/node-*; do\n{on_node}done"))
-            .await?;
-    }
+    site.follow(RUNBOOK).await?;
     until("the old key to work", WITHIN, || site.use_key(0, 2, &key)).await?;
     until("replication to resume", 2 * WITHIN, || {
         Box::pin(site.replicate_key())

@@ -174,6 +174,20 @@ impl Run<'_> {
                     continue;
                 }
             };
+            let ca_end = response
+                .expiries
+                .iter()
+                .find(|expiry| expiry.listener == listener)
+                .and_then(|expiry| expiry.ca_expires_at);
+            if let Some(end) = ca_end.filter(|end| {
+                !matches!(renewal, Renewal::External)
+                    && self.signer.is_authority_due(seconds_until(end.seconds))
+            }) {
+                self.errors.push(format!(
+                    "{node}: its {listener} CA expires at {}. Run `kmsctl setup`, and give the renewed CA to all nodes and clients",
+                    crate::json::time(end.seconds, 0)
+                ));
+            }
             if let Renewal::Renewed(renewed) = &renewal {
                 renewals.insert(certificate, renewed.clone());
                 let request = InstallCertificatesRequest {

@@ -1,0 +1,71 @@
+//! Ordinary mistakes with setup's files are prevented or reported.
+
+use super::*;
+use kms_harness::certificates::Authority;
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn setup_keeps_due_keys_lists_new_ones_and_refuses_another_cluster() -> anyhow::Result<()> {
+    let mut site = Site::generate(&[1]).await?;
+    site.write_topology(4 * YEAR_S, "")?;
+    let tls = format!("{FIRST_NODE}/tls");
+    let printed = site
+        .run(&format!(
+            "rm prod/{tls}/admin.pem\n{SETUP}\ncmp {{prod,machines}}/{tls}/raft-key.pem"
+        ))
+        .await?;
+    assert!(
+        printed.contains("raft.pem") && printed.contains("admin-key.pem"),
+        "{printed}"
+    );
+    assert!(Certificate::read(&site.path(&format!("prod/{tls}/raft.pem")))?.starts_at_s < now_s() - 600);
+
+    site.run("cp -Rp prod before\nsed -i s/paper/papers/ topology.toml")
+        .await?;
+    site.fails(SETUP, &["cannot be renamed"]).await?;
+    site.run("diff -r prod before").await?;
+    site.scratch.passed();
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn renewal_reports_an_expiring_ca_and_does_not_outlast_it() -> anyhow::Result<()> {
+    let mut site = Site::generate(&[1]).await?;
+    let (tls, ca) = (format!("{FIRST_NODE}/tls"), "prod/authorities/client-ca.pem");
+    site.shorten(&format!("prod/{tls}/client.pem"), 86_400).await?;
+    site.write_topology(YEAR_S, "")?;
+    fs::remove_file(site.path(ca))?;
+    Authority::open_or_create(&site.path("prod/authorities"), "client", "Concord KMS")?;
+    site.run(&format!("cp {ca} machines/{tls}")).await?;
+    site.start_nodes()?;
+    site.expiries().await?;
+    let error = site.renew("").await.unwrap_err().to_string();
+    assert!(error.contains("its client CA expires at"), "{error}");
+    let end = |path: &str| Certificate::read(&site.path(path)).map(|certificate| certificate.expires_at_s);
+    assert_eq!(end(&format!("prod/{tls}/client.pem"))?, end(ca)?);
+    site.run(&format!("{SETUP}\n{INSTALL}")).await?;
+    until("the renewal to succeed", WITHIN, || site.renew("")).await?;
+    site.scratch.passed();
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn lost_ca_keys_are_replaced_by_the_runbook() -> anyhow::Result<()> {
+    let mut site = Site::generate(&[2, 1]).await?;
+    site.start_nodes()?;
+    site.run(&format!(
+        "{APPLY}\nkmsctl certificates revoke topology.toml --out prod vera -y\nrm prod/authorities/*-key.pem"
+    ))
+    .await?;
+    let key = site.replicate_key().await?;
+    site.fails(SETUP, &["lost-ca-keys.md"]).await?;
+    site.follow(
+        &include_str!("../../../../../docs/runbooks/lost-ca-keys.md").replace("us-east-1", REGIONS[0]),
+    )
+    .await?;
+    assert!(!site.path("prod/ap-south-1/root.key").exists());
+    until("the old key to work", WITHIN, || site.use_key(0, 2, &key)).await?;
+    site.replicate_key().await?;
+    site.fails("cp prod/operators/bob/*-ca.pem old/operators/bob\nkmsctl --config old/operators/bob/kmsctl.toml status", &["access_denied"]).await?;
+    site.scratch.passed();
+    Ok(())
+}
