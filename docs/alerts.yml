@@ -111,6 +111,13 @@ groups:
         annotations:
           summary: "The nodes of {{ $labels.region }} run different versions."
           runbook: "Finish the rolling upgrade: docs/operations/upgrades.md."
+      - alert: KmsRestartWouldFail
+        expr: kms_restart_problems > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "The files on {{ $labels.instance }} would prevent a restart."
+          runbook: "Run kmsd check-config --files on the node: docs/operations/monitoring.md."
       - alert: KmsRevocationMissing
         expr: kms_revoked_serial_numbers{listener!="raft"} < on (job, listener) group_left max by (job, listener) (kms_revoked_serial_numbers)
         for: 5m

@@ -117,6 +117,8 @@ pub struct AdminParts {
     pub readiness: Readiness,
     /// The listeners' certificates.
     pub tls: ListenerTls,
+    /// Whether the node's files would start it again.
+    pub restart_check: kms_platform::restart_check::RestartCheck,
     /// The commit that the node reports.
     pub commit: &'static str,
     /// When the node started.

@@ -81,6 +81,8 @@ catalog! {
     LogStalled = "log_stalled", "kms_raft_stalled", "KmsLogStalled", "operations/monitoring";
     /// A node of a region that has quorum does not respond.
     NodeDown = "node_down", "up", "KmsNodeDown", "runbooks/lost-node";
+    /// A running node's files would not start it again.
+    RestartWouldFail = "restart_would_fail", "kms_restart_problems", "KmsRestartWouldFail", "operations/monitoring";
     /// A node responds to operators, but rejects callers.
     NodeNotServing = "node_not_serving", "kms_serving", "KmsNodeNotServing", "runbooks/lost-node";
     /// A custom key store has failed, or a node reaches none of its HSMs, or not its proxy.

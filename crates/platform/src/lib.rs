@@ -22,6 +22,7 @@ pub mod object_stores;
 pub mod proxy_protocol;
 pub mod rate_clock;
 pub mod readiness;
+pub mod restart_check;
 #[cfg(test)]
 mod testing;
 pub mod tls;

@@ -32,5 +32,6 @@ pub use kept_lists::{Revoked, SignedList};
 pub use kms_client::Fingerprint;
 pub(crate) use lifetime::CertificateBoundStream;
 pub use listeners::ListenerTls;
+pub(crate) use reload::check_loadable;
 pub use reload::{ReloadingTls, check, reload_periodically};
 pub use renewal::{RENEWED_FOLDER, RenewalError};

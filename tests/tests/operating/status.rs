@@ -155,6 +155,7 @@ fn every_problem_in_the_manual_has_a_scenario() {
         include_str!("status/regions.rs"),
         include_str!("../deployment/object_storage/backups.rs"),
         include_str!("kmip.rs"),
+        include_str!("setup/renewal/mistakes.rs"),
         include_str!("setup/renewal/revocation.rs"),
         include_str!("../kmip/regions.rs"),
         include_str!("../compatibility/upgrade/stand_in.rs"),

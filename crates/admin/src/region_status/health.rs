@@ -22,6 +22,7 @@ const SCAN_TIMEOUT: Duration = Duration::from_millis(500);
 impl AdminCall {
     /// Reports the node's health without contacting any other node.
     pub(super) async fn health(&self, view: &Arc<View>) -> v1::NodeHealth {
+        let restart_problems = self.restart_check.problems().await;
         let (state, disk) = (&view.state, self.disk.space());
         let backup = self.config.backup.as_ref();
         let backup_age_s = self.backups.as_ref().and_then(|backups| backups.age_s());
@@ -33,6 +34,7 @@ impl AdminCall {
             log_time_hold_ms: log_time
                 .and_then(|time| self.clock.remaining_hold(time, now))
                 .map(milliseconds),
+            restart_problems,
             clocks_disputed: self.clock.is_disputed(),
             commits_stalled_ms: stalls.commits.map(milliseconds),
             resigned_after_stall_ms: stalls.resigned.map(milliseconds),

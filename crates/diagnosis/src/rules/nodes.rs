@@ -25,6 +25,7 @@ const RULES: &[Rule] = &[
     log_stalled,
     node_down,
     node_not_serving,
+    restart_would_fail,
     disk_full,
     disk_low,
     audit_failing,
@@ -122,6 +123,23 @@ fn node_down(topology: &Topology<'_>, region: &Region<'_>) -> Option<Problem> {
         .effect(effect)
         .advice("Read the end of the node's log, and start it. If its disk is gone, replace the node.");
     Some(problem.show_nodes(topology, region))
+}
+
+fn restart_would_fail(_: &Topology<'_>, region: &Region<'_>) -> Option<Problem> {
+    let ids = nodes_where(region, |health| !health.restart_problems.is_empty())?;
+    let first = region
+        .node_health()
+        .find_map(|(_, health)| health.restart_problems.first())?;
+    let summary = format!(
+        "The files on {} of {} would prevent a restart: {first}.",
+        nodes(&ids),
+        region.name
+    );
+    let problem = Problem::warning(ProblemKind::RestartWouldFail, region, summary)
+        .failing_if(region.every_majority_has(|node| ids.contains(&node.node_id)))
+        .effect("Callers are not affected until such a node stops.")
+        .advice("Do not restart. Install the node's complete folder, and check it with `kmsd check-config --files`.");
+    Some(problem)
 }
 
 fn node_not_serving(topology: &Topology<'_>, region: &Region<'_>) -> Option<Problem> {

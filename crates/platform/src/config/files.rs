@@ -1,8 +1,9 @@
 //! Checks the files that a configuration names. Start-up stops at the first problem, whereas this check
 //! reports all of them.
 
-use super::{Config, HttpListener};
-use crate::tls::{self, Clients, TlsFiles};
+use super::{Config, HttpListener, Mode};
+use crate::tls::{self, Clients, TlsError, TlsFiles};
+use std::path::Path;
 
 /// The result of checking the configured files.
 #[derive(Debug, Default)]
@@ -19,6 +20,38 @@ pub struct Findings {
 impl Config {
     /// Checks the certificates, the PKCS#11 modules and the backup folder.
     pub fn check_files(&self) -> Findings {
+        let mut found = self.check_start_files(tls::check);
+        found.warnings.extend(self.rates.warnings());
+        self.check_backup_files(&mut found);
+        found
+    }
+
+    /// Reads the configuration of this running node again, and returns what would prevent its next start.
+    pub fn restart_problems(&self) -> Vec<String> {
+        // A pipe cannot be read twice.
+        if self.path.as_os_str().is_empty() || self.path.metadata().is_ok_and(|file| !file.is_file()) {
+            return Vec::new();
+        }
+        match Self::load(&self.path) {
+            // The further lines quote the file.
+            Err(error) => error.to_string().lines().take(1).map(str::to_owned).collect(),
+            Ok(new)
+                if (&new.cluster, &new.region, new.node_id)
+                    != (&self.cluster, &self.region, self.node_id) =>
+            {
+                vec![format!(
+                    "{} is for another cluster, region or node",
+                    self.path.display()
+                )]
+            }
+            Ok(new) if !new.data_dir.join("log.redb").exists() => {
+                vec![format!("data_dir {} has no data", new.data_dir.display())]
+            }
+            Ok(new) => new.check_start_files(tls::check_loadable).problems,
+        }
+    }
+
+    fn check_start_files(&self, check: fn(&str, &TlsFiles, Mode, &Path) -> Result<(), TlsError>) -> Findings {
         let mut found = Findings::default();
         let http = self.http.as_ref().and_then(HttpListener::tls_files);
         let listeners: [(_, Option<TlsFiles>); 7] = [
@@ -40,7 +73,7 @@ impl Config {
         ];
         for (listener, files) in listeners {
             if let Some(files) = files
-                && let Err(error) = tls::check(listener, &files, self.mode, &self.data_dir)
+                && let Err(error) = check(listener, &files, self.mode, &self.data_dir)
             {
                 found.problems.push(format!("{listener}: {error}"));
             }
@@ -57,9 +90,7 @@ impl Config {
         found
             .problems
             .extend(endpoints.filter_map(|endpoint| endpoint.load_tls().err()));
-        found.warnings.extend(self.rates.warnings());
         self.check_hsm_files(&mut found);
-        self.check_backup_files(&mut found);
         found
     }
 }

@@ -275,6 +275,24 @@ pub fn check(name: &str, files: &TlsFiles, mode: Mode, data_dir: &Path) -> Resul
     load_valid(files, Some(&renewal::path(data_dir, name)), mode).map(drop)
 }
 
+/// Validates a listener's files as start-up would, which accepts an expired certificate.
+pub(crate) fn check_loadable(
+    name: &str,
+    files: &TlsFiles,
+    mode: Mode,
+    data_dir: &Path,
+) -> Result<(), TlsError> {
+    // Reading a pipe would consume its contents, or block.
+    if files
+        .key
+        .metadata()
+        .is_ok_and(|key| !key.is_file() && !key.is_dir())
+    {
+        return Ok(());
+    }
+    load(files, Some(&renewal::path(data_dir, name)), mode).map(drop)
+}
+
 fn load_valid(files: &TlsFiles, renewed: Option<&PathBuf>, mode: Mode) -> Result<Loaded, TlsError> {
     let loaded = load(files, renewed, mode)?;
     loaded.credentials.check_validity_period()?;

@@ -18,6 +18,7 @@ use kms_platform::identity::{
     IdentityError, Peer, {self},
 };
 use kms_platform::proxy_protocol::Balancers;
+use kms_platform::restart_check::RestartCheck;
 use kms_platform::tls::{Identify, ReloadingTls, incoming};
 use kms_raft::CallingNode;
 use kms_replication::{CallingRegion, ForwardedRequestHandler, ReceiverOptions};
@@ -288,6 +289,7 @@ async fn admin(
         audit: Arc::clone(&running.audit),
         readiness: running.readiness.clone(),
         tls: running.tls.clone(),
+        restart_check: RestartCheck::start(&running.config),
         commit: crate::version::commit(),
         started_at: running.started_at,
     };

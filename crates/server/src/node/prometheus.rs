@@ -113,6 +113,7 @@ kms_replication_lag_seconds Age of the oldest record that another region has not
 kms_replication_outbox_rows Records that this peer region has not acknowledged.
 kms_replication_received_total Replication messages received from a peer region, by outcome.
 kms_replication_shipments_total Replication messages that a peer region has responded to, by outcome.
+kms_restart_problems Problems in the node's files that would prevent its next start.
 kms_revoked_serial_numbers Serial numbers of certificates that a listener rejects.
 kms_rotation_waiting 1 if a root key rotation, a destruction or re-wrapping is waiting, else 0.
 kms_rotations_blocked Keys whose rotation is waiting for a lagging replica.

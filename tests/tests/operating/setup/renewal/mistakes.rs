@@ -69,3 +69,29 @@ async fn lost_ca_keys_are_replaced_by_the_runbook() -> anyhow::Result<()> {
     site.scratch.passed();
     Ok(())
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn status_fails_while_files_would_prevent_a_restart() -> anyhow::Result<()> {
+    let mut site = Site::generate(&[1]).await?;
+    site.start_nodes()?;
+    site.run(APPLY).await?;
+    for (mistake, cause) in [
+        (
+            "cp tls/admin-key.pem tls/raft-key.pem",
+            "does not belong to this certificate",
+        ),
+        ("chmod 644 tls/raft-key.pem", "has mode 0644"),
+        ("echo 'colour = 1' >> kmsd.toml", "kmsd.toml"),
+        ("sed -i 's/^node_id.*/node_id = 2/' kmsd.toml", "is for another"),
+    ] {
+        site.run(&format!("cd machines/{FIRST_NODE}\n{mistake}")).await?;
+        site.fails("kmsctl status -o json", &["restart_would_fail", cause])
+            .await?;
+        site.retry(&format!(
+            "cp -Rp prod/{FIRST_NODE} machines/ap-south-1\nkmsctl status"
+        ))
+        .await?;
+    }
+    site.scratch.passed();
+    Ok(())
+}
