@@ -64,12 +64,19 @@ impl AdminCall {
             }),
             key_hierarchy: kms_tasks::hierarchy::status(&view.state, &self.raft.member_ids()),
             health: Some(self.health(&view).await),
+            is_from_setup: self.config.is_from_setup,
             approvals: self.config.admin.approvals,
             revoked_certificates: crate::revoked_certificates(&self.tls),
             seals: Some(self.seals.status()),
             audit_trail: {
                 let trail = self.audit.status();
+                let keep_s = u64::from(self.config.audit.keep_days) * 86_400;
                 Some(v1::AuditTrailStatus {
+                    retention_s: Some(
+                        trail
+                            .capacity_ms(self.clock.now().0)
+                            .map_or(keep_s, |ms| keep_s.min(ms / 1_000)),
+                    ),
                     problem: trail.problem,
                     bytes: trail.bytes,
                     archive: self.audit.archive_status(),

@@ -50,6 +50,10 @@ export interface Region {
   BackupLagMs: number | null;
   BackupRequired: boolean | null;
   RestoreProofAgeS: number | null;
+  SealProviders: string[];
+  Approvals: boolean | null;
+  AuditRetentionS: number | null;
+  AuditArchived: boolean | null;
   CertificateExpiresInS: number | null;
   Builds: { Version: string; Commit: string | null }[];
   /** The codes of the region's problems. The page adds them. */

@@ -101,6 +101,14 @@ pub struct RegionSummary {
     pub backup_required: Option<bool>,
     /// The time since a node last rehearsed a restore successfully.
     pub restore_proof_age_s: Option<u64>,
+    /// The distinct providers of the root key's seals.
+    pub seal_providers: Vec<String>,
+    /// Whether every node that responded requires two-person approval.
+    pub approvals: Option<bool>,
+    /// The shortest time for which a node expects to keep an audit record.
+    pub audit_retention_s: Option<u64>,
+    /// Whether every node that reports its trail also archives it.
+    pub audit_archived: Option<bool>,
     /// The time until the first listener certificate expires; negative if it has expired.
     pub certificate_expires_in_s: Option<i64>,
     /// How far the least accurate node's clock is ahead of the region's time; negative if it is behind.

@@ -38,7 +38,19 @@ pub(crate) fn summarize(topology: &Topology<'_>, region: &Region<'_>, problems: 
         .iter()
         .map(|build| format!("{}/{}", build.version, build.newest_feature_level))
         .collect();
+    let trails = || region.nodes.iter().filter_map(|node| node.audit_trail.as_ref());
+    let seals = region
+        .nodes
+        .iter()
+        .flat_map(|node| &node.seals)
+        .flat_map(|node| &node.seals);
     RegionSummary {
+        seal_providers: BTreeSet::from_iter(seals.map(|seal| seal.provider.clone()))
+            .into_iter()
+            .collect(),
+        approvals: region.nodes.iter().map(|node| node.approvals).min(),
+        audit_retention_s: trails().filter_map(|trail| trail.retention_s).min(),
+        audit_archived: trails().map(|trail| trail.archive.is_some()).min(),
         cluster: region.cluster.clone(),
         region: region.name.clone(),
         contexts: region

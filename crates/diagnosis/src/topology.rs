@@ -247,6 +247,27 @@ impl<'a> Region<'a> {
         let legacy = self.contexts.iter().find_map(|context| context.legacy.as_ref());
         self.health = reported.or_else(|| legacy.map(|legacy| legacy.to_health(now_s)));
         (self.nodes, self.failures) = (nodes, failures);
+        // If every member has responded, an unreachable endpoint is that of a removed or a spare node.
+        let members = self.best_node().map_or(&[][..], |node| &node.members);
+        if self.has_quorum()
+            && !members.is_empty()
+            && members
+                .iter()
+                .all(|member| self.nodes.iter().any(|node| node.node_id == member.node_id))
+        {
+            let observed = self.contexts.iter().flat_map(|context| &context.nodes);
+            let absent: Vec<&str> = observed
+                .filter(|node| matches!(node.result, Err(NodeError::Unreachable(_))))
+                .map(|node| node.endpoint.as_str())
+                .collect();
+            self.failures.retain(|(endpoint, _)| !absent.contains(endpoint));
+        }
+    }
+
+    /// Whether the node at a failed endpoint is running, but one side rejected the other's certificate.
+    pub(crate) fn is_denied(&self, endpoint: &str) -> bool {
+        (self.contexts.iter().flat_map(|context| &context.nodes))
+            .any(|node| node.endpoint == endpoint && matches!(node.result, Err(NodeError::Denied(_))))
     }
 
     fn has_context(&self, name: &str) -> bool {
@@ -297,6 +318,16 @@ impl<'a> Region<'a> {
     pub(crate) fn is_serving(&self) -> bool {
         let serves = self.nodes.iter().any(|node| node.not_serving_reason.is_none());
         serves && self.has_quorum() && !self.is_fenced()
+    }
+
+    /// Says how to apply a setting, given as its name in the topology and in `kmsd.toml`.
+    pub(crate) fn how_to_set(&self, in_topology: &str, in_config: &str) -> String {
+        match self.nodes.iter().any(|node| node.is_from_setup) {
+            true => format!(
+                "{in_topology} in the topology, run `kmsctl setup`, install its files, and restart the nodes one at a time."
+            ),
+            false => format!("{in_config} in every kmsd.toml, and restart the nodes one at a time."),
+        }
     }
 
     pub(crate) fn voter_count(&self) -> usize {

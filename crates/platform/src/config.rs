@@ -77,6 +77,9 @@ pub struct Config {
     /// The file that the settings were read from. A node rereads its `[seal]` section.
     #[serde(skip)]
     pub path: PathBuf,
+    /// Whether `kmsctl setup` has written that file.
+    #[serde(skip)]
+    pub is_from_setup: bool,
     /// The name of the whole installation. It is part of every certificate identity.
     pub cluster: String,
     /// The region this node belongs to.
@@ -396,6 +399,7 @@ impl Config {
             source: Box::new(source),
         })?;
         path.clone_into(&mut config.path);
+        config.is_from_setup = text.starts_with("# Written by `kmsctl setup`");
         config.resolve_paths(path.parent().unwrap_or(Path::new(".")));
         match config.first_problem() {
             None => Ok(config),

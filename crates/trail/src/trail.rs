@@ -115,6 +115,8 @@ pub struct TrailStatus {
     pub head: Option<(u64, Digest)>,
     /// The size of all segments on disk.
     pub bytes: u64,
+    /// The size at which the oldest segments are evicted.
+    pub bytes_max: u64,
     /// The time of the oldest line, in milliseconds since the Unix epoch.
     pub oldest_ms: Option<u64>,
     /// The number of lines that the size limit has evicted since the trail was opened.
@@ -123,6 +125,16 @@ pub struct TrailStatus {
     pub files_damaged: u64,
     /// The progress of its uploads, if it has an archive.
     pub archive: Option<ArchiveStatus>,
+}
+
+impl TrailStatus {
+    /// Estimates how long the size limit keeps a record, at the average rate of the records that it holds.
+    pub fn capacity_ms(&self, now_ms: u64) -> Option<u64> {
+        // The first seconds of a trail are no measure of its rate.
+        let least_ms = if self.removed_early > 0 { 0 } else { 600_000 };
+        let age_ms = now_ms.saturating_sub(self.oldest_ms?).max(least_ms);
+        u64::try_from((u128::from(age_ms) * u128::from(self.bytes_max)).checked_div(self.bytes.into())?).ok()
+    }
 }
 
 /// The state that the writer shares with readers.
@@ -194,6 +206,7 @@ impl Trail {
             store,
             status: Mutex::new(TrailStatus {
                 head,
+                bytes_max: options.bytes_max,
                 files_damaged: u64::from(tail.is_damaged),
                 ..TrailStatus::default()
             }),

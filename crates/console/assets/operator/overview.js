@@ -124,7 +124,8 @@ function regionCard(region, { Problems }) {
   const node = bestNode(region);
   const problems = Problems.filter((problem) => problem.Region === region.Region);
   const responding = `${region.NodesReachable} of ${region.NodesQueried}`;
-  const lag = region.ReplicationLagMs;
+  const { ReplicationLagMs: lag, RestoreProofAgeS: proof, AuditRetentionS: retention } = region;
+  const archived = region.AuditArchived ? ", archived" : "";
   return card(
     { title: region.Region, actions: stateBadge(regionState(region)) },
     lines([
@@ -133,6 +134,11 @@ function regionCard(region, { Problems }) {
       ["Keys", node?.KeyCount.toLocaleString("en-US") ?? dash()],
       ["Replication lag", lag === null ? dash() : lag === 0 ? "None" : shortDuration(lag / 1000)],
       ["Newest backup", backupView(region)],
+      ["Backups required", region.Backup === null ? dash() : region.BackupRequired ? "Yes" : "No"],
+      ["Restore proved", proof === null ? dash() : `${duration(proof)} ago`],
+      ["Root key seals", region.SealProviders.join(", ") || dash()],
+      ["Approvals", region.Approvals === null ? dash() : region.Approvals ? "On" : "Off"],
+      ["Audit records last", retention === null ? dash() : `${duration(retention)}${archived}`],
       ["Certificates expire", expiryView(region.CertificateExpiresInS)],
       [
         "Version",

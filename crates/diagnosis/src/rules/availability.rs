@@ -51,6 +51,17 @@ fn access_denied(topology: &Topology<'_>, region: &Region<'_>) -> Vec<Problem> {
     let is_checked = !region.nodes.is_empty();
     let nothing_is_checked = topology.regions.iter().all(|region| region.nodes.is_empty());
     let mut problems = Vec::new();
+    for (endpoint, reason) in region
+        .failures
+        .iter()
+        .filter(|(endpoint, _)| region.is_denied(endpoint))
+    {
+        let summary = format!("The node at {endpoint} is running, but a certificate was rejected: {reason}.");
+        let problem = Problem::warning(ProblemKind::AccessDenied, region, summary)
+            .effect("The node was not checked.")
+            .advice("Compare its admin certificate, CA and revocation list with those of the other nodes.");
+        problems.push(problem);
+    }
     for context in &region.contexts {
         let name = &context.name;
         let (summary, is_failing) = match (context.denial(), &context.credentials_error) {

@@ -75,7 +75,7 @@ fn unconfigured_nodes(region: &Region<'_>) -> Option<Problem> {
     );
     let problem = Problem::warning(ProblemKind::BackupNotConfigured, region, summary)
         .effect("New keys cannot be used while such a node is the leader.")
-        .advice("Add the [backup] section to their kmsd.toml, and restart them one at a time.");
+        .advice(region.how_to_set("Put [backup]", "Put [backup]"));
     Some(problem)
 }
 
@@ -108,7 +108,7 @@ fn backup(topology: &Topology<'_>, region: &Region<'_>) -> Option<Problem> {
             let summary = format!("No node of {name} is configured to write backups.");
             let problem = Problem::warning(ProblemKind::BackupNotConfigured, region, summary)
                 .effect(effect)
-                .advice("Add a [backup] section to kmsd.toml on every node, and restart them one at a time.");
+                .advice(region.how_to_set("Put [backup]", "Put [backup]"));
             return Some(problem);
         }
         (BackupState::Missing, _) if super::object_stores::is_backup_store_failing(region) => return None,

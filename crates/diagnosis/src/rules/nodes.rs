@@ -101,17 +101,25 @@ fn log_stalled(topology: &Topology<'_>, region: &Region<'_>) -> Option<Problem> 
 
 fn node_down(topology: &Topology<'_>, region: &Region<'_>) -> Option<Problem> {
     let (name, silent) = (&region.name, silent_members(region));
-    if !region.has_quorum() || (silent.is_empty() && region.failures.is_empty()) {
+    let failures: Vec<_> = region
+        .failures
+        .iter()
+        .filter(|(endpoint, _)| !region.is_denied(endpoint))
+        .collect();
+    if !region.has_quorum() || (silent.is_empty() && failures.is_empty()) {
         return None;
     }
     let mut sentences = Vec::new();
     if !silent.is_empty() {
         sentences.push(format!("The leader of {name} cannot reach {}.", nodes(&silent)));
     }
-    let failures = region.failures.iter();
-    sentences.extend(failures.map(|(endpoint, reason)| format!("No status from {endpoint}: {reason}.")));
+    sentences.extend(
+        failures
+            .iter()
+            .map(|(endpoint, reason)| format!("No status from {endpoint}: {reason}.")),
+    );
     let voters = region.voter_count();
-    let down = silent.len().max(region.failures.len());
+    let down = silent.len().max(failures.len());
     let effect = match voters.saturating_sub(down + voters / 2 + 1) {
         0 => format!("{name} still has quorum, but may lose it if one more node fails."),
         spare => format!(
@@ -249,7 +257,10 @@ fn audit_disk_low(_: &Topology<'_>, region: &Region<'_>) -> Option<Problem> {
     );
     let problem = Problem::warning(ProblemKind::AuditDiskLow, region, summary)
         .effect("When the disk is full, the node accepts only revocations and operators' commands.")
-        .advice("Add space, or lower keep_days or size_max_mib under [audit] in kmsd.toml.");
+        .advice(format!(
+            "Add space, or lower keep_days or size_max_mib under {}",
+            region.how_to_set("[settings.audit]", "[audit]")
+        ));
     Some(problem)
 }
 

@@ -19,7 +19,7 @@ const HEADINGS: [&str; 12] = [
 pub(super) fn report(report: &Report) -> String {
     let mut lines = vec![table(&report.regions)];
     lines.extend(commits(&report.regions));
-    lines.extend(proofs(&report.regions));
+    lines.extend(protections(&report.regions));
     let table = lines.join("\n");
     if report.problems.is_empty() {
         return format!("{table}\n\nOK: no problems found.");
@@ -76,22 +76,51 @@ fn commits(regions: &[RegionSummary]) -> Vec<String> {
         .collect()
 }
 
-/// Says when each region last rehearsed a restore successfully.
-fn proofs(regions: &[RegionSummary]) -> Vec<String> {
-    let ages: Vec<String> = regions
-        .iter()
-        .filter_map(|region| {
-            Some(format!(
-                "{} {} ago",
-                region.region,
-                short_duration(region.restore_proof_age_s?)
-            ))
-        })
-        .collect();
-    if ages.is_empty() {
-        return Vec::new();
-    }
-    wrap(&format!("restore proved: {}", ages.join(", ")))
+/// One line for each protection. These are choices, not problems.
+fn protections(regions: &[RegionSummary]) -> Vec<String> {
+    let line = |title: &str, describe: fn(&RegionSummary) -> Option<String>| {
+        let values: Vec<_> = regions
+            .iter()
+            .filter_map(|region| Some((&region.region, describe(region)?)))
+            .collect();
+        let Some((_, first)) = values.first() else {
+            return Vec::new();
+        };
+        if regions.len() > 1 && values.iter().filter(|(_, value)| value == first).count() == regions.len() {
+            return wrap(&format!("{title}: {first}"));
+        }
+        let named: Vec<_> = values
+            .iter()
+            .map(|(region, value)| format!("{region} {value}"))
+            .collect();
+        wrap(&format!("{title}: {}", named.join(", ")))
+    };
+    [
+        line("backups", |region| {
+            region.backup.map(|_| {
+                if region.backup_required == Some(true) {
+                    "required"
+                } else {
+                    "not required"
+                }
+                .to_owned()
+            })
+        }),
+        line("restore proved", |region| {
+            Some(format!("{} ago", short_duration(region.restore_proof_age_s?)))
+        }),
+        line("root key seals", |region| {
+            Some(region.seal_providers.join("+")).filter(|text| !text.is_empty())
+        }),
+        line("approvals", |region| {
+            Some(if region.approvals? { "on" } else { "off" }.to_owned())
+        }),
+        line("audit records last", |region| {
+            let archive = if region.audit_archived? { " (archived)" } else { "" };
+            Some(format!("{}{archive}", short_duration(region.audit_retention_s?)))
+        }),
+    ]
+    .concat()
 }
 
 /// The cells of one region. Values that need attention are in upper case.
@@ -272,6 +301,8 @@ mod tests {
 REGION         UP  QUORUM DISK AUDIT FENCED SPLIT LAG BACKUP CERT CLOCK VERSION
 ap-southeast-1 1/1 yes    ok   ok    no     no    0s  2h     ?    ok    0.4.0
   commit 0123456789ab: ap-southeast-1
+  backups: ap-southeast-1 not required
+  approvals: ap-southeast-1 off
 
 OK: no problems found.";
         assert_eq!(report(&diagnose_node(None)), expected);

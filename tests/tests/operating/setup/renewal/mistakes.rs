@@ -95,3 +95,45 @@ async fn status_fails_while_files_would_prevent_a_restart() -> anyhow::Result<()
     site.scratch.passed();
     Ok(())
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn status_shows_the_protections_and_reports_no_running_or_removed_node_as_down() -> anyhow::Result<()> {
+    let mut site = Site::generate(&[3]).await?;
+    site.write_topology(
+        YEAR_S,
+        "settings.audit.size_max_mib = 64\nsettings.audit.keep_days = 36500",
+    )?;
+    site.run(&format!("{SETUP}\n{INSTALL}")).await?;
+    site.start_nodes()?;
+    site.run(APPLY).await?;
+    let status = site.retry("kmsctl status").await?;
+    for text in [
+        "backups: ap-south-1 not required",
+        "seals: ap-south-1 file",
+        "approvals: ap-south-1 off",
+        "[backup] in the topology",
+    ] {
+        assert!(status.contains(text), "{status}");
+    }
+    let report: Value = serde_json::from_str(&site.run("kmsctl status -o json").await?)?;
+    assert!(
+        matches!(
+            report["Regions"][0]["AuditRetentionS"].as_u64(),
+            Some(600..1_000_000_000)
+        ),
+        "{report}"
+    );
+
+    let tls = "machines/ap-south-1/node-3/tls";
+    site.run(&format!("cp {tls}/client-ca.pem {tls}/admin-ca.pem"))
+        .await?;
+    site.retry("kmsctl status > report; grep access_denied report && ! grep node_down report")
+        .await?;
+    site.stop("ap-south-1/node-3").await?;
+    site.retry("kmsctl status | grep node_down").await?;
+    site.retry("kmsctl region remove-node 3 -y").await?;
+    site.retry("kmsctl status > report; grep 2/2 report && ! grep node_down report")
+        .await?;
+    site.scratch.passed();
+    Ok(())
+}
