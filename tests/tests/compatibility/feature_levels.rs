@@ -45,6 +45,11 @@ async fn new_feature_level_needs_every_node_and_excludes_old_binaries() -> anyho
     }
     let too_old = format!("node 3 supports feature level {known} but not {next}");
     wait_for_refusal(&cluster, next, &too_old).await?;
+    let error = cluster
+        .kmsctl(&["region", "raise-feature-level", "-y"])
+        .unwrap_err()
+        .to_string();
+    assert!(error.contains("upgrade every node first"), "{error}");
     cluster.stop(&nodes[2])?;
     wait_for_refusal(&cluster, next, "node 3 did not report").await?;
     cluster.start(&nodes[2])?;

@@ -49,7 +49,7 @@ pub(crate) enum KeyStoresCommand {
         /// ID or name of the key store
         key_store: String,
         /// Do not ask for confirmation
-        #[arg(long)]
+        #[arg(long, short)]
         yes: bool,
     },
     /// Show what every node reports about the key stores and their HSMs or proxies

@@ -99,6 +99,9 @@ what the region writes afterwards. Without this command, the region raises the l
         /// Feature level to enable [default: the highest level that all nodes support]
         #[arg(long = "to", value_name = "LEVEL")]
         feature_level: Option<u32>,
+        /// Do not ask for confirmation at a terminal
+        #[arg(long, short)]
+        yes: bool,
     },
     /// Let a fenced (restored or rolled-back) region use its keys again
     Unfence(super::recovery::unfence::Unfence),
@@ -140,8 +143,8 @@ impl RegionCommand {
             Self::SetAddress { node } => nodes::set_address(session, node).await,
             Self::RemoveNode { node_id, yes } => nodes::remove(session, *node_id, *yes).await,
             Self::TransferLeader { target_node_id } => nodes::transfer_leader(session, *target_node_id).await,
-            Self::RaiseFeatureLevel { feature_level } => {
-                nodes::raise_feature_level(session, *feature_level).await
+            Self::RaiseFeatureLevel { feature_level, yes } => {
+                nodes::raise_feature_level(session, *feature_level, *yes).await
             }
             Self::Unfence(unfence) => unfence.run(session).await,
             Self::Snapshot => nodes::snapshot(session).await,

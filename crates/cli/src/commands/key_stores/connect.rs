@@ -36,7 +36,7 @@ pub(crate) struct Connect {
     #[arg(long)]
     no_wait: bool,
     /// Do not ask for confirmation
-    #[arg(long)]
+    #[arg(long, short)]
     yes: bool,
 }
 

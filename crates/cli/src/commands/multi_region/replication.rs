@@ -38,7 +38,7 @@ pub(crate) enum ReplicationCommand {
         /// Key ID or key ARN
         key: String,
         /// Do not ask for confirmation
-        #[arg(long)]
+        #[arg(long, short)]
         yes: bool,
     },
     /// Unlink this region's copy of a key; in the primary's region, this unlinks all copies
@@ -65,7 +65,7 @@ pub(crate) enum ReplicationCommand {
         #[arg(long)]
         although_it_answers: bool,
         /// Do not ask for confirmation
-        #[arg(long)]
+        #[arg(long, short)]
         yes: bool,
     },
     /// Re-create the replicas in a region that was lost and rebuilt; they start disabled

@@ -66,7 +66,7 @@ working and new keys wait. It needs a bucket, or a shared folder with backup.cre
         #[arg(value_parser = ["on", "off"])]
         setting: String,
         /// Do not ask for confirmation
-        #[arg(long)]
+        #[arg(long, short)]
         yes: bool,
     },
     /// Verify that a backup is complete and signed by its region

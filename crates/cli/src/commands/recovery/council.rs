@@ -43,7 +43,7 @@ pub(crate) enum CouncilCommand {
         #[arg(long, value_name = "APPROVAL", num_args = 0..=1, default_missing_value = "")]
         break_glass: Option<String>,
         /// Do not ask for confirmation (it is never asked for without a terminal)
-        #[arg(long)]
+        #[arg(long, short)]
         yes: bool,
     },
     /// Re-form the council after all its regions were restored from backups and paired again

@@ -77,7 +77,7 @@ pub(crate) struct Drill {
     #[arg(long)]
     move_accounts: bool,
     /// Do not ask for confirmation
-    #[arg(long)]
+    #[arg(long, short)]
     yes: bool,
 }
 

@@ -49,7 +49,7 @@ pub(crate) struct Discard {
     #[command(flatten)]
     selection: KeySelection,
     /// Do not ask for confirmation (there is no prompt without a terminal)
-    #[arg(long)]
+    #[arg(long, short)]
     yes: bool,
 }
 
@@ -65,7 +65,7 @@ pub(crate) struct GiveBack {
     /// Region that was lost and has returned
     region: String,
     /// Do not ask for confirmation
-    #[arg(long)]
+    #[arg(long, short)]
     yes: bool,
 }
 
@@ -82,7 +82,7 @@ pub(crate) struct Settle {
     #[arg(long, value_name = "REGION")]
     keep: String,
     /// Do not ask for confirmation
-    #[arg(long)]
+    #[arg(long, short)]
     yes: bool,
 }
 

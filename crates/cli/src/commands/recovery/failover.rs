@@ -106,7 +106,7 @@ pub(crate) struct Promote {
     #[arg(long)]
     keys: bool,
     /// Do not ask for confirmation
-    #[arg(long)]
+    #[arg(long, short)]
     yes: bool,
     #[arg(skip)]
     readmits: bool,
@@ -137,7 +137,7 @@ pub(crate) struct Readmit {
     #[arg(long)]
     again: bool,
     /// Do not ask for confirmation
-    #[arg(long)]
+    #[arg(long, short)]
     yes: bool,
 }
 

@@ -47,7 +47,7 @@ pub(crate) struct Refound {
     #[arg(long, value_name = "APPROVAL", num_args = 0..=1, default_missing_value = "")]
     break_glass: Option<String>,
     /// Do not ask for confirmation
-    #[arg(long)]
+    #[arg(long, short)]
     yes: bool,
 }
 

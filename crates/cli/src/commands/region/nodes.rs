@@ -14,7 +14,7 @@ use tonic::Code;
 use super::LONG_TIMEOUT;
 use super::{narrow, status};
 use crate::commands::audit::{self, copying::TrailCopy};
-use crate::confirm::confirm;
+use crate::confirm::{confirm, is_interactive};
 use crate::connection::Repeat;
 use crate::failure::Failure;
 use crate::session::{Session, TIMEOUT};
@@ -109,11 +109,29 @@ pub(super) async fn remove(session: &Session, node_id: u64, yes: bool) -> Result
 pub(super) async fn raise_feature_level(
     session: &Session,
     feature_level: Option<u32>,
+    yes: bool,
 ) -> Result<(), Failure> {
+    confirm(
+        "After this, the region's nodes cannot return to an older release.",
+        !is_interactive(yes),
+    )?;
     let request = RaiseFeatureLevelRequest { feature_level };
     let send = async |channel, request| AdminClient::new(channel).raise_feature_level(request).await;
     // The call is idempotent: raising to the current level changes nothing.
     let response = session.admin(TIMEOUT)?.call(Repeat::Safe, request, send).await?;
+    if feature_level.is_none() {
+        let nodes = status::query_all_nodes(session.admin(TIMEOUT)?).await;
+        let newest = nodes
+            .iter()
+            .filter_map(|(_, node)| node.as_ref().ok()?["NewestFeatureLevel"].as_u64())
+            .max();
+        if let Some(newest) = newest.filter(|newest| *newest > response.feature_level.into()) {
+            return Err(Failure::PartlyDone(format!(
+                "the region has feature level {}, because a node does not support level {newest}: upgrade every node first",
+                response.feature_level
+            )));
+        }
+    }
     output::print(session.format(), &message::of(&response), || {
         format!("the region has feature level {}", response.feature_level)
     })

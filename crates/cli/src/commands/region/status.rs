@@ -157,7 +157,7 @@ pub(super) async fn not_serving_reasons(session: &Session) -> Result<Option<Vec<
 
 /// Queries all nodes concurrently, so that one that hangs does not delay the others. The results keep the
 /// order of the configuration.
-async fn query_all_nodes(connection: Connection) -> Vec<(String, Result<Value, Failure>)> {
+pub(super) async fn query_all_nodes(connection: Connection) -> Vec<(String, Result<Value, Failure>)> {
     let queries = connection
         .split()
         .into_iter()

@@ -39,7 +39,7 @@ pub(super) struct Apply {
     #[arg(long, value_name = "TIME", default_value = "60s", value_parser = parse::duration)]
     wait: Duration,
     /// Add and remove nodes without asking for confirmation
-    #[arg(long)]
+    #[arg(long, short)]
     yes: bool,
 }
 

@@ -70,7 +70,7 @@ pub(crate) struct Adopt {
     #[arg(long)]
     dry_run: bool,
     /// Do not ask for confirmation
-    #[arg(long)]
+    #[arg(long, short)]
     yes: bool,
 }
 
