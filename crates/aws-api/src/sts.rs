@@ -15,11 +15,20 @@ pub(crate) const JSON: HeaderValue = HeaderValue::from_static("application/json"
 
 /// Whether the verifier of a presigned request asks for JSON, as aws-iam-authenticator does.
 pub(crate) fn accepts_json(parts: &Parts) -> bool {
-    Presigned::of(parts).is_some()
-        && parts
-            .headers
-            .get(ACCEPT)
-            .is_some_and(|accepted| *accepted == JSON)
+    is_from_kmsctl(parts)
+        || Presigned::of(parts).is_some()
+            && parts
+                .headers
+                .get(ACCEPT)
+                .is_some_and(|accepted| *accepted == JSON)
+}
+
+/// Whether the request asks for the JSON of the gRPC API instead of XML. No AWS client sends this media type.
+pub(crate) fn is_from_kmsctl(parts: &Parts) -> bool {
+    parts
+        .headers
+        .get(ACCEPT)
+        .is_some_and(|accepted| accepted == "application/vnd.concord+json")
 }
 
 /// Encodes the result of [`caller_identity`] as JSON.

@@ -187,6 +187,8 @@ pub(crate) enum Command {
     /// List the configured contexts (regions) and choose the default
     #[command(subcommand)]
     Context(ContextCommand),
+    /// Show the identities that the context uses, and check that the region accepts them
+    Whoami,
     /// Print the completion script for a shell
     Completions(Completions),
     /// Write manual pages for all commands

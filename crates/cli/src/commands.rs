@@ -17,6 +17,7 @@ pub(crate) mod region;
 pub(crate) mod seal;
 pub(crate) mod setup;
 pub(crate) mod status;
+mod whoami;
 pub(crate) mod xks;
 
 use crate::arguments::Command;
@@ -82,6 +83,7 @@ async fn dispatch(session: &Session, command: &Command) -> Result<(), Failure> {
         Command::AccessKeys(command) => command.run(session).await,
         Command::Replication(command) => command.run(session).await,
         Command::Profile(command) => command.run(session),
+        Command::Whoami => Box::pin(whoami::run(session)).await,
         Command::Context(command) => command.run(session),
         Command::Completions(command) => command.run(),
         Command::ManPages(command) => command.run(),

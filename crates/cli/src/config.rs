@@ -29,6 +29,8 @@ pub(crate) struct Context {
     /// `https://host:port` of the nodes' admin listeners; only for operators.
     #[serde(default)]
     pub(crate) admin_endpoints: Vec<String>,
+    /// The region for which requests are signed, if it is not the context's name.
+    pub(crate) region: Option<String>,
     /// The endpoint for AWS clients: `https://host:port`, or `http://host:port` on loopback.
     pub(crate) http_endpoint: Option<String>,
     /// PEM file: the CA that signed the certificate of `http_endpoint`. Not needed if AWS clients already

@@ -1,7 +1,9 @@
 //! Calls the nodes of one region over mutual TLS, and moves on to the next node when one is unavailable. All
 //! attempts of a call share one deadline and one request id, so that a change is applied at most once.
 
+mod aws_json;
 mod errors;
+mod signed;
 
 pub(crate) use errors::expiry_in_error;
 
@@ -10,16 +12,21 @@ use std::error::Error;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use kms_client::HttpError;
 use kms_proto::admin_access::APPROVAL_HEADER;
 use kms_setup::signer::TemporaryOperator;
 use tokio::sync::OnceCell;
 use tokio::time::{Instant, sleep, timeout};
+use tonic::body::Body;
 use tonic::metadata::AsciiMetadataValue;
-use tonic::transport::{Certificate, Channel, ClientTlsConfig, Endpoint, Identity};
+use tonic::transport::{Certificate, ClientTlsConfig, Endpoint, Identity};
 use tonic::{Code, Request, Response, Status, TimeoutExpired};
+use tower::ServiceExt;
+use tower::util::BoxCloneSyncService;
 use zeroize::Zeroizing;
 
 use self::errors::{chain, explain_tls_error, in_chain, is_certificate_error};
+use crate::config::Context;
 use crate::failure::Failure;
 
 /// The gRPC metadata key of the request id.
@@ -29,6 +36,9 @@ const FIRST_CONNECT_TIMEOUT: Duration = Duration::from_millis(1_500);
 /// The pause after a round over all nodes. It doubles with each round, up to `LONGEST_PAUSE`.
 const FIRST_PAUSE: Duration = Duration::from_millis(50);
 const LONGEST_PAUSE: Duration = Duration::from_millis(500);
+
+/// The transport of the gRPC clients: a connection with mutual TLS, or signed requests to the AWS API.
+pub(crate) type Channel = BoxCloneSyncService<hyper::Request<Body>, hyper::Response<Body>, Status>;
 
 /// Whether a call may be retried after a node may have received it but did not respond.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -127,6 +137,32 @@ impl Connection {
             key: label,
         };
         Self::with_tls(context, &[url], &tls, &files, timeout, None)
+    }
+
+    /// Like [`Self::new`], for the AWS API at `url` and the access key in the environment.
+    pub(crate) fn signed(
+        name: &str,
+        context: &Context,
+        url: &str,
+        timeout: Duration,
+        invocation_id: Option<String>,
+    ) -> Result<Self, Failure> {
+        let node = Node {
+            url: url.to_owned(),
+            channel: signed::SignedClient::channel(name, context, url, timeout)?.into(),
+            endpoint: Endpoint::from_shared(url.to_owned())
+                .map_err(|error| Failure::Usage(format!("{url}: {error}")))?,
+            server_ca: context.http_server_ca.clone().unwrap_or_default(),
+            certificate: PathBuf::new(),
+            certificate_refused: Cell::new(false),
+            approvals: Vec::new(),
+        };
+        Ok(Self {
+            context: name.to_owned(),
+            nodes: vec![node],
+            timeout,
+            invocation_id,
+        })
     }
 
     /// Uses `files` only in error messages.
@@ -353,7 +389,12 @@ impl Node {
         send: &impl AsyncFn(Channel, Request<Q>) -> Result<Response<R>, Status>,
     ) -> Result<R, Attempt> {
         let started = Instant::now();
-        let connecting = self.channel.get_or_try_init(|| self.endpoint.connect());
+        let connecting = self.channel.get_or_try_init(|| async {
+            let channel = self.endpoint.connect().await?;
+            Ok::<_, tonic::transport::Error>(Channel::new(
+                channel.map_err(|error| Status::from_error(error.into())),
+            ))
+        });
         let limit = share.min(connect_timeout);
         let channel = match timeout(limit, connecting).await {
             Ok(Ok(channel)) => channel.clone(),
@@ -419,6 +460,19 @@ impl Attempt {
         let Some(source) = status.source() else {
             return Self::ErrorResponse(status);
         };
+        let is_unsent = |error: &(dyn Error + 'static)| {
+            matches!(
+                error.downcast_ref(),
+                Some(HttpError::Unreachable(_) | HttpError::ConnectTimeout | HttpError::Tls(_))
+            )
+        };
+        if in_chain(source, is_unsent) {
+            let reason = chain(source);
+            return Self::NotSent {
+                certificate_refused: reason.contains("invalid peer certificate"),
+                reason,
+            };
+        }
         if in_chain(source, |error| error.is::<TimeoutExpired>()) {
             return Self::TimedOut;
         }

@@ -11,7 +11,7 @@ use prost_reflect::{DescriptorPool, DynamicMessage, FieldDescriptor, ReflectMess
 use serde_json::{Map, Value, json};
 
 /// The descriptors of both public APIs.
-static POOL: LazyLock<DescriptorPool> = LazyLock::new(|| {
+pub(crate) static POOL: LazyLock<DescriptorPool> = LazyLock::new(|| {
     let mut pool = DescriptorPool::new();
     for set in [
         kms_proto::kms::FILE_DESCRIPTOR_SET,
@@ -54,7 +54,7 @@ fn of_dynamic(message: &DynamicMessage) -> Value {
     Value::Object(members)
 }
 
-fn of_field(field: &Field) -> Value {
+pub(crate) fn of_field(field: &Field) -> Value {
     match field {
         Field::Bool(value) => json!(value),
         Field::I32(value) => json!(value),
@@ -87,7 +87,7 @@ fn of_time(message: &DynamicMessage) -> Option<Value> {
 }
 
 /// Returns the field's JSON name from `proto/` with its first letter in upper case, which is AWS's spelling.
-fn member_name(field: &FieldDescriptor) -> String {
+pub(crate) fn member_name(field: &FieldDescriptor) -> String {
     let mut letters = field.json_name().chars();
     let first = letters.next().map(|first| first.to_ascii_uppercase());
     first.into_iter().chain(letters).collect()
@@ -189,12 +189,15 @@ mod tests {
     /// Members that commands add to responses, or derive from them, before printing them.
     const OWN_MEMBERS: &[&str] = &[
         "Actions",
+        "Admin",
         "AdminEndpoints",
         "Behind",
         "Bytes",
         "CaFile",
+        "Caller",
         "CertificateFile",
         "ChangesLost",
+        "Context",
         "DaysLeft",
         "DecidedBy",
         "Endpoint",

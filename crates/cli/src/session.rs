@@ -129,9 +129,13 @@ impl Session {
         endpoint: Option<&String>,
     ) -> Result<Connection, Failure> {
         let (Some(certificate), Some(key)) = (&context.certificate, &context.key) else {
+            if let Some(url) = endpoint.or(context.http_endpoint.as_ref()) {
+                let timeout = self.options.timeout.unwrap_or(TIMEOUT);
+                return Connection::signed(name, context, url, timeout, self.options.invocation_id.clone());
+            }
             return Err(Failure::Usage(format!(
                 "context {name} has no caller certificate, which this command needs: set certificate and key \
-                 in kmsctl.toml"
+                 in kmsctl.toml, or http_endpoint to use an access key"
             )));
         };
         let files = TlsFiles {

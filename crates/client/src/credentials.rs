@@ -18,6 +18,28 @@ pub fn read_aws_credentials(path: &Path, profile: Option<&str>) -> Result<Creden
         .map_err(|problem| Error::File(format!("credentials file {} {problem}", path.display())))
 }
 
+/// Finds an access key as the AWS CLI does: in the variables, or else in a profile of the credentials file.
+///
+/// # Errors
+/// If the variables are incomplete, or the file has no usable profile.
+pub fn aws_credentials_from_environment() -> Result<Credentials> {
+    let variable = |name| std::env::var(name).ok().filter(|value| !value.is_empty());
+    match (variable("AWS_ACCESS_KEY_ID"), variable("AWS_SECRET_ACCESS_KEY")) {
+        (Some(id), Some(secret)) => Ok(Credentials::from_keys(id, secret, variable("AWS_SESSION_TOKEN"))),
+        (None, None) => {
+            let path = variable("AWS_SHARED_CREDENTIALS_FILE")
+                .unwrap_or_else(|| variable("HOME").unwrap_or_default() + "/.aws/credentials");
+            read_aws_credentials(
+                Path::new(&path),
+                Some(variable("AWS_PROFILE").as_deref().unwrap_or("default")),
+            )
+        }
+        _ => Err(Error::Invalid(
+            "set both AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or neither".to_owned(),
+        )),
+    }
+}
+
 /// Parses the file. It also accepts settings without a section, and shell assignments.
 fn parse(text: &str, profile: Option<&str>) -> Result<Credentials, String> {
     let mut section = "default";

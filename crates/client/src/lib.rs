@@ -13,17 +13,20 @@ mod endpoint;
 mod error;
 mod fingerprint;
 mod kms;
+mod signing;
 
 #[cfg(test)]
 mod tests;
 
 pub use authorities::Authorities;
+pub use aws_credential_types::Credentials;
 pub use client::{Client, PoolLimits, Response};
-pub use credentials::read_aws_credentials;
+pub use credentials::{aws_credentials_from_environment, read_aws_credentials};
 pub use endpoint::Endpoint;
 pub use error::{Error, HttpError, Result};
 pub use fingerprint::Fingerprint;
 pub use kms::{Encrypted, EncryptionContext, KmsClient, KmsSettings};
+pub use signing::signed_post;
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 

@@ -120,9 +120,12 @@ impl AwsApi {
             .service
             .handle(call, Ok(Form::new(parsed.parameters)), execute)
             .await?;
-        let xml = query::response(AwsService::Iam, &parsed.action, &output, request_id);
+        let body = match sts::is_from_kmsctl(signed.parts) {
+            true => output.to_json().to_string(),
+            false => query::response(AwsService::Iam, &parsed.action, &output, request_id),
+        };
         // Zeroize the response after sending, because it may contain the secret of a new access key.
-        Ok(Outcome::Local(SecretBuffer::from(xml).into()))
+        Ok(Outcome::Local(SecretBuffer::from(body).into()))
     }
 
     /// Audits a form that cannot be decoded, and returns the error for the caller.

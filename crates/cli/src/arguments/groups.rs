@@ -76,7 +76,7 @@ pub(super) const GROUPS: &[Group] = &[
     },
     Group {
         heading: "Local configuration",
-        commands: &["context", "profile", "completions", "man-pages"],
+        commands: &["context", "whoami", "profile", "completions", "man-pages"],
     },
 ];
 

@@ -2,16 +2,13 @@
 
 use super::{KmsSettings, QUOTED_CHARACTERS_MAX};
 use crate::{Authorities, Client, Endpoint, Error, HttpError, Result, read_aws_credentials};
-use aws_lc_rs::digest::{SHA256, digest};
-use aws_sigv4::http_request::{SignableBody, SignableRequest, SigningSettings, sign};
-use aws_sigv4::sign::v4::SigningParams;
 use aws_smithy_runtime_api::client::identity::Identity;
 use bytes::Bytes;
 use http::{Request, StatusCode, Uri};
 use kms_text::printable;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 use tokio::time::Instant;
 use zeroize::Zeroizing;
 
@@ -97,26 +94,8 @@ fn signed_request(
     serde_json::to_writer(&mut *body, input)?;
     let target = format!("TrentService.{operation}");
     let headers = [
-        ("host", url.authority().map_or("", |authority| authority.as_str())),
         ("content-type", "application/x-amz-json-1.1"),
         ("x-amz-target", target.as_str()),
     ];
-    // The signer logs what it is given at trace level, so it gets only the body's digest.
-    let body_digest =
-        SignableBody::Precomputed(base16ct::lower::encode_string(digest(&SHA256, &body).as_ref()));
-    let signable = SignableRequest::new("POST", url.to_string(), headers.into_iter(), body_digest)?;
-    let parameters = SigningParams::builder()
-        .identity(identity)
-        .region(region)
-        .name("kms")
-        .time(SystemTime::now())
-        .settings(SigningSettings::default())
-        .build()?;
-    let (signature, _) = sign(signable, &parameters.into())?.into_parts();
-
-    let mut request = Request::post("/");
-    for (name, value) in headers.into_iter().chain(signature.headers()) {
-        request = request.header(name, value);
-    }
-    Ok(request.body(Bytes::from_owner(body))?)
+    crate::signed_post(url, (region, "kms"), identity, &headers, Bytes::from_owner(body))
 }

@@ -1,6 +1,7 @@
 //! Renewal and expiry of certificates. The nodes run in `machines`, a copy of the output folder, so that they
 //! receive a renewal only through the admin API.
 
+mod access_keys;
 mod mistakes;
 mod people;
 mod revocation;

@@ -48,6 +48,16 @@ impl Connect {
         if store.restored_key_count() > 0 && store.connection_state == "DISCONNECTED" && !self.yes {
             confirm(&restore_warning(session, &store).await, false)?;
         }
+        // The AWS API does not say whether a key store was restored.
+        if session.context()?.1.certificate.is_none()
+            && store.cloud_hsm_cluster_id.is_some()
+            && store.connection_state == "DISCONNECTED"
+        {
+            confirm(
+                "If the key store came from a backup, connecting puts back the keys that were deleted since.",
+                self.yes,
+            )?;
+        }
         let request = ConnectCustomKeyStoreRequest {
             custom_key_store_id: id.clone(),
         };

@@ -41,7 +41,11 @@ impl ProfileCommand {
             config_out,
         } = self;
         let (name, context) = session.context()?;
-        let settings = settings(name, context, region.as_deref().unwrap_or(name))?;
+        let settings = settings(
+            name,
+            context,
+            region.as_deref().or(context.region.as_deref()).unwrap_or(name),
+        )?;
         let settings: Vec<(&str, &str)> = settings.iter().map(|(name, value)| (*name, &**value)).collect();
         let Some(path) = config_out else {
             return payload::write(None, text_of(Kind::Configuration, profile, &settings).as_bytes());

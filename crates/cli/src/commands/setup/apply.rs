@@ -20,7 +20,7 @@ use crate::parse;
 #[derive(Args, Debug)]
 #[command(after_help = "\
 The command does only what is missing, and is safe to interrupt and to run again. It uses the addresses in
-PLAN and the certificates in --out, not kmsctl.toml. It writes AWS profiles to OUT/aws.
+PLAN and the operator's key in --out or, if that is absent, in your kmsctl.toml. It writes AWS profiles to OUT/aws.
 
 It asks before it adds or removes nodes of an existing region. Without a terminal or --yes, it only warns.
 
@@ -47,13 +47,7 @@ impl Apply {
     pub(super) fn run(&self, options: &Options) -> Result<(), Failure> {
         let topology = Topology::read(&self.plan).map_err(usage)?;
         let out = absolute(&self.out)?;
-        let installation = Installation::open(
-            topology,
-            out,
-            self.operator.as_deref(),
-            self.wait,
-            options.approvals.clone(),
-        )?;
+        let installation = Installation::open(topology, out, self.operator.as_deref(), self.wait, options)?;
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
         let runtime = runtime.map_err(Failure::local("cannot start the runtime"))?;
         let mut report = Report::new(options.output, installation.topology.warnings());

@@ -1,9 +1,10 @@
 //! The inputs that all steps of `kmsctl setup apply` share: the topology, the output folder and the deadline.
 
 use std::fs::{File, TryLockError};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use kms_setup::certificates::CertificateFiles;
 use kms_setup::topology::{Listener, Node, Topology};
 use kms_setup::write::operator_folder;
 use tokio::time::{Instant, sleep};
@@ -12,6 +13,8 @@ use tonic::metadata::AsciiMetadataValue;
 use crate::connection::{Connection, TlsFiles};
 use crate::exit_code::ExitCode;
 use crate::failure::Failure;
+use crate::options::Options;
+use crate::session::Session;
 
 /// The pause before a step is tried again.
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);
@@ -39,6 +42,9 @@ pub(super) struct Installation {
     pub(super) out: PathBuf,
     /// The folder of the operator who runs the command.
     pub(super) operator: PathBuf,
+    /// The operator's `kmsctl.toml`.
+    pub(super) config: PathBuf,
+    credentials: CertificateFiles,
     /// The time limit of each step.
     pub(super) wait: Duration,
     /// The values of `--approval`.
@@ -54,7 +60,7 @@ impl Installation {
         out: PathBuf,
         operator: Option<&str>,
         wait: Duration,
-        approvals: Vec<AsciiMetadataValue>,
+        options: &Options,
     ) -> Result<Self, Failure> {
         if let Some(name) =
             operator.filter(|name| !topology.operators.iter().any(|known| known.as_str() == *name))
@@ -73,6 +79,7 @@ impl Installation {
                 missing.display()
             )));
         }
+        let (config, credentials) = credentials(&operator, options)?;
         let cannot_lock = || Failure::local(format!("cannot lock {}", out.display()));
         let path = out.join("apply.lock");
         let lock = File::create(path).map_err(cannot_lock())?;
@@ -88,7 +95,9 @@ impl Installation {
             out,
             operator,
             wait,
-            approvals,
+            config,
+            credentials,
+            approvals: options.approvals.clone(),
             _lock: lock,
         })
     }
@@ -103,8 +112,8 @@ impl Installation {
         let urls: Vec<String> = nodes.into_iter().map(|node| node.url(Listener::Admin)).collect();
         let files = TlsFiles {
             server_ca: &self.operator.join("admin-ca.pem"),
-            certificate: &self.operator.join("operator.pem"),
-            key: &self.operator.join("operator-key.pem"),
+            certificate: &self.credentials.certificate,
+            key: &self.credentials.key,
         };
         Ok(Connection::new(region, &urls, &files, timeout, None)?.with_approvals(&self.approvals))
     }
@@ -153,6 +162,32 @@ impl Installation {
             reasons.replace('\n', "\n  ")
         ))
     }
+}
+
+/// Returns the configuration and credentials in an operator's folder or, if that has no key, those of the user.
+fn credentials(folder: &Path, options: &Options) -> Result<(PathBuf, CertificateFiles), Failure> {
+    let shared = CertificateFiles::in_folder(folder, "operator");
+    if shared.key.exists() {
+        return Ok((folder.join("kmsctl.toml"), shared));
+    }
+    let own = Session::open(options.clone()).and_then(|session| {
+        let (name, context) = session.context()?;
+        let (certificate, key) = context
+            .admin_certificate
+            .clone()
+            .zip(context.admin_key.clone())
+            .ok_or_else(|| Failure::Usage(format!("context {name} has no operator credentials")))?;
+        Ok((
+            super::absolute(session.config_path())?,
+            CertificateFiles { certificate, key },
+        ))
+    });
+    own.map_err(|error| {
+        Failure::Usage(format!(
+            "{} does not exist, so pass your own kmsctl.toml with --config: {error}",
+            shared.key.display()
+        ))
+    })
 }
 
 /// Makes [`Installation::retry`] try again unless `condition` holds.

@@ -80,7 +80,7 @@ impl Report {
                 Format::Json => output::print_text(&output::json_text(&value)),
             };
         };
-        let config = installation.operator.join("kmsctl.toml");
+        let config = installation.config.clone();
         value["KmsctlConfig"] = json!(config.display().to_string());
         let mut text: String = self
             .warnings

@@ -159,7 +159,7 @@ pub(super) fn require_unsealed(installation: &Installation, statuses: &[NodeStat
         .map(|(node, _)| node.region.as_str())
         .collect();
     if !regions.is_empty() {
-        let config = shell_word(&installation.operator.join("kmsctl.toml"));
+        let config = shell_word(&installation.config);
         let commands = regions
             .iter()
             .map(|region| format!("\n  kmsctl --config {config} --context {region} seal unseal"));

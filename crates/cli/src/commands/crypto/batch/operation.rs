@@ -5,11 +5,10 @@ use kms_proto::kms::v1::{
     BatchDecryptItem, BatchDecryptRequest, BatchEncryptItem, BatchEncryptRequest, BatchGenerateDataKeyItem,
     BatchGenerateDataKeyRequest, BatchReEncryptItem, BatchReEncryptRequest,
 };
-use tonic::transport::Channel;
 use zeroize::Zeroizing;
 
 use super::entry::{Blobs, Item, LineError, Outcome};
-use crate::connection::{Connection, Repeat};
+use crate::connection::{Channel, Connection, Repeat};
 use crate::failure::Failure;
 
 /// The largest response of a batch operation.
