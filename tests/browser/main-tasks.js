@@ -99,7 +99,10 @@ await scenario(async ({ input, page, newPage, step, check, signIn, aws }) => {
     await typeInto(control(page, "Name of the application's user"), "orders-app");
     await check(page, "application");
     await press(button(page, "Give access"));
-    await see(page, "The policies allow orders-app");
+    for (const region of [US, EU])
+      await see(page, `The policies allow orders-app to use this key in ${region}`);
+    const policy = await aws.iam("GetUserPolicy", { UserName: "orders-app", PolicyName: `use-key-${id}` });
+    assert.match(decodeURIComponent(policy), /arn:aws:kms:\*:/, "later replicas are not covered");
     await check(page, "application-settings");
     const { settings, credentials } = await shownSettings(page);
     assert.equal(new URL(settings.AWS_ENDPOINT_URL_KMS).origin, new URL(page.url()).origin);

@@ -22,12 +22,14 @@ import { currentPolicyView, explain, statementIn } from "./reasons.js";
  * @param {readonly string[]} request.actions
  * @param {string} request.resource A key's id or ARN, another ARN, or `*`.
  * @param {readonly (readonly string[])[]} [request.context] Condition keys, each with its value.
+ * @param {string} [request.policy] The policy of a key in another region.
  * @returns {Promise<Decision[]>}
  */
-export async function simulate({ principal, actions, resource, context = [] }) {
-  const isKey = /^(arn:aws:kms:[^:]+:\d+:key\/)?[\w-]+$/.test(resource);
+export async function simulate({ principal, actions, resource, context = [], policy }) {
+  const isKey = !policy && /^(arn:aws:kms:[^:]+:\d+:key\/)?[\w-]+$/.test(resource);
   /** @type {Record<string, string>} */
   const input = { PolicySourceArn: principal, [isKey ? "KeyId" : "ResourceArns.member.1"]: resource };
+  if (policy) input.ResourcePolicy = policy;
   for (const [index, action] of actions.entries()) input[`ActionNames.member.${index + 1}`] = action;
   for (const [index, [key = "", value = ""]] of context.entries()) {
     const entry = `ContextEntries.member.${index + 1}`;
@@ -37,15 +39,15 @@ export async function simulate({ principal, actions, resource, context = [] }) {
   }
   return xmlList(await iam("SimulatePrincipalPolicy", input), "EvaluationResults").map((result) => {
     const allowed = xmlText(result, "EvalDecision") === "allowed";
-    const policy = xmlText(result, "MatchedStatements/member/SourcePolicyId");
-    const byPolicy = `the policy "${policy}" ${allowed ? "allows" : "explicitly denies"} it`;
+    const source = xmlText(result, "MatchedStatements/member/SourcePolicyId");
+    const byPolicy = `the policy "${source}" ${allowed ? "allows" : "explicitly denies"} it`;
     return {
       principal,
       action: xmlText(result, "EvalActionName"),
       resource: xmlText(result, "EvalResourceName"),
       allowed,
       reason:
-        xmlText(result, "DecidedBy") || (policy ? byPolicy : "the caller's IAM policies do not allow it"),
+        xmlText(result, "DecidedBy") || (source ? byPolicy : "the caller's IAM policies do not allow it"),
     };
   });
 }

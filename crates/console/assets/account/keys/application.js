@@ -1,4 +1,4 @@
-// The guided task that gives an application a user, a policy for one key, and an access key.
+// Gives an application a user, a policy for one key, and an access key.
 
 /** @import { Page } from "../../shared/router.js" */
 /** @import { Call, Key } from "./calls.js" */
@@ -18,7 +18,7 @@ import { chips, crumbsBelow, formPart, wideFact } from "./parts.js";
 import { Plan } from "./plan.js";
 import { review } from "./tabs/policy.js";
 
-/** The halves of each key usage, with the actions that each needs. @type {Record<string, RegExp>} */
+/** The actions of each half of a key usage. @type {Record<string, RegExp>} */
 const PARTIAL_USES = {
   "Encrypt only": /^(Encrypt|ReEncryptTo|GenerateDataKey)/,
   "Decrypt only": /^(Decrypt|ReEncryptFrom)/,
@@ -58,20 +58,20 @@ export async function applicationPage({ params, signal }) {
   if (key.error) throw key.error;
   const name = nameInput("User");
   const permissions = permissionChooser(key);
-  const others = otherRegionsOf(key);
   const everywhere = checkbox(
     "Include the key's copies in other regions",
     { checked: true },
-    `The application can then use the key in ${others.join(" or ")} while this region is down.`,
+    "The application can then use all copies, including later ones, while this region is down.",
   );
+  const isEverywhere = () => key.metadata?.MultiRegion && everywhere.input.checked;
   const inputs = formPart(
     field("Name of the application's user", name, { hint: NAME_HINT }),
     permissions.content,
-    others.length > 0 && everywhere,
+    key.metadata?.MultiRegion && everywhere,
   );
   const back = href(["keys", key.KeyId]);
   const send = changeSender();
-  /** The result of the latest step, which in the end is the access key. @type {Element | undefined} */
+  /** The result of the latest step. @type {Element | undefined} */
   let result;
   /** @type {(label: string, call: Call<Element>) => import("./plan.js").Step} */
   const step = (label, call) => ({
@@ -83,10 +83,7 @@ export async function applicationPage({ params, signal }) {
   });
   const plan = new Plan(() => {
     const UserName = name.value;
-    const Resource = [
-      key.arn,
-      ...(everywhere.input.checked ? others : []).map((region) => keyIn(key, region)),
-    ];
+    const Resource = [isEverywhere() ? keyIn(key, "*") : key.arn];
     const PolicyDocument = allowing({ Action: permissions.actions(), Resource });
     return [
       step("Create the user", iamCall("CreateUser", { UserName })),
@@ -115,7 +112,10 @@ export async function applicationPage({ params, signal }) {
         },
         settingsView(result, { KMS_KEY_ID: key.KeyId }),
       ),
-      card({ title: "Access check" }, accessCheck(key, name.value, permissions.actions())),
+      card(
+        { title: "Access check" },
+        accessCheck(key, name.value, permissions.actions(), isEverywhere() ? otherRegionsOf(key) : []),
+      ),
       h(
         "div",
         { class: "row" },
@@ -153,10 +153,10 @@ export async function applicationPage({ params, signal }) {
  * @param {Key} key
  * @param {string} name
  * @param {string[]} actions
+ * @param {string[]} others
  */
-function accessCheck(key, name, actions) {
-  const { account, region } = session();
-  const arn = `arn:aws:iam::${account}:user/${name}`;
+function accessCheck(key, name, actions, others) {
+  const arn = `arn:aws:iam::${session().account}:user/${name}`;
   const addToKeyPolicy = async () => {
     const policy = await policyOf(key.KeyId);
     const parsed = JSON.parse(policy);
@@ -164,8 +164,10 @@ function accessCheck(key, name, actions) {
     const next = JSON.stringify({ ...parsed, Statement: [parsed.Statement, added].flat() }, null, 2);
     if (await review(key, { policy }, next)) await view.reload();
   };
-  const view = load(async () => {
-    const decisions = await simulate({ principal: arn, actions, resource: key.arn });
+  const check = async (/** @type {string} */ region) => {
+    const resource = keyIn(key, region);
+    const policy = resource === key.arn ? "" : await policyOf(resource, region);
+    const decisions = await simulate({ principal: arn, actions, resource, policy });
     const denied = decisions.filter(({ allowed }) => !allowed);
     if (denied.length === 0) return notice("ok", `The policies allow ${name} to use this key in ${region}`);
     // Only an explicit denial names a statement.
@@ -176,10 +178,12 @@ function accessCheck(key, name, actions) {
         canAllow
           ? "The key policy does not allow these actions yet"
           : "The key policy denies these actions, at least without an encryption context",
+        `Region: ${region}`,
         chips(denied.map((row) => row.action)),
       ),
-      canAllow && h("div", {}, button("Add the user to the key policy", addToKeyPolicy)),
+      canAllow && !policy && h("div", {}, button("Add the user to the key policy", addToKeyPolicy)),
     ];
-  });
+  };
+  const view = load(async () => [session().region, ...others].map((region) => load(() => check(region))));
   return view;
 }
