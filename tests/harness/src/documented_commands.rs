@@ -5,9 +5,9 @@
 
 use crate::calls::SETTLED;
 use crate::cluster::Cluster;
+use crate::operators::{Person, access_key_file};
 use crate::wait::until;
 use anyhow::{Context, bail, ensure};
-use std::path::PathBuf;
 use std::process::Command;
 
 /// The placeholder for the code that the first operator of a break-glass command receives.
@@ -78,7 +78,7 @@ pub fn runbook_blocks(page: &str) -> anyhow::Result<Vec<Block<'_>>> {
 /// Runs all `sh` blocks of a section in the cluster's folder, and returns their standard output.
 ///
 /// - A command runs once, unless its block [is repeated](Block::is_repeated). It is confirmed if it asks.
-/// - A command with the word `APPROVAL` runs as the operator from `add_operator`, with the code that the
+/// - A command with the word `APPROVAL` runs as a second operator, with the code that the
 ///   previous command printed.
 /// - A `text` block after an `sh` block is its expected output. See [`check_output`].
 pub async fn run(cluster: &Cluster, page: &str, heading: &str) -> anyhow::Result<String> {
@@ -120,7 +120,12 @@ pub async fn run(cluster: &Cluster, page: &str, heading: &str) -> anyhow::Result
 }
 
 /// Runs one command. `earlier_output` is the output of the section's previous commands.
-fn run_line(cluster: &Cluster, line: &str, earlier_output: &str, expected: &str) -> anyhow::Result<String> {
+pub fn run_line(
+    cluster: &Cluster,
+    line: &str,
+    earlier_output: &str,
+    expected: &str,
+) -> anyhow::Result<String> {
     let words = split_words(line);
     let mut arguments = match words.split_first() {
         Some((&"kmsctl", arguments)) => arguments.to_vec(),
@@ -130,16 +135,18 @@ fn run_line(cluster: &Cluster, line: &str, earlier_output: &str, expected: &str)
         }
         _ => bail!("cannot run {line:?}: only kmsctl and kmsd are supported"),
     };
-    let mut config = cluster.kmsctl_config();
+    let mut command = Command::new(std::path::absolute(&cluster.binaries().kmsctl)?);
+    command.env("KMSCTL_CONFIG", cluster.kmsctl_config());
+    if access_key_file(cluster).exists() {
+        command = Person::new(cluster, "operator", "alice")?.command();
+    }
     if let Some(placeholder) = arguments.iter_mut().find(|word| **word == APPROVAL) {
         let after_flag = earlier_output.rsplit_once("--break-glass ");
         let code = after_flag.and_then(|(_, rest)| rest.split_whitespace().next());
         *placeholder = code.with_context(|| format!("no approval in:\n{earlier_output}"))?;
-        config = second_operator_config(cluster)?;
+        command = Person::new(cluster, "operator", "bob")?.command();
     }
     let exit_status = if expected.contains("FAILING") { FAILING } else { 0 };
-    let mut command = Command::new(std::path::absolute(&cluster.binaries().kmsctl)?);
-    command.env("KMSCTL_CONFIG", config);
     execute(cluster, command.args(arguments), exit_status)
 }
 
@@ -156,12 +163,31 @@ fn split_words(line: &str) -> Vec<&str> {
 }
 
 /// Runs a command, checks its exit status and returns its standard output. There is no terminal on which to
-/// type "yes", so a command that asks for confirmation is repeated with `--yes`.
+/// type "yes", so a command that asks for confirmation is repeated with `--yes`. A second operator gives any approval.
 fn execute(cluster: &Cluster, command: &mut Command, exit_status: i32) -> anyhow::Result<String> {
     command.current_dir(cluster.folder());
     let mut output = command.output()?;
-    if output.status.code() == Some(USAGE) && String::from_utf8_lossy(&output.stderr).contains("--yes") {
-        output = command.arg("--yes").output()?;
+    // A command may ask for the two in either order.
+    for _ in 0..2 {
+        let errors = String::from_utf8_lossy(&output.stderr);
+        let codes: Vec<_> = errors
+            .lines()
+            .filter_map(|line| line.trim().strip_prefix("kmsctl approve "))
+            .collect();
+        if !codes.is_empty() {
+            let approved = Person::new(cluster, "operator", "bob")?
+                .run(&format!("approve --yes {}", codes.join(" ")))?;
+            command.args(
+                approved
+                    .split_whitespace()
+                    .skip_while(|word| *word != "--approval"),
+            );
+        } else if output.status.code() == Some(USAGE) && errors.contains("--yes") {
+            command.arg("--yes");
+        } else {
+            break;
+        }
+        output = command.output()?;
     }
     let printed = String::from_utf8(output.stdout)?;
     ensure!(
@@ -171,16 +197,6 @@ fn execute(cluster: &Cluster, command: &mut Command, exit_status: i32) -> anyhow
         String::from_utf8_lossy(&output.stderr)
     );
     Ok(printed)
-}
-
-/// Writes a copy of the cluster's `kmsctl.toml` that uses the second operator's certificate.
-fn second_operator_config(cluster: &Cluster) -> anyhow::Result<PathBuf> {
-    let config = std::fs::read_to_string(cluster.kmsctl_config())?
-        .replace("/operator.pem", "/olga.pem")
-        .replace("/operator-key.pem", "/olga-key.pem");
-    let path = cluster.folder().join("kmsctl-second-operator.toml");
-    std::fs::write(&path, config)?;
-    Ok(path)
 }
 
 /// Returns the words that are the same in every run, in the singular. Numbers, times, ids and paths are not.

@@ -1,11 +1,15 @@
 //! Acts as further operators, viewers and auditors.
 
+use crate::aws_profiles::AwsCredentials;
+use crate::calls::SETTLED;
 use crate::certificates::{CertificateFiles, Subject};
 use crate::client::Credentials;
-use crate::cluster::{Cluster, Endpoint};
+use crate::cluster::{ACCOUNT, Cluster, Endpoint};
 use crate::names::NodeName;
+use crate::wait::until;
 use anyhow::Context;
 use serde_json::Value;
+use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
 use std::process::{Command, Output};
 use std::time::Duration;
@@ -26,10 +30,10 @@ impl<'a> Person<'a> {
             uri: format!("spiffe://{}/{role}/{name}", cluster.plan().cluster),
             valid_for: Duration::from_secs(86_400),
         };
-        let folder = cluster.folder().join("callers");
+        let folder = cluster.folder().join("people").join(name);
         cluster.authority("admin")?.issue(&folder, name, &subject)?;
         let text = std::fs::read_to_string(cluster.kmsctl_config())?
-            .replace("callers/operator", &format!("callers/{name}"));
+            .replace("callers/operator", &format!("people/{name}/{name}"));
         let lines: Vec<&str> = text
             .lines()
             .filter(|line| !line.contains("callers/administrator"))
@@ -52,10 +56,21 @@ impl<'a> Person<'a> {
         credentials.lazy_channel(&self.cluster.address(node, Endpoint::Admin))
     }
 
-    pub fn kmsctl(&self, line: &str) -> anyhow::Result<Output> {
-        Ok(Command::new(&self.cluster.binaries().kmsctl)
+    pub(crate) fn command(&self) -> Command {
+        let mut command = Command::new(&self.cluster.binaries().kmsctl);
+        command
             .env("KMSCTL_CONFIG", &self.config)
             .env_remove("KMSCTL_CONTEXT")
+            .env("AWS_SHARED_CREDENTIALS_FILE", access_key_file(self.cluster))
+            .env_remove("AWS_ACCESS_KEY_ID")
+            .env_remove("AWS_SECRET_ACCESS_KEY")
+            .env_remove("AWS_PROFILE");
+        command
+    }
+
+    pub fn kmsctl(&self, line: &str) -> anyhow::Result<Output> {
+        Ok(self
+            .command()
             .arg("--timeout=30s")
             .args(line.split_whitespace())
             .output()?)
@@ -89,6 +104,61 @@ pub fn require_approvals(cluster: &Cluster, node: &NodeName) -> anyhow::Result<(
         path,
         text.replace("[admin]\n", "[admin]\napprovals = true\n"),
     )?)
+}
+
+/// Restarts all nodes with approvals, which later nodes then also require. From now on, [documented
+/// commands](crate::documented_commands) run with operators' own folders and an access key, and get their approvals.
+pub async fn enable_approvals(cluster: &Cluster) -> anyhow::Result<()> {
+    enable_approvals_with(cluster, cluster.create_administrator(ACCOUNT).await?).await
+}
+
+/// Like [`enable_approvals`], with the given access key.
+pub async fn enable_approvals_with(cluster: &Cluster, credentials: AwsCredentials) -> anyhow::Result<()> {
+    let text = format!(
+        "[default]\naws_access_key_id = {}\naws_secret_access_key = {}\n",
+        credentials.access_key_id, credentials.secret_access_key
+    );
+    std::fs::write(access_key_file(cluster), text)?;
+    std::fs::set_permissions(access_key_file(cluster), PermissionsExt::from_mode(0o600))?;
+    cluster.kill_all(&cluster.nodes())?;
+    for node in cluster.nodes() {
+        require_approvals(cluster, &node)?;
+    }
+    cluster.start_all()?;
+    for region in cluster.regions() {
+        cluster.region_ready(region).await?;
+    }
+    until("the regions to reach each other", SETTLED, || async {
+        for region in cluster.regions() {
+            let peers = cluster
+                .status(&cluster.leader(region).await?)
+                .await?
+                .health
+                .unwrap_or_default()
+                .peers;
+            anyhow::ensure!(
+                peers
+                    .iter()
+                    .all(|peer| peer.problem.is_none() && peer.last_heard_ms.is_some()),
+                "{peers:?}"
+            );
+        }
+        Ok(())
+    })
+    .await
+}
+
+/// The operators' AWS credentials, which exist only after [`enable_approvals`].
+pub(crate) fn access_key_file(cluster: &Cluster) -> PathBuf {
+    cluster.folder().join("operators.credentials")
+}
+
+/// Makes a new node require approvals if [`enable_approvals`] was called.
+pub(crate) fn follow_approvals(cluster: &Cluster, node: &NodeName) -> anyhow::Result<()> {
+    match access_key_file(cluster).exists() {
+        true => require_approvals(cluster, node),
+        false => Ok(()),
+    }
 }
 
 /// Issues a certificate for the second operator that [`two_operators`] needs.
@@ -136,5 +206,6 @@ pub fn two_operators(cluster: &Cluster, region: &str, command: &[&str]) -> anyho
     let alone = run(&["--break-glass", approval]).unwrap_err().to_string();
     assert!(alone.contains("operator requested this approval"), "{alone}");
     become_operator(cluster, "olga")?;
-    run(&["--break-glass", approval])
+    let result = run(&["--break-glass", approval]);
+    become_operator(cluster, "operator").and(result)
 }

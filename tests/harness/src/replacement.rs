@@ -69,6 +69,7 @@ pub async fn start_new_node(cluster: &mut Cluster, region: &str) -> anyhow::Resu
     if crate::kmip::revocation_list(cluster).exists() {
         crate::kmip::enable(cluster, &newcomer)?;
     }
+    crate::operators::follow_approvals(cluster, &newcomer)?;
     start_node(cluster, &newcomer)?;
     until(
         &format!("{newcomer} to serve the admin API"),

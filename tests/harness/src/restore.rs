@@ -10,6 +10,7 @@ use std::process::Command;
 pub fn plan_first(cluster: &mut Cluster, region: &str) -> anyhow::Result<NodeName> {
     let old = cluster.nodes_of(region);
     let first = cluster.plan_node(region)?;
+    crate::operators::follow_approvals(cluster, &first)?;
     // Advertise only the new node to the peers.
     let config = cluster.node(&first).config();
     let text = std::fs::read_to_string(&config)?;

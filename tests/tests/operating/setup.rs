@@ -28,6 +28,25 @@ const WITHIN: Duration = Duration::from_secs(60);
 const HEADER: &str = "cluster = \"paper\"\naccount = \"111122223333\"\noperators = [\"alice\", \"bob\"]\n\
                       data_dir = \"data\"\nmode = \"development\"\n";
 
+/// Starts a script that runs as Alice. Once the folder `people` exists, the operators keep their keys only there, key
+/// commands use the first access key, and Bob gives every approval.
+const AS_ALICE: &str = r#"
+export KMSCTL_CONFIG=$PWD/prod/operators/alice/kmsctl.toml
+if [ -d people ]; then
+    export KMSCTL_CONFIG=$PWD/people/alice/kmsctl.toml AWS_SHARED_CREDENTIALS_FILE=$PWD/prod/aws/credentials
+    export AWS_PROFILE=$(sed -n 's/^\[\(.*\)\]$/\1/p' prod/aws/credentials 2> /dev/null | tail -1)
+    kmsctl() {
+        local status=0 errors codes approvals
+        cp -Rp prod/operators/* people && rm -f prod/operators/*/*-key.pem
+        { errors=$(command kmsctl "$@" 2>&1 >&3) || status=$?; } 3>&1
+        codes=$(sed -n 's/^ *kmsctl approve //p' <<< "$errors")
+        if [ -z "$codes" ]; then echo "$errors" >&2; return $status; fi
+        approvals=$(command kmsctl --config people/bob/kmsctl.toml approve -y $codes | grep -o -- '--approval [^ ]*') &&
+            kmsctl "$@" $approvals
+    }
+fi
+"#;
+
 pub(crate) fn kmsctl(programs: &Binaries, arguments: &[&str]) -> anyhow::Result<String> {
     let output = Command::new(&programs.kmsctl).args(arguments).output()?;
     let errors = String::from_utf8_lossy(&output.stderr);

@@ -8,7 +8,7 @@ use kms_harness::cluster::Cluster;
 use kms_harness::documented_commands::run;
 use kms_harness::failover::{LOST, SUCCESSOR, THIRD, primary, wait_until_unreachable};
 use kms_harness::ledger::{decrypt, within};
-use kms_harness::operators::add_operator;
+use kms_harness::operators::enable_approvals;
 use kms_harness::region_links::RegionLinks;
 use kms_harness::test_cluster::{THREE_REGIONS, TestCluster};
 use kms_harness::wait::until;
@@ -47,6 +47,7 @@ async fn bootstrap_empty_region(cluster: &Cluster) -> anyhow::Result<()> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn runbooks_fail_over_fail_back_abandon_and_recreate() -> anyhow::Result<()> {
     let cluster = TestCluster::start("page", &THREE_REGIONS, 1).await?;
+    enable_approvals(&cluster).await?;
     cluster.kmsctl(&["--context", LOST, "council", "form"])?;
     let key = create_key(&mut any_kms(&cluster, LOST)?, true).await?;
     for region in [SUCCESSOR, THIRD] {
@@ -106,7 +107,7 @@ async fn runbooks_fail_over_fail_back_abandon_and_recreate() -> anyhow::Result<(
 async fn runbooks_break_glass_and_resolve_the_split_brain() -> anyhow::Result<()> {
     let cluster = TestCluster::start("page-split", &[LOST, SUCCESSOR], 1).await?;
     let links = RegionLinks::between(&cluster).await?;
-    add_operator(&cluster)?;
+    enable_approvals(&cluster).await?;
     cluster.kmsctl(&["--context", LOST, "council", "form"])?;
     let key = create_key(&mut any_kms(&cluster, LOST)?, true).await?;
     until("the replica", SETTLED, || {

@@ -1,8 +1,10 @@
 //! Preparing for failover: creating replicas, linking keys, and running a drill.
 
 use kms_harness::calls::{SETTLED, any_kms, create_key, enabled, encrypt, replicate};
+use kms_harness::cluster::ACCOUNT;
 use kms_harness::documented_commands;
 use kms_harness::failover::{LOST, SUCCESSOR, THIRD, disaster, primary};
+use kms_harness::operators::enable_approvals_with;
 use kms_harness::region_links::RegionLinks;
 use kms_harness::summary::figure;
 use kms_harness::test_cluster::{THREE_REGIONS, TestCluster};
@@ -12,6 +14,16 @@ use kms_harness::wait::until;
 async fn linked_key_follows_its_primary_and_survives_a_drill() -> anyhow::Result<()> {
     let cluster = TestCluster::start("prepared", &THREE_REGIONS, 1).await?;
     let links = RegionLinks::between(&cluster).await?;
+    // The runbook asks for a region that is no account's home.
+    cluster.kmsctl(&["-c", THIRD, "accounts", "create", ACCOUNT, "--name", "first"])?;
+    let user = format!("arn:aws:iam::{ACCOUNT}:user/administrator");
+    enable_approvals_with(
+        &cluster,
+        cluster
+            .create_access_key(&cluster.nodes_of(THIRD)[0], user)
+            .await?,
+    )
+    .await?;
     let kmsctl_in = |region: &str, words: &[&str]| cluster.kmsctl(&[&["--context", region], words].concat());
     let refused = |region: &str, words: &[&str], why: &str| {
         let message = kmsctl_in(region, words).unwrap_err().to_string();
@@ -47,11 +59,11 @@ async fn linked_key_follows_its_primary_and_survives_a_drill() -> anyhow::Result
     let other = create_key(&mut any_kms(&cluster, THIRD)?, false).await?;
     kmsctl_in(LOST, &["aliases", "create", "alias/orders", &key])?;
     kmsctl_in(THIRD, &["aliases", "create", "alias/orders", &other])?;
-    refused(
-        SUCCESSOR,
-        &["replication", "link", &key, "--yes"],
-        "is a replica in this region",
-    );
+    let line = format!("kmsctl -c {SUCCESSOR} replication link {key}");
+    let error = documented_commands::run_line(&cluster, &line, "", "")
+        .unwrap_err()
+        .to_string();
+    assert!(error.contains("is a replica in this region"), "{error}");
 
     let page = include_str!("../../../docs/runbooks/prepare.md").replace("KEY_ID", &key);
     documented_commands::run(&cluster, &page, "## 1. Check the council").await?;

@@ -1,14 +1,18 @@
-//! The runbooks for a lost quorum, a lost node and a leaked credential work as printed.
+//! The runbooks for a lost quorum, node or replica, and for a leaked credential, work as printed.
 
 use crate::recovery::backups::revocations::{may_list, new_caller};
 use kms_harness::audit::wait_until_node_2_is_witnessed;
-use kms_harness::calls::{create_key, encrypt, reported};
+use kms_harness::calls::{SETTLED, any_kms, create_key, enabled, encrypt, replicate, reported};
 use kms_harness::cluster::ACCOUNT;
 use kms_harness::documented_commands::run;
+use kms_harness::failover::wait_until_unreachable;
 use kms_harness::ledger::decrypt;
+use kms_harness::operators::enable_approvals;
 use kms_harness::replacement::start_new_node;
 use kms_harness::restore::raft_address;
 use kms_harness::test_cluster::{THREE_REGIONS, TestCluster};
+use kms_harness::wait::until;
+use kms_proto::kms::v1::RotateKeyOnDemandRequest;
 
 const REGION: &str = "us-east-1";
 
@@ -20,6 +24,7 @@ const LEAKED_CREDENTIAL: &str = include_str!("../../../docs/runbooks/leaked-cred
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn runbooks_regain_the_quorum_and_replace_a_node() -> anyhow::Result<()> {
     let mut cluster = TestCluster::start("page-node", &[REGION], 3).await?;
+    enable_approvals(&cluster).await?;
     let nodes = cluster.nodes_of(REGION);
     let mut kms = cluster.kms(&nodes[1])?;
     let key = create_key(&mut kms, false).await?;
@@ -51,6 +56,7 @@ async fn runbook_revokes_a_leaked_access_key_in_every_region() -> anyhow::Result
     let cluster = TestCluster::start("page-leak", &THREE_REGIONS, 1).await?;
     cluster.create_administrator(ACCOUNT).await?;
     let leaked = new_caller(&cluster, "app").await?;
+    enable_approvals(&cluster).await?;
     let page = LEAKED_CREDENTIAL.replace("AKIAIOSFODNN7EXAMPLE", &leaked.access_key_id);
 
     run(&cluster, &page, "## 1. Block the key in every region").await?;
@@ -68,6 +74,40 @@ async fn runbook_revokes_a_leaked_access_key_in_every_region() -> anyhow::Result
     run(&cluster, &page, "## Verify").await?;
     run(&cluster, &page, "## Undo").await?;
     assert!(!may_list(&cluster, REGION, &leaked).await?, "a deleted key works");
+    cluster.passed();
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn runbook_completes_a_rotation_without_a_lost_replica() -> anyhow::Result<()> {
+    let (page, primary) = (
+        include_str!("../../../docs/runbooks/lost-replica.md"),
+        "eu-west-1",
+    );
+    let cluster = TestCluster::start("page-replica", &THREE_REGIONS, 1).await?;
+    enable_approvals(&cluster).await?;
+    let key = create_key(&mut any_kms(&cluster, primary)?, true).await?;
+    for region in THREE_REGIONS.into_iter().filter(|region| *region != primary) {
+        replicate(&cluster, primary, region, &key).await?;
+        enabled(&cluster, region, &key).await?;
+    }
+    cluster.kill_all(&cluster.nodes_of(REGION))?;
+    any_kms(&cluster, primary)?
+        .rotate_key_on_demand(RotateKeyOnDemandRequest { key_id: key })
+        .await?;
+    assert!(
+        run(&cluster, page, "## 1. Find the replica")
+            .await?
+            .contains("pending")
+    );
+    wait_until_unreachable(&cluster).await?;
+    run(&cluster, page, "## 2. Exclude or abandon it").await?;
+    until("the rotation", SETTLED, || async {
+        let status = run(&cluster, page, "## 1. Find the replica").await?;
+        anyhow::ensure!(!status.contains("pending"), "{status}");
+        Ok(())
+    })
+    .await?;
     cluster.passed();
     Ok(())
 }

@@ -2,9 +2,10 @@
 
 use kms_harness::calls::SETTLED;
 use kms_harness::cluster::Cluster;
-use kms_harness::documented_commands::run;
+use kms_harness::documented_commands::{run, run_line};
 use kms_harness::files::write_private;
 use kms_harness::names::NodeName;
+use kms_harness::operators::enable_approvals;
 use kms_harness::restore::raft_address;
 use kms_harness::seals::{
     REGION, Witness, add_pkcs11, add_shamir, assert_fails, configure, pkcs11_entry, problems, remove,
@@ -33,6 +34,7 @@ async fn region_recovers_from_a_wiped_token_with_shares() -> anyhow::Result<()> 
     hanging_token_delays_no_other_seal(&cluster, &nodes[2], &old).await?;
     remove(&cluster, REGION, "file")?;
     node_unseals_when_its_token_returns(&cluster, &nodes[2], &old).await?;
+    enable_approvals(&cluster).await?;
     witness.check(&cluster).await?;
 
     let wiping = async {
@@ -43,7 +45,7 @@ async fn region_recovers_from_a_wiped_token_with_shares() -> anyhow::Result<()> 
     witness.under_load(&cluster, wiping).await?;
     // The shares are now the last seal that opens.
     assert_fails(
-        remove(&cluster, REGION, "recovery"),
+        run_line(&cluster, "kmsctl seal remove recovery", "", ""),
         &["Seal \"hsm-a\" does not open"],
     );
 

@@ -7,7 +7,7 @@ mod people;
 mod revocation;
 
 use super::manual::code_blocks;
-use super::{HEADER, Nodes, WITHIN};
+use super::{AS_ALICE, HEADER, Nodes, WITHIN};
 use anyhow::{Context, bail, ensure};
 use kms_harness::certificates::Certificate;
 use kms_harness::client::{Credentials, within};
@@ -65,6 +65,15 @@ impl Site {
         Ok(site)
     }
 
+    /// Generates a site with approvals.
+    async fn with_approvals(sizes: &[u16]) -> anyhow::Result<Self> {
+        let site = Self::generate(sizes).await?;
+        fs::create_dir(site.path("people"))?;
+        site.write_topology(YEAR_S, "")?;
+        site.run(&format!("{SETUP}\n{INSTALL}")).await?;
+        Ok(site)
+    }
+
     fn start_nodes(&mut self) -> anyhow::Result<()> {
         let machines = self.path("machines");
         self.nodes.start_all(&binaries()?, &machines)
@@ -84,6 +93,9 @@ impl Site {
              settings.limits.certificate_reload_s = 1\n{fields}\n",
             f64::from(lifetime_s) / 86_400.0
         );
+        if self.path("people").exists() {
+            text += "approvals = true\n";
+        }
         for (index, (region, size)) in (0..).zip(REGIONS.iter().zip(&self.sizes)) {
             for id in 1..=*size {
                 text += &format!(
@@ -96,7 +108,7 @@ impl Site {
     }
 
     async fn run(&self, script: &str) -> anyhow::Result<String> {
-        let script = format!("export KMSCTL_CONFIG=$PWD/prod/operators/alice/kmsctl.toml\n{script}");
+        let script = format!("{AS_ALICE}{script}");
         Box::pin(shell(self.scratch.path(), &script)).await
     }
 
@@ -189,13 +201,15 @@ impl Site {
                 .replace("node-1", "$node")
                 .replace("/etc/concord", "machines/${node#prod/}")
                 .replace("chown -R kmsd:", "test -d")
-                .replace("systemctl restart kmsd", "");
+                .replace("systemctl", "true");
             self.run(&format!("for node in prod/*/node-*; do\n{on_node}done"))
                 .await?;
-            if text.contains("systemctl restart") {
-                for (region, size) in REGIONS.iter().zip(&self.sizes) {
-                    for id in 1..=*size {
-                        self.restart(&format!("{region}/node-{id}")).await?;
+            for (region, size) in REGIONS.iter().zip(&self.sizes) {
+                for node in (1..=*size).map(|id| format!("{region}/node-{id}")) {
+                    if text.contains("systemctl restart") {
+                        self.restart(&node).await?;
+                    } else if text.contains("systemctl reload") {
+                        self.node(&node).signal(Signal::SIGHUP)?;
                     }
                 }
             }
@@ -205,6 +219,17 @@ impl Site {
 
     /// Generates and decrypts a data key on a new connection, without any retry.
     async fn use_key(&self, region: u16, node: u16, key: &str) -> anyhow::Result<()> {
+        if self.path("people").exists() {
+            let kmsctl = format!(
+                "kmsctl -c {} --endpoint https://localhost:{}",
+                REGIONS[usize::from(region)],
+                self.port_base(region, node) + 6
+            );
+            let script = format!(
+                r#"echo '{{"Plaintext": "aGk="}}' | {kmsctl} batch encrypt {key} > batch; {kmsctl} batch decrypt < batch | grep aGk="#
+            );
+            return self.run(&script).await.map(drop);
+        }
         let [certificate, private_key, ca] = ["caller", "caller-key", "client-ca"]
             .map(|name| self.path(&format!("prod/operators/alice/{name}.pem")));
         let credentials = Credentials {
@@ -344,7 +369,7 @@ async fn three_renewals_and_a_restart_fail_no_call() -> anyhow::Result<()> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn expired_installation_recovers_by_the_runbook() -> anyhow::Result<()> {
     let sizes = if long() { vec![3, 3, 3] } else { vec![2, 1] };
-    let mut site = Site::generate(&sizes).await?;
+    let mut site = Site::with_approvals(&sizes).await?;
     site.start_nodes()?;
     site.run(APPLY).await?;
     let key = site.replicate_key().await?;

@@ -1,7 +1,7 @@
 //! Runs the runbooks for a lost node and a new region as printed. The nodes run in their generated folders, on
 //! loopback, which takes the place of the `console` blocks.
 
-use super::{HEADER, Nodes, WITHIN};
+use super::{AS_ALICE, HEADER, Nodes, WITHIN};
 use anyhow::{Context, ensure};
 use kms_harness::continuous_backup::toggle_mount;
 use kms_harness::documented_commands::{check_output, runbook_blocks};
@@ -19,6 +19,7 @@ const LOST_NODE: &str = include_str!("../../../../docs/runbooks/lost-node.md");
 
 const SETUP: &str = "kmsctl setup topology.toml --out prod";
 const APPLY: &str = "kmsctl setup apply topology.toml --out prod";
+const APPROVALS: &str = "approvals = true\n";
 const ONE_NODE: &str = "[regions.us-east-1]\n1 = \"us-1.example.com\"\n";
 
 struct Site {
@@ -55,7 +56,7 @@ impl Site {
     }
 
     async fn run(&self, script: &str) -> anyhow::Result<String> {
-        let script = format!("export KMSCTL_CONFIG=$PWD/prod/operators/alice/kmsctl.toml\n{script}");
+        let script = format!("{AS_ALICE}{script}");
         shell(self.scratch.path(), &script).await
     }
 
@@ -97,14 +98,15 @@ impl Site {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn lost_node_is_replaced_in_five_steps() -> anyhow::Result<()> {
     let mut site = Site::start(&format!(
-        "{ONE_NODE}2 = 'us-2.example.com'\n3 = 'us-3.example.com'\n"
+        "{APPROVALS}{ONE_NODE}2 = 'us-2.example.com'\n3 = 'us-3.example.com'\n"
     ))
     .await?;
+    site.run("mkdir people").await?;
     site.run(APPLY).await?;
     // A trail counts as lost only if another node has witnessed it.
     let create = format!(
         "kmsctl --endpoint https://localhost:{} keys create",
-        site.ports.base() + 21
+        site.ports.base() + 26
     );
     site.retry(&create).await?;
     site.retry(r#"grep -q '"seen":.*"node":2' prod/us-east-1/node-1/data/audit/*.jsonl"#)
@@ -116,7 +118,7 @@ async fn lost_node_is_replaced_in_five_steps() -> anyhow::Result<()> {
     lost.wait_gone(WITHIN)?;
     fs::remove_dir_all(&lost.folder)?;
 
-    site.follow(LOST_NODE, "").await?;
+    site.follow(LOST_NODE, APPROVALS).await?;
     site.retry("kmsctl status | grep 3/3").await?;
     let again = site.run(&format!("{APPLY} --yes")).await?;
     assert!(!again.contains("done  "), "{again}");
@@ -158,9 +160,10 @@ async fn running_leader_is_retired_only_after_confirmation() -> anyhow::Result<(
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn region_is_added_in_five_steps_without_other_root_keys() -> anyhow::Result<()> {
     let kept = format!(
-        "settings.limits.certificate_reload_s = 1\nendpoints.us-east-1.host = 'kms.test'\n{ONE_NODE}"
+        "{APPROVALS}settings.limits.certificate_reload_s = 1\nendpoints.us-east-1.host = 'kms.test'\n{ONE_NODE}"
     );
     let mut site = Site::start(&kept).await?;
+    site.run("mkdir people").await?;
     site.run(&format!("{APPLY}\nrm prod/us-east-1/root.key")).await?;
     site.follow(ADD_REGION, &kept).await?;
     site.retry("kmsctl -c sa-east-1 keys create").await?;

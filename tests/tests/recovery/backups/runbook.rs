@@ -4,6 +4,7 @@ use super::{LOST, runbook_for};
 use kms_harness::calls::{any_kms, create_key, encrypt};
 use kms_harness::documented_commands::run;
 use kms_harness::ledger::decrypt;
+use kms_harness::operators::enable_approvals;
 use kms_harness::replacement::start_new_node;
 use kms_harness::restore::{plan_first, raft_address};
 use kms_harness::test_cluster::TestCluster;
@@ -13,6 +14,7 @@ const BACKUPS: &str = include_str!("../../../../docs/operations/backups.md");
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn runbook_restores_a_single_region_from_a_backup() -> anyhow::Result<()> {
     let mut cluster = TestCluster::start("page-restore", &[LOST], 3).await?;
+    enable_approvals(&cluster).await?;
     let mut kms = any_kms(&cluster, LOST)?;
     let key = create_key(&mut kms, false).await?;
     let ciphertext = encrypt(&mut kms, &key, b"kept").await?;

@@ -1,13 +1,15 @@
 //! Restores in which no majority of the council is left to readmit the restored regions.
 
 use super::*;
-use kms_harness::operators::{add_operator, two_operators};
+use kms_harness::documented_commands::run_line;
+use kms_harness::operators::{add_operator, enable_approvals, two_operators};
 
 const ALL_REGIONS_RUNBOOK: &str = include_str!("../../../../docs/runbooks/all-regions-lost.md");
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn two_operators_restore_regions_without_a_majority() -> anyhow::Result<()> {
     let mut cluster = TestCluster::start("few", &[LOST, OTHER], 1).await?;
+    enable_approvals(&cluster).await?;
     add_operator(&cluster)?;
     cluster.kmsctl(&["--context", LOST, "council", "form"])?;
     let mut kms = any_kms(&cluster, LOST)?;
@@ -31,11 +33,7 @@ async fn two_operators_restore_regions_without_a_majority() -> anyhow::Result<()
     // One of two regions is not a majority.
     cluster.kill_all(&cluster.nodes_of(LOST))?;
     restore(&mut cluster, LOST, ["--from", &file]).await?;
-    json(
-        &cluster,
-        OTHER,
-        &["region", "pair", "--with", LOST, "--mutual", "--yes"],
-    )?;
+    pair(&cluster, OTHER, LOST)?;
     let rejected = cluster.kmsctl(&["--context", OTHER, "disaster", "readmit", LOST, "--yes"]);
     assert!(rejected.unwrap_err().to_string().contains("not a majority"));
     run(&cluster, RUNBOOK, "### Two regions").await?;
@@ -68,13 +66,21 @@ async fn two_operators_restore_regions_without_a_majority() -> anyhow::Result<()
     Ok(())
 }
 
+fn pair(cluster: &Cluster, region: &str, other: &str) -> anyhow::Result<String> {
+    run_line(
+        cluster,
+        &format!("kmsctl -c {region} region pair --with {other} --mutual"),
+        "",
+        "",
+    )
+}
+
 /// Pairs the restored regions, re-forms the council with two operators, and waits until no region is fenced.
 /// `more` is appended to `council refound`.
 async fn refound(cluster: &Cluster, regions: &[&str], more: &[&str]) -> anyhow::Result<()> {
     for (place, region) in regions.iter().enumerate() {
         for other in &regions[place + 1..] {
-            let pair = ["region", "pair", "--with", other, "--mutual", "--yes"];
-            json(cluster, region, &pair)?;
+            pair(cluster, region, other)?;
         }
     }
     let (first, last) = (regions[0], regions[regions.len() - 1]);
@@ -111,6 +117,7 @@ async fn refound(cluster: &Cluster, regions: &[&str], more: &[&str]) -> anyhow::
 #[ignore = "long tier"]
 async fn council_is_reformed_after_all_regions_are_restored() -> anyhow::Result<()> {
     let mut cluster = TestCluster::start("all", &THREE_REGIONS, 1).await?;
+    enable_approvals(&cluster).await?;
     add_operator(&cluster)?;
     cluster.kmsctl(&["--context", LOST, "council", "form"])?;
     let mut kms = any_kms(&cluster, LOST)?;

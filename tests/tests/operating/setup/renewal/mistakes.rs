@@ -50,7 +50,7 @@ async fn renewal_reports_an_expiring_ca_and_does_not_outlast_it() -> anyhow::Res
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn lost_ca_keys_are_replaced_by_the_runbook() -> anyhow::Result<()> {
-    let mut site = Site::generate(&[2, 1]).await?;
+    let mut site = Site::with_approvals(&[2, 1]).await?;
     site.start_nodes()?;
     site.run(&format!(
         "{APPLY}\nkmsctl certificates revoke topology.toml --out prod vera -y\nrm prod/authorities/*-key.pem"
@@ -64,8 +64,8 @@ async fn lost_ca_keys_are_replaced_by_the_runbook() -> anyhow::Result<()> {
     .await?;
     assert!(!site.path("prod/ap-south-1/root.key").exists());
     until("the old key to work", WITHIN, || site.use_key(0, 2, &key)).await?;
-    site.replicate_key().await?;
-    site.fails("cp prod/operators/bob/*-ca.pem old/operators/bob\nkmsctl --config old/operators/bob/kmsctl.toml status", &["access_denied"]).await?;
+    until("replication to resume", WITHIN, || Box::pin(site.replicate_key())).await?;
+    site.fails("cp prod/operators/bob/*-ca.pem machines/operators/bob\nkmsctl --config machines/operators/bob/kmsctl.toml status", &["access_denied"]).await?;
     site.scratch.passed();
     Ok(())
 }
