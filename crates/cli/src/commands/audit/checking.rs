@@ -102,6 +102,7 @@ pub(super) async fn acknowledge_loss(
         }
     }
     let connection = session.admin(TIMEOUT)?;
+    let mut unapproved = Vec::new();
     for node in nodes {
         let request = AcknowledgeAuditTrailLossRequest {
             node_id: *node,
@@ -112,7 +113,13 @@ pub(super) async fn acknowledge_loss(
                 .acknowledge_audit_trail_loss(request)
                 .await
         };
-        connection.call(Repeat::Safe, request, send).await?;
+        match connection.call(Repeat::Safe, request, send).await {
+            Err(Failure::ApprovalRequired(requests)) => unapproved.extend(requests),
+            result => result.map(drop)?,
+        }
+    }
+    if !unapproved.is_empty() {
+        return Err(Failure::ApprovalRequired(unapproved));
     }
     output::done(session.format(), "the loss is acknowledged")
 }
