@@ -1,12 +1,10 @@
 //! An upgraded region shares KMIP objects with one that still runs release 0.4.0.
 
 use super::{EAST, WEST, released_binary, restart_with_binary, unpack};
-use kms_harness::calls::SETTLED;
 use kms_harness::cluster::ACCOUNT;
 use kms_harness::kmip::{Client, add_client, enable, wait_for_coverage};
 use kms_harness::names::NodeName;
 use kms_harness::test_cluster::TestCluster;
-use kms_harness::wait::until;
 use kms_kmip::KmipOperation::Activate;
 use kms_kmip::requests::{import, name, on, register_key};
 
@@ -32,10 +30,8 @@ async fn objects_are_shared_with_release_2e288734_and_survive_an_outage_after_it
         &mut Client::connect(&cluster, &east, &files).await?,
         &mut Client::connect(&cluster, &west, &files).await?,
     );
-    until("the user to arrive", SETTLED, || async {
-        Client::connect(&cluster, &west, &files).await?.locate(&[]).await
-    })
-    .await?;
+    // Until a heartbeat shows the peer's feature level, a new name fails with a retryable error.
+    wait_for_coverage(&cluster).await?;
 
     let ids = [
         released.add(register_key(&[1; 32], &[name("old")])).await?,
