@@ -217,3 +217,6 @@ pub const KMIP_QUORUM_LEVEL: u32 = 13;
 
 /// The state holds certificate revocation lists.
 pub const REVOCATION_LISTS_LEVEL: u32 = 13;
+
+/// A tombstone remembers earlier incarnations of its copy, and passes on a handover that other copies may have missed.
+pub const TOMBSTONE_HISTORY_LEVEL: u32 = 13;

@@ -12,6 +12,7 @@ pub(crate) mod failover;
 pub(crate) mod fence;
 pub(crate) mod homes;
 pub(crate) mod lost_materials;
+pub(crate) mod missed_handover;
 pub mod partners;
 mod restore;
 mod restored_access;

@@ -4,6 +4,7 @@ use kms_domain::feature_level::{
     ABANDONMENT_LEVEL, BREAK_GLASS_LEVEL, CONTINUOUS_BACKUP_LEVEL, IAM_LEVEL, KMIP_DEVICES_LEVEL,
     KMIP_QUORUM_LEVEL, LOSS_LEVEL, LOST_COPIES_LEVEL, PUBLISHED_ENDPOINTS_LEVEL, READMISSION_LEVEL,
     REFORM_COUNCIL_LEVEL, REVOCATION_LISTS_LEVEL, SHARED_REVOCATIONS_LEVEL, STORE_IDENTITY_LEVEL,
+    TOMBSTONE_HISTORY_LEVEL,
 };
 use kms_domain::model::command;
 use kms_domain::model::command::{NewMaterial, RotateKey, SetAlias};
@@ -121,6 +122,7 @@ fn level_of_row(row: &Row) -> u32 {
         Row::Block(block) if block.all_regions => SHARED_REVOCATIONS_LEVEL,
         Row::PeerBlock(copy) if copy.is_lifted || copy.block.all_regions => SHARED_REVOCATIONS_LEVEL,
         Row::Key(key) => key.kmip_object().map_or(0, KmipObject::feature_level),
+        Row::Tombstone(row) if !row.earlier.is_empty() => TOMBSTONE_HISTORY_LEVEL,
         Row::RevocationList(_) => REVOCATION_LISTS_LEVEL,
         Row::KmipRegion(_) => KMIP_QUORUM_LEVEL,
         Row::IamResource(row) if !row.kmip_devices.is_empty() => KMIP_DEVICES_LEVEL,

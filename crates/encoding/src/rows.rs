@@ -71,7 +71,7 @@ messages! {
     Imported => Imported { commitment, expires, description, imported_in };
     Alias => AliasRow { account, alias, key_id, creation_date, last_updated_date, revision };
     Tombstone => TombstoneRow {
-        key, incarnation, stamp, deleted_at, abandoned, proofs,
+        key, incarnation, stamp, deleted_at, abandoned, proofs, earlier,
     } renamed { report_to => tell };
     Refusal => Refusal { reason, count, retry_after };
     Answer => AnswerRow { principal, operation, request_id, parameters_hash, reply, remembered_at, sequence };

@@ -19,8 +19,6 @@ const REASON_CHARS_MAX: usize = 256;
 
 const REPLICA_REJECTED_PREFIX: &str = "no replica is made: ";
 
-const REPORT_PENDING_SUFFIX: &str = "is to learn first what is known here";
-
 /// Truncates a reason to the length that a receipt or a row may hold.
 pub(crate) fn bounded_reason(reason: &str) -> String {
     reason.chars().take(REASON_CHARS_MAX).collect()
@@ -63,11 +61,6 @@ impl StoredReason {
     /// Whether the peer refused with [`replica_rejected`].
     pub fn is_replica_rejected(&self) -> bool {
         self.0.starts_with(REPLICA_REJECTED_PREFIX)
-    }
-
-    /// Whether the peer refused with [`report_pending`].
-    pub fn is_report_pending(&self) -> bool {
-        self.0.ends_with(REPORT_PENDING_SUFFIX)
     }
 
     /// Why the peer declined a handover, if this version knows the text.
@@ -170,5 +163,5 @@ pub fn replica_rejected(cause: &str) -> String {
 /// The refusal of an identity from its new home region, which must first receive this region's report on it.
 /// That region waits longer for this refusal to end than for others before it reports a failover as complete.
 pub fn report_pending(new_home: &RegionName) -> String {
-    format!("{new_home} {REPORT_PENDING_SUFFIX}")
+    format!("{new_home} is to learn first what is known here")
 }

@@ -24,3 +24,4 @@ pub(crate) mod reports;
 pub(crate) mod resync;
 pub(crate) mod rotation;
 pub(crate) mod shared_change;
+pub(crate) mod tombstones;

@@ -15,6 +15,7 @@ use crate::multi_region::keys::epoch_chain::links;
 use crate::multi_region::keys::incoming::refused;
 use crate::multi_region::keys::replica_set::{leave_primary_role, remove_replica, unacknowledged_replicas};
 use crate::multi_region::keys::shared_change::shared_change;
+use crate::multi_region::keys::tombstones::put_tombstone;
 use crate::multi_region::outbox::{mark_dirty, push_back};
 use crate::named_rules::named_rules;
 use crate::rules::keys::count_authz_change;
@@ -194,8 +195,12 @@ fn complete_handover(changes: &mut Changes, key: &mut Key, offered: &Epoch, time
 /// still create it.
 fn write_tombstone(state: &State, key: &KeyName, notice: &Abandonment, changes: &mut Changes) {
     let before = state.tombstone(key);
-    if before.is_none_or(|before| before.stamp < notice.stamp) {
-        changes.put(Row::Tombstone(Arc::new(Tombstone {
+    let tombstone = match before.filter(|before| before.stamp >= notice.stamp) {
+        Some(newer) => Tombstone {
+            earlier: vec![notice.incarnation],
+            ..Tombstone::clone(newer)
+        },
+        None => Tombstone {
             key: *key,
             incarnation: notice.incarnation,
             stamp: notice.stamp.clone(),
@@ -203,8 +208,10 @@ fn write_tombstone(state: &State, key: &KeyName, notice: &Abandonment, changes: 
             deleted_at: state.log_time(),
             abandoned: before.map(|before| before.abandoned.clone()).unwrap_or_default(),
             proofs: before.map(|before| before.proofs.clone()).unwrap_or_default(),
-        })));
-    }
+            earlier: Vec::new(),
+        },
+    };
+    put_tombstone(state, changes, tombstone);
 }
 
 named_rules! {
@@ -264,7 +271,10 @@ fn remove_notice(state: &State, name: &KeyName, from: &RegionName, changes: &mut
         }
     } else if let Some(tombstone) = state.tombstone(name) {
         let mut tombstone = tombstone.as_ref().clone();
-        tombstone.abandoned.remove(from);
+        if tombstone.abandoned.remove(from) == Some(Incarnation::NONE) && tombstone.abandoned.is_empty() {
+            // Every member has learned of the handover.
+            tombstone.proofs.clear();
+        }
         changes.put(Row::Tombstone(Arc::new(tombstone)));
     }
     if !is_replica {

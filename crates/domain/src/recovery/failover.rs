@@ -16,7 +16,7 @@
 use crate::council::electors::precedes;
 use crate::model::key::{Key, KeyName};
 use crate::model::multi_region::{MultiRegion, RecordId};
-use crate::model::rows::{Refusal, Region};
+use crate::model::rows::{OutboxRow, Region};
 use crate::multi_region::keys::materials::forget_holdings;
 use crate::multi_region::keys::replica_set::remove_replica;
 use crate::multi_region::keys::rotation::{complete_rotation_if_held, is_held_where_needed};
@@ -31,12 +31,9 @@ use crate::{Changes, State};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-/// After this many refusals of an identity by the successor region, failover stops waiting for that identity.
+/// After this many refusals of an identity by the successor region, failover stops waiting for that identity, unless it has failed
+/// over before. The successor would take that one over again, and it would have two homes.
 const REFUSALS_AWAITED_MAX: u32 = 8;
-
-/// Replaces `REFUSALS_AWAITED_MAX` while the successor region refuses an identity because it must first
-/// report its own copy. This is about two hours of back-off.
-const REPORT_REFUSALS_AWAITED_MAX: u32 = 32;
 
 impl State {
     /// Whether this region has finished its part of the newest failover. Peers learn this from heartbeats.
@@ -44,21 +41,24 @@ impl State {
     /// It must seek no primary role, and the successor region must have acknowledged the identities that this
     /// region is still home to. That matters most for identities inherited in an earlier failover.
     pub fn has_settled(&self) -> bool {
-        let due = self
+        let mut due = self
             .home_successor()
             .into_iter()
             .flat_map(|successor| self.outbox_of(successor, None));
-        // A record that is refused for minutes has another problem, which must not block the failover.
-        let is_waited_for = |refusal: &Refusal| match refusal.reason.is_report_pending() {
-            true => refusal.count < REPORT_REFUSALS_AWAITED_MAX,
-            false => refusal.count < REFUSALS_AWAITED_MAX,
+        let is_awaited = |entry: &Arc<OutboxRow>| {
+            let RecordId::Identity(id) = entry.record else {
+                return false;
+            };
+            let is_recent = entry
+                .refusal
+                .as_ref()
+                .is_none_or(|refusal| refusal.count < REFUSALS_AWAITED_MAX);
+            self.home_row(id).is_some_and(|row| {
+                !self.has_lost_home(row.home(), row.revision())
+                    && (is_recent || row.revision() >= first_counter(1))
+            })
         };
-        let due = due.filter(|row| row.refusal.as_deref().is_none_or(is_waited_for));
-        let mut due = due.filter_map(|row| match row.record {
-            RecordId::Identity(id) => self.home_row(id),
-            RecordId::Key(_) => None,
-        });
-        !self.seeks_primary_roles() && due.all(|row| self.has_lost_home(row.home(), row.revision()))
+        !self.seeks_primary_roles() && !due.any(is_awaited)
     }
 
     /// The orphans in this region, in order of key name.

@@ -179,6 +179,7 @@ fn key_id_cannot_be_reused_even_after_deletion() {
         abandoned: Default::default(),
         proofs: Vec::new(),
         deleted_at: Timestamp(0),
+        earlier: Vec::new(),
     }));
     let others = region
         .state

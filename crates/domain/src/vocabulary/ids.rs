@@ -195,6 +195,9 @@ impl Incarnation {
     /// In a deletion notice, stands for every copy of the key. Older versions treat it as an incarnation that
     /// they never had.
     pub const ALL: Self = Self([0xff; 16]);
+
+    /// In a notice, stands for no copy: the notice only passes on a handover.
+    pub const NONE: Self = Self([0xfe; 16]);
 }
 random_id!(
     /// The id of one import token and of the wrapping key pair that it belongs to.

@@ -417,6 +417,7 @@ fn bookkeeping_rows() -> [(&'static str, Row); 3] {
         deleted_at: NOW,
         abandoned: BTreeMap::new(),
         proofs: Vec::new(),
+        earlier: Vec::new(),
     };
     let outbox = OutboxRow {
         peer: other_region(),

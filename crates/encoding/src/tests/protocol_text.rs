@@ -101,10 +101,6 @@ fn each_parser_recognizes_only_its_own_released_text() {
                 "receipt.replica_rejected",
                 stored_refusal(text).is_replica_rejected(),
             ),
-            (
-                "receipt.report_pending",
-                stored_identity_refusal(text).is_report_pending(),
-            ),
             ("grpc.unconfirmed_change", is_unconfirmed_change(None, text)),
             ("grpc.disk_full", is_disk_full(None, text)),
         ] {

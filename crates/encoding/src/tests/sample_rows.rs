@@ -91,7 +91,7 @@ sampled! {
     GrantPrincipal { arn, id }
     GrantConstraint { is_subset, context }
     Alias { account, alias, key_id, creation_date, last_updated_date, revision }
-    Tombstone { key, incarnation, stamp, report_to, deleted_at, abandoned, proofs }
+    Tombstone { key, incarnation, stamp, report_to, deleted_at, abandoned, proofs, earlier }
     OutboxRow { peer, record, since, refusal }
     Refusal { reason, count, retry_after }
     CouncilMember { region, incarnation, signing_public }

@@ -26,7 +26,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// How often all keys and identities are scanned while a lost region has not returned.
 const SCAN_INTERVAL: Duration = Duration::from_secs(5);
 
-/// How often identities are scanned otherwise, to find those that a returned region reported late.
+/// How often they are scanned otherwise, for example to find identities that a returned region reported late.
 const IDLE_SCAN_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Runs the failover work while this node leads, until cancelled.
@@ -47,23 +47,22 @@ pub(crate) async fn run_failover_tasks(shared: Arc<Shared>, cancel: Cancellation
         if is_next(&shared, &state) {
             keys.extend(state.orphans_to_claim().map(|key| key.name));
         }
-        // Scan the keys after each new resolution, and periodically while a lost region has not returned.
+        // Scan the keys after each new resolution, and periodically.
         let newest = state.newest_resolution().map_or(0, |newest| newest.number);
         let waits = state.losses().any(|loss| loss.is_lost);
-        let due = keys_scanned.is_none_or(|(seen, at): (u64, Instant)| {
-            seen != newest || (waits && at.elapsed() >= SCAN_INTERVAL)
-        });
+        let interval = if waits { SCAN_INTERVAL } else { IDLE_SCAN_INTERVAL };
+        let due =
+            keys_scanned.is_none_or(|(seen, at): (u64, Instant)| seen != newest || at.elapsed() >= interval);
         if due {
             keys.extend(state.keys_blocked_by_loss().map(|key| key.name));
+            keys.extend(state.handovers_to_relay());
         }
         if settle(&shared, keys.into_iter().collect()).await && due {
             keys_scanned = Some((newest, Instant::now()));
         }
         // Scan identities rarely: there may be a million access keys, and none to take over for years.
-        let due = homes_scanned.is_none_or(|(seen, at): (u64, Instant)| {
-            let interval = if waits { SCAN_INTERVAL } else { IDLE_SCAN_INTERVAL };
-            seen != state.generation() || at.elapsed() >= interval
-        });
+        let due = homes_scanned
+            .is_none_or(|(seen, at): (u64, Instant)| seen != state.generation() || at.elapsed() >= interval);
         if due && all_have_reported(&shared, &state) && take_homes(&shared, &state).await {
             homes_scanned = Some((state.generation(), Instant::now()));
         }

@@ -4,6 +4,7 @@
 //! and may change the state, such as `epoch_promised`.
 
 use crate::commands::Outcome;
+use crate::feature_level::TOMBSTONE_HISTORY_LEVEL;
 use crate::model::key::WrappedMaterial;
 use crate::model::multi_region::{AcceptOutcome, MaterialInRecord, Shipment, ShipmentBody};
 use crate::model::rows::Region;
@@ -16,7 +17,9 @@ use crate::multi_region::keys::reports::{ImportReport, accept_deletion_report, a
 use crate::recovery::abandonment::accept_abandonment;
 use crate::recovery::claims::responder::respond_to_claim;
 use crate::recovery::lost_materials::add_lost_materials;
+use crate::recovery::missed_handover::accept_relayed_handover;
 use crate::rules::region::current_region;
+use crate::vocabulary::Incarnation;
 use crate::{Changes, KmsError, Proposal, Reply, State};
 
 /// Checks the sender and receiver, and routes the shipment by its content.
@@ -41,6 +44,11 @@ pub(crate) fn handle(state: &State, proposal: &Proposal, shipment: &Shipment<Wra
                     materials,
                 };
                 accept_import_report(state, shipment, &report, &mut changes)
+            }
+            ShipmentBody::Abandoned(notice)
+                if notice.incarnation == Incarnation::NONE && state.has_level(TOMBSTONE_HISTORY_LEVEL) =>
+            {
+                accept_relayed_handover(state, &shipment.key, notice, &mut changes)
             }
             ShipmentBody::Abandoned(notice) => accept_abandonment(
                 state,

@@ -4,6 +4,7 @@ use crate::commands::Outcome;
 use crate::limits::KEYS_PER_SETTLEMENT_MAX;
 use crate::model::command::SettleLoss;
 use crate::recovery::failover::fail_over_key;
+use crate::recovery::missed_handover::relay_handover;
 use crate::rules::region::current_region;
 use crate::{Changes, KmsError, Proposal, Reply, State};
 
@@ -17,8 +18,11 @@ pub(crate) fn handle(state: &State, proposal: &Proposal, command: &SettleLoss) -
         )));
     }
     let mut changes = Changes::none();
-    for key in command.keys.iter().filter_map(|name| state.key(name)) {
-        fail_over_key(state, region, key, proposal.time, &mut changes);
+    for name in &command.keys {
+        match state.key(name) {
+            Some(key) => fail_over_key(state, region, key, proposal.time, &mut changes),
+            None => relay_handover(state, name, &mut changes),
+        }
     }
     Ok((Reply::Done, changes))
 }

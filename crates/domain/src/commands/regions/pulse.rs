@@ -9,7 +9,7 @@
 
 use crate::commands::Outcome;
 use crate::commands::import::deletion::delete_materials;
-use crate::feature_level::DELETION_NOTICES_LEVEL;
+use crate::feature_level::{DELETION_NOTICES_LEVEL, TOMBSTONE_HISTORY_LEVEL};
 use crate::limits::{
     ANSWER_RETENTION_MS, ANSWERS_PER_PULSE_MAX, EXPIRIES_PER_PULSE_MAX, IMPORT_TOKENS_PER_PULSE_MAX,
     KEYS_PER_PULSE_MAX, LOG_TIME_LAG_MS_MAX, READINGS_PER_PULSE_MAX,
@@ -19,6 +19,7 @@ use crate::model::key::{Deletion, DeletionDeadline, Key, KeyName};
 use crate::model::key_store::DeletedHsmKey;
 use crate::model::multi_region::{Role, Tombstone};
 use crate::model::rows::{Answer, Row, RowKey};
+use crate::multi_region::keys::tombstones::put_tombstone;
 use crate::multi_region::outbox::mark_dirty;
 use crate::state::Deadline;
 use crate::vocabulary::{ImportTokenId, Incarnation, MaterialId, NodeId, RegionName, Timestamp};
@@ -140,7 +141,7 @@ fn destroy(state: &State, changes: &mut Changes, key: &Key, log_time: Timestamp)
             changes.remove(RowKey::Outbox(peer.name.clone(), name.into()));
         }
     }
-    if let Some(mut tombstone) = tombstone(key, log_time) {
+    if let Some(mut tombstone) = tombstone(state, key, log_time) {
         // The last copy of the key is gone. Notify the other members, so that they can report the deletion if
         // this region is later restored from a backup.
         if state.has_role(key) && state.has_level(DELETION_NOTICES_LEVEL) {
@@ -162,7 +163,7 @@ fn destroy(state: &State, changes: &mut Changes, key: &Key, log_time: Timestamp)
         {
             mark_dirty(state, changes, peer, name.into());
         }
-        changes.put(Row::Tombstone(Arc::new(tombstone)));
+        put_tombstone(state, changes, tombstone);
     }
     changes.effect(Effect::Evict {
         key: name,
@@ -172,19 +173,20 @@ fn destroy(state: &State, changes: &mut Changes, key: &Key, log_time: Timestamp)
 
 /// Builds the tombstone of a multi-Region key. A replica must report its deletion to the recorded primary. A
 /// primary has no replicas left, but may still owe notices to abandoned ones.
-fn tombstone(key: &Key, log_time: Timestamp) -> Option<Tombstone> {
+fn tombstone(state: &State, key: &Key, log_time: Timestamp) -> Option<Tombstone> {
     let multi_region = key.multi_region.as_deref()?;
     let report_to: Option<RegionName> = match multi_region.role {
         Role::Replica => Some(multi_region.epoch.region.clone()),
         Role::Primary => None,
     };
+    let may_relay = key.is_replica() && state.has_level(TOMBSTONE_HISTORY_LEVEL);
     Some(Tombstone {
         key: key.name,
         incarnation: multi_region.incarnation,
         stamp: multi_region.stamp(),
         report_to,
         deleted_at: log_time,
-        proofs: match multi_region.abandoned.is_empty() {
+        proofs: match multi_region.abandoned.is_empty() && !may_relay {
             true => Vec::new(),
             false => multi_region.proofs.clone(),
         },
@@ -192,6 +194,7 @@ fn tombstone(key: &Key, log_time: Timestamp) -> Option<Tombstone> {
             Role::Primary => multi_region.abandoned.clone(),
             Role::Replica => BTreeMap::new(),
         },
+        earlier: Vec::new(),
     })
 }
 

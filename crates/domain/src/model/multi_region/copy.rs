@@ -87,10 +87,19 @@ pub struct Tombstone {
     pub deleted_at: Timestamp,
     /// For a deleted primary, the regions that have not acknowledged a notice: abandoned replicas, each with
     /// its incarnation, and other council members, with [`Incarnation::ALL`], that must learn of the
-    /// deletion.
+    /// deletion. For a deleted replica, the regions that must learn of a handover, with [`Incarnation::NONE`].
     pub abandoned: BTreeMap<RegionName, Incarnation>,
     /// The handover proofs that lead to the copy's last epoch. They accompany those notices.
     pub proofs: Vec<HandoverProof>,
+    /// The incarnations that ended here before this one, oldest first.
+    pub earlier: Vec<Incarnation>,
+}
+
+impl Tombstone {
+    /// Whether this incarnation of the copy has ended.
+    pub fn covers(&self, incarnation: Incarnation) -> bool {
+        self.incarnation == incarnation || self.earlier.contains(&incarnation)
+    }
 }
 
 impl MultiRegion {

@@ -7,7 +7,8 @@ use super::materials::{
 };
 use super::replica_set::{leave_primary_role, unacknowledged_replicas};
 use super::reports::report_imports;
-use crate::feature_level::FAILOVER_RECORDS_LEVEL;
+use super::tombstones::put_tombstone;
+use crate::feature_level::{FAILOVER_RECORDS_LEVEL, TOMBSTONE_HISTORY_LEVEL};
 use crate::model::key::{Key, Revisions, Rotation};
 use crate::model::multi_region::{AcceptOutcome, MultiRegion, Role, Tombstone};
 use crate::model::rows::{Row, RowKey};
@@ -80,10 +81,15 @@ pub(crate) fn create_replica(
     follow(state, changes, &mut key, view, shipped.complete);
     if let Some(tombstone) = state.tombstone(&view.key) {
         // A primary that ships a new incarnation already knows that the earlier one was deleted.
-        changes.put(Row::Tombstone(Arc::new(Tombstone {
+        let mut tombstone = Tombstone {
             report_to: None,
             ..(**tombstone).clone()
-        })));
+        };
+        if state.has_level(TOMBSTONE_HISTORY_LEVEL) {
+            // Only a region without a copy sends its tombstone's notices.
+            tombstone.abandoned.clear();
+        }
+        put_tombstone(state, changes, tombstone);
     }
     changes.put(Row::Key(Arc::new(key)));
     AcceptOutcome::Adopted {
@@ -176,14 +182,19 @@ pub(super) fn follow(
 /// its replica set, and a new replica can be requested.
 pub(crate) fn tombstone_uncreated_replica(state: &State, view: &RecordView<'_>, changes: &mut Changes) {
     if view.replica_incarnation != Incarnation::UNKNOWN {
-        changes.put(Row::Tombstone(Arc::new(Tombstone {
-            key: view.key,
-            incarnation: view.replica_incarnation,
-            stamp: view.record.stamp.clone(),
-            report_to: None,
-            deleted_at: state.log_time(),
-            abandoned: BTreeMap::new(),
-            proofs: Vec::new(),
-        })));
+        put_tombstone(
+            state,
+            changes,
+            Tombstone {
+                key: view.key,
+                incarnation: view.replica_incarnation,
+                stamp: view.record.stamp.clone(),
+                report_to: None,
+                deleted_at: state.log_time(),
+                abandoned: BTreeMap::new(),
+                proofs: Vec::new(),
+                earlier: Vec::new(),
+            },
+        );
     }
 }

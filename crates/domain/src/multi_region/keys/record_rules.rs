@@ -320,6 +320,6 @@ fn is_confirmed_by(view: &RecordView<'_>, key: &Key, copy: &MultiRegion) -> bool
 }
 
 fn has_ended(state: &State, view: &RecordView<'_>) -> bool {
-    let ended = |tombstone: &Arc<Tombstone>| tombstone.incarnation == view.replica_incarnation;
+    let ended = |tombstone: &Arc<Tombstone>| tombstone.covers(view.replica_incarnation);
     state.tombstone(&view.key).is_some_and(ended) && !is_injected(Fault::TombstonesAreIgnored)
 }

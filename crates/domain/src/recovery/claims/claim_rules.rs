@@ -6,7 +6,7 @@ use crate::council::electors::precedes;
 use crate::fault_injection::{Fault, is_injected};
 use crate::feature_level::{
     DELETION_NOTICES_LEVEL, FORGOTTEN_ACTIONS_LEVEL, REFORM_COUNCIL_LEVEL, REVOKED_TAKEOVER_LEVEL,
-    SPLIT_BRAIN_REPLICAS_LEVEL,
+    SPLIT_BRAIN_REPLICAS_LEVEL, TOMBSTONE_HISTORY_LEVEL,
 };
 use crate::model::key::{Key, KeyName};
 use crate::model::multi_region::{MultiRegion, RecordStamp};
@@ -75,7 +75,7 @@ named_rules! {
         /// The claimant has not proved that it has a copy, and this copy does not list it. Reply `Gone`.
         CopyNotProven,
         /// This orphan has a newer record or more materials, and the claimant only queries, so it would not
-        /// accept them. Refuse.
+        /// accept them. Refuse. The rule also applies if only a relayed handover makes the claimant's record look newer.
         NewerHere,
         /// This orphan has a newer record or more materials. Queue them for the claimant, and refuse.
         SendNewerRecord,
@@ -223,6 +223,12 @@ impl ClaimCase<'_> {
                 true => ClaimRule::NewerHere,
                 false => ClaimRule::SendNewerRecord,
             };
+        }
+        if self.missed_handover()
+            && copy.shared_revision > claim.stamp.shared_revision
+            && state.has_level(TOMBSTONE_HISTORY_LEVEL)
+        {
+            return ClaimRule::NewerHere;
         }
         let is_linked = links(
             state,

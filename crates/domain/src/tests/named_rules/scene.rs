@@ -312,6 +312,7 @@ impl Scene {
             deleted_at: START,
             abandoned: BTreeMap::new(),
             proofs: Vec::new(),
+            earlier: Vec::new(),
         };
         self.with_row(Row::Tombstone(Arc::new(tombstone)))
     }

@@ -22,6 +22,7 @@ impl World {
     /// Ends all partitions, removes deposed leaders, and sets the network's quality.
     pub(crate) fn heal(&mut self, quality: NetworkQuality) {
         self.network.quality = quality;
+        self.network.broken_links.clear();
         for region in &mut self.regions {
             region.cut_off = false;
             region.old_leader = None;

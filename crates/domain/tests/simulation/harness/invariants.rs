@@ -181,7 +181,7 @@ pub(crate) fn is_deleted(region: &SimRegion, key: &KeyName, incarnation: Incarna
     let has_tombstone = region
         .state
         .tombstone(key)
-        .is_some_and(|tombstone| tombstone.incarnation == incarnation || incarnation == Incarnation::UNKNOWN);
+        .is_some_and(|tombstone| tombstone.covers(incarnation) || incarnation == Incarnation::UNKNOWN);
     has_tombstone
         && copy_in(region, key)
             .is_none_or(|copy| incarnation != Incarnation::UNKNOWN && copy.incarnation != incarnation)

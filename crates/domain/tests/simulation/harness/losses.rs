@@ -132,7 +132,11 @@ impl World {
         let state = self.regions[here].state.clone();
         let claimed = state.orphans_to_claim().map(|key| key.name);
         let held_up = state.keys_blocked_by_loss().map(|key| key.name);
-        let keys: Vec<KeyName> = claimed.take(4).chain(held_up.take(4)).collect();
+        let keys: Vec<KeyName> = claimed
+            .take(4)
+            .chain(held_up.take(4))
+            .chain(state.handovers_to_relay())
+            .collect();
         if !keys.is_empty() {
             self.propose_now(here, Command::SettleLoss(SettleLoss { keys }))
                 .unwrap();

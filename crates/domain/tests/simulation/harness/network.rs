@@ -64,6 +64,8 @@ pub(crate) struct Network {
     pub(crate) recorded_percent: usize,
     /// Old messages that a compromised region can replay.
     pub(crate) recorded: Vec<Message>,
+    /// The links on which no shipment arrives, as (sender, receiver). The opposite direction still gets its responses.
+    pub(crate) broken_links: Vec<(usize, usize)>,
 }
 
 impl Network {
@@ -73,6 +75,7 @@ impl Network {
             in_flight: Vec::new(),
             recorded_percent: 5,
             recorded: Vec::new(),
+            broken_links: Vec::new(),
         }
     }
 

@@ -342,6 +342,7 @@ impl World {
             return;
         }
         match message {
+            Message::Shipment { .. } if self.network.broken_links.contains(&(from, to)) => {}
             Message::Shipment { from, to, shipment } => self.receive(from, to, shipment),
             Message::Response { to, receipt, .. } => {
                 let proposal = self.proposal(to, (*receipt).clone().into_command());

@@ -1,7 +1,7 @@
 //! A region is declared lost while another operation is in progress. Each test covers one operation, and ends
 //! with the return of the lost region.
 
-use super::restored_together::{delete, destroy, role, world};
+use super::restored_together::{create_account, delete, destroy, role, world};
 use crate::simulation::harness::losses::vote;
 use crate::simulation::harness::network::NetworkQuality;
 use crate::simulation::harness::world::World;
@@ -231,6 +231,37 @@ fn next_region_gets_all_keys_when_the_successor_is_lost_midway() {
     assert!(keys.iter().all(|key| role(&world, 2, key) == Some(Role::Primary)));
     keys.iter()
         .for_each(|key| assert_stays_primary(&mut world, 2, key));
+}
+
+/// Region 0 refuses its successor's record for hours, because it cannot report its own copy or has not heard of its loss.
+/// It then comes first in a second failover.
+#[test]
+fn account_keeps_one_home_behind_a_one_way_link() {
+    for knows_of_loss in [true, false] {
+        let mut world = world(1, 3);
+        let account = create_account(&mut world, 0);
+        world.converge();
+        promote(&mut world, 0, [1, 2]);
+        world.regions[0].cut_off = false;
+        world.network.broken_links.push((0, 1));
+        if knows_of_loss {
+            world.learn_resolution(0);
+        }
+        for _ in 0..40 {
+            world.now_ms += DAY_MS;
+            world.pulse(1);
+            world.deliver_due(1, 0);
+        }
+        world.learn_resolution(0);
+        declare_lost(&mut world, 2, [0, 1]);
+        [1, 0].iter().for_each(|here| world.learn_resolution(*here));
+        world.settle_losses(0);
+        world.heal(NetworkQuality::RELIABLE);
+        run_rounds(&mut world);
+        for region in &world.regions {
+            assert_eq!(region.state.account(account).unwrap().home, world.regions[1].name);
+        }
+    }
 }
 
 /// Stops a failover from region 0 to region 1 midway. Region 1 is the primary of the first key, has not

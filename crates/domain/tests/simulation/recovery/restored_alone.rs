@@ -3,11 +3,13 @@
 
 use super::failover::{promote, rotate, run_rounds};
 use super::restored_together::{create_account, delete, destroy, lift_all_fences, role, world};
+use crate::simulation::harness::levels::Levels;
 use crate::simulation::harness::model_crypto::wrap;
 use crate::simulation::harness::network::NetworkQuality;
 use crate::simulation::harness::world::World;
 use crate::simulation::multi_region::handovers::{begin_move, copy, key_of};
 use crate::simulation::multi_region::imported_keys::imported_everywhere;
+use kms_domain::feature_level::TOMBSTONE_HISTORY_LEVEL;
 use kms_domain::model::command::CreateAccessKey;
 use kms_domain::model::identity::AccessKeyStatus;
 use kms_domain::model::key::KeyName;
@@ -229,7 +231,7 @@ fn outgoing_primary_does_not_discard_its_successors_replica() {
 /// the move.
 #[test]
 fn replica_that_missed_a_move_yields_to_the_restored_target() {
-    let (mut world, key, _) = move_missed_by_replica();
+    let (mut world, key, _) = move_missed_by_replica(world_without_relays());
     let backup = world.regions[1].state.clone();
     destroy(&mut world, 0, &key);
     restore(&mut world, 1, &backup);
@@ -241,7 +243,7 @@ fn replica_that_missed_a_move_yields_to_the_restored_target() {
 
 #[test]
 fn replica_that_missed_a_move_yields_to_copy_pending_deletion() {
-    let (mut world, key, before) = move_missed_by_replica();
+    let (mut world, key, before) = move_missed_by_replica(world(1, 3));
     delete(&mut world, 0, &key);
     restore(&mut world, 1, &before);
     readmit(&mut world, 1);
@@ -251,14 +253,11 @@ fn replica_that_missed_a_move_yields_to_copy_pending_deletion() {
 }
 
 #[test]
-fn forgotten_move_is_resolved_by_declaring_its_source_lost() {
-    let (mut world, key, before) = move_missed_by_replica();
+fn forgotten_move_is_passed_on_by_its_tombstone() {
+    let (mut world, key, before) = move_missed_by_replica(world(1, 3));
     destroy(&mut world, 0, &key);
     restore(&mut world, 1, &before);
     readmit(&mut world, 1);
-    run_rounds(&mut world);
-    promote(&mut world, 0, [2, 1]);
-    world.heal(NetworkQuality::RELIABLE);
     lift_all_fences(&mut world);
     world.assert_converged();
     assert_eq!(role(&world, 2, &key), Some(Role::Primary));
@@ -344,7 +343,7 @@ fn discarded_copy_does_not_report_its_imports() {
 /// fence.
 #[test]
 fn fenced_primary_ships_its_record_after_another_loss() {
-    let (mut world, key, _) = move_missed_by_replica();
+    let (mut world, key, _) = move_missed_by_replica(world_without_relays());
     let backup = world.regions[1].state.clone();
     create_account(&mut world, 0);
     destroy(&mut world, 0, &key);
@@ -361,8 +360,7 @@ fn fenced_primary_ships_its_record_after_another_loss() {
 
 /// Moves a key from region 0 to region 1 without region 2 learning of it. Also returns the state of region 1
 /// before the move.
-fn move_missed_by_replica() -> (World, KeyName, State) {
-    let mut world = world(1, 3);
+fn move_missed_by_replica(mut world: World) -> (World, KeyName, State) {
     let key = key_of(&mut world, 0);
     let before = world.regions[1].state.clone();
     hand_over(&mut world, &key, 0, 1);
@@ -432,4 +430,16 @@ fn assert_deleted_again(world: &mut World, here: usize, key: &KeyName) {
 
 fn state(world: &World, here: usize, key: &KeyName) -> KeyState {
     world.regions[here].state.key(key).unwrap().state()
+}
+
+/// Returns regions whose deleted copies do not pass on a move.
+fn world_without_relays() -> World {
+    let mut world = World::with_levels(
+        1,
+        3,
+        NetworkQuality::RELIABLE,
+        Levels::fixed(TOMBSTONE_HISTORY_LEVEL - 1),
+    );
+    world.form_council();
+    world
 }

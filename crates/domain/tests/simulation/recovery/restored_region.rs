@@ -9,6 +9,7 @@ use crate::simulation::harness::world::World;
 use crate::simulation::multi_region::handovers::{begin_move, key_of};
 use crate::simulation::multi_region::imported_keys::imported_everywhere;
 use crate::simulation::seeds;
+use kms_domain::feature_level::TOMBSTONE_HISTORY_LEVEL;
 
 /// The number of steps in each phase: before the backup, from the backup to the restore, before readmission,
 /// and after readmission.
@@ -61,7 +62,9 @@ fn run_with_replicated_keys(seed: u64, levels: Levels) -> World {
         begin_move(&mut world, &imported, RESTORED, 1);
     }
     restore_amid_random_steps(&mut world);
-    declare_former_primaries_lost(&mut world);
+    if levels.last() < TOMBSTONE_HISTORY_LEVEL {
+        declare_former_primaries_lost(&mut world);
+    }
     world.recover_and_converge(&[RESTORED]);
     world
 }
@@ -92,7 +95,7 @@ fn restore_amid_random_steps(world: &mut World) {
     }
 }
 
-/// Resolves a case that needs operators: a role moved to a region that was then lost, the copy that moved it
+/// Resolves a case that needs operators below level 13: a role moved to a region that was then lost, the copy that moved it
 /// was destroyed, and the other copies know of neither. Operators declare lost the region that those copies
 /// still consider their primary.
 fn declare_former_primaries_lost(world: &mut World) {

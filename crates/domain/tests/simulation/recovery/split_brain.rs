@@ -311,3 +311,22 @@ fn replica_from_a_losing_side_replaces_one_that_was_never_created() {
     converge_to_one_primary(&mut world, &key);
     assert_eq!(role(&world, 3, &key), Some(Role::Replica));
 }
+
+/// Region 1 never learns that its request was granted, and repeats it with a stamp above both tombstones.
+#[test]
+fn request_from_another_side_does_not_recreate_a_deleted_replica() {
+    let mut world = world(1, 3);
+    let key = key_with_replicas(&mut world, 0, &[1]);
+    (0..3).for_each(|here| take_role_alone(&mut world, here));
+    for here in [1, 0] {
+        let command = world.replicate_key(key, world.regions[2].name.clone());
+        world.propose_now(here, command).unwrap();
+        world.drive_all(here, 2);
+        world.deliver();
+        world.commit_next(2, false);
+        destroy(&mut world, 2, &key);
+    }
+    (1..3).for_each(|here| take_role_alone(&mut world, here));
+    world.deliver_due(1, 2);
+    assert_eq!(role(&world, 2, &key), None);
+}

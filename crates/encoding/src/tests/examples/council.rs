@@ -196,6 +196,7 @@ fn tombstone_with_notice() -> Tombstone {
         deleted_at: NOW,
         abandoned: BTreeMap::from([(other_region(), incarnation())]),
         proofs: vec![proof()],
+        earlier: Vec::new(),
     }
 }
 
