@@ -66,6 +66,7 @@ impl RegionKeys {
             signing_public: *self.signing.verifying_key().as_bytes(),
             signing_private_wrapped: Arc::from([1]),
             feature_level: 1,
+            is_witness: false,
         })
     }
 
@@ -80,6 +81,7 @@ impl RegionKeys {
             issuing_ca_spki_sha256: [0x6d; 32],
             endpoints: vec!["https://127.0.0.1:7000".to_owned()],
             pinned_only: false,
+            is_witness: false,
         }))
     }
 }

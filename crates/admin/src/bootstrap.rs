@@ -55,9 +55,10 @@ impl AdminCall {
             self.check_store_has_no_backup().await?;
         }
         let now = self.clock.now();
-        let first =
+        let mut first =
             self.keyring
                 .generate_bootstrap(&self.config.cluster, region, now, self.raft.feature_level())?;
+        first.is_witness = self.config.witness;
         let (incarnation, wrapping_key) = (first.incarnation, first.wrapping_key.id);
         let proposal = Proposal::internal(now, Command::Bootstrap(first));
         let deadline = Instant::now() + TRANSFER_TIMEOUT;

@@ -90,7 +90,7 @@ impl AdminCall {
 
     fn kmip_replicas(&self, state: &State, regions: &[String]) -> Result<Vec<RegionName>, OperationError> {
         if regions.is_empty() {
-            return Ok(state.peers().map(|peer| peer.name.clone()).collect());
+            return Ok(state.sites().map(|peer| peer.name.clone()).collect());
         }
         let own = self.config.region.as_str();
         if !regions.iter().any(|region| region == own) {
@@ -99,6 +99,7 @@ impl AdminCall {
         let mut replicas = Vec::new();
         for text in regions.iter().filter(|region| *region != own) {
             let region: RegionName = parse_field("regions", text)?;
+            state.check_not_witness(&region)?;
             if state.peer(&region).is_none() {
                 return Err(KmsError::RegionNotPaired(region).into());
             }

@@ -18,6 +18,7 @@ pub(crate) struct SealingKeyParts<'a> {
     pub(crate) public: &'a [u8],
     pub(crate) valid_until: Timestamp,
     pub(crate) signature: &'a [u8],
+    pub(crate) is_witness: bool,
 }
 
 impl AdminCall {
@@ -66,9 +67,11 @@ fn identity(tls: &ReloadingTls, state: &State) -> Result<v1::RegionIdentity, Ope
             public: &row.public,
             valid_until: row.valid_until,
             signature: &row.signature,
+            is_witness: region.is_witness,
         })),
         signing_public_key: region.signing_public.to_vec(),
         issuing_ca_spki_sha256: issuer.to_vec(),
+        witness: region.is_witness.then_some(true),
     })
 }
 
@@ -77,7 +80,7 @@ pub(crate) fn sealing_key(parts: &SealingKeyParts<'_>) -> v1::SealingKey {
     let (not_before, not_after) = SignedHpkeKey::validity_until(parts.valid_until);
     v1::SealingKey {
         id: parts.id.to_string(),
-        suite: HPKE_SUITE,
+        suite: suite(parts.is_witness),
         public_key: parts.public.to_vec(),
         counter: parts.id,
         not_before: Some(time(not_before)),
@@ -86,7 +89,7 @@ pub(crate) fn sealing_key(parts: &SealingKeyParts<'_>) -> v1::SealingKey {
     }
 }
 
-/// Returns whether this version supports the HPKE cipher suite.
-pub(crate) const fn is_known_suite(suite: u64) -> bool {
-    suite == HPKE_SUITE
+/// The HPKE cipher suite in an identity. A witness accepts no secrets, so it names none.
+pub(crate) const fn suite(is_witness: bool) -> u64 {
+    if is_witness { 0 } else { HPKE_SUITE }
 }

@@ -5,7 +5,7 @@
 
 use crate::call::AdminCall;
 use crate::convert::{time, timestamp};
-use crate::region_identity::{SealingKeyParts, is_known_suite, sealing_key, without_scheme};
+use crate::region_identity::{SealingKeyParts, sealing_key, suite, without_scheme};
 use kms_crypto::region::{RegionIdentity, RegionIncarnation, RegionVerifyingKey, SignedHpkeKey};
 use kms_domain::Command;
 use kms_domain::model::rows::PeerRegion;
@@ -91,6 +91,11 @@ fn peer_region(
         .sealing_key
         .as_ref()
         .ok_or_else(|| invalid("identity.sealing_key is missing"))?;
+    if sealing.suite != suite(identity.witness()) {
+        return Err(invalid(
+            "identity.sealing_key.suite is not supported by this version",
+        ));
+    }
     let owner = RegionIncarnation {
         region: identity
             .name
@@ -116,6 +121,7 @@ fn peer_region(
         )?,
         endpoints: endpoints.iter().map(|e| with_scheme(e)).collect(),
         pinned_only: request.pinned_only,
+        is_witness: identity.witness(),
     })
 }
 
@@ -128,11 +134,6 @@ fn verify_hpke_key(
     signing_public: [u8; 32],
     key: &v1::SealingKey,
 ) -> Result<Timestamp, OperationError> {
-    if !is_known_suite(key.suite) {
-        return Err(invalid(
-            "identity.sealing_key.suite is not supported by this version",
-        ));
-    }
     let at = |time: &Option<prost_types::Timestamp>| time.as_ref().map(timestamp).unwrap_or_default();
     let (not_before, not_after) = (at(&key.not_before), at(&key.not_after));
     let owner = RegionIdentity {
@@ -162,9 +163,11 @@ fn pair(cluster: &str, replication: &Handle, peer: &PeerRegion) -> v1::RegionPai
             public: &peer.hpke_public,
             valid_until: peer.hpke_valid_until,
             signature: &[],
+            is_witness: peer.is_witness,
         })),
         signing_public_key: peer.signing_public.to_vec(),
         issuing_ca_spki_sha256: peer.issuing_ca_spki_sha256.to_vec(),
+        witness: peer.is_witness.then_some(true),
     };
     v1::RegionPair {
         identity: Some(identity),

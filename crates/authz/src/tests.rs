@@ -266,6 +266,7 @@ fn bootstrap() -> Command {
         signing_public: [5; 32],
         signing_private_wrapped: [6; 60].into(),
         feature_level: 1,
+        is_witness: false,
     })
 }
 

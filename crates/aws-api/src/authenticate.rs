@@ -74,9 +74,9 @@ impl Authenticator {
         )
     }
 
-    /// Whether `region` is a paired region, according to this node's possibly stale view.
+    /// Whether `region` is a paired site, according to this node's possibly stale view.
     pub(crate) fn is_paired_with(&self, region: &RegionName) -> bool {
-        self.node.view().state.peer(region).is_some()
+        self.node.view().state.site(region).is_some()
     }
 
     pub(crate) fn region(&self) -> &RegionName {

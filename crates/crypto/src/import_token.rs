@@ -114,6 +114,7 @@ mod tests {
             covered_at: None,
             backup_store: None,
             settled_histories: Vec::new(),
+            is_witness: false,
         }
     }
 

@@ -220,3 +220,6 @@ pub const REVOCATION_LISTS_LEVEL: u32 = 13;
 
 /// A tombstone remembers earlier incarnations of its copy, and passes on a handover that other copies may have missed.
 pub const TOMBSTONE_HISTORY_LEVEL: u32 = 13;
+
+/// A region can be a witness.
+pub const WITNESS_LEVEL: u32 = 13;

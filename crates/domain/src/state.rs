@@ -18,6 +18,7 @@ mod losses;
 mod proxy_stores;
 mod resolve;
 mod status;
+mod witnesses;
 
 pub use grant_index::GrantQuery;
 pub use indexes::Deadline;

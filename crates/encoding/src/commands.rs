@@ -4,7 +4,7 @@ use kms_domain::feature_level::{
     ABANDONMENT_LEVEL, BREAK_GLASS_LEVEL, CONTINUOUS_BACKUP_LEVEL, IAM_LEVEL, KMIP_DEVICES_LEVEL,
     KMIP_QUORUM_LEVEL, LOSS_LEVEL, LOST_COPIES_LEVEL, PUBLISHED_ENDPOINTS_LEVEL, READMISSION_LEVEL,
     REFORM_COUNCIL_LEVEL, REVOCATION_LISTS_LEVEL, SHARED_REVOCATIONS_LEVEL, STORE_IDENTITY_LEVEL,
-    TOMBSTONE_HISTORY_LEVEL,
+    TOMBSTONE_HISTORY_LEVEL, WITNESS_LEVEL,
 };
 use kms_domain::model::command;
 use kms_domain::model::command::{NewMaterial, RotateKey, SetAlias};
@@ -123,6 +123,8 @@ fn level_of_row(row: &Row) -> u32 {
         Row::PeerBlock(copy) if copy.is_lifted || copy.block.all_regions => SHARED_REVOCATIONS_LEVEL,
         Row::Key(key) => key.kmip_object().map_or(0, KmipObject::feature_level),
         Row::Tombstone(row) if !row.earlier.is_empty() => TOMBSTONE_HISTORY_LEVEL,
+        Row::Region(row) if row.is_witness => WITNESS_LEVEL,
+        Row::Peer(row) if row.is_witness => WITNESS_LEVEL,
         Row::RevocationList(_) => REVOCATION_LISTS_LEVEL,
         Row::KmipRegion(_) => KMIP_QUORUM_LEVEL,
         Row::IamResource(row) if !row.kmip_devices.is_empty() => KMIP_DEVICES_LEVEL,
@@ -190,6 +192,8 @@ pub fn feature_level_of(proposal: &Proposal) -> u32 {
         Command::ChangeKmipObject(change) => change.object.feature_level(),
         Command::PutIamResource(row) if !row.kmip_devices.is_empty() => KMIP_DEVICES_LEVEL,
         Command::AcceptIdentity(shipment) if has_devices(&shipment.record) => KMIP_DEVICES_LEVEL,
+        Command::Bootstrap(region) if region.is_witness => WITNESS_LEVEL,
+        Command::PairRegion(peer) if peer.is_witness => WITNESS_LEVEL,
         Command::PairRegion(peer) if peer.pinned_only => PUBLISHED_ENDPOINTS_LEVEL,
         Command::VoteForMotion(vote) if vote.motion.reforms_council() => REFORM_COUNCIL_LEVEL,
         Command::AdoptResolution(resolution) if resolution.motion.reforms_council() => REFORM_COUNCIL_LEVEL,

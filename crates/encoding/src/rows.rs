@@ -36,7 +36,7 @@ messages! {
     Region => RegionRow {
         cluster, name, incarnation, feature_level, log_time, wrapping_key, hpke_key, signing_public,
         signing_private_wrapped, alias_revision, fenced, as_of, restored_at, backup_required, covered_index,
-        covered_at, backup_store, settled_histories,
+        covered_at, backup_store, settled_histories, is_witness,
     } renamed { rollback_reporters => doubted_by };
     AdoptedStore => AdoptedStore { id, location };
     SettledHistory => SettledHistory { incarnation, last_index, is_ancestor };
@@ -44,7 +44,7 @@ messages! {
     HpkeKeyRow => HpkeKeyRow { id, public, private_wrapped, valid_until, signature };
     PeerRegion => PeerRegion {
         name, incarnation, signing_public, hpke_key, hpke_public, hpke_valid_until, issuing_ca_spki_sha256, endpoints,
-        pinned_only,
+        pinned_only, is_witness,
     };
     PublishedEndpoints => EndpointsRow { region, incarnation, version, members };
     WaitingMaterial => WaitingMaterialRow { key, material_id, log_index, is_reimport };

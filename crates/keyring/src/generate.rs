@@ -47,6 +47,7 @@ impl Keyring {
             signing_public: *signing.verifying_key().as_bytes(),
             signing_private_wrapped,
             feature_level,
+            is_witness: false,
         })
     }
 

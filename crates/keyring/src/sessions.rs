@@ -140,7 +140,7 @@ impl Keyring {
             let opened = wrapping_key.unwrap(PURPOSE, place(region, id).as_bytes(), own);
             opened.and_then(|key| SessionKey::from_bytes(&key)).map(Arc::new)
         } else {
-            let peer = state.peer(&source).ok_or_else(invalid)?;
+            let peer = state.site(&source).ok_or_else(invalid)?;
             let mut frames = others.chunks_exact(2);
             let frame = frames.find(|other| other[0] == region.name.as_str().as_bytes());
             self.decrypt_session_key(state, peer, id, frame.ok_or_else(invalid)?[1])

@@ -108,6 +108,9 @@ pub struct Config {
     pub console: Option<Console>,
     /// The regions whose AWS clients this node also serves.
     pub stand_in: Option<StandIn>,
+    /// Whether a bootstrap creates a witness region.
+    #[serde(default)]
+    pub witness: bool,
     /// The listener for the XKS proxy API. It is disabled if absent.
     pub xks: Option<XksListener>,
     /// The listener for KMIP. It is disabled if absent.

@@ -51,7 +51,7 @@ impl Handle {
         let shared = &self.shared;
         let state = shared.region.state();
         let mut last = ReplicationError::Dial("the region is not paired with this one".to_owned());
-        let (Some(peer), Some(own)) = (state.peer(region), state.region()) else {
+        let (Some(peer), Some(own)) = (state.site(region), state.region()) else {
             return Err(last);
         };
         let route = Route {

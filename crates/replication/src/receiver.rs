@@ -185,6 +185,16 @@ struct Admitted {
     route: Route,
 }
 
+impl Admitted {
+    /// Refuses a request that concerns keys or identities if either region is a witness.
+    fn between_sites(self) -> Result<Self, Status> {
+        match self.state.shares_with(&self.peer) {
+            true => Ok(self),
+            false => Err(Status::permission_denied("a witness only votes")),
+        }
+    }
+}
+
 #[tonic::async_trait]
 impl ReplicationInternal for Receiver {
     async fn ship(&self, request: Request<pb::ShipRequest>) -> Result<Response<pb::ShipResponse>, Status> {
@@ -245,7 +255,7 @@ impl ReplicationInternal for Receiver {
         let admitted = self.admit(&request, deadline, |r| {
             (&r.cluster, r.from.as_ref(), r.to.as_ref())
         });
-        let admitted = admitted.await?;
+        let admitted = admitted.await?.between_sites()?;
         let updated = self.update_block_copies(admitted, request.get_ref(), deadline);
         updated.await.map(Response::new)
     }
@@ -262,7 +272,7 @@ impl ReplicationInternal for Receiver {
         let admitted = self.admit(&request, deadline, |r| {
             (&r.cluster, r.from.as_ref(), r.to.as_ref())
         });
-        admitted.await?;
+        admitted.await?.between_sites()?;
         let (handler, api) = match request.get_ref().kmip {
             Some(_) => (&self.forwarded_kmip, "KMIP"),
             None => (&self.forwarded_requests, "the AWS API"),
@@ -284,7 +294,7 @@ impl ReplicationInternal for Receiver {
         let admitted = self.admit(&request, deadline, |r| {
             (&r.cluster, r.from.as_ref(), r.to.as_ref())
         });
-        let peer = admitted.await?.peer;
+        let peer = admitted.await?.between_sites()?.peer;
         let mut reservation = decode_region(&request.get_ref().row)
             .and_then(|mut row| row.reservations.pop())
             .ok_or_else(|| Status::invalid_argument("the reservation is malformed"))?;
@@ -309,7 +319,7 @@ impl ReplicationInternal for Receiver {
         let admitted = self.admit(&request, deadline, |r| {
             (&r.cluster, r.from.as_ref(), r.to.as_ref())
         });
-        let peer = admitted.await?.peer;
+        let peer = admitted.await?.between_sites()?.peer;
         let proposal = crate::last_uses::proposal(&peer.name, request.into_inner().uses, (self.clock)())?;
         let outcome = self.region.propose(proposal, deadline).await;
         let reply = outcome

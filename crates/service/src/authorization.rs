@@ -129,7 +129,7 @@ impl<'a, A: CallAction> Authorizer<'a, A> {
             .is_ok()
         };
         self.state
-            .peers()
+            .sites()
             .map(|peer| peer.name.clone())
             .filter(is_allowed)
             .collect()

@@ -251,6 +251,7 @@ async fn attempt<A: CallAction, T>(
         return Ok(Attempt::Completed(remembered, allowed, ResultLocation::In(view)));
     }
     let mut decided = decide(&allowed)?;
+    view.state.check_may_hold(&decided.command)?;
     for ruling in call.rulings().iter() {
         decided.extend_guard(&ruling.guard(&view.state));
     }

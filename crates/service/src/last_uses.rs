@@ -23,7 +23,7 @@ impl PendingUses {
     pub fn of_peers(&self, state: &State) -> BTreeMap<RegionName, Arc<UseQueue>> {
         let mut queues = self.peers.lock().unwrap_or_else(PoisonError::into_inner);
         queues.retain(|region, _| state.peer(region).is_some());
-        for peer in state.peers() {
+        for peer in state.sites() {
             queues.entry(peer.name.clone()).or_default();
         }
         queues.clone()

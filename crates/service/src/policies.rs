@@ -27,7 +27,7 @@ impl Service {
     pub fn stores_sessions_by_id(&self) -> bool {
         let state = &self.node.view().state;
         let reads = |level: Option<u32>| level.is_some_and(|level| level >= SESSIONS_BY_ID_LEVEL);
-        let mut peers = state.peers();
+        let mut peers = state.sites();
         state.has_level(SESSIONS_BY_ID_LEVEL)
             && peers.all(|peer| reads(self.replication.feature_level(&peer.name)))
     }

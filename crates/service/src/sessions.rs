@@ -180,7 +180,7 @@ fn accepting_peers<'s>(state: &'s State, session: &Session, stand_in: &StandIn) 
     let home = state.iam_resource(&session.of).map(|row| &row.home);
     let is_home = state.region().is_some_and(|region| home == Some(&region.name));
     let mut peers: Vec<_> = state
-        .peers()
+        .sites()
         .filter(|peer| is_home || stand_in.guest_regions().contains(&peer.name))
         .filter(|peer| state.hpke_expiry_time(session.issued_at) <= peer.hpke_valid_until)
         .collect();

@@ -98,7 +98,7 @@ fn console_section(topology: &Topology, node: &Node) -> anyhow::Result<String> {
         None => format!("url = \"{own}\""),
     };
     let mut text = format!("\n# The web console, at /console/.\n[console]\n{urls}\n\n[console.regions]\n");
-    for region in topology.regions.keys().filter(|region| **region != node.region) {
+    for region in topology.sites().filter(|region| **region != node.region) {
         text += &format!("{region} = \"{}\"\n", topology.aws_endpoint_of(region)?);
     }
     Ok(text)

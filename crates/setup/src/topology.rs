@@ -5,6 +5,7 @@ mod kubernetes;
 mod settings;
 mod storage;
 mod validate;
+mod witnesses;
 
 #[cfg(test)]
 mod tests;
@@ -41,7 +42,7 @@ auditors = []                   # Optional: viewers who may also read the audit 
 approvals = false               # Optional: true makes dangerous calls need a second operator
 kmip = false                    # Optional: true serves KMIP on port 5696, or on PORT+8 if PORT is not 7100
 kmip_rsa = false                # Optional: true gives the KMIP listeners RSA keys, which some appliances need
-home_region = "us-east-1"       # Optional: manages the first account [default: first region by name]
+home_region = "us-east-1"       # Optional: manages the first account [default: first site by name]
 mode = "production"             # Optional: "development" listens on loopback only [default: production]
 data_dir = "/var/lib/concord"   # Optional: each node's data folder [default: /var/lib/concord]
 valid_days = 365                # Optional: lifetime of certificates [default: 365]
@@ -92,6 +93,7 @@ create_folder = false           # Optional: false fails while the folder is miss
 1 = "kms-1.example.com"         # HOST is a DNS name, an IPv4 address or an [IPv6] address
 2 = "kms-2.example.com"         # PORT is a base: the node listens on PORT+1 to PORT+6 [default: 7100]
 3 = "kms-3.example.com:7100"
+# witness = false               # Optional: whether the region only votes, and holds no keys
 "#;
 
 /// The sections of a region that runs on Kubernetes, with every field. The help prints them.
@@ -173,8 +175,19 @@ pub struct Topology {
     /// The regions that run on Kubernetes.
     #[serde(default)]
     pub kubernetes: BTreeMap<String, Kubernetes>,
-    /// Each node's `HOST`, `HOST:PORT` or pod, by region and then by node id.
-    pub regions: BTreeMap<String, BTreeMap<String, String>>,
+    /// The regions by name.
+    pub regions: BTreeMap<String, RegionSection>,
+}
+
+/// A `[regions.NAME]` section.
+#[derive(Debug, Deserialize)]
+pub struct RegionSection {
+    /// Whether the region only votes.
+    #[serde(default)]
+    witness: bool,
+    /// Each node's `HOST`, `HOST:PORT` or pod, by node id.
+    #[serde(flatten)]
+    pub nodes: BTreeMap<String, String>,
 }
 
 /// The `[backup]` section, which is copied into every node's configuration. `kmsd` supplies the defaults.
@@ -338,7 +351,7 @@ impl Topology {
 
     /// Returns the region in which the first account is created. It is also the operators' default context.
     pub fn home_region(&self) -> &str {
-        let first = self.regions.keys().next();
+        let first = self.sites().next();
         self.home_region.as_ref().or(first).map_or("", String::as_str)
     }
 
@@ -387,7 +400,11 @@ impl Topology {
     /// # Errors
     /// If a node id or an address is malformed. [`Topology::read`] has ruled that out.
     pub fn nodes_of(&self, region: &str) -> anyhow::Result<Vec<Node>> {
-        let entries = self.regions.get(region).into_iter().flatten();
+        let entries = self
+            .regions
+            .get(region)
+            .into_iter()
+            .flat_map(|section| &section.nodes);
         let nodes = entries.map(|(id, place)| {
             let number = id.parse().ok().filter(|id| *id > 0);
             let id =

@@ -133,8 +133,12 @@ pub(super) fn link_key(request: &v1::LinkKeyRequest, _: &State) -> Subject {
 /// The signing key stands for the HPKE key too, which must carry its signature.
 pub(super) fn pair_region(request: &v1::PairRegionRequest, _: &State) -> Subject {
     let identity = request.identity.clone().unwrap_or_default();
+    let consequence = match identity.witness() {
+        true => "It is a witness, which can vote but obtains no secrets",
+        false => "Whoever holds its root key obtains the secrets of all access keys",
+    };
     always(format!(
-        "Pair with region {:?}. Whoever holds its root key obtains the secrets of all access keys.\n\
+        "Pair with region {:?}. {consequence}.\n\
          incarnation: {:?}\n\
          signing key (SHA-256): {}\n\
          issuing CA (SPKI SHA-256): {}\n\

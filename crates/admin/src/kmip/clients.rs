@@ -72,7 +72,7 @@ impl AdminCall {
         let decide = |allowed: &Authorized| {
             let state = allowed.state();
             // An older region could receive no later change of the user, not even a revocation.
-            if let Some(older) = state.peers().find(|peer| {
+            if let Some(older) = state.sites().find(|peer| {
                 !state.is_lost(&peer.name) && !self.replication.has_kmip_quorum_level(state, &peer.name)
             }) {
                 return Err(KmsError::UnsupportedOperation(format!(

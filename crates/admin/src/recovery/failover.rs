@@ -183,6 +183,9 @@ impl AdminCall {
         }
         let members = members_after(state, request)?;
         let own = own_name(state)?;
+        if let Err(error) = state.check_not_witness(own) {
+            return refuse(error.to_string());
+        }
         if state.fence_reason() == Some(FenceReason::NewIncarnation) {
             return refuse(format!(
                 "{own} is fenced and cannot vote: {}",
@@ -263,7 +266,14 @@ impl AdminCall {
             lost.extend(others);
         }
         let mut order: Vec<RegionName> = members.iter().map(|member| member.region.clone()).collect();
-        order.sort_by_key(|region| (lost.contains(region), Some(region) != first, region.clone()));
+        order.sort_by_key(|region| {
+            (
+                lost.contains(region),
+                Some(region) != first,
+                state.is_witness(region),
+                region.clone(),
+            )
+        });
         if let Some(first) = first.filter(|first| order.first() != Some(first)) {
             return refuse(format!(
                 "{first} cannot be the successor: it is lost, or is not a member of the council"
@@ -273,7 +283,9 @@ impl AdminCall {
             true => Some(level),
             false => self.replication.feature_level(region),
         };
-        let up = order.iter().filter(|region| !lost.contains(region));
+        let up = order
+            .iter()
+            .filter(|region| !lost.contains(region) && !state.is_witness(region));
         check_successor(up.map(|region| (region, level_of(region))))?;
         Ok(FailoverPlan {
             lost: lost.into_iter().cloned().collect(),

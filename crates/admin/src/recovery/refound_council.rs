@@ -113,12 +113,19 @@ impl AdminCall {
             let paired = member(state, region);
             // An excluded region may have been recreated without a backup. It keeps its old incarnation in
             // the council, so it does not count as restored.
-            let is_left_out = without.contains(region) && paired.as_ref().ok() != former;
+            // A witness may still run, because it has nothing that the restored regions missed.
+            let is_left_out =
+                without.contains(region) && (paired.as_ref().ok() != former || state.is_witness(region));
             let current = match former.filter(|_| is_left_out) {
                 Some(former) => former.clone(),
                 None => paired?,
             };
             let is_restored = former != Some(&current);
+            if state.is_witness(region) && !is_restored && !is_left_out {
+                return refuse(format!(
+                    "the witness {region} was not restored: restore it too, or pass `--without {region}`"
+                ));
+            }
             if !is_left_out {
                 self.check_founder(region, region == own, is_restored, without)?;
             }
@@ -128,7 +135,14 @@ impl AdminCall {
             members.push(current);
         }
         let mut order: Vec<RegionName> = members.iter().map(|member| member.region.clone()).collect();
-        order.sort_by_key(|region| (!founders.contains(region), Some(region) != first, region.clone()));
+        order.sort_by_key(|region| {
+            (
+                !founders.contains(region),
+                Some(region) != first,
+                state.is_witness(region),
+                region.clone(),
+            )
+        });
         if let Some(first) = first.filter(|first| order.first() != Some(first)) {
             return refuse(format!(
                 "{first} cannot be the successor: it was not restored, or is not a known region"

@@ -58,6 +58,7 @@ fn region(n: usize) -> TestRegion {
             issuing_ca_spki_sha256: [0; 32],
             endpoints: vec!["https://localhost:1".to_owned()],
             pinned_only: false,
+            is_witness: false,
         })));
     }
     region.state = crate::State::from_rows(rows);

@@ -69,6 +69,10 @@ pub fn dismissed_incarnation_message(region: &RegionName) -> String {
 /// [`KmsError::Validation`], naming the violated rule.
 pub fn validate_motion(state: &State, motion: &Motion) -> Result<(), KmsError> {
     check_form(motion)?;
+    motion
+        .order
+        .first()
+        .map_or(Ok(()), |successor| state.check_not_witness(successor))?;
     let before = state.council();
     match motion.reforms_council() {
         true => check_founding(state, before, motion),

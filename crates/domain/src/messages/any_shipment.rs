@@ -110,6 +110,17 @@ impl<M> AnyShipment<M> {
         }
     }
 
+    /// Whether this is a claim, the only shipment that a witness receives.
+    const fn is_claim(&self) -> bool {
+        matches!(
+            self,
+            Self::Key(Shipment {
+                body: ShipmentBody::Claim(_),
+                ..
+            })
+        )
+    }
+
     /// The region that sent it.
     pub const fn sender(&self) -> &RegionName {
         match self {
@@ -183,10 +194,11 @@ pub fn ship_record<R: Reseal>(
     record: &RecordId,
     reseal: &R,
 ) -> Result<Option<AnyShipment<R::Sealed>>, ResealError> {
-    Ok(match record {
+    let shipment = match record {
         RecordId::Key(key) => ship(state, peer, key, reseal)?.map(AnyShipment::Key),
         RecordId::Identity(id) => ship_identity(state, peer, *id, reseal)?.map(AnyShipment::Identity),
-    })
+    };
+    Ok(shipment.filter(|shipment| state.shares_with(peer) || shipment.is_claim()))
 }
 
 /// Verifies a shipment from `peer` with [`receive()`] or [`receive_identity`]. Returns the command to
@@ -197,6 +209,13 @@ pub fn receive_record<R: Reseal>(
     shipment: &AnyShipment<R::Sealed>,
     reseal: &R,
 ) -> Result<Command, AnyOutcome> {
+    if peer.is_witness || !(state.shares_with(peer) || shipment.is_claim()) {
+        let reason = "a witness neither sends nor receives keys and identities".to_owned();
+        return Err(match shipment {
+            AnyShipment::Key(_) => AnyOutcome::Key(AcceptOutcome::Refused { reason }),
+            AnyShipment::Identity(_) => AnyOutcome::Identity(IdentityOutcome::Refused { reason }),
+        });
+    }
     match shipment {
         AnyShipment::Key(shipment) => receive(state, peer, shipment, reseal)
             .map(|shipment| Command::AcceptShipment(Box::new(shipment)))

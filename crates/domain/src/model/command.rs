@@ -100,6 +100,8 @@ pub struct Bootstrap {
     pub signing_private_wrapped: Arc<[u8]>,
     /// The initial feature level.
     pub feature_level: u32,
+    /// Whether the region is a witness.
+    pub is_witness: bool,
 }
 
 /// Advances log time to the lower median of a majority's clock readings. Log time never goes back.

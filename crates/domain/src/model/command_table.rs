@@ -16,7 +16,7 @@ macro_rules! every_command {
             /// Creates the region.
             0 Bootstrap(Bootstrap) {
                 cluster, region, incarnation, wrapping_key, hpke_key, signing_public, signing_private_wrapped,
-                feature_level
+                feature_level, is_witness
             } by bootstrap::handle();
             /// Advances log time.
             1 Pulse(Pulse) { readings } by pulse::handle();

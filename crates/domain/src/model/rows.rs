@@ -131,6 +131,8 @@ pub struct Region {
     pub backup_store: Option<AdoptedStore>,
     /// The other histories that a restore of this one need not ask about.
     pub settled_histories: Vec<SettledHistory>,
+    /// Whether the region only votes, and holds no keys or identities. This never changes.
+    pub is_witness: bool,
 }
 
 /// A key that wraps stored secrets such as key material, and is itself wrapped by the root key.
@@ -184,6 +186,8 @@ pub struct PeerRegion {
     pub endpoints: Vec<String>,
     /// Whether the endpoints that the peer publishes are ignored.
     pub pinned_only: bool,
+    /// The peer's [`Region::is_witness`].
+    pub is_witness: bool,
 }
 
 /// An outbox entry: a peer has not acknowledged the current version of a record.

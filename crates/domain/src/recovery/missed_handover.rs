@@ -42,7 +42,7 @@ pub(crate) fn relay_handover(state: &State, name: &KeyName, changes: &mut Change
     };
     let mut tombstone = Tombstone::clone(held);
     for peer in state
-        .peers()
+        .sites()
         .filter(|peer| state.is_member(&peer.name) && peer.name != held.stamp.epoch.region)
     {
         tombstone.abandoned.insert(peer.name.clone(), Incarnation::NONE);

@@ -53,7 +53,7 @@ impl State {
         // Earlier releases did not record the time, so everything is a candidate then.
         let until = region.restored_at.unwrap_or(Timestamp(u64::MAX));
         // Where all regions were restored, no peer knows more than a backup.
-        let corrected_by_peers = self.peers().next().is_some() && !self.has_reformed_council();
+        let corrected_by_peers = self.sites().next().is_some() && !self.has_reformed_council();
         let identities = self.identities_created_until(until).into_iter();
         let identities = identities.map(|access| RestoredAccess {
             corrected_by_peers,

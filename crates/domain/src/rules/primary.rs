@@ -53,6 +53,7 @@ pub(crate) fn check_target(
             key.name.key_id
         )));
     }
+    state.check_not_witness(target)?;
     if state.peer(target).is_none() {
         return Err(KmsError::RegionNotPaired(target.clone()));
     }

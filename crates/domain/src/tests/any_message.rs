@@ -284,6 +284,7 @@ pub(super) fn pairing(name: RegionName, incarnation: u8, hpke_key: u64) -> Comma
         issuing_ca_spki_sha256: [9; 32],
         endpoints: vec!["https://127.0.0.1:1".into()],
         pinned_only: false,
+        is_witness: false,
     }))
 }
 

@@ -36,6 +36,7 @@ pub(super) fn peer(name: &str, incarnation: u8) -> PeerRegion {
         issuing_ca_spki_sha256: [0; 32],
         endpoints: vec![format!("https://{name}.example:7000")],
         pinned_only: false,
+        is_witness: false,
     }
 }
 

@@ -313,6 +313,7 @@ pub(crate) fn bootstrap() -> Command {
         signing_public: [5; 32],
         signing_private_wrapped: Arc::from([6; 60]),
         feature_level: 1,
+        is_witness: false,
     })
 }
 

@@ -194,6 +194,7 @@ fn peer_region() -> PeerRegion {
             "https://[::1]:7001".to_owned(),
         ],
         pinned_only: false,
+        is_witness: false,
     }
 }
 
@@ -370,6 +371,7 @@ fn region_commands() -> Vec<(&'static str, Command)> {
         signing_public: [0x78; 32],
         signing_private_wrapped: bytes(0x79),
         feature_level: 1,
+        is_witness: false,
     };
     let pulse = Pulse {
         readings: vec![(1, NOW), (3, Timestamp(0))],
@@ -405,6 +407,7 @@ fn region_row() -> Region {
         covered_at: None,
         backup_store: None,
         settled_histories: Vec::new(),
+        is_witness: false,
     }
 }
 

@@ -27,7 +27,7 @@ sampled! {
     Guard { keys, aliases, access_keys, accounts, iam, wrapping_key, decided_at }
     Bootstrap {
         cluster, region, incarnation, wrapping_key, hpke_key, signing_public, signing_private_wrapped,
-        feature_level,
+        feature_level, is_witness,
     }
     RenewPeerHpkeKey { peer, incarnation, hpke_key, hpke_public, hpke_valid_until }
     Pulse { readings }

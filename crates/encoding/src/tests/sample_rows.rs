@@ -42,13 +42,13 @@ sampled! {
     Region {
         cluster, name, incarnation, feature_level, log_time, wrapping_key, hpke_key, signing_public,
         signing_private_wrapped, alias_revision, fenced, rollback_reporters, as_of, restored_at,
-        backup_required, covered_index, covered_at, backup_store, settled_histories,
+        backup_required, covered_index, covered_at, backup_store, settled_histories, is_witness,
     }
     WrappingKeyRow { id, root_key_id, wrapped, retired }
     HpkeKeyRow { id, public, private_wrapped, valid_until, signature }
     PeerRegion {
         name, incarnation, signing_public, hpke_key, hpke_public, hpke_valid_until, issuing_ca_spki_sha256,
-        endpoints, pinned_only,
+        endpoints, pinned_only, is_witness,
     }
     Deletion { pending_window_days, shown_date, deadline, is_final }
     Rotation { automatic, period_days, next_date, on_demand_count, pending }

@@ -44,7 +44,7 @@ impl Handle {
     /// Updates the copy of this region's blocks in every peer. Returns the peers that were not updated within
     /// `wait_max`, which the leader retries.
     pub async fn copy_blocks_to_peers(&self, wait_max: Duration) -> Vec<RegionName> {
-        let peers = self.shared.region.state().peers().cloned().collect();
+        let peers = self.shared.region.state().sites().cloned().collect();
         let outcomes = synchronize_all(&self.shared, peers, wait_max).await;
         let failed = outcomes.into_iter().filter(|(_, succeeded)| !succeeded);
         let mut failed: Vec<RegionName> = failed.map(|(peer, _)| peer.name.clone()).collect();
@@ -78,7 +78,7 @@ pub(super) async fn maintain(shared: Arc<Shared>, cancel: CancellationToken) {
                     .is_some_and(|peer| peer.incarnation == last.incarnation)
             });
             let due = state
-                .peers()
+                .sites()
                 .filter(|peer| is_due(&shared, &state, peer, attempts.get(&peer.name)));
             let due = due.cloned().collect();
             for (peer, succeeded) in synchronize_all(&shared, due, COMPARE_INTERVAL).await {

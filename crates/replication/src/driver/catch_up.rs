@@ -102,7 +102,7 @@ async fn wait_for_peers(shared: &Arc<Shared>, selects: impl Fn(&PeerRegion) -> b
         }
     };
     let mut waits = JoinSet::new();
-    for peer in state.peers().filter(|peer| selects(peer)).cloned() {
+    for peer in state.sites().filter(|peer| selects(peer)).cloned() {
         let shared = Arc::clone(shared);
         waits.spawn(async move {
             let outcome = timeout(wait_max, wait_for_peer(&shared, &peer)).await;

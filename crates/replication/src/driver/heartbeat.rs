@@ -251,7 +251,7 @@ impl HeartbeatTask {
                         partners::follow(&self.shared, &peer, &response, leads).await;
                         self.disables_after = partners::next_cursor(&response);
                     }
-                    if leads {
+                    if leads && state.shares_with(&peer) {
                         record_coverage(&self.shared, &peer, &response, sent_at).await;
                     }
                 }

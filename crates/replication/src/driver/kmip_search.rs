@@ -173,7 +173,7 @@ impl Handle {
         let _turn = self.shared.kmip_searches.acquire().await;
         let (mut searches, mut silent) = (JoinSet::new(), Vec::new());
         for peer in state
-            .peers()
+            .sites()
             .filter(|peer| regions.contains(&peer.name) || required.contains(&peer.name))
         {
             silent.push((&peer.name, UNREACHABLE));

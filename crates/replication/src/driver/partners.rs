@@ -113,7 +113,7 @@ impl Handle {
         let partners = &self.shared.partners;
         let is_set_up = |name| {
             state.has_level(SHARED_REVOCATIONS_LEVEL)
-                && state.peer(name).is_some()
+                && state.site(name).is_some()
                 && partners.update(name, |partner| partner.ignores_revocations) == Some(false)
         };
         partners

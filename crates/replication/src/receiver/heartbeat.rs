@@ -51,7 +51,7 @@ impl Receiver {
         let sought =
             decode_key_name(message.key.as_ref()).zip(message.material_id.as_slice().try_into().ok());
         let kmip_matches = match message.kmip_search.clone() {
-            Some(search) if !region.fenced => Some(
+            Some(search) if !region.fenced && state.shares_with(&peer) => Some(
                 self.search_kmip(Arc::clone(&state), Arc::clone(&peer), search)
                     .await?,
             ),
@@ -68,7 +68,10 @@ impl Receiver {
                 })
                 .map(|list| list.der.to_vec())
                 .collect(),
-            kmip_coverage: match state.has_level(KMIP_QUORUM_LEVEL) && message.kmip_search.is_none() {
+            kmip_coverage: match state.has_level(KMIP_QUORUM_LEVEL)
+                && message.kmip_search.is_none()
+                && state.shares_with(&peer)
+            {
                 true => encode_own(&region, Some(state.kmip_coverage(index_before)), None),
                 false => Vec::new(),
             },

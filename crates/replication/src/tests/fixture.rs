@@ -114,6 +114,7 @@ impl TestRegion {
             signing_public: *keys.signing.verifying_key().as_bytes(),
             signing_private_wrapped: Arc::from([1]),
             feature_level: 1,
+            is_witness: false,
         };
         let region = Arc::new(Self {
             keys,
@@ -196,6 +197,7 @@ impl TestRegion {
             issuing_ca_spki_sha256: spki_of(&row.name),
             endpoints: endpoints.iter().map(|&endpoint| endpoint.to_owned()).collect(),
             pinned_only: false,
+            is_witness: false,
         };
         self.apply(Command::PairRegion(Box::new(pinned))).unwrap();
     }

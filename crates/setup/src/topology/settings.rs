@@ -6,10 +6,11 @@ use anyhow::ensure;
 use toml::{Table, Value};
 
 /// The keys of `kmsd.toml` that other generated files depend on, each with the topology's field that sets it.
-const RESERVED: [(&str, &str); 10] = [
+const RESERVED: [(&str, &str); 11] = [
     ("cluster", "cluster"),
     ("region", "[regions.NAME]"),
     ("node_id", "[regions.NAME]"),
+    ("witness", "[regions.NAME]"),
     ("mode", "mode"),
     ("seal", "[seal] or [region_seal.NAME]"),
     ("stand_in", "[stand_in]"),
@@ -84,6 +85,9 @@ impl Topology {
     /// Returns the overlay that all nodes of a region share.
     pub(crate) fn region_overlay(&self, region: &str) -> anyhow::Result<Table> {
         let mut overlay = Table::new();
+        if self.is_witness(region) {
+            overlay.insert("witness".to_owned(), true.into());
+        }
         if self.approvals {
             overlay.insert("admin".to_owned(), section("approvals", true));
         }

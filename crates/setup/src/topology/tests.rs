@@ -238,3 +238,24 @@ fn invalid_endpoints_roles_and_settings_are_rejected_by_name() {
         assert!(error.contains(message), "{invalid}: {error}");
     }
 }
+
+#[test]
+fn witness_is_never_a_home_and_shares_no_seal() {
+    let text =
+        format!("{MINIMAL}[regions.eu-west-1]\n1 = \"b\"\n[regions.arbiter]\nwitness = true\n1 = \"c\"\n");
+    assert_eq!(read(&text).unwrap().home_region(), "eu-west-1");
+    for (invalid, message) in [
+        (format!("home_region = \"arbiter\"\n{text}"), "serves no callers"),
+        (
+            text.replace("1 = \"b\"", "witness = true\n1 = \"b\""),
+            "fewer than half",
+        ),
+        (
+            format!("{text}[seal.hsm]\nprovider = \"pkcs11\"\n"),
+            "[region_seal.arbiter]",
+        ),
+    ] {
+        let error = read(&invalid).unwrap_err();
+        assert!(error.contains(message), "{error}");
+    }
+}

@@ -1,6 +1,6 @@
 //! Rejects topologies that cannot run, and warns about those that are risky.
 
-use super::{Listener, Node, Topology, host_and_port};
+use super::{Listener, Node, RegionSection, Topology, host_and_port};
 use anyhow::Context;
 use kms_seal::SealConfig;
 use std::collections::{BTreeMap, BTreeSet};
@@ -37,7 +37,7 @@ impl Topology {
             !self.regions.is_empty(),
             "add at least one [regions.NAME] section"
         );
-        for (region, nodes) in &self.regions {
+        for (region, RegionSection { nodes, .. }) in &self.regions {
             check_name("region", region, 32)?;
             anyhow::ensure!(
                 (1..=NODES_PER_REGION_MAX).contains(&nodes.len()),
@@ -45,6 +45,7 @@ impl Topology {
                 nodes.len()
             );
         }
+        self.validate_witnesses()?;
         anyhow::ensure!(
             self.regions.contains_key(self.home_region()),
             "home_region {:?} has no [regions.NAME] section",
@@ -104,17 +105,14 @@ impl Topology {
                     .to_owned(),
             );
         }
-        let with_file = self
-            .regions
-            .keys()
-            .filter(|region| self.seal_section(region).is_none());
+        let with_file = self.sites().filter(|region| self.seal_section(region).is_none());
         warnings.extend(with_file.filter(|_| !self.region_seal.is_empty()).map(|region| {
             format!("unlike other regions, {region} keeps its root key in a plain file. Add [region_seal.{region}].")
         }));
         if self.regions.len() == 2 {
             warnings.push(
                 "two regions have no majority once one is lost, so failover needs --break-glass. Add a third \
-                 region; it need not hold keys."
+                 region, such as one node with witness = true."
                     .to_owned(),
             );
         }
@@ -135,7 +133,10 @@ impl Topology {
                 )
             }));
         } else {
-            let small = self.regions.iter().filter(|(_, nodes)| nodes.len() < 3);
+            let small = self
+                .regions
+                .iter()
+                .filter(|(_, section)| section.nodes.len() < 3 && !section.witness);
             warnings.extend(small.map(|(region, _)| {
                 format!("{region} loses quorum when a single node fails. Give it three nodes.")
             }));

@@ -195,6 +195,7 @@ fn describe(response: &GetRegionIdentityResponse) -> Result<String, Failure> {
         ("region", "/Identity/Name"),
         ("cluster", "/Identity/Cluster"),
         ("incarnation", "/Identity/Incarnation"),
+        ("witness", "/Identity/Witness"),
         ("endpoints", "/Endpoints"),
         ("signing key (SHA-256)", "/SigningKey"),
         ("sealing key (SHA-256)", "/SealingKey"),

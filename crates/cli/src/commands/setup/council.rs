@@ -27,10 +27,20 @@ pub(super) async fn complete(
         .max_by_key(|council| council.resolution)
         .cloned()
         .unwrap_or_default();
+    // A witness proposes nothing.
+    let sites = || {
+        regions
+            .iter()
+            .filter(|region| !installation.topology.is_witness(&region.name))
+    };
     let initial_resolution = council.resolution;
     if initial_resolution == 0 {
         wait_for_heartbeats(installation, regions).await?;
-        let admin = &regions[0].live()?.admin;
+        let admin = &sites()
+            .next()
+            .ok_or(Failure::Incomplete("Members"))?
+            .live()?
+            .admin;
         let request = FormCouncilRequest {
             reason: REASON.to_owned(),
         };
@@ -58,7 +68,7 @@ pub(super) async fn complete(
             continue;
         }
         wait_for_heartbeats(installation, regions).await?;
-        let member = regions.iter().find(|region| is_member(&council, region));
+        let member = sites().find(|region| is_member(&council, region));
         let admin = &member.ok_or(Failure::Incomplete("Members"))?.live()?.admin;
         let request = AdmitToCouncilRequest {
             region: name.clone(),

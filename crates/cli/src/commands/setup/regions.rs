@@ -141,6 +141,14 @@ pub(super) async fn pair(
     regions: &mut [Region],
     report: &mut Report,
 ) -> Result<(), Failure> {
+    for region in regions.iter() {
+        let (name, is_witness) = (&region.name, region.live()?.identity.witness());
+        if is_witness != installation.topology.is_witness(name) {
+            return Err(Failure::PartlyDone(format!(
+                "{name} was created with witness = {is_witness}, which cannot change. Restore that setting, or add a new region."
+            )));
+        }
+    }
     check_approvals(installation, regions).await?;
     for first in 0..regions.len() {
         for second in first + 1..regions.len() {

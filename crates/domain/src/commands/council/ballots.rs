@@ -84,6 +84,7 @@ fn check_ballot(
     if number != newest + 1 {
         return Ok(Err(BallotResponse::Newest(newest)));
     }
+    state.check_not_witness(&ballot.region)?;
     let council = state.council();
     let may_propose = match council.is_empty() || may_reform {
         true => ballot.region == region.name || state.peer(&ballot.region).is_some(),

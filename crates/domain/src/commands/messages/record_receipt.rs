@@ -2,13 +2,14 @@
 //! only as far as what it acknowledges is still current.
 
 use crate::commands::Outcome;
-use crate::model::multi_region::Receipt;
+use crate::model::multi_region::{AcceptOutcome, Receipt};
 use crate::model::rows::RowKey;
 use crate::multi_region::keys::receipts::apply_record_receipt;
 use crate::multi_region::keys::reports::{apply_deletion_report_receipt, apply_import_report_receipt};
 use crate::recovery::abandonment::apply_notice_receipt;
 use crate::recovery::claims::receipts::apply_claim_receipt;
 use crate::rules::region::current_region;
+use crate::vocabulary::Incarnation;
 use crate::{Changes, Effect, KmsError, Proposal, Reply, State};
 
 /// Routes the receipt by the kind of shipment that it acknowledges: a notice, claim, report or record.
@@ -23,7 +24,18 @@ pub(crate) fn handle(state: &State, proposal: &Proposal, receipt: &Receipt) -> O
         let copy = key.multi_region.as_deref();
         copy.is_some_and(|copy| state.is_orphan(copy))
     });
+    // A witness has no copy. It must neither obtain materials, nor report a copy as deleted.
+    let is_implausible = state.is_witness(&receipt.from)
+        && !matches!(
+            receipt.outcome,
+            AcceptOutcome::Refused { .. }
+                | AcceptOutcome::Yielded {
+                    incarnation: Incarnation::UNKNOWN,
+                    ..
+                }
+        );
     match &receipt.stamp {
+        _ if is_implausible => {}
         _ if is_for_notice => apply_notice_receipt(state, receipt, &mut changes),
         Some(_) if let Some(key) = orphan => {
             apply_claim_receipt(state, region, receipt, key, proposal.time, &mut changes);

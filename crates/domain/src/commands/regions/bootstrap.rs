@@ -42,6 +42,7 @@ pub(crate) fn handle(state: &State, command: &Bootstrap) -> Outcome {
         covered_at: None,
         backup_store: None,
         settled_histories: Vec::new(),
+        is_witness: command.is_witness,
     })));
     changes.put(Row::WrappingKey(Arc::new(command.wrapping_key.clone())));
     changes.put(Row::HpkeKey(Arc::new(command.hpke_key.clone())));

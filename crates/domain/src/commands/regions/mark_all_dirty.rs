@@ -17,6 +17,8 @@ pub(crate) fn handle(state: &State, _proposal: &Proposal, peer: &RegionName) -> 
     for key in state.keys() {
         queue_key_for_peer(state, &mut changes, key, peer);
     }
-    mark_home_rows_dirty(state, &mut changes, region, peer);
+    if !state.is_witness(peer) {
+        mark_home_rows_dirty(state, &mut changes, region, peer);
+    }
     Ok((Reply::Done, changes))
 }

@@ -38,7 +38,7 @@ pub(crate) fn handle(state: &State, _proposal: &Proposal, peer: &PeerRegion) -> 
             queue_key_for_peer(state, &mut changes, key, &peer.name);
         }
     }
-    if is_new_incarnation || state.peer(&peer.name).is_none() {
+    if (is_new_incarnation || state.peer(&peer.name).is_none()) && !peer.is_witness {
         queue_pending_notices(state, &mut changes, &peer.name);
         mark_home_rows_dirty(state, &mut changes, current_region(state)?, &peer.name);
     }
@@ -73,6 +73,10 @@ fn check(state: &State, peer: &PeerRegion) -> Result<(), KmsError> {
     match state.peer(&peer.name) {
         None if state.peers().count() >= PEER_REGIONS_MAX => Err(KmsError::LimitExceeded(format!(
             "a region can be paired with at most {PEER_REGIONS_MAX} others"
+        ))),
+        Some(pinned) if pinned.is_witness != peer.is_witness => Err(KmsError::Validation(format!(
+            "{} cannot become or cease to be a witness: dismiss and unpair it first",
+            peer.name
         ))),
         Some(pinned) if pinned.incarnation == peer.incarnation => {
             check_hpke_key(pinned, peer.hpke_key, &peer.hpke_public)

@@ -145,7 +145,7 @@ fn destroy(state: &State, changes: &mut Changes, key: &Key, log_time: Timestamp)
         // The last copy of the key is gone. Notify the other members, so that they can report the deletion if
         // this region is later restored from a backup.
         if state.has_role(key) && state.has_level(DELETION_NOTICES_LEVEL) {
-            let others = state.peers().filter(|peer| state.is_member(&peer.name));
+            let others = state.sites().filter(|peer| state.is_member(&peer.name));
             for peer in others {
                 tombstone
                     .abandoned

@@ -158,7 +158,7 @@ where
     let revision = row.revision().max(first_counter(generation));
     let row = row.changed_by(home, revision);
     changes.put(row.into());
-    for peer in state.peers() {
+    for peer in state.sites() {
         mark_dirty(state, changes, &peer.name, id.into());
     }
 }

@@ -80,7 +80,7 @@ impl State {
 
     /// The [quorum](State::kmip_quorum) of an object that has a replica in every peer.
     pub fn full_kmip_quorum(&self) -> (usize, Vec<RegionName>) {
-        self.kmip_quorum(self.peers().map(|peer| &peer.name))
+        self.kmip_quorum(self.sites().map(|peer| &peer.name))
     }
 
     /// Whether an object with copies in these regions has fewer than this region's coverage guarantees.
@@ -147,7 +147,7 @@ impl State {
                 reservations: Vec::new(),
             })
         };
-        self.peers()
+        self.sites()
             .filter_map(|peer| applicable(self.kmip_region(&peer.name)?))
             .collect()
     }

@@ -37,7 +37,7 @@ impl World {
             order = members.iter().map(|member| member.region.clone()).collect();
             let turned = self.prng.below(order.len());
             order.rotate_left(turned);
-            order.sort_by_key(|region| lost.contains(region));
+            order.sort_by_key(|region| (lost.contains(region), self.regions[0].state.is_witness(region)));
         }
         let number = self.resolutions.len() as u64 + 1;
         let mut votes: Vec<Vote> = voters

@@ -61,6 +61,7 @@ impl SimRegion {
             issuing_ca_spki_sha256: [1; 32],
             endpoints: vec![format!("https://{}.example:7000", self.name)],
             pinned_only: false,
+            is_witness: region.is_witness,
         }
     }
 

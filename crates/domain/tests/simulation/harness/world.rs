@@ -85,10 +85,21 @@ impl World {
 
     /// Like [`Self::new`], at other feature levels.
     pub(crate) fn with_levels(seed: u64, regions: usize, quality: NetworkQuality, levels: Levels) -> Self {
+        Self::with_witness(seed, regions, quality, levels, None)
+    }
+
+    /// Like [`Self::with_levels`], where one region may be a witness.
+    pub(crate) fn with_witness(
+        seed: u64,
+        regions: usize,
+        quality: NetworkQuality,
+        levels: Levels,
+        witness: Option<usize>,
+    ) -> Self {
         let mut world = Self::resume(seed, Vec::new(), quality);
         world.levels = levels;
-        for name in NAMES.iter().take(regions) {
-            world.bootstrap(name.parse().unwrap());
+        for (here, name) in NAMES.iter().take(regions).enumerate() {
+            world.bootstrap(name.parse().unwrap(), witness == Some(here));
         }
         for here in 0..regions {
             for there in (0..regions).filter(|there| *there != here) {
@@ -123,7 +134,7 @@ impl World {
         }
     }
 
-    fn bootstrap(&mut self, name: RegionName) {
+    fn bootstrap(&mut self, name: RegionName, is_witness: bool) {
         let signing_public = self.prng.bytes();
         let bootstrap = Bootstrap {
             cluster: "simulation".into(),
@@ -139,6 +150,7 @@ impl World {
             signing_public,
             signing_private_wrapped: [0; 40].into(),
             feature_level: self.levels.first(),
+            is_witness,
         };
         self.regions.push(SimRegion {
             name,
@@ -253,11 +265,14 @@ impl World {
     /// proposal that needs a higher feature level is refused before it enters the log.
     pub(crate) fn apply(&mut self, here: usize, proposal: &Proposal) -> Applied {
         let needed = feature_level_of(proposal);
-        if needed > 0 && !self.regions[here].state.has_level(needed) && self.levels != Levels::Pinned {
+        let state = &self.regions[here].state;
+        let lacks_level =
+            state.region().is_some() && !state.has_level(needed) && self.levels != Levels::Pinned;
+        let refusal =
+            lacks_level.then(|| KmsError::UnsupportedOperation(format!("this needs feature level {needed}")));
+        if let Some(refusal) = refusal.or_else(|| state.check_may_hold(&proposal.command).err()) {
             return Applied {
-                result: Err(KmsError::UnsupportedOperation(format!(
-                    "this needs feature level {needed}"
-                ))),
+                result: Err(refusal),
                 effects: Vec::new(),
                 changes: Vec::new(),
             };

@@ -59,6 +59,7 @@ fn region() -> Region {
             last_index: 30,
             is_ancestor: true,
         }],
+        is_witness: false,
     }
 }
 
