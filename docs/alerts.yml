@@ -312,12 +312,19 @@ groups:
         annotations:
           summary: "A switch between {{ $labels.region }} and its stand-in partner may undo revocations."
           runbook: "`kmsctl status` names the partner or the load balancer's fault: docs/guides/one-endpoint.md."
+      - alert: KmsProtectionIncomplete
+        expr: max by (region) (kms_protection_incomplete) > 0
+        for: 30m
+        labels: { severity: warning }
+        annotations:
+          summary: "Keys of a protected account may stop working in an outage of {{ $labels.region }}."
+          runbook: "`kmsctl status` gives the reason: docs/guides/protected-accounts.md."
       - alert: KmsStandingIn
         expr: max by (region) (kms_standing_in) > 0
         for: 1m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.region }} is serving the callers of another region, who cannot use single-Region keys."
+          summary: "{{ $labels.region }} is serving the callers of another region, who cannot use unprotected keys."
           runbook: "Run `kmsctl status`. If no region is down, check the load balancer: docs/guides/one-endpoint.md."
       - alert: KmsSignaturesRefused
         expr: sum by (region, instance) (increase(kms_http_refused_total{reason="signature"}[10m])) > 10

@@ -75,7 +75,8 @@ impl AdminCall {
         }
         let decide = |allowed: &Authorized| {
             let region = allowed.state().region().map(|region| &region.name);
-            if region != Some(&arn.region) {
+            let owner = allowed.state().key(&key).and_then(|key| key.owner());
+            if owner.or(region) != Some(&arn.region) {
                 return Err(KmsError::KeyNotFound(arn.clone()).into());
             }
             if allowed.state().is_service_key(&key) {

@@ -28,6 +28,7 @@ mod kmip;
 mod link_key;
 mod list_wrapping_keys;
 mod membership;
+mod protection;
 mod proxy_stores;
 mod raise_feature_level;
 mod recovery;
@@ -42,6 +43,7 @@ mod trigger_snapshot;
 pub use access::{error_status, role_denial};
 pub use certificates::{get_certificates, install_certificates};
 pub use kmip::kmip_problems;
+pub use protection::protection_problem;
 pub use region_status::is_split_brain;
 pub use revocation_lists::{install_revocation_lists, revoked_certificates};
 

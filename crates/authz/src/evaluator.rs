@@ -311,6 +311,22 @@ impl Evaluation<'_> {
             (None, Some(None)) => return Err(Reason::PolicyMissing),
             (None, stored) => stored.flatten(),
         };
+        // Only the owner of a protected key knows when it was last used.
+        if key.is_some_and(|key| {
+            state.is_partner_copy(key)
+                && matches!(
+                    request.action,
+                    Action::Kms(Operation::DisableKey | Operation::ScheduleKeyDeletion)
+                )
+                && reads_condition_key(
+                    state,
+                    &request.context.caller,
+                    key,
+                    "kms:trailingdayswithoutkeyusage",
+                )
+        }) {
+            return Err(Reason::Policies(kms_policy::Reason::NotAllowed(Layer::Resource)));
+        }
         let role = identity.user.filter(|row| row.kind() == IamKind::Role);
         let role_arn = role.map(IamResource::arn).unwrap_or_default();
         let (kind, grantee) = match &request.context.caller {
@@ -344,12 +360,15 @@ impl Evaluation<'_> {
                 _ => grantee,
             })
         });
-        let services = ServicePrincipals::of(state, request.context);
+        // A partner decides on a protected key as its owner would.
+        let region = key.and_then(|key| key.owner()).unwrap_or(&request.context.region);
+        let services = ServicePrincipals::of(state, request.context, region);
         let facts = RequestFacts {
             state,
             request,
             identity,
             resource,
+            region,
             caller: (principal.arn(), id),
             service_names: &services.own,
             cache: FactCache::default(),

@@ -14,7 +14,7 @@ use kms_domain::model::key::Key;
 use kms_domain::model::multi_region::Role;
 use kms_domain::vocabulary::tags::Tags;
 use kms_domain::vocabulary::time::DAY_MS;
-use kms_domain::vocabulary::{IamKind, KeyOrigin, Timestamp};
+use kms_domain::vocabulary::{IamKind, KeyOrigin, RegionName, Timestamp};
 use kms_domain::{Operation, State};
 use kms_policy::{Fact, Facts};
 use std::cell::OnceCell;
@@ -25,6 +25,8 @@ pub(crate) struct RequestFacts<'a> {
     pub(crate) request: &'a Request<'a>,
     pub(crate) identity: &'a Identity<'a>,
     pub(crate) resource: &'a Resource,
+    /// The region that conditions see.
+    pub(crate) region: &'a RegionName,
     /// The caller's ARN and unique id.
     pub(crate) caller: (&'a str, &'a str),
     /// The caller's service principals, if it is a configured service.
@@ -82,10 +84,7 @@ impl<'a> RequestFacts<'a> {
         }
         match name {
             "viaservice" => match self.via() {
-                Some(via) => one(format!(
-                    "{}.{}.amazonaws.com",
-                    via.service, self.request.context.region
-                )),
+                Some(via) => one(format!("{}.{}.amazonaws.com", via.service, self.region)),
                 None => Fact::Absent,
             },
             "customermasterkeyspec" => self.fact("kms:keyspec"),
@@ -130,7 +129,7 @@ impl<'a> RequestFacts<'a> {
             },
             "resourcealiases" => match self.key() {
                 Some(key) => {
-                    let aliases = self.state.aliases_of_key(&key.name);
+                    let aliases = self.state.visible_aliases(key);
                     Fact::Many(aliases.map(|alias| alias.as_str().into()).collect())
                 }
                 None => Fact::Absent,
@@ -242,7 +241,7 @@ impl<'a> RequestFacts<'a> {
             "securetransport" => one(context.is_secure.to_string()),
             "currenttime" => one(iso_8601(context.time)),
             "epochtime" => one((context.time.0 / 1_000).to_string()),
-            "requestedregion" => one(context.region.to_string()),
+            "requestedregion" => one(self.region.to_string()),
             "viaawsservice" => one(self.via().is_some().to_string()),
             "principalisawsservice" => one((!self.service_names.is_empty()).to_string()),
             "principalservicename" => self
@@ -340,7 +339,7 @@ fn one(value: String) -> Fact<'static> {
 }
 
 fn key_fact(key: &Key, name: &str) -> Fact<'static> {
-    let copy = key.multi_region.as_ref();
+    let copy = key.multi_region.as_ref().filter(|_| key.owner().is_none());
     match name {
         "keyspec" => Fact::One(key.spec.as_str().into()),
         "keyusage" => Fact::One(key.usage.as_str().into()),

@@ -25,8 +25,8 @@ pub(crate) struct ServicePrincipals {
 }
 
 impl ServicePrincipals {
-    pub(crate) fn of(state: &State, context: &Context) -> Self {
-        let names = |service: &String| principals_of(service, &context.region);
+    pub(crate) fn of(state: &State, context: &Context, region: &RegionName) -> Self {
+        let names = |service: &String| principals_of(service, region);
         let configured_as = |arn: &str| {
             let services = context
                 .services

@@ -112,6 +112,7 @@ export interface KeyMetadata {
   MacAlgorithms?: string[];
   XksKeyConfiguration?: XksKeyConfiguration;
   CurrentKeyMaterialId?: string;
+  OutageProtection?: string;
 }
 
 export interface CreateKeyRequest {

@@ -52,6 +52,7 @@ export interface Region {
   RestoreProofAgeS: number | null;
   SealProviders: string[];
   Approvals: boolean | null;
+  UnprotectedKeys: Record<string, number> | null;
   AuditRetentionS: number | null;
   AuditArchived: boolean | null;
   CertificateExpiresInS: number | null;

@@ -71,6 +71,9 @@ catalog! {
     /// A node, a stand-in partner or a load balancer is not set up to keep revocations in force.
     StandInIncomplete = "stand_in_incomplete",
         "kms_stand_in_incomplete", "KmsStandInIncomplete", "guides/one-endpoint";
+    /// A protected account or a witness is not as configured.
+    ProtectionIncomplete = "protection_incomplete",
+        "kms_protection_incomplete", "KmsProtectionIncomplete", "guides/one-endpoint";
     /// The region serves requests that are signed for another region.
     StandingIn = "standing_in", "kms_standing_in", "KmsStandingIn", "guides/one-endpoint";
     /// A node cannot write its audit trail.

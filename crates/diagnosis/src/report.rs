@@ -2,6 +2,7 @@
 //! added.
 
 use serde::Serialize;
+use std::collections::BTreeMap;
 
 use crate::ProblemKind;
 
@@ -105,6 +106,8 @@ pub struct RegionSummary {
     pub seal_providers: Vec<String>,
     /// Whether every node that responded requires two-person approval.
     pub approvals: Option<bool>,
+    /// The keys that the stand-ins could not serve as this region does, by reason. `None` without stand-ins.
+    pub unprotected_keys: Option<BTreeMap<String, u64>>,
     /// The shortest time for which a node expects to keep an audit record.
     pub audit_retention_s: Option<u64>,
     /// Whether every node that reports its trail also archives it.

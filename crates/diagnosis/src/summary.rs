@@ -49,6 +49,9 @@ pub(crate) fn summarize(topology: &Topology<'_>, region: &Region<'_>, problems: 
             .into_iter()
             .collect(),
         approvals: region.nodes.iter().map(|node| node.approvals).min(),
+        unprotected_keys: (region.health.as_ref())
+            .filter(|health| !health.stand_in_partners.is_empty())
+            .map(|health| health.unprotected_keys.clone().into_iter().collect()),
         audit_retention_s: trails().filter_map(|trail| trail.retention_s).min(),
         audit_archived: trails().map(|trail| trail.archive.is_some()).min(),
         cluster: region.cluster.clone(),

@@ -10,6 +10,7 @@
 
 use crate::commands::dispatch::dispatch;
 use crate::commands::kmip::request_dropped_replicas;
+use crate::commands::protection::keep_protected;
 use crate::limits::{ANSWERS_PER_PRINCIPAL_MAX, OPERATION_NAME_BYTES_MAX, REQUEST_ID_BYTES_MAX};
 use crate::model::identity::IdentityId;
 use crate::model::key::{Key, KeyName};
@@ -145,6 +146,7 @@ impl State {
         let (reply, mut changes) = dispatch(self, proposal)?;
         keep_linked(self, &proposal.command, &mut changes)?;
         request_dropped_replicas(self, log_index, &mut changes);
+        keep_protected(self, log_index, &proposal.command, &mut changes);
         release_confirmed_objects(self, &mut changes);
         changes.start_authz_revisions_at(log_index, |key| self.key(key).is_none());
         track_waiting_materials(self, log_index, &mut changes);

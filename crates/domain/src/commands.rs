@@ -15,6 +15,7 @@ pub(crate) mod kmip;
 mod kmip_regions;
 mod messages;
 mod multi_region;
+pub(crate) mod protection;
 mod proxy_stores;
 mod recovery;
 mod regions;

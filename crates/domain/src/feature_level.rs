@@ -223,3 +223,6 @@ pub const TOMBSTONE_HISTORY_LEVEL: u32 = 13;
 
 /// A region can be a witness.
 pub const WITNESS_LEVEL: u32 = 13;
+
+/// The ordinary keys of an account can have copies in the stand-in partners.
+pub const PROTECTION_LEVEL: u32 = 13;

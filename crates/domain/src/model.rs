@@ -27,6 +27,7 @@ pub mod multi_region;
 pub mod peer_blocks;
 pub mod policy_text;
 pub mod proposal;
+pub mod protection;
 pub mod protocol_text;
 pub mod proxy_store;
 pub mod recovery;

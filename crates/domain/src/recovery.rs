@@ -14,6 +14,7 @@ pub(crate) mod homes;
 pub(crate) mod lost_materials;
 pub(crate) mod missed_handover;
 pub mod partners;
+pub(crate) mod release;
 mod restore;
 mod restored_access;
 pub(crate) mod rolled_back;

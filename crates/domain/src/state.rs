@@ -15,6 +15,7 @@ mod key_stores;
 mod kmip;
 mod lookup;
 mod losses;
+mod protection;
 mod proxy_stores;
 mod resolve;
 mod status;
@@ -23,6 +24,7 @@ mod witnesses;
 pub use grant_index::GrantQuery;
 pub use indexes::Deadline;
 pub use key_hierarchy::hierarchy_events;
+pub use protection::Gap;
 pub use resolve::Resolved;
 pub use status::{ClaimStatus, CopyStatus, LossStatus, RegionStatus};
 

@@ -2,9 +2,9 @@
 
 use kms_domain::feature_level::{
     ABANDONMENT_LEVEL, BREAK_GLASS_LEVEL, CONTINUOUS_BACKUP_LEVEL, IAM_LEVEL, KMIP_DEVICES_LEVEL,
-    KMIP_QUORUM_LEVEL, LOSS_LEVEL, LOST_COPIES_LEVEL, PUBLISHED_ENDPOINTS_LEVEL, READMISSION_LEVEL,
-    REFORM_COUNCIL_LEVEL, REVOCATION_LISTS_LEVEL, SHARED_REVOCATIONS_LEVEL, STORE_IDENTITY_LEVEL,
-    TOMBSTONE_HISTORY_LEVEL, WITNESS_LEVEL,
+    KMIP_QUORUM_LEVEL, LOSS_LEVEL, LOST_COPIES_LEVEL, PROTECTION_LEVEL, PUBLISHED_ENDPOINTS_LEVEL,
+    READMISSION_LEVEL, REFORM_COUNCIL_LEVEL, REVOCATION_LISTS_LEVEL, SHARED_REVOCATIONS_LEVEL,
+    STORE_IDENTITY_LEVEL, TOMBSTONE_HISTORY_LEVEL, WITNESS_LEVEL,
 };
 use kms_domain::model::command;
 use kms_domain::model::command::{NewMaterial, RotateKey, SetAlias};
@@ -104,6 +104,7 @@ fn level_of_record<M>(body: &ShipmentBody<M>) -> u32 {
                 .max(if begins_disabled { LOST_COPIES_LEVEL } else { 0 })
         }
         ShipmentBody::Claim(claim) if claim.unconfirmed => READMISSION_LEVEL,
+        ShipmentBody::Abandoned(notice) if !notice.materials.is_empty() => PROTECTION_LEVEL,
         ShipmentBody::Abandoned(_) => ABANDONMENT_LEVEL,
         _ => 0,
     }
@@ -112,6 +113,9 @@ fn level_of_record<M>(body: &ShipmentBody<M>) -> u32 {
 /// The feature level that a row inside `RewrapSecrets` needs, or 0 if that command's own level is enough.
 fn level_of_row(row: &Row) -> u32 {
     match row {
+        Row::ProtectedAccount(_) => PROTECTION_LEVEL,
+        Row::Key(key) if key.owner().is_some() => PROTECTION_LEVEL,
+        Row::Aside(row) if row.settings.is_some() => PROTECTION_LEVEL,
         Row::Key(key)
             if key
                 .link()

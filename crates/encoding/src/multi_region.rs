@@ -23,19 +23,19 @@ messages! {
         rotation_next_date, on_demand_count, pending, replicas, handover, current_rotation_date, current_rotation_kind,
         primary_incarnation, import, excluded, lost_home, lost_copies, abandoned, linked, kmip,
     } renamed { takeovers => taken };
-    Link => Link { in_force, aliases, enabled, has_disabled, disables, is_disable_pending };
+    Link => Link { in_force, aliases, enabled, has_disabled, disables, is_disable_pending, owner };
     SharedDisable => SharedDisable { region, at };
-    Linked => Linked { policy, tags, aliases, enabled, disables };
+    Linked => Linked { policy, tags, aliases, enabled, disables, protected };
     Takeover => Taken { stamp, rotation, on_demand_count };
     RotationSetting => RotationSetting { automatic, period_days };
     RolledBackChanges => AsideRow {
-        key, since, rotation, on_demand_rotations, replicas, moved_to, imported,
+        key, since, rotation, on_demand_rotations, replicas, moved_to, imported, settings,
     };
     SharedImport => SharedImport { pending, materials };
     ReplicaCreation => ReplicaCreation { principal, description, policy, tags, disabled };
     HandoverProof => HandoverProof { from, to, signature };
     Claim => Claim { resolution, incarnation, stamp, materials, proofs, takes_role, replicas, possession, unconfirmed };
-    Abandonment => Abandonment { incarnation, stamp, proofs };
+    Abandonment => Abandonment { incarnation, stamp, proofs, materials };
     Possession => Possession { material_id, tag };
     KnownMaterial => KnownMaterial { material_id, rotation_date, rotation_kind };
 }

@@ -15,6 +15,7 @@ use kms_domain::model::last_use::LastUse;
 use kms_domain::model::multi_region::{Handover, MultiRegion, Replica, Tombstone};
 use kms_domain::model::peer_blocks::PeerBlock;
 use kms_domain::model::policy_text::PolicyText;
+use kms_domain::model::protection::{ProtectedAccount, ProtectedSettings};
 use kms_domain::model::recovery::{FailoverProgress, Loss, Yield};
 use kms_domain::model::revocation_lists::RevocationList;
 use kms_domain::model::rows::{
@@ -33,6 +34,8 @@ use super::wire::{Field, Wire, message_in_message, messages};
 
 messages! {
     RevocationList => RevocationListRow { id, der };
+    ProtectedAccount => ProtectedAccountRow { account, partners };
+    ProtectedSettings => ProtectedSettings { owner, description, deletion };
     Region => RegionRow {
         cluster, name, incarnation, feature_level, log_time, wrapping_key, hpke_key, signing_public,
         signing_private_wrapped, alias_revision, fenced, as_of, restored_at, backup_required, covered_index,

@@ -20,6 +20,7 @@ mod kmip_search;
 mod lag;
 mod partners;
 mod peer_task;
+mod protection;
 mod revocation_lists;
 mod schedule;
 mod sending;
@@ -172,8 +173,13 @@ pub fn start(options: Options) -> Handle {
     let losses = crate::recovery::claims::run_failover_tasks(Arc::clone(&shared), cancel.clone());
     let blocks = block_copies::maintain(Arc::clone(&shared), cancel.clone());
     let endpoints = crate::endpoints::maintain(Arc::clone(&shared), cancel.clone());
+    let protection = cancel
+        .clone()
+        .run_until_cancelled_owned(protection::maintain(Arc::clone(&shared)));
     let supervisor = tokio::spawn(async {
-        tokio::join!(shipping, heartbeats, council, losses, blocks, endpoints);
+        tokio::join!(
+            shipping, heartbeats, council, losses, blocks, endpoints, protection
+        );
     });
     Handle {
         shared,

@@ -208,6 +208,10 @@ impl ReplicationInternal for Receiver {
             region: Arc::clone(&self.region),
             key_ring: Arc::clone(&self.key_ring),
             clock: Arc::clone(&self.clock),
+            is_partner: self
+                .driver
+                .as_ref()
+                .is_some_and(|driver| driver.is_partner(&peer.name)),
             peer,
             route,
             deadline,

@@ -230,8 +230,7 @@ impl<'a> Authorizer<'a> {
         let key = |reference: &KeyReference| {
             // A reference that comes from a ciphertext is already local.
             let local = self.localize(reference.clone()).ok();
-            self.state
-                .resolve(self.call.account(), local.as_ref().unwrap_or(reference))
+            self.resolve(local.as_ref().unwrap_or(reference))
                 .ok()
                 .map(|found| found.name())
         };
@@ -242,12 +241,17 @@ impl<'a> Authorizer<'a> {
     /// account.
     pub fn key_with_id(&self, key_id: KeyId) -> (KeyReference, bool) {
         let own = KeyReference::KeyId(key_id);
-        if self.state.resolve(self.call.account(), &own).is_ok() {
+        if self.resolve(&own).is_ok() {
             return (own, true);
         }
         let key = self.state.key_of_any_account(key_id);
         let arn = key.and_then(|key| self.state.key_arn(&key.name));
-        (arn.map_or(own, KeyReference::KeyArn), false)
+        (
+            arn.map(KeyReference::KeyArn)
+                .filter(|arn| self.resolve(arn).is_ok())
+                .unwrap_or(own),
+            false,
+        )
     }
 
     /// Whether one of `key_ids` is a key in the caller's account that has this material and allows the
@@ -285,9 +289,7 @@ impl<'a> Authorizer<'a> {
     /// Authorizes the action on the key that an alias currently points to, if any. Updating or deleting an
     /// alias needs permission on that key.
     pub fn key_of_alias(&self, alias: &AliasName) -> Result<Option<KeyName>, OperationError> {
-        let found = self
-            .state
-            .resolve(self.call.account(), &KeyReference::Alias(alias.clone()));
+        let found = self.resolve(&KeyReference::Alias(alias.clone()));
         found.map_or(Ok(None), |resolved| {
             Ok(Some(self.resolved(resolved, None)?.name()))
         })
@@ -301,6 +303,14 @@ impl<'a> Authorizer<'a> {
         self.reference(&self.localize(reference)?)
     }
 
+    fn resolve(&self, reference: &KeyReference) -> Result<Resolved, KmsError> {
+        self.state.resolve_for(
+            self.call.account(),
+            reference,
+            self.context.addressed_region.as_ref(),
+        )
+    }
+
     /// Translates a caller's reference if this region stands in for another.
     fn localize(&self, reference: KeyReference) -> Result<KeyReference, KmsError> {
         match &self.context.addressed_region {
@@ -312,7 +322,7 @@ impl<'a> Authorizer<'a> {
     /// Like [`Authorizer::key`], for a reference that is already parsed, such as the key in a ciphertext's
     /// header.
     pub fn reference(&self, reference: &KeyReference) -> Result<AuthorizedKey, OperationError> {
-        match self.state.resolve(self.call.account(), reference) {
+        match self.resolve(reference) {
             Ok(resolved) => self.resolved(resolved, None),
             Err(absent) => {
                 // Authorize first, so that an unauthorized caller gets the same error whether or not the key

@@ -104,7 +104,9 @@ impl Service {
         // ImportKeyMaterial is exempt: a re-import needs no confirmation, and that case is only detected
         // later.
         let needs_check = needs_confirmation(call.action) && call.action != Operation::ImportKeyMaterial;
-        let copy = target.changed_key().filter(|_| needs_check);
+        let copy = target
+            .changed_key()
+            .filter(|key| needs_check && key.key_id.is_multi_region());
         let copy = copy.and_then(|key| Some((key, state.key(&key)?.multi_region.as_ref()?)));
         let Some((key, copy)) = copy else {
             return Ok(());
@@ -157,7 +159,11 @@ impl Service {
         changed: &AppliedChange<T>,
         decide: impl FnOnce(&T) -> Result<AuthorizedChange, OperationError>,
     ) -> Result<(), OperationError> {
-        let key = changed.allowed.changed_key();
+        // A protected key stays as available as any ordinary key, so it needs no confirmation.
+        let key = changed
+            .allowed
+            .changed_key()
+            .filter(|key| key.key_id.is_multi_region());
         let key = key.and_then(|key| changed.state().key(&key));
         let is_shared = |key: &&Arc<Key>| {
             needs_confirmation(call.action)

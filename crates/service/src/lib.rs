@@ -338,7 +338,14 @@ impl Service {
         });
         let changed = changed.await?;
         self.confirm(call, &changed, decide).await?;
-        let key = changed.allowed.changed_key();
+        let created = match changed.reply {
+            Reply::KeyCreated { key_id } => Some(KeyName {
+                account: call.account(),
+                key_id,
+            }),
+            _ => None,
+        };
+        let key = created.or(changed.allowed.changed_key());
         if key.is_some_and(|key| {
             changed
                 .state()
@@ -347,15 +354,12 @@ impl Service {
         }) {
             self.replication.await_partners(key, call.deadline).await;
         }
-        let with_new_material = match (call.action, &changed.reply) {
-            (_, &Reply::KeyCreated { key_id }) => Some(KeyName {
-                account: call.principal().account(),
-                key_id,
-            }),
-            (Operation::ImportKeyMaterial | Operation::RotateKeyOnDemand, _) => changed.allowed.changed_key(),
-            _ => None,
-        };
-        if let Some(key) = with_new_material {
+        let has_new_material = created.is_some()
+            || matches!(
+                call.action,
+                Operation::ImportKeyMaterial | Operation::RotateKeyOnDemand
+            );
+        if let Some(key) = key.filter(|_| has_new_material) {
             self.await_backup(key, call.deadline).await;
         }
         Ok(changed)

@@ -20,6 +20,7 @@ pub fn timestamp(at: Timestamp) -> prost_types::Timestamp {
 pub fn key_metadata(state: &State, key: &Key, arn: &KeyArn) -> v1::KeyMetadata {
     let key_state = state.key_state(key);
     let store = state.key_store_of(key);
+    let copies = key.multi_region.as_ref().filter(|_| key.owner().is_none());
     let xks_key_id = key.store.as_ref().and_then(|store| store.xks_key_id.clone());
     let shows_material =
         key.spec == KeySpec::SymmetricDefault && key_state != KeyState::Creating && store.is_none();
@@ -55,8 +56,9 @@ pub fn key_metadata(state: &State, key: &Key, arn: &KeyArn) -> v1::KeyMetadata {
         encapsulation_algorithms: names(key.spec.encapsulation_algorithms(key.usage)),
         expiration_model: imported.map(|until| expiration_model(until).to_owned()),
         valid_to: imported.flatten().map(timestamp),
-        multi_region: Some(key.multi_region.is_some()),
-        multi_region_configuration: key.multi_region.as_ref().map(|m| configuration(m, arn)),
+        multi_region: Some(copies.is_some()),
+        multi_region_configuration: copies.map(|m| configuration(m, arn)),
+        outage_protection: None,
         pending_deletion_window_in_days: deletion
             .filter(|_| awaits_replicas)
             .and_then(|d| i32::try_from(d.pending_window_days).ok()),

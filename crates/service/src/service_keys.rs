@@ -65,6 +65,7 @@ pub async fn ensure_service_key<A: CallAction>(
     service
         .change_iam(call, &parameters.into(), |authorizer| authorizer.caller(), decide)
         .await?;
+    service.replication.await_partners(Some(key), call.deadline).await;
     service.await_backup(key, call.deadline).await;
     Ok(())
 }

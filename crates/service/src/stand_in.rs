@@ -31,7 +31,7 @@ impl Routing {
             .unwrap_or(&call.context.region);
         if let Some(copy) = &key.multi_region
             && key.is_replica()
-            && key.link_in_force().is_some()
+            && is_shared(key, call.action)
             && (call.action == Operation::EnableKey || copy.lost_home.as_ref() == Some(addressed))
         {
             self.primary.get_or_init(|| copy.epoch.region.clone());
@@ -62,10 +62,21 @@ impl Routing {
 /// Checks that a key which the operation manages is linked. A change to another key would not reach the addressed
 /// region's copy.
 pub(crate) fn check_manageable(resolved: &Resolved, operation: Operation) -> Result<(), KmsError> {
-    if stand_in_serves(operation) || resolved.key.link_in_force().is_some() {
+    if stand_in_serves(operation) || is_shared(&resolved.key, operation) {
         return Ok(());
     }
     Err(KmsError::NotFound(format!("{} is not linked.", resolved.arn)))
+}
+
+/// Whether another copy of the key can run an operation that manages it.
+fn is_shared(key: &Key, operation: Operation) -> bool {
+    key.link_in_force().is_some()
+        && match operation {
+            // Only the owner of a protected key knows which alias names are free.
+            Operation::CreateAlias | Operation::UpdateAlias | Operation::DeleteAlias => key.owner().is_none(),
+            Operation::UpdateKeyDescription | Operation::CancelKeyDeletion => key.owner().is_some(),
+            _ => true,
+        }
 }
 
 /// Translates an ARN of the addressed region to `own`. As there, the ARNs of all other regions are rejected.
@@ -93,7 +104,10 @@ pub(crate) fn local_reference(
 /// # Errors
 /// If the key has no copy there, or was named by an alias that is not linked.
 pub fn check_shared(resolved: &Resolved, addressed: &RegionName) -> Result<(), KmsError> {
-    if !has_copy_in(&resolved.key, addressed) {
+    if !resolved.key.owner().map_or_else(
+        || has_copy_in(&resolved.key, addressed),
+        |owner| owner == addressed,
+    ) {
         return Err(KmsError::NotFound(format!(
             "{} has no copy in {addressed}.",
             resolved.arn

@@ -75,6 +75,9 @@ impl AwsClient {
             ("x-amz-target", target),
         ];
         let response = self.raw(caller, service, &headers, &body.to_string()).await?;
+        if response.is_empty() {
+            return Ok(serde_json::json!({}));
+        }
         Ok(serde_json::from_str(&response)?)
     }
 

@@ -2,6 +2,7 @@
 
 use crate::calls::{SETTLED, any_kms, confirmed, describe, enabled};
 use crate::cluster::Cluster;
+use crate::test_cluster::append_config;
 use crate::wait::until;
 use anyhow::Context;
 use kms_proto::kms::v1::UpdatePrimaryRegionRequest;
@@ -80,6 +81,13 @@ pub fn enable_stand_in(cluster: &Cluster) -> anyhow::Result<()> {
         fs::write(&path, fs::read_to_string(&path)? + &section)?;
     }
     Ok(())
+}
+
+/// Lets the first two regions stand in for each other. Call it before their nodes start.
+pub fn pair_as_stand_ins(cluster: &Cluster) -> anyhow::Result<()> {
+    let regions = &cluster.regions()[..2];
+    let mut nodes = regions.iter().flat_map(|region| cluster.nodes_of(region));
+    nodes.try_for_each(|node| append_config(cluster, &node, &format!("[stand_in]\nregions = {regions:?}")))
 }
 
 /// Waits until the other regions reach each other but not [`LOST`], which is where its runbooks begin.

@@ -210,8 +210,15 @@ impl AdminCall {
         &self,
         request: v1::CheckApprovalRequest,
     ) -> Result<v1::CheckApprovalResponse, OperationError> {
-        if request.pair_region.is_some() == request.link_key.is_some() {
-            return Err(invalid("set exactly one of pair_region and link_key"));
+        let given = [
+            request.pair_region.is_some(),
+            request.link_key.is_some(),
+            request.protect_account.is_some(),
+        ];
+        if given.into_iter().filter(|is_set| *is_set).count() != 1 {
+            return Err(invalid(
+                "set exactly one of pair_region, link_key and protect_account",
+            ));
         }
         Ok(v1::CheckApprovalResponse {})
     }

@@ -147,6 +147,7 @@ rules! {
     };
     ReplicateKmipObject: Operator,
         |call, _| always(format!("Copy the KMIP object {:?} to region {:?}.", call.id, call.region));
+    ProtectAccount: Operator, subjects::protect_account;
     RequireBackup: Operator,
         |call, _| only_if(!call.required, "Use new keys before they are backed up.".to_owned());
     ResetKeyPolicy: Operator, subjects::reset_key_policy;

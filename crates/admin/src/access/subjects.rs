@@ -130,6 +130,18 @@ pub(super) fn link_key(request: &v1::LinkKeyRequest, _: &State) -> Subject {
     only_if(!request.unlink, text)
 }
 
+pub(super) fn protect_account(request: &v1::ProtectAccountRequest, _: &State) -> Subject {
+    let account = &request.account_id;
+    always(match request.off {
+        false => format!(
+            "Protect account {account:?}. Whoever holds a stand-in partner's root key obtains its ordinary keys."
+        ),
+        true => format!(
+            "Stop protecting account {account:?}. The stand-in partners erase their copies of its ordinary keys."
+        ),
+    })
+}
+
 /// The signing key stands for the HPKE key too, which must carry its signature.
 pub(super) fn pair_region(request: &v1::PairRegionRequest, _: &State) -> Subject {
     let identity = request.identity.clone().unwrap_or_default();
@@ -207,9 +219,10 @@ pub(super) fn acknowledge_audit_trail_loss(
 }
 
 pub(super) fn check_approval(request: &v1::CheckApprovalRequest, state: &State) -> Subject {
-    match (&request.pair_region, &request.link_key) {
-        (Some(request), None) => pair_region(request, state),
-        (None, Some(request)) => link_key(request, state),
+    match (&request.pair_region, &request.link_key, &request.protect_account) {
+        (Some(request), None, None) => pair_region(request, state),
+        (None, Some(request), None) => link_key(request, state),
+        (None, None, Some(request)) => protect_account(request, state),
         // The handler rejects such a request.
         _ => Ok(None),
     }

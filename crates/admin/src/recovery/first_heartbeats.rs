@@ -19,7 +19,7 @@ impl AdminCall {
     /// Returns the current state, once every paired region has responded to this node or has had the time to.
     ///
     /// This waits only just after a start or a pairing, when a running region would count as unreachable.
-    pub(super) async fn view_after_first_heartbeats(&self) -> Result<Arc<View>, OperationError> {
+    pub(crate) async fn view_after_first_heartbeats(&self) -> Result<Arc<View>, OperationError> {
         let deadline = Instant::now() + FIRST_RESPONSE_WITHIN;
         loop {
             let view = self.view().await?;

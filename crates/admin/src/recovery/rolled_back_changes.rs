@@ -6,6 +6,7 @@ use crate::convert::time;
 use crate::identities::{Page, parse_field};
 use kms_domain::model::command::SettleAside;
 use kms_domain::model::key::KeyName;
+use kms_domain::model::multi_region::Linked;
 use kms_domain::model::recovery::RolledBackChanges;
 use kms_domain::vocabulary::{Incarnation, RegionName};
 use kms_domain::{Command, State};
@@ -70,7 +71,19 @@ fn describe_changes(state: &State, changes: &RolledBackChanges) -> v1::UndoneCha
         true => rotation.period_days,
         false => 0,
     });
+    let now = state.key(&changes.key).and_then(|key| Linked::of(key));
+    let settings: Vec<_> = changes
+        .settings
+        .iter()
+        .flat_map(|own| own.differences(now.as_deref()))
+        .collect();
     v1::UndoneChanges {
+        policy: changes
+            .settings
+            .as_ref()
+            .filter(|_| settings.contains(&"policy"))
+            .map(|own| own.policy.clone()),
+        settings: settings.into_iter().map(str::to_owned).collect(),
         key: changes.key.to_string(),
         primary_region: copy.map(|copy| copy.epoch.region.to_string()).unwrap_or_default(),
         since: Some(time(changes.since)),

@@ -35,6 +35,20 @@ impl AdminCall {
                 .and_then(|time| self.clock.remaining_hold(time, now))
                 .map(milliseconds),
             restart_problems,
+            unprotected_keys: (self.config.stand_in.iter())
+                .flat_map(|section| state.gaps(&section.regions))
+                .map(|(gap, keys)| (gap.as_str().to_owned(), keys))
+                .collect(),
+            protected_accounts: state
+                .protected_accounts()
+                .map(|row| {
+                    (
+                        row.account.to_string(),
+                        Vec::from_iter(row.partners.iter().map(RegionName::as_str)).join(","),
+                    )
+                })
+                .collect(),
+            protection_problem: crate::protection_problem(&self.config, state),
             clocks_disputed: self.clock.is_disputed(),
             commits_stalled_ms: stalls.commits.map(milliseconds),
             resigned_after_stall_ms: stalls.resigned.map(milliseconds),

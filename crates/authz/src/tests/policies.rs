@@ -3,6 +3,7 @@
 
 mod cross_account;
 mod every_operation;
+mod protected_keys;
 mod stale_guards;
 
 use super::{Identities, access_key_id, account, request, signer};

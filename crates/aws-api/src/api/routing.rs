@@ -31,6 +31,8 @@ const fn manages_linked_key(operation: Operation) -> bool {
         operation,
         Operation::DisableKey
             | Operation::EnableKey
+            | Operation::CancelKeyDeletion
+            | Operation::UpdateKeyDescription
             | Operation::GetKeyPolicy
             | Operation::ListKeyPolicies
             | Operation::PutKeyPolicy
@@ -238,7 +240,7 @@ impl Router<'_> {
 fn with_alternatives(error: OperationError, may_revoke: bool) -> OperationError {
     match error {
         OperationError::Timeout(text) if may_revoke => OperationError::Timeout(format!(
-            "{text}. To revoke access during an outage, call DisableKey for a linked key, or {BLOCK_ADVICE}"
+            "{text}. To revoke access during an outage, call DisableKey for a protected or linked key, or {BLOCK_ADVICE}"
         )),
         other => other,
     }

@@ -10,6 +10,7 @@ mod guards;
 pub(super) mod installation;
 mod kubernetes;
 mod membership;
+mod protection;
 mod regions;
 mod report;
 mod seals;

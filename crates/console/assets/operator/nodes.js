@@ -6,7 +6,7 @@
 /** @import { Column } from "../shared/table.js" */
 /** @import { RegionNode } from "./parts/regions.js" */
 import { h } from "../shared/dom.js";
-import { bytesSize, count } from "../shared/format.js";
+import { count } from "../shared/format.js";
 import { table } from "../shared/table.js";
 import { badge, card, command, dash, empty, page } from "../shared/ui.js";
 import { kmsctl } from "./api.js";
@@ -122,4 +122,12 @@ function regionCard(region) {
       keyed(line, command(line)),
     ),
   );
+}
+
+/** @param {number} bytes */
+function bytesSize(bytes) {
+  if (bytes < 1024) return count(bytes, "byte");
+  const units = ["KiB", "MiB", "GiB", "TiB"];
+  const power = Math.min(Math.floor(Math.log2(bytes) / 10), units.length);
+  return `${(bytes / 1024 ** power).toFixed(1)} ${units[power - 1]}`;
 }

@@ -125,6 +125,7 @@ function regionCard(region, { Problems }) {
   const problems = Problems.filter((problem) => problem.Region === region.Region);
   const responding = `${region.NodesReachable} of ${region.NodesQueried}`;
   const { ReplicationLagMs: lag, RestoreProofAgeS: proof, AuditRetentionS: retention } = region;
+  const gaps = Object.entries(region.UnprotectedKeys ?? {}).map(([reason, keys]) => `${keys} (${reason})`);
   const archived = region.AuditArchived ? ", archived" : "";
   return card(
     { title: region.Region, actions: stateBadge(regionState(region)) },
@@ -136,6 +137,7 @@ function regionCard(region, { Problems }) {
       ["Newest backup", backupView(region)],
       ["Backups required", region.Backup === null ? dash() : region.BackupRequired ? "Yes" : "No"],
       ["Restore proved", proof === null ? dash() : `${duration(proof)} ago`],
+      ["Unprotected keys", region.UnprotectedKeys ? gaps.join(", ") || "None" : dash()],
       ["Root key seals", region.SealProviders.join(", ") || dash()],
       ["Approvals", region.Approvals === null ? dash() : region.Approvals ? "On" : "Off"],
       ["Audit records last", retention === null ? dash() : `${duration(retention)}${archived}`],

@@ -57,14 +57,6 @@ export function count(number, singular, plural = `${singular}s`) {
   return `${number.toLocaleString("en-US")} ${number === 1 ? singular : plural}`;
 }
 
-/** @param {number} bytes */
-export function bytesSize(bytes) {
-  if (bytes < 1024) return count(bytes, "byte");
-  const units = ["KiB", "MiB", "GiB", "TiB"];
-  const power = Math.min(Math.floor(Math.log2(bytes) / 10), units.length);
-  return `${(bytes / 1024 ** power).toFixed(1)} ${units[power - 1]}`;
-}
-
 /**
  * Quotes text as one argument for a POSIX shell. Control characters are escaped, because a terminal would
  * interpret them when the command is pasted.

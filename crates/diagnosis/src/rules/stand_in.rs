@@ -16,6 +16,7 @@ pub(super) fn check(topology: &Topology<'_>, region: &Region<'_>) -> impl Iterat
     outdated
         .into_iter()
         .chain(incomplete(region))
+        .chain(unprotected(topology, region))
         .chain(standing_in(region))
 }
 
@@ -53,6 +54,30 @@ fn incomplete(region: &Region<'_>) -> Option<Problem> {
     let problem = Problem::warning(ProblemKind::StandInIncomplete, region, summary)
         .effect("A revoked credential or key may work again when callers move between the regions.")
         .advice(advice);
+    region.is_serving().then_some(problem)
+}
+
+fn unprotected(topology: &Topology<'_>, region: &Region<'_>) -> Option<Problem> {
+    // A setting can be missing because the region was left out, or was restored from an older backup.
+    let missing = topology
+        .others(region)
+        .into_iter()
+        .flat_map(|other| other.node_health())
+        .flat_map(|(_, health)| &health.protected_accounts)
+        .find(|(account, partners)| {
+            partners.split(',').any(|partner| partner == region.name)
+                && region
+                    .node_health()
+                    .all(|(_, health)| !health.protected_accounts.contains_key(*account))
+        });
+    let reason = (region
+        .node_health()
+        .find_map(|(_, health)| health.protection_problem.clone()))
+    .or(missing.map(|(account, _)| format!("only its partners protect account {account}")))?;
+    let summary = format!("Protection is incomplete in {}: {reason}.", region.name);
+    let problem = Problem::warning(ProblemKind::ProtectionIncomplete, region, summary)
+.effect("Keys may stop working in an outage of this region.")
+.advice("Run `kmsctl setup apply`, or `kmsctl accounts protect` in this region. Keys are copied while all members of the council respond.");
     region.is_serving().then_some(problem)
 }
 

@@ -34,7 +34,7 @@ use super::rotation::{
     disable_key_rotation, enable_key_rotation, rotate_key_automatically, rotate_key_on_demand,
     rotate_to_imported_material,
 };
-use super::{kmip, kmip_regions, revocation_lists};
+use super::{kmip, kmip_regions, protection, revocation_lists};
 use crate::{Command, Proposal, State};
 
 /// Calls a handler, passing the whole proposal if the command table specifies that.

@@ -8,7 +8,7 @@ use crate::model::key::{Key, KeyName};
 use crate::model::kmip::{
     ChangeKmipObject, CreateKmipObject, KmipCopy, KmipLabel, KmipObject, ReplicateKmipObject,
 };
-use crate::multi_region::keys::replica_set::request_replica;
+use crate::multi_region::keys::replica_set::{incarnation_at, request_replica};
 use crate::multi_region::keys::shared_change::shared_change;
 use crate::rules::kmip::set_object;
 use crate::rules::primary::{check_target, deciding_primary};
@@ -156,10 +156,7 @@ pub(crate) fn request_dropped_replicas(state: &State, log_index: u64, changes: &
             .filter(is_dropped)
             .cloned()
             .collect();
-        // The incarnation needs only to be new, and no other entry has this log index in this region's incarnation.
-        let incarnation = Incarnation(
-            (u128::from_be_bytes(after.epoch.incarnation.0) ^ u128::from(log_index)).to_be_bytes(),
-        );
+        let incarnation = incarnation_at(after, log_index);
         let mut has_requested = false;
         for region in &dropped {
             has_requested |= add_replica(state, &mut key, region, incarnation).is_ok();
@@ -211,7 +208,8 @@ fn check_object(state: &State, key: &KeyName, object: &KmipObject) -> Result<(),
     state.check_kmip_labels(key, object)
 }
 
-fn add_replica(
+/// Requests a replica in the name of the account, with an incarnation that is derived from the given one.
+pub(super) fn add_replica(
     state: &State,
     key: &mut Key,
     target: &RegionName,

@@ -18,6 +18,10 @@ pub fn check_state(state: &State, key: &Key, operation: Operation, arn: &KeyArn)
         Operation::ReplicateKey | Operation::UpdatePrimaryRegion
     ) {
         key.check_not_kmip(arn)?;
+    } else if key.owner().is_some() {
+        return Err(KmsError::UnsupportedOperation(format!(
+            "{arn} is not a multi-region primary key."
+        )));
     }
     if key.store.is_some() && is_refused_in_key_stores(operation) {
         return Err(wrong_origin(key, arn));

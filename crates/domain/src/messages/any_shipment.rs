@@ -50,7 +50,9 @@ impl<M> AnyShipment<M> {
         match self {
             Self::Key(shipment) => match &shipment.body {
                 ShipmentBody::Abandoned(_) => ABANDONMENT_LEVEL,
-                ShipmentBody::Record { record, .. } if record.kmip.is_some() => record.feature_level(),
+                ShipmentBody::Record { record, .. } if record.kmip.is_some() || record.owner().is_some() => {
+                    record.feature_level()
+                }
                 _ => 0,
             },
             Self::Identity(shipment) => match &shipment.record {

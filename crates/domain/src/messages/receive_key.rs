@@ -2,7 +2,7 @@
 //! rewraps its materials, so that apply needs no cryptography.
 
 use crate::State;
-use crate::feature_level::{ABANDONMENT_LEVEL, FAILOVER_RECORDS_LEVEL, LOST_COPIES_LEVEL};
+use crate::feature_level::{ABANDONMENT_LEVEL, FAILOVER_RECORDS_LEVEL, LOST_COPIES_LEVEL, PROTECTION_LEVEL};
 use crate::model::key::{KeyName, WrappedMaterial};
 use crate::model::multi_region::{
     AcceptOutcome, HandoverProof, MaterialInRecord, Possession, Receipt, ReplicaCreation, SharedRecord,
@@ -103,6 +103,11 @@ pub fn receive<R: Reseal>(
                 && !state.has_level(level)
             {
                 return Err(refused(format!("a KMIP object needs feature level {level} here")));
+            }
+            if record.owner().is_some() && !state.has_level(PROTECTION_LEVEL) {
+                return Err(refused(format!(
+                    "a protected key needs feature level {PROTECTION_LEVEL} here"
+                )));
             }
             let begins_disabled = creation.as_ref().is_some_and(|creation| creation.disabled);
             if begins_disabled && !state.has_level(LOST_COPIES_LEVEL) {

@@ -14,6 +14,7 @@ pub use super::kmip::{ChangeKmipObject, CreateKmipObject, ReplicateKmipObject};
 pub use super::kmip_regions::{RecordKmipCoverage, ReserveKmipChange};
 use super::last_use::LastUse;
 use super::peer_blocks::{BlockTag, PeerBlock};
+pub use super::protection::{ProtectKeys, ProtectedAccount};
 pub use super::proxy_store::{
     AddProxyCredential, CreateProxyStore, DeleteProxyStore, OfferKey, RemoveProxyCredential, WithdrawKey,
 };

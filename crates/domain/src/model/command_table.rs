@@ -29,7 +29,7 @@ macro_rules! every_command {
             /// EnableKey.
             1 EnableKey(KeyName) by enable_key::handle();
             /// DisableKey.
-            1 DisableKey(KeyName) by disable_key::handle();
+            1 DisableKey(KeyName) by disable_key::handle(proposal);
             /// UpdateKeyDescription.
             1 UpdateKeyDescription(UpdateKeyDescription) { key, description } by update_key_description::handle();
             /// PutKeyPolicy.
@@ -242,6 +242,10 @@ macro_rules! every_command {
             13 ReserveKmipChange(Box<ReserveKmipChange>) { region, incarnation, reservation } by kmip_regions::reserve();
             /// Stores a certificate revocation list.
             13 PutRevocationList(Box<PutRevocationList>) { list, replaces } by revocation_lists::put();
+            /// Sets the regions that get copies of an account's ordinary keys.
+            13 ProtectAccount(ProtectedAccount) by protection::protect_account();
+            /// Converts, copies or releases a batch of such keys.
+            13 ProtectKeys(ProtectKeys) { keys } by protection::protect_keys();
         }
     };
 }

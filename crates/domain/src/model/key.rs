@@ -67,6 +67,19 @@ impl Key {
         self.deletion.is_some_and(|deletion| deletion.is_final)
     }
 
+    /// Allows the deletion to be cancelled. A protected key needs a primary for that, so it sends its claim again.
+    pub(crate) fn reprieve(&mut self) {
+        if self.owner().is_some()
+            && self.was_destroyed()
+            && let Some(copy) = &mut self.multi_region
+        {
+            copy.failover = None;
+        }
+        if let Some(deletion) = &mut self.deletion {
+            deletion.is_final = false;
+        }
+    }
+
     /// Invalidates every guard that read this key.
     pub fn raise_authz_revision(&mut self) {
         self.revisions.authz = self.revisions.authz.saturating_add(1);

@@ -76,6 +76,8 @@ macro_rules! every_row_kind {
             210 KmipRegion(region: RegionName) $crate::model::kmip_regions::KmipRegion in kmip_regions wraps [];
             /// A certificate revocation list.
             211 RevocationList(id: [u8; 32]) $crate::model::revocation_lists::RevocationList in revocation_lists wraps [];
+            /// The regions that get copies of an account's ordinary keys.
+            212 ProtectedAccount(account: AccountId) $crate::model::protection::ProtectedAccount in protected_accounts wraps [];
         }
     };
 }

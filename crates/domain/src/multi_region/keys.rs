@@ -17,6 +17,7 @@ pub(crate) mod kmip_search;
 pub(crate) mod linking;
 pub(crate) mod materials;
 pub(crate) mod outgoing;
+pub(crate) mod protection;
 pub(crate) mod receipts;
 pub(crate) mod record_rules;
 pub(crate) mod replica_set;

@@ -68,6 +68,11 @@ pub(crate) fn abandonment_for<S>(state: &State, peer: &RegionName, key: &KeyName
         incarnation: *incarnation,
         stamp,
         proofs: proofs.clone(),
+        materials: state
+            .materials_of(*key, 0)
+            .filter(|_| !key.key_id.is_multi_region())
+            .map(|material| material.material_id)
+            .collect(),
     })))
 }
 
@@ -219,10 +224,10 @@ named_rules! {
     pub(crate) enum NoticeReceiptRule {
         /// The peer replied `Gone`. Remove the notice.
         Acknowledged,
-        /// The peer refused a notice that the key was deleted. Remove the notice: a region whose version does
+        /// The peer refused a notice that a multi-Region key was deleted. Remove the notice: a region whose version does
         /// not support it has no copy that would survive.
         DeletionNoticeRefused,
-        /// The peer refused a notice of abandonment. Retry after a back-off.
+        /// The peer refused another notice. Retry after a back-off.
         Refused,
         /// The peer gave another reply, such as `Stale`. Retry after a back-off.
         NotAccepted,
@@ -232,7 +237,9 @@ named_rules! {
 fn classify_notice_receipt(receipt: &Receipt) -> NoticeReceiptRule {
     match &receipt.outcome {
         AcceptOutcome::Gone { .. } => NoticeReceiptRule::Acknowledged,
-        AcceptOutcome::Refused { .. } if receipt.incarnation == Incarnation::ALL => {
+        AcceptOutcome::Refused { .. }
+            if receipt.incarnation == Incarnation::ALL && receipt.key.key_id.is_multi_region() =>
+        {
             NoticeReceiptRule::DeletionNoticeRefused
         }
         AcceptOutcome::Refused { .. } => NoticeReceiptRule::Refused,

@@ -139,6 +139,7 @@ impl State {
 ///
 /// - the loss was declared without a majority, so the lost region may have taken the role too;
 /// - a replica's region was dismissed;
+/// - the owner of a protected key may have refused its record before it was readmitted;
 /// - a rotation waits only for lost regions; or
 /// - a replica was requested before the loss and has not been created, so its region now refuses it.
 fn is_blocked_by_loss(state: &State, key: &Key) -> bool {
@@ -159,7 +160,9 @@ fn is_blocked_by_loss(state: &State, key: &Key) -> bool {
     if dismissed_replica(state, copy).is_some() {
         return true;
     }
-    rotates || (is_old && copy.replicas.values().any(|replica| replica.creation.is_some()))
+    let owner = key.owner().and_then(|owner| copy.replicas.get(owner));
+    let is_awaited = owner.is_some_and(|replica| replica.acknowledged.is_none());
+    rotates || (is_old && (is_awaited || copy.replicas.values().any(|replica| replica.creation.is_some())))
 }
 
 /// Finds a replica whose region was dismissed from the council while it was lost.

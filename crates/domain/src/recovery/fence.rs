@@ -1,9 +1,11 @@
 //! The conditions that a fenced region must meet before it serves requests again.
 
+use super::claims::eligibility::would_take_role;
 use crate::State;
 use crate::model::council::Resolution;
 use crate::model::home_row::HasHome;
 use crate::model::key::Key;
+use crate::model::multi_region::RecordId;
 use crate::model::rows::OutboxRow;
 use crate::multi_region::outbox::waits_for_account;
 use crate::state::RegionStatus;
@@ -110,13 +112,20 @@ impl State {
     }
 
     /// Counts the records still to be sent to `peer`, excluding those that it has repeatedly refused. A
-    /// fenced or starting peer waits until heartbeats report zero.
+    /// fenced or starting peer waits until heartbeats report zero. Its protected keys always count, because its backup may
+    /// lack them.
     pub fn pending_record_count(&self, peer: &RegionName) -> usize {
         let is_pending = |row: &&Arc<OutboxRow>| {
             let refused = row.refusal.as_ref().map_or(0, |refusal| refusal.count);
-            refused < REFUSALS_AWAITED_MAX && !waits_for_account(self, peer, &row.record)
+            let is_its_key = matches!(&row.record, RecordId::Key(name) if self.key(name).is_some_and(|key| key.owner() == Some(peer) && self.has_role(key)));
+            (refused < REFUSALS_AWAITED_MAX || is_its_key) && !waits_for_account(self, peer, &row.record)
         };
-        let pending = self.outbox_of(peer, None).filter(is_pending).count();
+        let unclaimed = self.orphans().filter(|key| {
+            key.owner() == Some(peer)
+                && would_take_role(self, key)
+                && self.outbox_row(peer, &key.name.into()).is_none()
+        });
+        let pending = self.outbox_of(peer, None).filter(is_pending).count() + unclaimed.count();
         if !self.region().is_some_and(|own| own.fenced) || !self.has_reformed_council() {
             return pending;
         }

@@ -67,7 +67,9 @@ impl State {
     fn key_access_created_until(&self, until: Timestamp) -> Vec<RestoredAccess> {
         let keys = || {
             let keys = self.keys();
-            keys.filter(move |key| key.creation_date <= until && key.deletion.is_none())
+            keys.filter(move |key| {
+                key.creation_date <= until && key.deletion.is_none() && !self.is_partner_copy(key)
+            })
         };
         let enabled = keys().filter(|key| key.enabled);
         let tagged = keys().filter(|key| !key.tags.is_empty());

@@ -7,7 +7,7 @@
 
 use crate::feature_level::ROLLED_BACK_CHANGES_LEVEL;
 use crate::model::key::{Key, KeyName};
-use crate::model::multi_region::{MultiRegion, Role, SharedRecord};
+use crate::model::multi_region::{Linked, MultiRegion, Role, SharedRecord};
 use crate::model::recovery::rolled_back::TAKEOVERS_MAX;
 use crate::model::recovery::{RolledBackChanges, RotationSetting, Takeover};
 use crate::model::rows::Row;
@@ -37,6 +37,9 @@ impl State {
         left.replicas
             .retain(|region, _| !copy.replicas.contains_key(region) && copy.epoch.region != *region);
         left.moved_to = left.moved_to.filter(|region| copy.epoch.region != *region);
+        left.settings = left
+            .settings
+            .filter(|settings| !settings.differences(Linked::of(key).as_deref()).is_empty());
         (!left.is_empty()).then_some(left)
     }
 }
@@ -53,7 +56,9 @@ pub(super) fn record_takeover(state: &State, held: &Key, copy: &mut MultiRegion)
     });
     let surplus = copy.takeovers.len().saturating_sub(TAKEOVERS_MAX);
     copy.takeovers.drain(..surplus);
-    if copy.role == Role::Replica {
+    if let Some(owner) = held.owner() {
+        copy.lost_home = state.is_partner_copy(held).then(|| owner.clone());
+    } else if copy.role == Role::Replica {
         let lost = copy.epoch.region.clone();
         copy.lost_home.get_or_insert(lost);
     }
@@ -69,7 +74,13 @@ pub(crate) fn save_rolled_back_changes(
 ) {
     let copy = held.multi_region.as_deref();
     let was_lost = |copy: &&MultiRegion| {
-        copy.role == Role::Primary && !copy.unconfirmed && state.ended_by(&copy.epoch).is_some()
+        // A backup can have changes to a protected key that were acknowledged while its partner was down.
+        let is_ahead = held.owner().is_some()
+            && record
+                .takeovers
+                .iter()
+                .any(|known| known.stamp.epoch == copy.epoch);
+        copy.role == Role::Primary && (!copy.unconfirmed || is_ahead) && state.ended_by(&copy.epoch).is_some()
     };
     let Some(copy) = copy
         .filter(was_lost)
@@ -90,6 +101,9 @@ pub(crate) fn save_rolled_back_changes(
             || (setting_of(record), record.on_demand_count),
             |known| (known.rotation, known.on_demand_count),
         );
+        let settings = Linked::of(held)
+            .filter(|own| own.protected.is_some() && !own.differences(record.linked.as_deref()).is_empty());
+        rolled_back.settings = settings.or(rolled_back.settings.take());
         let own = RotationSetting::of(held);
         if own != setting {
             rolled_back.rotation = Some(own);
@@ -102,7 +116,7 @@ pub(crate) fn save_rolled_back_changes(
             .filter(|id| !named(id))
             .or(rolled_back.imported);
     }
-    let requested = copy.replicas.iter();
+    let requested = copy.replicas.iter().filter(|_| held.owner().is_none());
     let requested = requested.filter_map(|(name, replica)| Some((name.clone(), *replica.creation.clone()?)));
     rolled_back.replicas.extend(requested);
     let target = copy.handover.as_ref().map(|handover| handover.target.clone());
@@ -116,6 +130,31 @@ const fn setting_of(record: &SharedRecord) -> RotationSetting {
     RotationSetting {
         automatic: record.rotation_automatic,
         period_days: record.rotation_period_days,
+    }
+}
+
+impl Linked {
+    /// Names the settings of a protected key that are different in `now`.
+    pub fn differences(&self, now: Option<&Self>) -> Vec<&'static str> {
+        let Some(now) = now else {
+            return Vec::new();
+        };
+        let Some((own, other)) = self.protected.as_ref().zip(now.protected.as_ref()) else {
+            return Vec::new();
+        };
+        [
+            ("policy", self.policy != now.policy),
+            ("tags", self.tags != now.tags),
+            ("aliases", self.aliases != now.aliases),
+            ("description", own.description != other.description),
+            (
+                "scheduled deletion",
+                own.deletion.is_some() && other.deletion.is_none(),
+            ),
+        ]
+        .into_iter()
+        .filter_map(|(name, differs)| differs.then_some(name))
+        .collect()
     }
 }
 

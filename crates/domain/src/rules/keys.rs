@@ -3,9 +3,10 @@
 use crate::key_states::check_state;
 use crate::limits::HANDOVER_WAIT_MS;
 use crate::model::key::{DeletionDeadline, Key, KeyName};
+use crate::model::key_store::DeletedHsmKey;
 use crate::model::rows::{Row, RowKey};
 use crate::vocabulary::Timestamp;
-use crate::{Changes, KeyState, KmsError, Operation, State};
+use crate::{Changes, Effect, KeyState, KmsError, Operation, State};
 use std::sync::Arc;
 
 /// Applies `change` to a clone of the key, and adds the result to `changes`.
@@ -65,4 +66,44 @@ pub(crate) fn start_waiting_period(key: &mut Key, time: Timestamp) {
         deletion.deadline = DeletionDeadline::StartsAtNextPulse;
         deletion.shown_date = Some(time.plus_days(deletion.pending_window_days));
     }
+}
+
+/// Removes all of the key's rows.
+pub(crate) fn remove_key(state: &State, changes: &mut Changes, key: &Key, log_time: Timestamp) {
+    let name = key.name;
+    changes.remove(RowKey::Key(name));
+    for material in state.materials_of(name, 0) {
+        changes.remove(RowKey::Material(name, material.material_id));
+    }
+    for alias in state.aliases_of_key(&name) {
+        changes.remove(RowKey::Alias(name.account, alias.clone()));
+    }
+    for parameters in state.import_parameters_of(name) {
+        changes.remove(RowKey::ImportParameters(name, parameters.id));
+    }
+    for grant in state.grants_on(name) {
+        changes.remove(RowKey::Grant(name, grant.id));
+    }
+    changes.remove(RowKey::KeyUsage(name));
+    if let Some((store, material_id)) = state.key_store_of(key).zip(key.current_material)
+        && store.hsm().is_some()
+    {
+        changes.remove(RowKey::EncryptionCount(name));
+        changes.put(Row::DeletedHsmKey(Arc::new(DeletedHsmKey {
+            store: store.id,
+            key: name,
+            material_id,
+            deleted_at: log_time,
+        })));
+    }
+    changes.remove(RowKey::Aside(name));
+    for peer in state.peers() {
+        if state.outbox_row(&peer.name, &name.into()).is_some() {
+            changes.remove(RowKey::Outbox(peer.name.clone(), name.into()));
+        }
+    }
+    changes.effect(Effect::Evict {
+        key: name,
+        material: None,
+    });
 }

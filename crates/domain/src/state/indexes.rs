@@ -2,6 +2,7 @@
 
 use super::grant_index::GrantIndex;
 use super::kmip::KmipIndex;
+use super::protection::ProtectionIndex;
 use crate::limits::HANDOVER_WAIT_MS;
 use crate::model::grant::{Grant, GrantPrincipal};
 use crate::model::iam::IamResource;
@@ -60,6 +61,7 @@ pub(crate) struct Indexes {
     /// Keys by their custom key store and external key id.
     pub(crate) keys_by_store: OrdSet<(KeyStoreId, Option<String>, KeyName)>,
     pub(crate) kmip: KmipIndex,
+    pub(crate) protection: ProtectionIndex,
     /// Users by the fingerprints of their KMIP devices. `None` serves only as the start of a range.
     pub(crate) kmip_devices: OrdSet<([u8; 32], Option<IamId>)>,
 }
@@ -107,6 +109,7 @@ impl Indexes {
                 self.keys_by_holder.extend(holders_of(key));
                 self.keys_by_store.extend(store_entry(key));
                 self.kmip.insert(key);
+                self.protection.insert(key);
                 self.deadlines.extend(deadlines_of(key));
                 if starts_at_next_pulse(key) {
                     self.deletions_to_start.insert(key.name);
@@ -184,6 +187,7 @@ impl Indexes {
                 self.unconfirmed.remove(&key.name);
                 self.pending_disables.remove(&key.name);
                 self.kmip.remove(key);
+                self.protection.remove(key);
                 if let Some(entry) = store_entry(key) {
                     self.keys_by_store.remove(&entry);
                 }
@@ -348,7 +352,9 @@ fn holders_of(key: &Key) -> impl Iterator<Item = (RegionName, u64, KeyName)> + '
 
 fn deadlines_of(key: &Key) -> Vec<(Timestamp, Deadline)> {
     let mut deadlines = Vec::new();
-    if let Some(DeletionDeadline::At(at)) = key.deletion.map(|d| d.deadline) {
+    if let Some(DeletionDeadline::At(at)) = key.deletion.map(|d| d.deadline)
+        && key.is_deleted_on_schedule()
+    {
         deadlines.push((at, Deadline::Deletion(key.name)));
     }
     let rotates = key.deletion.is_none() && key.enabled && key.rotation.pending.is_none();

@@ -68,7 +68,8 @@ impl State {
         self.keys.get(name)
     }
 
-    /// Keys of one account in key id order, from `after` (exclusive). KMIP objects are left out.
+    /// Keys of one account in key id order, from `after` (exclusive). KMIP objects and the copies of other
+    /// regions' protected keys are left out.
     pub fn keys_of(
         &self,
         account: AccountId,
@@ -87,7 +88,7 @@ impl State {
             .range((from, Bound::Unbounded))
             .map(|(_, key)| key)
             .take_while(move |k| k.name.account == account)
-            .filter(|key| key.kmip.is_none())
+            .filter(|key| key.kmip.is_none() && !self.is_partner_copy(key))
     }
 
     /// Finds a key by id in any account. This takes one lookup per account that has keys.
@@ -189,7 +190,8 @@ impl State {
 
     /// Whether the key is a service key, that is, has an alias under `alias/aws/`.
     pub fn is_service_key(&self, key: &KeyName) -> bool {
-        self.aliases_of_key(key).any(AliasName::is_reserved)
+        self.key(key)
+            .is_some_and(|key| self.visible_aliases(key).any(AliasName::is_reserved))
     }
 
     /// Returns the tombstone of a deleted multi-Region key.

@@ -57,6 +57,63 @@ impl State {
         }
     }
 
+    /// As [`State::resolve`], for a call that may be `addressed` to a partner. Only such a call finds that region's
+    /// protected keys, which keep their ARN. An ARN in `reference` must have been translated to this region.
+    ///
+    /// # Errors
+    /// As [`State::resolve`].
+    pub fn resolve_for(
+        &self,
+        account: AccountId,
+        reference: &KeyReference,
+        addressed: Option<&RegionName>,
+    ) -> Result<Resolved, KmsError> {
+        let Some(owner) = addressed else {
+            return self.resolve(account, reference);
+        };
+        let named = |account, alias| {
+            (
+                account,
+                self.protected_keys_named(owner, account, alias),
+                Some(alias),
+            )
+        };
+        let (holder, ids, alias) = match reference {
+            KeyReference::KeyId(key_id) => (account, vec![*key_id], None),
+            KeyReference::KeyArn(arn) => (arn.account, vec![arn.key_id], None),
+            KeyReference::Alias(alias) => named(account, alias),
+            KeyReference::AliasArn(arn) => named(arn.account, &arn.alias),
+        };
+        let found = ids.first().and_then(|&key_id| {
+            self.key(&KeyName {
+                account: holder,
+                key_id,
+            })
+        });
+        let Some(key) = found.filter(|key| key.owner() == addressed && ids.len() == 1) else {
+            return self.resolve(account, reference);
+        };
+        let KeyName { account, key_id } = key.name;
+        Ok(Resolved {
+            key: Arc::clone(key),
+            arn: KeyArn {
+                region: owner.clone(),
+                account,
+                key_id,
+            },
+            alias: alias.map(|alias| {
+                Arc::new(Alias {
+                    account,
+                    alias: alias.clone(),
+                    key_id,
+                    creation_date: key.creation_date,
+                    last_updated_date: key.creation_date,
+                    revision: 0,
+                })
+            }),
+        })
+    }
+
     /// As [`State::resolve`], for operations that take a key id or key ARN only.
     ///
     /// # Errors
@@ -122,6 +179,9 @@ impl State {
     ) -> Result<Resolved, KmsError> {
         let (key, arn) = self.existing_key(&KeyName { account, key_id })?;
         key.check_not_kmip(&arn)?;
+        if self.is_partner_copy(key) {
+            return Err(KmsError::KeyNotFound(arn));
+        }
         Ok(Resolved {
             key: Arc::clone(key),
             arn,

@@ -225,6 +225,7 @@ fn deletion_notices() -> impl Strategy<Value = Command> {
                     incarnation,
                     stamp,
                     proofs,
+                    materials: Vec::new(),
                 })),
             },
         }))

@@ -12,6 +12,7 @@ pub(crate) mod losses;
 pub(crate) mod model_crypto;
 pub(crate) mod network;
 pub(crate) mod prng;
+pub(crate) mod protection;
 pub(crate) mod region;
 pub(crate) mod released_faults;
 pub(crate) mod restoring;

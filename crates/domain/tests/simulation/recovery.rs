@@ -5,6 +5,7 @@ pub(crate) mod failover;
 pub(crate) mod kmip_objects;
 mod kmip_searches;
 pub(crate) mod lost_primary;
+mod protected_keys;
 pub(crate) mod reformed_council;
 pub(crate) mod restored_alone;
 pub(crate) mod restored_at_any_step;

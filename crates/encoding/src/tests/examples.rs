@@ -22,6 +22,7 @@ use kms_domain::model::multi_region::{
     RecordStamp, Replica, ReplicaCreation, ReplicaPhase, Role, SharedRecord, Shipment, ShipmentBody,
     Tombstone,
 };
+use kms_domain::model::protection::{ProtectKeys, ProtectedAccount};
 use kms_domain::model::protocol_text::StoredReason;
 use kms_domain::model::recovery::{FailoverProgress, Yield};
 use kms_domain::model::revocation_lists::{PutRevocationList, RevocationList};
@@ -69,6 +70,13 @@ fn revocation_list() -> RevocationList {
     RevocationList {
         id: [7; 32],
         der: [0x30, 0].into(),
+    }
+}
+
+fn protected_account() -> ProtectedAccount {
+    ProtectedAccount {
+        account: KeyName::FIRST.account,
+        partners: [other_region()].into(),
     }
 }
 
@@ -347,6 +355,13 @@ pub(super) fn proposals() -> Vec<(&'static str, Proposal)> {
     };
     commands.push(("adopt-backup-store", Command::AdoptBackupStore(adoption)));
     commands.extend(kmip::commands());
+    commands.push(("protect-account", Command::ProtectAccount(protected_account())));
+    commands.push((
+        "protect-keys",
+        Command::ProtectKeys(ProtectKeys {
+            keys: vec![KeyName::FIRST],
+        }),
+    ));
     let put = PutRevocationList {
         list: revocation_list(),
         replaces: vec![[8; 32]],
@@ -482,6 +497,10 @@ pub(super) fn rows() -> Vec<(&'static str, Row)> {
     rows.push(proxy_store_row());
     rows.push(("kmip-object", kmip::row()));
     rows.push((
+        "protected-account",
+        Row::ProtectedAccount(Arc::new(protected_account())),
+    ));
+    rows.push((
         "revocation-list",
         Row::RevocationList(Arc::new(revocation_list())),
     ));
@@ -524,6 +543,7 @@ fn linked_shipment() -> Shipment<WrappedMaterial> {
             aliases: [alias()].into(),
             enabled: true,
             disables: Vec::new(),
+            protected: None,
         }));
     }
     shipment

@@ -40,8 +40,8 @@ sampled! {
     NewMaterial { material_id, wrapped }
     CreateServiceKey { key, alias }
     LinkKey { key, links }
-    Link { in_force, aliases, enabled, has_disabled, disables, is_disable_pending }
-    Linked { policy, tags, aliases, enabled, disables }
+    Link { in_force, aliases, enabled, has_disabled, disables, is_disable_pending, owner }
+    Linked { policy, tags, aliases, enabled, disables, protected }
     CreateKey { name, spec, usage, origin, description, policy, tags, multi_region, material }
     UpdateKeyDescription { key, description }
     PutKeyPolicy { key, policy }
@@ -50,7 +50,7 @@ sampled! {
     SettleLoss { keys }
     ExcludeReplicas { region, keys }
     AbandonReplicas { region, keys }
-    Abandonment { incarnation, stamp, proofs }
+    Abandonment { incarnation, stamp, proofs, materials }
     SettleAside { key, adopts, incarnations }
     RemakeReplicas { region, keys, incarnation, as_primary }
     JoinCouncil { resolutions }
@@ -194,7 +194,7 @@ impl<M: Sample> Sample for AccessKeyRecord<M> {
 }
 
 /// The number of `Command` variants.
-pub(super) const COMMAND_KINDS: usize = 96;
+pub(super) const COMMAND_KINDS: usize = 98;
 
 /// The number of a command's kind, below [`COMMAND_KINDS`].
 pub(super) const fn command_kind(command: &Command) -> usize {
@@ -295,6 +295,8 @@ pub(super) const fn command_kind(command: &Command) -> usize {
         Command::RecordKmipCoverage(_) => 93,
         Command::ReserveKmipChange(_) => 94,
         Command::PutRevocationList(_) => 95,
+        Command::ProtectAccount(_) => 96,
+        Command::ProtectKeys(_) => 97,
     }
 }
 
@@ -394,8 +396,11 @@ impl Sample for Command {
             91 => Self::DisableLinkedKey(source.draw()),
             92 => Self::LiftBlocks(source.draw()),
             93 => Self::RecordKmipCoverage(source.draw()),
-            95 => Self::PutRevocationList(source.draw()),
+
             94 => Self::ReserveKmipChange(source.draw()),
+            95 => Self::PutRevocationList(source.draw()),
+            96 => Self::ProtectAccount(source.draw()),
+            97 => Self::ProtectKeys(source.draw()),
             _ => Self::RecordLastUses(source.draw()),
         }
     }

@@ -22,6 +22,7 @@ use kms_domain::model::multi_region::{
     ReplicaPhase, Role, Tombstone,
 };
 use kms_domain::model::peer_blocks::PeerBlock;
+use kms_domain::model::protection::{ProtectKeys, ProtectedAccount, ProtectedSettings};
 use kms_domain::model::recovery::{FailoverProgress, Loss, Yield};
 use kms_domain::model::recovery::{RolledBackChanges, RotationSetting, Takeover};
 use kms_domain::model::revocation_lists::{PutRevocationList, RevocationList};
@@ -38,6 +39,9 @@ use super::sample::{Sample, Source, sampled};
 sampled! {
     RevocationList { id, der }
     PutRevocationList { list, replaces }
+    ProtectedAccount { account, partners }
+    ProtectedSettings { owner, description, deletion }
+    ProtectKeys { keys }
     WaitingMaterial { key, material_id, log_index, is_reimport }
     Region {
         cluster, name, incarnation, feature_level, log_time, wrapping_key, hpke_key, signing_public,
@@ -60,7 +64,7 @@ sampled! {
     FailoverProgress { resolution, claims, abstains, yielded_to, yielded_by, behind, yielded_before }
     Yield { incarnation, signature }
     Loss { region, resolutions, is_lost, was_restored }
-    RolledBackChanges { key, since, rotation, on_demand_rotations, replicas, moved_to, imported }
+    RolledBackChanges { key, since, rotation, on_demand_rotations, replicas, moved_to, imported, settings }
     RotationSetting { automatic, period_days }
     Takeover { stamp, rotation, on_demand_count }
     Replica { incarnation, phase, acknowledged, creation, imports_revision, declined, excluded }
@@ -231,7 +235,7 @@ impl Sample for StateProblem {
 }
 
 /// The number of `Row` variants.
-pub(super) const ROW_KINDS: usize = 33;
+pub(super) const ROW_KINDS: usize = 34;
 
 /// The number of a row's kind, below [`ROW_KINDS`].
 pub(super) const fn row_kind(row: &Row) -> usize {
@@ -269,6 +273,7 @@ pub(super) const fn row_kind(row: &Row) -> usize {
         Row::WaitingMaterial(_) => 30,
         Row::KmipRegion(_) => 31,
         Row::RevocationList(_) => 32,
+        Row::ProtectedAccount(_) => 33,
     }
 }
 
@@ -307,6 +312,7 @@ impl Sample for Row {
             30 => Self::WaitingMaterial(Arc::new(source.draw())),
             31 => Self::KmipRegion(Arc::new(source.draw())),
             32 => Self::RevocationList(Arc::new(source.draw())),
+            33 => Self::ProtectedAccount(Arc::new(source.draw())),
             _ => Self::LastUse(Arc::new(source.draw())),
         }
     }

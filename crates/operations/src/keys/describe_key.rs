@@ -2,6 +2,7 @@
 
 use kms_domain::Operation;
 use kms_domain::model::key::KeyName;
+use kms_domain::state::Gap;
 use kms_domain::vocabulary::{AliasName, KeyId, KeyReference};
 use kms_platform::errors::OperationError;
 use kms_proto::kms::v1;
@@ -30,7 +31,7 @@ pub(crate) async fn describe_key(
         }
         _ => Some(
             service
-                .read(call, |authorizer| describe(authorizer, key_id))
+                .read(call, |authorizer| describe(service, authorizer, key_id))
                 .await?,
         ),
     };
@@ -84,7 +85,7 @@ async fn create_service_key(
         ensure_service_key(service, &creation, name, call.account()).await?;
         let key_metadata = Some(
             service
-                .read_latest(call, |authorizer| describe(authorizer, key_id))
+                .read_latest(call, |authorizer| describe(service, authorizer, key_id))
                 .await?,
         );
         Ok(v1::CreateKeyResponse { key_metadata })
@@ -92,9 +93,25 @@ async fn create_service_key(
     Ok(created.await?.key_metadata)
 }
 
-fn describe(authorizer: &Authorizer<'_>, key_id: &str) -> Result<v1::KeyMetadata, OperationError> {
+fn describe(
+    service: &Service,
+    authorizer: &Authorizer<'_>,
+    key_id: &str,
+) -> Result<v1::KeyMetadata, OperationError> {
     let key = authorizer.key("keyId", key_id, KeyForms::Any)?;
-    Ok(key_metadata(key.state(), key.row(), key.arn()))
+    let (state, partners) = (key.state(), &service.stand_in.regions);
+    let outage_protection = (!partners.is_empty() && key.row().deletion.is_none()).then(|| {
+        let gaps: Vec<_> = state.gaps_of(key.row(), partners).map(Gap::as_str).collect();
+        if gaps.is_empty() {
+            "protected".to_owned()
+        } else {
+            format!("at risk: {}", gaps.join(", "))
+        }
+    });
+    Ok(v1::KeyMetadata {
+        outage_protection,
+        ..key_metadata(state, key.row(), key.arn())
+    })
 }
 
 /// Whether the alias has no key yet. In that case the caller needs permission to describe the alias, or a key

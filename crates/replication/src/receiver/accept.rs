@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use kms_crypto::region::RegionVerifyingKey;
 use kms_domain::messages::{AnyOutcome, AnyShipment, any_outcome, any_receipt, receive_record};
+use kms_domain::model::multi_region::{AcceptOutcome, Shipment, ShipmentBody};
 use kms_domain::model::rows::PeerRegion;
 use kms_domain::{Command, KmsError, Proposal, State};
 use kms_proto::internal::replication::v1 as pb;
@@ -43,6 +44,8 @@ pub(super) struct Call {
     pub(super) peer: Arc<PeerRegion>,
     pub(super) route: Route,
     pub(super) deadline: Instant,
+    /// Whether the peer is a stand-in partner, which is the consent to exchange protected keys.
+    pub(super) is_partner: bool,
 }
 
 impl Call {
@@ -101,6 +104,24 @@ impl Call {
     }
 
     fn evaluate(&self, state: &State, shipment: &SealedShipment) -> Evaluation {
+        if let AnyShipment::Key(Shipment {
+            body:
+                ShipmentBody::Record {
+                    record,
+                    creation: Some(_),
+                    ..
+                },
+            ..
+        }) = shipment
+            && record.owner().is_some()
+            && !self.is_partner
+        {
+            let reason = format!(
+                "a protected key needs {} in stand_in.regions here",
+                self.peer.name
+            );
+            return Err(AnyOutcome::Key(AcceptOutcome::Refused { reason }));
+        }
         receive_record(
             state,
             &self.peer,

@@ -94,6 +94,7 @@ kms_partners_unchecked Stand-in partners that may have revocations which this re
 kms_peer_region_clock_offset_seconds How far a peer region's time is ahead of this region's.
 kms_peer_region_silent_seconds Time since a peer region last responded to the node's heartbeats.
 kms_peer_regions Regions that this region is paired with.
+kms_protection_incomplete 1 if a protected account or a witness is not as configured.
 kms_raft_applied_index Index of the last log entry that the node has applied.
 kms_raft_committed_index Index of the last log entry that the node knows to be committed.
 kms_raft_last_log_index Index of the last entry in the node's log.
@@ -150,6 +151,7 @@ process_virtual_memory_bytes Address space of the process, which counts against 
 
 /// The parts of the node whose state is read at each scrape.
 pub(super) struct MetricSources {
+    config: Config,
     raft: kms_raft::Node,
     replication: kms_replication::Handle,
     disk: Arc<DataFolder>,
@@ -164,6 +166,7 @@ pub(super) struct MetricSources {
 impl From<&Running> for MetricSources {
     fn from(running: &Running) -> Self {
         Self {
+            config: running.config.clone(),
             raft: running.raft.clone(),
             replication: running.replication.clone(),
             disk: Arc::clone(&running.disk),
@@ -253,6 +256,9 @@ fn read_gauges(node: &MetricSources) {
     let is_incomplete =
         partners.values().any(|is_set_up| !is_set_up) || node.readiness.has_outdated_balancer();
     gauge!("kms_stand_in_incomplete").set(flag(is_incomplete));
+    gauge!("kms_protection_incomplete").set(flag(
+        kms_admin::protection_problem(&node.config, &view.state).is_some(),
+    ));
     gauge!("kms_standing_in").set(number(node.readiness.standing_in_for().len() as u64));
     gauge!("kms_raft_stalled").set(flag(node.raft.log_stalls() != kms_raft::LogStalls::default()));
     gauge!("kms_raft_term").set(number(status.term));

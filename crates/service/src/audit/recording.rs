@@ -212,7 +212,15 @@ impl<'a, A: CallAction> Recording<'a, A> {
             .iter()
             .find_map(|member| text_of(parameters.get(member)?))?;
         let account = self.account;
-        let resolved = || Some(state.resolve(account, &named.parse().ok()?).ok()?.name());
+        let addressed = self.call.context.addressed_region.as_ref();
+        let resolved = || {
+            Some(
+                state
+                    .resolve_for(account, &named.parse().ok()?, addressed)
+                    .ok()?
+                    .name(),
+            )
+        };
         let key: KeyName = named.parse().ok().or_else(resolved)?;
         // Callers can read their own records, which must not reveal whether another account's key exists.
         (key.account == account || matches!(self.call.context.caller, Caller::Operator(_))).then_some(key)

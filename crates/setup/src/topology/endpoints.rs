@@ -30,6 +30,9 @@ pub(crate) struct StandIn {
     /// Omitted unless it is set, because nodes of release 0.4.0 reject it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     forward_plaintexts: bool,
+    /// The regions store this setting in their state.
+    #[serde(default, skip_serializing)]
+    protected_accounts: Vec<String>,
 }
 
 /// The `[balancer]` section.
@@ -151,8 +154,15 @@ impl Topology {
         self.balancer.as_ref().map_or(Ok(()), Balancer::validate)
     }
 
+    /// Returns the accounts whose ordinary keys the stand-in regions copy to each other.
+    pub fn protected_accounts(&self) -> &[String] {
+        self.stand_in
+            .as_ref()
+            .map_or(&[], |section| &section.protected_accounts)
+    }
+
     /// Returns the other regions that stand in for a region. It also stands in for each of them.
-    pub(crate) fn stand_ins_of(&self, region: &str) -> Vec<&str> {
+    pub fn stand_ins_of(&self, region: &str) -> Vec<&str> {
         match &self.stand_in {
             Some(StandIn { regions, .. }) if regions.iter().any(|listed| listed == region) => regions
                 .iter()

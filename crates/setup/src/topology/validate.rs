@@ -12,11 +12,12 @@ const NODES_PER_REGION_MAX: usize = 16;
 impl Topology {
     pub(super) fn validate(&self) -> anyhow::Result<()> {
         check_name("cluster", &self.cluster, 63)?;
-        anyhow::ensure!(
-            self.account.len() == 12 && self.account.bytes().all(|byte| byte.is_ascii_digit()),
-            "account {:?} must be 12 digits",
-            self.account
-        );
+        for account in self.protected_accounts().iter().chain([&self.account]) {
+            anyhow::ensure!(
+                account.len() == 12 && account.bytes().all(|byte| byte.is_ascii_digit()),
+                "account {account:?} must be 12 digits"
+            );
+        }
         anyhow::ensure!(
             !self.operators.is_empty(),
             "operators must list at least one name"

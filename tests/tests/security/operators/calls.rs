@@ -301,6 +301,7 @@ async fn exactly_the_listed_calls_need_approval() -> anyhow::Result<()> {
         ReplicateKmipObject: ReplicateKmipObjectRequest {};
         ReplicateKmipObject: ReplicateKmipObjectRequest { region: US.into() };
         AdoptBackupStore: AdoptBackupStoreRequest { take_over: true };
+        ProtectAccount: ProtectAccountRequest {};
         RequireBackup: RequireBackupRequest { required: false };
         ResetKeyPolicy: ResetKeyPolicyRequest {};
         SetAccessKeyStatus: SetAccessKeyStatusRequest { enabled: true };

@@ -77,6 +77,8 @@ impl Outage<'_> {
         let state = self.state;
         Some(match cause {
             Cause::NoCopy(key) => self.no_copy(state.key(key)?),
+            // The copies of a protected key differ only until the next record arrives.
+            Cause::KeyState(key) | Cause::Alias(key, _) if state.key(key)?.owner().is_some() => self.lag(),
             Cause::KeyState(key) => self.key_state(state.key(key)?),
             Cause::Alias(key, alias) => self.alias(state.key(key)?, alias),
             Cause::Unlinked(key) => self.unlinked(state.key(key)?),
@@ -123,6 +125,21 @@ impl Outage<'_> {
     fn no_copy(&self, key: &Key) -> AccessCause {
         let id = key.name.key_id;
         let other = self.other_region();
+        if !id.is_multi_region() && key.origin == KeyOrigin::AwsKms {
+            if self.is_stand_in() || self.state.is_protected(key.name.account) {
+                return self.lag();
+            }
+            return AccessCause {
+                summary: format!("{id} is a single-Region key."),
+                advice: format!("Protect its account, if {other} may hold all of its ordinary keys."),
+                commands: vec![command(
+                    &self.own,
+                    &format!("accounts protect {}", key.name.account),
+                )],
+                manual: true,
+                ..about_key("single_region_key", key.name)
+            };
+        }
         if key.multi_region.is_none() {
             let create = format!(
                 "keys create --spec {} --usage {} --replica {other}",
@@ -311,6 +328,11 @@ impl Outage<'_> {
             cause
                 .commands
                 .push(command(&self.own, &format!("grants revoke {id} {}", grant.id)));
+            return cause;
+        }
+        if !id.is_multi_region() {
+            cause.advice = "Allow the grantee in the key's policy, because grants are not copied.".to_owned();
+            cause.manual = true;
             return cause;
         }
         cause.advice = format!("Create the same grant in {}.", self.stand_in);

@@ -101,7 +101,10 @@ impl<'s> Outage<'s> {
     /// Makes the checks that do not depend on the caller. The error is `None` if this region lacks the key.
     pub(super) fn resolve(&self, key: KeyName, alias: Option<&AliasName>) -> Result<Resolved, Option<Cause>> {
         let find = |reference: KeyReference| {
-            let resolved = self.state.resolve(key.account, &reference).ok()?;
+            let resolved = self
+                .state
+                .resolve_for(key.account, &reference, self.is_stand_in().then_some(&self.lost))
+                .ok()?;
             let is_served = !self.is_stand_in() || check_shared(&resolved, &self.lost).is_ok();
             (is_served && resolved.name() == key).then_some(resolved)
         };

@@ -66,7 +66,11 @@ impl Outage<'_> {
         let deadline = Instant::now() + PAGE_DURATION_MAX;
         let mut page = Page::default();
         let mut bytes = 0;
-        for key in self.state.keys_from(start.key) {
+        for key in self
+            .state
+            .keys_from(start.key)
+            .filter(|key| key.owner().is_none_or(|owner| *owner == self.lost))
+        {
             // The empty caller stands for the samples of the key itself.
             for caller in once("").chain(self.callers_of(key, &callers)) {
                 if key.name == start.key && caller < start.caller {
@@ -166,7 +170,7 @@ impl Outage<'_> {
         if aliases_matter {
             aliases.extend(
                 self.state
-                    .aliases_of_key(&key.name)
+                    .visible_aliases(key)
                     .map(|alias| Some(alias.to_string())),
             );
         }

@@ -1,9 +1,10 @@
-//! `kmsctl accounts`: creates, lists, disables, enables and deletes accounts.
+//! `kmsctl accounts`: creates, lists, disables, enables, protects and deletes accounts.
 
 use clap::Subcommand;
 use kms_proto::admin::v1::admin_client::AdminClient;
 use kms_proto::admin::v1::{
-    Account, CreateAccountRequest, DeleteAccountRequest, ListAccountsRequest, SetAccountStatusRequest,
+    Account, CreateAccountRequest, DeleteAccountRequest, ListAccountsRequest, ProtectAccountRequest,
+    SetAccountStatusRequest,
 };
 use serde_json::{Value, json};
 
@@ -44,6 +45,19 @@ Example:
         /// 12-digit account ID
         account_id: String,
     },
+    /// Copy this region's ordinary keys of an account to its stand-in partners, now and in future
+    Protect {
+        /// 12-digit account ID
+        account_id: String,
+    },
+    /// Stop protecting an account in this region, and have the partners erase their copies
+    Unprotect {
+        /// 12-digit account ID
+        account_id: String,
+        /// Do not ask for confirmation
+        #[arg(long, short)]
+        yes: bool,
+    },
     /// Permanently delete an account that has no keys or active access keys in this region
     Delete {
         /// 12-digit account ID
@@ -79,6 +93,14 @@ impl AccountsCommand {
             Self::Enable { account_id } => show(session, Some(set_status(session, account_id, true).await?)),
             Self::Disable { account_id } => {
                 show(session, Some(set_status(session, account_id, false).await?))
+            }
+            Self::Protect { account_id } => protect(session, account_id, false).await,
+            Self::Unprotect { account_id, yes } => {
+                confirm(
+                    &format!("The ordinary keys of account {account_id} will no longer survive this region."),
+                    *yes,
+                )?;
+                protect(session, account_id, true).await
             }
             Self::Delete { account_id, yes } => delete(session, account_id, *yes).await,
         }
@@ -126,6 +148,20 @@ pub(crate) async fn set_status(
     let send = async |channel, request| AdminClient::new(channel).set_account_status(request).await;
     let response = session.admin(TIMEOUT)?.call(Repeat::Safe, request, send).await?;
     response.account.ok_or(Failure::Incomplete("Account"))
+}
+
+async fn protect(session: &Session, account_id: &str, off: bool) -> Result<(), Failure> {
+    let request = ProtectAccountRequest {
+        account_id: account_id.to_owned(),
+        off,
+    };
+    let send = async |channel, request| AdminClient::new(channel).protect_account(request).await;
+    let response = session.admin(TIMEOUT)?.call(Repeat::Safe, request, send).await?;
+    output::print(session.format(), &message::of(&response), || {
+        match off {
+false => format!("The keys are being copied to {}. `kmsctl status` shows the progress.", response.partners.join(", ")),
+true => "The partners are erasing their copies. Remove the account from protected_accounts in the topology, or `kmsctl setup apply` protects it again.".to_owned(), }
+    })
 }
 
 async fn delete(session: &Session, account_id: &str, yes: bool) -> Result<(), Failure> {

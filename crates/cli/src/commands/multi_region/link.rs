@@ -46,8 +46,8 @@ pub(crate) async fn link(session: &Session, key: &str, yes: bool) -> Result<(), 
     );
     confirm(&question, yes)?;
     let check = CheckApprovalRequest {
-        pair_region: None,
         link_key: Some(link_request(&primary, false)?),
+        ..Default::default()
     };
     let calls = replicas
         .iter()

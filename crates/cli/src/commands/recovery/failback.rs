@@ -145,6 +145,9 @@ pub(crate) fn describe_changes(row: &Value) -> Value {
     if let Some(id) = row["ImportedMaterialId"].as_str() {
         undone.push(format!("the import of material {id}"));
     }
+    for setting in pages::rows(row, "Settings").iter().filter_map(Value::as_str) {
+        undone.push(format!("the {setting}"));
+    }
     let mut row = row.clone();
     row["Undone"] = json!(undone.join(", "));
     row

@@ -50,7 +50,7 @@ pub(super) async fn pair(
     if let Some(own_identity) = &own_identity {
         let check = |peer: &GetRegionIdentityResponse| CheckApprovalRequest {
             pair_region: Some(pair_request(peer, pinned_only)),
-            link_key: None,
+            ..Default::default()
         };
         let calls = vec![(&here, check(&their_identity)), (&there, check(own_identity))];
         Box::pin(approve::check_all(calls)).await?;

@@ -11,7 +11,9 @@ use kms_setup::topology::Topology;
 
 use super::installation::Installation;
 use super::report::Report;
-use super::{absolute, account, backups, council, guards, membership, regions, seals, survey, usage};
+use super::{
+    absolute, account, backups, council, guards, membership, protection, regions, seals, survey, usage,
+};
 use crate::failure::Failure;
 use crate::options::Options;
 use crate::parse;
@@ -75,5 +77,6 @@ async fn run_steps(installation: &Installation, yes: bool, report: &mut Report) 
     }
     regions::pair(installation, &mut all, report).await?;
     council::complete(installation, &mut all, report).await?;
-    account::create(installation, &all, report).await
+    account::create(installation, &all, report).await?;
+    Box::pin(protection::protect(installation, &all, report)).await
 }

@@ -81,6 +81,7 @@ impl<'a> AwsFiles<'a> {
             .nodes()
             .map_err(file_error)?
             .chunk_by(|a, b| a.region == b.region)
+            .filter(|nodes| !topology.is_witness(&nodes[0].region))
         {
             let region = &nodes[0].region;
             let endpoint = topology.aws_endpoint_of(region).map_err(file_error)?;

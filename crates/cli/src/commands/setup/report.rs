@@ -20,6 +20,7 @@ pub(super) enum Step {
     Account,
     AccessKey,
     Profiles,
+    Protection,
 }
 
 /// The steps and warnings of one run.

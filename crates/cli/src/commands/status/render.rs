@@ -112,6 +112,18 @@ fn protections(regions: &[RegionSummary]) -> Vec<String> {
         line("root key seals", |region| {
             Some(region.seal_providers.join("+")).filter(|text| !text.is_empty())
         }),
+        line("unprotected keys", |region| {
+            let counts = region
+                .unprotected_keys
+                .as_ref()?
+                .iter()
+                .map(|(reason, keys)| format!("{keys} ({reason})"));
+            Some(
+                counts
+                    .reduce(|all, next| format!("{all} + {next}"))
+                    .unwrap_or_else(|| "none".to_owned()),
+            )
+        }),
         line("approvals", |region| {
             Some(if region.approvals? { "on" } else { "off" }.to_owned())
         }),

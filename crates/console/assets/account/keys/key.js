@@ -257,6 +257,7 @@ function configuration(metadata) {
         : labelOf(metadata.Origin),
     ],
     ["Regionality", copies ? regionality : "Single-Region"],
+    metadata.OutageProtection !== undefined && ["In an outage", metadata.OutageProtection],
     ["Created", time(metadata.CreationDate)],
     metadata.ValidTo !== undefined && ["Key material expires", time(metadata.ValidTo)],
     external !== undefined && ["External key ID", external.Id],

@@ -2,7 +2,7 @@
 
 use crate::commands::Outcome;
 use crate::model::error::StateProblem;
-use crate::model::key::{Deletion, KeyName};
+use crate::model::key::{Key, KeyName};
 use crate::rules::keys::replace_key;
 use crate::{Changes, KmsError, Operation, Reply, State, UsableKey};
 
@@ -29,11 +29,6 @@ pub(crate) fn handle(state: &State, name: &KeyName) -> Outcome {
 pub(crate) fn reprieve(state: &State, name: &KeyName) -> Outcome {
     let key = UsableKey::check(state, name, Operation::CancelKeyDeletion)?.key();
     let mut changes = Changes::none();
-    replace_key(&mut changes, key, |key| {
-        key.deletion = key.deletion.map(|deletion| Deletion {
-            is_final: false,
-            ..deletion
-        });
-    });
+    replace_key(&mut changes, key, Key::reprieve);
     Ok((Reply::Done, changes))
 }

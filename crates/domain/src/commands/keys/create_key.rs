@@ -5,14 +5,13 @@ use crate::fault_injection::keys_per_account;
 use crate::model::command::CreateKey;
 use crate::model::key::{Key, KeyName, Material, Revisions, Rotation};
 use crate::model::key_store::StoreBinding;
-use crate::model::multi_region::{MultiRegion, Role};
 use crate::model::rows::{Region, Row};
+use crate::multi_region::keys::replica_set::first_primary;
 use crate::rules::region::current_region;
 use crate::rules::rotation::check_new_material;
 use crate::rules::validation::{check_description, check_policy, check_tags, check_text_bytes};
-use crate::vocabulary::{Epoch, Incarnation, KeyOrigin, RegionMap, RegionSet, first_counter};
+use crate::vocabulary::{KeyOrigin, RegionSet};
 use crate::{Changes, KmsError, Proposal, Reply, State};
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// Creates the key and, unless its origin is EXTERNAL, its first material.
@@ -141,33 +140,5 @@ pub(crate) fn new_key(state: &State, region: &Region, proposal: &Proposal, comma
         store: None,
         kmip: None,
         revisions: Revisions::default(),
-    }
-}
-
-fn first_primary(state: &State, region: &Region, incarnation: Incarnation) -> MultiRegion {
-    // Start in the current generation, so that an earlier loss of this region does not end the new epoch.
-    let counter = first_counter(state.generation()).max(1);
-    MultiRegion {
-        role: Role::Primary,
-        epoch: Epoch {
-            counter,
-            region: region.name.clone(),
-            incarnation: region.incarnation,
-        },
-        shared_revision: 1,
-        epoch_promised: counter,
-        incarnation,
-        replicas: RegionMap::new(),
-        creating: false,
-        handover: None,
-        proofs: Vec::new(),
-        failover: None,
-        takeovers: Vec::new(),
-        lost_home: None,
-        break_glass_digest: None,
-        lost_copies: BTreeSet::new(),
-        link: None,
-        unconfirmed: false,
-        abandoned: BTreeMap::new(),
     }
 }

@@ -3,14 +3,23 @@
 use crate::commands::Outcome;
 use crate::model::command::DisableLinkedKey;
 use crate::model::key::KeyName;
-use crate::model::multi_region::SharedDisable;
-use crate::multi_region::keys::disables::{disable_all_copies, lacks_any};
+use crate::multi_region::keys::disables::{disable_all_copies, lacks_any, new_disable};
 use crate::rules::keys::{key_for_revocation, replace_key};
 use crate::{Changes, Effect, Operation, Proposal, Reply, State};
 
 /// Disables the key, unless it already is. A handover blocks this only for a limited time.
-pub(crate) fn handle(state: &State, name: &KeyName) -> Outcome {
+pub(crate) fn handle(state: &State, proposal: &Proposal, name: &KeyName) -> Outcome {
     let key = key_for_revocation(state, name, Operation::DisableKey)?;
+    if key.owner().is_some() {
+        return handle_linked(
+            state,
+            proposal,
+            &DisableLinkedKey {
+                key: *name,
+                reported: Vec::new(),
+            },
+        );
+    }
     let mut changes = Changes::none();
     if key.enabled {
         replace_key(&mut changes, key, |key| {
@@ -29,20 +38,13 @@ pub(crate) fn handle(state: &State, name: &KeyName) -> Outcome {
 pub(crate) fn handle_linked(state: &State, proposal: &Proposal, command: &DisableLinkedKey) -> Outcome {
     let (key, arn) = state.existing_key(&command.key)?;
     let changes = match (key.link_in_force(), command.reported.as_slice()) {
-        (None, []) => return handle(state, &command.key),
+        (None, []) => return handle(state, proposal, &command.key),
         (Some(link), []) => {
             key_for_revocation(state, &command.key, Operation::DisableKey)?;
-            let previous = link.disables.iter().find(|disable| disable.region == arn.region);
-            let at = previous.map_or(proposal.time, |previous| {
-                proposal.time.max(previous.at.plus_ms(1))
-            });
             disable_all_copies(
                 state,
                 key,
-                &[SharedDisable {
-                    region: arn.region,
-                    at,
-                }],
+                &[new_disable(&arn.region, &link.disables, proposal.time)],
             )
         }
         (Some(link), reported) if lacks_any(state, &link.disables, reported) => {

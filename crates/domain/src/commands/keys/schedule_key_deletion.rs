@@ -4,11 +4,13 @@ use crate::commands::Outcome;
 use crate::limits::PENDING_WINDOW_DAYS;
 use crate::model::command::ScheduleKeyDeletion;
 use crate::model::error::StateProblem;
-use crate::model::key::{Deletion, DeletionDeadline};
+use crate::model::key::{Deletion, DeletionDeadline, Key};
+use crate::multi_region::keys::disables::{disable_all_copies, new_disable};
 use crate::rules::keys::{key_for_revocation, replace_key};
 use crate::{Changes, Effect, KmsError, Operation, Proposal, Reply, State};
 
-/// Schedules the deletion. For a primary with replicas, the waiting period starts only when they are gone.
+/// Schedules the deletion. For a primary with replicas, the waiting period starts only when they are gone,
+/// unless the key is protected.
 pub(crate) fn handle(state: &State, proposal: &Proposal, command: &ScheduleKeyDeletion) -> Outcome {
     let key = key_for_revocation(state, &command.key, Operation::ScheduleKeyDeletion)?;
     let days = command.pending_window_days;
@@ -24,6 +26,29 @@ pub(crate) fn handle(state: &State, proposal: &Proposal, command: &ScheduleKeyDe
         return Err(KmsError::InvalidState(arn, StateProblem::Offered));
     }
     let mut deletion = Deletion::after_days(days, proposal.time);
+    if let Some((owner, link)) = key.owner().zip(key.link()) {
+        if state.is_partner_copy(key) || !state.is_active_primary(key) {
+            return Err(KmsError::DependencyTimeout(format!(
+                "Key {} has failed over. Its deletion can be scheduled after `kmsctl disaster give-back {owner}`.",
+                key.name.key_id
+            )));
+        }
+        // A failover can roll back the deletion, but not a disable.
+        let mut key = Key {
+            deletion: Some(deletion),
+            ..Key::clone(key)
+        };
+        if !key.enabled {
+            key.raise_authz_revision();
+        }
+        let changes = disable_all_copies(state, &key, &[new_disable(owner, &link.disables, proposal.time)]);
+        return Ok((
+            Reply::DeletionScheduled {
+                deletion_date: deletion.shown_date,
+            },
+            changes,
+        ));
+    }
     if key.has_replicas() {
         deletion.shown_date = None;
         deletion.deadline = DeletionDeadline::AwaitingReplicas;

@@ -5,7 +5,7 @@
 
 use crate::commands::Outcome;
 use crate::feature_level::TOMBSTONE_HISTORY_LEVEL;
-use crate::model::key::WrappedMaterial;
+use crate::model::key::{Key, WrappedMaterial};
 use crate::model::multi_region::{AcceptOutcome, MaterialInRecord, Shipment, ShipmentBody};
 use crate::model::rows::Region;
 use crate::multi_region::keys::examine::{RecordAction, examine};
@@ -13,11 +13,14 @@ use crate::multi_region::keys::follow::{create_replica, follow_record, tombstone
 use crate::multi_region::keys::handover::respond_to_handover;
 use crate::multi_region::keys::incoming::{check_addresses, record_view, refused};
 use crate::multi_region::keys::materials::ShippedMaterials;
+use crate::multi_region::keys::protection::convert_as_restored;
 use crate::multi_region::keys::reports::{ImportReport, accept_deletion_report, accept_import_report};
 use crate::recovery::abandonment::accept_abandonment;
 use crate::recovery::claims::responder::respond_to_claim;
 use crate::recovery::lost_materials::add_lost_materials;
 use crate::recovery::missed_handover::accept_relayed_handover;
+use crate::recovery::release::accept_release;
+use crate::rules::keys::replace_key;
 use crate::rules::region::current_region;
 use crate::vocabulary::Incarnation;
 use crate::{Changes, KmsError, Proposal, Reply, State};
@@ -49,6 +52,12 @@ pub(crate) fn handle(state: &State, proposal: &Proposal, shipment: &Shipment<Wra
                 if notice.incarnation == Incarnation::NONE && state.has_level(TOMBSTONE_HISTORY_LEVEL) =>
             {
                 accept_relayed_handover(state, &shipment.key, notice, &mut changes)
+            }
+            ShipmentBody::Abandoned(notice)
+                if let Some(key) = state.key(&shipment.key)
+                    && key.owner().is_some() =>
+            {
+                accept_release(state, &shipment.from, key, notice, &mut changes)
             }
             ShipmentBody::Abandoned(notice) => accept_abandonment(
                 state,
@@ -114,6 +123,14 @@ fn accept_record(
         Ok(RecordAction::Reject(reason)) => {
             tombstone_uncreated_replica(state, &view, changes);
             refused(reason)
+        }
+        Ok(RecordAction::Convert(key)) => {
+            convert_as_restored(state, region, key, changes);
+            refused("this copy was restored, and sends its claim first")
+        }
+        Ok(RecordAction::Reprieve(key)) => {
+            replace_key(changes, key, Key::reprieve);
+            refused("this copy was restored, and sends its claim first")
         }
         Ok(RecordAction::Create) => create_replica(state, &view, shipped, changes),
         Ok(RecordAction::Follow(key)) => follow_record(state, &view, shipped, key, changes),

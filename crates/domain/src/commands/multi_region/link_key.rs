@@ -17,7 +17,7 @@ use std::sync::Arc;
 pub(crate) fn handle(state: &State, command: &LinkKey) -> Outcome {
     let (held, arn) = state.existing_key(&command.key)?;
     held.check_not_kmip(&arn)?;
-    if held.multi_region.is_none() {
+    if !held.name.key_id.is_multi_region() {
         return Err(KmsError::UnsupportedOperation(format!(
             "{arn} is not a multi-Region key."
         )));

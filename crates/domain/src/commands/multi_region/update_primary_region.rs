@@ -17,8 +17,11 @@ use crate::{Changes, KmsError, Operation, Proposal, State, UsableKey};
 /// Puts the key into state Updating, and offers the next epoch to the target in its record.
 pub(crate) fn handle(state: &State, _proposal: &Proposal, command: &UpdatePrimaryRegion) -> Outcome {
     let region = current_region(state)?;
-    let usable = UsableKey::check(state, &command.key, Operation::UpdatePrimaryRegion)?;
-    let (held, arn) = (usable.key(), usable.arn());
+    let (held, ref arn) = state.existing_key(&command.key)?;
+    // A protected key moves only back to its owner, and does so in any state.
+    if held.owner() != Some(&command.target) {
+        UsableKey::check(state, &command.key, Operation::UpdatePrimaryRegion)?;
+    }
     let multi_region = deciding_primary(state, region, held, arn)?;
     check_target(state, held, arn, multi_region, command)?;
     if held.rotation.pending.is_some() {

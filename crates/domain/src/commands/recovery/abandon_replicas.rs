@@ -39,6 +39,9 @@ impl State {
                 "abandoning a replica needs feature level {ABANDONMENT_LEVEL}"
             ));
         }
+        if key.owner().is_some() {
+            return Err("the key is protected: use `kmsctl accounts unprotect`".to_owned());
+        }
         let copy = key
             .multi_region
             .as_deref()

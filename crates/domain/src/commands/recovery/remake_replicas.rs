@@ -35,6 +35,16 @@ pub(crate) fn handle(state: &State, command: &RemakeReplicas) -> Outcome {
 /// Builds the new replica's settings from the primary's, because the replica's own were lost with its region.
 pub(crate) fn creation(key: &Key, as_primary: bool) -> Result<ReplicaCreation, Malformed> {
     let principal: Principal = format!("arn:aws:iam::{}:root", key.name.account).parse()?;
+    // The record of a protected key carries its settings already.
+    if key.owner().is_some() {
+        return Ok(ReplicaCreation {
+            principal,
+            description: String::new(),
+            policy: String::new(),
+            tags: Default::default(),
+            disabled: true,
+        });
+    }
     Ok(ReplicaCreation {
         principal,
         description: key.description.clone(),
@@ -49,7 +59,9 @@ impl State {
     pub fn lost_copies_in(&self, region: &RegionName) -> impl Iterator<Item = &std::sync::Arc<Key>> {
         self.keys().filter(move |key| {
             let copy = key.multi_region.as_deref();
-            copy.is_some_and(|copy| copy.lost_copies.contains(region)) && !key.is_replica()
+            copy.is_some_and(|copy| copy.lost_copies.contains(region))
+                && !key.is_replica()
+                && key.owner().is_none()
         })
     }
 

@@ -16,11 +16,11 @@ use crate::limits::{
 };
 use crate::model::command::Pulse;
 use crate::model::key::{Deletion, DeletionDeadline, Key, KeyName};
-use crate::model::key_store::DeletedHsmKey;
 use crate::model::multi_region::{Role, Tombstone};
 use crate::model::rows::{Answer, Row, RowKey};
 use crate::multi_region::keys::tombstones::put_tombstone;
 use crate::multi_region::outbox::mark_dirty;
+use crate::rules::keys::remove_key;
 use crate::state::Deadline;
 use crate::vocabulary::{ImportTokenId, Incarnation, MaterialId, NodeId, RegionName, Timestamp};
 use crate::{Changes, Effect, KmsError, Reply, State};
@@ -110,41 +110,17 @@ fn due_deletions(state: &State, log_time: Timestamp) -> impl Iterator<Item = &Ke
 /// re-create it.
 fn destroy(state: &State, changes: &mut Changes, key: &Key, log_time: Timestamp) {
     let name = key.name;
-    changes.remove(RowKey::Key(name));
-    for material in state.materials_of(name, 0) {
-        changes.remove(RowKey::Material(name, material.material_id));
-    }
-    for alias in state.aliases_of_key(&name) {
-        changes.remove(RowKey::Alias(name.account, alias.clone()));
-    }
-    for parameters in state.import_parameters_of(name) {
-        changes.remove(RowKey::ImportParameters(name, parameters.id));
-    }
-    for grant in state.grants_on(name) {
-        changes.remove(RowKey::Grant(name, grant.id));
-    }
-    changes.remove(RowKey::KeyUsage(name));
-    if let Some((store, material_id)) = state.key_store_of(key).zip(key.current_material)
-        && store.hsm().is_some()
-    {
-        changes.remove(RowKey::EncryptionCount(name));
-        changes.put(Row::DeletedHsmKey(Arc::new(DeletedHsmKey {
-            store: store.id,
-            key: name,
-            material_id,
-            deleted_at: log_time,
-        })));
-    }
-    changes.remove(RowKey::Aside(name));
-    for peer in state.peers() {
-        if state.outbox_row(&peer.name, &name.into()).is_some() {
-            changes.remove(RowKey::Outbox(peer.name.clone(), name.into()));
-        }
-    }
+    remove_key(state, changes, key, log_time);
     if let Some(mut tombstone) = tombstone(state, key, log_time) {
         // The last copy of the key is gone. Notify the other members, so that they can report the deletion if
         // this region is later restored from a backup.
-        if state.has_role(key) && state.has_level(DELETION_NOTICES_LEVEL) {
+        if let Some(copy) = key.multi_region.as_deref().filter(|_| key.owner().is_some()) {
+            // The partners of a protected key keep their copies until this notice arrives.
+            let partners = copy.record_recipients().filter(|_| !key.was_destroyed());
+            tombstone.abandoned = partners
+                .map(|region| (region.clone(), Incarnation::ALL))
+                .collect();
+        } else if state.has_role(key) && state.has_level(DELETION_NOTICES_LEVEL) {
             let others = state.sites().filter(|peer| state.is_member(&peer.name));
             for peer in others {
                 tombstone
@@ -165,10 +141,6 @@ fn destroy(state: &State, changes: &mut Changes, key: &Key, log_time: Timestamp)
         }
         put_tombstone(state, changes, tombstone);
     }
-    changes.effect(Effect::Evict {
-        key: name,
-        material: None,
-    });
 }
 
 /// Builds the tombstone of a multi-Region key. A replica must report its deletion to the recorded primary. A

@@ -3,6 +3,7 @@
 use crate::model::command::NewMaterial;
 use crate::model::key::{Key, Material, PendingRotation, RotationKind};
 use crate::model::rows::Row;
+use crate::multi_region::keys::protection::missing_copies;
 use crate::multi_region::keys::shared_change::shared_change;
 use crate::rules::rotation::complete_pending;
 use crate::vocabulary::RegionSet;
@@ -39,7 +40,7 @@ pub(crate) fn begin(
     if kind == RotationKind::OnDemand {
         key.rotation.on_demand_count = key.rotation.on_demand_count.saturating_add(1);
     }
-    if key.has_replicas() {
+    if key.has_replicas() || !missing_copies(state, &key).is_empty() {
         key.revisions.material = key.revisions.material.saturating_add(1);
     } else {
         complete_pending(state, &mut changes, &mut key, proposal.time);

@@ -103,6 +103,29 @@ impl Tombstone {
 }
 
 impl MultiRegion {
+    /// A primary without replicas or history.
+    pub fn first(epoch: Epoch, incarnation: Incarnation) -> Self {
+        Self {
+            role: Role::Primary,
+            shared_revision: 1,
+            epoch_promised: epoch.counter,
+            epoch,
+            incarnation,
+            replicas: RegionMap::new(),
+            creating: false,
+            handover: None,
+            proofs: Vec::new(),
+            failover: None,
+            takeovers: Vec::new(),
+            lost_home: None,
+            break_glass_digest: None,
+            lost_copies: BTreeSet::new(),
+            link: None,
+            unconfirmed: false,
+            abandoned: BTreeMap::new(),
+        }
+    }
+
     /// Whether this copy is the primary and has no handover in progress. Only then may it change shared
     /// state.
     pub fn decides_shared_state(&self) -> bool {

@@ -1,5 +1,6 @@
 //! The settings that linked copies of a key share.
 
+use crate::model::protection::ProtectedSettings;
 use crate::vocabulary::tags::Tags;
 use crate::vocabulary::{AliasName, RegionName, Timestamp};
 use std::collections::BTreeSet;
@@ -22,6 +23,8 @@ pub struct Link {
     pub disables: Vec<SharedDisable>,
     /// Whether the primary's record has yet to show one of them. Until then, no record enables this copy.
     pub is_disable_pending: bool,
+    /// Set if the key is protected. Its link is then always in force.
+    pub owner: Option<RegionName>,
 }
 
 /// The additional settings in the record of a linked primary.
@@ -37,6 +40,8 @@ pub struct Linked {
     pub enabled: bool,
     /// The primary's [`Link::disables`].
     pub disables: Vec<SharedDisable>,
+    /// Set if the key is protected.
+    pub protected: Option<ProtectedSettings>,
 }
 
 /// Identifies a DisableKey that applies to all linked copies.

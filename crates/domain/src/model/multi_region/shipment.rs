@@ -4,7 +4,8 @@ use super::link::Linked;
 use super::proofs::{HandoverProof, Possession, RecordStamp};
 use super::replica::ReplicaCreation;
 use crate::feature_level::{
-    ABANDONMENT_LEVEL, LINKING_LEVEL, LOST_COPIES_LEVEL, ROLLED_BACK_CHANGES_LEVEL, SHARED_REVOCATIONS_LEVEL,
+    ABANDONMENT_LEVEL, LINKING_LEVEL, LOST_COPIES_LEVEL, PROTECTION_LEVEL, ROLLED_BACK_CHANGES_LEVEL,
+    SHARED_REVOCATIONS_LEVEL,
 };
 use crate::model::key::{KeyName, PendingRotation, RotationKind};
 use crate::model::kmip::KmipObject;
@@ -69,11 +70,17 @@ pub struct SharedRecord {
 }
 
 impl SharedRecord {
+    /// See [`crate::model::key::Key::owner`].
+    pub fn owner(&self) -> Option<&RegionName> {
+        Some(&self.linked.as_ref()?.protected.as_ref()?.owner)
+    }
+
     /// The lowest feature level that can read every field that is set in this record, or 0 if any level can.
     pub fn feature_level(&self) -> u32 {
         let has_recovery_fields =
             !self.excluded.is_empty() || !self.takeovers.is_empty() || self.lost_home.is_some();
         match (self.lost_copies.is_empty(), has_recovery_fields) {
+            _ if self.owner().is_some() => PROTECTION_LEVEL,
             _ if self
                 .linked
                 .as_ref()

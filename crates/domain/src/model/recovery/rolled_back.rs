@@ -1,7 +1,7 @@
 //! Changes that a failover rolled back, and the history from which a returning region computes them.
 
 use crate::model::key::KeyName;
-use crate::model::multi_region::{RecordStamp, ReplicaCreation};
+use crate::model::multi_region::{Linked, RecordStamp, ReplicaCreation};
 use crate::vocabulary::{MaterialId, RegionName, Timestamp};
 use std::collections::BTreeMap;
 
@@ -46,6 +46,8 @@ pub struct RolledBackChanges {
     pub moved_to: Option<RegionName>,
     /// Imported material that was pending rotation.
     pub imported: Option<MaterialId>,
+    /// The policy, tags, aliases, description and deletion that a protected key had.
+    pub settings: Option<Box<Linked>>,
 }
 
 impl RolledBackChanges {
@@ -58,6 +60,7 @@ impl RolledBackChanges {
             replicas: BTreeMap::new(),
             moved_to: None,
             imported: None,
+            settings: None,
         }
     }
 

@@ -8,6 +8,7 @@ use super::shared_change::shared_change;
 use crate::model::key::Key;
 use crate::model::multi_region::SharedDisable;
 use crate::model::rows::Row;
+use crate::vocabulary::{RegionName, Timestamp};
 use crate::{Changes, Effect, State};
 use std::cmp::Reverse;
 use std::sync::Arc;
@@ -58,4 +59,13 @@ pub(super) fn merge(state: &State, known: &mut Vec<SharedDisable>, others: &[Sha
 /// Only this region and its peers count, which limits the list.
 fn counts(state: &State, disable: &SharedDisable) -> bool {
     state.peer(&disable.region).is_some() || state.region().is_some_and(|own| own.name == disable.region)
+}
+
+/// Identifies a new disable of `region`, which is later than its previous one in `known`.
+pub(crate) fn new_disable(region: &RegionName, known: &[SharedDisable], time: Timestamp) -> SharedDisable {
+    let previous = known.iter().find(|disable| disable.region == *region);
+    SharedDisable {
+        region: region.clone(),
+        at: previous.map_or(time, |previous| time.max(previous.at.plus_ms(1))),
+    }
 }

@@ -5,6 +5,7 @@
 //! a known id.
 
 use super::incoming::{RecordView, refused, refused_as_unlinked};
+use super::protection::may_have_copies;
 use super::record_rules::{RecordRule, classify_record};
 use crate::State;
 use crate::model::key::Key;
@@ -19,6 +20,10 @@ pub(crate) enum RecordAction<'a> {
     Follow(&'a Arc<Key>),
     /// The copy follows the record, and takes or declines the primary role at this epoch.
     Handover(&'a Arc<Key>, &'a Epoch),
+    /// The ordinary key becomes a restored copy of a protected key, and the record is refused for now.
+    Convert(&'a Arc<Key>),
+    /// The protected key was reported as deleted, but another copy is in use. This one sends its claim again.
+    Reprieve(&'a Arc<Key>),
     /// The replica is created.
     Create,
     /// The replica was never created, and gets a tombstone.
@@ -58,6 +63,21 @@ pub(crate) fn examine<'a>(
             AcceptOutcome::Stale { stamp: stamp.clone() }
         }
         RecordRule::Fenced => refused("the region is fenced and has not been readmitted"),
+        RecordRule::OtherIncarnation | RecordRule::PrimaryLacksMaterials
+            if view.has_copy
+                && let Some(key) = state.key(&view.key)
+                && key.owner().is_some()
+                && key.was_destroyed() =>
+        {
+            return Ok(RecordAction::Reprieve(key));
+        }
+        RecordRule::NotMultiRegion
+            if view.has_copy
+                && let Some(key) = state.key(&view.key)
+                && may_have_copies(state, key) =>
+        {
+            return Ok(RecordAction::Convert(key));
+        }
         RecordRule::NotMultiRegion => refused("a single-Region key has the same id here"),
         RecordRule::OtherIncarnation => refused("this region has another incarnation of the replica"),
         RecordRule::UnknownResolution(number) => refused(format!(

@@ -5,6 +5,7 @@ use super::linking::follow_link;
 use super::materials::{
     ShippedMaterials, add_materials, await_material, date_materials, follow_import, missing_material,
 };
+use super::protection::new_link;
 use super::replica_set::{leave_primary_role, unacknowledged_replicas};
 use super::reports::report_imports;
 use super::tombstones::put_tombstone;
@@ -16,9 +17,9 @@ use crate::recovery::entry::on_record_followed;
 use crate::rules::keys::count_authz_change;
 use crate::rules::kmip::set_object;
 use crate::rules::validation::check_text_bytes;
-use crate::vocabulary::{Incarnation, KeyOrigin, RegionMap};
+use crate::vocabulary::{Incarnation, KeyOrigin};
 use crate::{Changes, State};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// Creates the replica that the record requests in this region.
@@ -55,22 +56,9 @@ pub(crate) fn create_replica(
         kmip: None,
         multi_region: Some(Box::new(MultiRegion {
             role: Role::Replica,
-            epoch: record.stamp.epoch.clone(),
-            shared_revision: record.stamp.shared_revision,
-            epoch_promised: record.stamp.epoch.counter,
-            incarnation: view.replica_incarnation,
-            replicas: RegionMap::new(),
             creating: true,
-            handover: None,
-            proofs: Vec::new(),
-            failover: None,
-            takeovers: Vec::new(),
-            lost_home: None,
-            break_glass_digest: None,
-            lost_copies: BTreeSet::new(),
-            abandoned: BTreeMap::new(),
-            unconfirmed: false,
-            link: None,
+            link: record.owner().map(|owner| new_link(state, &view.key, owner)),
+            ..MultiRegion::first(record.stamp.epoch.clone(), view.replica_incarnation)
         })),
         revisions: Revisions::default(),
     };
@@ -157,6 +145,7 @@ pub(super) fn follow(
         changes.remove(RowKey::Outbox(multi_region.epoch.region.clone(), key.name.into()));
     }
     multi_region.creating &= !complete;
+    multi_region.incarnation = view.replica_incarnation;
     multi_region.epoch = record.stamp.epoch.clone();
     multi_region.shared_revision = record.stamp.shared_revision;
     multi_region.epoch_promised = multi_region.epoch_promised.max(record.stamp.epoch.counter);

@@ -170,6 +170,10 @@ fn reason_to_decline(region: &Region, key: &Key, held: &MultiRegion, epoch: &Epo
     if held.creating {
         return Some(DeclineReason::Creating);
     }
+    // A protected key returns to its owner in any state.
+    if key.owner().is_some() {
+        return None;
+    }
     if key.deletion.is_some() {
         return Some(DeclineReason::PendingDeletion);
     }

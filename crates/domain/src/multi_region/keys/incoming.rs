@@ -105,8 +105,13 @@ pub(crate) fn record_view<M>(shipment: &Shipment<M>) -> Result<Option<RecordView
 
 fn check_form(view: &RecordView<'_>, to: &RegionName) -> Result<(), AcceptOutcome> {
     let record = view.record;
-    if !view.key.key_id.is_multi_region() {
+    if record.owner().is_none() && !view.key.key_id.is_multi_region() {
         return Err(refused("the key id is not that of a multi-Region key"));
+    }
+    if record.owner().is_some() && (view.key.key_id.is_multi_region() || record.origin != KeyOrigin::AwsKms) {
+        return Err(refused(
+            "only an ordinary key with generated material can be protected",
+        ));
     }
     let names_us = record.replicas.get(to) == Some(&view.replica_incarnation);
     if !names_us

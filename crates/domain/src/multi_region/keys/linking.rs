@@ -8,13 +8,15 @@
 //! Between stand-in regions, any copy can also disable all the others. See [`super::disables`].
 
 use super::disables::{lacks_any, merge};
+use super::protection::follow_settings;
 use super::shared_change::shared_change;
 use crate::limits::ALIASES_PER_KEY_MAX;
-use crate::model::key::{Alias, Key, KeyName};
+use crate::model::key::{Alias, Deletion, DeletionDeadline, Key, KeyName};
 use crate::model::multi_region::{Link, Linked, SharedRecord};
+use crate::model::protection::ProtectedSettings;
 use crate::model::rows::{Row, RowKey};
 use crate::rules::aliases::{check_account_quota, next_revision, record_alias_change};
-use crate::rules::validation::{check_policy, check_tags, check_text_bytes};
+use crate::rules::validation::{check_description, check_policy, check_tags, check_text_bytes};
 use crate::vocabulary::{AccountId, AliasName, KeyArn, KeyId};
 use crate::{Changes, Command, Effect, KmsError, State};
 use std::collections::BTreeSet;
@@ -23,7 +25,7 @@ use std::sync::Arc;
 /// How a command affects a key's linked settings.
 #[derive(Clone, Copy)]
 enum Touch<'a> {
-    PolicyOrTags,
+    Settings,
     GainsAlias(&'a AliasName),
     LosesAlias(&'a AliasName),
     Enables,
@@ -37,9 +39,11 @@ enum Touch<'a> {
 pub(crate) fn keep_linked(state: &State, command: &Command, changes: &mut Changes) -> Result<(), KmsError> {
     let mut touch = |name: &KeyName, how| touch(state, changes, name, how);
     match command {
-        Command::PutKeyPolicy(put) => touch(&put.key, Touch::PolicyOrTags),
-        Command::TagResource(tag) => touch(&tag.key, Touch::PolicyOrTags),
-        Command::UntagResource(untag) => touch(&untag.key, Touch::PolicyOrTags),
+        Command::PutKeyPolicy(put) => touch(&put.key, Touch::Settings),
+        Command::TagResource(tag) => touch(&tag.key, Touch::Settings),
+        Command::UntagResource(untag) => touch(&untag.key, Touch::Settings),
+        Command::UpdateKeyDescription(update) => touch(&update.key, Touch::Settings),
+        Command::CancelKeyDeletion(key) => touch(key, Touch::Settings),
         Command::EnableKey(key) => touch(key, Touch::Enables),
         Command::DisableKey(key) => touch(key, Touch::Disables),
         Command::ScheduleKeyDeletion(deletion) => touch(&deletion.key, Touch::SchedulesDeletion),
@@ -66,6 +70,14 @@ fn touch(state: &State, changes: &mut Changes, name: &KeyName, how: Touch<'_>) -
     let Some((held, before)) = state.key(name).and_then(|key| Some((key, key.link()?))) else {
         return Ok(());
     };
+    match how {
+        // The handlers of these commands have disabled all copies of a protected key.
+        Touch::Disables | Touch::SchedulesDeletion if held.owner().is_some() => return Ok(()),
+        Touch::GainsAlias(_) if state.is_partner_copy(held) => {
+            return Err(KmsError::KeyNotFound(state.existing_key(name)?.1));
+        }
+        _ => {}
+    }
     let mut key = match changes.pending(&RowKey::Key(*name)) {
         Some(Some(Row::Key(changed))) => Key::clone(changed),
         _ => Key::clone(held),
@@ -80,17 +92,26 @@ fn touch(state: &State, changes: &mut Changes, name: &KeyName, how: Touch<'_>) -
         Touch::LosesAlias(alias) => drop(link.aliases.remove(alias)),
         Touch::Enables => link.enabled = true,
         Touch::Disables => link.enabled &= !decides,
-        Touch::PolicyOrTags | Touch::SchedulesDeletion => {}
+        Touch::Settings | Touch::SchedulesDeletion => {}
     }
     key.set_link(Some(link));
     let linked = Linked::of(&key);
-    if linked == Linked::of(held) {
+    // The copy of a protected key cannot withdraw a pending disable.
+    if linked == Linked::of(held) && (held.owner().is_none() || key.enabled == held.enabled) {
         if key != **held {
             changes.put(Row::Key(Arc::new(key)));
         }
         return Ok(());
     }
     let (_, arn) = state.existing_key(name)?;
+    if let Some(owner) = held.owner().filter(|_| !decides) {
+        return Err(match held.is_replica() {
+            true => KmsError::UnsupportedOperation(format!(
+                "{arn} has failed over. Make this change after `kmsctl disaster give-back {owner}`."
+            )),
+            false => KmsError::KeyUnavailable(arn),
+        });
+    }
     if !decides {
         return Err(KmsError::UnsupportedOperation(format!(
             "{arn} is linked: its aliases, policy, tags and enabled state follow its primary key. Change \
@@ -110,6 +131,11 @@ fn touch(state: &State, changes: &mut Changes, name: &KeyName, how: Touch<'_>) -
 
 /// Applies the linked settings of the primary's record, if this copy is linked.
 pub(super) fn follow_link(state: &State, changes: &mut Changes, key: &mut Key, record: &SharedRecord) {
+    if let Some(linked) = &record.linked
+        && let Some(settings) = &linked.protected
+    {
+        return follow_settings(state, changes, key, linked, settings);
+    }
     let Some(mut link) = key.link().cloned() else {
         return;
     };
@@ -150,6 +176,7 @@ pub(super) fn follow_link(state: &State, changes: &mut Changes, key: &mut Key, r
         aliases: linked.aliases.clone(),
         has_disabled: link.has_disabled && !may_enable,
         disables: link.disables.clone(),
+        owner: None,
         ..link
     }));
     // Settings that exceed this region's limits are not applied. Operators then see that the link is not in
@@ -189,7 +216,7 @@ pub(crate) fn with_own_arn(state: &State, name: &KeyName, policy: &str) -> Strin
 ///
 /// An alias is never taken from another key. When it moves between two linked keys, their records may arrive
 /// in either order, so the key that loses the alias passes it to a linked key that wants it.
-fn follow_aliases(
+pub(super) fn follow_aliases(
     state: &State,
     changes: &mut Changes,
     key: &KeyName,
@@ -243,7 +270,7 @@ fn point(state: &State, changes: &mut Changes, account: AccountId, alias: &Alias
 
 impl Linked {
     /// The linked settings of `key`. `None` unless its link is in force.
-    pub(crate) fn of(key: &Key) -> Option<Box<Self>> {
+    pub fn of(key: &Key) -> Option<Box<Self>> {
         let link = key.link_in_force()?;
         Some(Box::new(Self {
             policy: key.policy.to_string(),
@@ -251,6 +278,14 @@ impl Linked {
             aliases: link.aliases.clone(),
             enabled: link.enabled,
             disables: link.disables.clone(),
+            protected: link.owner.clone().map(|owner| ProtectedSettings {
+                owner,
+                description: key.description.clone(),
+                deletion: key.deletion.map(|deletion| Deletion {
+                    deadline: DeletionDeadline::StartsAtNextPulse,
+                    ..deletion
+                }),
+            }),
         }))
     }
 
@@ -259,6 +294,9 @@ impl Linked {
         check_policy(&self.policy).is_ok()
             && check_tags(&self.tags).is_ok()
             && self.aliases.len() <= ALIASES_PER_KEY_MAX
-            && !self.aliases.iter().any(AliasName::is_reserved)
+            && match &self.protected {
+                Some(settings) => check_description(&settings.description).is_ok(),
+                None => !self.aliases.iter().any(AliasName::is_reserved),
+            }
     }
 }

@@ -10,7 +10,7 @@ use crate::model::multi_region::{
 use crate::model::rows::{PeerRegion, Region};
 use crate::multi_region::peer_crypto::{MaterialBinding, PossessionContext, Reseal, ResealError};
 use crate::rules::materials::materials_with_bytes;
-use crate::vocabulary::{Incarnation, KeyOrigin, MaterialId, RegionName};
+use crate::vocabulary::{Epoch, Incarnation, KeyOrigin, MaterialId, RegionName};
 use std::sync::Arc;
 
 /// Builds the shared record from this region's copy. `None` if the key is not multi-Region.
@@ -74,7 +74,8 @@ pub(crate) fn record_body<R: Reseal>(
             let body = record_for(state, region, peer, key, record, addressee, reseal)?;
             // A restored replica may lack the proofs for later handovers, and accepts a proof of possession
             // instead.
-            let may_be_restored = replica.acknowledged.is_none() && replica.creation.is_none();
+            let may_be_restored = replica.acknowledged.is_none()
+                && (replica.creation.is_none() || key.owner() == Some(&peer.name));
             let newest = state.generation();
             let context = PossessionContext {
                 holder: (&region.name, region.incarnation),
@@ -112,14 +113,18 @@ pub(crate) fn possession_of<R: Reseal>(
     reseal: &R,
 ) -> Option<Box<Possession>> {
     let material = state.material(&key.name, material_id)?;
-    let copy = key.multi_region.as_deref()?;
+    // The proof does not depend on a stamp, so a key that has not been converted yet can verify it too.
     let binding = MaterialBinding {
         key: key.name,
         material_id: *material_id,
         spec: key.spec,
         origin: key.origin,
-        epoch: copy.epoch.clone(),
-        shared_revision: copy.shared_revision,
+        epoch: Epoch {
+            counter: 0,
+            region: region.name.clone(),
+            incarnation: region.incarnation,
+        },
+        shared_revision: 0,
     };
     let tag = reseal.possession(region, &binding, material, context).ok()?;
     Some(Box::new(Possession {

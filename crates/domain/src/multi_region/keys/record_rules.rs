@@ -15,7 +15,7 @@ use crate::state::copies::{
     accepts_lost_materials, current_failover, has_newer_record, is_known_to_hold, lacks_material,
 };
 use crate::state::{ClaimStatus, CopyStatus};
-use crate::vocabulary::{Epoch, MaterialId, Principal};
+use crate::vocabulary::{Epoch, Incarnation, MaterialId, Principal};
 use std::sync::Arc;
 
 named_rules! {
@@ -27,9 +27,11 @@ named_rules! {
         /// The record offers the role, but a tombstone here has a later epoch. Reply `Stale`. After `Gone`
         /// the sender would resume as primary, although this region may have taken the role and passed it on.
         OfferOutdated(&'a RecordStamp),
-        /// A single-Region key has the same id here. Refuse.
+        /// A single-Region key has the same id here. Refuse. If the sender proves that it has a copy of that key, and this
+/// region was restored from before the conversion, convert the key first.
         NotMultiRegion,
-        /// The record is for an incarnation of the replica that has a tombstone here. Reply `Gone`.
+        /// The record is for an incarnation of the replica that has a tombstone here. Reply `Gone`. For a protected key,
+/// so is a newer record for another incarnation. The primary then requests a new one, which the copy here adopts.
         IncarnationDeleted,
         /// The record is for another incarnation than the copy here, and is not newer. Reply `Stale`.
         OtherIncarnationOutdated(RecordStamp),
@@ -45,7 +47,8 @@ named_rules! {
         /// The record's epoch, or the epoch that it offers, comes from a resolution that is unknown here.
         /// Refuse.
         UnknownResolution(u64),
-        /// The sender is not the record's primary, and that primary is not lost. Refuse.
+        /// The sender is not the record's primary, and that primary is not lost. Refuse. The rule also applies if a
+/// partner requests a copy of a protected key, except in its owner after a loss.
         NotFromPrimary,
         /// A resolution has ended the record's epoch or the epoch that it offers. Refuse, unless this copy is
         /// claiming and the sender has a copy: a claimant must learn everything that other copies know. If
@@ -67,7 +70,7 @@ named_rules! {
         /// This copy is an orphaned former primary, or is restored and its recorded primary is lost. It has a
         /// material that the record does not list. Refuse until its claim has delivered the material.
         PrimaryLacksMaterials,
-        /// The record changes the key's spec, usage or origin, or replaces its KMIP object. Refuse.
+        /// The record changes the key's spec, usage, origin or owner, or replaces its KMIP object. Refuse.
         ImmutableFieldChanged,
         /// The record offers this region the primary role, and its epoch has not ended. A `HandoverRule`
         /// decides.
@@ -91,7 +94,7 @@ named_rules! {
         AccountInactive,
         /// The account has reached its key quota. Write a tombstone and refuse, which is permanent.
         QuotaReached,
-        /// The account has reached its key quota, below feature level 5. Refuse; the primary retries.
+        /// The account has reached its key quota, below feature level 5 or for a protected key. Refuse; the primary retries.
         QuotaReachedRetry,
         /// No other rule applies. Create the replica.
         Create,
@@ -123,8 +126,12 @@ fn classify_for_copy<'a>(state: &State, view: &'a RecordView<'_>, key: &'a Arc<K
         return RecordRule::NotMultiRegion;
     };
     let (record, known) = (view.record, copy.stamp());
-    if view.replica_incarnation != copy.incarnation {
-        return if has_ended(state, view) {
+    // A protected key has one copy in each region, whichever request created it.
+    let is_renamed =
+        key.owner().is_some() && view.creation.is_some() && record.stamp > known && !has_ended(state, view);
+    if view.replica_incarnation != copy.incarnation && !is_renamed {
+        let is_unknown = view.replica_incarnation == Incarnation::UNKNOWN;
+        return if has_ended(state, view) || (key.owner().is_some() && record.stamp > known && !is_unknown) {
             RecordRule::IncarnationDeleted
         } else if record.stamp <= known {
             RecordRule::OtherIncarnationOutdated(known)
@@ -162,7 +169,10 @@ fn classify_for_copy<'a>(state: &State, view: &'a RecordView<'_>, key: &'a Arc<K
         .is_some_and(|(held, shipped)| {
             !held.is_same_object(shipped) || key.current_material != record.current_material
         });
-    if (record.spec, record.usage, record.origin) != (key.spec, key.usage, key.origin) || replaces_object {
+    if (record.spec, record.usage, record.origin) != (key.spec, key.usage, key.origin)
+        || replaces_object
+        || record.owner() != key.owner()
+    {
         return RecordRule::ImmutableFieldChanged;
     }
     match view.offered_here(state) {
@@ -190,6 +200,14 @@ fn classify_without_copy<'a>(state: &'a State, view: &'a RecordView<'_>) -> Reco
     if let Some(rule) = classify_generation(state, view, None) {
         return rule;
     }
+    let owner = view.record.owner();
+    let is_returned = |owner| {
+        (state.loss(owner).is_some() || state.tombstone(&view.key).is_some())
+            && state.region().is_some_and(|own| own.name == *owner)
+    };
+    if view.creation.is_some() && owner.is_some_and(|owner| owner != view.from && !is_returned(owner)) {
+        return RecordRule::NotFromPrimary;
+    }
     let generation = view.record.stamp.epoch.generation();
     let Some(creation) = view.creation else {
         // Only a lost primary knew the parameters, or the replica was created after this region's backup.
@@ -206,11 +224,11 @@ fn classify_without_copy<'a>(state: &'a State, view: &'a RecordView<'_>) -> Reco
         return RecordRule::ForeignAccount(&creation.principal);
     }
     let account = state.account(view.key.account);
-    if account.is_some_and(|account| account.status != AccountStatus::Active) {
+    if owner.is_none() && account.is_some_and(|account| account.status != AccountStatus::Active) {
         return RecordRule::AccountInactive;
     }
     if state.key_count_of(view.key.account) >= keys_per_account() {
-        return match state.has_level(DECLINES_LEVEL) {
+        return match state.has_level(DECLINES_LEVEL) && owner.is_none() {
             true => RecordRule::QuotaReached,
             false => RecordRule::QuotaReachedRetry,
         };
@@ -307,7 +325,9 @@ fn must_send_materials_first(state: &State, view: &RecordView<'_>, copy: &MultiR
     let can_tell = is_member || state.check_fence().is_err();
     let is_restored =
         state.copy_status(copy) == CopyStatus::RestoredPrimaryLost && state.has_level(REFORM_COUNCIL_LEVEL);
-    (had_role && is_member) || (is_restored && can_tell && !view.is_of_lost_region(state))
+    // The owner of a protected key may be the one that was restored.
+    let is_protected = view.record.owner().is_some() && state.has_lost_primary(copy);
+    (had_role && is_member) || ((is_restored || is_protected) && can_tell && !view.is_of_lost_region(state))
 }
 
 /// Whether a restored copy accepts the record without a chain of proofs. The sender must prove possession of

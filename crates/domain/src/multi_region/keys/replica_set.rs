@@ -10,7 +10,7 @@ use crate::model::multi_region::{MultiRegion, Replica, ReplicaCreation, ReplicaP
 use crate::model::rows::{Region, RowKey};
 use crate::rules::keys::{count_authz_change, start_waiting_period};
 use crate::state::LossStatus;
-use crate::vocabulary::{Epoch, Incarnation, RegionMap, RegionName, Timestamp};
+use crate::vocabulary::{Epoch, Incarnation, RegionMap, RegionName, Timestamp, first_counter};
 use crate::{Changes, State};
 use std::collections::BTreeSet;
 
@@ -135,4 +135,24 @@ pub(crate) fn unacknowledged_replicas<'a>(
             (name.clone(), replica)
         })
         .collect()
+}
+
+/// The replication state of a key that has no other copy yet.
+pub(crate) fn first_primary(state: &State, region: &Region, incarnation: Incarnation) -> MultiRegion {
+    // Start in the current generation, so that an earlier loss of this region does not end the new epoch.
+    let counter = first_counter(state.generation()).max(1);
+    MultiRegion::first(
+        Epoch {
+            counter,
+            region: region.name.clone(),
+            incarnation: region.incarnation,
+        },
+        incarnation,
+    )
+}
+
+/// Derives the incarnation of a replica that a log entry requests by itself. It needs only to be new, and no other entry
+/// has this log index in the incarnation of the primary's region.
+pub(crate) fn incarnation_at(copy: &MultiRegion, log_index: u64) -> Incarnation {
+    Incarnation((u128::from_be_bytes(copy.epoch.incarnation.0) ^ u128::from(log_index)).to_be_bytes())
 }

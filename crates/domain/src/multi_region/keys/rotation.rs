@@ -1,6 +1,7 @@
 //! Two-phase rotation: new material is used for encryption only after the replicas have acknowledged it, so
 //! that they can decrypt every ciphertext.
 
+use super::protection::missing_copies;
 use crate::fault_injection::{Fault, is_injected};
 use crate::model::key::{Key, KeyName, Material};
 use crate::model::multi_region::{MultiRegion, Replica, Role};
@@ -29,8 +30,9 @@ pub(crate) fn complete_rotation_if_held(
         return false;
     };
     let copy = key.multi_region.as_deref();
-    let is_held = copy.is_none_or(|copy| is_held_where_needed(state, copy, &material))
-        || is_injected(Fault::RotationsDoNotWait);
+    let is_held = copy.is_none_or(|copy| {
+        is_held_where_needed(state, copy, &material) && missing_copies(state, key).is_empty()
+    }) || is_injected(Fault::RotationsDoNotWait);
     if is_held {
         complete_pending(state, changes, key, time);
     }

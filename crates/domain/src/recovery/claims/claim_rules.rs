@@ -27,13 +27,13 @@ named_rules! {
         NotMember,
         /// This region is rolled back or awaits readmission. Refuse.
         Fenced,
-        /// The claimant's copy is restored, and a tombstone here shows that the key was deleted everywhere.
+        /// The claimant's copy is restored or protected, and a tombstone here shows that the key was deleted everywhere.
         /// Reply `Gone`.
         KeyDeleted,
         /// This region has no copy. Yield without storing anything: no replica that was requested before the
         /// resolution can be created here any more.
         NoCopy,
-        /// A single-Region key has the same id here. Refuse.
+        /// A single-Region key has the same id here. Refuse. The key may be converted first, as for a record.
         NotMultiRegion,
 
         // The claimant's copy is restored, and the copy here is not an orphan and has not missed a handover.
@@ -41,7 +41,7 @@ named_rules! {
         /// claimant. Reply `Stale`.
         RestoredNotPrimary,
         /// The claimant is restored and is not a replica of this primary. Reply `Gone`. If its record is
-        /// newer than what was known at a failover, the `Returned` rules apply instead.
+        /// newer than what was known at a failover, or the key is protected, the `Returned` rules apply instead.
         RestoredNotWanted,
         /// The restored replica's epoch has ended, and it has materials that this primary lacks. Reply
         /// `MaterialsWanted`.
@@ -116,7 +116,9 @@ pub(super) fn classify_claim(
         return ClaimRule::Fenced;
     }
     let Some(held) = state.key(name) else {
-        return match claim.unconfirmed && state.was_destroyed(name, &claim.stamp) {
+        return match state.was_destroyed(name, &claim.stamp)
+            && may_report_deletion(state, region, from, name, claim)
+        {
             true => ClaimRule::KeyDeleted,
             false => ClaimRule::NoCopy,
         };
@@ -140,6 +142,25 @@ pub(super) fn classify_claim(
         return case.classify_returned();
     }
     case.classify_competing()
+}
+
+/// Whether this region reports a deletion to the claimant. That of a protected key goes only to its restored owner, or comes
+/// from its unfenced owner.
+fn may_report_deletion(
+    state: &State,
+    region: &Region,
+    from: &RegionName,
+    name: &KeyName,
+    claim: &Claim,
+) -> bool {
+    if name.key_id.is_multi_region() {
+        return claim.unconfirmed;
+    }
+    state.tombstone(name).is_some_and(|ended| {
+        let owner = &ended.stamp.epoch.region;
+        claim.stamp <= ended.stamp
+            && ((owner == from && claim.unconfirmed) || (*owner == region.name && !region.fenced))
+    })
 }
 
 /// A claim, and this region's copy of the claimed key.
@@ -167,7 +188,7 @@ impl ClaimCase<'_> {
             return ClaimRule::RestoredNotPrimary;
         }
         let Some(replica) = copy.replicas.get(self.from) else {
-            return match has_newer_record(state, copy, &claim.stamp) {
+            return match has_newer_record(state, copy, &claim.stamp) || self.held.owner().is_some() {
                 true => self.classify_returned(),
                 false => ClaimRule::RestoredNotWanted,
             };
@@ -215,7 +236,12 @@ impl ClaimCase<'_> {
             return ClaimRule::NoPrimaryYet;
         }
         if !self.claimant_proves_copy() && !is_known_to_hold(copy, from) {
-            return ClaimRule::CopyNotProven;
+            // `Gone` would tell the copy of a protected key that the key was deleted.
+            return if self.held.owner().is_some() {
+                ClaimRule::NoPrimaryYet
+            } else {
+                ClaimRule::CopyNotProven
+            };
         }
         if is_orphan && self.has_newer_changes() && !is_injected(Fault::NewerChangesAreIgnored) {
             // A refused record would be shipped again and again, in place of this copy's own claim.

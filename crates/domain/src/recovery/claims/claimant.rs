@@ -76,7 +76,7 @@ named_rules! {
         /// and has replicas becomes `PendingReplicaDeletion`.
         TakeRoleAsLast,
         /// Every elector has yielded to a restored copy whose recorded primary is not lost, so no primary
-        /// knows this copy. Schedule its deletion, which the owner can cancel.
+        /// knows this copy. Schedule its deletion, which the owner can cancel. A protected key takes the role instead.
         DiscardRestored,
         /// Every elector has yielded, but the copy may not take the role. Store the progress. A restored copy
         /// counts as confirmed from now on.
@@ -111,6 +111,7 @@ fn classify_progress(
         state.copy_status(copy) == CopyStatus::Restored && is_accounted_for
     };
     match held.multi_region.as_deref().is_some_and(is_unwanted) {
+        true if held.owner().is_some() => ClaimantRule::TakeRoleAsLast,
         true => ClaimantRule::DiscardRestored,
         false => ClaimantRule::AwaitPrimary,
     }
@@ -125,6 +126,16 @@ pub(super) fn advance_claim(
     time: Timestamp,
     changes: &mut Changes,
 ) {
+    let mut key = held.clone();
+    // Only the owner can release the copy of a protected key, so unfinished releases start again after the failback.
+    if let Some(copy) = key.multi_region.as_mut().filter(|_| held.owner().is_some()) {
+        let mut released = std::mem::take(&mut copy.abandoned);
+        released.retain(|name, _| !copy.replicas.contains_key(name));
+        let incarnations = released.iter().map(|(name, incarnation)| (name, *incarnation));
+        copy.replicas
+            .extend(unacknowledged_replicas(incarnations, &BTreeSet::new()));
+    }
+    let held = &key;
     let rule = classify_progress(state, region, held, &failover);
     rule.mark_reached();
     match rule {
@@ -220,7 +231,11 @@ fn take_primary_role(
     let surplus = copy.proofs.len().saturating_sub(HANDOVER_PROOFS_MAX);
     copy.proofs.drain(..surplus);
     // A primary must outlive its replicas, so a running waiting period is suspended until they are deleted.
-    if let Some(deletion) = key.deletion.as_mut().filter(|_| !incarnations.is_empty()) {
+    if let Some(deletion) = key
+        .deletion
+        .as_mut()
+        .filter(|_| !incarnations.is_empty() && held.owner().is_none())
+    {
         deletion.deadline = DeletionDeadline::AwaitingReplicas;
         deletion.shown_date = None;
     }

@@ -10,6 +10,7 @@ use crate::model::rows::{Region, RowKey};
 use crate::multi_region::keys::materials::{forget_earlier_holdings, holds_all, record_materials_held};
 use crate::multi_region::outbox::push_back;
 use crate::named_rules::named_rules;
+use crate::recovery::release::erase;
 use crate::state::copies::current_failover;
 use crate::vocabulary::{Incarnation, RegionName, Timestamp};
 use crate::{Changes, State};
@@ -21,7 +22,8 @@ named_rules! {
         /// The peer yielded to this copy under the current resolution. Store the yield and advance the claim.
         Yielded(Yield),
         /// The peer replied `Gone` for this copy, which is restored. Schedule its deletion. From feature
-        /// level 10 the owner cannot cancel that.
+        /// level 10 the owner cannot cancel that. A partner's copy of a protected key is erased instead, but
+/// only if the key's own region has replied.
         RestoredCopyUnwanted,
         /// The peer replied `Gone` for this copy, so the role belongs to another one. Record a yield to the
         /// peer, and retry after a back-off.
@@ -104,6 +106,14 @@ pub(crate) fn apply_claim_receipt(
     rule.mark_reached();
     match rule {
         ClaimReceiptRule::Yielded(yielded) => drop(failover.yielded_by.insert(from.clone(), yielded)),
+        ClaimReceiptRule::RestoredCopyUnwanted | ClaimReceiptRule::ClaimantUnknown
+            if state.is_partner_copy(held) =>
+        {
+            return match held.owner() == Some(from) && !state.is_lost(from) {
+                true => erase(state, held, None, changes),
+                false => push_back(state, from, &record, RetryReason::ClaimantUnknown.into(), changes),
+            };
+        }
         ClaimReceiptRule::RestoredCopyUnwanted => {
             failover.yielded_to.insert(from.clone());
             let is_final = state.has_level(DELETION_NOTICES_LEVEL);

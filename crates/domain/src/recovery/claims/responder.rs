@@ -10,6 +10,7 @@ use crate::model::recovery::{Claim, FailoverProgress};
 use crate::model::rows::{Region, Row};
 use crate::multi_region::keys::incoming::{refused, refused_as_unlinked};
 use crate::multi_region::keys::materials::{forget_earlier_holdings, forget_holdings};
+use crate::multi_region::keys::protection::{convert_as_restored, may_have_copies};
 use crate::multi_region::keys::replica_set::unacknowledged_replicas;
 use crate::multi_region::keys::shared_change::shared_change;
 use crate::multi_region::outbox::mark_dirty;
@@ -48,6 +49,12 @@ pub(crate) fn respond_to_claim(
 ) -> AcceptOutcome {
     let rule = classify_claim(state, region, from, name, claim);
     rule.mark_reached();
+    if matches!(rule, ClaimRule::NotMultiRegion)
+        && claim.possession.is_some()
+        && let Some(key) = state.key(name).filter(|key| may_have_copies(state, key))
+    {
+        convert_as_restored(state, region, key, changes);
+    }
     let own = &region.name;
     let yielded = |incarnation| AcceptOutcome::Yielded {
         resolution: state.generation(),

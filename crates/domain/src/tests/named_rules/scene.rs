@@ -416,6 +416,7 @@ impl Scene {
             incarnation: OWN_COPY,
             stamp: self.peer_record.stamp.clone(),
             proofs: Vec::new(),
+            materials: Vec::new(),
         };
         change(&mut notice);
         self.accept(ShipmentBody::Abandoned(Box::new(notice)))

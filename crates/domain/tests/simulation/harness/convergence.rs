@@ -71,6 +71,7 @@ impl World {
             self.rotate_due(here);
             (0..self.resolutions.len()).for_each(|_| self.learn_resolution(here));
             self.settle_losses(here);
+            idle &= !self.maintain_protection(here);
             self.commit_all(here);
             for there in (0..self.regions.len()).filter(|there| *there != here) {
                 idle &= self.drive_all(here, there) == 0;
@@ -123,7 +124,7 @@ impl World {
             }
             self.assert_access_keys_have_users(region);
         }
-        self.assert_identities_agree(|_| true);
+        self.assert_identities_agree(|region| !region.region().is_witness);
         if let Err(violation) = self.invariants.converged(&self.regions) {
             panic!("seed {}: {violation}", self.seed);
         }
@@ -280,6 +281,14 @@ pub(crate) fn comparable(state: &State, key: &Key) -> Option<SharedRecord> {
     let mut record = shared_record(state, key)?;
     record.excluded.clear();
     record.takeovers.clear();
+    // The owner of a protected key follows neither a partner's deletion, nor the date of one that a restore has restarted.
+    if let Some(settings) = record
+        .linked
+        .as_mut()
+        .and_then(|linked| linked.protected.as_mut())
+    {
+        settings.deletion = None;
+    }
     record.lost_home = None;
     record.lost_copies.clear();
     record.abandoned.clear();

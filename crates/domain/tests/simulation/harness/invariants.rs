@@ -10,6 +10,7 @@ mod imported_bytes;
 mod kmip_objects_are_safe;
 mod materials_only_grow;
 mod one_primary_per_epoch;
+mod protected_keys_are_safe;
 mod regional_state_is_regional;
 mod rollbacks_are_saved;
 mod rotated_material_is_held;
@@ -81,6 +82,7 @@ impl Invariants {
                 Box::new(regional_state_is_regional::RegionalStateIsRegional),
                 Box::new(rollbacks_are_saved::RollbacksAreSaved::default()),
                 Box::new(kmip_objects_are_safe::KmipObjectsAreSafe),
+                Box::new(protected_keys_are_safe::ProtectedKeysAreSafe::default()),
             ],
             ciphertexts: CiphertextsDecrypt::default(),
         }

@@ -28,7 +28,8 @@ impl World {
         let region = &self.regions[here];
         let may = region.state.has_level(REVOKED_TAKEOVER_LEVEL)
             && region.state.is_council_member()
-            && !region.cut_off;
+            && !region.cut_off
+            && !region.region().is_witness;
         let alarm = others.iter().all(|there| self.regions[*there].cut_off);
         let named = region.state.is_lost(&self.regions[others[0]].name);
         if !may || !(alarm || self.prng.chance(20)) || (named && self.prng.chance(80)) {

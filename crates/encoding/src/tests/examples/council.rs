@@ -127,6 +127,7 @@ fn rolled_back_changes() -> RolledBackChanges {
         replicas: BTreeMap::from([(other_region(), creation())]),
         moved_to: Some(other_region()),
         imported: Some(material_id()),
+        settings: None,
     }
 }
 
@@ -179,6 +180,7 @@ fn abandonment() -> Shipment<WrappedMaterial> {
         incarnation: incarnation(),
         stamp: stamp(),
         proofs: vec![proof()],
+        materials: Vec::new(),
     };
     Shipment {
         body: ShipmentBody::Abandoned(Box::new(notice)),

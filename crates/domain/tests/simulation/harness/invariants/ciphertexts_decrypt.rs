@@ -35,7 +35,17 @@ impl CiphertextsDecrypt {
         if was_lost(&regions[here]) {
             return Ok(());
         }
-        let counts = |r: &&SimRegion| !r.restored && !was_lost(r) && !r.is_abandoned(key);
+        // A partner keeps a released copy of a protected key until the notice arrives.
+        let is_released = |region: &SimRegion| {
+            !key.key_id.is_multi_region()
+                && regions
+                    .iter()
+                    .filter_map(|other| copy_in(other, key))
+                    .any(|copy| {
+                        copy.abandoned.contains_key(&region.name) || copy.lost_copies.contains(&region.name)
+                    })
+        };
+        let counts = |r: &&SimRegion| !r.restored && !is_released(r) && !was_lost(r) && !r.is_abandoned(key);
         for region in regions.iter().filter(counts) {
             let complete = copy_in(region, key).is_some_and(|copy| !copy.creating);
             if complete
@@ -80,8 +90,20 @@ impl CiphertextsDecrypt {
             if (has_split_brain(regions) || is_older) && regions.iter().any(is_imported) {
                 continue;
             }
-            // Material that only one region held is lost with that region's disks.
-            if regions.iter().any(|region| region.restored) && !regions.iter().any(is_held) {
+            // Material that only one region held is lost with that region's disks, or when the owner of a protected key
+            // deletes it.
+            let has_deleted = |region: &SimRegion| {
+                region.state.tombstone(key).is_some()
+                    && region
+                        .state
+                        .key(key)
+                        .is_some_and(|held| held.owner() == Some(&region.name))
+            };
+            if regions
+                .iter()
+                .any(|region| region.restored || has_deleted(region))
+                && !regions.iter().any(is_held)
+            {
                 continue;
             }
             for region in regions {

@@ -26,7 +26,8 @@ impl Invariant for ConfirmedChangesSurvive {
             let Some((key, copy)) = after.and_then(|k| Some((k, k.multi_region.as_deref()?))) else {
                 continue;
             };
-            if copy.role == Role::Replica {
+            // Changes to a protected key succeed without confirmation.
+            if copy.role == Role::Replica || key.owner().is_some() {
                 continue;
             }
             let was = before.and_then(|key| key.multi_region.as_deref());

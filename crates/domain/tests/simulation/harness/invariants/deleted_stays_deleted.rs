@@ -40,7 +40,8 @@ impl Invariant for DeletedStaysDeleted {
                     .abandoned_copies
                     .contains(&(key.name, copy.incarnation))
                     && entry.here.state.ended_by(&copy.epoch).is_some();
-                if copy.role == Role::Primary && !is_abandoned {
+                // A protected key returns if its owner is lost before a partner has learned of the deletion.
+                if copy.role == Role::Primary && !is_abandoned && key.owner().is_none() {
                     self.keys.insert(key.name);
                 }
             }

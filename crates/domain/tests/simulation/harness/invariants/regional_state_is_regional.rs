@@ -25,7 +25,10 @@ impl Invariant for RegionalStateIsRegional {
             return Ok(());
         }
         for (before, after) in key_changes(entry) {
-            let Some(before) = before else { continue };
+            // `protected_keys_are_safe` has the rules for protected keys.
+            let Some(before) = before.filter(|key| key.owner().is_none()) else {
+                continue;
+            };
             let Some(after) = after else {
                 return Err(format!(
                     "a message removed {} in {}",

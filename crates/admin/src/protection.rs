@@ -1,0 +1,101 @@
+//! ProtectAccount, and the check that protection is as configured.
+
+use crate::call::AdminCall;
+use crate::identities::parse_field;
+use kms_domain::feature_level::PROTECTION_LEVEL;
+use kms_domain::model::protection::ProtectedAccount;
+use kms_domain::state::Gap;
+use kms_domain::{Command, KmsError, State};
+use kms_platform::config::Config;
+use kms_platform::errors::OperationError;
+use kms_proto::admin::v1;
+use std::collections::BTreeSet;
+
+impl AdminCall {
+    pub(crate) async fn protect_account(
+        &self,
+        request: v1::ProtectAccountRequest,
+    ) -> Result<v1::ProtectAccountResponse, OperationError> {
+        let account = parse_field("account_id", &request.account_id)?;
+        let state = &self.view_after_first_heartbeats().await?.state;
+        if state.account(account).is_none() && state.key_count_of(account) == 0 {
+            return Err(KmsError::NotFound(format!(
+                "account {account} is not known in {}",
+                self.config.region
+            ))
+            .into());
+        }
+        if !request.off {
+            self.check_can_protect(state)?;
+        }
+        let partners: BTreeSet<_> = self
+            .config
+            .stand_in_partners()
+            .filter(|_| !request.off)
+            .cloned()
+            .collect();
+        let response = v1::ProtectAccountResponse {
+            partners: partners.iter().map(ToString::to_string).collect(),
+        };
+        self.command(
+            &request,
+            Command::ProtectAccount(ProtectedAccount { account, partners }),
+        )
+        .await?;
+        Ok(response)
+    }
+
+    fn check_can_protect(&self, state: &State) -> Result<(), KmsError> {
+        let partners = self.replication.stand_in_partners(state);
+        let mut members = state
+            .peers()
+            .map(|peer| &peer.name)
+            .filter(|peer| state.is_member(peer));
+        let older = members.find(|member| self.replication.feature_level(member) < Some(PROTECTION_LEVEL));
+        let reason = if partners.is_empty() {
+            format!("{} has no [stand_in] section", self.config.region)
+        } else if let Some(member) =
+            older.or((!state.has_level(PROTECTION_LEVEL)).then_some(&self.config.region))
+        {
+            // The next heartbeat may report it.
+            return Err(KmsError::DependencyTimeout(format!(
+                "cannot protect the account until {member} reports feature level {PROTECTION_LEVEL}"
+            )));
+        } else if let Some((partner, _)) = partners.iter().find(|(_, is_set_up)| !**is_set_up) {
+            format!(
+                "{partner} is not paired with {}, or does not stand in for it",
+                self.config.region
+            )
+        } else {
+            return Ok(());
+        };
+        Err(KmsError::UnsupportedOperation(format!(
+            "cannot protect the account, because {reason}"
+        )))
+    }
+}
+
+/// Returns why a protected account or a witness is not as the node's configuration says.
+pub fn protection_problem(config: &Config, state: &State) -> Option<String> {
+    let region = state.region().filter(|region| !region.fenced)?;
+    if config.witness != region.is_witness {
+        return Some(format!(
+            "the region was created with witness = {}, which its configuration cannot change",
+            region.is_witness
+        ));
+    }
+    let partners: BTreeSet<_> = config.stand_in_partners().cloned().collect();
+    if let Some(row) = state
+        .protected_accounts()
+        .find(|row| !row.partners.is_empty() && row.partners != partners)
+    {
+        return Some(format!(
+            "the partners of account {} differ from [stand_in]",
+            row.account
+        ));
+    }
+    let keys = state.gaps(&Vec::from_iter(partners)).remove(&Gap::Conversion)?;
+    Some(format!(
+        "{keys} of its protected accounts' keys are not copied yet"
+    ))
+}

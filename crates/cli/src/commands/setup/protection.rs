@@ -1,0 +1,78 @@
+//! The step that protects the accounts in `protected_accounts`. It never turns protection off.
+
+use kms_proto::admin::v1::{CheckApprovalRequest, ProtectAccountRequest};
+
+use super::installation::{Installation, admin_call};
+use super::report::{Report, Step};
+use super::survey::Region;
+use crate::commands::approve;
+use crate::failure::Failure;
+
+pub(super) async fn protect(
+    installation: &Installation,
+    regions: &[Region],
+    report: &mut Report,
+) -> Result<(), Failure> {
+    let listed = installation.topology.protected_accounts();
+    let mut due = Vec::new();
+    for region in regions {
+        let name = &region.name;
+        let mut partners = installation.topology.stand_ins_of(name);
+        partners.sort_unstable();
+        let health = region
+            .nodes
+            .iter()
+            .filter_map(|(_, status)| status.health.as_ref());
+        let stored = health
+            .map(|health| health.protected_accounts.clone())
+            .max_by_key(|stored| stored.len())
+            .unwrap_or_default();
+        for account in listed.iter().filter(|_| !partners.is_empty()) {
+            match stored.get(account) == Some(&partners.join(",")) {
+                true => report.skipped(
+                    Step::Protection,
+                    &format!("account {account} is already protected in {name}"),
+                )?,
+                false => due.push((
+                    name,
+                    &region.live()?.admin,
+                    ProtectAccountRequest {
+                        account_id: account.clone(),
+                        off: false,
+                    },
+                )),
+            }
+        }
+        for (account, _) in stored
+            .iter()
+            .filter(|(account, partners)| !partners.is_empty() && !listed.contains(account))
+        {
+            report.warn(format!(
+                "account {account} is not in protected_accounts, but stays protected in {name}. To turn that off, run \
+                 `kmsctl -c {name} accounts unprotect {account}`."
+            ));
+        }
+    }
+    let checks = due.iter().map(|(_, admin, request)| {
+        (
+            *admin,
+            CheckApprovalRequest {
+                protect_account: Some(request.clone()),
+                ..Default::default()
+            },
+        )
+    });
+    approve::check_all(checks.collect()).await?;
+    for (name, admin, request) in due {
+        let attempt = async || admin_call!(admin, Safe, protect_account, request.clone()).await;
+        let account = &request.account_id;
+        installation
+            .retry(&format!("account {account} to be protected in {name}"), attempt)
+            .await?;
+        report.done(
+            Step::Protection,
+            &format!("protected account {account} in {name}"),
+        )?;
+    }
+    Ok(())
+}

@@ -1,0 +1,55 @@
+//! Protected accounts, whose ordinary keys have linked copies in other regions. See docs/internals/replication.md.
+
+use super::key::{Deletion, Key, KeyName};
+use crate::vocabulary::{AccountId, KeyOrigin, RegionName};
+use std::collections::BTreeSet;
+
+/// Where this region copies an account's ordinary keys. Without such a row, existing copies stay as they are.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ProtectedAccount {
+    /// The account.
+    pub account: AccountId,
+    /// The regions that get copies. It is empty once an operator has turned protection off.
+    pub partners: BTreeSet<RegionName>,
+}
+
+/// The settings that the copies of a protected key share, beyond those of any linked key.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ProtectedSettings {
+    /// See [`Key::owner`].
+    pub owner: RegionName,
+    /// The description.
+    pub description: String,
+    /// The scheduled deletion, without its deadline in log time.
+    pub deletion: Option<Deletion>,
+}
+
+/// Brings keys in line with their [`ProtectedAccount`].
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ProtectKeys {
+    /// The keys. Those that need nothing are skipped.
+    pub keys: Vec<KeyName>,
+}
+
+impl Key {
+    /// The region in the ARN of a protected key. It is the primary too, except between a failover and the failback.
+    pub fn owner(&self) -> Option<&RegionName> {
+        self.link()?.owner.as_ref()
+    }
+
+    /// Whether this is an ordinary key with generated material that has never been protected.
+    pub fn is_convertible(&self) -> bool {
+        self.multi_region.is_none() && self.origin == KeyOrigin::AwsKms
+    }
+
+    /// Whether the end of its waiting period deletes this copy. Of a protected key, only the owner's primary knows that
+    /// the deletion was not cancelled.
+    pub(crate) fn is_deleted_on_schedule(&self) -> bool {
+        self.owner()
+            .zip(self.multi_region.as_deref())
+            .is_none_or(|(owner, copy)| {
+                let is_settled = copy.decides_shared_state() && copy.failover.is_none() && !copy.unconfirmed;
+                (copy.epoch.region == *owner && is_settled) || self.was_destroyed()
+            })
+    }
+}

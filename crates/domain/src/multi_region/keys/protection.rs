@@ -1,0 +1,134 @@
+//! How the copies of a protected key differ from other linked copies.
+
+use super::disables::{lacks_any, merge, new_disable};
+use super::linking::follow_aliases;
+use super::replica_set::first_primary;
+use crate::feature_level::PROTECTION_LEVEL;
+use crate::model::key::{Deletion, Key, KeyName};
+use crate::model::multi_region::{Link, Linked};
+use crate::model::protection::ProtectedSettings;
+use crate::model::rows::Region;
+use crate::vocabulary::RegionName;
+use crate::{Changes, Effect, Row, State};
+use std::sync::Arc;
+
+/// Turns an ordinary key into the linked primary of a protected key, which has no replicas yet.
+pub(crate) fn convert(state: &State, region: &Region, held: &Key) -> Key {
+    let mut key = held.clone();
+    key.enabled &= key.deletion.is_none();
+    key.multi_region = Some(Box::new(first_primary(state, region, region.incarnation)));
+    // A fenced region has its state from a backup, and the key may have been enabled since.
+    let is_revoked = !key.enabled && !region.fenced;
+    key.set_link(Some(Link {
+        in_force: true,
+        aliases: state.aliases_of_key(&key.name).cloned().collect(),
+        enabled: key.enabled,
+        owner: Some(region.name.clone()),
+        disables: Vec::from_iter(is_revoked.then(|| new_disable(&region.name, &[], state.log_time()))),
+        ..Link::default()
+    }));
+    key
+}
+
+/// Whether an ordinary key may have been converted after the backup from which this region was restored.
+pub(crate) fn may_have_copies(state: &State, key: &Key) -> bool {
+    key.is_convertible()
+        && state.has_level(PROTECTION_LEVEL)
+        && state.region().is_some_and(|own| state.was_restored(&own.name))
+}
+
+/// Turns a key that [`may_have_copies`] into a restored primary that is older than any other copy. Its claim then
+/// finds them, or shows that there are none.
+pub(crate) fn convert_as_restored(state: &State, region: &Region, held: &Key, changes: &mut Changes) {
+    let mut key = convert(state, region, held);
+    if let Some(copy) = &mut key.multi_region {
+        (copy.epoch.counter, copy.epoch_promised, copy.unconfirmed) = (0, 0, true);
+    }
+    changes.put(Row::Key(Arc::new(key)));
+}
+
+/// The link of a copy that a record creates. A key that its owner had deleted returns disabled.
+pub(super) fn new_link(state: &State, name: &KeyName, owner: &RegionName) -> Box<Link> {
+    let was_deleted = state.region().is_some_and(|own| own.name == *owner)
+        && state
+            .tombstone(name)
+            .is_some_and(|ended| ended.stamp.epoch.region == *owner);
+    Box::new(Link {
+        in_force: true,
+        owner: Some(owner.clone()),
+        disables: Vec::from_iter(was_deleted.then(|| new_disable(owner, &[], state.log_time()))),
+        ..Link::default()
+    })
+}
+
+/// Applies the primary's settings. A disable that the primary does not know stays in force.
+pub(super) fn follow_settings(
+    state: &State,
+    changes: &mut Changes,
+    key: &mut Key,
+    linked: &Linked,
+    settings: &ProtectedSettings,
+) {
+    let Some(mut link) = key.link().cloned() else {
+        return;
+    };
+    let before = key.clone();
+    link.is_disable_pending = !key.enabled && lacks_any(state, &linked.disables, &link.disables);
+    if !link.is_disable_pending {
+        link.disables.clear();
+    }
+    merge(state, &mut link.disables, &linked.disables);
+    key.enabled = linked.enabled && !link.is_disable_pending;
+    if before.enabled && !key.enabled {
+        changes.effect(Effect::Evict {
+            key: key.name,
+            material: None,
+        });
+    }
+    if *key.policy != *linked.policy {
+        key.policy = linked.policy.as_str().into();
+    }
+    key.tags.clone_from(&linked.tags);
+    key.description.clone_from(&settings.description);
+    let is_partner = state.is_partner_copy(key);
+    // A partner may have missed a cancellation, so its record never schedules the deletion of the owner's copy.
+    let deletion = if is_partner {
+        settings.deletion
+    } else {
+        settings.deletion.and(key.deletion)
+    };
+    key.deletion = deletion.map(|deletion| Deletion {
+        is_final: false,
+        ..deletion
+    });
+    let has_new_names =
+        !is_partner && follow_aliases(state, changes, &key.name, &link.aliases, &linked.aliases);
+    key.set_link(Some(Link {
+        aliases: linked.aliases.clone(),
+        enabled: linked.enabled,
+        ..link
+    }));
+    if has_new_names || *key != before {
+        key.raise_authz_revision();
+    }
+}
+
+/// Whether a region can hold a copy and take it over.
+pub(crate) fn can_hold(state: &State, region: &RegionName) -> bool {
+    state.site(region).is_some() && state.is_member(region) && state.is_council_member()
+}
+
+/// The regions in which the primary of a protected key must request a copy. A partner looks only after the owner's.
+pub(crate) fn missing_copies(state: &State, key: &Key) -> Vec<RegionName> {
+    let Some((owner, copy)) = key.owner().zip(key.multi_region.as_deref()) else {
+        return Vec::new();
+    };
+    let partners = state
+        .partners_of(key.name.account)
+        .filter(|_| !state.is_partner_copy(key));
+    (partners.into_iter().flatten().chain([owner]))
+        .filter(|region| !copy.replicas.contains_key(region) && can_hold(state, region))
+        .filter(|_| state.has_role(key) && !key.was_destroyed())
+        .cloned()
+        .collect()
+}

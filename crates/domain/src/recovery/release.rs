@@ -1,0 +1,71 @@
+//! The only ways in which a partner erases its copy of a protected key. The owner must confirm, as the unfenced primary,
+//! that it has deleted the key or holds every material. A key that the owner merely lacks is given back to it.
+
+use crate::model::key::Key;
+use crate::model::multi_region::{AcceptOutcome, Tombstone};
+use crate::model::recovery::Abandonment;
+use crate::multi_region::keys::incoming::refused;
+use crate::multi_region::keys::tombstones::put_tombstone;
+use crate::rules::keys::remove_key;
+use crate::vocabulary::{Incarnation, RegionName};
+use crate::{Changes, State};
+use std::collections::BTreeMap;
+
+/// Responds to a notice that the key was deleted, or that this copy is no longer wanted.
+pub(crate) fn accept_release(
+    state: &State,
+    from: &RegionName,
+    held: &Key,
+    notice: &Abandonment,
+    changes: &mut Changes,
+) -> AcceptOutcome {
+    let epoch = &notice.stamp.epoch;
+    let is_from_owner = held.owner() == Some(from) && epoch.region == *from && !state.is_lost(from);
+    let is_informed = state.may_contact_peers() && epoch.generation() <= state.generation();
+    let Some(copy) = held
+        .multi_region
+        .as_deref()
+        .filter(|_| is_from_owner && is_informed)
+    else {
+        return refused(format!("{from} is not known here as the key's owner and primary"));
+    };
+    if [copy.incarnation, Incarnation::ALL, Incarnation::UNKNOWN].contains(&notice.incarnation) {
+        if notice.stamp < copy.stamp() {
+            return AcceptOutcome::Stale { stamp: copy.stamp() };
+        }
+        let mut materials = state.materials_of(held.name, 0);
+        if notice.incarnation != Incarnation::ALL
+            && materials.any(|own| !notice.materials.contains(&own.material_id))
+        {
+            return refused("this region has key material that the owner must receive first");
+        }
+        erase(state, held, Some(notice), changes);
+    }
+    AcceptOutcome::Gone {
+        incarnation: notice.incarnation,
+    }
+}
+
+/// Erases the copy. There is no notice if the owner has confirmed the deletion in response to a claim.
+pub(super) fn erase(state: &State, held: &Key, notice: Option<&Abandonment>, changes: &mut Changes) {
+    let Some(copy) = &held.multi_region else {
+        return;
+    };
+    remove_key(state, changes, held, state.log_time());
+    let is_deleted = notice.is_some_and(|notice| notice.incarnation == Incarnation::ALL);
+    let tombstone = Tombstone {
+        key: held.name,
+        incarnation: if is_deleted {
+            Incarnation::ALL
+        } else {
+            copy.incarnation
+        },
+        stamp: notice.map_or_else(|| copy.stamp(), |notice| notice.stamp.clone()),
+        report_to: None,
+        deleted_at: state.log_time(),
+        abandoned: BTreeMap::new(),
+        proofs: notice.map(|notice| notice.proofs.clone()).unwrap_or_default(),
+        earlier: vec![copy.incarnation],
+    };
+    put_tombstone(state, changes, tombstone);
+}

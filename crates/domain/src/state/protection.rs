@@ -1,0 +1,212 @@
+//! Queries about protected keys, and about the keys that would not survive an outage of this region.
+
+use super::indexes::decrement;
+use crate::State;
+use crate::model::key::{Key, KeyName};
+use crate::model::protection::ProtectedAccount;
+use crate::vocabulary::{AccountId, AliasName, KeyId, KeyOrigin, RegionName};
+use imbl::{OrdMap, OrdSet};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// A reason why a stand-in could not serve a key as this region does.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Gap {
+    /// The account of an ordinary key is not protected.
+    Account,
+    /// The account is protected, but a copy has not been requested yet.
+    Conversion,
+    /// A multi-Region key lacks a replica in a partner.
+    Replica,
+    /// Imported material never leaves its region.
+    Imported,
+    /// Nor does the material in a custom key store.
+    KeyStore,
+    /// Grants are regional.
+    Grants,
+    /// Another copy has not confirmed the newest change.
+    Unconfirmed,
+    /// A rotation waits for another copy.
+    Rotation,
+}
+
+impl Gap {
+    /// The name in status reports and in a key's metadata.
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::Account => "account not protected",
+            Self::Conversion => "not copied yet",
+            Self::Replica => "no replica",
+            Self::Imported => "imported",
+            Self::KeyStore => "custom key store",
+            Self::Grants => "grants",
+            Self::Unconfirmed => "unconfirmed change",
+            Self::Rotation => "delayed rotation",
+        }
+    }
+}
+
+/// The properties of a key that decide its gaps. Few combinations occur, so status need not scan the keys.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+struct Class {
+    account: AccountId,
+    owner: Option<RegionName>,
+    holders: Vec<RegionName>,
+    /// The gap if a partner is not among the holders.
+    without_copy: Gap,
+    /// The gap otherwise.
+    with_copy: Option<Gap>,
+}
+
+impl Class {
+    /// Returns `None` for KMIP objects, which have their own report, and for keys that await deletion.
+    fn of(key: &Key) -> Option<Self> {
+        let copy = key.multi_region.as_deref();
+        let is_unconfirmed = !key.is_replica()
+            && copy.is_some_and(|copy| {
+                copy.replicas
+                    .values()
+                    .any(|replica| replica.acknowledged != Some(copy.stamp()))
+            });
+        (key.kmip.is_none() && key.deletion.is_none()).then(|| Self {
+            account: key.name.account,
+            owner: key.owner().cloned(),
+            holders: copy
+                .iter()
+                .flat_map(|copy| copy.replicas.keys().chain([&copy.epoch.region]))
+                .cloned()
+                .collect(),
+            without_copy: match key.origin {
+                _ if key.name.key_id.is_multi_region() => Gap::Replica,
+                KeyOrigin::AwsKms => Gap::Account,
+                KeyOrigin::External => Gap::Imported,
+                _ => Gap::KeyStore,
+            },
+            with_copy: (key.awaits_import().then_some(Gap::Imported))
+                .or(key.rotation.pending.as_ref().map(|_| Gap::Rotation))
+                .or(is_unconfirmed.then_some(Gap::Unconfirmed)),
+        })
+    }
+
+    fn gap(&self, state: &State, partners: &[RegionName]) -> Option<Gap> {
+        let own = &state.region()?.name;
+        match self.without_copy {
+            _ if self.owner.as_ref().is_some_and(|owner| owner != own) => None,
+            _ if partners
+                .iter()
+                .all(|region| region == own || self.holders.contains(region)) =>
+            {
+                self.with_copy
+            }
+            Gap::Account if state.is_protected(self.account) => Some(Gap::Conversion),
+            gap => Some(gap),
+        }
+    }
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(crate) struct ProtectionIndex {
+    classes: OrdMap<Class, u64>,
+    /// The aliases of protected keys, by owner. A partner has no rows for them, so they cannot collide with its own.
+    aliases: OrdSet<(RegionName, AliasName, KeyName)>,
+}
+
+impl ProtectionIndex {
+    pub(super) fn insert(&mut self, key: &Key) {
+        if let Some(class) = Class::of(key) {
+            *self.classes.entry(class).or_insert(0) += 1;
+        }
+        self.aliases.extend(alias_entries(key));
+    }
+
+    pub(super) fn remove(&mut self, key: &Key) {
+        if let Some(class) = Class::of(key) {
+            decrement(&mut self.classes, &class);
+        }
+        for entry in alias_entries(key) {
+            self.aliases.remove(&entry);
+        }
+    }
+}
+
+fn alias_entries(key: &Key) -> impl Iterator<Item = (RegionName, AliasName, KeyName)> {
+    let aliases = key.link().into_iter().flat_map(|link| &link.aliases);
+    aliases.filter_map(|alias| Some((key.owner()?.clone(), alias.clone(), key.name)))
+}
+
+impl State {
+    /// The accounts for which operators have turned protection on or off.
+    pub fn protected_accounts(&self) -> impl Iterator<Item = &ProtectedAccount> {
+        self.protected_accounts.values().map(AsRef::as_ref)
+    }
+
+    pub(crate) fn partners_of(&self, account: AccountId) -> Option<&BTreeSet<RegionName>> {
+        Some(&self.protected_accounts.get(&account)?.partners)
+    }
+
+    /// Whether this region copies the account's ordinary keys to other regions.
+    pub fn is_protected(&self, account: AccountId) -> bool {
+        self.partners_of(account)
+            .is_some_and(|partners| !partners.is_empty())
+    }
+
+    /// Whether this is the copy of another region's protected key, which this region's own callers cannot see.
+    pub fn is_partner_copy(&self, key: &Key) -> bool {
+        key.owner()
+            .is_some_and(|owner| self.region().is_none_or(|own| own.name != *owner))
+    }
+
+    /// The protected keys of `owner` that have an alias. There can be two while the alias moves.
+    pub(super) fn protected_keys_named(
+        &self,
+        owner: &RegionName,
+        account: AccountId,
+        alias: &AliasName,
+    ) -> Vec<KeyId> {
+        let bound = |byte| {
+            (
+                owner.clone(),
+                alias.clone(),
+                KeyName {
+                    account,
+                    key_id: KeyId::uuid([byte; 16]),
+                },
+            )
+        };
+        self.derived
+            .protection
+            .aliases
+            .range(bound(0)..=bound(0xff))
+            .map(|(.., name)| name.key_id)
+            .collect()
+    }
+
+    /// The aliases by which a key's callers know it, in order.
+    pub fn visible_aliases<'a>(&'a self, key: &'a Key) -> impl Iterator<Item = &'a AliasName> {
+        let link = key.link().filter(|_| self.is_partner_copy(key));
+        self.aliases_of_key(&key.name)
+            .chain(link.into_iter().flat_map(|link| &link.aliases))
+    }
+
+    /// The reasons why `partners` could not serve a key as this region does.
+    pub fn gaps_of(&self, key: &Key, partners: &[RegionName]) -> impl Iterator<Item = Gap> + use<> {
+        let gap = Class::of(key).and_then(|class| class.gap(self, partners));
+        gap.into_iter().chain(
+            self.derived
+                .grants_per_key
+                .contains_key(&key.name)
+                .then_some(Gap::Grants),
+        )
+    }
+
+    /// Counts the keys with each of [`State::gaps_of`].
+    pub fn gaps(&self, partners: &[RegionName]) -> BTreeMap<Gap, u64> {
+        let mut counts = BTreeMap::from([(Gap::Grants, self.derived.grants_per_key.len() as u64)]);
+        for (class, count) in &self.derived.protection.classes {
+            if let Some(gap) = class.gap(self, partners) {
+                *counts.entry(gap).or_default() += count;
+            }
+        }
+        counts.retain(|_, count| *count > 0);
+        counts
+    }
+}

@@ -1,0 +1,84 @@
+//! The work of callers, operators and leaders on protected accounts.
+
+use super::world::World;
+use kms_domain::model::command::{DisableLinkedKey, ProtectKeys, ProtectedAccount};
+use kms_domain::model::key::KeyName;
+use kms_domain::vocabulary::KeyId;
+use kms_domain::{Command, KmsError, Reply};
+
+impl World {
+    pub(crate) fn sites(&self) -> Vec<usize> {
+        (0..self.regions.len())
+            .filter(|here| !self.regions[*here].region().is_witness)
+            .collect()
+    }
+
+    pub(crate) fn create_ordinary_key(&mut self, here: usize) -> Result<KeyName, KmsError> {
+        let Command::CreateKey(mut create) = self.create_key(here) else {
+            unreachable!("create_key returns CreateKey");
+        };
+        create.name.key_id = KeyId::uuid(create.name.key_id.bytes);
+        create.multi_region = None;
+        let name = create.name;
+        self.propose_now(here, Command::CreateKey(create)).and(Ok(name))
+    }
+
+    /// Has `here` copy its ordinary keys to all other sites, or to none.
+    pub(crate) fn protect(&mut self, here: usize, is_on: bool) -> Result<Reply, KmsError> {
+        let partners = self.regions[here]
+            .state
+            .sites()
+            .filter(|_| is_on)
+            .map(|peer| peer.name.clone())
+            .collect();
+        let account = self.principal.account();
+        self.propose_now(
+            here,
+            Command::ProtectAccount(ProtectedAccount { account, partners }),
+        )
+    }
+
+    /// Does the leader's work: converts or releases some keys, and fetches the partners' pending disables. Returns whether
+    /// there was any.
+    pub(crate) fn maintain_protection(&mut self, here: usize) -> bool {
+        let (state, own) = (self.regions[here].state.clone(), &self.regions[here]);
+        let keys: Vec<_> = state
+            .keys()
+            .filter(|key| state.needs_protection_step(key))
+            .map(|key| key.name)
+            .take(2)
+            .collect();
+        let mut commands =
+            Vec::from_iter((!keys.is_empty()).then_some(Command::ProtectKeys(ProtectKeys { keys })));
+        for partner in self
+            .regions
+            .iter()
+            .filter(|partner| !partner.cut_off && !own.cut_off)
+        {
+            for (key, disables) in partner.state.pending_disables(&own.name, None) {
+                if !key.key_id.is_multi_region() && state.lacks_disable(&partner.name, &key, disables) {
+                    commands.push(Command::DisableLinkedKey(DisableLinkedKey {
+                        key,
+                        reported: disables.to_vec(),
+                    }));
+                }
+            }
+        }
+        for command in &commands {
+            self.propose_now(here, command.clone()).unwrap();
+        }
+        !commands.is_empty()
+    }
+
+    /// Starts moving the protected keys that `here` has taken over back to their owners.
+    pub(crate) fn give_back(&mut self, here: usize) {
+        let state = self.regions[here].state.clone();
+        for key in state
+            .keys()
+            .filter(|key| state.is_partner_copy(key) && state.is_active_primary(key))
+        {
+            let command = self.update_primary(here, key, key.owner().unwrap()).unwrap();
+            drop(self.propose_now(here, command));
+        }
+    }
+}

@@ -1,0 +1,298 @@
+//! Protected accounts under conversion, deletion, failover and restore.
+
+use super::failover::{promote, rotate, run_rounds};
+use super::restored_together::{delete, role};
+use crate::simulation::harness::levels::Levels;
+use crate::simulation::harness::network::NetworkQuality;
+use crate::simulation::harness::world::World;
+use crate::simulation::seeds;
+use kms_domain::model::command::{DeleteAlias, PutKeyPolicy, SetAlias};
+use kms_domain::model::key::KeyName;
+use kms_domain::model::multi_region::{Linked, Role};
+use kms_domain::state::Gap;
+use kms_domain::vocabulary::time::DAY_MS;
+use kms_domain::{Command, KeyState, State};
+
+const POLICY: &str =
+    r#"{"Statement":{"Effect":"Deny","Principal":"*","Action":"kms:Decrypt","Resource":"*"}}"#;
+
+fn installation(seed: u64, regions: usize, witness: Option<usize>) -> World {
+    let mut world = World::with_witness(seed, regions, NetworkQuality::RELIABLE, Levels::newest(), witness);
+    world.form_council();
+    world
+}
+
+/// Returns two sites and a witness, with a converted key of region 0. Also returns that region's state before the key's
+/// creation, before its conversion, and now.
+fn protected() -> (World, KeyName, [State; 3]) {
+    let mut world = installation(1, 3, Some(2));
+    let empty = world.regions[0].state.clone();
+    let key = world.create_ordinary_key(0).unwrap();
+    let ordinary = world.regions[0].state.clone();
+    world.protect(0, true).unwrap();
+    world.converge();
+    let converted = world.regions[0].state.clone();
+    (world, key, [empty, ordinary, converted])
+}
+
+fn states(world: &World, key: &KeyName) -> [Option<KeyState>; 2] {
+    [0, 1].map(|here| Some(world.regions[here].state.key(key)?.state()))
+}
+
+fn pass_a_month(world: &mut World) {
+    run_rounds(world);
+    world.now_ms += 31 * DAY_MS;
+    run_rounds(world);
+}
+
+fn fail_back(world: &mut World) {
+    world.heal(NetworkQuality::RELIABLE);
+    world.converge();
+    (0..world.regions.len()).for_each(|here| world.give_back(here));
+    world.converge();
+    world.assert_converged();
+}
+
+fn restore(world: &mut World, here: usize, backup: &State) {
+    let others: Vec<usize> = (0..world.regions.len()).filter(|other| *other != here).collect();
+    world.restore(here, backup);
+    world.heal(NetworkQuality::RELIABLE);
+    world.pair_again(here, &others);
+    world.readmit(here, &others, Vec::new());
+}
+
+#[test]
+fn partner_erases_its_copy_only_after_the_owner() {
+    for is_cancelled in [false, true] {
+        let (mut world, key, _) = protected();
+        delete(&mut world, 0, &key);
+        world.converge();
+        world.regions[1].cut_off = true;
+        if is_cancelled {
+            world.propose_now(0, Command::CancelKeyDeletion(key)).unwrap();
+        }
+        pass_a_month(&mut world);
+        let expected = is_cancelled.then_some(KeyState::Disabled);
+        assert_eq!(states(&world, &key), [expected, Some(KeyState::PendingDeletion)]);
+        fail_back(&mut world);
+        assert_eq!(states(&world, &key), [expected; 2]);
+    }
+}
+
+#[test]
+fn failover_never_rolls_back_a_cancellation() {
+    let (mut world, key, _) = protected();
+    delete(&mut world, 0, &key);
+    world.converge();
+    world.propose_now(0, Command::CancelKeyDeletion(key)).unwrap();
+    promote(&mut world, 0, [1, 2]);
+    pass_a_month(&mut world);
+    fail_back(&mut world);
+    pass_a_month(&mut world);
+    assert_eq!(states(&world, &key), [Some(KeyState::Disabled); 2]);
+}
+
+#[test]
+fn failback_reapplies_a_disable_and_lists_a_policy() {
+    for is_restored in [false, true] {
+        let (mut world, key, _) = protected();
+        world.propose_now(0, Command::DisableKey(key)).unwrap();
+        world
+            .propose_now(
+                0,
+                Command::PutKeyPolicy(PutKeyPolicy {
+                    key,
+                    policy: POLICY.into(),
+                }),
+            )
+            .unwrap();
+        let backup = world.regions[0].state.clone();
+        assert_eq!(
+            backup.gaps(&[world.regions[1].name.clone()]),
+            [(Gap::Unconfirmed, 1)].into()
+        );
+        promote(&mut world, 0, [1, 2]);
+        assert_eq!(states(&world, &key)[1], Some(KeyState::Enabled));
+        if is_restored {
+            restore(&mut world, 0, &backup);
+            world.recover_and_converge(&[0]);
+        }
+        fail_back(&mut world);
+        assert_eq!(role(&world, 0, &key), Some(Role::Primary));
+        assert_eq!(states(&world, &key), [Some(KeyState::Disabled); 2]);
+        assert_eq!(
+            world.regions[0]
+                .state
+                .rolled_back_changes_of(&key)
+                .unwrap()
+                .settings
+                .unwrap()
+                .policy,
+            POLICY
+        );
+    }
+}
+
+#[test]
+fn key_that_was_deleted_unnoticed_returns_disabled() {
+    let (mut world, key, _) = protected();
+    world.regions[0].cut_off = true;
+    delete(&mut world, 0, &key);
+    pass_a_month(&mut world);
+    promote(&mut world, 0, [1, 2]);
+    fail_back(&mut world);
+    assert_eq!(states(&world, &key), [Some(KeyState::Disabled); 2]);
+}
+
+#[test]
+fn restored_owner_stays_fenced_until_it_has_its_keys() {
+    let (mut world, key, backups) = protected();
+    let material = rotate(&mut world, 0, key);
+    let alias = SetAlias {
+        alias: "alias/app".parse().unwrap(),
+        key,
+    };
+    world.propose_now(0, Command::CreateAlias(alias)).unwrap();
+    world.propose_now(0, Command::DisableKey(key)).unwrap();
+    world.converge();
+    for backup in &backups {
+        let mut world = world.fork();
+        restore(&mut world, 0, backup);
+        let is_lifted = (0..20).any(|_| {
+            (0..3).for_each(|here| world.learn_resolution(here));
+            world.lift_fence(0);
+            let is_fenced = world.regions[0].region().fenced;
+            if is_fenced {
+                world.round();
+            }
+            !is_fenced
+        });
+        let state = &world.regions[0].state;
+        let found = state
+            .resolve(key.account, &"alias/app".parse().unwrap())
+            .unwrap()
+            .key;
+        assert_eq!(
+            (is_lifted, found.current_material, found.enabled),
+            (true, Some(material), false)
+        );
+        fail_back(&mut world);
+        assert_eq!(role(&world, 1, &key), Some(Role::Replica));
+    }
+}
+
+#[test]
+fn deleted_key_does_not_return_with_a_backup() {
+    let (mut world, key, [_, ordinary, converted]) = protected();
+    let partner = world.regions[1].state.clone();
+    delete(&mut world, 0, &key);
+    pass_a_month(&mut world);
+    for (here, backup) in [(0, ordinary), (0, converted), (1, partner)] {
+        let mut world = world.fork();
+        restore(&mut world, here, &backup);
+        world.recover_and_converge(&[here]);
+        world.protect(0, true).unwrap();
+        pass_a_month(&mut world);
+        assert_eq!(states(&world, &key), [None; 2]);
+    }
+}
+
+#[test]
+fn protection_can_be_turned_off_and_on() {
+    let (mut world, key, _) = protected();
+    for is_on in [false, true] {
+        world.protect(0, is_on).unwrap();
+        world.converge();
+        assert_eq!(
+            states(&world, &key),
+            [Some(KeyState::Enabled), is_on.then_some(KeyState::Enabled)]
+        );
+    }
+}
+
+/// The seeds cycle through two sites with a witness, three sites, and two sites that break the glass.
+#[test]
+fn protected_keys_keep_the_invariants_and_converge() {
+    for seed in seeds() {
+        let (regions, witness) = [(3, Some(2)), (3, None), (3, Some(2)), (2, None)][(seed % 4) as usize];
+        let mut world = installation(seed, regions, witness);
+        world.allows_split_brain = regions == 2;
+        let restored = world.prng.below(regions);
+        let mut backups = Vec::new();
+        for _ in 0..4 {
+            backups.push(world.regions[restored].state.clone());
+            run_randomly(&mut world);
+        }
+        if world.allows_split_brain {
+            world.heal(NetworkQuality::RELIABLE);
+            world.settle_split_brain();
+        } else if world.prng.chance(70) {
+            let backup = world.prng.pick(&backups).unwrap();
+            restore(&mut world, restored, backup);
+            (0..2).for_each(|_| run_randomly(&mut world));
+        }
+        world.recover_and_converge(&[restored]);
+        for here in world.sites() {
+            world.protect(here, true).unwrap();
+        }
+        fail_back(&mut world);
+        pass_a_month(&mut world);
+        assert_protected(&world);
+    }
+}
+
+fn run_randomly(world: &mut World) {
+    world.network.quality = NetworkQuality::UNRELIABLE;
+    for _ in 0..25 {
+        for _ in 0..8 {
+            world.step(0);
+            // A restored site must not create an account again that only the other, lost site remembers.
+            for region in world.regions.iter_mut().filter(|region| region.restored) {
+                region
+                    .queue
+                    .retain(|queued| !matches!(queued.proposal.command, Command::CreateAccount(_)));
+            }
+        }
+        let [here, there] = [(); 2].map(|()| world.prng.below(world.regions.len()));
+        world.lift_fence(here);
+        let keys: Vec<_> = world.regions[here].state.keys().map(|key| key.name).collect();
+        let alias = format!("alias/{there}").parse().unwrap();
+        match (world.prng.below(24), world.prng.pick(&keys).copied()) {
+            (0..=2, _) if keys.len() < 4 => drop(world.create_ordinary_key(here)),
+            (3..=5, _) => {
+                let is_on = world.prng.chance(80);
+                drop(world.protect(here, is_on));
+            }
+            (6, _) => world.network.broken_links = vec![(here, there)],
+            (7, _) => world.lose_regions(),
+            (8, _) => world.give_back(here),
+            (9, Some(key)) => world.decide(here, None, Command::CreateAlias(SetAlias { alias, key })),
+            (10, Some(key)) => world.decide(here, None, Command::UpdateAlias(SetAlias { alias, key })),
+            (11, Some(key)) => world.decide(
+                here,
+                None,
+                Command::DeleteAlias(DeleteAlias {
+                    account: key.account,
+                    alias,
+                }),
+            ),
+            (12..=13, _) => drop(world.round()),
+            _ => drop(world.maintain_protection(here)),
+        }
+    }
+}
+
+/// Panics unless every site has every key as its owner does, and the owner is the primary.
+fn assert_protected(world: &World) {
+    for key in world.regions.iter().flat_map(|region| region.state.keys()) {
+        let owner = &world.regions[world.index_of(key.owner().unwrap())].state;
+        let own = owner.key(&key.name).unwrap();
+        assert!(owner.is_active_primary(own));
+        for here in world.sites() {
+            let state = &world.regions[here].state;
+            let copy = state.key(&key.name).unwrap();
+            assert_eq!((copy.state(), Linked::of(copy)), (own.state(), Linked::of(own)));
+            assert!(state.visible_aliases(copy).eq(owner.aliases_of_key(&key.name)));
+        }
+    }
+}

@@ -1,0 +1,90 @@
+//! The leader's task for protected accounts. It converts their existing keys, and releases copies that are no longer wanted.
+
+use super::Shared;
+use super::council::propose;
+use kms_domain::feature_level::PROTECTION_LEVEL;
+use kms_domain::limits::KEYS_PER_SETTLEMENT_MAX;
+use kms_domain::model::command::ProtectKeys;
+use kms_domain::{Command, State};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::{Instant, sleep};
+
+/// How often the keys are scanned although no setting has changed, for example to find those that have failed back.
+const SCAN_INTERVAL: Duration = Duration::from_secs(60);
+
+/// The task pauses while a reachable partner has this many records to accept, so that callers' changes do not queue
+/// behind a conversion.
+const BACKLOG_RECORDS_MAX: usize = 500;
+const BACKLOG_PAUSE: Duration = Duration::from_millis(20);
+
+pub(super) async fn maintain(shared: Arc<Shared>) {
+    let (mut settled, mut scanned_at) = (None, Instant::now());
+    loop {
+        sleep(shared.limits.poll_interval).await;
+        let state = shared.region.state();
+        let accounts: Vec<_> = state.protected_accounts().cloned().collect();
+        if !shared.region.leads()
+            || state.check_fence().is_err()
+            || (accounts.is_empty() && state.generation() == 0)
+        {
+            settled = None;
+            continue;
+        }
+        let may_convert = may_convert(&shared, &state);
+        let inputs = Some((
+            accounts,
+            may_convert,
+            state.newest_resolution().map(|newest| newest.number),
+        ));
+        if settled == inputs && scanned_at.elapsed() < SCAN_INTERVAL {
+            continue;
+        }
+        let scan = move || -> Vec<_> {
+            let due = state
+                .keys()
+                .filter(|key| (may_convert || !key.is_convertible()) && state.needs_protection_step(key));
+            due.map(|key| key.name).collect()
+        };
+        let keys = tokio::task::spawn_blocking(scan).await.unwrap_or_default();
+        (settled, scanned_at) = (inputs.filter(|_| keys.is_empty()), Instant::now());
+        for batch in keys.chunks(KEYS_PER_SETTLEMENT_MAX) {
+            while has_backlog(&shared) {
+                sleep(BACKLOG_PAUSE).await;
+            }
+            if !shared.region.leads() || may_convert != self::may_convert(&shared, &shared.region.state()) {
+                break;
+            }
+            let command = Command::ProtectKeys(ProtectKeys { keys: batch.to_vec() });
+            if let Err(error) = propose(&shared, command, Instant::now() + shared.limits.region_timeout).await
+            {
+                tracing::warn!(%error, "failed to update protected keys; will retry");
+                break;
+            }
+        }
+    }
+}
+
+/// Whether every member that is not lost responds and has the feature level. A restored region needs them all to confirm
+/// a conversion.
+fn may_convert(shared: &Shared, state: &State) -> bool {
+    let mut members = state
+        .peers()
+        .filter(|peer| state.is_member(&peer.name) && !state.is_lost(&peer.name));
+    members.all(|peer| {
+        shared
+            .heartbeats
+            .of(&peer.name)
+            .is_some_and(|last| last.problem.is_none() && last.feature_level() >= Some(PROTECTION_LEVEL))
+    })
+}
+
+fn has_backlog(shared: &Shared) -> bool {
+    let state = shared.region.state();
+    state.sites().any(|peer| {
+        let mut records = state
+            .outbox_of(&peer.name, None)
+            .filter(|row| row.refusal.is_none());
+        shared.heartbeats.client_of(&peer.name).is_some() && records.nth(BACKLOG_RECORDS_MAX).is_some()
+    })
+}

@@ -1,0 +1,379 @@
+//! The ordinary keys of a protected account, in two sites with a witness.
+
+use anyhow::{Context, ensure};
+use aws_credential_types::Credentials;
+use kms_harness::aws_client::{AwsClient, signer};
+use kms_harness::calls::{SETTLED, reported};
+use kms_harness::cluster::ACCOUNT;
+use kms_harness::failover::{LOST, SUCCESSOR, disaster, pair_as_stand_ins};
+use kms_harness::kmip;
+use kms_harness::names::NodeName;
+use kms_harness::test_cluster::TestCluster;
+use kms_harness::wait::until;
+use kms_kmip::requests::{name, register_key};
+use serde_json::{Value, json};
+use std::fs;
+
+/// Its name sorts first, so it would be the default successor.
+const WITNESS: &str = "ap-southeast-1";
+
+/// The region that receives a call, and the one that the call is signed for.
+type Route = (&'static str, &'static str);
+const OWNER: Route = (LOST, LOST);
+const STAND_IN: Route = (SUCCESSOR, LOST);
+const PARTNER: Route = (SUCCESSOR, SUCCESSOR);
+
+struct Sites {
+    cluster: TestCluster,
+    caller: Credentials,
+}
+
+impl Sites {
+    async fn start(test: &str) -> anyhow::Result<Self> {
+        let cluster = TestCluster::make(test, &[LOST, SUCCESSOR, WITNESS], 1, |_| ()).await?;
+        pair_as_stand_ins(&cluster)?;
+        cluster
+            .nodes()
+            .iter()
+            .try_for_each(|node| kmip::enable(&cluster, node))?;
+        let config = cluster.node(&NodeName::new(WITNESS, 1)).config();
+        fs::write(
+            &config,
+            format!("witness = true\n{}", fs::read_to_string(&config)?),
+        )?;
+        cluster.bring_up().await?;
+        let caller = signer(cluster.create_administrator(ACCOUNT).await?);
+        let sites = Self { cluster, caller };
+        sites.prints(&format!("-c {LOST} council form"), "").await?;
+        Ok(sites)
+    }
+
+    fn kmsctl(&self, line: &str) -> anyhow::Result<String> {
+        self.cluster.kmsctl(&line.split(' ').collect::<Vec<_>>())
+    }
+
+    /// Repeats a command until it succeeds and prints the text.
+    async fn prints(&self, line: &str, text: &str) -> anyhow::Result<()> {
+        until(line, SETTLED, || async {
+            let printed = self.kmsctl(line)?;
+            ensure!(
+                Vec::from_iter(printed.split_whitespace())
+                    .join(" ")
+                    .contains(text),
+                "{printed}"
+            );
+            Ok(())
+        })
+        .await
+    }
+
+    async fn protect(&self, region: &str) -> anyhow::Result<()> {
+        self.prints(&format!("-c {region} accounts protect {ACCOUNT}"), "being copied")
+            .await
+    }
+
+    async fn send(&self, (to, signed_for): Route, operation: &str, request: &Value) -> anyhow::Result<Value> {
+        AwsClient::new(&self.cluster, to, 0)?
+            .signing_for(signed_for)
+            .kms(&self.caller, operation, request)
+            .await
+    }
+
+    async fn call(&self, route: Route, operation: &str, request: Value) -> anyhow::Result<Value> {
+        let response = self.send(route, operation, &request).await?;
+        ensure!(
+            response["__type"].is_null(),
+            "{operation} by {route:?}: {response}"
+        );
+        Ok(response)
+    }
+
+    /// Repeats a call until its response or error has the text.
+    async fn expect(&self, route: Route, operation: &str, request: Value, text: &str) -> anyhow::Result<()> {
+        until(
+            &format!("{text} from {operation} by {route:?}"),
+            SETTLED,
+            || async {
+                let response = self.send(route, operation, &request).await?;
+                ensure!(response.to_string().contains(text), "{response}");
+                Ok(())
+            },
+        )
+        .await
+    }
+
+    async fn create_key(&self, route: Route, alias: &str, request: Value) -> anyhow::Result<String> {
+        let created = self.call(route, "CreateKey", request).await?;
+        let arn = created["KeyMetadata"]["Arn"].as_str().context("no ARN")?;
+        self.call(
+            route,
+            "CreateAlias",
+            json!({"AliasName": alias, "TargetKeyId": arn}),
+        )
+        .await?;
+        Ok(arn.to_owned())
+    }
+
+    fn kill(&self, region: &str) -> anyhow::Result<()> {
+        self.cluster.kill(&NodeName::new(region, 1))
+    }
+}
+
+fn on(key: &str) -> Value {
+    json!({ "KeyId": key })
+}
+
+fn encrypt(key: &str) -> Value {
+    json!({"KeyId": key, "Plaintext": "eA=="})
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn ordinary_key_is_copied_hidden_counted_and_released() -> anyhow::Result<()> {
+    let sites = Sites::start("protected").await?;
+    let key = sites.create_key(OWNER, "alias/app", json!({})).await?;
+    let id = key.rsplit('/').next().context("no id")?;
+    let ciphertext =
+        json!({"CiphertextBlob": sites.call(OWNER, "Encrypt", encrypt(&key)).await?["CiphertextBlob"]});
+    sites
+        .create_key(OWNER, "alias/imported", json!({"Origin": "EXTERNAL"}))
+        .await?;
+    sites
+        .prints("status", "us-east-1 1 (account not protected) + 1 (imported)")
+        .await?;
+    sites.protect(LOST).await?;
+    reported(&sites.cluster, "protection_incomplete", "only its partners").await?;
+    sites.protect(SUCCESSOR).await?;
+    sites
+        .expect(
+            OWNER,
+            "DescribeKey",
+            on(&key),
+            r#""OutageProtection":"protected""#,
+        )
+        .await?;
+    sites
+        .expect(OWNER, "DescribeKey", on(&key), r#""MultiRegion":false"#)
+        .await?;
+    sites
+        .expect(
+            OWNER,
+            "ReplicateKey",
+            json!({"KeyId": key, "ReplicaRegion": SUCCESSOR}),
+            "not a multi-region",
+        )
+        .await?;
+    sites
+        .expect(STAND_IN, "Decrypt", ciphertext.clone(), &key)
+        .await?;
+
+    // The partner's own callers see nothing of it, and have the same alias for themselves.
+    assert_eq!(
+        sites.call(PARTNER, "ListKeys", json!({})).await?["Keys"],
+        json!([])
+    );
+    assert_eq!(
+        sites.call(PARTNER, "ListAliases", json!({})).await?["Aliases"],
+        json!([])
+    );
+    sites.expect(PARTNER, "DisableKey", on(id), "NotFound").await?;
+    sites
+        .expect(PARTNER, "Decrypt", ciphertext.clone(), "Exception")
+        .await?;
+    let own = sites.create_key(PARTNER, "alias/app", json!({})).await?;
+    for (route, expected) in [
+        (OWNER, &key),
+        (STAND_IN, &key),
+        (PARTNER, &own),
+        ((LOST, SUCCESSOR), &own),
+    ] {
+        sites
+            .expect(route, "Encrypt", encrypt("alias/app"), expected)
+            .await?;
+    }
+
+    let grant = json!({"KeyId": key, "GranteePrincipal": format!("arn:aws:iam::{ACCOUNT}:root"), "Operations": ["Decrypt"]});
+    sites.call(OWNER, "CreateGrant", grant).await?;
+    sites
+        .prints("status", "us-east-1 1 (grants) + 1 (imported)")
+        .await?;
+    let scheduled = sites.call(PARTNER, "ScheduleKeyDeletion", on(&own)).await?;
+    assert_eq!(scheduled["KeyState"], "PendingDeletion");
+    sites
+        .expect((LOST, SUCCESSOR), "Encrypt", encrypt(&own), "DependencyTimeout")
+        .await?;
+
+    sites.kmsctl(&format!("-c {LOST} accounts unprotect {ACCOUNT} --yes"))?;
+    sites
+        .expect(STAND_IN, "Decrypt", ciphertext.clone(), "DependencyTimeout")
+        .await?;
+    sites.call(OWNER, "Decrypt", ciphertext).await?;
+    sites.cluster.passed();
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn changes_need_no_partner_and_a_failback_keeps_their_disables() -> anyhow::Result<()> {
+    let sites = Sites::start("protected_failover").await?;
+    sites.protect(LOST).await?;
+    let revoked = sites.create_key(OWNER, "alias/revoked", json!({})).await?;
+    let kept = sites.create_key(OWNER, "alias/kept", json!({})).await?;
+    for alias in ["alias/revoked", "alias/kept"] {
+        sites
+            .expect(STAND_IN, "Encrypt", encrypt(alias), "CiphertextBlob")
+            .await?;
+    }
+
+    sites.kill(SUCCESSOR)?;
+    let late = sites.create_key(OWNER, "alias/late", json!({})).await?;
+    let policy = json!({"Statement": {"Sid": "Late", "Effect": "Allow", "Principal": {"AWS": ACCOUNT}, "Action": "kms:*", "Resource": revoked}});
+    sites
+        .call(
+            OWNER,
+            "PutKeyPolicy",
+            json!({"KeyId": revoked, "Policy": policy.to_string()}),
+        )
+        .await?;
+    sites.call(OWNER, "DisableKey", on(&revoked)).await?;
+    sites.call(OWNER, "RotateKeyOnDemand", on(&late)).await?;
+    sites
+        .expect(OWNER, "DescribeKey", on(&revoked), "unconfirmed change")
+        .await?;
+    sites
+        .expect(OWNER, "DescribeKey", on(&late), "delayed rotation")
+        .await?;
+
+    sites.kill(LOST)?;
+    sites.cluster.bring_up_region(SUCCESSOR).await?;
+    sites
+        .prints(
+            &format!("-c {SUCCESSOR} disaster promote --lost {LOST} --reason test --yes"),
+            "",
+        )
+        .await?;
+    sites.call(STAND_IN, "RotateKeyOnDemand", on(&kept)).await?;
+    let ciphertext = sites.call(STAND_IN, "Encrypt", encrypt("alias/kept")).await?["CiphertextBlob"].take();
+
+    sites.cluster.bring_up_region(LOST).await?;
+    sites
+        .expect(STAND_IN, "Encrypt", encrypt(&revoked), "DependencyTimeout")
+        .await?;
+    sites
+        .expect(
+            OWNER,
+            "UpdateKeyDescription",
+            json!({"KeyId": kept, "Description": "forwarded"}),
+            "{}",
+        )
+        .await?;
+    sites
+        .expect(OWNER, "ScheduleKeyDeletion", on(&kept), "give-back")
+        .await?;
+    sites
+        .expect(
+            OWNER,
+            "DeleteAlias",
+            json!({"AliasName": "alias/kept"}),
+            "give-back",
+        )
+        .await?;
+    sites
+        .prints(&format!("-c {SUCCESSOR} disaster give-back {LOST} --yes"), "")
+        .await?;
+    sites
+        .expect(OWNER, "Encrypt", encrypt(&revoked), "DisabledException")
+        .await?;
+    sites
+        .call(OWNER, "Decrypt", json!({"CiphertextBlob": ciphertext}))
+        .await?;
+    sites.call(OWNER, "ScheduleKeyDeletion", on(&kept)).await?;
+    sites
+        .expect(STAND_IN, "Encrypt", encrypt("alias/late"), &late)
+        .await?;
+    sites
+        .prints(&format!("-c {LOST} disaster review"), "the policy")
+        .await?;
+    assert!(
+        disaster(&sites.cluster, LOST, &["review"])?
+            .to_string()
+            .contains("Late")
+    );
+    sites.cluster.passed();
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn witness_holds_no_secret_and_no_call_needs_it() -> anyhow::Result<()> {
+    let sites = Sites::start("witness").await?;
+    let cluster = &sites.cluster;
+    sites.protect(LOST).await?;
+    let files = kmip::add_client(cluster, "orders", "database")?;
+    let use_everything = async |label: &str| {
+        let alias = format!("alias/{label}");
+        sites.create_key(OWNER, &alias, json!({})).await?;
+        sites
+            .expect(STAND_IN, "Encrypt", encrypt(&alias), "CiphertextBlob")
+            .await?;
+        sites.kmsctl(&format!("-c {LOST} keys create --replica {SUCCESSOR}"))?;
+        let mut client = kmip::Client::connect(cluster, &NodeName::new(LOST, 1), &files).await?;
+        ensure!(client.locate(&[name(label)]).await?.is_empty());
+        client.add(register_key(&[7; 32], &[name(label)])).await
+    };
+    use_everything("before").await?;
+    let key = sites
+        .create_key(OWNER, "alias/shared", json!({"MultiRegion": true}))
+        .await?;
+    for line in [
+        format!("-c {LOST} replicate {key} {WITNESS}"),
+        format!("-c {WITNESS} keys create"),
+        format!("-c {WITNESS} accounts create 444455556666 --name other"),
+        format!("-c {WITNESS} disaster promote --lost {LOST} --although-it-answers --dry-run"),
+        format!(
+            "-c {SUCCESSOR} disaster promote --lost {LOST} --to {WITNESS} --although-it-answers --dry-run"
+        ),
+    ] {
+        let error = sites.kmsctl(&line).unwrap_err().to_string();
+        assert!(error.contains("is a witness"), "{error}");
+    }
+    sites.kill(WITNESS)?;
+    use_everything("after").await?;
+
+    // A restore reads a disk with its root key, and lists what it finds.
+    sites.kill(SUCCESSOR)?;
+    for region in [SUCCESSOR, WITNESS] {
+        let config = cluster.node(&NodeName::new(region, 1)).config();
+        let mut settings: toml::Table = fs::read_to_string(&config)?.parse()?;
+        let disk = settings
+            .insert("data_dir".into(), "thief".into())
+            .context("no data_dir")?;
+        settings.insert("node_id".into(), 2.into());
+        let thief = config.with_file_name("thief.toml");
+        fs::write(&thief, settings.to_string())?;
+        let output = std::process::Command::new(&cluster.binaries().kmsd)
+            .args(["restore", "--raft-address", "127.0.0.1:1", "--config"])
+            .arg(thief)
+            .arg("--from-survivor")
+            .arg(config.with_file_name(disk.as_str().context("no path")?))
+            .output()?;
+        let printed = String::from_utf8([output.stdout, output.stderr].concat())?;
+        assert!(output.status.success(), "{printed}");
+        for kind in [
+            "enabled keys:",
+            "active access keys:",
+            "active accounts:",
+            "users:",
+        ] {
+            assert_eq!(printed.contains(kind), region == SUCCESSOR, "{kind} {printed}");
+        }
+        assert_eq!(printed.contains(" 0 keys"), region == WITNESS, "{printed}");
+    }
+
+    let config = cluster.node(&NodeName::new(SUCCESSOR, 1)).config();
+    fs::write(
+        &config,
+        format!("witness = true\n{}", fs::read_to_string(&config)?),
+    )?;
+    cluster.bring_up().await?;
+    reported(cluster, "protection_incomplete", "created with witness = false").await?;
+    sites.cluster.passed();
+    Ok(())
+}
