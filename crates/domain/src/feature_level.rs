@@ -226,3 +226,6 @@ pub const WITNESS_LEVEL: u32 = 13;
 
 /// The ordinary keys of an account can have copies in the stand-in partners.
 pub const PROTECTION_LEVEL: u32 = 13;
+
+/// A region stores the aliases that its stand-in partners have for multi-Region keys.
+pub const PEER_ALIASES_LEVEL: u32 = 13;

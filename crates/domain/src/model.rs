@@ -24,6 +24,7 @@ pub mod kmip;
 pub mod kmip_regions;
 pub mod last_use;
 pub mod multi_region;
+pub mod peer_aliases;
 pub mod peer_blocks;
 pub mod policy_text;
 pub mod proposal;

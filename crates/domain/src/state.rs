@@ -15,6 +15,7 @@ mod key_stores;
 mod kmip;
 mod lookup;
 mod losses;
+mod peer_aliases;
 mod protection;
 mod proxy_stores;
 mod resolve;

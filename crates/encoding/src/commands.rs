@@ -2,9 +2,9 @@
 
 use kms_domain::feature_level::{
     ABANDONMENT_LEVEL, BREAK_GLASS_LEVEL, CONTINUOUS_BACKUP_LEVEL, IAM_LEVEL, KMIP_DEVICES_LEVEL,
-    KMIP_QUORUM_LEVEL, LOSS_LEVEL, LOST_COPIES_LEVEL, PROTECTION_LEVEL, PUBLISHED_ENDPOINTS_LEVEL,
-    READMISSION_LEVEL, REFORM_COUNCIL_LEVEL, REVOCATION_LISTS_LEVEL, SHARED_REVOCATIONS_LEVEL,
-    STORE_IDENTITY_LEVEL, TOMBSTONE_HISTORY_LEVEL, WITNESS_LEVEL,
+    KMIP_QUORUM_LEVEL, LOSS_LEVEL, LOST_COPIES_LEVEL, PEER_ALIASES_LEVEL, PROTECTION_LEVEL,
+    PUBLISHED_ENDPOINTS_LEVEL, READMISSION_LEVEL, REFORM_COUNCIL_LEVEL, REVOCATION_LISTS_LEVEL,
+    SHARED_REVOCATIONS_LEVEL, STORE_IDENTITY_LEVEL, TOMBSTONE_HISTORY_LEVEL, WITNESS_LEVEL,
 };
 use kms_domain::model::command;
 use kms_domain::model::command::{NewMaterial, RotateKey, SetAlias};
@@ -129,6 +129,7 @@ fn level_of_row(row: &Row) -> u32 {
         Row::Tombstone(row) if !row.earlier.is_empty() => TOMBSTONE_HISTORY_LEVEL,
         Row::Region(row) if row.is_witness => WITNESS_LEVEL,
         Row::Peer(row) if row.is_witness => WITNESS_LEVEL,
+        Row::PeerAlias(_) => PEER_ALIASES_LEVEL,
         Row::RevocationList(_) => REVOCATION_LISTS_LEVEL,
         Row::KmipRegion(_) => KMIP_QUORUM_LEVEL,
         Row::IamResource(row) if !row.kmip_devices.is_empty() => KMIP_DEVICES_LEVEL,

@@ -13,6 +13,7 @@ use kms_domain::model::key::{
 };
 use kms_domain::model::last_use::LastUse;
 use kms_domain::model::multi_region::{Handover, MultiRegion, Replica, Tombstone};
+use kms_domain::model::peer_aliases::PeerAlias;
 use kms_domain::model::peer_blocks::PeerBlock;
 use kms_domain::model::policy_text::PolicyText;
 use kms_domain::model::protection::{ProtectedAccount, ProtectedSettings};
@@ -34,6 +35,7 @@ use super::wire::{Field, Wire, message_in_message, messages};
 
 messages! {
     RevocationList => RevocationListRow { id, der };
+    PeerAlias => PeerAliasRow { region, account, alias, key_id };
     ProtectedAccount => ProtectedAccountRow { account, partners };
     ProtectedSettings => ProtectedSettings { owner, description, deletion };
     Region => RegionRow {

@@ -19,6 +19,7 @@ pub(crate) mod kmip_reservations;
 mod kmip_search;
 mod lag;
 mod partners;
+mod peer_aliases;
 mod peer_task;
 mod protection;
 mod revocation_lists;
@@ -176,9 +177,12 @@ pub fn start(options: Options) -> Handle {
     let protection = cancel
         .clone()
         .run_until_cancelled_owned(protection::maintain(Arc::clone(&shared)));
+    let aliases = cancel
+        .clone()
+        .run_until_cancelled_owned(peer_aliases::maintain(Arc::clone(&shared)));
     let supervisor = tokio::spawn(async {
         tokio::join!(
-            shipping, heartbeats, council, losses, blocks, endpoints, protection
+            shipping, heartbeats, council, losses, blocks, endpoints, protection, aliases
         );
     });
     Handle {

@@ -371,7 +371,7 @@ impl<'a> Authorizer<'a> {
         let allowed = self.authorize_with_grant(Resource::Key(resolved.clone()), grant)?;
         let mut addressed_arn = None;
         if let Some(addressed) = &self.context.addressed_region {
-            check_shared(&resolved, addressed)?;
+            check_shared(self.state, &resolved, addressed)?;
             check_manageable(&resolved, self.call.action)?;
             addressed_arn = Some(Box::new(KeyArn {
                 region: addressed.clone(),

@@ -7,7 +7,7 @@ use crate::{Call, Service};
 use kms_authz::{has_copy_in, stand_in_serves};
 use kms_domain::model::key::Key;
 use kms_domain::vocabulary::{KeyReference, RegionName};
-use kms_domain::{KmsError, Operation, Resolved};
+use kms_domain::{KmsError, Operation, Resolved, State};
 use kms_platform::errors::OperationError;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -102,8 +102,8 @@ pub(crate) fn local_reference(
 /// Checks that the addressed region would have used the same key, so that it can decrypt the result later.
 ///
 /// # Errors
-/// If the key has no copy there, or was named by an alias that is not linked.
-pub fn check_shared(resolved: &Resolved, addressed: &RegionName) -> Result<(), KmsError> {
+/// If the key has no copy there, or was named by an alias that may name another key there.
+pub fn check_shared(state: &State, resolved: &Resolved, addressed: &RegionName) -> Result<(), KmsError> {
     if !resolved.key.owner().map_or_else(
         || has_copy_in(&resolved.key, addressed),
         |owner| owner == addressed,
@@ -115,9 +115,12 @@ pub fn check_shared(resolved: &Resolved, addressed: &RegionName) -> Result<(), K
     }
     let link = resolved.key.link_in_force();
     match &resolved.alias {
-        Some(row) if !link.is_some_and(|link| link.aliases.contains(&row.alias)) => {
+        Some(row)
+            if !link.is_some_and(|link| link.aliases.contains(&row.alias))
+                && !state.has_same_alias(addressed, row) =>
+        {
             Err(KmsError::NotFound(format!(
-                "{} is not linked, so it may name another key in {addressed}.",
+                "{} is not known to name the same key in {addressed}.",
                 row.alias
             )))
         }

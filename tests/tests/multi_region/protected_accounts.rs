@@ -377,3 +377,43 @@ async fn witness_holds_no_secret_and_no_call_needs_it() -> anyhow::Result<()> {
     sites.cluster.passed();
     Ok(())
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn alias_of_an_unlinked_replica_works_while_both_regions_agree() -> anyhow::Result<()> {
+    let sites = Sites::start("replica_alias").await?;
+    let key = sites
+        .create_key(OWNER, "alias/app", json!({"MultiRegion": true}))
+        .await?;
+    let replica = key.replace(LOST, SUCCESSOR);
+    sites.kmsctl(&format!("-c {LOST} replicate {key} {SUCCESSOR} --wait"))?;
+    sites
+        .call(
+            PARTNER,
+            "CreateAlias",
+            json!({"AliasName": "alias/app", "TargetKeyId": replica}),
+        )
+        .await?;
+    sites
+        .expect((LOST, SUCCESSOR), "Encrypt", encrypt("alias/app"), &replica)
+        .await?;
+    sites
+        .expect(STAND_IN, "Encrypt", encrypt("alias/app"), &key)
+        .await?;
+    let other = sites.create_key(OWNER, "alias/other", json!({})).await?;
+    for (target, expected) in [(&other, "DependencyTimeout"), (&key, &key)] {
+        sites
+            .call(
+                OWNER,
+                "UpdateAlias",
+                json!({"AliasName": "alias/app", "TargetKeyId": target}),
+            )
+            .await?;
+        sites
+            .expect(STAND_IN, "Encrypt", encrypt("alias/app"), expected)
+            .await?;
+    }
+    sites.kill(LOST)?;
+    sites.call(STAND_IN, "Encrypt", encrypt("alias/app")).await?;
+    sites.cluster.passed();
+    Ok(())
+}

@@ -13,6 +13,7 @@ pub use super::key_store::{
 pub use super::kmip::{ChangeKmipObject, CreateKmipObject, ReplicateKmipObject};
 pub use super::kmip_regions::{RecordKmipCoverage, ReserveKmipChange};
 use super::last_use::LastUse;
+pub use super::peer_aliases::CopyPeerAliases;
 use super::peer_blocks::{BlockTag, PeerBlock};
 pub use super::protection::{ProtectKeys, ProtectedAccount};
 pub use super::proxy_store::{

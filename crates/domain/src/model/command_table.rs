@@ -246,6 +246,8 @@ macro_rules! every_command {
             13 ProtectAccount(ProtectedAccount) by protection::protect_account();
             /// Converts, copies or releases a batch of such keys.
             13 ProtectKeys(ProtectKeys) { keys } by protection::protect_keys();
+            /// Updates the copies of a stand-in partner's aliases.
+            13 CopyPeerAliases(CopyPeerAliases) { aliases, removes } by copy_peer_aliases::handle();
         }
     };
 }

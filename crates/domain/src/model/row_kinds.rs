@@ -78,6 +78,8 @@ macro_rules! every_row_kind {
             211 RevocationList(id: [u8; 32]) $crate::model::revocation_lists::RevocationList in revocation_lists wraps [];
             /// The regions that get copies of an account's ordinary keys.
             212 ProtectedAccount(account: AccountId) $crate::model::protection::ProtectedAccount in protected_accounts wraps [];
+            /// A stand-in partner's alias of a multi-Region key.
+            213 PeerAlias(region: RegionName, account: AccountId, alias: AliasName) $crate::model::peer_aliases::PeerAlias in peer_aliases wraps [];
         }
     };
 }

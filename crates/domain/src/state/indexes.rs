@@ -2,6 +2,7 @@
 
 use super::grant_index::GrantIndex;
 use super::kmip::KmipIndex;
+use super::peer_aliases::AliasChecksums;
 use super::protection::ProtectionIndex;
 use crate::limits::HANDOVER_WAIT_MS;
 use crate::model::grant::{Grant, GrantPrincipal};
@@ -61,6 +62,7 @@ pub(crate) struct Indexes {
     /// Keys by their custom key store and external key id.
     pub(crate) keys_by_store: OrdSet<(KeyStoreId, Option<String>, KeyName)>,
     pub(crate) kmip: KmipIndex,
+    pub(crate) alias_checksums: AliasChecksums,
     pub(crate) protection: ProtectionIndex,
     /// Users by the fingerprints of their KMIP devices. `None` serves only as the start of a range.
     pub(crate) kmip_devices: OrdSet<([u8; 32], Option<IamId>)>,
@@ -94,6 +96,7 @@ impl Indexes {
     }
 
     pub(crate) fn add_row(&mut self, row: &Row) {
+        self.alias_checksums.toggle(row);
         for secret in row.wrapped() {
             *self
                 .secrets_per_wrapping_key
@@ -168,6 +171,7 @@ impl Indexes {
     }
 
     pub(crate) fn remove_row(&mut self, row: &Row) {
+        self.alias_checksums.toggle(row);
         for secret in row.wrapped() {
             decrement(&mut self.secrets_per_wrapping_key, &secret.wrapping_key);
         }

@@ -22,6 +22,7 @@ use kms_domain::model::multi_region::{
     RecordStamp, Replica, ReplicaCreation, ReplicaPhase, Role, SharedRecord, Shipment, ShipmentBody,
     Tombstone,
 };
+use kms_domain::model::peer_aliases::{CopyPeerAliases, PeerAlias};
 use kms_domain::model::protection::{ProtectKeys, ProtectedAccount};
 use kms_domain::model::protocol_text::StoredReason;
 use kms_domain::model::recovery::{FailoverProgress, Yield};
@@ -77,6 +78,16 @@ fn protected_account() -> ProtectedAccount {
     ProtectedAccount {
         account: KeyName::FIRST.account,
         partners: [other_region()].into(),
+    }
+}
+
+fn peer_alias() -> PeerAlias {
+    let KeyName { account, key_id } = KeyName::FIRST;
+    PeerAlias {
+        region: other_region(),
+        account,
+        alias: "alias/app".parse().unwrap(),
+        key_id,
     }
 }
 
@@ -355,6 +366,13 @@ pub(super) fn proposals() -> Vec<(&'static str, Proposal)> {
     };
     commands.push(("adopt-backup-store", Command::AdoptBackupStore(adoption)));
     commands.extend(kmip::commands());
+    commands.push((
+        "copy-peer-aliases",
+        Command::CopyPeerAliases(CopyPeerAliases {
+            aliases: vec![peer_alias()],
+            removes: true,
+        }),
+    ));
     commands.push(("protect-account", Command::ProtectAccount(protected_account())));
     commands.push((
         "protect-keys",
@@ -496,6 +514,7 @@ pub(super) fn rows() -> Vec<(&'static str, Row)> {
     rows.extend(key_store_rows());
     rows.push(proxy_store_row());
     rows.push(("kmip-object", kmip::row()));
+    rows.push(("peer-alias", Row::PeerAlias(Arc::new(peer_alias()))));
     rows.push((
         "protected-account",
         Row::ProtectedAccount(Arc::new(protected_account())),

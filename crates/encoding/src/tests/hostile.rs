@@ -60,8 +60,8 @@ fn flipped_bit_never_decodes_to_the_original() {
 
 #[test]
 fn newer_command_is_reported_as_unknown() {
-    // Ends with an empty length-delimited field 200, which no command uses.
-    let later = [0x22, 0x00, 0xc2, 0x0c, 0x00];
+    // Ends with an empty length-delimited field 2000, which no command uses.
+    let later = [0x22, 0x00, 0x82, 0x7d, 0x00];
     assert_eq!(decode_proposal(&later), Err(DecodeError::UnknownCommand));
     assert_eq!(decode_proposal(&[]), Err(DecodeError::UnknownCommand));
 }
@@ -70,10 +70,10 @@ fn newer_command_is_reported_as_unknown() {
 fn unknown_field_is_rejected_not_dropped() {
     for seed in 0..50 {
         let mut entry = encode_proposal(&Source(seed).draw());
-        entry.extend_from_slice(&[0xc2, 0x0c, 0x00]);
+        entry.extend_from_slice(&[0x82, 0x7d, 0x00]);
         assert_eq!(decode_proposal(&entry), Err(DecodeError::NotCanonical));
         let mut row = encode_row(&Source(seed).draw());
-        row.extend_from_slice(&[0xc2, 0x0c, 0x00]);
+        row.extend_from_slice(&[0x82, 0x7d, 0x00]);
         assert_eq!(decode_row(&row), Err(DecodeError::NotCanonical));
     }
 }

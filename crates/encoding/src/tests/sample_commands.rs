@@ -194,7 +194,7 @@ impl<M: Sample> Sample for AccessKeyRecord<M> {
 }
 
 /// The number of `Command` variants.
-pub(super) const COMMAND_KINDS: usize = 98;
+pub(super) const COMMAND_KINDS: usize = 99;
 
 /// The number of a command's kind, below [`COMMAND_KINDS`].
 pub(super) const fn command_kind(command: &Command) -> usize {
@@ -297,6 +297,7 @@ pub(super) const fn command_kind(command: &Command) -> usize {
         Command::PutRevocationList(_) => 95,
         Command::ProtectAccount(_) => 96,
         Command::ProtectKeys(_) => 97,
+        Command::CopyPeerAliases(_) => 98,
     }
 }
 
@@ -401,6 +402,7 @@ impl Sample for Command {
             95 => Self::PutRevocationList(source.draw()),
             96 => Self::ProtectAccount(source.draw()),
             97 => Self::ProtectKeys(source.draw()),
+            98 => Self::CopyPeerAliases(source.draw()),
             _ => Self::RecordLastUses(source.draw()),
         }
     }

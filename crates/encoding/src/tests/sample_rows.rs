@@ -21,6 +21,7 @@ use kms_domain::model::multi_region::{
     AcceptOutcome, Handover, HandoverProof, IdentityOutcome, MultiRegion, Replica, ReplicaCreation,
     ReplicaPhase, Role, Tombstone,
 };
+use kms_domain::model::peer_aliases::{CopyPeerAliases, PeerAlias};
 use kms_domain::model::peer_blocks::PeerBlock;
 use kms_domain::model::protection::{ProtectKeys, ProtectedAccount, ProtectedSettings};
 use kms_domain::model::recovery::{FailoverProgress, Loss, Yield};
@@ -42,6 +43,8 @@ sampled! {
     ProtectedAccount { account, partners }
     ProtectedSettings { owner, description, deletion }
     ProtectKeys { keys }
+    PeerAlias { region, account, alias, key_id }
+    CopyPeerAliases { aliases, removes }
     WaitingMaterial { key, material_id, log_index, is_reimport }
     Region {
         cluster, name, incarnation, feature_level, log_time, wrapping_key, hpke_key, signing_public,
@@ -235,7 +238,7 @@ impl Sample for StateProblem {
 }
 
 /// The number of `Row` variants.
-pub(super) const ROW_KINDS: usize = 34;
+pub(super) const ROW_KINDS: usize = 35;
 
 /// The number of a row's kind, below [`ROW_KINDS`].
 pub(super) const fn row_kind(row: &Row) -> usize {
@@ -274,6 +277,7 @@ pub(super) const fn row_kind(row: &Row) -> usize {
         Row::KmipRegion(_) => 31,
         Row::RevocationList(_) => 32,
         Row::ProtectedAccount(_) => 33,
+        Row::PeerAlias(_) => 34,
     }
 }
 
@@ -313,6 +317,7 @@ impl Sample for Row {
             31 => Self::KmipRegion(Arc::new(source.draw())),
             32 => Self::RevocationList(Arc::new(source.draw())),
             33 => Self::ProtectedAccount(Arc::new(source.draw())),
+            34 => Self::PeerAlias(Arc::new(source.draw())),
             _ => Self::LastUse(Arc::new(source.draw())),
         }
     }

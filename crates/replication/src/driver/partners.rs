@@ -52,6 +52,8 @@ pub(super) struct Partner {
     pub(super) compared: Option<([u8; 32], Vec<u8>)>,
     /// The digest of this region's resolution that the partner has superseded by break-glass.
     pub(super) superseded: Option<[u8; 32]>,
+    /// The checksum of its aliases in its last response.
+    pub(super) aliases_checksum: Option<u64>,
 }
 
 /// The configured partners, which need not be paired yet.
@@ -192,6 +194,8 @@ impl Handle {
     ) -> Option<pb::Revocations> {
         self.is_partner(peer).then(|| pb::Revocations {
             blocks_checksum: state.blocks_checksum(),
+            aliases_checksum: state.aliases_checksum(None),
+            aliases: super::peer_aliases::page(state, request),
             disables: state
                 .pending_disables(peer, decode_key_name(request.disables_after.as_ref()))
                 .take(DISABLES_PER_PAGE)
@@ -246,6 +250,10 @@ pub(super) async fn follow(
         && !state.awaits_successor(&peer.name);
     shared.partners.update(&peer.name, |partner| {
         partner.is_unchecked &= !has_made_up;
+        partner.aliases_checksum = response
+            .revocations
+            .as_ref()
+            .map(|revocations| revocations.aliases_checksum);
         partner.ignores_revocations =
             response.revocations.is_none() || response.feature_level < SHARED_REVOCATIONS_LEVEL;
         partner.lagging_since = (!is_current).then(|| partner.lagging_since.unwrap_or_else(Instant::now));

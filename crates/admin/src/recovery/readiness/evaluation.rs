@@ -105,7 +105,7 @@ impl<'s> Outage<'s> {
                 .state
                 .resolve_for(key.account, &reference, self.is_stand_in().then_some(&self.lost))
                 .ok()?;
-            let is_served = !self.is_stand_in() || check_shared(&resolved, &self.lost).is_ok();
+            let is_served = !self.is_stand_in() || check_shared(self.state, &resolved, &self.lost).is_ok();
             (is_served && resolved.name() == key).then_some(resolved)
         };
         let Some(resolved) = find(KeyReference::KeyId(key.key_id)) else {

@@ -45,6 +45,9 @@ pub(crate) fn handle(state: &State, _proposal: &Proposal, peer: &RegionName) -> 
     for row in state.outbox_of(peer, None) {
         changes.remove(RowKey::Outbox(peer.clone(), row.record));
     }
+    for copy in state.peer_aliases(peer) {
+        changes.remove(RowKey::PeerAlias(peer.clone(), copy.account, copy.alias.clone()));
+    }
     for copy in state.peer_blocks(peer) {
         changes.remove(RowKey::PeerBlock(peer.clone(), copy.tag));
     }

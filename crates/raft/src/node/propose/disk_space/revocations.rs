@@ -133,6 +133,7 @@ fn may_use_reserve(state: &State, command: &Command) -> bool {
         Command::ChangeKmipObject(change) => state
             .kmip_object(&change.key)
             .is_some_and(|(_, before)| change.object.revokes(before)),
+        Command::CopyPeerAliases(copy) => copy.removes,
         Command::LinkKey(link) => !link.links,
         Command::SettleAside(settle) => !settle.adopts,
         Command::PutIamResource(row) => state.iam_resource(&row.id).is_some_and(|held| {

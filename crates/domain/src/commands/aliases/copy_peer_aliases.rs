@@ -1,0 +1,20 @@
+//! Stores or removes copies of a stand-in partner's aliases.
+
+use crate::commands::Outcome;
+use crate::model::peer_aliases::CopyPeerAliases;
+use crate::{Changes, KmsError, Reply, Row, State};
+
+pub(crate) fn handle(state: &State, command: &CopyPeerAliases) -> Outcome {
+    let mut changes = Changes::none();
+    for alias in &command.aliases {
+        state
+            .site(&alias.region)
+            .ok_or_else(|| KmsError::RegionNotPaired(alias.region.clone()))?;
+        let row = Row::PeerAlias(alias.clone().into());
+        match command.removes {
+            true => changes.remove(row.key()),
+            false => changes.put(row),
+        }
+    }
+    Ok((Reply::Done, changes))
+}
