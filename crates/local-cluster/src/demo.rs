@@ -1,5 +1,5 @@
 //! The demo of `scripts/local-cluster up`: replicate a key, kill its primary region, fail over and fail back.
-//! An application of that region keeps using the key throughout.
+//! An application of that region keeps using an ordinary key throughout.
 //!
 //! The key's primary starts in the second region. A failover also moves the lost region's accounts, and a
 //! failback does not return them, so killing the first region would change where users manage their account.
@@ -8,7 +8,7 @@ mod application;
 
 pub use application::enable_stand_in;
 
-use crate::cluster::Cluster;
+use crate::cluster::{ACCOUNT, Cluster};
 use crate::files::write_private;
 use crate::hsm::HSMS;
 use crate::wait::until;
@@ -19,6 +19,8 @@ use std::io::Write;
 use std::time::{Duration, Instant};
 
 const SETTLED_WITHIN: Duration = Duration::from_secs(60);
+/// The feature level of protected accounts.
+const PROTECTION_LEVEL: u32 = 13;
 const MESSAGE: &str = "attack at dawn";
 
 /// Runs the demo and leaves every node running. Failover needs three regions. With two, the demo shows an
@@ -84,7 +86,7 @@ impl<W: Write> Demo<'_, W> {
         let regions = self.cluster.regions();
         let survivor = regions.first().context("the cluster has no region")?;
         let primary = regions.get(1).unwrap_or(survivor);
-        if regions.len() >= 3 {
+        if regions.len() >= 2 {
             self.heading("Form the council, whose majority decides a failover")?;
             self.kmsctl(survivor, &["council", "form"])?;
         }
@@ -134,12 +136,40 @@ impl<W: Write> Demo<'_, W> {
 
     async fn start_application(&mut self, region: &str, stand_in: &str) -> anyhow::Result<()> {
         self.heading(&format!(
-            "Start an application that keeps encrypting and decrypting in {region}"
+            "Start an application that keeps using an ordinary key in {region}"
         ))?;
         if !application::has_stand_in(self.cluster, stand_in)? {
             return self.detail("Skipping it: this cluster has no [stand_in]. Create a new one to see it.");
         }
-        self.application = Some(Application::start(self.cluster, region, stand_in, &self.key)?);
+        let cluster = self.cluster;
+        for node in cluster.nodes() {
+            if cluster.status(&node).await?.feature_level < PROTECTION_LEVEL {
+                return self.detail(
+                    "Skipping it: run `kmsctl region raise-feature-level` in every region to see it.",
+                );
+            }
+        }
+        for own in [region, stand_in] {
+            let protect = ["accounts", "protect", ACCOUNT];
+            self.show_command(own, &protect)?;
+            until("the protection", SETTLED_WITHIN, || async {
+                kmsctl_json(cluster, own, &protect)
+            })
+            .await?;
+        }
+        let created = self.kmsctl(region, &["keys", "create", "--description", "application"])?;
+        let key = created["KeyMetadata"]["KeyId"]
+            .as_str()
+            .context("`keys create` returned no KeyId")?;
+        until("the key's copy", SETTLED_WITHIN, || async {
+            anyhow::ensure!(
+                describe(cluster, region, key)?["Protected"] == true,
+                "{stand_in} lacks it"
+            );
+            Ok(())
+        })
+        .await?;
+        self.application = Some(Application::start(cluster, region, stand_in, key)?);
         self.detail("Its region name, access key and key ARN never change.")?;
         self.detail("The demo sends each call to a working node. In production, HAProxy does that.")?;
         self.show_application().await

@@ -3,7 +3,7 @@
 use crate::aws_profiles::AwsCredentials;
 use crate::cluster::{Cluster, Endpoint};
 use anyhow::Context;
-use aws_credential_types::Credentials;
+pub use aws_credential_types::Credentials;
 use aws_sigv4::http_request::{PayloadChecksumKind, SignableBody, SignableRequest, SigningSettings, sign};
 use aws_sigv4::sign::v4::SigningParams;
 use http::Request;
@@ -28,6 +28,15 @@ impl AwsClient {
             region: region.to_owned(),
             clock_offset_ms,
         })
+    }
+
+    /// A client of the node at this port, which signs for `region`.
+    pub fn at_port(port: u16, region: &str) -> Self {
+        Self {
+            host: format!("127.0.0.1:{port}"),
+            region: region.to_owned(),
+            clock_offset_ms: 0,
+        }
     }
 
     /// Signs for another region than the one that receives the requests.

@@ -2,6 +2,7 @@
 
 use crate::calls::{SETTLED, any_kms, confirmed, describe, enabled};
 use crate::cluster::Cluster;
+use crate::names::NodeName;
 use crate::test_cluster::append_config;
 use crate::wait::until;
 use anyhow::Context;
@@ -87,7 +88,26 @@ pub fn enable_stand_in(cluster: &Cluster) -> anyhow::Result<()> {
 pub fn pair_as_stand_ins(cluster: &Cluster) -> anyhow::Result<()> {
     let regions = &cluster.regions()[..2];
     let mut nodes = regions.iter().flat_map(|region| cluster.nodes_of(region));
-    nodes.try_for_each(|node| append_config(cluster, &node, &format!("[stand_in]\nregions = {regions:?}")))
+    nodes.try_for_each(|node| append_config(cluster, &node, &pair_section(cluster)))
+}
+
+/// Gives a new node the section of [`pair_as_stand_ins`], if its region has it.
+pub(crate) fn follow_stand_ins(cluster: &Cluster, node: &NodeName) -> anyhow::Result<()> {
+    let section = pair_section(cluster);
+    let has_section = |other: &NodeName| {
+        std::fs::read_to_string(cluster.node(other).config()).is_ok_and(|text| text.contains(&section))
+    };
+    match cluster.nodes_of(&node.region).iter().any(has_section) {
+        true => append_config(cluster, node, &section),
+        false => Ok(()),
+    }
+}
+
+fn pair_section(cluster: &Cluster) -> String {
+    format!(
+        "[stand_in]\nregions = {:?}",
+        Vec::from_iter(cluster.regions().iter().take(2))
+    )
 }
 
 /// Waits until the other regions reach each other but not [`LOST`], which is where its runbooks begin.

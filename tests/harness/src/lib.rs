@@ -81,6 +81,7 @@ pub mod ports;
 pub mod programs;
 pub mod raft_client;
 pub mod region_links;
+pub mod releases;
 pub mod replacement;
 pub mod restore;
 pub mod revocation;

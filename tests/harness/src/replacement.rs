@@ -70,6 +70,7 @@ pub async fn start_new_node(cluster: &mut Cluster, region: &str) -> anyhow::Resu
         crate::kmip::enable(cluster, &newcomer)?;
     }
     crate::operators::follow_approvals(cluster, &newcomer)?;
+    crate::failover::follow_stand_ins(cluster, &newcomer)?;
     start_node(cluster, &newcomer)?;
     until(
         &format!("{newcomer} to serve the admin API"),

@@ -3,6 +3,7 @@
 mod applications;
 mod caller;
 mod maintenance;
+mod protected_account;
 mod revocations;
 mod site;
 

@@ -6,7 +6,6 @@ mod kmip;
 mod stand_in;
 
 use access::Access;
-use anyhow::Context;
 use kms_domain::feature_level::{CONTINUOUS_BACKUP_LEVEL, FEATURE_LEVEL, FIRST_LEVEL};
 use kms_harness::audit::export;
 use kms_harness::audit_callers::{Callers, complete};
@@ -17,15 +16,12 @@ use kms_harness::cluster::{Cluster, Plan};
 use kms_harness::continuous_backup::{configure, in_folder, wait_until_covered, wait_until_restorable};
 use kms_harness::ledger::{Writers, count, verify};
 use kms_harness::names::NodeName;
+use kms_harness::releases::{released_binary, unpack};
 use kms_harness::replacement::{add_node, lead, leader_other_than, purge_logs, remove_node, start_new_node};
-use kms_harness::summary::{figure, skipped};
+use kms_harness::summary::figure;
 use kms_harness::test_cluster::{TestCluster, append_config};
 use kms_harness::wait::until;
-use std::env::consts::ARCH;
-use std::fs::{File, Permissions};
-use std::os::unix::fs::PermissionsExt;
-use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::path::Path;
 
 const EAST: &str = "us-east-1";
 const WEST: &str = "eu-west-1";
@@ -33,32 +29,6 @@ const GUARANTEE: &str = "rolling upgrades";
 
 /// How many keys the writers must create after each step of the upgrade.
 const KEYS_PER_STEP: u64 = 6;
-
-/// Returns the path of `RELEASE-kmsd-ARCHITECTURE.xz` in the folder `CONCORD_RELEASED_PROGRAMS`, or reports
-/// a skip.
-fn released_binary(release: &str) -> Option<PathBuf> {
-    let found = std::env::var_os("CONCORD_RELEASED_PROGRAMS")
-        .map(|folder| PathBuf::from(folder).join(format!("{release}-kmsd-{ARCH}.xz")))
-        .filter(|file| file.is_file());
-    if found.is_none() {
-        skipped(
-            GUARANTEE,
-            &format!("CONCORD_RELEASED_PROGRAMS has no kmsd of {release} for {ARCH}"),
-        );
-    }
-    found
-}
-
-fn unpack(packed: &Path, to: &Path) -> anyhow::Result<()> {
-    let done = Command::new("xz")
-        .arg("-dc")
-        .arg(packed)
-        .stdout(File::create(to)?)
-        .status()
-        .context("cannot run xz")?;
-    anyhow::ensure!(done.success(), "xz cannot unpack {}", packed.display());
-    Ok(std::fs::set_permissions(to, Permissions::from_mode(0o700))?)
-}
 
 /// Restarts a node with another binary, and waits until its region is ready.
 async fn restart_with_binary(cluster: &Cluster, node: &NodeName, binary: &Path) -> anyhow::Result<()> {

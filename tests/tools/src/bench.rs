@@ -19,6 +19,7 @@ pub mod kmip;
 pub mod operations;
 pub mod partitions;
 pub mod profile;
+pub mod protection;
 pub mod recovery;
 pub mod report;
 pub mod rotation;

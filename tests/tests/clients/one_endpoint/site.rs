@@ -16,7 +16,7 @@ use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::ops::RangeInclusive;
 use std::os::unix::process::CommandExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::process::Child;
@@ -65,11 +65,14 @@ impl Layout {
 
 pub(super) struct Site {
     forwards: bool,
+    protects: bool,
+    /// The program with which nodes start.
+    pub(super) kmsd: PathBuf,
     /// The node ids of us-east-1.
     ids: RangeInclusive<u16>,
     /// The other regions, each with the base port of its only node.
     peers: Vec<(&'static str, u16)>,
-    key_arn: String,
+    pub(super) key_arn: String,
     account: Program,
     /// The current HAProxy process is the last.
     haproxy: Vec<Child>,
@@ -78,6 +81,17 @@ pub(super) struct Site {
 
 impl Site {
     pub(super) async fn start(layout: Layout) -> anyhow::Result<Self> {
+        let mut site = Self::generate_for(layout).await?;
+        site.apply().await?;
+        site.key_arn = site.create_linked_key().await?;
+        site.start_haproxy("prod")?;
+        site.account.run(&format!("create {}", site.key_arn)).await?;
+        site.heal().await?;
+        Ok(site)
+    }
+
+    /// Writes the files, but starts no node.
+    pub(super) async fn generate_for(layout: Layout) -> anyhow::Result<Self> {
         ensure!(namespace::is_inside(), "the site needs its own network namespace");
         let scratch = Scratch::new("one-endpoint")?;
         let mut account = python_command("one_endpoint_account.py")?;
@@ -87,6 +101,8 @@ impl Site {
             .env("AWS_SHARED_CREDENTIALS_FILE", "prod/aws/credentials");
         let mut site = Self {
             forwards: layout.forwards,
+            protects: false,
+            kmsd: binaries()?.kmsd,
             ids: 1..=layout.nodes,
             peers: vec![("eu-west-1", STAND_IN_BASE)],
             key_arn: String::new(),
@@ -104,14 +120,19 @@ impl Site {
             std::env::var("CONCORD_HAPROXY")?
         ))
         .await?;
-        site.start_nodes()?;
-        site.run("kmsctl setup apply topology.toml --out prod").await?;
-
-        site.key_arn = site.create_linked_key().await?;
-        site.start_haproxy("prod")?;
-        site.account.run(&format!("create {}", site.key_arn)).await?;
-        site.heal().await?;
         Ok(site)
+    }
+
+    pub(super) async fn apply(&self) -> anyhow::Result<String> {
+        self.start_nodes()?;
+        self.run("kmsctl setup apply topology.toml --out prod 2>&1").await
+    }
+
+    /// Adds a witness to the files of two sites, and protects the account.
+    pub(super) async fn add_protection(&mut self) -> anyhow::Result<()> {
+        self.peers.push(("ap-southeast-1", THIRD_REGION_BASE));
+        self.protects = true;
+        self.generate().await
     }
 
     async fn generate(&self) -> anyhow::Result<()> {
@@ -129,6 +150,10 @@ impl Site {
             settings.web_identity = {{ hosts = ['localhost:{ISSUER_PORT}'], ca = '{}/ca.pem' }}\n",
             self.folder().display()
         );
+        if self.protects {
+            topology +=
+                "stand_in.protected_accounts = ['111122223333']\nregions.ap-southeast-1.witness = true\n";
+        }
         if self.forwards {
             topology += "stand_in.forward_plaintexts = true\n";
         }
@@ -195,7 +220,7 @@ impl Site {
         }
     }
 
-    fn nodes(&self) -> impl Iterator<Item = NodeFiles> {
+    pub(super) fn nodes(&self) -> impl Iterator<Item = NodeFiles> {
         let peers = self.peers.iter().map(|(region, _)| self.node(region, 1));
         self.ids.clone().map(|id| self.node("us-east-1", id)).chain(peers)
     }
@@ -204,7 +229,7 @@ impl Site {
         for node in self.nodes() {
             node.signal(Signal::SIGCONT)?;
             if node.running().is_none() {
-                start_node(&node)?;
+                start_node(&node, &self.kmsd)?;
             }
         }
         Ok(())
@@ -263,7 +288,7 @@ impl Site {
         let node = self.node("us-east-1", id);
         node.signal(Signal::SIGTERM)?;
         node.wait_gone(WITHIN)?;
-        start_node(&node)?;
+        start_node(&node, &self.kmsd)?;
         until("the node", WITHIN, || http_get(self.base(id) + PROBES, "/readyz"))
             .await
             .map(drop)
@@ -426,8 +451,8 @@ impl Drop for Site {
     }
 }
 
-fn start_node(node: &NodeFiles) -> anyhow::Result<()> {
-    let mut command = std::process::Command::new(binaries()?.kmsd);
+fn start_node(node: &NodeFiles, kmsd: &Path) -> anyhow::Result<()> {
+    let mut command = std::process::Command::new(kmsd);
     if node
         .folder
         .parent()

@@ -16,8 +16,8 @@ use kms_test_tools::bench::run::{Settings, report, run};
 use kms_test_tools::bench::usage::MachineTime;
 use kms_test_tools::bench::vault::chart::Results;
 use kms_test_tools::bench::{
-    audit, backup, decisions, drain, hsm, http, isolation, kmip, partitions, profile, recovery, rotation,
-    runs, sizing, steady, timing, vault,
+    audit, backup, decisions, drain, hsm, http, isolation, kmip, partitions, profile, protection, recovery,
+    rotation, runs, sizing, steady, timing, vault,
 };
 use std::io::Write;
 use std::net::SocketAddr;
@@ -41,7 +41,7 @@ struct Arguments {
     /// Only check that every operation works, without thresholds (about 20 seconds).
     #[arg(long, global = true)]
     smoke: bool,
-    /// Number of keys for the restart, size, drain, rotation and KMIP benchmarks.
+    /// Number of keys for the restart, size, drain, rotation, protection and KMIP benchmarks.
     #[arg(long, global = true, default_value_t = 100_000)]
     keys: u64,
     /// Duration of each load, in seconds [default: 2].
@@ -114,6 +114,8 @@ enum Part {
     Kmip,
     /// Measure Encrypt while a region with `--keys` keys rotates its wrapping key and its root key.
     Rotation,
+    /// Convert `--keys` keys of a protected account, and compare Encrypt and CreateKey with an unprotected one.
+    Protection,
     /// Check the time limits for recovering from a killed leader, a lost quorum, a broken seal, a full disk and a
     /// lost region. The full disk needs root.
     Recovery,
@@ -316,6 +318,7 @@ async fn run_once(arguments: &Arguments, settings: &Settings) -> anyhow::Result<
         return Ok(None);
     }
     let (regions, nodes) = match arguments.part {
+        Some(Part::Protection) => (&REGIONS[..2], 1),
         Some(Part::Drain) => (&THREE_REGIONS[..], 1),
         Some(Part::Hsm | Part::Isolation | Part::Rotation | Part::Vault) => (&REGIONS[..1], 3),
         _ => (&REGIONS[..], 3),
@@ -325,6 +328,9 @@ async fn run_once(arguments: &Arguments, settings: &Settings) -> anyhow::Result<
     let (name, id) = audit::UNRECORDED;
     for node in cluster.nodes() {
         cluster.set_environment(&node, vec![(name.to_owned(), id.to_owned())]);
+    }
+    if let Some(Part::Protection) = arguments.part {
+        kms_harness::failover::pair_as_stand_ins(&cluster)?;
     }
     let mut tokens = None;
     if let Some(Part::Hsm) = arguments.part {
@@ -355,6 +361,7 @@ async fn run_once(arguments: &Arguments, settings: &Settings) -> anyhow::Result<
                 hsm::measure(&cluster, &leader, tokens, settings).await?
             }
             Some(Part::Isolation) => isolation::measure(&cluster, &leader, settings).await?,
+            Some(Part::Protection) => protection::measure(&cluster, &leader, settings).await?,
             Some(Part::Rotation) => rotation::measure(&cluster, &leader, settings).await?,
             Some(Part::Drain) => {
                 cluster.bring_up().await?;

@@ -84,6 +84,7 @@ async fn chaos(arguments: &Arguments) -> anyhow::Result<ExitCode> {
         packet_filter::install()?;
     }
     enable_probes(&cluster)?;
+    kms_harness::failover::pair_as_stand_ins(&cluster)?;
     for node in cluster.nodes() {
         use_region_store(&cluster, &node)?;
         kms_harness::kmip::enable(&cluster, &node)?;

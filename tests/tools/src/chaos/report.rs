@@ -57,6 +57,8 @@ pub struct Checks {
     pub kmip_keys: usize,
     /// Lists of KMIP keys that were checked during the run.
     pub kmip_lists: u64,
+    /// Protected keys, which both partners had to serve at the end.
+    pub protected_keys: usize,
 }
 
 /// A finished run.
@@ -249,7 +251,9 @@ impl Report {
             health,
             kmip_keys,
             kmip_lists,
+            protected_keys,
         } = self.checks;
+        writeln!(text, "checked: {protected_keys} protected keys in both partners")?;
         writeln!(
             text,
             "checked: {kmip_keys} KMIP keys in {kmip_lists} lists, at the end and after a restore"

@@ -23,6 +23,8 @@ pub struct Node {
     pub probe: Probe,
     /// The port of the KMIP listener.
     pub kmip_port: u16,
+    /// The port of the AWS API.
+    pub http_port: u16,
 }
 
 type Lists = Arc<BTreeMap<Name, Vec<Node>>>;
@@ -83,6 +85,7 @@ fn lists(cluster: &Cluster) -> anyhow::Result<Lists> {
                     admin: cluster.admin(&name)?,
                     probe: Probe::of(cluster, &name),
                     kmip_port: kms_harness::kmip::port(cluster, &name),
+                    http_port: cluster.port(&name, kms_harness::cluster::Endpoint::Http),
                     name,
                 })
             })

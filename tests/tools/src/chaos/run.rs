@@ -11,6 +11,7 @@ use crate::chaos::settle::{decrypt_all, enable_all, heal, observe, read_trails};
 use crate::chaos::traffic::callers::Load;
 use crate::chaos::traffic::keys::Keys;
 use crate::chaos::traffic::kmip::KmipLoad;
+use crate::chaos::traffic::protected::ProtectedLoad;
 use crate::chaos::validate::observed::Observed;
 use crate::chaos::validate::{audit_counts, convergence, disabled_keys, lost_changes, primaries, readiness};
 use crate::chaos::watch::Watch;
@@ -42,6 +43,7 @@ pub async fn run(
     let keys = Arc::new(Keys::default());
     let mut injector = FaultInjector::new(cluster, publisher, &plan).await?;
     let (kmip, kmip_clients) = KmipLoad::start(injector.cluster(), plan.seed, &history, &roster).await?;
+    let (protected, protected_callers) = ProtectedLoad::start(injector.cluster(), &roster).await?;
     let load = Load::start(&plan, &history, &keys, &roster);
     let watch = Watch::start(plan.seed, &history, &keys, &roster);
     let sampler = Sampler::start(injector.cluster(), &history, &roster);
@@ -85,7 +87,7 @@ pub async fn run(
     }
     tokio::time::sleep(plan.quiet_at_the_end).await;
     wait_for_enough_calls(&plan, &history).await;
-    drop(kmip_clients);
+    drop((kmip_clients, protected_callers));
     load.stop().await?;
     let (untruthful, health) = readiness::check(&sampler.stop().await?);
     writeln!(
@@ -101,6 +103,9 @@ pub async fn run(
     for region in roster.regions() {
         (checks.kmip_keys, checks.kmip_lists) = kmip.check_region(&roster, &region).await;
     }
+    let (protected_keys, unserved) = protected.check().await;
+    checks.protected_keys = protected_keys;
+    found.extend(unserved);
     checks.watched = watch.stop().await;
     drop(injector);
     let damaged = plan

@@ -5,3 +5,4 @@ pub mod callers;
 pub mod calls;
 pub mod keys;
 pub mod kmip;
+pub mod protected;
