@@ -218,7 +218,8 @@ impl Failure {
             Self::Service { cause: Some(cause), .. } if cause == CAUSE_ADMIN_ACCESS => {
                 Some("docs/operations/operators.md describes roles and approvals".to_owned())
             }
-            Self::Service {
+            Self::Service { message, .. } if message.contains("see `kmsctl ") => None,
+Self::Service {
                 exception,
                 invocation_id,
                 repeat,

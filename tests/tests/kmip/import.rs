@@ -191,6 +191,18 @@ async fn killed_import_is_repeated_and_reports_a_taken_identifier() -> anyhow::R
         values(target, &replacement, &["Revocation Reason"]).await?,
         [revocation_reason(5).value]
     );
+
+    // An unrelated key keeps its name, and a later revocation keeps its reason.
+    target.call(on("150", AddAttribute, [name("own")])).await?;
+    let rival = source.add(create(256, &[name("own")])).await?;
+    source.call(on(&ids[2], Revoke, [revocation_reason(6)])).await?;
+    let printed = String::from_utf8(command.args([&rival, &ids[2]]).output().await?.stdout)?;
+    assert!(printed.contains("unrelated object"), "{printed}");
+    assert_eq!(target.locate(&[name("own")]).await?, ["150"]);
+    assert_eq!(
+        values(target, &ids[2], &["Revocation Reason"]).await?,
+        [revocation_reason(6).value]
+    );
     cluster.passed();
     Ok(())
 }

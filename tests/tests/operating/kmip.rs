@@ -75,6 +75,7 @@ async fn destroyed_object_is_recovered_and_objects_move_between_regions() -> any
         (EU, format!("promote {created} {EU}"), "primary region, us-east-1"),
         (US, format!("recover {created}"), "is not destroyed"),
         (US, format!("promote {kms_key} {EU}"), "no KMIP object"),
+        (US, "show unknown".to_owned(), "kmsctl kmip list"),
         (US, "create orders taken".to_owned(), "already has the name"),
         (US, "create orders odd --bits 100".to_owned(), "128, 192 or 256"),
         (

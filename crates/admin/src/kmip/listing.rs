@@ -142,7 +142,9 @@ pub(super) fn find(state: &State, id: &str) -> Result<KeyName, OperationError> {
 }
 
 fn not_found(id: &str) -> KmsError {
-    KmsError::NotFound(format!("this region has no KMIP object {id:.256}"))
+    KmsError::NotFound(format!(
+        "this region has no KMIP object {id:.256}; see `kmsctl kmip list`"
+    ))
 }
 
 fn is_pending(state: &State, key: &Key, object: &KmipObject) -> bool {

@@ -7,6 +7,8 @@ use kms_client::{Authorities, Fingerprint};
 use kms_kmip::tag;
 use kms_text::secret_file::read_private_text;
 use kms_text::{count, printable};
+use rustls::AlertDescription as Alert;
+use rustls::Error::{AlertReceived, InvalidCertificate, PeerIncompatible};
 use serde_json::json;
 
 use super::connection::{CallError, Connection};
@@ -17,6 +19,9 @@ use crate::output::{self, Format};
 
 /// The Credential Type Username and Password.
 const USERNAME_AND_PASSWORD: u32 = 1;
+
+const TLS_REQUIREMENTS: &str = "The server must accept the client's certificate, and offer TLS 1.3, or TLS 1.2 \
+    with ECDHE and AES-GCM. PyKMIP's server needs an ECDSA certificate for that.";
 
 /// Arguments of `kmsctl kmip import`.
 #[derive(Args, Debug)]
@@ -61,7 +66,6 @@ pub(crate) struct Import {
 impl Import {
     pub(crate) async fn run(&self, format: Format) -> Result<(), Failure> {
         let mut transfer = self.transfer()?;
-        let not_started = |error: CallError| Failure::PartlyDone(format!("{error}\nNothing was copied."));
         transfer.connect().await.map_err(not_started)?;
         let (ids, is_complete) = match self.ids.is_empty() {
             true => transfer.list().await.map_err(not_started)?,
@@ -143,5 +147,42 @@ impl Import {
             source,
             target: Connection::new(&self.to, trust, &file("kmip.pem"), &file("kmip-key.pem"))?,
         })
+    }
+}
+
+/// Explains a failure that precedes the first copy.
+fn not_started(error: CallError) -> Failure {
+    let message = format!("{error}\nNothing was copied.");
+    let CallError::Connection(_, cause) = error else {
+        return Failure::PartlyDone(message);
+    };
+    match cause
+        .get_ref()
+        .and_then(|inner| inner.downcast_ref::<rustls::Error>())
+    {
+        Some(
+            PeerIncompatible(_)
+            | AlertReceived(Alert::HandshakeFailure | Alert::ProtocolVersion | Alert::InsufficientSecurity),
+        ) => Failure::PartlyDone(format!("{message} {TLS_REQUIREMENTS}")),
+        Some(InvalidCertificate(_) | AlertReceived(_)) => Failure::SetupUntrusted(format!(
+            "{message} Check that each side trusts the other's certificate."
+        )),
+        _ => Failure::PartlyDone(message),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Alert, AlertReceived, CallError, not_started};
+    use crate::exit_code::ExitCode;
+
+    #[test]
+    fn tls_alert_selects_the_advice_and_the_exit_code() {
+        let failure = |alert| {
+            let cause = std::io::Error::other(AlertReceived(alert));
+            not_started(CallError::Connection("old:5696".to_owned(), cause))
+        };
+        assert_eq!(failure(Alert::UnknownCA).exit_code(), ExitCode::Denied);
+        assert!(failure(Alert::HandshakeFailure).to_string().contains("AES-GCM"));
     }
 }

@@ -20,8 +20,11 @@ const ACTIVE: u32 = 2;
 const DEACTIVATED: u32 = 3;
 const COMPROMISED: u32 = 4;
 const DESTROYED: u32 = 5;
+const DESTROYED_COMPROMISED: u32 = 6;
 
-/// What happened to an object whose value was compared, or that needs no copy.
+const REVOCATION_REASON: &str = "Revocation Reason";
+
+/// The result of copying one object without an error.
 #[derive(Debug)]
 pub(super) enum Outcome {
     Imported,
@@ -65,11 +68,11 @@ impl Transfer {
     pub(super) async fn list(&mut self) -> Result<(Vec<String>, bool), CallError> {
         let (mut ids, is_complete) = self.list_online().await?;
         let online = BTreeSet::from_iter(ids.clone());
-        let archived = unless_refused(
-            self.source
-                .call(item(Locate, [tag::STORAGE_STATUS_MASK.integer(ARCHIVED)]))
-                .await,
-        )?;
+        let request = item(Locate, [tag::STORAGE_STATUS_MASK.integer(ARCHIVED)]);
+        let archived = match self.source.call(request).await {
+            Err(CallError::Refused(failure)) if means_unsupported(failure.reason) => None,
+            found => Some(found?),
+        };
         ids.extend(
             archived
                 .iter()
@@ -124,7 +127,7 @@ impl Transfer {
                 }
                 Some("destroyed in Concord")
             }
-            _ if state_of(&original) < Some(DESTROYED) => None,
+            _ if !is_destroyed(&original) => None,
             Some(_) => Some("destroyed at the source, but Concord keeps its earlier copy"),
             None => Some("destroyed at the source"),
         };
@@ -150,47 +153,61 @@ impl Transfer {
         }
         let object = self.get(id).await?;
         if existing.is_none() {
+            // Import accepts a name that another imported object has, even an unrelated one.
+            for attribute in &attributes {
+                self.plan_name_move(id, attribute).await?;
+            }
             let fields = attributes.iter().chain([responses::object(&object)?]).cloned();
             self.target.call(on(id, Import, fields)).await?;
         }
-        if responses::value(&self.target.call(on(id, Get, [])).await?)? != responses::value(&object)? {
+        if !self.target_has(id, &object).await? {
             return Err(taken());
         }
         let outcome = match existing {
             None => Outcome::Imported,
-            Some(held) => self.follow_state(id, &original, &held).await?,
+            Some(held) => {
+                let wanted = tag::RESPONSE_PAYLOAD.structure(attributes.clone());
+                self.follow_state(id, &wanted, &held).await?
+            }
         };
         notes.extend(self.differences(id, &attributes).await?);
         for attribute in &attributes {
-            notes.extend(self.follow_name(id, attribute).await?);
+            for (removal, note) in self.plan_name_move(id, attribute).await? {
+                self.target.call(removal).await?;
+                notes.push(note);
+            }
         }
         Ok((outcome, notes))
     }
 
     /// Gets the Revocation Reason from a source that returns it only on request.
     async fn omitted_reason(&mut self, id: &str, original: &Item) -> Result<Option<Item>, CallError> {
-        const NAME: &str = "Revocation Reason";
-        if state_of(original) < Some(DEACTIVATED) || value_of(original, NAME).is_some() {
+        if state_of(original) < Some(DEACTIVATED) || value_of(original, REVOCATION_REASON).is_some() {
             return Ok(None);
         }
         let payload = unless_refused(
             self.source
-                .call(on(id, GetAttributes, [tag::ATTRIBUTE_NAME.text(NAME)]))
+                .call(on(
+                    id,
+                    GetAttributes,
+                    [tag::ATTRIBUTE_NAME.text(REVOCATION_REASON)],
+                ))
                 .await,
         )?;
         Ok(payload.and_then(|payload| {
             payload
                 .all(tag::ATTRIBUTE)
-                .find(|given| name_of(given) == Ok(NAME))
+                .find(|given| name_of(given) == Ok(REVOCATION_REASON))
                 .cloned()
         }))
     }
 
-    /// Removes a name from earlier copies if the source has since moved it to `id`, as Re-key does.
-    async fn follow_name(&mut self, id: &str, attribute: &Item) -> Result<Vec<String>, CallError> {
-        let mut notes = Vec::new();
+    /// Returns a request and a note for each earlier copy that must lose a name, because the source has moved the
+    /// name to `id`, as Re-key does. Fails if an object from elsewhere has the name.
+    async fn plan_name_move(&mut self, id: &str, attribute: &Item) -> Result<Vec<(Item, String)>, CallError> {
+        let mut removals = Vec::new();
         let Some(name) = unique_name(attribute) else {
-            return Ok(notes);
+            return Ok(removals);
         };
         let find = |payload: &Item| {
             payload
@@ -205,18 +222,37 @@ impl Transfer {
                     "object {other:?} is also named {name:?}, and the source does not show it; rename it with a KMIP client"
                 ))
             })?;
-            if (find(&original).is_none() || state_of(&original) >= Some(DESTROYED))
-                && let Some(held) = find(&self.target.call(on(other, GetAttributes, [])).await?)
+            let copy = self.target.call(on(other, GetAttributes, [])).await?;
+            let is_same = if is_destroyed(&original) {
+                value_of(&copy, "Initial Date") == value_of(&original, "Initial Date")
+            } else {
+                let object = self.get(other).await?;
+                self.target_has(other, &object).await?
+            };
+            if !is_same {
+                let message = format!(
+                    "the unrelated object {other:?} is also named {name:?}; use a scope for each source"
+                );
+                return Err(Reason::ObjectAlreadyExists.because(message).into());
+            }
+            if (find(&original).is_none() || is_destroyed(&original))
+                && let Some(held) = find(&copy)
             {
                 let instance = held
                     .all(tag::ATTRIBUTE_NAME)
                     .chain(held.all(tag::ATTRIBUTE_INDEX))
                     .cloned();
-                self.target.call(on(other, DeleteAttribute, instance)).await?;
-                notes.push(format!("takes the name {name:?} from {other:?}"));
+                let note = format!("takes the name {name:?} from {other:?}");
+                removals.push((on(other, DeleteAttribute, instance), note));
             }
         }
-        Ok(notes)
+        Ok(removals)
+    }
+
+    /// Whether the target's object `id` has the same value as `object`, the payload of a Get.
+    async fn target_has(&mut self, id: &str, object: &Item) -> Result<bool, CallError> {
+        let held = self.target.call(on(id, Get, [])).await?;
+        Ok(responses::value(&held)? == responses::value(object)?)
     }
 
     /// Gets an object in the source's own format or, if that is a transparent one, as raw bytes.
@@ -232,8 +268,6 @@ impl Transfer {
 
     /// Repeats an activation or a revocation of the source. It never undoes one of the target.
     async fn follow_state(&mut self, id: &str, original: &Item, held: &Item) -> Result<Outcome, CallError> {
-        const UNSPECIFIED: u32 = 1;
-        const KEY_COMPROMISE: u32 = 2;
         let occurred = value_of(original, "Compromise Occurrence Date")
             .map(|date| tag::COMPROMISE_OCCURRENCE_DATE.with(date.value.clone()));
         let request = match state_of(original)
@@ -241,12 +275,8 @@ impl Transfer {
             .filter(|(wanted, held)| wanted > held)
         {
             Some((ACTIVE, _)) => on(id, Activate, []),
-            Some((DEACTIVATED, _)) => on(id, Revoke, [revocation_reason(UNSPECIFIED)]),
-            Some((COMPROMISED, _)) => on(
-                id,
-                Revoke,
-                [revocation_reason(KEY_COMPROMISE)].into_iter().chain(occurred),
-            ),
+            Some((DEACTIVATED, _)) => on(id, Revoke, [reason_of(original)]),
+            Some((COMPROMISED, _)) => on(id, Revoke, [reason_of(original)].into_iter().chain(occurred)),
             _ => return Ok(Outcome::Unchanged),
         };
         self.target.call(request).await.and(Ok(Outcome::Updated))
@@ -294,6 +324,38 @@ fn taken() -> CallError {
         .into()
 }
 
+/// Returns a revoked object's Revocation Reason, or a default if it has none that leads to its state.
+fn reason_of(payload: &Item) -> Item {
+    const UNSPECIFIED: u32 = 1;
+    const KEY_COMPROMISE: u32 = 2;
+    const CA_COMPROMISE: u32 = 3;
+    let is_compromised = state_of(payload) == Some(COMPROMISED);
+    if let Some(reason) = value_of(payload, REVOCATION_REASON)
+        && let Ok(code) = reason
+            .field(tag::REVOCATION_REASON_CODE)
+            .and_then(Item::enumeration)
+        && matches!(code, KEY_COMPROMISE | CA_COMPROMISE) == is_compromised
+    {
+        return tag::REVOCATION_REASON.with(reason.value.clone());
+    }
+    revocation_reason(if is_compromised {
+        KEY_COMPROMISE
+    } else {
+        UNSPECIFIED
+    })
+}
+
+/// Whether servers give this reason for a field that they do not implement.
+fn means_unsupported(reason: Reason) -> bool {
+    matches!(
+        reason,
+        Reason::OperationNotSupported
+            | Reason::FeatureNotSupported
+            | Reason::InvalidField
+            | Reason::InvalidMessage
+    )
+}
+
 fn unless_refused(result: Result<Item, CallError>) -> Result<Option<Item>, CallError> {
     match result {
         Err(CallError::Refused(_)) => Ok(None),
@@ -317,6 +379,10 @@ fn value_of<'a>(payload: &'a Item, name: &str) -> Option<&'a Item> {
         .find(|attribute| name_of(attribute) == Ok(name))?
         .field(tag::ATTRIBUTE_VALUE)
         .ok()
+}
+
+fn is_destroyed(payload: &Item) -> bool {
+    matches!(state_of(payload), Some(DESTROYED | DESTROYED_COMPROMISED))
 }
 
 fn state_of(payload: &Item) -> Option<u32> {
