@@ -4,9 +4,10 @@ use crate::config::Config;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{Notify, watch};
+use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout};
 
-/// The interval between checks when nobody asks for the status.
+/// The longest interval between checks. A status request starts a check earlier.
 const INTERVAL: Duration = Duration::from_secs(60);
 
 /// How long a result is reused.
@@ -14,6 +15,9 @@ const RESULT_AGE_MAX: Duration = Duration::from_secs(2);
 
 /// How long the status waits for a check, because the disk may hang.
 const WAIT_MAX: Duration = Duration::from_millis(300);
+
+/// How long a check may run before it counts as a problem.
+const CHECK_DURATION_MAX: Duration = Duration::from_secs(30);
 
 /// The handle of the task that checks the files.
 pub struct RestartCheck {
@@ -31,13 +35,17 @@ impl RestartCheck {
             latest,
         };
         tokio::spawn(async move {
+            let gauge = metrics::gauge!("kms_restart_problems");
+            gauge.set(0.0);
+            let publish = |problems: Vec<String>| {
+                gauge.set(problems.len() as f64);
+                sender.send_replace((Instant::now(), problems));
+            };
             while !sender.is_closed() {
-                metrics::gauge!("kms_restart_problems").set(sender.borrow().1.len() as f64);
                 let _ = timeout(INTERVAL, wanted.notified()).await;
                 let config = Arc::clone(&config);
-                if let Ok(problems) = tokio::task::spawn_blocking(move || config.restart_problems()).await {
-                    sender.send_replace((Instant::now(), problems));
-                }
+                let check = tokio::task::spawn_blocking(move || config.restart_problems());
+                await_check(check, CHECK_DURATION_MAX, &publish).await;
             }
         });
         handle
@@ -51,5 +59,45 @@ impl RestartCheck {
             let _ = timeout(WAIT_MAX, latest.changed()).await;
         }
         latest.borrow().1.clone()
+    }
+}
+
+/// Publishes the result of a check. A check that exceeds `limit` is itself a problem until it finishes.
+async fn await_check(mut check: JoinHandle<Vec<String>>, limit: Duration, publish: &impl Fn(Vec<String>)) {
+    let result = match timeout(limit, &mut check).await {
+        Ok(result) => result,
+        Err(_) => {
+            publish(vec![format!(
+                "reading them has taken over {} s, so check the disk",
+                limit.as_secs()
+            )]);
+            check.await
+        }
+    };
+    if let Ok(problems) = result {
+        publish(problems);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::cell::RefCell;
+
+    #[tokio::test]
+    async fn hanging_check_is_a_problem_until_it_finishes() {
+        let reported = Arc::new(Notify::new());
+        let awaited = Arc::clone(&reported);
+        let check = tokio::spawn(async move {
+            awaited.notified().await;
+            Vec::new()
+        });
+        let counts = RefCell::new(Vec::new());
+        let publish = |problems: Vec<String>| {
+            counts.borrow_mut().push(problems.len());
+            reported.notify_one();
+        };
+        await_check(check, Duration::ZERO, &publish).await;
+        assert_eq!(counts.into_inner(), [1_usize, 0]);
     }
 }
