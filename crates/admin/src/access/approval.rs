@@ -128,7 +128,9 @@ impl Tokens {
 pub(super) enum NotApproved {
     #[error(" for this request")]
     Missing,
-    #[error(": the given approval is incomplete, or is for another request or region")]
+    #[error(
+        " for this request: each approval given so far covers another request or region, or was not copied in full"
+    )]
     OtherSubject,
     #[error(": the given approval was issued to another operator")]
     OtherRequester,

@@ -35,8 +35,10 @@ const NEW_KEYS_FIRST: &str = "Run `kmsctl setup`, and install the nodes' new cer
 const OLDER_FOLDER: &str = "the nodes know of revocations that this folder lacked. If it is an older copy, it may also lack newer \
     nodes and certificates, so repeat the command in the current one.";
 
-const DONE: &str = "Every node in the topology rejects these certificates. Remove a holder who is leaving from the topology, and run \
-    `kmsctl setup`, which gives any other holder a new key.";
+const DONE: &str = "Every node in the topology rejects these certificates.";
+
+const UPDATE_TOPOLOGY: &str = "Remove a holder who is leaving from the topology before you run `kmsctl setup`, which \
+    gives any other holder a new key.";
 
 /// Arguments of `kmsctl certificates revoke`.
 #[derive(Args, Debug)]
@@ -120,6 +122,7 @@ impl Revoke {
         } else {
             PARTLY
         };
+        let next = format!("{next}\n{UPDATE_TOPOLOGY}");
         let written: Vec<String> = written.iter().map(|path| path.display().to_string()).collect();
         let value = json!({ "Revoked": identities, "Written": written, "Confirmed": confirmed, "Missed": missed, "Warnings": warnings, "Next": next });
         output::print(options.output, &value, || {
@@ -134,7 +137,7 @@ impl Revoke {
                 .map(|(title, lines)| format!("{title}:\n  {lines}\n"))
                 .collect::<String>()
                 + "\n"
-                + next
+                + next.as_str()
         })?;
         for warning in warnings {
             output::print_stderr(&format!("warning: {warning}"));
