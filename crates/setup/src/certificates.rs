@@ -72,16 +72,6 @@ impl CertificateFiles {
     }
 }
 
-/// Returns when the certificate in `file` expires, or `None` if it is unreadable or lacks this name or URI.
-pub fn expiry_if_issued_to(file: &Path, dns: &str, uri: &str) -> Option<SystemTime> {
-    let certificate = Certificate::read(file).ok()?;
-    if certificate.uri == uri && certificate.names.iter().any(|name| name == dns) {
-        expiry(file)
-    } else {
-        None
-    }
-}
-
 /// Returns when the certificate in `file` expires, or `None` if it is unreadable.
 pub fn expiry(file: &Path) -> Option<SystemTime> {
     let der = read_certificate(file).ok()?;
@@ -366,15 +356,9 @@ mod tests {
                 .issue(folder.path(), "leaf", &subject)
                 .unwrap()
                 .certificate;
-            assert!(expiry_if_issued_to(&file, dns, &subject.uri).is_some(), "{dns}");
-            assert_eq!(
-                expiry_if_issued_to(&file, "kms-2.example.com", &subject.uri),
-                None
-            );
-            assert_eq!(
-                expiry_if_issued_to(&file, dns, "spiffe://prod/operator/bob"),
-                None
-            );
+            let issued = Certificate::read(&file).unwrap();
+            assert_eq!(issued.names, [dns]);
+            assert_eq!(issued.uri, subject.uri);
         }
     }
 }

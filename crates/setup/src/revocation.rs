@@ -112,9 +112,9 @@ impl<'a> Revocation<'a> {
             .collect()
     }
 
-    /// Extends the revocation lists, also by the nodes' `kept` lists, and returns the paths of those that changed. It
-    /// then deletes the revoked certificates and their keys
-    /// from the output folder, so that setup replaces those that the topology still calls for.
+    /// Extends the revocation lists, also by the nodes' `kept` lists, and returns the paths of those that
+    /// changed. It then deletes the revoked certificates and their keys from the output folder, so that setup
+    /// replaces those that the topology still calls for.
     ///
     /// # Errors
     /// If a file cannot be read, written or deleted. Repeating the revocation completes it.

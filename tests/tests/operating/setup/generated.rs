@@ -1,12 +1,17 @@
 //! The files that `kmsctl setup` generates for optional features. No node is started.
 
 use super::HEADER;
-use kms_harness::certificates::expiry_if_issued_to;
+use kms_harness::certificates::Certificate;
 use kms_harness::programs::shell;
 use kms_harness::scratch::Scratch;
 use kms_harness::summary::skipped;
+use rustls::RootCertStore;
+use rustls::server::WebPkiClientVerifier;
+use rustls_pki_types::{CertificateDer, UnixTime};
 use std::fs;
 use std::path::Path;
+use std::sync::Arc;
+use std::time::{Duration, UNIX_EPOCH};
 
 const REGIONS: &str = "regions.us-east-1.1 = '127.0.0.1:7110'\nregions.eu-west-1.1 = '127.0.0.1:7120'\n";
 const US_CONFIG: &str = "us-east-1/node-1/kmsd.toml";
@@ -17,10 +22,31 @@ async fn set_up(folder: &Path, fields: &str) -> anyhow::Result<String> {
     shell(folder, "kmsctl setup plan.toml --out out").await
 }
 
+fn is_issued_to(file: &Path, host: &str, uri: &str) -> bool {
+    Certificate::read(file).is_ok_and(|found| found.uri == uri && found.names.iter().any(|name| name == host))
+}
+
 #[track_caller]
 fn assert_contains(folder: &Path, file: &str, expected: &str) {
     let text = fs::read_to_string(folder.join("out").join(file)).expect(file);
     assert!(text.contains(expected), "{file} lacks {expected}:\n{text}");
+}
+
+#[tokio::test]
+async fn certificate_from_a_signer_with_a_fast_clock_is_accepted() -> anyhow::Result<()> {
+    let mut scratch = Scratch::new("setup-clock")?;
+    let node_time = UnixTime::since_unix_epoch(UNIX_EPOCH.elapsed()? - Duration::from_secs(120));
+    set_up(scratch.path(), "").await?;
+    let folder = scratch.path().join("out/operators/alice");
+    let read =
+        |name: &str| Certificate::read(&folder.join(name)).map(|found| CertificateDer::from(found.der));
+    let mut roots = RootCertStore::empty();
+    roots.add(read("admin-ca.pem")?)?;
+    let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
+    let verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider).build()?;
+    verifier.verify_client_cert(&read("operator.pem")?, &[], node_time)?;
+    scratch.passed();
+    Ok(())
 }
 
 #[tokio::test]
@@ -36,7 +62,7 @@ async fn shared_host_reaches_certificates_configurations_and_haproxy() -> anyhow
     for region in ["us-east-1", "eu-west-1"] {
         let file = folder.join(format!("out/{region}/node-1/tls/client.pem"));
         let uri = format!("spiffe://paper/region/{region}/node/1");
-        assert!(expiry_if_issued_to(&file, "kms.test", &uri).is_some(), "{region}");
+        assert!(is_issued_to(&file, "kms.test", &uri), "{region}");
     }
     for file in [US_CONFIG, EU_CONFIG] {
         for expected in ["https://kms.test:8443", "[probes]", "[stand_in]", "127.0.0.2/32"] {
@@ -141,7 +167,7 @@ async fn roles_and_approvals_withhold_caller_certificates() -> anyhow::Result<()
         let own = folder.join(format!("out/{role}s/{name}"));
         let uri = format!("spiffe://paper/{role}/{name}");
         assert!(
-            expiry_if_issued_to(&own.join(format!("{role}.pem")), "localhost", &uri).is_some(),
+            is_issued_to(&own.join(format!("{role}.pem")), "localhost", &uri),
             "{uri}"
         );
         assert!(!own.join("caller.pem").exists(), "{name} is a caller");
