@@ -58,6 +58,11 @@ impl<Q> Rule<Q> {
         self
     }
 
+    /// Whether a starting node delays the call until it has fetched the revocation lists.
+    pub(crate) fn awaits_revocations(&self) -> bool {
+        self.role == Role::Operator && !rules::REPAIRS.contains(&self.name)
+    }
+
     /// Checks the caller's role and the approvals in `headers`, without needing a quorum. Returns the name of
     /// the approver, if the call needs one.
     pub(crate) fn check(

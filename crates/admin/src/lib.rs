@@ -162,12 +162,16 @@ impl AdminService {
         let operator = operator.clone();
         let name = rule.name;
         let run = move |headers: HeaderMap, mut request: Result<Q, OperationError>| async move {
+            let fetched = match rule.awaits_revocations() {
+                true => revocation_lists::await_first_fetch(&parts.tls).await,
+                false => Ok(()),
+            };
             let request_id = request_id(&headers, &mut request);
             let call = parts.call(name, &operator, request_id, &headers);
             // The intent record names the approver, so the check comes first. Its refusal is audited below.
-            let checked = match &request {
-                Ok(request) => rule.check(&parts, &operator.identity, request, &headers),
-                Err(unreadable) => Err(Box::new(unreadable.clone().into())),
+            let checked = match (&request, &fetched) {
+                (Ok(request), Ok(())) => rule.check(&parts, &operator.identity, request, &headers),
+                (Err(error), _) | (_, Err(error)) => Err(Box::new(error.clone().into())),
             };
             let request_code = checked
                 .as_ref()

@@ -24,7 +24,7 @@ pub async fn install_revocation_lists(
         let unusable = request
             .lists
             .iter()
-            .filter(|der| !listeners.keep_list(der))
+            .filter(|der| listeners.keep_list(der).is_none())
             .count();
         listeners.save_lists().map_err(|error| {
             OperationError::Unavailable(format!("the lists apply, but may not survive a restart: {error}"))
@@ -47,6 +47,30 @@ pub async fn install_revocation_lists(
         .map_err(|_| KmsError::Internal("the installation was interrupted".to_owned()))?
 }
 
+/// Waits until a starting node has fetched the lists that it missed. Fails if the admin listener's
+/// revocations change meanwhile, because the caller's certificate was checked against the earlier ones.
+pub(crate) async fn await_first_fetch(listeners: &ListenerTls) -> Result<(), OperationError> {
+    if listeners.first_fetch.initialized() {
+        return Ok(());
+    }
+    let count = || -> usize {
+        listeners
+            .admin
+            .revoked()
+            .iter()
+            .map(|revoked| revoked.count)
+            .sum()
+    };
+    let before = count();
+    listeners.first_fetch.wait().await;
+    if count() == before {
+        return Ok(());
+    }
+    Err(OperationError::Unavailable(
+        "the node received certificate revocations while starting: repeat the call".to_owned(),
+    ))
+}
+
 /// Summarizes the revocations that the listeners enforce.
 pub fn revoked_certificates(listeners: &ListenerTls) -> Vec<v1::RevokedCertificates> {
     let mut all = Vec::new();
@@ -56,6 +80,8 @@ pub fn revoked_certificates(listeners: &ListenerTls) -> Vec<v1::RevokedCertifica
             issuer: revoked.issuer.to_vec(),
             count: revoked.count as u64,
             digest: revoked.digest.to_vec(),
+            has_save_failed: revoked.has_save_failed,
+            has_sharing_failed: revoked.has_sharing_failed,
         }));
     }
     all

@@ -1,5 +1,6 @@
 //! Spreads certificate revocation lists between a node's listeners, its region's state and the peer regions.
 
+use futures_util::future::join_all;
 use kms_domain::feature_level::REVOCATION_LISTS_LEVEL;
 use kms_domain::model::revocation_lists::{PutRevocationList, RevocationList};
 use kms_domain::{Command, Proposal};
@@ -8,12 +9,15 @@ use kms_platform::tls::{ListenerTls, SignedList};
 use kms_raft::Node;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout_at};
 
 const STATE_INTERVAL: Duration = Duration::from_millis(250);
 const PEER_INTERVAL: Duration = Duration::from_secs(3);
 const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(2);
 const RETRY_DELAY: Duration = Duration::from_secs(10);
+
+/// How long after start-up operators' calls may wait for the lists that the node has missed.
+const FIRST_FETCH_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The rounds after which lists are verified and fetched again, because the node may have loaded another CA.
 const RECHECK_ROUNDS: u64 = 40;
@@ -30,7 +34,7 @@ pub fn start(raft: &Node, replication: &kms_replication::Handle, tls: &ListenerT
         stored: BTreeMap::new(),
     };
     exchange.read_state();
-    tokio::spawn(exchange.run());
+    tokio::spawn(exchange.run(replication.clone()));
     tokio::spawn(follow_peers(raft.clone(), replication.clone(), tls.clone()));
 }
 
@@ -43,50 +47,67 @@ struct Exchange {
 }
 
 impl Exchange {
-    async fn run(mut self) {
-        let mut retry_at = Instant::now();
+    async fn run(mut self, replication: kms_replication::Handle) {
+        Box::pin(self.fetch_missed(&replication)).await;
+        let _ = self.tls.first_fetch.set(());
+        let (mut retry_at, mut has_failed) = (Instant::now(), false);
         for round in 1_u64.. {
             sleep(STATE_INTERVAL).await;
             self.stored
                 .retain(|_, list| list.is_some() || !round.is_multiple_of(RECHECK_ROUNDS));
             self.read_state();
-            if Instant::now() >= retry_at
-                && let Err(error) = self.store_next().await
+            let missing = self.missing_lists();
+            has_failed &= !missing.is_empty();
+            self.tls
+                .set_unshared_lists(if has_failed { missing.as_slice() } else { &[] });
+            let can_store =
+                self.raft.has_quorum() && self.raft.view().state.has_level(REVOCATION_LISTS_LEVEL);
+            if can_store
+                && Instant::now() >= retry_at
+                && let Some(list) = missing.into_iter().next()
+                && let Err(error) = self.store(list).await
             {
                 tracing::warn!(%error, "cannot share a revocation list with the region; will retry");
                 retry_at = Instant::now() + RETRY_DELAY;
+                has_failed = true;
             }
         }
+    }
+
+    /// Fetches the lists that the node's region and the peer regions received while the node was down.
+    async fn fetch_missed(&mut self, replication: &kms_replication::Handle) {
+        if self.raft.view().state.region().is_none() {
+            return;
+        }
+        let (deadline, mut known) = (Instant::now() + FIRST_FETCH_TIMEOUT, BTreeSet::new());
+        let peers = fetch_from_peers(&self.raft, replication, &self.tls, &mut known);
+        let _ = tokio::join!(timeout_at(deadline, peers), self.raft.read(deadline));
+        self.read_state();
     }
 
     fn read_state(&mut self) {
         let mut before = std::mem::take(&mut self.stored);
         for row in self.raft.view().state.revocation_lists() {
-            let list = before.remove(&row.id).unwrap_or_else(|| {
-                self.tls.keep_list(&row.der);
-                self.tls.verify_list(&row.der)
-            });
+            let list = before
+                .remove(&row.id)
+                .unwrap_or_else(|| self.tls.keep_list(&row.der));
             self.stored.insert(row.id, list);
         }
     }
 
-    /// Proposes one list that the listeners have and the state lacks.
-    async fn store_next(&self) -> Result<(), String> {
-        let stored = || self.stored.values().flatten();
-        let is_missing = |list: &SignedList| {
-            !self.stored.contains_key(&list.id) && !stored().any(|old| old.includes(list))
-        };
-        let can_store = self.raft.has_quorum() && self.raft.view().state.has_level(REVOCATION_LISTS_LEVEL);
-        let Some(list) = self
-            .tls
-            .kept_lists()
-            .into_iter()
-            .find(|list| can_store && is_missing(list))
-        else {
-            return Ok(());
-        };
+    /// Returns the lists that the listeners have and the state lacks.
+    fn missing_lists(&self) -> Vec<SignedList> {
+        let mut lists = self.tls.kept_lists();
+        lists.retain(|list| {
+            !self.stored.contains_key(&list.id)
+                && !self.stored.values().flatten().any(|old| old.includes(list))
+        });
+        lists
+    }
+
+    async fn store(&self, list: SignedList) -> Result<(), String> {
         let command = PutRevocationList {
-            replaces: stored()
+            replaces: (self.stored.values().flatten())
                 .filter(|old| list.includes(old))
                 .map(|old| old.id)
                 .collect(),
@@ -116,18 +137,31 @@ async fn follow_peers(raft: Node, replication: kms_replication::Handle, tls: Lis
         if round.is_multiple_of(RECHECK_ROUNDS) || known.len() > LISTS_MAX {
             known.clear();
         }
-        let peers: Vec<_> = raft
-            .view()
-            .state
-            .peers()
-            .filter(|_| raft.is_leader())
-            .cloned()
-            .collect();
-        for peer in peers {
-            let lists = Box::pin(replication.fetch_revocation_lists(&peer, &mut known)).await;
+        if raft.is_leader() {
+            fetch_from_peers(&raft, &replication, &tls, &mut known).await;
+        }
+    }
+}
+
+/// Queries all peer regions concurrently, and enforces each response as it arrives.
+async fn fetch_from_peers(
+    raft: &Node,
+    replication: &kms_replication::Handle,
+    tls: &ListenerTls,
+    known: &mut BTreeSet<[u8; 32]>,
+) {
+    let peers: Vec<_> = raft.view().state.peers().cloned().collect();
+    let mut fetches = Vec::new();
+    for peer in peers {
+        let mut ids = known.clone();
+        fetches.push(async move {
+            let lists = Box::pin(replication.fetch_revocation_lists(&peer, &mut ids)).await;
             for der in lists.iter().flatten().take(LISTS_MAX) {
                 tls.keep_list(der);
             }
-        }
+            ids
+        });
     }
+    let fetched = join_all(fetches).await;
+    known.extend(fetched.into_iter().flatten());
 }

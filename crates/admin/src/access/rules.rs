@@ -31,6 +31,20 @@ macro_rules! rules {
     };
 }
 
+/// The calls that unseal a node or repair a quorum. They never wait for a revocation list.
+pub(super) const REPAIRS: &[&str] = &[
+    AddNode.name,
+    CopyAuditTrail.name,
+    ExportSeals.name,
+    InstallCertificates.name,
+    InstallRevocationLists.name,
+    InstallSeals.name,
+    RemoveNode.name,
+    SetNodeAddress.name,
+    TransferLeader.name,
+    Unseal.name,
+];
+
 rules! {
     DescribeKmipObject: Viewer;
     DescribeProxyStore: Viewer;

@@ -1,4 +1,4 @@
-//! Nodes that accept a certificate which another node of the cluster rejects.
+//! Nodes that accept a certificate which another node of the cluster rejects, or that may lose a revocation.
 
 use kms_proto::admin::v1::{RegionStatusResponse, RevokedCertificates};
 
@@ -30,6 +30,8 @@ pub(super) fn check(topology: &Topology<'_>, region: &Region<'_>) -> Option<Prob
     };
     let lacking = ids(&|node| node.revoked_certificates.iter().any(is_incomplete));
     let older = ids(&|node| node.revoked_certificates.is_empty() && !known.is_empty());
+    let unsaved = ids(&|node| node.revoked_certificates.iter().any(|own| own.has_save_failed));
+    let unshared = ids(&|node| node.revoked_certificates.iter().any(|own| own.has_sharing_failed));
     let (kind, name) = (ProblemKind::RevocationMissing, &region.name);
     let problem = if !lacking.is_empty() {
         Problem::failing(kind, region, format!("A certificate revocation has not reached {} of {name}.", nodes(&lacking)))
@@ -38,7 +40,31 @@ pub(super) fn check(topology: &Topology<'_>, region: &Region<'_>) -> Option<Prob
         Problem::warning(kind, region, format!("Certificate revocations cannot be checked on {} of {name}.", nodes(&older)))
             .advice("Upgrade nodes that are older than 0.5.0. Until then, install the lists from `kmsctl setup` there.")
     } else {
-        return None;
+        let (failed, place, effect) = if !unsaved.is_empty() {
+            (
+                unsaved,
+                "the data folder",
+                "A restart may undo the revocation there.",
+            )
+        } else if !unshared.is_empty() {
+            (
+                unshared,
+                "the region's state",
+                "Backups lack the revocation, and returning nodes may miss it.",
+            )
+        } else {
+            return None;
+        };
+        let summary = format!(
+            "Writing a revocation list to {place} failed on {} of {name}.",
+            nodes(&failed)
+        );
+        let advice = "Fix the error in the node's log. The node retries automatically.";
+        return Some(
+            Problem::warning(kind, region, summary)
+                .effect(effect)
+                .advice(advice),
+        );
     };
     Some(problem.effect("The holder of a revoked certificate may still have access there."))
 }

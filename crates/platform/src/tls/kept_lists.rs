@@ -58,6 +58,9 @@ impl SignedList {
 pub(super) struct KeptLists {
     lists: Vec<SignedList>,
     is_unsaved: bool,
+    has_save_failed: bool,
+    /// The issuers of the lists that could not be stored in the region's state.
+    unshared: BTreeSet<[u8; 32]>,
 }
 
 /// A summary of one CA's revocations, by which nodes are compared.
@@ -68,6 +71,10 @@ pub struct Revoked {
     pub count: usize,
     /// Their SHA-256.
     pub digest: [u8; 32],
+    /// Whether the last attempt to save the listener's lists failed.
+    pub has_save_failed: bool,
+    /// Whether the region's state lacks a list of this CA after a failed attempt to store one.
+    pub has_sharing_failed: bool,
 }
 
 impl ReloadingTls {
@@ -79,20 +86,23 @@ impl ReloadingTls {
         self.kept().lists.clone()
     }
 
-    /// Enforces a list at once, also on open connections. Returns false if none of the listener's CAs has signed it.
-    pub(super) fn keep_list(&self, der: &[u8]) -> bool {
-        let Some(new) = SignedList::verify(der, &self.authorities()) else {
-            return false;
-        };
+    pub(super) fn set_unshared_lists(&self, lists: &[SignedList]) {
+        self.kept().unshared = lists.iter().map(|list| list.issuer).collect();
+    }
+
+    /// Verifies a list, and enforces it on new and open connections. Returns `None` for a malformed list or
+    /// an untrusted CA.
+    pub(super) fn keep_list(&self, der: &[u8]) -> Option<SignedList> {
+        let new = SignedList::verify(der, &self.authorities())?;
         let mut kept = self.kept();
         if !new.serials.is_empty() && !kept.lists.iter().any(|old| old.includes(&new)) {
             kept.lists.retain(|old| !new.includes(old));
-            kept.lists.push(new);
+            kept.lists.push(new.clone());
             kept.is_unsaved = true;
             drop(kept);
             self.recheck_connections();
         }
-        true
+        Some(new)
     }
 
     /// Whether a kept list of `issuer` revokes a certificate or its key.
@@ -132,10 +142,11 @@ impl ReloadingTls {
             .iter()
             .flat_map(|list| list.der.iter().copied())
             .collect();
-        renewal::store(&path, &bytes).map_err(|error| {
-            self.kept().is_unsaved = true;
-            RenewalError::Files(format!("cannot write {}: {error}", path.display()))
-        })
+        let stored = renewal::store(&path, &bytes);
+        let mut kept = self.kept();
+        kept.has_save_failed = stored.is_err();
+        kept.is_unsaved |= stored.is_err();
+        stored.map_err(|error| RenewalError::Files(format!("cannot write {}: {error}", path.display())))
     }
 
     /// Summarizes the revocations of each trusted CA, from both the configured and the kept lists.
@@ -150,10 +161,13 @@ impl ReloadingTls {
             let digest = serials.iter().fold(Sha256::new(), |hash, serial| {
                 hash.chain_update([serial.len() as u8]).chain_update(serial)
             });
+            let failures = self.kept();
             Revoked {
                 issuer,
                 count: serials.len(),
                 digest: digest.finalize().into(),
+                has_save_failed: failures.has_save_failed,
+                has_sharing_failed: failures.unshared.contains(&issuer),
             }
         };
         self.current()

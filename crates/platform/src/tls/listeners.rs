@@ -4,6 +4,7 @@ use super::{ReloadingTls, RenewalError, SignedList};
 use rustls_pki_types::CertificateDer;
 use std::sync::Arc;
 use std::time::SystemTime;
+use tokio::sync::SetOnce;
 
 /// The TLS certificates of each listener.
 #[derive(Clone)]
@@ -22,6 +23,8 @@ pub struct ListenerTls {
     pub raft: Arc<ReloadingTls>,
     /// For connections to and from other regions.
     pub replication: Arc<ReloadingTls>,
+    /// Set when the fetch of revocation lists at start-up has finished or timed out.
+    pub first_fetch: Arc<SetOnce<()>>,
 }
 
 impl ListenerTls {
@@ -42,15 +45,21 @@ impl ListenerTls {
         self.all().flat_map(|tls| tls.authorities()).collect()
     }
 
-    /// Returns a revocation list if this node would keep it.
-    pub fn verify_list(&self, der: &[u8]) -> Option<SignedList> {
-        SignedList::verify(der, &self.authorities())
+    /// Enforces a revocation list on every listener that trusts its CA, and returns the list if any does. The
+    /// next reload saves the list.
+    pub fn keep_list(&self, der: &[u8]) -> Option<SignedList> {
+        let mut kept = None;
+        for tls in self.all() {
+            kept = tls.keep_list(der).or(kept);
+        }
+        kept
     }
 
-    /// Enforces a revocation list on the listeners that trust its CA, and returns whether there is one. The next reload
-    /// saves the list.
-    pub fn keep_list(&self, der: &[u8]) -> bool {
-        self.all().filter(|tls| tls.keep_list(der)).count() > 0
+    /// Records, for the node's status, which lists could not be stored in the region's state.
+    pub fn set_unshared_lists(&self, lists: &[SignedList]) {
+        for tls in self.all() {
+            tls.set_unshared_lists(lists);
+        }
     }
 
     /// Blocks until the kept lists are durable.

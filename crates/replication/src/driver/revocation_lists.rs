@@ -21,7 +21,9 @@ impl Handle {
         peer: &PeerRegion,
         known: &mut BTreeSet<[u8; 32]>,
     ) -> Option<Vec<Vec<u8>>> {
-        if !self.may_reach(&peer.name) || self.feature_level(&peer.name)? < REVOCATION_LISTS_LEVEL {
+        // The level is unknown before the first heartbeat. An older peer then responds without lists.
+        let level = self.feature_level(&peer.name);
+        if !self.may_reach(&peer.name) || level.is_some_and(|level| level < REVOCATION_LISTS_LEVEL) {
             return None;
         }
         let request = &pb::GreetRequest {

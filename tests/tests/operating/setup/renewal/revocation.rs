@@ -86,6 +86,23 @@ async fn revocation_reaches_open_connections_and_returning_nodes() -> anyhow::Re
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn status_warns_until_a_list_is_saved() -> anyhow::Result<()> {
+    let mut site = Site::generate(&[1]).await?;
+    site.start_nodes()?;
+    // A folder in place of the file makes every write fail.
+    let file = format!("machines/{FIRST_NODE}/data/certificates/admin.crl");
+    site.run(&format!("{APPLY}\nmkdir -p {file}\n{REVOKE} vera --yes"))
+        .await?;
+    site.retry("kmsctl status -o json | grep 'list to the data folder failed on node 1'")
+        .await?;
+    site.run(&format!("rmdir {file}")).await?;
+    site.retry("kmsctl status -o json > status.json && ! grep revocation_missing status.json")
+        .await?;
+    site.scratch.passed();
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn neither_an_older_folder_nor_a_restore_readmits_an_operator() -> anyhow::Result<()> {
     let mut site = Site::generate(&[1]).await?;
     site.start_nodes()?;
