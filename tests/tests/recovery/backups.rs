@@ -25,6 +25,7 @@ use kms_harness::faults;
 use kms_harness::ledger::{decrypt, within};
 use kms_harness::metrics::gauge;
 use kms_harness::names::NodeName;
+use kms_harness::operators::enable_approvals;
 use kms_harness::replacement::{add_node, start_new_node};
 use kms_harness::restore::{keep_backups, kmsd, plan_first, raft_address, restore_on};
 use kms_harness::scratch::copy_folder;
@@ -248,6 +249,7 @@ async fn region_is_restored_from_an_online_backup() -> anyhow::Result<()> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn region_is_restored_from_one_surviving_disk() -> anyhow::Result<()> {
     let mut cluster = TestCluster::start("survivor", &[LOST], 3).await?;
+    enable_approvals(&cluster).await?;
     let mut kms = any_kms(&cluster, LOST)?;
     let key = create_key(&mut kms, false).await?;
     let kept = encrypt(&mut kms, &key, b"kept").await?;

@@ -8,6 +8,7 @@ use kms_harness::documented_commands::run;
 use kms_harness::ledger::decrypt;
 use kms_harness::metrics::gauge;
 use kms_harness::names::NodeName;
+use kms_harness::operators::enable_approvals;
 use kms_harness::restore::{kmsd, plan_first, raft_address};
 use kms_harness::s3::{Options, S3Server, write_credentials};
 use kms_harness::summary::figure;
@@ -44,6 +45,7 @@ async fn bucket_keeps_backups_through_outages_and_restores_the_region() -> anyho
         return Ok(());
     };
     let mut cluster = TestCluster::start("bucket", &[REGION], 1).await?;
+    enable_approvals(&cluster).await?;
     let (node, bucket) = (cluster.nodes()[0].clone(), server.store("backups")?);
     let mut kms = any_kms(&cluster, REGION)?;
     let key = create_key(&mut kms, false).await?;

@@ -3,6 +3,7 @@
 
 use super::*;
 use kms_harness::calls::ensure_deleted;
+use kms_harness::documented_commands::run_line;
 use kms_harness::failover::wait_until_unreachable;
 
 /// The keys that exist before the backup. A pair is a key id and a ciphertext under that key.
@@ -150,6 +151,7 @@ async fn drill(from: &str, save: impl AsyncFnOnce(&Cluster) -> anyhow::Result<St
     let mut cluster = TestCluster::start_with("drill", &THREE_REGIONS, 3, one_node_peers).await?;
     cluster.kmsctl(&["--context", LOST, "council", "form"])?;
     let keys = create_keys(&cluster).await?;
+    enable_approvals(&cluster).await?;
     let file = save(&cluster).await?;
     let (rotated, (new_key, new_ciphertext)) = change_after_backup(&cluster, &keys).await?;
 
@@ -201,8 +203,9 @@ async fn drill(from: &str, save: impl AsyncFnOnce(&Cluster) -> anyhow::Result<St
     std::fs::write(&given, policy.to_string())?;
     cluster.kmsctl(&["--context", OTHER, "policy", "put", &new_key, &given])?;
     until("its replica to be known as lost", SETTLED, || async {
-        let response = json(&cluster, OTHER, &["replication", "remake", LOST, "--as-primary"])?;
-        anyhow::ensure!(response["AskedFor"] == 1, "{response}");
+        let line = format!("kmsctl -c {OTHER} replication remake {LOST} --as-primary");
+        let output = run_line(&cluster, &line, "", "")?;
+        anyhow::ensure!(output.contains("re-creating 1 replica"), "{output}");
         Ok(())
     })
     .await?;

@@ -2,7 +2,7 @@
 
 use super::*;
 use kms_harness::documented_commands::run_line;
-use kms_harness::operators::{add_operator, enable_approvals, two_operators};
+use kms_harness::operators::{add_operator, two_operators};
 
 const ALL_REGIONS_RUNBOOK: &str = include_str!("../../../../docs/runbooks/all-regions-lost.md");
 
