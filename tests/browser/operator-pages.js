@@ -48,6 +48,18 @@ await scenario(async (tools) => {
     await check(page, "operator-overview");
   });
 
+  await step("a region's card shows its protections", async () => {
+    for (const line of [
+      /^Backups requiredNo$/,
+      /^Restore proved\D*$/,
+      /^Root key sealsfile$/,
+      /^ApprovalsOff$/,
+      /^Audit records last\d+ (minute|hour|day)s?$/,
+    ]) {
+      await cardOf(page, HOME).locator("dl > div").filter({ hasText: line }).waitFor();
+    }
+  });
+
   await step("polling keeps the focus, and a problem that was closed", async () => {
     const summary = cardOf(page, "Diagnosis").locator("summary").first();
     await tabTo(page, summary);

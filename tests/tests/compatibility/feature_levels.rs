@@ -5,8 +5,11 @@ use kms_harness::calls::{SETTLED, status};
 use kms_harness::cluster::Cluster;
 use kms_harness::faults;
 use kms_harness::names::NodeName;
+use kms_harness::summary::skipped;
+use kms_harness::terminal::on_terminal;
 use kms_harness::test_cluster::{TestCluster, append_config};
 use kms_harness::wait::until;
+use std::process::Command;
 
 const REGION: &str = "us-east-1";
 
@@ -32,6 +35,35 @@ async fn wait_for_refusal(cluster: &Cluster, to: u32, reason: &str) -> anyhow::R
         Ok(())
     })
     .await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn level_is_raised_on_a_terminal_only_after_confirmation() -> anyhow::Result<()> {
+    if Command::new("script").arg("--version").output().is_err() {
+        skipped("confirmation on a terminal", "it needs script(1)");
+        return Ok(());
+    }
+    let cluster = TestCluster::start("level-prompt", &[REGION], 1).await?;
+    let node = NodeName::new(REGION, 1);
+    let known = status(&cluster, &node).await?.feature_level;
+    restart_with_level(&cluster, &node, known + 1).await?;
+    for (flag, response, exit_code, level) in [
+        ("", "no", 2, known),
+        ("", "yes", 0, known + 1),
+        ("-y", "no", 0, known + 1),
+    ] {
+        let command = format!("--timeout 30s region raise-feature-level {flag}");
+        let (code, screen) = on_terminal(&cluster, REGION, &command, response)?;
+        assert_eq!(code, Some(exit_code), "{screen}");
+        assert_eq!(
+            screen.contains("cannot return to an older release"),
+            flag.is_empty(),
+            "{screen}"
+        );
+        assert_eq!(status(&cluster, &node).await?.feature_level, level);
+    }
+    cluster.passed();
+    Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -43,6 +43,46 @@ fn with_markers(descriptor: &MessageDescriptor) -> Vec<DynamicMessage> {
     messages
 }
 
+/// Makes an accepted call with each field that takes a passphrase.
+async fn use_marker_as_passphrase(cluster: &TestCluster, node: &NodeName) -> anyhow::Result<()> {
+    let mut admin = cluster.admin(node)?;
+    let secret = Some(v1::SealSecret {
+        shares: Vec::new(),
+        passphrase: Some(MARKER.into()),
+    });
+    let create = v1::CreateSealRequest {
+        name: "spare".into(),
+        passphrase: Some(MARKER.into()),
+        ..Default::default()
+    };
+    let created = admin.create_seal(create).await?.into_inner();
+    let add = v1::AddSealRequest {
+        name: "spare".into(),
+        seals: Some(created.seals),
+        secret: secret.clone(),
+    };
+    admin.add_seal(add).await?;
+    let test = v1::TestSealRequest {
+        name: "spare".into(),
+        secret: secret.clone(),
+    };
+    admin.test_seal(test).await?;
+    admin.unseal(v1::UnsealRequest { secret }).await?;
+    let begin = v1::BeginRootKeyRotationRequest {
+        passphrases: vec![v1::NewPassphrase {
+            seal: "spare".into(),
+            passphrase: MARKER.into(),
+        }],
+    };
+    admin.begin_root_key_rotation(begin).await?;
+    let confirm = v1::ConfirmRootKeyRotationRequest {
+        passphrase: Some(MARKER.into()),
+        ..Default::default()
+    };
+    admin.confirm_root_key_rotation(confirm).await?;
+    Ok(())
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn marker_in_any_secret_field_reaches_no_log_or_record() -> anyhow::Result<()> {
     let cluster = TestCluster::start("admin-secrets", &[US], 1).await?;
@@ -61,13 +101,11 @@ async fn marker_in_any_secret_field_reaches_no_log_or_record() -> anyhow::Result
         }
     }
     assert!(sent > 40, "only {sent} requests");
-    let accepted = v1::CreateSealRequest {
-        name: "spare".into(),
-        passphrase: Some(MARKER.into()),
-        ..Default::default()
-    };
-    cluster.admin(&node)?.create_seal(accepted).await?;
+    Box::pin(use_marker_as_passphrase(&cluster, &node)).await?;
     find_record(&cluster, "CreateSeal", &[("/requestParameters/name", "spare")]).await?;
+    // Records are written in order, so the record of this later call follows all the others.
+    cluster.kmsctl(&["accounts", "create", "444455556666", "--name", "last"])?;
+    find_record(&cluster, "CreateAccount", &[("/requestParameters/name", "last")]).await?;
 
     let written = cluster.kmsctl(&["audit", "search", "--lines", "--limit", "1000"])?
         + &std::fs::read_to_string(cluster.node(&node).log())?;
