@@ -146,10 +146,24 @@ impl ClientRequest<'_> {
             return Box::pin(self.rekey()).await;
         }
         let (planned, _) = scope.change(self.request)?;
+        state.check_kmip_labels(&planned.key, &planned.object)?;
         self.service
             .reserve_kmip_change(state, planned.key, &planned.object)
             .await?;
-        self.commit(|scope| scope.change(self.request)).await
+        self.commit(|scope| {
+            let (command, response) = scope.change(self.request)?;
+            // A reservation ends with the object's next revision, even if another change produces that revision.
+            if command.revision != planned.revision
+                && !scope
+                    .state
+                    .new_kmip_labels(&command.key, &command.object)
+                    .is_empty()
+            {
+                return Err(Reason::GeneralFailure.because("the object has just changed; try again"));
+            }
+            Ok((command, response))
+        })
+        .await
     }
 
     /// The replacement gets the regions of the old key, whose clients will need it.
@@ -192,6 +206,7 @@ impl ClientRequest<'_> {
             }
         };
         self.commit(|scope| {
+            scope.check_replacement(name.key_id)?;
             Ok((
                 scope.retirement(self.request, name.key_id)?,
                 new.response(name.key_id),

@@ -7,7 +7,6 @@ use kms_domain::limits::KMIP_ATTRIBUTES_MAX;
 use kms_domain::model::key::Key;
 use kms_domain::model::kmip::{KmipLabel, KmipObject};
 use kms_domain::multi_region::KmipMatch;
-use kms_domain::vocabulary::KmipOperation;
 
 const IDS_PER_RESPONSE_MAX: usize = 1_000;
 const SHORT_SEARCH_OBJECTS_MAX: usize = 32;
@@ -23,11 +22,8 @@ struct Filter<'a> {
 }
 
 impl<'a> Scope<'a> {
-    /// Whether the request is a search that examines too many objects to run among other calls.
+    /// Whether a Locate examines too many objects to run among other calls.
     pub fn is_long_search(&self, request: &Request) -> bool {
-        if request.operation != KmipOperation::Locate {
-            return false;
-        }
         let filters = read_filters(&request.payload).unwrap_or_default();
         self.candidates(&filters).nth(SHORT_SEARCH_OBJECTS_MAX).is_some()
     }

@@ -74,22 +74,24 @@ impl Scope<'_> {
             Some((new, old)) => Timestamp(time.0.saturating_add(new.0).saturating_sub(old.0)),
             None => time,
         };
+        // An end date in the past would leave the replacement unable to encrypt.
+        let is_future = |time: &Timestamp| *time > self.now;
+        // The date of a revocation is no part of the key's schedule. A compromise does not set that date.
+        let deactivation = old.deactivation_date.filter(|time| {
+            old.revocation.is_none() || (old.state == KmipState::Compromised && is_future(time))
+        });
         let dates = [
             (ACTIVATION_DATE, activation),
-            // The date of a revocation is no part of the key's schedule.
-            (
-                DEACTIVATION_DATE,
-                old.deactivation_date
-                    .filter(|_| old.revocation.is_none())
-                    .map(moved),
-            ),
+            (DEACTIVATION_DATE, deactivation.map(moved).filter(is_future)),
             (
                 PROCESS_START_DATE,
                 attributes::stored_date(old, PROCESS_START_DATE).map(moved),
             ),
             (
                 PROTECT_STOP_DATE,
-                attributes::stored_date(old, PROTECT_STOP_DATE).map(moved),
+                attributes::stored_date(old, PROTECT_STOP_DATE)
+                    .map(moved)
+                    .filter(is_future),
             ),
         ];
         let is_copied = |name: &&str| match *name {
@@ -114,6 +116,16 @@ impl Scope<'_> {
         (object.labels().filter(KmipLabel::is_unique))
             .flat_map(|label| self.with_label(label))
             .find_map(|(key, other)| (other.replaces == Some(old.name)).then_some(key.name))
+    }
+
+    /// Fails if a client has revoked or destroyed a replacement before its Re-key has finished.
+    pub fn check_replacement(&self, id: KeyId) -> Result<(), Failure> {
+        let problem = match self.find(id) {
+            Some((_, object)) if object.is_destroyed() => "is destroyed; try again",
+            Some((_, object)) if object.revocation.is_some() => "is revoked; re-key or destroy it",
+            _ => return Ok(()),
+        };
+        Err(Reason::IllegalOperation.because(format!("this key's replacement {id} {problem}")))
     }
 
     /// Returns the Re-key that has created the request's key, and that key's id, if its predecessor still has its names.

@@ -28,14 +28,18 @@ impl Service {
         new: &NewObject,
         authorize: impl Fn(&Authorizer<'_, A>) -> Result<(Authorized, Vec<RegionName>), OperationError>,
     ) -> Result<KeyName, OperationError> {
-        let (allowed, regions) = self.read(call, &authorize).await?;
+        // A Re-key may have freed a name since the call began.
+        let (allowed, regions) = self.read_latest(call, &authorize).await?;
         self.reserve_kmip_change(
             allowed.state(),
             name,
             &self.placed(allowed.state(), new, &regions)?,
         )
         .await?;
+        // A taken label is not reserved. The error waits until `commit` has ruled out a repeated request.
+        let label_check = allowed.state().check_kmip_labels(&name, &new.object);
         let changed = self.commit(call, &(), authorize, |(allowed, latest)| {
+            label_check.clone()?;
             if *latest != regions {
                 return Err(OperationError::Unavailable(
                     "the object's regions have just changed; try again".into(),
@@ -49,7 +53,7 @@ impl Service {
         self.await_kmip_release(call, name).await.and(Ok(name))
     }
 
-    /// Makes the reservations for a change, unless apply will reject it anyway or find that it is a repetition.
+    /// Makes the reservations for a change, unless a label is taken in `state`. The caller must reject that change.
     pub async fn reserve_kmip_change(
         &self,
         state: &State,

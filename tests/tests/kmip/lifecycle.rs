@@ -146,6 +146,22 @@ async fn rekey_moves_the_name_and_the_schedule_to_a_new_key() -> anyhow::Result<
         "{moved:?}"
     );
     refused(client, on(&old, ReKey, []), Reason::IllegalOperation, &new).await?;
+
+    // A replacement inherits only future end dates, even from a compromised key.
+    let ends = ["Deactivation Date", "Protect Stop Date"];
+    for (end, is_future) in [(900, false), (9_000_000_000, true)] {
+        let id = client
+            .add(create(256, &ends.map(|date| attribute(date, DateTime(end)))))
+            .await?;
+        if is_future {
+            client.call(on(&id, Revoke, [revocation_reason(2)])).await?;
+        }
+        let next = client.add(on(&id, ReKey, [])).await?;
+        assert_eq!(
+            values(client, &next, &ends).await?.len(),
+            if is_future { 2 } else { 0 }
+        );
+    }
     cluster.passed();
     Ok(())
 }
@@ -210,6 +226,14 @@ async fn repeated_register_and_rekey_return_their_first_objects() -> anyhow::Res
     wait_until_covered(&cluster, REGION).await?;
     let current = client.locate(&[name("rotated")]).await?.remove(0);
     assert_ne!(current, all[2]);
+    client.call(on(&current, Revoke, [revocation_reason(2)])).await?;
+    refused(
+        client,
+        on(&all[2], ReKey, []),
+        Reason::IllegalOperation,
+        "is revoked",
+    )
+    .await?;
     let newest = client.add(on(&current, ReKey, [])).await?;
     assert_eq!(client.locate(&[name("rotated")]).await?, [newest]);
     cluster.passed();

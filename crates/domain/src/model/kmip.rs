@@ -160,7 +160,7 @@ impl KmipObject {
     /// Whether this object is `before` after Revoke or Destroy. Such a change waits for no other region, and a
     /// full disk accepts it.
     pub fn revokes(&self, before: &Self) -> bool {
-        self.is_destroyed() || self.revocation != before.revocation
+        self.is_destroyed() || (self.revocation.is_some() && self.revocation != before.revocation)
     }
 
     /// The object's names.

@@ -1,4 +1,5 @@
-//! What a region knows about the KMIP objects of a region that may be down. See docs/internals/replication.md.
+//! The KMIP coverage and reservations that a region stores for use while a peer is down.
+//! See docs/internals/replication.md.
 
 use super::key::KeyName;
 use crate::vocabulary::{AccountId, Incarnation, KmipScope, RegionName, Timestamp};

@@ -1,5 +1,5 @@
-//! Tells other regions about a KMIP change before it is committed, so that they neither assign the same name nor assume
-//! that they hold every object of the scope.
+//! Reserves a KMIP change in other regions before it is committed, so that they neither assign the same name
+//! nor assume that they hold every object of the scope.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -47,7 +47,7 @@ impl Handle {
             && (state.kmip_region(peer).is_some() || self.feature_level(peer) >= Some(KMIP_QUORUM_LEVEL))
     }
 
-    /// Whether this region or a peer is known to be below that level. A peer that has not been heard from is only silent.
+    /// Whether this region or a peer is below [`KMIP_QUORUM_LEVEL`]. A peer with an unknown level does not count.
     pub(super) fn lacks_kmip_quorum_level(&self, state: &State, peer: &RegionName) -> bool {
         !self.has_kmip_quorum_level(state, peer)
             && (!state.has_level(KMIP_QUORUM_LEVEL) || self.feature_level(peer).is_some())

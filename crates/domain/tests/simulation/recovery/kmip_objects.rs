@@ -6,7 +6,8 @@ use crate::simulation::seeds;
 use kms_domain::model::backup::{RecordBackupProgress, RequireBackup};
 use kms_domain::model::key::KeyName;
 use kms_domain::model::kmip::{
-    ChangeKmipObject, CreateKmipObject, KmipAttribute, KmipContent, KmipObject, ReplicateKmipObject,
+    ChangeKmipObject, CreateKmipObject, KmipAttribute, KmipContent, KmipObject, KmipRevocation,
+    ReplicateKmipObject,
 };
 use kms_domain::vocabulary::time::DAY_MS;
 use kms_domain::vocabulary::{Incarnation, KeyId, KmipObjectType, KmipState, Timestamp};
@@ -264,4 +265,18 @@ fn object_without_replicas_waits_for_a_required_backup() {
         .propose_now(0, Command::RecordBackupProgress(progress))
         .unwrap();
     assert!(serves(&world, 0, name));
+}
+
+#[test]
+fn reactivation_is_not_a_revocation() {
+    let before = creation(&mut council(1, 3, NetworkQuality::RELIABLE), 0, "master").object;
+    let revoked = KmipObject {
+        revocation: Some(KmipRevocation {
+            code: 1,
+            message: None,
+            occurrence_date: None,
+        }),
+        ..before.clone()
+    };
+    assert!(revoked.revokes(&before) && !before.revokes(&revoked));
 }
