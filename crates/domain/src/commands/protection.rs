@@ -6,11 +6,11 @@ use crate::limits::KEYS_PER_SETTLEMENT_MAX;
 use crate::model::key::Key;
 use crate::model::protection::{ProtectKeys, ProtectedAccount};
 use crate::multi_region::keys::protection::{
-    can_hold, convert, convert_as_restored, may_have_copies, missing_copies,
+    can_hold, convert, convert_as_restored, is_unwanted, may_have_copies, missing_copies,
 };
+use crate::multi_region::keys::replica_set::abandon_replica;
 use crate::multi_region::keys::replica_set::incarnation_at;
 use crate::multi_region::keys::shared_change::shared_change;
-use crate::recovery::abandonment::abandon_replica;
 use crate::rules::region::current_region;
 use crate::vocabulary::RegionName;
 use crate::{Changes, Command, KmsError, Reply, Row, State};
@@ -108,12 +108,9 @@ impl State {
 }
 
 fn unwanted_copy<'a>(state: &State, key: &'a Key) -> Option<&'a RegionName> {
-    let partners = state
-        .partners_of(key.name.account)
-        .filter(|_| !state.is_partner_copy(key))?;
     key.multi_region
         .as_ref()?
         .replicas
         .keys()
-        .find(|region| !partners.contains(region))
+        .find(|region| is_unwanted(state, key, region))
 }

@@ -5,50 +5,23 @@
 //! lets the key's owner object. The same notice informs council members that a key was deleted everywhere.
 
 use crate::feature_level::FORGOTTEN_ACTIONS_LEVEL;
-use crate::limits::{PENDING_WINDOW_DAYS_DEFAULT, REPLICAS_PER_KEY_MAX};
+use crate::limits::PENDING_WINDOW_DAYS_DEFAULT;
 use crate::model::key::{Deletion, Key, KeyName};
 use crate::model::multi_region::{AcceptOutcome, Receipt, RecordStamp, Role, ShipmentBody, Tombstone};
 use crate::model::protocol_text::{RetryReason, StoredReason};
 use crate::model::recovery::Abandonment;
-use crate::model::rows::{Region, Row, RowKey};
+use crate::model::rows::{Row, RowKey};
 use crate::multi_region::keys::epoch_chain::links;
 use crate::multi_region::keys::incoming::refused;
-use crate::multi_region::keys::replica_set::{leave_primary_role, remove_replica, unacknowledged_replicas};
+use crate::multi_region::keys::replica_set::{leave_primary_role, unacknowledged_replicas};
 use crate::multi_region::keys::shared_change::shared_change;
 use crate::multi_region::keys::tombstones::put_tombstone;
-use crate::multi_region::outbox::{mark_dirty, push_back};
+use crate::multi_region::outbox::push_back;
 use crate::named_rules::named_rules;
 use crate::rules::keys::count_authz_change;
 use crate::vocabulary::{Epoch, Incarnation, RegionName, Timestamp};
 use crate::{Changes, State};
 use std::sync::Arc;
-
-/// Removes the replica in region `gone` from the primary `held`, and queues a notice for that region.
-pub(crate) fn abandon_replica(
-    state: &State,
-    changes: &mut Changes,
-    region: &Region,
-    held: &Key,
-    gone: &RegionName,
-    time: Timestamp,
-) {
-    let mut key = held.clone();
-    let Some(copy) = &mut key.multi_region else {
-        return;
-    };
-    let Some(replica) = copy.replicas.get(gone) else {
-        return;
-    };
-    // Keep an earlier notice that is still unacknowledged. It blocks the record of any later replica in that
-    // region, so the later replica was never created.
-    copy.abandoned.entry(gone.clone()).or_insert(replica.incarnation);
-    // Let operators re-create the replica later.
-    if copy.lost_copies.len() < REPLICAS_PER_KEY_MAX {
-        copy.lost_copies.insert(gone.clone());
-    }
-    remove_replica(state, changes, region, &key, gone, time);
-    mark_dirty(state, changes, gone, key.name.into());
-}
 
 /// Builds the pending notice for `peer`, from the primary or from its tombstone. `None` if there is none.
 pub(crate) fn abandonment_for<S>(state: &State, peer: &RegionName, key: &KeyName) -> Option<ShipmentBody<S>> {

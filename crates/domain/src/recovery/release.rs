@@ -29,7 +29,10 @@ pub(crate) fn accept_release(
     else {
         return refused(format!("{from} is not known here as the key's owner and primary"));
     };
-    if [copy.incarnation, Incarnation::ALL, Incarnation::UNKNOWN].contains(&notice.incarnation) {
+    // After a restore, the owner may know this copy under another incarnation.
+    if notice.stamp > copy.stamp()
+        || [copy.incarnation, Incarnation::ALL, Incarnation::UNKNOWN].contains(&notice.incarnation)
+    {
         if notice.stamp < copy.stamp() {
             return AcceptOutcome::Stale { stamp: copy.stamp() };
         }

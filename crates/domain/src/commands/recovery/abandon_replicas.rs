@@ -6,7 +6,7 @@ use crate::limits::KEYS_PER_SETTLEMENT_MAX;
 use crate::model::command::AbandonReplicas;
 use crate::model::key::Key;
 use crate::model::multi_region::Role;
-use crate::recovery::abandonment::abandon_replica;
+use crate::multi_region::keys::replica_set::abandon_replica;
 use crate::rules::region::current_region;
 use crate::vocabulary::RegionName;
 use crate::{Changes, KmsError, Proposal, Reply, State};

@@ -116,7 +116,7 @@ fn destroy(state: &State, changes: &mut Changes, key: &Key, log_time: Timestamp)
         // this region is later restored from a backup.
         if let Some(copy) = key.multi_region.as_deref().filter(|_| key.owner().is_some()) {
             // The partners of a protected key keep their copies until this notice arrives.
-            let partners = copy.record_recipients().filter(|_| !key.was_destroyed());
+            let partners = copy.record_recipients().filter(|_| state.has_role(key));
             tombstone.abandoned = partners
                 .map(|region| (region.clone(), Incarnation::ALL))
                 .collect();

@@ -132,3 +132,12 @@ pub(crate) fn missing_copies(state: &State, key: &Key) -> Vec<RegionName> {
         .cloned()
         .collect()
 }
+
+/// Whether this region owns the key, and no longer wants a copy in `region`.
+pub(crate) fn is_unwanted(state: &State, key: &Key, region: &RegionName) -> bool {
+    key.owner().is_some()
+        && !state.is_partner_copy(key)
+        && state
+            .partners_of(key.name.account)
+            .is_some_and(|partners| !partners.contains(region))
+}

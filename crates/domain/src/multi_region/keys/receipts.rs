@@ -4,7 +4,8 @@
 //! it acknowledges is still current.
 
 use super::materials::{holds_all, record_materials_held};
-use super::replica_set::{remove_replica, resume_as_primary};
+use super::protection::is_unwanted;
+use super::replica_set::{abandon_replica, remove_replica, resume_as_primary};
 use super::rotation::complete_rotation_if_held;
 use super::shared_change::shared_change;
 use crate::fault_injection::{Fault, is_injected};
@@ -85,6 +86,10 @@ pub(crate) fn apply_record_receipt(
     let rule = classify_receipt(key, receipt, is_current);
     rule.mark_reached();
     match rule {
+        // A restored partner may have another incarnation, which no new copy will replace.
+        ReceiptRule::ReplicaGone if is_unwanted(state, key, &receipt.from) => {
+            abandon_replica(state, changes, region, key, &receipt.from, proposal.time)
+        }
         ReceiptRule::ReplicaGone => remove_replica(state, changes, region, key, &receipt.from, proposal.time),
         ReceiptRule::HandoverDeclined => take_back_handover(state, region, receipt, key, changes),
         ReceiptRule::Refused => {

@@ -8,6 +8,7 @@ use crate::limits::REPLICAS_PER_KEY_MAX;
 use crate::model::key::Key;
 use crate::model::multi_region::{MultiRegion, Replica, ReplicaCreation, ReplicaPhase, Role};
 use crate::model::rows::{Region, RowKey};
+use crate::multi_region::outbox::mark_dirty;
 use crate::rules::keys::{count_authz_change, start_waiting_period};
 use crate::state::LossStatus;
 use crate::vocabulary::{Epoch, Incarnation, RegionMap, RegionName, Timestamp, first_counter};
@@ -155,4 +156,31 @@ pub(crate) fn first_primary(state: &State, region: &Region, incarnation: Incarna
 /// has this log index in the incarnation of the primary's region.
 pub(crate) fn incarnation_at(copy: &MultiRegion, log_index: u64) -> Incarnation {
     Incarnation((u128::from_be_bytes(copy.epoch.incarnation.0) ^ u128::from(log_index)).to_be_bytes())
+}
+
+/// Removes the replica in region `gone` from the primary `held`, and queues a notice for that region.
+pub(crate) fn abandon_replica(
+    state: &State,
+    changes: &mut Changes,
+    region: &Region,
+    held: &Key,
+    gone: &RegionName,
+    time: Timestamp,
+) {
+    let mut key = held.clone();
+    let Some(copy) = &mut key.multi_region else {
+        return;
+    };
+    let Some(replica) = copy.replicas.get(gone) else {
+        return;
+    };
+    // Keep an earlier notice that is still unacknowledged. It blocks the record of any later replica in that
+    // region, so the later replica was never created.
+    copy.abandoned.entry(gone.clone()).or_insert(replica.incarnation);
+    // Let operators re-create the replica later.
+    if copy.lost_copies.len() < REPLICAS_PER_KEY_MAX {
+        copy.lost_copies.insert(gone.clone());
+    }
+    remove_replica(state, changes, region, &key, gone, time);
+    mark_dirty(state, changes, gone, key.name.into());
 }

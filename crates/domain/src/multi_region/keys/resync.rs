@@ -1,7 +1,7 @@
 //! Queues keys again for a peer that was paired again or restored.
 
 use super::reports::report_imports;
-use crate::feature_level::READMISSION_LEVEL;
+use crate::feature_level::{PROTECTION_LEVEL, READMISSION_LEVEL};
 use crate::model::key::Key;
 use crate::model::multi_region::Role;
 use crate::model::rows::Row;
@@ -31,7 +31,13 @@ pub(crate) fn queue_key_for_peer(state: &State, changes: &mut Changes, key: &Key
     let Some(copy) = &key.multi_region else {
         return;
     };
+    let has_yielded = copy
+        .failover
+        .as_ref()
+        .is_some_and(|claim| claim.yielded_by.contains_key(peer));
     match copy.role {
+        // An orphan has nothing more for that peer until it takes the role.
+        Role::Primary if has_yielded && state.is_orphan(copy) && state.has_level(PROTECTION_LEVEL) => {}
         Role::Primary if copy.record_recipients().any(|region| region == peer) => {
             mark_dirty(state, changes, peer, key.name.into())
         }

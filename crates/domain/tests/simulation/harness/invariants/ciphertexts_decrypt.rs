@@ -42,7 +42,12 @@ impl CiphertextsDecrypt {
                     .iter()
                     .filter_map(|other| copy_in(other, key))
                     .any(|copy| {
-                        copy.abandoned.contains_key(&region.name) || copy.lost_copies.contains(&region.name)
+                        copy.abandoned.contains_key(&region.name)
+                            || copy.lost_copies.contains(&region.name)
+                            || (copy.epoch.region != region.name
+                                && copy.replicas.get(&region.name).map(|listed| listed.incarnation)
+                                    != copy_in(region, key).map(|own| own.incarnation)
+                                && copy_in(region, key).is_some_and(|own| own.stamp() < copy.stamp()))
                     })
         };
         let counts = |r: &&SimRegion| !r.restored && !is_released(r) && !was_lost(r) && !r.is_abandoned(key);
