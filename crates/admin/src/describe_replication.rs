@@ -92,13 +92,21 @@ fn describe(
         .map(|peer| with_failure(replication, name, peer_key(state, name, &found, peer, now)))
         .collect();
     let linked = key.link_in_force().into_iter().flat_map(|link| &link.aliases);
-    let taken = linked.filter(|alias| !state.aliases_of_key(name).any(|own| own == *alias));
+    let taken = linked.filter(|alias| !state.visible_aliases(key).any(|own| own == *alias));
     let lost_home = copy.lost_home.as_ref();
     let taken_over_from = lost_home.filter(|region| came_from(state, key, region));
     Some(v1::KeyReplication {
         taken_over_from: taken_over_from.map(ToString::to_string),
         key_id: name.key_id.to_string(),
-        arn: state.key_arn(name).map(|arn| arn.to_string()).unwrap_or_default(),
+        arn: state
+            .key_arn(name)
+            .map(|mut arn| {
+                if let Some(owner) = key.owner() {
+                    arn.region = owner.clone();
+                }
+                arn.to_string()
+            })
+            .unwrap_or_default(),
         role: role(found.role).to_owned(),
         key_state: key.state().as_str().to_owned(),
         epoch: Some(epoch(&found.stamp.epoch)),

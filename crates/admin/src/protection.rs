@@ -5,6 +5,7 @@ use crate::identities::parse_field;
 use kms_domain::feature_level::PROTECTION_LEVEL;
 use kms_domain::model::protection::ProtectedAccount;
 use kms_domain::state::Gap;
+use kms_domain::vocabulary::RegionName;
 use kms_domain::{Command, KmsError, State};
 use kms_platform::config::Config;
 use kms_platform::errors::OperationError;
@@ -20,13 +21,17 @@ impl AdminCall {
         let state = &self.view_after_first_heartbeats().await?.state;
         if state.account(account).is_none() && state.key_count_of(account) == 0 {
             return Err(KmsError::NotFound(format!(
-                "account {account} is not known in {}",
+                "account {account} is not known in {}; create it with `kmsctl accounts create`, and repeat the command",
                 self.config.region
             ))
             .into());
         }
         if !request.off {
             self.check_can_protect(state)?;
+        } else if let Some(reason) = pending_failback(&self.config, state) {
+            return Err(
+                KmsError::UnsupportedOperation(format!("cannot turn protection off: {reason}")).into(),
+            );
         }
         let partners: BTreeSet<_> = self
             .config
@@ -47,10 +52,9 @@ impl AdminCall {
 
     fn check_can_protect(&self, state: &State) -> Result<(), KmsError> {
         let partners = self.replication.stand_in_partners(state);
-        let mut members = state
-            .peers()
-            .map(|peer| &peer.name)
-            .filter(|peer| state.is_member(peer));
+        let mut members = state.peers().map(|peer| &peer.name).filter(|peer| {
+            state.is_member(peer) || self.config.stand_in_partners().any(|partner| partner == *peer)
+        });
         let older = members.find(|member| self.replication.feature_level(member) < Some(PROTECTION_LEVEL));
         let reason = if partners.is_empty() {
             format!("{} has no [stand_in] section", self.config.region)
@@ -75,6 +79,15 @@ impl AdminCall {
     }
 }
 
+fn pending_failback(config: &Config, state: &State) -> Option<String> {
+    let (own, primary) = state
+        .protected_key_regions()
+        .find(|(owner, primary)| **owner == config.region && primary != owner)?;
+    Some(format!(
+        "{primary} has taken over its protected keys, which cannot be deleted or get aliases until you run `kmsctl -c {primary} disaster give-back {own}`"
+    ))
+}
+
 /// Returns why a protected account or a witness is not as the node's configuration says.
 pub fn protection_problem(config: &Config, state: &State) -> Option<String> {
     let region = state.region().filter(|region| !region.fenced)?;
@@ -85,6 +98,14 @@ pub fn protection_problem(config: &Config, state: &State) -> Option<String> {
         ));
     }
     let partners: BTreeSet<_> = config.stand_in_partners().cloned().collect();
+    let is_served = |owner: &RegionName| {
+        *owner == region.name || (partners.contains(owner) && state.peer(owner).is_some())
+    };
+    if let Some((owner, _)) = state.protected_key_regions().find(|(owner, _)| !is_served(owner)) {
+        return Some(format!(
+            "it has protected keys of {owner}, which nobody can use here until a region of that name is paired and in [stand_in]"
+        ));
+    }
     if let Some(row) = state
         .protected_accounts()
         .find(|row| !row.partners.is_empty() && row.partners != partners)
@@ -94,7 +115,9 @@ pub fn protection_problem(config: &Config, state: &State) -> Option<String> {
             row.account
         ));
     }
-    let keys = state.gaps(&Vec::from_iter(partners)).remove(&Gap::Conversion)?;
+    let Some(keys) = state.gaps(&Vec::from_iter(partners)).remove(&Gap::Conversion) else {
+        return pending_failback(config, state);
+    };
     Some(format!(
         "{keys} of its protected accounts' keys are not copied yet"
     ))

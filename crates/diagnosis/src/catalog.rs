@@ -73,7 +73,7 @@ catalog! {
         "kms_stand_in_incomplete", "KmsStandInIncomplete", "guides/one-endpoint";
     /// A protected account or a witness is not as configured.
     ProtectionIncomplete = "protection_incomplete",
-        "kms_protection_incomplete", "KmsProtectionIncomplete", "guides/one-endpoint";
+        "kms_protection_incomplete", "KmsProtectionIncomplete", "guides/protected-accounts";
     /// The region serves requests that are signed for another region.
     StandingIn = "standing_in", "kms_standing_in", "KmsStandingIn", "guides/one-endpoint";
     /// A node cannot write its audit trail.

@@ -138,6 +138,7 @@ impl LegacyResponses {
             lost: losses.any(|loss| loss.region == *name && !loss.returned),
             split_brain: self.losses.iter().any(|losses| losses.unsettled.contains(name)),
             lag_ms,
+            witness: false,
             primary_keys: None,
             home_accounts: None,
             region: identity.name,

@@ -191,6 +191,12 @@ impl<'a> Topology<'a> {
         links.iter().any(|link| link.from.has_quorum() && link.peer.lost)
     }
 
+    /// Whether `region` only votes, so that it accepts no recovery command.
+    pub(crate) fn is_witness(&self, region: &Region<'_>) -> bool {
+        region.node_health().any(|(_, health)| health.witness)
+            || self.links_to(region).iter().any(|link| link.peer.witness)
+    }
+
     pub(crate) fn is_preferred(&self, region: &Region<'_>) -> bool {
         let preferred = self.observations.preferred_context.as_deref();
         preferred.is_some_and(|name| region.has_context(name))

@@ -8,7 +8,8 @@ use kms_harness::cluster::ACCOUNT;
 use kms_harness::failover::{LOST, SUCCESSOR, disaster, pair_as_stand_ins};
 use kms_harness::kmip;
 use kms_harness::names::NodeName;
-use kms_harness::test_cluster::TestCluster;
+use kms_harness::restore::{plan_first, restore_on};
+use kms_harness::test_cluster::{TestCluster, append_config};
 use kms_harness::wait::until;
 use kms_kmip::requests::{name, register_key};
 use serde_json::{Value, json};
@@ -42,9 +43,10 @@ impl Sites {
             format!("witness = true\n{}", fs::read_to_string(&config)?),
         )?;
         cluster.bring_up().await?;
-        let caller = signer(cluster.create_administrator(ACCOUNT).await?);
+        let caller = signer(cluster.create_administrator_at_home(ACCOUNT).await?);
         let sites = Self { cluster, caller };
         sites.prints(&format!("-c {LOST} council form"), "").await?;
+        sites.expect(PARTNER, "ListKeys", json!({}), r#""Keys""#).await?;
         Ok(sites)
     }
 
@@ -112,6 +114,24 @@ impl Sites {
         )
         .await?;
         Ok(arn.to_owned())
+    }
+
+    fn replace_owners_node(&mut self) -> anyhow::Result<NodeName> {
+        let node = plan_first(&mut self.cluster, LOST)?;
+        append_config(
+            &self.cluster,
+            &node,
+            &format!("[stand_in]\nregions = [{SUCCESSOR:?}]"),
+        )?;
+        Ok(node)
+    }
+
+    async fn pair_with_owner(&self) -> anyhow::Result<()> {
+        for peer in [SUCCESSOR, WITNESS] {
+            self.prints(&format!("-c {peer} region pair --with {LOST} --mutual --yes"), "")
+                .await?;
+        }
+        Ok(())
     }
 
     fn kill(&self, region: &str) -> anyhow::Result<()> {
@@ -207,6 +227,12 @@ async fn ordinary_key_is_copied_hidden_counted_and_released() -> anyhow::Result<
         .expect(STAND_IN, "Decrypt", ciphertext.clone(), "DependencyTimeout")
         .await?;
     sites.call(OWNER, "Decrypt", ciphertext).await?;
+    sites
+        .prints(
+            &format!("-c {SUCCESSOR} audit search --event EraseProtectedCopy"),
+            "EraseProtectedCopy",
+        )
+        .await?;
     sites.cluster.passed();
     Ok(())
 }
@@ -251,6 +277,9 @@ async fn changes_need_no_partner_and_a_failback_keeps_their_disables() -> anyhow
         )
         .await?;
     sites.call(STAND_IN, "RotateKeyOnDemand", on(&kept)).await?;
+    sites
+        .expect(STAND_IN, "ListAliases", on(&kept), "alias/kept")
+        .await?;
     let ciphertext = sites.call(STAND_IN, "Encrypt", encrypt("alias/kept")).await?["CiphertextBlob"].take();
 
     sites.cluster.bring_up_region(LOST).await?;
@@ -276,6 +305,7 @@ async fn changes_need_no_partner_and_a_failback_keeps_their_disables() -> anyhow
             "give-back",
         )
         .await?;
+    reported(&sites.cluster, "protection_incomplete", "give-back").await?;
     sites
         .prints(&format!("-c {SUCCESSOR} disaster give-back {LOST} --yes"), "")
         .await?;
@@ -336,6 +366,9 @@ async fn witness_holds_no_secret_and_no_call_needs_it() -> anyhow::Result<()> {
     }
     sites.kill(WITNESS)?;
     use_everything("after").await?;
+    sites
+        .prints("status", "It is a witness, so no call fails")
+        .await?;
 
     // A restore reads a disk with its root key, and lists what it finds.
     sites.kill(SUCCESSOR)?;
@@ -414,6 +447,113 @@ async fn alias_of_an_unlinked_replica_works_while_both_regions_agree() -> anyhow
     }
     sites.kill(LOST)?;
     sites.call(STAND_IN, "Encrypt", encrypt("alias/app")).await?;
+    sites.cluster.passed();
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn restored_owner_gets_back_what_its_backup_lacks() -> anyhow::Result<()> {
+    let mut sites = Sites::start("protected_restore").await?;
+    let rotated = sites.create_key(OWNER, "alias/rotated", json!({})).await?;
+    let revoked = sites.create_key(OWNER, "alias/revoked", json!({})).await?;
+    let backup = sites
+        .cluster
+        .folder()
+        .join("unprotected.backup")
+        .display()
+        .to_string();
+    sites
+        .cluster
+        .kmsctl(&["-c", LOST, "backup", "create", "--out", &backup])?;
+
+    sites.protect(LOST).await?;
+    sites.protect(SUCCESSOR).await?;
+    let late = sites.create_key(OWNER, "alias/late", json!({})).await?;
+    sites.call(OWNER, "DisableKey", on(&revoked)).await?;
+    sites.call(OWNER, "RotateKeyOnDemand", on(&rotated)).await?;
+    sites
+        .expect(OWNER, "ListKeyRotations", on(&rotated), "ON_DEMAND")
+        .await?;
+    let mut ciphertexts = Vec::new();
+    for alias in ["alias/rotated", "alias/late"] {
+        let blob = sites.call(OWNER, "Encrypt", encrypt(alias)).await?["CiphertextBlob"].take();
+        ciphertexts.push(json!({"KeyId": alias, "CiphertextBlob": blob}));
+    }
+    let protected = r#""OutageProtection":"protected""#;
+    for key in [&rotated, &revoked, &late] {
+        sites.expect(OWNER, "DescribeKey", on(key), protected).await?;
+    }
+
+    sites.kill(LOST)?;
+    let first = sites.replace_owners_node()?;
+    restore_on(&sites.cluster, LOST, &first, ["--from", &backup]).await?;
+    let advice = reported(&sites.cluster, "fenced", LOST).await?.to_string();
+    assert!(
+        advice.contains(&format!("-c {SUCCESSOR} disaster readmit")),
+        "{advice}"
+    );
+    sites.pair_with_owner().await?;
+    sites
+        .prints(
+            &format!("-c {SUCCESSOR} disaster readmit {LOST} --reason test --yes"),
+            "",
+        )
+        .await?;
+    // Everything must be back by the time that the fence ends.
+    sites
+        .expect(OWNER, "Encrypt", encrypt(&rotated), "CiphertextBlob")
+        .await?;
+    assert_eq!(
+        sites.send(OWNER, "Encrypt", &encrypt(&revoked)).await?["__type"],
+        "DisabledException"
+    );
+    for request in ciphertexts {
+        sites.call(OWNER, "Decrypt", request).await?;
+    }
+    sites
+        .prints(&format!("-c {SUCCESSOR} disaster give-back {LOST} --yes"), "")
+        .await?;
+    reported(&sites.cluster, "protection_incomplete", "only its partners").await?;
+    sites.cluster.passed();
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn keys_of_an_abandoned_owner_are_reported_until_it_is_recreated() -> anyhow::Result<()> {
+    let mut sites = Sites::start("protected_recreate").await?;
+    sites.protect(LOST).await?;
+    sites.protect(SUCCESSOR).await?;
+    let key = sites.create_key(OWNER, "alias/app", json!({})).await?;
+    let blob = sites.call(OWNER, "Encrypt", encrypt(&key)).await?["CiphertextBlob"].take();
+    let ciphertext = json!({"KeyId": "alias/app", "CiphertextBlob": blob});
+    sites
+        .expect(STAND_IN, "Decrypt", ciphertext.clone(), "Plaintext")
+        .await?;
+
+    sites.kill(LOST)?;
+    for line in [
+        format!("-c {SUCCESSOR} disaster promote --lost {LOST} --reason test --yes"),
+        format!("-c {SUCCESSOR} council dismiss {LOST} --reason test --yes"),
+        format!("-c {SUCCESSOR} region unpair {LOST} --yes"),
+        format!("-c {WITNESS} region unpair {LOST} --yes"),
+    ] {
+        sites.prints(&line, "").await?;
+    }
+    reported(&sites.cluster, "protection_incomplete", "nobody can use").await?;
+
+    sites.replace_owners_node()?;
+    sites.cluster.bring_up_region(LOST).await?;
+    sites.pair_with_owner().await?;
+    sites
+        .prints(&format!("-c {SUCCESSOR} council admit {LOST}"), "")
+        .await?;
+    sites.expect(OWNER, "Decrypt", ciphertext, "Plaintext").await?;
+    sites
+        .prints(&format!("-c {SUCCESSOR} disaster give-back {LOST} --yes"), "")
+        .await?;
+    sites
+        .expect(OWNER, "ScheduleKeyDeletion", on(&key), "PendingDeletion")
+        .await?;
     sites.cluster.passed();
     Ok(())
 }

@@ -48,6 +48,7 @@ impl AdminCall {
                     )
                 })
                 .collect(),
+            witness: state.is_witness(&self.config.region),
             protection_problem: crate::protection_problem(&self.config, state),
             clocks_disputed: self.clock.is_disputed(),
             commits_stalled_ms: stalls.commits.map(milliseconds),
@@ -106,6 +107,7 @@ impl AdminCall {
             clock_offset_ms: heartbeat.and_then(|heartbeat| Some(heartbeat.response?.clock_offset_ms)),
             council_member: state.is_member(&peer.name),
             lost: state.is_lost(&peer.name),
+            witness: peer.is_witness,
             split_brain: heartbeat.is_some_and(|heartbeat| is_split_brain(state, &peer.name, heartbeat)),
             lag_ms: self
                 .replication

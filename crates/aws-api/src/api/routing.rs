@@ -118,8 +118,8 @@ impl Router<'_> {
         }
         let unserved = || {
             let text = format!(
-                "{} is standing in for {region} and cannot serve this request: it manages only linked keys, for callers \
-                 that their policies allow",
+                "{} is standing in for {region} and cannot serve this request: it manages only existing protected and linked keys, \
+                 for callers that their policies allow",
                 self.api.service.region
             );
             with_alternatives(OperationError::Timeout(text), operation.is_change()).into()

@@ -114,7 +114,9 @@ fn failed_over(topology: &Topology<'_>, region: &Region<'_>) -> Problem {
             "It still serves requests, but no peer reaches it, so revocations do not apply there. Repair \
                  the network or stop its nodes."
         }
-        false => "Its callers must use another region. Keys without a replica are unavailable there.",
+        false => {
+            "Its callers need a stand-in or another region, which serves only protected and replicated keys."
+        }
     };
     Problem::warning(
         ProblemKind::FailedOver,
@@ -235,6 +237,11 @@ fn region_unreachable(topology: &Topology<'_>, region: &Region<'_>, links: &[Lin
             first_failure(region)
         ),
     };
+    if topology.is_witness(region) {
+        return Problem::warning(ProblemKind::RegionUnreachable, region, summary)
+            .effect("It is a witness, so no call fails. Without its vote, a failover may need break-glass.")
+            .advice("Start its nodes, or replace it.");
+    }
     let problem = Problem::failing(ProblemKind::RegionUnreachable, region, summary);
     if silence_ms.is_none() {
         return problem
@@ -261,9 +268,9 @@ fn suggest_failover(
     links: &[Link<'_, '_>],
     problem: Problem,
 ) -> Problem {
-    let candidates = links
-        .iter()
-        .filter(|link| link.from.is_serving() && !topology.is_failed_over(link.from));
+    let candidates = links.iter().filter(|link| {
+        link.from.is_serving() && !topology.is_failed_over(link.from) && !topology.is_witness(link.from)
+    });
     // Among equals, `max_by_key` returns the last one.
     let successor = candidates.rev().max_by_key(|link| {
         let has_space = link.from.node_health().all(|(_, health)| !health.disk_full);
@@ -349,7 +356,11 @@ fn suggest_failover(
 /// only the keys of which it has a replica, so the largest count is a lower bound.
 fn dependents(links: &[Link<'_, '_>]) -> String {
     let key_counts = || links.iter().filter_map(|link| link.peer.primary_keys);
-    let accounts = links.iter().filter_map(|link| link.peer.home_accounts).max();
+    let accounts = links
+        .iter()
+        .filter(|link| !link.peer.witness)
+        .filter_map(|link| link.peer.home_accounts)
+        .max();
     let (Some(keys), Some(accounts)) = (key_counts().max(), accounts) else {
         return String::new();
     };
@@ -368,11 +379,11 @@ fn dependents(links: &[Link<'_, '_>]) -> String {
 /// The sentence that names the regions to which the callers of `region` can turn.
 fn still_working(topology: &Topology<'_>, region: &Region<'_>) -> String {
     let mut serving = topology.others(region);
-    serving.retain(|other| other.is_serving());
+    serving.retain(|other| other.is_serving() && !topology.is_witness(other));
     match serving.is_empty() {
         true => String::new(),
         false => format!(
-            " Its keys still work in {} if they have a replica there.",
+            " Its keys still work in {} if they have a copy there.",
             names(&serving)
         ),
     }

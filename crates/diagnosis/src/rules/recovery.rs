@@ -179,11 +179,21 @@ fn suggest_readmission(topology: &Topology<'_>, region: &Region<'_>, problem: Pr
         .collect();
     let voters: Vec<_> = links
         .iter()
-        .filter(|link| link.peer.council_member && !link.from.is_fenced())
+        .filter(|link| link.peer.council_member && !link.from.is_fenced() && !topology.is_witness(link.from))
         .collect();
     let Some(voter) = voters.iter().min_by_key(|link| !topology.is_preferred(link.from)) else {
-        if links.iter().any(|link| link.peer.council_member) {
-            commands.push(topology.command(region, &["council", "refound", "--dry-run"]));
+        if links
+            .iter()
+            .any(|link| link.peer.council_member && link.from.is_fenced())
+        {
+            let mut arguments = vec!["council", "refound", "--dry-run"];
+            for witness in links
+                .iter()
+                .filter(|link| topology.is_witness(link.from) && !link.from.is_fenced())
+            {
+                arguments.extend(["--without", &witness.from.name]);
+            }
+            commands.push(topology.command(region, &arguments));
             return problem
                 .runbook("docs/runbooks/all-regions-lost.md")
                 .advice("The other regions are fenced too, so two operators must re-form the council.")

@@ -56,7 +56,8 @@ fn lacks_council(region: &Region<'_>) -> bool {
 
 /// If no region has a council, the first region by name reports that for all of them.
 fn no_council(topology: &Topology<'_>, region: &Region<'_>) -> Option<Problem> {
-    let others = topology.others(region);
+    let mut others = topology.others(region);
+    others.retain(|other| !topology.is_witness(other));
     if !lacks_council(region) {
         return None;
     }
@@ -84,9 +85,10 @@ fn no_council(topology: &Topology<'_>, region: &Region<'_>) -> Option<Problem> {
             [topology.command(member, &["council", "admit", name])],
         ));
     }
-    if others
-        .iter()
-        .any(|other| lacks_council(other) && other.name < *name)
+    if topology.is_witness(region)
+        || others
+            .iter()
+            .any(|other| lacks_council(other) && other.name < *name)
     {
         return None;
     }

@@ -73,11 +73,11 @@ fn unprotected(topology: &Topology<'_>, region: &Region<'_>) -> Option<Problem> 
     let reason = (region
         .node_health()
         .find_map(|(_, health)| health.protection_problem.clone()))
-    .or(missing.map(|(account, _)| format!("only its partners protect account {account}")))?;
+    .or(missing.map(|(account, _)| format!("only its partners protect account {account}, so run `kmsctl accounts protect {account}` in this region")))?;
     let summary = format!("Protection is incomplete in {}: {reason}.", region.name);
     let problem = Problem::warning(ProblemKind::ProtectionIncomplete, region, summary)
-.effect("Keys may stop working in an outage of this region.")
-.advice("Run `kmsctl setup apply`, or `kmsctl accounts protect` in this region. Keys are copied while all members of the council respond.");
+.effect("Keys may be unavailable in an outage, or cannot be fully managed.")
+.advice("Keys are copied while all members of the council respond. After a change to the topology, run `kmsctl setup apply`.");
     region.is_serving().then_some(problem)
 }
 
@@ -137,7 +137,7 @@ fn standing_in(region: &Region<'_>) -> Option<Problem> {
     );
     let problem = Problem::warning(ProblemKind::StandingIn, region, summary)
         .effect(format!(
-            "These callers can use multi-Region keys, but the other keys of {addressed} only if their calls can be forwarded."
+            "These callers can use protected and multi-Region keys, but the other keys of {addressed} only if their calls can be forwarded."
         ))
         .advice("If no region is down, check the load balancer's health checks and the callers' endpoint.");
     Some(problem)

@@ -16,7 +16,7 @@ fn dead_region_gets_one_problem_with_failover_command() {
     assert!(
         problem
             .effect
-            .ends_with("still work in eu-west-1 and ap-southeast-1 if they have a replica there.")
+            .ends_with("still work in eu-west-1 and ap-southeast-1 if they have a copy there.")
     );
     assert_eq!(
         problem.commands,

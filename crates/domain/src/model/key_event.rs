@@ -28,4 +28,6 @@ pub enum KeyEventKind {
     Synchronized,
     /// The waiting period ended, and the key was destroyed.
     Deleted,
+    /// This region erased its copy of another region's protected key.
+    CopyErased,
 }

@@ -117,8 +117,8 @@ impl State {
     pub fn pending_record_count(&self, peer: &RegionName) -> usize {
         let is_pending = |row: &&Arc<OutboxRow>| {
             let refused = row.refusal.as_ref().map_or(0, |refusal| refusal.count);
-            let is_its_key = matches!(&row.record, RecordId::Key(name) if self.key(name).is_some_and(|key| key.owner() == Some(peer) && self.has_role(key)));
-            (refused < REFUSALS_AWAITED_MAX || is_its_key) && !waits_for_account(self, peer, &row.record)
+            let is_its_key = || matches!(&row.record, RecordId::Key(name) if self.key(name).is_some_and(|key| key.owner() == Some(peer) && self.has_role(key)));
+            (refused < REFUSALS_AWAITED_MAX || is_its_key()) && !waits_for_account(self, peer, &row.record)
         };
         let unclaimed = self.orphans().filter(|key| {
             key.owner() == Some(peer)

@@ -2,11 +2,12 @@
 
 use super::indexes::decrement;
 use crate::State;
-use crate::model::key::{Key, KeyName};
+use crate::model::key::{Alias, Key, KeyName};
 use crate::model::protection::ProtectedAccount;
 use crate::vocabulary::{AccountId, AliasName, KeyId, KeyOrigin, RegionName};
 use imbl::{OrdMap, OrdSet};
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 /// A reason why a stand-in could not serve a key as this region does.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -23,6 +24,8 @@ pub enum Gap {
     KeyStore,
     /// Grants are regional.
     Grants,
+    /// Only the owner can offer an ordinary key in a proxy store.
+    ProxyStore,
     /// Another copy has not confirmed the newest change.
     Unconfirmed,
     /// A rotation waits for another copy.
@@ -39,6 +42,7 @@ impl Gap {
             Self::Imported => "imported",
             Self::KeyStore => "custom key store",
             Self::Grants => "grants",
+            Self::ProxyStore => "proxy store",
             Self::Unconfirmed => "unconfirmed change",
             Self::Rotation => "delayed rotation",
         }
@@ -50,6 +54,7 @@ impl Gap {
 struct Class {
     account: AccountId,
     owner: Option<RegionName>,
+    /// The replicas, and then the primary.
     holders: Vec<RegionName>,
     /// The gap if a partner is not among the holders.
     without_copy: Gap,
@@ -187,20 +192,56 @@ impl State {
             .chain(link.into_iter().flat_map(|link| &link.aliases))
     }
 
+    /// Returns the row of one of [`State::visible_aliases`]. A partner has none, so it uses the key's date.
+    pub fn visible_alias(&self, key: &Key, alias: &AliasName) -> Option<Arc<Alias>> {
+        let KeyName { account, key_id } = key.name;
+        if !self.is_partner_copy(key) {
+            return self.alias(account, alias).cloned();
+        }
+        Some(Arc::new(Alias {
+            account,
+            alias: alias.clone(),
+            key_id,
+            creation_date: key.creation_date,
+            last_updated_date: key.creation_date,
+            revision: 0,
+        }))
+    }
+
+    /// The owner and the primary region of the protected keys that are not pending deletion. A pair may repeat.
+    pub fn protected_key_regions(&self) -> impl Iterator<Item = (&RegionName, &RegionName)> {
+        self.derived
+            .protection
+            .classes
+            .keys()
+            .filter_map(|class| class.owner.as_ref().zip(class.holders.last()))
+    }
+
     /// The reasons why `partners` could not serve a key as this region does.
     pub fn gaps_of(&self, key: &Key, partners: &[RegionName]) -> impl Iterator<Item = Gap> + use<> {
         let gap = Class::of(key).and_then(|class| class.gap(self, partners));
-        gap.into_iter().chain(
-            self.derived
-                .grants_per_key
-                .contains_key(&key.name)
-                .then_some(Gap::Grants),
-        )
+        let is_offered = !key.name.key_id.is_multi_region() && self.is_offered(&key.name);
+        gap.into_iter()
+            .chain(is_offered.then_some(Gap::ProxyStore))
+            .chain(
+                self.derived
+                    .grants_per_key
+                    .contains_key(&key.name)
+                    .then_some(Gap::Grants),
+            )
     }
 
     /// Counts the keys with each of [`State::gaps_of`].
     pub fn gaps(&self, partners: &[RegionName]) -> BTreeMap<Gap, u64> {
         let mut counts = BTreeMap::from([(Gap::Grants, self.derived.grants_per_key.len() as u64)]);
+        let offered = self
+            .proxy_stores()
+            .flat_map(|store| &store.keys)
+            .map(|offer| offer.key_id);
+        counts.insert(
+            Gap::ProxyStore,
+            BTreeSet::from_iter(offered.filter(|id| !id.is_multi_region())).len() as u64,
+        );
         for (class, count) in &self.derived.protection.classes {
             if let Some(gap) = class.gap(self, partners) {
                 *counts.entry(gap).or_default() += count;

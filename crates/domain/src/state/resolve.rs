@@ -101,16 +101,7 @@ impl State {
                 account,
                 key_id,
             },
-            alias: alias.map(|alias| {
-                Arc::new(Alias {
-                    account,
-                    alias: alias.clone(),
-                    key_id,
-                    creation_date: key.creation_date,
-                    last_updated_date: key.creation_date,
-                    revision: 0,
-                })
-            }),
+            alias: alias.and_then(|alias| self.visible_alias(key, alias)),
         })
     }
 

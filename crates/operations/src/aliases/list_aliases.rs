@@ -42,19 +42,20 @@ pub(crate) async fn list_aliases(
                 ),
                 Some(key_id) => {
                     let key = authorizer.key("keyId", key_id, KeyForms::IdOrArn)?;
-                    let name = key.name();
+
                     let link = key.row().link_in_force().filter(|_| addressed.is_some());
-                    if link.is_some_and(|link| !link.aliases.iter().eq(state.aliases_of_key(&name))) {
+                    if link.is_some_and(|link| !link.aliases.iter().eq(state.visible_aliases(key.row()))) {
                         return Err(KmsError::NotFound(
                             "This copy's aliases differ from the linked ones.".into(),
                         )
                         .into());
                     }
-                    let rows = state
-                        .aliases_of_key(&name)
+                    let rows: Vec<_> = state
+                        .visible_aliases(key.row())
                         .filter(|name| after.as_ref().is_none_or(|after| *name > after))
-                        .filter_map(|name| state.alias(account, name));
-                    service.page(&listing, rows, position_of, entry)
+                        .filter_map(|name| state.visible_alias(key.row(), name))
+                        .collect();
+                    service.page(&listing, rows.iter(), position_of, entry)
                 }
             }?;
             Ok(v1::ListAliasesResponse {

@@ -59,6 +59,9 @@ async fn revocations_work_beside_a_partner_of_release_2e288734() -> anyhow::Resu
         expect(WEST, "Encrypt", &linked, "CiphertextBlob").await?;
     }
 
+    let refused = kmsctl(format!("-c {WEST} accounts protect {ACCOUNT}")).unwrap_err();
+    assert!(refused.to_string().contains("feature level 13"), "{refused}");
+
     // The stand-in acknowledges no disable that the release would ignore. A direct one arrives after the upgrade.
     cluster.kill(&east)?;
     expect(WEST, "DisableKey", &linked, "feature level 13").await?;

@@ -130,7 +130,7 @@ impl Outage<'_> {
                 return self.lag();
             }
             return AccessCause {
-                summary: format!("{id} is a single-Region key."),
+                summary: format!("{id} is a single-Region key of an unprotected account."),
                 advice: format!("Protect its account, if {other} may hold all of its ordinary keys."),
                 commands: vec![command(
                     &self.own,

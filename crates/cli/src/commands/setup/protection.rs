@@ -63,6 +63,8 @@ pub(super) async fn protect(
         )
     });
     approve::check_all(checks.collect()).await?;
+    // Setup creates only the first account, so its protection must not depend on the others.
+    due.sort_by_key(|(.., request)| request.account_id != installation.topology.account);
     for (name, admin, request) in due {
         let attempt = async || admin_call!(admin, Safe, protect_account, request.clone()).await;
         let account = &request.account_id;

@@ -29,7 +29,7 @@ pub(crate) fn handle(state: &State, proposal: &Proposal, command: &ScheduleKeyDe
     if let Some((owner, link)) = key.owner().zip(key.link()) {
         if state.is_partner_copy(key) || !state.is_active_primary(key) {
             return Err(KmsError::DependencyTimeout(format!(
-                "Key {} has failed over. Its deletion can be scheduled after `kmsctl disaster give-back {owner}`.",
+                "Key {} has failed over. Its deletion can be scheduled after `kmsctl disaster give-back {owner}` in its primary region.",
                 key.name.key_id
             )));
         }

@@ -107,7 +107,7 @@ fn touch(state: &State, changes: &mut Changes, name: &KeyName, how: Touch<'_>) -
     if let Some(owner) = held.owner().filter(|_| !decides) {
         return Err(match held.is_replica() {
             true => KmsError::UnsupportedOperation(format!(
-                "{arn} has failed over. Make this change after `kmsctl disaster give-back {owner}`."
+                "{arn} has failed over. Make this change after `kmsctl disaster give-back {owner}` in its primary region."
             )),
             false => KmsError::KeyUnavailable(arn),
         });
