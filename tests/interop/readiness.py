@@ -294,6 +294,8 @@ def seed() -> None:
     kmsctl(*REPORT[:-1], LOST, codes=(2,))
     seed_principals()
     seed_keys()
+    by_alias = Call("app", "unlinked", "Encrypt", "alias/unlinked")
+    until("the copy of the alias", lambda: by_alias.works(STAND_IN), REFUSAL)
     record()
     found = {
         (finding["Effect"], finding["Code"]) for finding in saved["report"]["Findings"]
