@@ -319,6 +319,13 @@ groups:
         annotations:
           summary: "Keys of a protected account may stop working in an outage of {{ $labels.region }}."
           runbook: "`kmsctl status` gives the reason: docs/guides/protected-accounts.md."
+      - alert: KmsMigrationImpaired
+        expr: max by (region) (kms_migration_impaired) > 0
+        for: 2m
+        labels: { severity: warning }
+        annotations:
+          summary: "Callers in {{ $labels.region }} may be unable to decrypt data from the previous KMS."
+          runbook: "`kmsctl status` gives the reason: docs/guides/migration.md."
       - alert: KmsStandingIn
         expr: max by (region) (kms_standing_in) > 0
         for: 1m

@@ -12,6 +12,7 @@ mod external_keys;
 mod hsm;
 mod key_stores;
 mod kmip;
+mod migration;
 mod multi_region;
 mod operating;
 mod recovery;

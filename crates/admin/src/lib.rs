@@ -8,6 +8,7 @@
 mod access;
 mod access_keys;
 mod accounts;
+mod adoption;
 mod audit_archive;
 mod audit_trail;
 mod backup_store;

@@ -30,6 +30,8 @@ pub struct PolicyChecker<'a> {
     key_actions: Vec<String>,
     trust_actions: Vec<String>,
     regions: Vec<String>,
+    /// Whether the policies were written for another service.
+    is_foreign: bool,
 }
 
 impl<'a> PolicyChecker<'a> {
@@ -57,6 +59,7 @@ impl<'a> PolicyChecker<'a> {
         Self {
             state,
             context,
+            is_foreign: false,
             identity_actions: starting_with(""),
             key_actions: starting_with("kms:")
                 .into_iter()
@@ -65,6 +68,14 @@ impl<'a> PolicyChecker<'a> {
             trust_actions: starting_with("sts:"),
             names,
             regions: regions.map(ToString::to_string).collect(),
+        }
+    }
+
+    /// Returns a checker for policies that were written for another service, where users and roles had other ids.
+    pub fn for_adoption(self) -> Self {
+        Self {
+            is_foreign: true,
+            ..self
         }
     }
 
@@ -84,6 +95,9 @@ impl<'a> PolicyChecker<'a> {
     fn supplied_values(&self, key: &str) -> KeyValues {
         let services = self.service_principals();
         let values: Vec<String> = match key {
+            "aws:userid" if self.is_foreign => {
+                return KeyValues::Absent("has other values than in the previous KMS");
+            }
             "aws:multifactorauthpresent" | "kms:grantisforawsresource" => vec!["false".to_owned()],
             "aws:calledvia" | "aws:calledviafirst" | "aws:calledvialast" | "aws:principalservicename" => {
                 services.map(|[global, _]| global).collect()

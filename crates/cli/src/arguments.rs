@@ -43,6 +43,7 @@ use crate::commands::local::completions::Completions;
 use crate::commands::local::context::ContextCommand;
 use crate::commands::local::man_pages::ManPages;
 use crate::commands::local::profile::ProfileCommand;
+use crate::commands::migrate::MigrateCommand;
 use crate::commands::multi_region::promote::Promote;
 use crate::commands::multi_region::replicate::Replicate;
 use crate::commands::multi_region::replication::ReplicationCommand;
@@ -170,6 +171,9 @@ pub(crate) enum Command {
     /// Offer keys to AWS KMS or another cluster, as their external key store
     #[command(subcommand)]
     Xks(XksCommand),
+    /// Adopt the keys of AWS KMS with their ARNs, and see who still needs that service
+    #[command(subcommand)]
+    Migrate(MigrateCommand),
     /// Manage the KMIP clients and objects of databases and storage systems
     #[command(subcommand)]
     Kmip(KmipCommand),

@@ -11,6 +11,7 @@ pub(crate) mod key_stores;
 pub(crate) mod kmip;
 pub(crate) mod kubernetes_plugin;
 pub(crate) mod local;
+pub(crate) mod migrate;
 pub(crate) mod multi_region;
 pub(crate) mod recovery;
 pub(crate) mod region;
@@ -52,6 +53,7 @@ async fn dispatch(session: &Session, command: &Command) -> Result<(), Failure> {
         Command::Policy(command) => command.run(session).await,
         Command::Blocks(command) => command.run(session).await,
         Command::Kmip(command) => Box::pin(command.run(session)).await,
+        Command::Migrate(command) => Box::pin(command.run(session)).await,
         Command::Xks(command) => command.run(session).await,
         Command::Grants(command) => command.run(session).await,
         Command::Iam(command) => command.run(session).await,

@@ -136,7 +136,7 @@ impl Response<'_> {
     }
 }
 
-/// Moves the URI's host, if it has one, to the `Host` header, and adds the `User-Agent` header.
+/// Moves the URI's host, if it has one, to the `Host` header, and adds a `User-Agent` header if there is none.
 pub(crate) fn prepare(request: &mut Request<Bytes>) {
     if let Some(authority) = request.uri().authority()
         && let Ok(host) = HeaderValue::from_str(authority.as_str())
@@ -144,7 +144,7 @@ pub(crate) fn prepare(request: &mut Request<Bytes>) {
         request.headers_mut().insert(HOST, host);
     }
     let agent = HeaderValue::from_static(concat!("concord-kms/", env!("CARGO_PKG_VERSION")));
-    request.headers_mut().insert(USER_AGENT, agent);
+    request.headers_mut().entry(USER_AGENT).or_insert(agent);
     let target = match request.uri().path_and_query() {
         Some(path) if path.as_str() != "/" => Uri::from(path.clone()),
         _ => Uri::from_static("/"),

@@ -12,7 +12,17 @@ pub enum Error {
     /// The credentials or the CAs are unusable.
     #[error("{0}")]
     File(String),
-    /// The KMS returned an error, or cannot be reached.
+    /// The KMS returned an exception.
+    #[error("{text}")]
+    Rejected {
+        /// The exception's name.
+        exception: String,
+        /// Whether the KMS is throttling or has failed, so that a retry can succeed.
+        is_temporary: bool,
+        /// The call, the exception and its message.
+        text: String,
+    },
+    /// The KMS cannot be reached, or its response is malformed.
     #[error("{0}")]
     Call(String),
 }

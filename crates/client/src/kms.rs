@@ -3,13 +3,18 @@
 mod call;
 mod settings;
 
-pub use settings::KmsSettings;
+pub use call::KmsApi;
+pub use settings::{KmsSettings, kms_url};
 
-use crate::{Error, Result};
+/// The time limit of a call of [`KmsClient`].
+const TIMEOUT: Duration = Duration::from_secs(10);
+
+use crate::{Credentials, Error, Result, read_aws_credentials};
 use base64ct::{Base64, Encoding};
 use kms_text::printable;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
+use std::time::Duration;
 use zeroize::Zeroizing;
 
 /// The most characters of a server's text that are passed on.
@@ -27,7 +32,7 @@ struct Request<'a> {
     plaintext: Option<&'a str>,
     #[serde(skip_serializing_if = "Option::is_none")]
     ciphertext_blob: Option<&'a str>,
-    encryption_context: EncryptionContext,
+    encryption_context: BTreeMap<&'a str, String>,
 }
 
 #[derive(Deserialize)]
@@ -40,6 +45,8 @@ struct EncryptResponse {
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
 struct DecryptResponse {
+    #[serde(default)]
+    key_id: String,
     plaintext: String,
 }
 
@@ -54,6 +61,44 @@ pub struct Encrypted {
     pub ciphertext: Vec<u8>,
 }
 
+/// The result of Decrypt.
+pub struct Decrypted {
+    /// The ARN of the key that was used, as the server sent it.
+    pub key_arn: String,
+    /// The plaintext.
+    pub plaintext: Zeroizing<Vec<u8>>,
+}
+
+impl KmsApi {
+    /// Calls Decrypt for a symmetric key.
+    ///
+    /// # Errors
+    /// As [`KmsApi::call`].
+    pub async fn decrypt(
+        &self,
+        credentials: Credentials,
+        key_id: Option<&str>,
+        context: BTreeMap<&str, String>,
+        ciphertext: &[u8],
+        timeout: Duration,
+    ) -> Result<Decrypted> {
+        let ciphertext = Base64::encode_string(ciphertext);
+        let request = Request {
+            key_id,
+            plaintext: None,
+            ciphertext_blob: Some(&ciphertext),
+            encryption_context: context,
+        };
+        let response: DecryptResponse = self.call(credentials, "Decrypt", &request, timeout).await?;
+        let plaintext = Base64::decode_vec(&Zeroizing::new(response.plaintext))
+            .map_err(|_| call::malformed("Decrypt"))?;
+        Ok(Decrypted {
+            key_arn: response.key_id,
+            plaintext: Zeroizing::new(plaintext),
+        })
+    }
+}
+
 /// A client of Encrypt and Decrypt at one endpoint of a KMS. Each call reads the credentials and the CA
 /// again, and opens its own connection.
 #[derive(Debug, Clone)]
@@ -65,9 +110,21 @@ impl KmsClient {
     /// # Errors
     /// If a setting is invalid, or a file is unusable.
     pub fn new(settings: KmsSettings) -> Result<Self> {
-        let settings = settings.validated().map_err(Error::Invalid)?;
-        call::read_files(&settings, &settings.url().map_err(Error::Invalid)?)?;
-        Ok(Self(settings))
+        let client = Self(settings.validated().map_err(Error::Invalid)?);
+        client.read_files()?;
+        Ok(client)
+    }
+
+    fn read_files(&self) -> Result<(Credentials, KmsApi)> {
+        let Self(settings) = self;
+        Ok((
+            read_aws_credentials(&settings.credentials_file, settings.profile.as_deref())?,
+            KmsApi::new(
+                &settings.region,
+                settings.endpoint.as_deref(),
+                settings.ca.as_deref(),
+            )?,
+        ))
     }
 
     /// Encrypts under the configured key.
@@ -93,7 +150,8 @@ impl KmsClient {
             ciphertext_blob: None,
             encryption_context: context,
         };
-        let response: EncryptResponse = call::send(&self.0, "Encrypt", &request).await?;
+        let (credentials, api) = self.read_files()?;
+        let response: EncryptResponse = api.call(credentials, "Encrypt", &request, TIMEOUT).await?;
         match Base64::decode_vec(&response.ciphertext_blob) {
             Ok(ciphertext) if ciphertext.len() <= CIPHERTEXT_BYTES_MAX => Ok(Encrypted {
                 key_arn: printable(&response.key_id, QUOTED_CHARACTERS_MAX),
@@ -109,16 +167,10 @@ impl KmsClient {
     /// # Errors
     /// If the call fails or takes more than ten seconds.
     pub async fn decrypt(&self, context: EncryptionContext, ciphertext: &[u8]) -> Result<Zeroizing<Vec<u8>>> {
-        let ciphertext = Base64::encode_string(ciphertext);
-        let request = Request {
-            key_id: None,
-            plaintext: None,
-            ciphertext_blob: Some(&ciphertext),
-            encryption_context: context,
-        };
-        let response: DecryptResponse = call::send(&self.0, "Decrypt", &request).await?;
-        Base64::decode_vec(&Zeroizing::new(response.plaintext))
-            .map(Zeroizing::new)
-            .map_err(|_| call::malformed("Decrypt"))
+        let (credentials, api) = self.read_files()?;
+        Ok(api
+            .decrypt(credentials, None, context, ciphertext, TIMEOUT)
+            .await?
+            .plaintext)
     }
 }

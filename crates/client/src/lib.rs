@@ -25,7 +25,7 @@ pub use credentials::{aws_credentials_from_environment, read_aws_credentials};
 pub use endpoint::Endpoint;
 pub use error::{Error, HttpError, Result};
 pub use fingerprint::Fingerprint;
-pub use kms::{Encrypted, EncryptionContext, KmsClient, KmsSettings};
+pub use kms::{Decrypted, Encrypted, EncryptionContext, KmsApi, KmsClient, KmsSettings, kms_url};
 pub use signing::signed_post;
 
 use std::sync::{Mutex, MutexGuard, PoisonError};

@@ -74,6 +74,8 @@ catalog! {
     /// A protected account or a witness is not as configured.
     ProtectionIncomplete = "protection_incomplete",
         "kms_protection_incomplete", "KmsProtectionIncomplete", "guides/protected-accounts";
+    /// Old ciphertexts cannot be read on some node, or replicas of adopted keys lack their settings.
+    MigrationImpaired = "migration_impaired", "kms_migration_impaired", "KmsMigrationImpaired", "guides/migration";
     /// The region serves requests that are signed for another region.
     StandingIn = "standing_in", "kms_standing_in", "KmsStandingIn", "guides/one-endpoint";
     /// A node cannot write its audit trail.

@@ -8,6 +8,7 @@ mod backups;
 mod certificates;
 mod key_stores;
 mod kmip;
+mod migration;
 mod nodes;
 mod object_stores;
 mod recovery;
@@ -41,6 +42,7 @@ pub(crate) fn find_problems(topology: &Topology<'_>) -> Vec<Problem> {
         problems.extend(rotation::check(topology, region));
         problems.extend(key_stores::check(topology, region));
         problems.extend(kmip::check(topology, region));
+        problems.extend(migration::check(topology, region));
         problems.extend(recovery::check(topology, region));
         problems.extend(stand_in::check(topology, region));
         problems.extend(replication::check(topology, region));

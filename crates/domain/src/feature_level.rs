@@ -229,3 +229,6 @@ pub const PROTECTION_LEVEL: u32 = 13;
 
 /// A region stores the aliases that its stand-in partners have for multi-Region keys.
 pub const PEER_ALIASES_LEVEL: u32 = 13;
+
+/// Keys can be adopted from a previous KMS with their ids.
+pub const ADOPTION_LEVEL: u32 = 13;

@@ -273,3 +273,6 @@ pub const REVOCATION_LISTS_BYTES_MAX: usize = 768 << 10;
 
 /// Maximum size of the message with which a KMIP object is revoked, in bytes.
 pub const KMIP_REVOCATION_BYTES_MAX: usize = 1_024;
+
+/// The most callers whose last read through the previous KMS is kept for one key.
+pub const READERS_PER_KEY_MAX: usize = 32;

@@ -3,6 +3,7 @@
 //! Nothing here reads the state or decides anything, so these modules import only each other and the
 //! vocabulary.
 
+pub mod adoption;
 pub mod backup;
 pub mod changes;
 pub mod command;

@@ -3,6 +3,7 @@
 //! The rows are held in ordered persistent maps. Copying the state is O(1), and applying a command never
 //! disturbs a reader's copy.
 
+mod adoption;
 mod backup;
 pub(crate) mod copies;
 mod council;

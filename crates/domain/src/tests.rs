@@ -1,5 +1,6 @@
 //! Unit tests that specify the state machine by applying commands to the state of one region.
 
+mod adoption;
 mod aliases;
 mod any_command;
 mod any_identity;

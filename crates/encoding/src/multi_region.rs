@@ -21,7 +21,7 @@ messages! {
     SharedRecord => SharedRecord {
         stamp, spec, usage, origin, creation_date, current_material, rotation_automatic, rotation_period_days,
         rotation_next_date, on_demand_count, pending, replicas, handover, current_rotation_date, current_rotation_kind,
-        primary_incarnation, import, excluded, lost_home, lost_copies, abandoned, linked, kmip,
+        primary_incarnation, import, excluded, lost_home, lost_copies, abandoned, linked, kmip, is_adopted,
     } renamed { takeovers => taken };
     Link => Link { in_force, aliases, enabled, has_disabled, disables, is_disable_pending, owner };
     SharedDisable => SharedDisable { region, at };

@@ -17,6 +17,7 @@ mod generate_data_key_without_plaintext;
 mod generate_random;
 mod loaded_key;
 mod re_encrypt;
+mod read_through;
 
 pub(crate) use batch_decrypt::batch_decrypt;
 pub(crate) use batch_encrypt::batch_encrypt;

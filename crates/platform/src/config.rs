@@ -11,6 +11,7 @@ mod console;
 mod files;
 mod hsm_clusters;
 mod limits;
+mod previous_kms;
 mod stand_in;
 mod validate;
 mod xks_endpoints;
@@ -26,6 +27,7 @@ pub use console::{Console, Origin, SingleSignOn};
 pub use files::Findings;
 pub use hsm_clusters::read_trust_anchor;
 pub use limits::{Consensus, Limits};
+pub use previous_kms::PreviousKmsSection;
 pub use stand_in::StandIn;
 pub use xks_endpoints::XksEndpoint;
 pub use xks_listener::XksListener;
@@ -150,6 +152,9 @@ pub struct Config {
     /// The external key store proxies that this node may contact.
     #[serde(default)]
     pub xks_endpoints: Vec<XksEndpoint>,
+    /// The services that decrypt the old ciphertexts of adopted keys.
+    #[serde(default)]
+    pub previous_kms: Vec<PreviousKmsSection>,
     /// The clusters of HSMs that accounts may attach as custom key stores.
     #[serde(default)]
     pub hsm_clusters: Vec<kms_hsm::ClusterConfig>,
@@ -453,6 +458,11 @@ impl Config {
                     .flat_map(kms_object_store::Settings::paths_mut),
             )
             .chain(issuers)
+            .chain(
+                self.previous_kms
+                    .iter_mut()
+                    .flat_map(PreviousKmsSection::paths_mut),
+            )
             .chain(self.console.as_mut().and_then(|console| console.folder.as_mut()))
             .chain(self.xks_endpoints.iter_mut().flat_map(XksEndpoint::paths_mut))
             .chain(self.xks.iter_mut().flat_map(XksListener::paths_mut))

@@ -19,6 +19,7 @@ pub mod identity;
 pub mod logging;
 pub mod memory;
 pub mod object_stores;
+pub mod previous_kms;
 pub mod proxy_protocol;
 pub mod rate_clock;
 pub mod readiness;

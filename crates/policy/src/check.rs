@@ -12,7 +12,7 @@ use crate::statement::{Effect, Statement};
 use crate::{Document, Fact, Kind, PrincipalName};
 
 /// The most findings reported for one document. Fixing them reveals any others.
-const FINDINGS_MAX: usize = 100;
+pub const FINDINGS_MAX: usize = 100;
 
 /// Condition keys that are present only when a service acts on a caller's behalf.
 const ON_BEHALF_KEYS: [&str; 6] = [
@@ -78,6 +78,8 @@ pub struct Finding {
     pub problem: Problem,
     /// The cause and its consequence.
     pub message: String,
+    /// Whether the policy may allow more than its author expects.
+    pub widens_access: bool,
 }
 
 impl Problem {
@@ -101,6 +103,7 @@ pub fn check(text: &str, kind: Kind, key_arn: Option<&str>, environment: &dyn En
         sid: None,
         problem: Problem::Rejected,
         message,
+        widens_access: false,
     };
     let (document, json) = match (Document::parse(text, kind), Json::parse(text)) {
         (Ok(document), Ok(json)) => (document, json),
@@ -127,12 +130,16 @@ pub fn check(text: &str, kind: Kind, key_arn: Option<&str>, environment: &dyn En
             checker.check_literal_variables();
         }
         checker.run();
-        checker.found.into_iter().map(move |(problem, message)| Finding {
-            statement: Some(index),
-            sid: compiled.sid.clone(),
-            problem,
-            message,
-        })
+        checker
+            .found
+            .into_iter()
+            .map(move |(problem, message, widens_access)| Finding {
+                widens_access,
+                statement: Some(index),
+                sid: compiled.sid.clone(),
+                problem,
+                message,
+            })
     });
     open_provider
         .into_iter()
@@ -148,7 +155,7 @@ struct Checker<'a> {
     kind: Kind,
     key_arn: Option<&'a str>,
     environment: &'a dyn Environment,
-    found: Vec<(Problem, String)>,
+    found: Vec<(Problem, String, bool)>,
 }
 
 impl<'a> Checker<'a> {
@@ -166,7 +173,7 @@ impl<'a> Checker<'a> {
     }
 
     fn report(&mut self, problem: Problem, message: String) {
-        self.found.push((problem, message));
+        self.found.push((problem, message, false));
     }
 
     /// Reports the first resource or condition value that looks as if it had a variable.
@@ -264,21 +271,21 @@ impl<'a> Checker<'a> {
         let constant = conditions
             .iter()
             .filter_map(|condition| self.constant_condition(condition, values_of(condition.key())));
-        let mut messages: Vec<String> = constant.collect();
+        let mut messages: Vec<(String, bool)> = constant.collect();
         let is_variable = |key: &&str| conditions.iter().all(|condition| condition.key() != *key);
         for key in self.compiled.keys().filter(is_variable) {
             if let KeyValues::Absent(why) = values_of(key) {
-                messages.push(format!("the variable {} {why}", quoted(key)));
+                messages.push((format!("the variable {} {why}", quoted(key)), true));
             }
         }
         messages.dedup();
         for arn in self.condition_arns() {
             if let Some(defect) = ArnPattern::of(arn).and_then(|arn| arn.defect()) {
-                messages.push(format!("{} {defect}", quoted(arn)));
+                messages.push((format!("{} {defect}", quoted(arn)), false));
             }
         }
-        for message in messages {
-            self.report(Problem::Condition, message);
+        for (message, widens_access) in messages {
+            self.found.push((Problem::Condition, message, widens_access));
         }
     }
 
@@ -301,8 +308,8 @@ impl<'a> Checker<'a> {
         of_arns.map(|(_, value)| value).collect()
     }
 
-    /// Describes a condition that has the same result for every request.
-    fn constant_condition(&self, condition: &Condition, values: KeyValues) -> Option<String> {
+    /// Describes a condition that has the same result for every request, and returns whether that result widens access.
+    fn constant_condition(&self, condition: &Condition, values: KeyValues) -> Option<(String, bool)> {
         let holds_for = |fact: &Fact<'_>| condition.holds(&mut Context::new(fact)).ok();
         let if_absent = holds_for(&Fact::Absent)?;
         let why = match values {
@@ -324,7 +331,11 @@ impl<'a> Checker<'a> {
             (_, Effect::Allow) => "the Allow never matches",
             (_, Effect::Deny) => "the Deny never matches",
         };
-        Some(format!("{} {why}, so {consequence}", quoted(condition.key())))
+        let widens_access = (if_absent == Truth::True) == (self.compiled.effect == Effect::Allow);
+        Some((
+            format!("{} {why}, so {consequence}", quoted(condition.key())),
+            widens_access,
+        ))
     }
 }
 

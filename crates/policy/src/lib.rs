@@ -36,7 +36,7 @@ mod tests;
 mod web_identity;
 mod wildcard;
 
-pub use check::{Environment, Finding, KeyValues, Problem, check};
+pub use check::{Environment, FINDINGS_MAX, Finding, KeyValues, Problem, check};
 pub use decide::decide;
 pub use decision::{Decision, Layer, Reason, Statement};
 pub use document::{Document, Kind, counted_length};

@@ -30,10 +30,11 @@ mod tests {
     use prost_types::field_descriptor_proto::Type;
 
     /// The names and types of secret fields in the public APIs.
-    const SECRET: [(&str, Type); 10] = [
+    const SECRET: [(&str, Type); 11] = [
         ("shares", Type::String),
         ("passphrase", Type::String),
         ("json", Type::String),
+        ("material", Type::Bytes),
         ("plaintext", Type::Bytes),
         ("private_key_plaintext", Type::Bytes),
         ("message", Type::Bytes),

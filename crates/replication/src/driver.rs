@@ -17,6 +17,7 @@ mod heartbeat;
 mod hpke_key;
 pub(crate) mod kmip_reservations;
 mod kmip_search;
+mod known_keys;
 mod lag;
 mod partners;
 mod peer_aliases;

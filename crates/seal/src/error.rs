@@ -119,7 +119,9 @@ impl From<kms_client::Error> for SealError {
     fn from(error: kms_client::Error) -> Self {
         match error {
             kms_client::Error::Invalid(message) => Self::Invalid(message),
-            kms_client::Error::File(message) | kms_client::Error::Call(message) => Self::Provider(message),
+            kms_client::Error::File(message)
+            | kms_client::Error::Call(message)
+            | kms_client::Error::Rejected { text: message, .. } => Self::Provider(message),
         }
     }
 }

@@ -62,6 +62,11 @@ impl<'a, A: CallAction> Authorizer<'a, A> {
         }
     }
 
+    /// The call that is being decided.
+    pub fn call(&self) -> &'a Call<A> {
+        self.call
+    }
+
     /// Authorizes access to the caller's own identity, which every valid caller has.
     pub fn caller(&self) -> Result<Authorized, OperationError> {
         self.authorize(Resource::Caller)
@@ -223,6 +228,11 @@ impl<'a> Authorizer<'a> {
             encryption_context: Some(context),
             ..*self
         }
+    }
+
+    /// Whether the caller's account has ever had an adopted key here.
+    pub fn has_adoptions(&self) -> bool {
+        self.state.has_adoptions(self.call.account())
     }
 
     /// Whether two references resolve to the same existing key.

@@ -27,7 +27,7 @@ impl CheckedKey {
 impl Service {
     /// Waits a limited time until the key's new material can be used, so that the caller's next request
     /// succeeds. A timeout is not an error, because the change is committed.
-    pub(crate) async fn await_backup(&self, key: KeyName, deadline: Instant) {
+    pub async fn await_backup(&self, key: KeyName, deadline: Instant) {
         let mut views = self.node.watch_views();
         let released = views.wait_for(|view| !view.state.awaits_backup(key));
         drop(timeout(wait_limit(deadline).0, released).await);

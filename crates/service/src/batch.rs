@@ -36,6 +36,8 @@ pub struct ItemGroup {
     pub error: Option<OperationError>,
     /// The number of items.
     pub count: usize,
+    /// The position of the only item, if its ciphertext may come from a previous KMS.
+    pub foreign: Option<usize>,
 }
 
 /// How long a batch computes before it lets the other tasks of its thread run.
@@ -75,6 +77,11 @@ impl Service {
     /// call's deadline.
     pub async fn batch_turn(&self, call: &Call) -> Result<Option<Turn>, OperationError> {
         self.scheduler.batch_turn(call).await
+    }
+
+    /// Counts a call that is no batch against the rate limits, unless it has been counted.
+    pub fn admit(&self, call: &Call) -> Result<(), OperationError> {
+        self.rates.count(call)
     }
 
     /// Counts `items` against the rate limits of the call. If not all are within the limits, returns how many

@@ -10,7 +10,9 @@ use kms_domain::limits::REQUEST_ID_BYTES_MAX;
 use kms_domain::vocabulary::{AccountId, Principal};
 use kms_domain::{KmsError, Operation};
 use kms_platform::errors::OperationError;
+use kms_platform::previous_kms::Opened;
 use kms_raft::View;
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -59,9 +61,13 @@ pub struct Call<A = Operation> {
     /// Whether another account was using the node when the call arrived. The call is then scheduled.
     pub(crate) shares_node: bool,
     rulings: Mutex<Vec<Arc<Ruling>>>,
+    previous_responses: Mutex<BTreeMap<usize, PreviousResponse>>,
     /// See [`Call::log_index`]; 0 if there is none.
     log_index: AtomicU64,
 }
+
+/// What a previous KMS has responded about one ciphertext.
+pub type PreviousResponse = Result<Arc<Opened>, OperationError>;
 
 /// A linearizable view of the state and the time at which it was read.
 #[derive(Debug, Clone)]
@@ -154,6 +160,7 @@ impl<A: CallAction> Call<A> {
             is_counted: AtomicBool::new(false),
             shares_node: false,
             rulings: Mutex::default(),
+            previous_responses: Mutex::default(),
             log_index: AtomicU64::new(0),
         }
     }
@@ -177,7 +184,7 @@ impl<A: CallAction> Call<A> {
     }
 
     /// Discards earlier authorization decisions before the call is evaluated on a newer state.
-    pub(crate) fn clear_rulings(&self) {
+    pub fn clear_rulings(&self) {
         self.rulings().clear();
     }
 
@@ -194,6 +201,14 @@ impl<A: CallAction> Call<A> {
     /// The log index from which on the state has all of the call's changes, if it made any.
     pub(crate) fn log_index(&self) -> Option<u64> {
         Some(self.log_index.load(Ordering::Relaxed)).filter(|index| *index > 0)
+    }
+
+    /// The ciphertexts that were sent to a previous KMS, by their positions in the request. The responses are kept, so
+    /// that the call can be decided again without asking again.
+    pub fn previous_responses(&self) -> MutexGuard<'_, BTreeMap<usize, PreviousResponse>> {
+        self.previous_responses
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
     }
 
     /// The authorization decisions of the latest attempt.

@@ -1,4 +1,4 @@
-//! The node's connections to custom key stores.
+//! The node's connections to custom key stores and to previous services.
 //!
 //! The replicated rows say which key stores are connected. Each node follows them on its own: it starts and
 //! stops its HSM workers and proxy clients, and proposes what it finds out. Nothing here authorizes a call.
@@ -6,6 +6,7 @@
 pub(crate) mod external;
 mod health;
 pub mod hsm;
+mod previous;
 
 use external::ExternalStores;
 use hsm::HsmStores;
@@ -14,7 +15,9 @@ use kms_keyring::Keyring;
 use kms_platform::clock::Clock;
 use kms_platform::config::Config;
 use kms_platform::errors::OperationError;
+use kms_platform::previous_kms::PreviousKms;
 use kms_raft::Node;
+use previous::PreviousServices;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -48,6 +51,8 @@ pub struct KeyStores {
     pub hsm: Arc<HsmStores>,
     /// The key stores behind XKS proxies.
     pub external: Arc<ExternalStores>,
+    /// The services from which keys were adopted.
+    pub previous: Arc<PreviousServices>,
     raft: Node,
 }
 
@@ -59,6 +64,7 @@ impl KeyStores {
     pub fn start(config: &Config, parts: Parts) -> Result<Arc<Self>, String> {
         let stores = Arc::new(Self {
             raft: parts.raft.clone(),
+            previous: PreviousServices::start(PreviousKms::all(config)?, parts.clone()),
             hsm: Arc::new(HsmStores::new(config, parts.clone())?),
             external: Arc::new(ExternalStores::new(config, parts)?),
         });

@@ -117,6 +117,9 @@ pub struct Additional {
     /// In the record of a batch operation, the number of items that the record stands for.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub item_count: Option<u64>,
+    /// Whether the ciphertext was sent to the previous KMS.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub previous_kms: bool,
 }
 
 /// The caller, as CloudTrail's `userIdentity`.

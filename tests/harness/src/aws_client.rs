@@ -9,15 +9,24 @@ use aws_sigv4::sign::v4::SigningParams;
 use http::Request;
 use http_body_util::BodyExt;
 use hyper_util::rt::TokioIo;
+use rustls::crypto::aws_lc_rs::default_provider;
+use rustls::{ClientConfig, RootCertStore};
+use rustls_pki_types::CertificateDer;
+use rustls_pki_types::pem::PemObject;
 use serde_json::Value;
+use std::path::Path;
+use std::sync::Arc;
 use std::time::{Duration, SystemTime};
+use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
+use tokio_rustls::TlsConnector;
 
 /// A client of one region.
 pub struct AwsClient {
     host: String,
     region: String,
     clock_offset_ms: i64,
+    tls: Option<TlsConnector>,
 }
 
 impl AwsClient {
@@ -27,6 +36,7 @@ impl AwsClient {
             host: format!("127.0.0.1:{}", cluster.port(&node, Endpoint::Http)),
             region: region.to_owned(),
             clock_offset_ms,
+            tls: None,
         })
     }
 
@@ -36,7 +46,22 @@ impl AwsClient {
             host: format!("127.0.0.1:{port}"),
             region: region.to_owned(),
             clock_offset_ms: 0,
+            tls: None,
         }
+    }
+
+    /// Connects with TLS, to a server whose certificate for `localhost` is from `ca`.
+    pub fn with_tls(self, ca: &Path) -> anyhow::Result<Self> {
+        let mut roots = RootCertStore::empty();
+        roots.add(CertificateDer::from_pem_file(ca)?)?;
+        let config = ClientConfig::builder_with_provider(Arc::new(default_provider()))
+            .with_safe_default_protocol_versions()?
+            .with_root_certificates(roots)
+            .with_no_client_auth();
+        Ok(Self {
+            tls: Some(Arc::new(config).into()),
+            ..self
+        })
     }
 
     /// Signs for another region than the one that receives the requests.
@@ -174,12 +199,32 @@ impl AwsClient {
     }
 
     async fn send(&self, request: Request<String>) -> anyhow::Result<String> {
-        let stream = TokioIo::new(TcpStream::connect(&self.host).await?);
-        let (mut sender, connection) = hyper::client::conn::http1::handshake(stream).await?;
+        let socket = TcpStream::connect(&self.host).await?;
+        socket.set_nodelay(true)?;
+        match &self.tls {
+            Some(tls) => {
+                exchange(
+                    Box::pin(tls.connect("localhost".try_into()?, socket)).await?,
+                    request,
+                )
+                .await
+            }
+            None => exchange(socket, request).await,
+        }
+    }
+}
+
+fn exchange(
+    stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
+    request: Request<String>,
+) -> impl Future<Output = anyhow::Result<String>> {
+    // A TLS stream is large, and would enlarge the future of every caller.
+    Box::pin(async {
+        let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await?;
         tokio::spawn(connection);
         let body = sender.send_request(request).await?.into_body().collect().await?;
         Ok(String::from_utf8(body.to_bytes().into())?)
-    }
+    })
 }
 
 pub fn signer(credentials: AwsCredentials) -> Credentials {

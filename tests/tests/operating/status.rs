@@ -160,6 +160,7 @@ fn every_problem_in_the_manual_has_a_scenario() {
         include_str!("../kmip/regions.rs"),
         include_str!("../compatibility/upgrade/stand_in.rs"),
         include_str!("../clients/one_endpoint/revocations.rs"),
+        include_str!("../../interop/moving_in.py"),
         include_str!("../multi_region/stand_in.rs"),
         include_str!("../multi_region/protected_accounts.rs"),
         include_str!("../recovery/backups/continuous/damage.rs"),

@@ -57,7 +57,7 @@ impl Loader<'_> {
                 }
                 return Ok(keys);
             }
-            "hsm_clusters" | "xks_endpoints" => format!("[[{table}]]\n"),
+            "hsm_clusters" | "previous_kms" | "xks_endpoints" => format!("[[{table}]]\n"),
             "hsm_clusters.members" => "[[hsm_clusters]]\n[[hsm_clusters.members]]\n".to_owned(),
             _ => format!("[{table}]\n"),
         };

@@ -56,6 +56,7 @@ rules! {
     GetRegionIdentity: Viewer;
     ListAccessKeys: Viewer;
     ListAccounts: Viewer;
+    ListAdoptedKeys: Viewer;
     ListBackups: Viewer;
     ListBlocks: Viewer;
     ListKmipDevices: Viewer;
@@ -161,6 +162,7 @@ rules! {
     };
     ReplicateKmipObject: Operator,
         |call, _| always(format!("Copy the KMIP object {:?} to region {:?}.", call.id, call.region));
+    AdoptKeys: Operator, subjects::adopt_keys;
     ProtectAccount: Operator, subjects::protect_account;
     RequireBackup: Operator,
         |call, _| only_if(!call.required, "Use new keys before they are backed up.".to_owned());

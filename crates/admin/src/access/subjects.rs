@@ -130,6 +130,16 @@ pub(super) fn link_key(request: &v1::LinkKeyRequest, _: &State) -> Subject {
     only_if(!request.unlink, text)
 }
 
+pub(super) fn adopt_keys(request: &v1::AdoptKeysRequest, _: &State) -> Subject {
+    let text = format!(
+        "Adopt the {}keys of the plan {}, whose policies decide who can decrypt their old ciphertexts. \
+         `kmsctl migrate apply --dry-run` prints the digest of a plan.",
+        if request.development { "development " } else { "" },
+        crate::adoption::plan_digest(request)?
+    );
+    only_if(!request.dry_run, text)
+}
+
 pub(super) fn protect_account(request: &v1::ProtectAccountRequest, _: &State) -> Subject {
     let account = &request.account_id;
     always(match request.off {

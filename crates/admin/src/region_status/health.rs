@@ -50,6 +50,14 @@ impl AdminCall {
                 .collect(),
             witness: state.is_witness(&self.config.region),
             protection_problem: crate::protection_problem(&self.config, state),
+            previous_kms: self
+                .key_stores
+                .previous
+                .clients
+                .iter()
+                .map(ToString::to_string)
+                .collect(),
+            migration_problem: self.key_stores.previous.problem(state),
             clocks_disputed: self.clock.is_disputed(),
             commits_stalled_ms: stalls.commits.map(milliseconds),
             resigned_after_stall_ms: stalls.resigned.map(milliseconds),

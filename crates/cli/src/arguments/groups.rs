@@ -70,6 +70,7 @@ pub(super) const GROUPS: &[Group] = &[
             "accounts",
             "access-keys",
             "blocks",
+            "migrate",
             "xks",
             "kmip",
         ],

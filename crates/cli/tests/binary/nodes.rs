@@ -174,6 +174,8 @@ impl Admin for Service {
         store_backup: admin::StoreBackupRequest => admin::StoreBackupResponse,
         adopt_backup_store: admin::AdoptBackupStoreRequest => admin::AdoptBackupStoreResponse,
         list_backups: admin::ListBackupsRequest => admin::ListBackupsResponse,
+        adopt_keys: admin::AdoptKeysRequest => admin::AdoptKeysResponse,
+        list_adopted_keys: admin::ListAdoptedKeysRequest => admin::ListAdoptedKeysResponse,
         protect_account: admin::ProtectAccountRequest => admin::ProtectAccountResponse,
         require_backup: admin::RequireBackupRequest => admin::ContinuousBackup,
         get_key_hierarchy: admin::GetKeyHierarchyRequest => admin::KeyHierarchy,

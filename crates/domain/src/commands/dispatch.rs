@@ -16,7 +16,7 @@ use super::key_stores::{
     update_key_store,
 };
 use super::keys::{
-    cancel_key_deletion, create_key, create_service_key, disable_key, enable_key, put_key_policy,
+    adopt_key, cancel_key_deletion, create_key, create_service_key, disable_key, enable_key, put_key_policy,
     record_key_usage, schedule_key_deletion, tag_resource, untag_resource, update_key_description,
 };
 use super::messages::{accept_identity, accept_shipment, record_identity_receipt, record_receipt};

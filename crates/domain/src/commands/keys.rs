@@ -1,5 +1,6 @@
 //! Handlers for the life cycle, policy and tags of a key.
 
+pub(super) mod adopt_key;
 pub(super) mod cancel_key_deletion;
 pub(super) mod create_key;
 pub(super) mod create_service_key;

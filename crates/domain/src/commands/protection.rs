@@ -70,8 +70,10 @@ pub(crate) fn keep_protected(state: &State, log_index: u64, command: &Command, c
         if let Some(region) = state.region().filter(|_| key.is_convertible()) {
             key = convert(state, region, &key);
         }
-        if let (Command::CreateServiceKey(create), Some(link)) = (command, key.link_mut()) {
-            link.aliases.insert(create.alias.clone());
+        match (command, key.link_mut()) {
+            (Command::CreateServiceKey(create), Some(link)) => link.aliases.extend([create.alias.clone()]),
+            (Command::AdoptKey(adopt), Some(link)) => link.aliases.clone_from(&adopt.aliases),
+            _ => {}
         }
         let Some(incarnation) = key
             .multi_region

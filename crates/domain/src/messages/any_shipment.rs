@@ -50,7 +50,9 @@ impl<M> AnyShipment<M> {
         match self {
             Self::Key(shipment) => match &shipment.body {
                 ShipmentBody::Abandoned(_) => ABANDONMENT_LEVEL,
-                ShipmentBody::Record { record, .. } if record.kmip.is_some() || record.owner().is_some() => {
+                ShipmentBody::Record { record, .. }
+                    if record.kmip.is_some() || record.owner().is_some() || record.is_adopted =>
+                {
                     record.feature_level()
                 }
                 _ => 0,

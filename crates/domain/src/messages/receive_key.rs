@@ -2,7 +2,7 @@
 //! rewraps its materials, so that apply needs no cryptography.
 
 use crate::State;
-use crate::feature_level::{ABANDONMENT_LEVEL, FAILOVER_RECORDS_LEVEL, LOST_COPIES_LEVEL, PROTECTION_LEVEL};
+use crate::feature_level::{ABANDONMENT_LEVEL, FAILOVER_RECORDS_LEVEL, LOST_COPIES_LEVEL};
 use crate::model::key::{KeyName, WrappedMaterial};
 use crate::model::multi_region::{
     AcceptOutcome, HandoverProof, MaterialInRecord, Possession, Receipt, ReplicaCreation, SharedRecord,
@@ -104,9 +104,10 @@ pub fn receive<R: Reseal>(
             {
                 return Err(refused(format!("a KMIP object needs feature level {level} here")));
             }
-            if record.owner().is_some() && !state.has_level(PROTECTION_LEVEL) {
+            if (record.owner().is_some() || record.is_adopted) && !state.has_level(record.feature_level()) {
                 return Err(refused(format!(
-                    "a protected key needs feature level {PROTECTION_LEVEL} here"
+                    "a protected or adopted key needs feature level {} here",
+                    record.feature_level()
                 )));
             }
             let begins_disabled = creation.as_ref().is_some_and(|creation| creation.disabled);

@@ -1,5 +1,6 @@
 //! The commands that the log can carry. A node that reads an unknown command stops.
 
+pub use super::adoption::{AdoptKey, RecordReaders};
 pub use super::backup::{AdoptBackupStore, RecordBackupProgress, RequireBackup};
 use super::council::{BallotId, Motion, Resolution};
 use super::endpoints::PublishedEndpoints;

@@ -248,6 +248,12 @@ macro_rules! every_command {
             13 ProtectKeys(ProtectKeys) { keys } by protection::protect_keys();
             /// Updates the copies of a stand-in partner's aliases.
             13 CopyPeerAliases(CopyPeerAliases) { aliases, removes } by copy_peer_aliases::handle();
+            /// Adopts a key of a previous KMS.
+            13 AdoptKey(Box<AdoptKey>) {
+                key, aliases, enabled, rotation_period_days, replicas, is_replica
+            } by adopt_key::handle(proposal);
+            /// Records which callers have needed the previous KMS.
+            13 RecordReaders(RecordReaders) { keys } by adopt_key::record_readers();
         }
     };
 }

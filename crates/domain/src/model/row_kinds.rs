@@ -80,6 +80,8 @@ macro_rules! every_row_kind {
             212 ProtectedAccount(account: AccountId) $crate::model::protection::ProtectedAccount in protected_accounts wraps [];
             /// A stand-in partner's alias of a multi-Region key.
             213 PeerAlias(region: RegionName, account: AccountId, alias: AliasName) $crate::model::peer_aliases::PeerAlias in peer_aliases wraps [];
+            /// A key that was adopted from a previous KMS. The row remains after deletion.
+            214 Adoption(key: KeyName) $crate::model::adoption::Adoption in adoptions wraps [];
         }
     };
 }

@@ -5,6 +5,7 @@
 //! have acknowledged it. No region therefore receives a ciphertext that it cannot decrypt.
 
 use super::region::check_wrapping_key;
+use crate::limits::ROTATION_PERIOD_DAYS;
 use crate::model::command::NewMaterial;
 use crate::model::error::StateProblem;
 use crate::model::key::Key;
@@ -95,4 +96,22 @@ pub(crate) fn complete_pending(state: &State, changes: &mut Changes, key: &mut K
     material.rotation_kind = Some(pending.kind);
     key.current_material = Some(pending.material_id);
     changes.put(Row::Material(row));
+}
+
+/// Checks a period of automatic rotation that starts now, and returns its end.
+pub(crate) fn first_rotation_date(state: &State, days: u32) -> Result<Timestamp, KmsError> {
+    if !ROTATION_PERIOD_DAYS.contains(&days) {
+        return Err(KmsError::Validation(format!(
+            "RotationPeriodInDays must be between {} and {}",
+            ROTATION_PERIOD_DAYS.start(),
+            ROTATION_PERIOD_DAYS.end()
+        )));
+    }
+    // Log time is zero before the first Pulse, so a period that started now would end at once.
+    if state.log_time() == Timestamp::default() {
+        return Err(KmsError::DependencyTimeout(
+            "the region's nodes have not agreed on the time yet; try again".into(),
+        ));
+    }
+    Ok(state.log_time().plus_days(days))
 }

@@ -60,10 +60,12 @@ struct Class {
     without_copy: Gap,
     /// The gap otherwise.
     with_copy: Option<Gap>,
+    /// Such a key has no gap, but its deletion needs its owner.
+    awaits_deletion: bool,
 }
 
 impl Class {
-    /// Returns `None` for KMIP objects, which have their own report, and for keys that await deletion.
+    /// Returns `None` for KMIP objects, which have their own report, and for keys that await deletion on their own.
     fn of(key: &Key) -> Option<Self> {
         let copy = key.multi_region.as_deref();
         let is_unconfirmed = !key.is_replica()
@@ -72,7 +74,8 @@ impl Class {
                     .values()
                     .any(|replica| replica.acknowledged != Some(copy.stamp()))
             });
-        (key.kmip.is_none() && key.deletion.is_none()).then(|| Self {
+        (key.kmip.is_none() && (key.deletion.is_none() || !key.is_deleted_on_schedule())).then(|| Self {
+            awaits_deletion: key.deletion.is_some(),
             account: key.name.account,
             owner: key.owner().cloned(),
             holders: copy
@@ -95,7 +98,7 @@ impl Class {
     fn gap(&self, state: &State, partners: &[RegionName]) -> Option<Gap> {
         let own = &state.region()?.name;
         match self.without_copy {
-            _ if self.owner.as_ref().is_some_and(|owner| owner != own) => None,
+            _ if self.awaits_deletion || self.owner.as_ref().is_some_and(|owner| owner != own) => None,
             _ if partners
                 .iter()
                 .all(|region| region == own || self.holders.contains(region)) =>
@@ -208,7 +211,8 @@ impl State {
         }))
     }
 
-    /// The owner and the primary region of the protected keys that are not pending deletion. A pair may repeat.
+    /// The owner and the primary region of the protected keys, except those that this region is about to delete. A
+    /// pair may repeat.
     pub fn protected_key_regions(&self) -> impl Iterator<Item = (&RegionName, &RegionName)> {
         self.derived
             .protection

@@ -130,6 +130,7 @@ fn records() -> impl Strategy<Value = SharedRecord> {
                 lost_copies: std::collections::BTreeSet::new(),
                 linked: None,
                 abandoned: std::collections::BTreeMap::new(),
+                is_adopted: false,
             }
         },
     )

@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use kms_domain::model::adoption::{Adoption, Reader, RecordReaders};
 use kms_domain::model::backup::{
     AdoptBackupStore, AdoptedStore, RecordBackupProgress, RequireBackup, SettledHistory, WaitingMaterial,
 };
@@ -78,6 +79,17 @@ fn protected_account() -> ProtectedAccount {
     ProtectedAccount {
         account: KeyName::FIRST.account,
         partners: [other_region()].into(),
+    }
+}
+
+fn adopted_key() -> Adoption {
+    let principal = "arn:aws:iam::123456789012:role/app".parse().unwrap();
+    Adoption {
+        key: KeyName::FIRST,
+        readers: vec![Reader {
+            principal,
+            at: Timestamp(7),
+        }],
     }
 }
 
@@ -262,6 +274,7 @@ fn shipment() -> Shipment<WrappedMaterial> {
         lost_copies: BTreeSet::new(),
         linked: None,
         abandoned: BTreeMap::new(),
+        is_adopted: false,
     };
     let material = MaterialInRecord {
         material_id: material_id(),
@@ -371,6 +384,12 @@ pub(super) fn proposals() -> Vec<(&'static str, Proposal)> {
         Command::CopyPeerAliases(CopyPeerAliases {
             aliases: vec![peer_alias()],
             removes: true,
+        }),
+    ));
+    commands.push((
+        "record-readers",
+        Command::RecordReaders(RecordReaders {
+            keys: vec![adopted_key()],
         }),
     ));
     commands.push(("protect-account", Command::ProtectAccount(protected_account())));
@@ -514,6 +533,7 @@ pub(super) fn rows() -> Vec<(&'static str, Row)> {
     rows.extend(key_store_rows());
     rows.push(proxy_store_row());
     rows.push(("kmip-object", kmip::row()));
+    rows.push(("adoption", Row::Adoption(Arc::new(adopted_key()))));
     rows.push(("peer-alias", Row::PeerAlias(Arc::new(peer_alias()))));
     rows.push((
         "protected-account",

@@ -89,7 +89,7 @@ sampled! {
         stamp, spec, usage, origin, creation_date, current_material, rotation_automatic,
         rotation_period_days, rotation_next_date, on_demand_count, pending, replicas, handover,
         current_rotation_date, current_rotation_kind, primary_incarnation, import, excluded, takeovers, lost_home, lost_copies, linked, kmip,
-        abandoned,
+        abandoned, is_adopted,
     }
     SharedImport { pending, materials }
     Receipt { from, key, stamp, incarnation, materials_held, outcome, complete }
@@ -194,7 +194,7 @@ impl<M: Sample> Sample for AccessKeyRecord<M> {
 }
 
 /// The number of `Command` variants.
-pub(super) const COMMAND_KINDS: usize = 99;
+pub(super) const COMMAND_KINDS: usize = 101;
 
 /// The number of a command's kind, below [`COMMAND_KINDS`].
 pub(super) const fn command_kind(command: &Command) -> usize {
@@ -298,6 +298,8 @@ pub(super) const fn command_kind(command: &Command) -> usize {
         Command::ProtectAccount(_) => 96,
         Command::ProtectKeys(_) => 97,
         Command::CopyPeerAliases(_) => 98,
+        Command::AdoptKey(_) => 99,
+        Command::RecordReaders(_) => 100,
     }
 }
 
@@ -403,6 +405,8 @@ impl Sample for Command {
             96 => Self::ProtectAccount(source.draw()),
             97 => Self::ProtectKeys(source.draw()),
             98 => Self::CopyPeerAliases(source.draw()),
+            99 => Self::AdoptKey(source.draw()),
+            100 => Self::RecordReaders(source.draw()),
             _ => Self::RecordLastUses(source.draw()),
         }
     }

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use kms_domain::model::adoption::{AdoptKey, Adoption, Reader, RecordReaders};
 use kms_domain::model::backup::WaitingMaterial;
 use kms_domain::model::council::{
     BallotId, BallotResponse, BallotRow, CouncilMember, Motion, Resolution, Vote, VotedFor,
@@ -45,6 +46,10 @@ sampled! {
     ProtectKeys { keys }
     PeerAlias { region, account, alias, key_id }
     CopyPeerAliases { aliases, removes }
+    Adoption { key, readers }
+    Reader { principal, at }
+    AdoptKey { key, aliases, enabled, rotation_period_days, replicas, is_replica }
+    RecordReaders { keys }
     WaitingMaterial { key, material_id, log_index, is_reimport }
     Region {
         cluster, name, incarnation, feature_level, log_time, wrapping_key, hpke_key, signing_public,
@@ -238,7 +243,7 @@ impl Sample for StateProblem {
 }
 
 /// The number of `Row` variants.
-pub(super) const ROW_KINDS: usize = 35;
+pub(super) const ROW_KINDS: usize = 36;
 
 /// The number of a row's kind, below [`ROW_KINDS`].
 pub(super) const fn row_kind(row: &Row) -> usize {
@@ -278,6 +283,7 @@ pub(super) const fn row_kind(row: &Row) -> usize {
         Row::RevocationList(_) => 32,
         Row::ProtectedAccount(_) => 33,
         Row::PeerAlias(_) => 34,
+        Row::Adoption(_) => 35,
     }
 }
 
@@ -318,6 +324,7 @@ impl Sample for Row {
             32 => Self::RevocationList(Arc::new(source.draw())),
             33 => Self::ProtectedAccount(Arc::new(source.draw())),
             34 => Self::PeerAlias(Arc::new(source.draw())),
+            35 => Self::Adoption(Arc::new(source.draw())),
             _ => Self::LastUse(Arc::new(source.draw())),
         }
     }

@@ -30,6 +30,11 @@ pub(super) trait BatchRequest: Send + Sync {
     /// Moves the items out of the request.
     fn take_items(&mut self) -> Vec<Item>;
 
+    /// Returns the parameters for decrypting, if the items are ciphertexts.
+    fn source(&self) -> Option<Shared<'_>> {
+        None
+    }
+
     /// Validates the parameters that no item can affect. An error fails the whole batch.
     fn check_shared(&self) -> Result<(), KmsError>;
 
@@ -93,7 +98,10 @@ pub(super) async fn run_batch<Q: BatchRequest + Members + 'static>(
     };
     let execute = |call: Arc<Call>, _| async move {
         let (items, unreadable) = checked?;
-        let items = Items::new(&*request, items, unreadable).await;
+        let items = Items::new(&*request, items, unreadable, |data| {
+            service.may_be_foreign(&call, data)
+        })
+        .await;
         Ok(run_items(service, &call, &request, items).await)
     };
     let (addressed, routing) = (call.context.addressed_region.clone(), call.routing.clone());

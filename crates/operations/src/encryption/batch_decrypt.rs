@@ -37,6 +37,10 @@ impl BatchRequest for v1::BatchDecryptRequest {
             .collect()
     }
 
+    fn source(&self) -> Option<Shared<'_>> {
+        Some(shared(self))
+    }
+
     fn check_shared(&self) -> Result<(), KmsError> {
         reject_recipient(self.recipient.as_ref())?;
         grant_tokens(&self.grant_tokens)?;

@@ -45,6 +45,10 @@ impl BatchRequest for v1::BatchReEncryptRequest {
             .collect()
     }
 
+    fn source(&self) -> Option<Shared<'_>> {
+        Some(source(self))
+    }
+
     fn check_shared(&self) -> Result<(), KmsError> {
         grant_tokens(&self.grant_tokens)?;
         source(self).check_key_id()?;

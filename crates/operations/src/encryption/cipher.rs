@@ -1,6 +1,7 @@
 //! Parameter checks and key lookup, shared by Encrypt, Decrypt, ReEncrypt and their batches.
 
 use super::loaded_key::{DecryptionKeyLookup, EncryptionKey, encryption_key, load_key};
+use super::read_through::{authorize_identified, previous_key};
 use kms_crypto::symmetric;
 use kms_domain::KmsError;
 use kms_domain::limits::{CIPHERTEXT_BYTES_MAX, PLAINTEXT_BYTES_MAX};
@@ -11,7 +12,7 @@ use kms_service::Service;
 use kms_service::authorization::{AuthorizedKey, Authorizer};
 use kms_service::validation::{ECHO_CHARS_MAX, KeyForms, blob_within, one_of};
 
-const FOREIGN_CIPHERTEXT: &str = "The ciphertext refers to a customer master key that does not exist, does not exist in this \
+pub(super) const FOREIGN_CIPHERTEXT: &str = "The ciphertext refers to a customer master key that does not exist, does not exist in this \
                                   region, or you are not allowed to access.";
 
 /// The only valid value in `DryRunModifiers`.
@@ -31,6 +32,8 @@ pub(super) struct DecryptionInput<'a> {
     pub(super) context: &'a EncryptionContext,
     pub(super) key_member: &'static str,
     pub(super) key_id: Option<&'a str>,
+    /// The ciphertext's position in the request, if it may come from a previous KMS.
+    pub(super) foreign: Option<usize>,
 }
 
 /// Parses an encryption algorithm parameter, which defaults to SYMMETRIC_DEFAULT. Rejects an encryption
@@ -91,6 +94,7 @@ pub(super) fn target_key(
 /// parsing, authorization, IncorrectKeyException, key state.
 ///
 /// The items of a batch share the result, so it must depend on nothing of the ciphertext but its header.
+/// A foreign ciphertext shares it with no other.
 pub(super) fn decryption_key(
     service: &Service,
     authorizer: &Authorizer<'_>,
@@ -110,10 +114,21 @@ fn symmetric_decryption_key(
     authorizer: &Authorizer<'_>,
     request: &DecryptionInput<'_>,
 ) -> Result<DecryptionKeyLookup, OperationError> {
-    let named = request
-        .key_id
-        .map(|text| authorizer.key(request.key_member, text, KeyForms::Any))
-        .transpose()?;
+    let named = match request.key_id {
+        Some(text) => Some(authorizer.key(request.key_member, text, KeyForms::Any)?),
+        None => authorize_identified(service, authorizer, request)?,
+    };
+    let previous = named
+        .as_ref()
+        .map(|key| previous_key(service, authorizer.call(), key, request));
+    if let Some(previous) = previous.transpose()?.flatten()
+        && let Some(key) = named
+    {
+        return Ok(Ok(EncryptionKey::at_previous_kms(
+            &key.into_usable_with(request.algorithm)?,
+            previous,
+        )));
+    }
     let header = symmetric::CiphertextHeader::parse(request.ciphertext).ok();
     let key = match (named, header) {
         (Some(key), Some(header)) if key.name().key_id != header.key_id => {

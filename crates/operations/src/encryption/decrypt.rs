@@ -4,6 +4,7 @@ use super::cipher::{
     DecryptionInput, algorithm, ciphertext_parameter, decryption_key, ignores_ciphertext, named_key,
 };
 use super::loaded_key::{decrypt_bytes, require_material};
+use super::read_through::identify_single_key;
 use kms_domain::KmsError;
 use kms_platform::errors::OperationError;
 use kms_proto::kms::v1;
@@ -38,13 +39,16 @@ pub(crate) async fn decrypt(
             .await?;
         return Err(KmsError::DryRun.into());
     }
+    let ciphertext = ciphertext_parameter(request.ciphertext_blob.as_deref())?;
     let input = DecryptionInput {
-        ciphertext: ciphertext_parameter(request.ciphertext_blob.as_deref())?,
+        ciphertext,
+        foreign: service.may_be_foreign(call, ciphertext).then_some(0),
         algorithm,
         context: &context,
         key_member: "keyId",
         key_id: request.key_id.as_deref(),
     };
+    identify_single_key(service, call, &input).await?;
     let decrypted = service.read_then_run(
         call,
         |authorizer| decryption_key(service, authorizer, &input),

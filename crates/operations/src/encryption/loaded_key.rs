@@ -3,6 +3,7 @@
 //! Symmetric keys produce this service's ciphertext format. RSA keys produce plain RSA-OAEP.
 //! The calls to custom key stores are boxed, so that they do not enlarge the future of every other call.
 
+use super::read_through::PreviousKey;
 use kms_crypto::data_key::{NumberOfBytes, generate_data_key};
 use kms_crypto::symmetric::{Cipher, SALT_BYTES};
 use kms_crypto::{CryptoError, CryptoRng, KeyMaterial, MaterialName, SecretBytes, rsa_oaep};
@@ -42,6 +43,8 @@ enum Holder {
     Hsm(Box<InStore<HsmKey>>),
     /// The inner layer in this process, and the outer layer behind an XKS proxy.
     External(Box<InStore<Cipher>>),
+    /// In the previous KMS, which only decrypts.
+    Previous(Box<PreviousKey>),
 }
 
 /// A key in a custom key store, with what each call to the store needs.
@@ -62,6 +65,23 @@ impl<T> InStore<T> {
 }
 
 impl EncryptionKey {
+    /// A key for one ciphertext of the previous KMS. This region knows no id of that material.
+    pub(super) fn at_previous_kms(key: &CheckedKey, previous: PreviousKey) -> Self {
+        let KeyName { account, key_id } = key.name();
+        Self {
+            key: key.name(),
+            key_arn: key.arn().to_text(),
+            name: MaterialName {
+                account,
+                key_id,
+                material_id: MaterialId([0; 32]),
+            },
+            algorithm: EncryptionAlgorithm::SymmetricDefault,
+            holder: Holder::Previous(Box::new(previous)),
+            rng: None,
+        }
+    }
+
     /// Whether operations with the key finish without waiting for a key store or the RSA threads.
     pub(super) const fn is_local_symmetric(&self) -> bool {
         matches!(self.holder, Holder::Symmetric(_))
@@ -69,7 +89,8 @@ impl EncryptionKey {
 
     /// The id of the material in use, as responses have it. They include it only for symmetric keys.
     pub(super) fn material_id(&self) -> Option<String> {
-        (self.algorithm == EncryptionAlgorithm::SymmetricDefault).then(|| self.name.material_id.to_string())
+        (!matches!(self.holder, Holder::Rsa(_) | Holder::Previous(_)))
+            .then(|| self.name.material_id.to_string())
     }
 }
 
@@ -175,6 +196,9 @@ pub(super) async fn encrypt_bytes(
 ) -> Result<Vec<u8>, OperationError> {
     let ciphertext = match &key.holder {
         Holder::Symmetric(cipher) => with_rng_of(service, key, |rng| cipher.encrypt(plaintext, rng))?,
+        Holder::Previous(_) => {
+            return Err(KmsError::Internal("the previous KMS does not encrypt".into()).into());
+        }
         // This runs inline, because the RSA public key operation is fast.
         Holder::Rsa(rsa) => {
             rsa_oaep::encrypt(rsa, key.algorithm, plaintext).map_err(|e| oaep_error(key, rsa, e))?
@@ -263,6 +287,7 @@ pub(super) async fn decrypt_bytes(
 ) -> Result<SecretBytes, OperationError> {
     let decrypted = match &key.holder {
         Holder::Symmetric(cipher) => cipher.decrypt(ciphertext),
+        Holder::Previous(key) => return Box::pin(key.decrypt(service, call, ciphertext)).await,
         Holder::Rsa(material) => {
             let (algorithm, ciphertext) = (key.algorithm, ciphertext.to_vec());
             let decrypt = move |rsa: &KeyMaterial| rsa_oaep::decrypt(rsa, algorithm, &ciphertext);

@@ -7,6 +7,7 @@ use super::cipher::{
 use super::loaded_key::{
     DecryptionKeyLookup, EncryptionKey, decrypt_bytes, encrypt_bytes, encryption_key, require_material,
 };
+use super::read_through::{identified_key, identify_single_key};
 use kms_authz::{Action, Parameter, Parameters};
 use kms_domain::KmsError;
 use kms_domain::vocabulary::{EncryptionAlgorithm, KeyReference};
@@ -65,8 +66,10 @@ pub(crate) async fn re_encrypt(
             .await?;
         return Err(KmsError::DryRun.into());
     }
+    let ciphertext = ciphertext_parameter(request.ciphertext_blob.as_deref())?;
     let input = DecryptionInput {
-        ciphertext: ciphertext_parameter(request.ciphertext_blob.as_deref())?,
+        ciphertext,
+        foreign: service.may_be_foreign(call, ciphertext).then_some(0),
         algorithm: from,
         context: &source_context,
         key_member: "sourceKeyId",
@@ -77,7 +80,8 @@ pub(crate) async fn re_encrypt(
         algorithm: to,
         context: &destination_context,
     };
-    let (ciphertext, dry_run) = (input.ciphertext, request.dry_run);
+    let dry_run = request.dry_run;
+    identify_single_key(service, call, &input).await?;
     let re_encrypted = service.read_then_run(
         call,
         |authorizer| re_encryption_keys(service, authorizer, &input, &target),
@@ -113,7 +117,9 @@ pub(super) fn re_encryption_keys(
 ) -> Result<(DecryptionKeyLookup, EncryptionKey), OperationError> {
     let source = match input.key_id {
         Some(named) => named.parse().ok(),
-        None => key_of_ciphertext(authorizer, input.ciphertext),
+        None => identified_key(service, authorizer, input)?
+            .map(KeyReference::KeyArn)
+            .or_else(|| key_of_ciphertext(authorizer, input.ciphertext)),
     };
     let is_same = source
         .zip(target.key_id.parse().ok())

@@ -2,7 +2,7 @@
 
 use kms_authz::key_policy::display_policy;
 use kms_authz::{Context, Resource};
-use kms_domain::feature_level::IAM_LEVEL;
+use kms_domain::feature_level::{ADOPTION_LEVEL, IAM_LEVEL};
 use kms_domain::limits::DESCRIPTION_CHARS_MAX;
 use kms_domain::model::command::ReplicateKey;
 use kms_domain::model::key::KeyName;
@@ -38,6 +38,7 @@ pub(crate) async fn replicate_key(
     let incarnation = Incarnation(service.keyring.random_bytes::<16>());
     let created = service.clock.now();
     let replicate = |key: &AuthorizedKey| -> Result<Command, KmsError> {
+        check_region_accepts_adoption(service, &region, key)?;
         Ok(Command::ReplicateKey(Box::new(ReplicateKey {
             key: key.name(),
             region: region.clone(),
@@ -138,6 +139,21 @@ fn check_region_enforces_policies(
              feature level {IAM_LEVEL} in that region. Upgrade it, or replicate the key without a policy."
         ))),
     }
+}
+
+/// Rejects the replica of an adopted key that an older region would never receive.
+fn check_region_accepts_adoption(
+    service: &Service,
+    region: &RegionName,
+    key: &AuthorizedKey,
+) -> Result<(), KmsError> {
+    let level = service.replication.feature_level(region);
+    if key.state().adoption(&key.name()).is_some() && level.is_some_and(|level| level < ADOPTION_LEVEL) {
+        return Err(KmsError::UnsupportedOperation(format!(
+            "The replica of an adopted key needs feature level {ADOPTION_LEVEL} in {region}. Upgrade that region."
+        )));
+    }
+    Ok(())
 }
 
 /// The reason that the replica region gave when it last rejected this key's record.

@@ -2,6 +2,7 @@
 //! reports all of them.
 
 use super::{Config, HttpListener, Mode};
+use crate::previous_kms::PreviousKms;
 use crate::tls::{self, Clients, TlsError, TlsFiles};
 use std::path::Path;
 
@@ -23,6 +24,14 @@ impl Config {
         let mut found = self.check_start_files(tls::check);
         found.warnings.extend(self.rates.warnings());
         self.check_backup_files(&mut found);
+        for previous in PreviousKms::all(self).unwrap_or_default() {
+            found.warnings.extend(
+                previous
+                    .credentials()
+                    .err()
+                    .map(|error| format!("previous_kms: {error}")),
+            );
+        }
         found
     }
 
@@ -91,6 +100,7 @@ impl Config {
             .problems
             .extend(endpoints.filter_map(|endpoint| endpoint.load_tls().err()));
         self.check_hsm_files(&mut found);
+        found.problems.extend(PreviousKms::all(self).err());
         found
     }
 }

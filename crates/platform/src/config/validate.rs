@@ -30,6 +30,7 @@ impl Config {
             .or_else(|| self.backup_problem())
             .or_else(|| self.audit_problem())
             .or_else(|| self.services_problem())
+            .or_else(|| Some(("previous_kms", self.previous_kms_sections().err()?)))
             .or_else(|| super::xks_endpoints::first_problem(&self.xks_endpoints))
             .or_else(|| self.hsm_clusters_problem())
     }

@@ -77,6 +77,15 @@ impl Receiver {
             },
             revocations: (self.driver.as_ref())
                 .and_then(|driver| driver.revocations_for(&state, &peer.name, message)),
+            known_keys: message
+                .keys_to_adopt
+                .iter()
+                .filter(|key| {
+                    state.shares_with(&peer)
+                        && decode_key_name(Some(key)).is_some_and(|key| state.knows_key_id(&key))
+                })
+                .cloned()
+                .collect(),
             lacks_material: sought.is_some_and(|(key, id)| state.material(&key, &MaterialId(id)).is_none()),
             responder: Some(pb::RegionIncarnation {
                 region: region.name.to_string(),

@@ -16,6 +16,7 @@ use kms_platform::config::Config;
 use kms_platform::logging;
 use kms_raft::Role;
 use kms_service::audit::Audit;
+use kms_service::key_stores::KeyStores;
 use kms_storage::DataFolder;
 use metrics::{counter, describe_gauge, gauge};
 use metrics_exporter_prometheus::{Matcher, PrometheusBuilder, PrometheusHandle};
@@ -85,6 +86,7 @@ kms_log_time_offset_seconds How far log time is ahead of the time of the region.
 kms_lost_regions Council members that were declared lost and have not returned.
 kms_material_cache_hits_total Uses of key material that was already unwrapped.
 kms_material_cache_misses_total Uses of key material that had to be unwrapped.
+kms_migration_impaired 1 if a previous KMS fails, or replicas of adopted keys lack their settings.
 kms_newest_feature_level Newest feature level that the node's version supports.
 kms_object_store_failing 1 if the node's last use of an object store failed, else 0, by purpose.
 kms_operation_seconds Request duration, by operation.
@@ -94,6 +96,7 @@ kms_partners_unchecked Stand-in partners that may have revocations which this re
 kms_peer_region_clock_offset_seconds How far a peer region's time is ahead of this region's.
 kms_peer_region_silent_seconds Time since a peer region last responded to the node's heartbeats.
 kms_peer_regions Regions that this region is paired with.
+kms_previous_kms_calls_total Ciphertexts for a previous KMS, by outcome.
 kms_protection_incomplete 1 if a protected account or a witness is not as configured.
 kms_raft_applied_index Index of the last log entry that the node has applied.
 kms_raft_committed_index Index of the last log entry that the node knows to be committed.
@@ -151,6 +154,7 @@ process_virtual_memory_bytes Address space of the process, which counts against 
 
 /// The parts of the node whose state is read at each scrape.
 pub(super) struct MetricSources {
+    key_stores: Arc<KeyStores>,
     config: Config,
     raft: kms_raft::Node,
     replication: kms_replication::Handle,
@@ -166,6 +170,7 @@ pub(super) struct MetricSources {
 impl From<&Running> for MetricSources {
     fn from(running: &Running) -> Self {
         Self {
+            key_stores: Arc::clone(&running.key_stores),
             config: running.config.clone(),
             raft: running.raft.clone(),
             replication: running.replication.clone(),
@@ -259,6 +264,7 @@ fn read_gauges(node: &MetricSources) {
     gauge!("kms_protection_incomplete").set(flag(
         kms_admin::protection_problem(&node.config, &view.state).is_some(),
     ));
+    gauge!("kms_migration_impaired").set(flag(node.key_stores.previous.problem(&view.state).is_some()));
     gauge!("kms_standing_in").set(number(node.readiness.standing_in_for().len() as u64));
     gauge!("kms_raft_stalled").set(flag(node.raft.log_stalls() != kms_raft::LogStalls::default()));
     gauge!("kms_raft_term").set(number(status.term));

@@ -175,7 +175,11 @@ impl<'a, A: CallAction> Recording<'a, A> {
         let shared = std::mem::replace(&mut self.parameters, own);
         let error = group.error.as_ref().map(|error| describe(self.action, error));
         let mut event = self.event(&self.audit.node.view().state, &group.rulings, error);
-        event.additional_event_data.get_or_insert_default().item_count = Some(group.count as u64);
+        let additional = event.additional_event_data.get_or_insert_default();
+        additional.item_count = Some(group.count as u64);
+        additional.previous_kms = group
+            .foreign
+            .is_some_and(|item| self.call.previous_responses().contains_key(&item));
         let entry = outcome_entry(event, Record::Plain);
         self.parameters = shared;
         entry
@@ -226,14 +230,18 @@ impl<'a, A: CallAction> Recording<'a, A> {
         (key.account == account || matches!(self.call.context.caller, Caller::Operator(_))).then_some(key)
     }
 
-    /// Adds the keys that a change affected although no decision named them: a new key, a new replica, an
+    /// Adds the keys that a change affected although no decision named them: a new or adopted key, a new replica, an
     /// offered or withdrawn key, and the key that lost an alias.
     fn add_changed_keys(&self, event: &mut Event<'_>, response: Option<&RawValue>) {
         let response = response.map(members_of).unwrap_or_default();
         let arn_in = |member: &str| members_of(response.get(member)?).get("arn").copied();
         let offered = response.get("offeredKeyArn").copied();
+        let adopted = response
+            .get("adoptedKeyArns")
+            .and_then(|arns| serde_json::from_str::<Vec<Option<&RawValue>>>(arns.get()).ok());
         let created = [arn_in("keyMetadata"), arn_in("replicaKeyMetadata"), offered]
             .into_iter()
+            .chain(adopted.unwrap_or_default())
             .filter_map(|arn| {
                 let arn: KeyArn = text_of(arn?)?.parse().ok()?;
                 let key = KeyName {
@@ -283,6 +291,7 @@ impl<'a, A: CallAction> Recording<'a, A> {
                 .map(|resource| resource.arn.into_owned()),
             addressed_region: call.context.addressed_region.as_ref().map(ToString::to_string),
             log_index: call.log_index().filter(|_| code.is_none() && self.is_change),
+            previous_kms: !call.previous_responses().is_empty(),
             item_count: call.batch.and_then(|batch| batch.items).map(|items| items as u64),
         };
         let mut event = Event {

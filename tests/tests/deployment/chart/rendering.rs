@@ -32,6 +32,7 @@ config:
   http: {hand_on: false}
   kmip: {crl: kmip-revoked.pem}
   limits: {request_bytes_max: 4194304}
+  previous_kms: [{account: "111122223333", credentials_file: /etc/concord/aws-credentials}]
   xks_endpoints: [{uri: "https://xks.example.com"}]
   console:
     single_sign_on:

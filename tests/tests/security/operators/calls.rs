@@ -34,6 +34,7 @@ const FOR_VIEWERS: &[&str] = &[
     "GetRegionIdentity",
     "ListAccessKeys",
     "ListAccounts",
+    "ListAdoptedKeys",
     "ListBackups",
     "ListBlocks",
     "ListKmipDevices",
@@ -302,6 +303,8 @@ async fn exactly_the_listed_calls_need_approval() -> anyhow::Result<()> {
         ReplicateKmipObject: ReplicateKmipObjectRequest { region: US.into() };
         AdoptBackupStore: AdoptBackupStoreRequest { take_over: true };
         ProtectAccount: ProtectAccountRequest {};
+        AdoptKeys: AdoptKeysRequest {};
+        AdoptKeys: AdoptKeysRequest { keys: vec![Default::default()] };
         RequireBackup: RequireBackupRequest { required: false };
         ResetKeyPolicy: ResetKeyPolicyRequest {};
         SetAccessKeyStatus: SetAccessKeyStatusRequest { enabled: true };

@@ -14,6 +14,7 @@ use serde_json::Value;
 use tonic::Code;
 
 use self::report::Report;
+use crate::commands::migrate::previous_services;
 use crate::connection::{Connection, Repeat};
 use crate::failure::Failure;
 use crate::session::Session;
@@ -50,9 +51,14 @@ impl Readiness {
                 "--endpoint cannot be used, because this command calls two regions".to_owned(),
             ));
         }
-        let report = Box::pin(self.report(session, &self.lost, &self.to)).await?;
+        let mut report = Box::pin(self.report(session, &self.lost, &self.to)).await?;
+        let previous = previous_services(&session.admin_of(&self.lost, TIMEOUT)?).await?;
+        report["PreviousKms"] = previous.clone().into();
         output::print(session.format(), &report, || {
-            report::text(&report, session.config_argument())
+            let notes = previous.iter().map(|account| format!("Old ciphertexts of account {account} also depend on the previous KMS: see `kmsctl migrate status`.\n"));
+            notes
+                .chain([report::text(&report, session.config_argument())])
+                .collect()
         })?;
         if pages::rows(&report, "Findings").is_empty() {
             Ok(())

@@ -136,8 +136,9 @@ fn import_new(
     let id = command.material.material_id;
     if key.current_material.is_none() {
         key.current_material = Some(id);
-        // A cancelled deletion leaves the key disabled. Importing its first material enables it.
-        key.enabled = true;
+        // A cancelled deletion leaves the key disabled. Importing its first material enables it, unless the
+        // key is adopted, because the previous KMS may have had it disabled.
+        key.enabled |= state.adoption(&key.name).is_none();
     } else {
         import_of(&mut key).pending = Some(id);
     }

@@ -6,7 +6,7 @@ use crate::model::command::CreateServiceKey;
 use crate::model::key::{Alias, Rotation};
 use crate::model::rows::Row;
 use crate::rules::aliases::next_revision;
-use crate::vocabulary::Timestamp;
+use crate::rules::rotation::first_rotation_date;
 use crate::{KmsError, Proposal, Reply, State};
 use std::sync::Arc;
 
@@ -24,16 +24,11 @@ pub(crate) fn handle(state: &State, proposal: &Proposal, command: &CreateService
         let key_id = known.key_id;
         return Ok((Reply::KeyCreated { key_id }, crate::Changes::none()));
     }
-    // Log time is zero before the first Pulse, so a period that started now would end at once.
-    if state.log_time() == Timestamp::default() {
-        return Err(KmsError::DependencyTimeout(
-            "the region's nodes have not agreed on the time yet; try again".into(),
-        ));
-    }
+
     let rotation = Rotation {
         automatic: true,
         period_days: PERIOD_DAYS,
-        next_date: Some(state.log_time().plus_days(PERIOD_DAYS)),
+        next_date: Some(first_rotation_date(state, PERIOD_DAYS)?),
         ..Rotation::default()
     };
     let (reply, mut changes) = create_key::create(state, proposal, &command.key, rotation, None)?;

@@ -4,8 +4,8 @@ use super::link::Linked;
 use super::proofs::{HandoverProof, Possession, RecordStamp};
 use super::replica::ReplicaCreation;
 use crate::feature_level::{
-    ABANDONMENT_LEVEL, LINKING_LEVEL, LOST_COPIES_LEVEL, PROTECTION_LEVEL, ROLLED_BACK_CHANGES_LEVEL,
-    SHARED_REVOCATIONS_LEVEL,
+    ABANDONMENT_LEVEL, ADOPTION_LEVEL, LINKING_LEVEL, LOST_COPIES_LEVEL, PROTECTION_LEVEL,
+    ROLLED_BACK_CHANGES_LEVEL, SHARED_REVOCATIONS_LEVEL,
 };
 use crate::model::key::{KeyName, PendingRotation, RotationKind};
 use crate::model::kmip::KmipObject;
@@ -67,6 +67,8 @@ pub struct SharedRecord {
     pub linked: Option<Box<Linked>>,
     /// Set if and only if the key is a KMIP object.
     pub kmip: Option<Box<KmipObject>>,
+    /// Whether the key was adopted from a previous KMS.
+    pub is_adopted: bool,
 }
 
 impl SharedRecord {
@@ -80,6 +82,7 @@ impl SharedRecord {
         let has_recovery_fields =
             !self.excluded.is_empty() || !self.takeovers.is_empty() || self.lost_home.is_some();
         match (self.lost_copies.is_empty(), has_recovery_fields) {
+            _ if self.is_adopted => ADOPTION_LEVEL,
             _ if self.owner().is_some() => PROTECTION_LEVEL,
             _ if self
                 .linked

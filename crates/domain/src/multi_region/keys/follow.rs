@@ -133,6 +133,9 @@ pub(super) fn follow(
     if let Some(object) = &record.kmip {
         set_object(key, object);
     }
+    if record.is_adopted && state.adoption(&key.name).is_none() {
+        changes.put(Row::Adoption(Arc::new(key.name.into())));
+    }
     date_materials(state, changes, &key.name, view);
     follow_link(state, changes, key, record);
     let has_dropped_bytes = follow_import(state, changes, key, record);

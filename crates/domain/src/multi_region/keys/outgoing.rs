@@ -53,6 +53,7 @@ pub fn shared_record(state: &State, key: &Key) -> Option<SharedRecord> {
             linked
         }),
         kmip: key.kmip_object().cloned().map(Box::new),
+        is_adopted: state.adoption(&key.name).is_some(),
     })
 }
 

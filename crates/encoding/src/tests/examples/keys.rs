@@ -1,6 +1,7 @@
 //! Examples of the commands and rows of keys.
 
 use super::*;
+use kms_domain::model::command::AdoptKey;
 
 pub(super) fn key_commands() -> Vec<(&'static str, Command)> {
     let key = key();
@@ -51,6 +52,17 @@ pub(super) fn key_commands() -> Vec<(&'static str, Command)> {
             Command::CreateServiceKey(Box::new(CreateServiceKey {
                 key: create.clone(),
                 alias: "alias/aws/s3".parse().unwrap(),
+            })),
+        ),
+        (
+            "adopt-key",
+            Command::AdoptKey(Box::new(AdoptKey {
+                key: create.clone(),
+                aliases: ["alias/app".parse().unwrap()].into(),
+                enabled: true,
+                rotation_period_days: Some(90),
+                replicas: ["eu-west-1".parse().unwrap()].into(),
+                is_replica: true,
             })),
         ),
         ("create-key", Command::CreateKey(Box::new(create))),

@@ -67,6 +67,7 @@ impl Finished {
                     }),
                     rulings: rulings.to_vec(),
                     error: error.cloned(),
+                    foreign: subject.foreign,
                     count,
                 });
             }

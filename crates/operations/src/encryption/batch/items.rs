@@ -18,6 +18,9 @@ pub(in super::super) type Pairs = BTreeMap<String, String>;
 /// Everything about an item on which its authorization and its keys can depend.
 #[derive(Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(in super::super) struct Subject {
+    /// The item's position, if its ciphertext may come from a previous KMS. Each such item is a group of its own. These
+    /// groups sort last, so that the others never wait for that service.
+    pub(super) foreign: Option<usize>,
     /// The item's own context for decrypting.
     pub(in super::super) source_context: Pairs,
     /// The item's own context for encrypting.
@@ -54,6 +57,7 @@ impl Item {
         Self {
             data: SecretBytes::from_vec(ciphertext),
             subject: Subject {
+                foreign: None,
                 source_context,
                 destination_context,
                 header: header.map(|header| (header.key_id, header.material_id)),
@@ -110,17 +114,20 @@ impl Items {
         request: &dyn BatchRequest,
         items: Vec<Item>,
         unreadable: Vec<(usize, OperationError)>,
+        may_be_foreign: impl Fn(&[u8]) -> bool,
     ) -> Self {
         let mut data = Vec::with_capacity(items.len());
         let mut outcomes: Vec<Outcome> = Vec::with_capacity(items.len());
         let mut by_subject: BTreeMap<Subject, Vec<usize>> = BTreeMap::new();
-        for (position, item) in items.into_iter().enumerate() {
+        for (position, mut item) in items.into_iter().enumerate() {
             outcomes.push(
                 request
                     .check_data(item.data.expose())
                     .err()
                     .map(|error| Err(error.into())),
             );
+            item.subject.foreign =
+                (request.source().is_some() && may_be_foreign(item.data.expose())).then_some(position);
             data.push(item.data);
             by_subject.entry(item.subject).or_default().push(position);
         }
@@ -274,7 +281,7 @@ mod tests {
     fn validation_yields_after_each_used_time_slice() {
         let mut request = SlowRequest::default();
         let items = request.take_items();
-        let mut validating = std::pin::pin!(Items::new(&request, items, Vec::new()));
+        let mut validating = std::pin::pin!(Items::new(&request, items, Vec::new(), |_| false));
         let mut total = 0;
         let items = loop {
             let polled = validating.as_mut().now_or_never();

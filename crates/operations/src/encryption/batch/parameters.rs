@@ -49,6 +49,7 @@ pub(in super::super) struct Parameters<'a> {
     key_id: Option<&'a str>,
     pub(in super::super) context: EncryptionContext,
     algorithm: EncryptionAlgorithm,
+    foreign: Option<usize>,
 }
 
 impl<'a> Shared<'a> {
@@ -60,7 +61,12 @@ impl<'a> Shared<'a> {
 
     /// Validates the parameters with which a group is decrypted.
     pub(in super::super) fn for_decrypting(&self, subject: &Subject) -> Result<Parameters<'a>, KmsError> {
-        self.with_context(encryption_context(self.only_context(&subject.source_context)?)?)
+        let parameters =
+            self.with_context(encryption_context(self.only_context(&subject.source_context)?)?)?;
+        Ok(Parameters {
+            foreign: subject.foreign,
+            ..parameters
+        })
     }
 
     /// Validates the parameters with which a group is encrypted.
@@ -89,6 +95,7 @@ impl<'a> Shared<'a> {
     fn with_context(&self, context: EncryptionContext) -> Result<Parameters<'a>, KmsError> {
         Ok(Parameters {
             key_member: self.names.key_id,
+            foreign: None,
             key_id: self.key_id,
             algorithm: algorithm(self.names.algorithm, self.algorithm, &context)?,
             context,
@@ -104,6 +111,7 @@ impl Parameters<'_> {
             algorithm: self.algorithm,
             context: &self.context,
             key_member: self.key_member,
+            foreign: self.foreign,
             key_id: self.key_id,
         }
     }

@@ -8,12 +8,13 @@
 use super::BatchRequest;
 use super::items::{Decision, Group, Items, Outcome};
 use super::work::Output;
+use crate::encryption::read_through::{identify_key, identifying_service};
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use kms_platform::errors::OperationError;
 use kms_service::batch::TimeSlice;
 use kms_service::{Call, DECISION_AGE_MAX, Service, TimedView};
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, timeout, timeout_at};
 
 /// The most items of one batch that wait for an HSM, an XKS proxy or the RSA threads at a time.
 const RUNNING_ITEMS_MAX: usize = 8;
@@ -34,6 +35,7 @@ impl Items {
         }
         // The last quarter of the time is for the final decision, so that the finished items are returned.
         let stop_at = call.deadline - call.deadline.saturating_duration_since(Instant::now()) / 4;
+        Box::pin(self.identify_keys(service, call, request)).await?;
         let mut view = match &call.timed_view {
             Some(view) => view.clone(),
             None => service.read_view(call.deadline).await?,
@@ -60,6 +62,45 @@ impl Items {
             }
             view = service.read_view(call.deadline).await?;
         }
+    }
+
+    /// Asks the previous KMS for the keys of foreign ciphertexts, for at most half of the remaining time.
+    async fn identify_keys(
+        &self,
+        service: &Service,
+        call: &Call,
+        request: &dyn BatchRequest,
+    ) -> Result<(), OperationError> {
+        let is_foreign = |group: &Group| group.subject.foreign.is_some();
+        let source = request
+            .source()
+            .filter(|source| source.key_id.is_none() && self.groups.iter().any(is_foreign));
+        if let Some(source) = &source
+            && let Some(previous) = identifying_service(service, call).await?
+        {
+            let asking = futures_util::stream::iter(0..self.groups.len()).for_each_concurrent(
+                RUNNING_ITEMS_MAX,
+                |index| async move {
+                    let Group {
+                        subject, admitted, ..
+                    } = &self.groups[index];
+                    if let (&[position], Ok(parameters)) =
+                        (admitted.as_slice(), source.for_decrypting(subject))
+                    {
+                        identify_key(previous, call, &parameters.input(self.data[position].expose())).await;
+                    }
+                },
+            );
+            // The decision fails the items that have no response.
+            drop(
+                timeout(
+                    call.deadline.saturating_duration_since(Instant::now()) / 2,
+                    asking,
+                )
+                .await,
+            );
+        }
+        Ok(())
     }
 
     /// Decides every group that has not been refused, and discards the outcomes that the decision does not

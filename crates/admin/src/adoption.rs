@@ -1,0 +1,213 @@
+//! AdoptKeys and ListAdoptedKeys.
+
+mod candidate;
+
+use crate::call::{AdminCall, QUORUM_TIMEOUT};
+use crate::convert::time;
+use crate::identities::{Page, parse_field};
+use candidate::{Candidate, Verdict};
+use kms_authz::{Context, PolicyChecker};
+use kms_domain::feature_level::ADOPTION_LEVEL;
+use kms_domain::limits::KEYS_PER_SETTLEMENT_MAX;
+use kms_domain::model::adoption::Adoption;
+use kms_domain::model::key::KeyName;
+use kms_domain::vocabulary::{KeyArn, RegionName};
+use kms_domain::{Command, KmsError, State};
+use kms_platform::config::Mode;
+use kms_platform::errors::OperationError;
+use kms_proto::admin::v1;
+use kms_service::change::AuthorizedChange;
+use prost::Message;
+use sha2::{Digest, Sha256};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use tokio::time::Instant;
+
+fn invalid(text: impl Into<String>) -> OperationError {
+    KmsError::Validation(text.into()).into()
+}
+
+/// Returns the digest of all the requests that one approval covers, after checking that this is one of them.
+pub(crate) fn plan_digest(request: &v1::AdoptKeysRequest) -> Result<String, OperationError> {
+    let batch = v1::AdoptKeysRequest {
+        keys: request.keys.clone(),
+        ..Default::default()
+    };
+    let own = Sha256::digest(batch.encode_to_vec()).to_vec();
+    let all = match request.batch_digests.as_slice() {
+        [] => own,
+        all if all.contains(&own) && all.iter().all(|digest| digest.len() == own.len()) => all.concat(),
+        _ => {
+            return Err(invalid(
+                "batch_digests: must be SHA-256 digests that include this request's",
+            ));
+        }
+    };
+    Ok(kms_trail::digest_of(&all).to_string())
+}
+
+impl AdminCall {
+    pub(crate) async fn adopt_keys(
+        &self,
+        request: v1::AdoptKeysRequest,
+    ) -> Result<v1::AdoptKeysResponse, OperationError> {
+        let state = &self.view_after_first_heartbeats().await?.state;
+        self.check_can_adopt(state, &request)?;
+        let elsewhere = self.keys_elsewhere(state, &request).await?;
+        let context = Context {
+            services: Arc::clone(&self.service.services),
+            ..self.call.context.clone()
+        };
+        let checker = &PolicyChecker::new(state, &context, &[]).for_adoption();
+        let mut response = v1::AdoptKeysResponse {
+            plan_digest: plan_digest(&request)?,
+            ..Default::default()
+        };
+        let mut adopted = Vec::new();
+        for key in &request.keys {
+            tokio::task::yield_now().await;
+            let remark = |reason| v1::KeyRefusal {
+                key: key.arn.clone(),
+                reason,
+            };
+            let candidate = Candidate {
+                call: self,
+                state,
+                key,
+                checker,
+                is_development: request.development,
+            };
+            match candidate.examine(&elsewhere) {
+                Err(OperationError::Kms(error @ KmsError::DependencyTimeout(_))) => return Err(error.into()),
+                Err(error) => response.rejected.push(remark(error.to_string())),
+                Ok(Verdict::Exists) => response.existing_key_arns.push(key.arn.clone()),
+                Ok(Verdict::Deleted) => response.deleted_key_arns.push(key.arn.clone()),
+                Ok(Verdict::AwaitsPrimary) => response.waiting_key_arns.push(key.arn.clone()),
+                Ok(Verdict::Adopt(command, warnings)) => {
+                    if !request.dry_run {
+                        let wrapping_key = command
+                            .key
+                            .material
+                            .as_ref()
+                            .map(|material| material.wrapped.wrapping_key);
+                        self.step(|allowed| {
+                            let change = AuthorizedChange::new(allowed, Command::AdoptKey(command.clone()));
+                            Ok(wrapping_key
+                                .into_iter()
+                                .fold(change, AuthorizedChange::wrapped_under))
+                        })
+                        .await?;
+                        adopted.push(command.key.name);
+                    }
+                    response.warnings.extend(warnings.into_iter().map(remark));
+                    response.adopted_key_arns.push(key.arn.clone());
+                }
+            }
+        }
+        let deadline = Instant::now() + QUORUM_TIMEOUT;
+        for key in adopted {
+            self.replication.await_partners(Some(key), deadline).await;
+            self.service.await_backup(key, deadline).await;
+        }
+        Ok(response)
+    }
+
+    fn check_can_adopt(&self, state: &State, request: &v1::AdoptKeysRequest) -> Result<(), OperationError> {
+        let has_material = request.keys.iter().any(|key| !key.material.is_empty());
+        if (has_material || request.development)
+            && !(request.development && self.config.mode == Mode::Development)
+        {
+            return Err(invalid(
+                "chosen key material needs development = true and a node in development mode",
+            ));
+        }
+        if !(1..=KEYS_PER_SETTLEMENT_MAX).contains(&request.keys.len()) {
+            return Err(invalid(format!(
+                "keys: must have 1 to {KEYS_PER_SETTLEMENT_MAX} entries"
+            )));
+        }
+        if !state.has_level(ADOPTION_LEVEL) {
+            return Err(KmsError::UnsupportedOperation(format!("adopting keys needs feature level {ADOPTION_LEVEL}: upgrade all nodes, and run `kmsctl region raise-feature-level`")).into());
+        }
+        state.check_not_witness(&self.config.region)?;
+        Ok(state.check_fence()?)
+    }
+
+    /// Finds the keys that are new to this region, but not to another. Even a lost region must respond, because it can return.
+    async fn keys_elsewhere(
+        &self,
+        state: &State,
+        request: &v1::AdoptKeysRequest,
+    ) -> Result<BTreeMap<KeyName, RegionName>, OperationError> {
+        let arns = request.keys.iter().filter_map(|key| key.arn.parse().ok());
+        let names = arns.map(|KeyArn { account, key_id, .. }| KeyName { account, key_id });
+        let new: Vec<KeyName> = names.filter(|name| !state.knows_key_id(name)).collect();
+        let mut elsewhere = BTreeMap::new();
+        let peers = Vec::from_iter(state.sites().filter(|_| !new.is_empty()));
+        for peer in peers {
+            let known = self.replication.keys_known_to(peer, &new).await.ok_or_else(|| {
+                OperationError::Unavailable(format!(
+                    "cannot check that {} has no keys with these ids, because it does not respond",
+                    peer.name
+                ))
+            })?;
+            elsewhere.extend(known.into_iter().map(|key| (key, peer.name.clone())));
+        }
+        Ok(elsewhere)
+    }
+
+    pub(crate) async fn list_adopted_keys(
+        &self,
+        request: v1::ListAdoptedKeysRequest,
+    ) -> Result<v1::ListAdoptedKeysResponse, OperationError> {
+        let state = &self.view().await?.state;
+        let after = request
+            .marker
+            .map(|marker| parse_field("marker", &marker))
+            .transpose()?;
+        let page = Page::of(
+            state.adoptions(after),
+            |row| row.key,
+            |row| self.adopted_key(state, row),
+            request.limit,
+            None,
+        )?;
+        Ok(v1::ListAdoptedKeysResponse {
+            keys: page.entries,
+            truncated: page.next_marker.is_some(),
+            next_marker: page.next_marker,
+        })
+    }
+
+    fn adopted_key(&self, state: &State, row: &Adoption) -> v1::AdoptedKey {
+        let (key, KeyName { account, key_id }) = (state.key(&row.key), row.key);
+        let region = key
+            .and_then(|key| key.owner())
+            .unwrap_or(&self.config.region)
+            .clone();
+        let readers = row.readers.iter().map(|reader| v1::PreviousKmsReader {
+            principal: reader.principal.to_string(),
+            last_read_at: Some(time(reader.at)),
+        });
+        v1::AdoptedKey {
+            arn: KeyArn {
+                region,
+                account,
+                key_id,
+            }
+            .to_text(),
+            state: match key {
+                None => "Deleted",
+                Some(_) if state.awaits_adoption(&row.key) => "AwaitingAdoption",
+                Some(key) => key.state().as_str(),
+            }
+            .to_owned(),
+            aliases: key
+                .into_iter()
+                .flat_map(|key| state.visible_aliases(key))
+                .map(ToString::to_string)
+                .collect(),
+            readers: readers.collect(),
+        }
+    }
+}

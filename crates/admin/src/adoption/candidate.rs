@@ -1,0 +1,264 @@
+//! Checks one key of AdoptKeys, and builds its command.
+
+use super::invalid;
+use crate::call::AdminCall;
+use crate::identities::parse_field;
+use kms_authz::PolicyChecker;
+use kms_crypto::{KeyMaterial, MaterialName, SecretBytes};
+use kms_domain::State;
+use kms_domain::feature_level::ADOPTION_LEVEL;
+use kms_domain::model::command::{AdoptKey, CreateKey, NewMaterial};
+use kms_domain::model::identity::AccountStatus;
+use kms_domain::model::key::KeyName;
+use kms_domain::vocabulary::{AccountId, Incarnation, KeyArn, KeyOrigin, KeySpec, MaterialId, RegionName};
+use kms_platform::errors::OperationError;
+use kms_policy::{FINDINGS_MAX, Finding, Kind, Problem};
+use kms_proto::admin::v1;
+use kms_service::policies::{SubmittedPolicy, stored_or_default};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The most findings that are reported for one key.
+const REPORTED_FINDINGS_MAX: usize = 20;
+
+const RESTORED: &str = "this region was restored, and knows of no adoption after its backup. If the key \
+                        was adopted and then restricted or deleted, adopting it again undoes that";
+
+/// What AdoptKeys does with a valid key.
+pub(super) enum Verdict {
+    /// The command, and the warnings about its policy.
+    Adopt(Box<AdoptKey>, Vec<String>),
+    Exists,
+    Deleted,
+    AwaitsPrimary,
+}
+
+/// A key of the request, and what is needed to check it.
+pub(super) struct Candidate<'a> {
+    pub(super) call: &'a AdminCall,
+    pub(super) state: &'a State,
+    pub(super) key: &'a v1::KeyToAdopt,
+    pub(super) checker: &'a PolicyChecker<'a>,
+    pub(super) is_development: bool,
+}
+
+impl Candidate<'_> {
+    /// `elsewhere` has the keys that only another region knows.
+    pub(super) fn examine(
+        &self,
+        elsewhere: &BTreeMap<KeyName, RegionName>,
+    ) -> Result<Verdict, OperationError> {
+        let Self { call, state, key, .. } = *self;
+        let name = self.name()?;
+        let is_replica = self.is_replica(name)?;
+        let spec = parse_field("key_spec", &key.key_spec)?;
+        let chosen = self.chosen_material(name, spec)?;
+        match (state.adoption(&name), state.key(&name)) {
+            (Some(_), None) => return Ok(Verdict::Deleted),
+            (Some(_), Some(held)) if state.is_partner_copy(held) => {
+                return Err(invalid("another region owns a key with this id"));
+            }
+            (Some(_), Some(_)) if !state.awaits_adoption(&name) => {
+                return match chosen.is_none_or(|(id, _)| state.material(&name, &id).is_some()) {
+                    true => Ok(Verdict::Exists),
+                    false => Err(invalid("the key exists with other material")),
+                };
+            }
+            _ => {}
+        }
+        let (policy, mut warnings) = self.policy(name.account)?;
+        if state.region().is_some_and(|region| region.restored_at.is_some()) {
+            warnings.push(RESTORED.to_owned());
+        }
+        if is_replica && state.key(&name).is_none() {
+            return Ok(Verdict::AwaitsPrimary);
+        }
+        if let Some(region) = elsewhere.get(&name) {
+            return Err(invalid(format!(
+                "{region} has or had a key with this id, and a second adoption would give it other material"
+            )));
+        }
+        let origin = parse_field("origin", &key.origin)?;
+        let command = AdoptKey {
+            key: CreateKey {
+                name,
+                spec,
+                origin,
+                policy,
+                usage: parse_field("key_usage", &key.key_usage)?,
+                description: key.description.clone(),
+                tags: key.tags.clone(),
+                multi_region: name
+                    .key_id
+                    .is_multi_region()
+                    .then(|| Incarnation(call.keyring.random_bytes())),
+                material: (origin == KeyOrigin::AwsKms && !is_replica)
+                    .then(|| self.material(name, spec, chosen))
+                    .transpose()?,
+            },
+            aliases: key
+                .aliases
+                .iter()
+                .map(|alias| parse_field("aliases", alias))
+                .collect::<Result<_, _>>()?,
+            enabled: key.enabled,
+            rotation_period_days: key.rotation_period_days,
+            replicas: self.replicas()?,
+            is_replica,
+        };
+        state.check_adoption(&command)?;
+        Ok(Verdict::Adopt(Box::new(command), warnings))
+    }
+
+    fn name(&self) -> Result<KeyName, OperationError> {
+        let KeyArn {
+            region,
+            account,
+            key_id,
+        } = parse_field("arn", &self.key.arn)?;
+        if region != self.call.config.region {
+            return Err(invalid(format!(
+                "the ARN names {region}, but this region is {}",
+                self.call.config.region
+            )));
+        }
+        if self
+            .state
+            .account(account)
+            .is_none_or(|row| row.status == AccountStatus::Deleted)
+        {
+            return Err(invalid(format!(
+                "account {account} does not exist here; create it with `kmsctl accounts create`"
+            )));
+        }
+        Ok(KeyName { account, key_id })
+    }
+
+    fn is_replica(&self, name: KeyName) -> Result<bool, OperationError> {
+        let primary = self.key.primary_region.as_deref();
+        if primary.is_some() != name.key_id.is_multi_region() {
+            return Err(invalid(
+                "a key has a primary region if and only if its id begins with mrk-",
+            ));
+        }
+        let Some(primary) = primary.filter(|primary| *primary != self.call.config.region.as_str()) else {
+            return Ok(false);
+        };
+        if self.key.rotation_period_days.is_some() || !self.key.replica_regions.is_empty() {
+            return Err(invalid(
+                "only the primary of a key has a rotation period and replicas",
+            ));
+        }
+        if self.state.key(&name).is_none()
+            && self
+                .state
+                .site(&parse_field("primary_region", primary)?)
+                .is_none()
+        {
+            return Err(invalid(format!(
+                "its primary region {primary} is not paired with this one; pair it, or make this region the primary in the plan"
+            )));
+        }
+        Ok(true)
+    }
+
+    fn replicas(&self) -> Result<BTreeSet<RegionName>, OperationError> {
+        let check = |text: &String| {
+            let region = parse_field("replica_regions", text)?;
+            match self.call.replication.feature_level(&region) >= Some(ADOPTION_LEVEL) {
+                true => Ok(region),
+                false => Err(invalid(format!(
+                    "its replica region {region} must be paired and at feature level {ADOPTION_LEVEL}, or be removed from the plan"
+                ))),
+            }
+        };
+        self.key.replica_regions.iter().map(check).collect()
+    }
+
+    /// Returns the policy's stored form, and the findings that can only deny more than the previous KMS did.
+    fn policy(&self, account: AccountId) -> Result<(String, Vec<String>), OperationError> {
+        let text = Some(self.key.policy.as_str()).filter(|text| !(self.is_development && text.is_empty()));
+        let policy = SubmittedPolicy::read(text, self.call.service.stores_sessions_by_id())?;
+        let stored = stored_or_default(policy.as_ref(), self.state, account);
+        if self.is_development {
+            return Ok((stored?, Vec::new()));
+        }
+        let findings = self
+            .checker
+            .check(&self.key.policy, Kind::Key, Some(&self.key.arn));
+        // The checker stops at its limit, and what it has not reported might widen access.
+        let is_fatal = |finding: &&Finding| {
+            finding.widens_access
+                || findings.len() >= FINDINGS_MAX
+                || (stored.is_err() && finding.problem == Problem::Principal)
+        };
+        let describe = |finding: &Finding| {
+            format!(
+                "policy statement {}: {}",
+                finding.statement.unwrap_or(0) + 1,
+                finding.message
+            )
+        };
+        let fatal = Vec::from_iter(
+            findings
+                .iter()
+                .filter(is_fatal)
+                .take(REPORTED_FINDINGS_MAX)
+                .map(describe),
+        );
+        match fatal.is_empty() {
+            true => Ok((
+                stored?,
+                findings
+                    .iter()
+                    .take(REPORTED_FINDINGS_MAX)
+                    .map(describe)
+                    .collect(),
+            )),
+            false => Err(invalid(fatal.join("; "))),
+        }
+    }
+
+    /// Ciphertexts contain the id of their material, so chosen material gets the same id on every server.
+    fn chosen_material(
+        &self,
+        KeyName { account, key_id }: KeyName,
+        spec: KeySpec,
+    ) -> Result<Option<(MaterialId, KeyMaterial)>, OperationError> {
+        if self.key.material.is_empty() {
+            return Ok(None);
+        }
+        if self.key.origin != KeyOrigin::AwsKms.as_str() {
+            return Err(invalid("chosen material needs origin AWS_KMS"));
+        }
+        let material = KeyMaterial::import(spec, &SecretBytes::copy_of(&self.key.material))
+            .map_err(|error| invalid(format!("the material is not a key of spec {spec}: {error}")))?;
+        let commitment = material.commitment(&MaterialName {
+            account,
+            key_id,
+            material_id: MaterialId([0; 32]),
+        });
+        Ok(Some((MaterialId(*commitment.as_bytes()), material)))
+    }
+
+    fn material(
+        &self,
+        name: KeyName,
+        spec: KeySpec,
+        chosen: Option<(MaterialId, KeyMaterial)>,
+    ) -> Result<NewMaterial, OperationError> {
+        if spec != KeySpec::SymmetricDefault && !self.is_development {
+            return Err(invalid(format!(
+                "a key of spec {spec} needs origin EXTERNAL, because new material would not match its old signatures, MACs or ciphertexts"
+            )));
+        }
+        let keyring = &self.call.keyring;
+        let (material_id, wrapped) = match chosen {
+            Some((id, material)) => (
+                id,
+                keyring.wrap_material(self.state, name, id, KeyOrigin::AwsKms, &material)?,
+            ),
+            None => keyring.generate_material(self.state, name, spec, KeyOrigin::AwsKms)?,
+        };
+        Ok(NewMaterial { material_id, wrapped })
+    }
+}

@@ -1,0 +1,119 @@
+//! `kmsctl migrate`: adopts the keys of a previous KMS, and shows who still needs it.
+
+mod apply;
+mod plan;
+mod source;
+mod status;
+
+use std::path::PathBuf;
+use std::time::{Duration, Instant};
+
+use clap::Subcommand;
+use kms_proto::admin::v1::{RegionStatusRequest, RegionStatusResponse};
+
+use crate::commands::setup::installation::admin_call;
+use crate::connection::Connection;
+use crate::failure::Failure;
+use crate::session::{Session, TIMEOUT};
+use crate::{output, output_file};
+use plan::Plan;
+
+/// Commands that move keys in.
+#[derive(Debug, Subcommand)]
+pub(crate) enum MigrateCommand {
+    /// Read one account and region of AWS KMS, write a plan, and check it against this region
+    #[command(after_help = "\
+This changes nothing in either service. The credentials come from AWS_ACCESS_KEY_ID and its companions, or from
+AWS_PROFILE in the credentials file. See docs/guides/migration.md.
+
+Example:
+  kmsctl migrate plan --out plan.json")]
+    Plan {
+        /// File to create. It has no secrets, and you can edit it
+        #[arg(long, value_name = "FILE")]
+        out: PathBuf,
+        /// URL of the source [default: AWS KMS in the region with this region's name]
+        #[arg(long, value_name = "URL")]
+        from: Option<String>,
+        /// CA of the source (PEM) [default: the system's trust store]
+        #[arg(long, value_name = "FILE")]
+        from_ca: Option<PathBuf>,
+    },
+    /// Adopt the keys of a plan, if all of them pass their checks
+    #[command(after_help = "\
+A repeated run adopts the remaining keys. It never changes a key that exists, nor revives one that was deleted.
+
+Example:
+  kmsctl migrate apply plan.json")]
+    Apply {
+        /// File that `kmsctl migrate plan` wrote
+        plan: PathBuf,
+        /// Only check the plan, and print the digest that an approval names
+        #[arg(long)]
+        dry_run: bool,
+    },
+    /// List the keys and callers that have needed the previous KMS in this region
+    #[command(after_help = "\
+Example:
+  kmsctl migrate status")]
+    Status,
+}
+
+impl MigrateCommand {
+    pub(crate) async fn run(&self, session: &Session) -> Result<(), Failure> {
+        match self {
+            Self::Plan { out, from, from_ca } => {
+                output_file::require_absent(out)?;
+                let region = region_status(&session.admin(TIMEOUT)?).await?.region;
+                let plan = source::read(&region, from.as_deref(), from_ca.as_deref()).await?;
+                plan.write(out)?;
+                output::print_stderr(&format!("Wrote {}.", out.display()));
+                apply::run(session, &plan, true).await
+            }
+            Self::Apply { plan, dry_run } => apply::run(session, &Plan::read(plan)?, *dry_run).await,
+            Self::Status => status::run(session).await,
+        }
+    }
+}
+
+async fn region_status(admin: &Connection) -> Result<RegionStatusResponse, Failure> {
+    admin_call!(admin, Reads, region_status, RegionStatusRequest::default()).await
+}
+
+/// Returns the accounts for which a node reads through, each as `ACCOUNT in REGION`.
+pub(crate) async fn previous_services(admin: &Connection) -> Result<Vec<String>, Failure> {
+    Ok(region_status(admin)
+        .await?
+        .health
+        .unwrap_or_default()
+        .previous_kms)
+}
+
+/// Reports the progress of a long step on standard error.
+struct Progress {
+    verb: &'static str,
+    done: usize,
+    total: usize,
+    reported_at: Instant,
+}
+
+impl Progress {
+    const INTERVAL: Duration = Duration::from_secs(2);
+
+    fn start(verb: &'static str, total: usize) -> Self {
+        Self {
+            verb,
+            done: 0,
+            total,
+            reported_at: Instant::now(),
+        }
+    }
+
+    fn advance(&mut self, keys: usize) {
+        self.done += keys;
+        if self.reported_at.elapsed() >= Self::INTERVAL {
+            output::print_stderr(&format!("{} {} of {} keys", self.verb, self.done, self.total));
+            self.reported_at = Instant::now();
+        }
+    }
+}

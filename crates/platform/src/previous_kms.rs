@@ -1,0 +1,205 @@
+//! The client of a previous KMS, which it only asks to decrypt. Nothing here authorizes a call.
+
+use crate::config::{Config, PreviousKmsSection};
+use crate::errors::OperationError;
+use kms_client::{Credentials, Error, KmsApi, read_aws_credentials};
+use kms_crypto::SecretBytes;
+use kms_domain::KmsError;
+use kms_domain::vocabulary::{AccountId, EncryptionContext, KeyArn, RegionName};
+use std::fmt;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+use tokio::sync::Semaphore;
+use tokio::time::{Instant, sleep};
+
+/// The time limit of a call. It leaves time to authorize the result, and to report a failure before the deadline.
+const TIMEOUT: Duration = Duration::from_secs(2);
+const CALLS_AT_ONCE_MAX: usize = 128;
+/// The time between probes, which the service may bill and log. After a failure they are more frequent.
+const PROBE_INTERVAL: Duration = Duration::from_secs(60);
+const RETRY_INTERVAL: Duration = Duration::from_secs(2);
+/// How long status reports a rejected call. A probe uses no key, so it cannot show that a permission is back.
+const REJECTION_REPORTED_FOR: Duration = Duration::from_secs(300);
+const INVALID_CIPHERTEXT: &str = "InvalidCiphertextException";
+
+/// The previous KMS of one account in one region.
+pub struct PreviousKms {
+    /// The account.
+    pub account: AccountId,
+    /// The region in the ARNs of its keys.
+    pub region: RegionName,
+    section: PreviousKmsSection,
+    api: KmsApi,
+    permits: Semaphore,
+    health: Mutex<Health>,
+}
+
+struct Health {
+    /// Why the service is unusable, until a probe succeeds.
+    outage: Option<String>,
+    rejection: Option<(Instant, String)>,
+}
+
+/// A plaintext that no caller may receive until it is authorized for the key.
+pub struct Opened {
+    /// The key that the previous KMS used.
+    pub key: KeyArn,
+    /// The plaintext.
+    pub plaintext: SecretBytes,
+}
+
+impl PreviousKms {
+    /// Creates the configured clients, without connecting.
+    ///
+    /// # Errors
+    /// If a CA is unusable.
+    pub fn all(config: &Config) -> Result<Vec<Arc<Self>>, String> {
+        let sections = config.previous_kms_sections()?.into_iter();
+        sections
+            .map(|((account, region), section)| {
+                let api = KmsApi::new(
+                    region.as_str(),
+                    section.endpoint.as_deref(),
+                    section.ca.as_deref(),
+                );
+                Ok(Arc::new(Self {
+                    account,
+                    region,
+                    section: section.clone(),
+                    api: api.map_err(|error| format!("previous_kms: {error}"))?,
+                    permits: Semaphore::new(CALLS_AT_ONCE_MAX),
+                    health: Mutex::new(Health {
+                        outage: Some("it has not responded yet".to_owned()),
+                        rejection: None,
+                    }),
+                }))
+            })
+            .collect()
+    }
+
+    /// Decrypts a ciphertext, with `key` if the caller has named one.
+    ///
+    /// # Errors
+    /// The service's verdict on the ciphertext, or else a retryable error.
+    pub async fn decrypt(
+        &self,
+        key: Option<&KeyArn>,
+        context: &EncryptionContext,
+        ciphertext: &[u8],
+    ) -> Result<Opened, OperationError> {
+        let result = match self.permits.try_acquire() {
+            Ok(_permit) => self
+                .send(key, context, ciphertext)
+                .await
+                .map_err(|error| self.error_for_caller(&error)),
+            Err(_) => Err(OperationError::Throttled(
+                "too many calls are waiting for the previous KMS; try again".into(),
+            )),
+        };
+        let outcome = match &result {
+            Ok(_) => "ok",
+            Err(OperationError::Kms(KmsError::InvalidCiphertext | KmsError::IncorrectKey)) => "invalid",
+            Err(_) => "failed",
+        };
+        metrics::counter!("kms_previous_kms_calls_total", "outcome" => outcome).increment(1);
+        result
+    }
+
+    /// Checks that the service responds and accepts the credentials, until the node stops.
+    pub async fn probe_periodically(self: Arc<Self>) {
+        let mut due_at = Instant::now();
+        loop {
+            if Instant::now() >= due_at || self.health().outage.is_some() {
+                let outage = match self.send(None, &EncryptionContext::default(), b"probe").await {
+                    Err(Error::Rejected { exception, .. }) if exception == INVALID_CIPHERTEXT => None,
+                    other => other.err().map(|error| error.to_string()),
+                };
+                self.health().outage = outage;
+                due_at = Instant::now() + PROBE_INTERVAL;
+            }
+            sleep(RETRY_INTERVAL).await;
+        }
+    }
+
+    /// Describes the current or a recent failure, for operators.
+    pub fn problem(&self) -> Option<String> {
+        let health = self.health();
+        match (&health.outage, &health.rejection) {
+            (Some(cause), _) => Some(format!("the previous KMS of account {self} is unusable: {cause}")),
+            (None, Some((at, cause))) if at.elapsed() < REJECTION_REPORTED_FOR => Some(format!(
+                "the previous KMS of account {self} rejected a call {} s ago: {cause}",
+                at.elapsed().as_secs()
+            )),
+            _ => None,
+        }
+    }
+
+    /// Reads the credentials, which another program may renew.
+    pub(crate) fn credentials(&self) -> Result<Credentials, Error> {
+        read_aws_credentials(&self.section.credentials_file, self.section.profile.as_deref())
+    }
+
+    async fn send(
+        &self,
+        key: Option<&KeyArn>,
+        context: &EncryptionContext,
+        ciphertext: &[u8],
+    ) -> Result<Opened, Error> {
+        let key = key.map(KeyArn::to_text);
+        let context = context
+            .pairs()
+            .map(|(name, value)| (name, value.to_owned()))
+            .collect();
+        let decrypted = self
+            .api
+            .decrypt(self.credentials()?, key.as_deref(), context, ciphertext, TIMEOUT)
+            .await?;
+        Ok(Opened {
+            key: decrypted
+                .key_arn
+                .parse()
+                .map_err(|_| Error::Call("the response to Decrypt has no valid key ARN".into()))?,
+            plaintext: SecretBytes::copy_of(&decrypted.plaintext),
+        })
+    }
+
+    /// Records a failure. The caller gets no details, because they can name a key that it may not use.
+    fn error_for_caller(&self, error: &Error) -> OperationError {
+        let cause = match error {
+            Error::Rejected { exception, .. } if exception == INVALID_CIPHERTEXT => {
+                return KmsError::InvalidCiphertext.into();
+            }
+            Error::Rejected { exception, .. } if exception == "IncorrectKeyException" => {
+                return KmsError::IncorrectKey.into();
+            }
+            Error::Rejected { exception, .. } => format!("responded to this node with {exception}"),
+            _ => "cannot be reached".to_owned(),
+        };
+        tracing::warn!(account = %self.account, %error, "a call to the previous KMS failed");
+        match error {
+            Error::Rejected {
+                is_temporary: false, ..
+            } => self.health().rejection = Some((Instant::now(), error.to_string())),
+            _ => self.health().outage = Some(error.to_string()),
+        }
+        KmsError::DependencyTimeout(format!("Only the previous KMS can decrypt this ciphertext, and it {cause}. Try again; if this lasts, an operator must run `kmsctl status`.")).into()
+    }
+
+    fn health(&self) -> MutexGuard<'_, Health> {
+        self.health.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl fmt::Display for PreviousKms {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} in {}", self.account, self.region)
+    }
+}
+
+impl fmt::Debug for Opened {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Opened")
+            .field("key", &self.key)
+            .finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,4 @@
+//! Moving keys and data to Concord, and away from it.
+
+mod aws;
+mod guards;
